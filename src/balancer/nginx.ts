@@ -8,6 +8,9 @@ export interface NginxConfig {
  * nginx.conf for one host in front of the apiservers, with the values from the manual procedure. nginx has no active
  * checks, so some connections wait a second for a dead master until nginx stops using it. Watches can be silent for
  * a long time, so idle connections stay open.
+ *
+ * Masters take turns, and the zone shares the turn between nginx's processes. With `least_conn`, an apiserver that hangs
+ * would lose its clients and then get every new connection.
  */
 export const renderNginx = ({ listen, masters }: NginxConfig): string => `load_module ${nginxStream};
 user nobody nogroup;
@@ -21,7 +24,7 @@ events {
 
 stream {
   upstream apiservers {
-    least_conn;
+    zone apiservers 64k;
 ${masters.map((master) => `    server ${master}:${listen.port} max_fails=3 fail_timeout=30s;`).join('\n')}
   }
   server {

@@ -147,7 +147,7 @@ test('nginx has the figures of the manual procedure', () => {
 
     stream {
       upstream apiservers {
-        least_conn;
+        zone apiservers 64k;
         server 10.0.0.2:6443 max_fails=3 fail_timeout=30s;
         server 10.0.0.3:6443 max_fails=3 fail_timeout=30s;
       }
