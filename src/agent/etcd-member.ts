@@ -12,7 +12,7 @@ import { isStopped } from './stopped.ts'
 
 const busyPauseMs = 150
 const foundingPauseMs = 300
-const idlePauseMs = 5_000
+const idlePauseMs = 10_000
 /** A member that has just started or joined serves within this time. */
 const hopefulMs = 15_000
 

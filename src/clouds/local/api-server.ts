@@ -43,7 +43,8 @@ export async function serveSocket(directory: string, name: string, handler: ApiH
       response.end(text)
     })
   })
-  server.keepAliveTimeout = 1
+  // Agents ask several times a second.
+  server.keepAliveTimeout = 30_000
   try {
     rmSync(join(directory, name), { force: true })
     await new Promise<void>((resolve, reject) => {

@@ -1,4 +1,4 @@
-import { request as httpRequest } from 'node:http'
+import { type Agent, request as httpRequest } from 'node:http'
 import { HoldfastError, messageOf } from '../../errors.ts'
 import { StoreConflictError, StoreDeniedError, StoreUnavailableError } from '../../store/store.ts'
 
@@ -23,6 +23,8 @@ export interface Call {
   connectTimeoutMs?: number
   /** From the start of the call to the last byte of the answer. */
   answerTimeoutMs?: number
+  /** Keeps the connections of reads for later ones. Other calls have their own, because they must not be repeated. */
+  agent?: Agent | undefined
 }
 
 /** There was no answer, or not in time. Whether the call was carried out is unknown. */
@@ -42,11 +44,12 @@ export class CloudUnavailableError extends HoldfastError {
 }
 
 /**
- * Sends one request on its own connection, so that a restarted cloud is reached right away.
+ * Sends one request.
  * @throws CloudUnavailableError, or the error that the other side threw.
  */
 export function call<T>(options: Call): Promise<T> {
   const { socketPath, method, path, connectTimeoutMs = 2_000, answerTimeoutMs = 10_000 } = options
+  const agent = (method === 'GET' && options.agent) || false
   const payload = options.body === undefined ? undefined : JSON.stringify(options.body)
   return new Promise<T>((resolve, reject) => {
     let connected = false
@@ -69,7 +72,7 @@ export function call<T>(options: Call): Promise<T> {
       answerTimeoutMs,
     )
     const headers = payload === undefined ? {} : { 'content-length': Buffer.byteLength(payload) }
-    const request = httpRequest({ socketPath, method, path, headers, agent: false }, (response) => {
+    const request = httpRequest({ socketPath, method, path, headers, agent }, (response) => {
       const chunks: Buffer[] = []
       response.on('data', (chunk: Buffer) => chunks.push(chunk))
       response.on('error', (error) => fail(messageOf(error), error))
@@ -85,13 +88,19 @@ export function call<T>(options: Call): Promise<T> {
         }
       })
     })
+    const onConnect = () => {
+      connected = true
+      clearTimeout(connecting)
+    }
     request.on('socket', (socket) => {
-      socket.on('connect', () => {
-        connected = true
-        clearTimeout(connecting)
-      })
+      if (socket.connecting) socket.once('connect', onConnect)
+      else onConnect()
     })
-    request.on('error', (error) => fail(messageOf(error), error))
+    request.on('error', (error) => {
+      // The cloud may have restarted since this connection was last used.
+      if (request.reusedSocket) settle(() => resolve(call({ ...options, agent: undefined })))
+      else fail(messageOf(error), error)
+    })
     request.end(payload)
   })
 }

@@ -1,4 +1,5 @@
 import { open, readFile } from 'node:fs/promises'
+import { Agent } from 'node:http'
 import type { Backup } from '../../backups/backup.ts'
 import { HoldfastError, messageOf } from '../../errors.ts'
 import {
@@ -32,8 +33,9 @@ export function localSurroundings(options: LocalSurroundingsOptions = {}): Surro
     socketPath = '/opt/holdfast/cloud/cloud.sock',
     ...bounds
   } = options
+  const agent = new Agent({ keepAlive: true })
   const ask = <T>(method: 'GET' | 'POST' | 'PUT' | 'DELETE', path: string, body?: unknown): Promise<T> =>
-    call<T>({ socketPath, method, path, ...bounds, ...(body === undefined ? {} : { body }) })
+    call<T>({ socketPath, method, path, agent, ...bounds, ...(body === undefined ? {} : { body }) })
   const store = remoteStore(`the local cloud's socket ${socketPath}`, ask)
   return {
     async identify() {

@@ -56,6 +56,19 @@ describe('the wire', () => {
     await expect(call({ socketPath: join(short, 'cloud.sock'), method: 'GET', path: '/' })).rejects.toThrow()
   })
 
+  test('an agent that keeps its connection reaches a restarted cloud right away', async () => {
+    const serve = (answer: string) => serveSocket(dir, 'cloud.sock', async () => [answer])
+    const surroundings = localSurroundings({ socketPath: join(dir, 'cloud.sock') })
+    const first = await serve('first')
+    for (let i = 0; i < 3; i++) expect(await surroundings.machines()).toEqual(['first'])
+
+    await first.close()
+    const second = await serve('second')
+
+    expect(await surroundings.machines()).toEqual(['second'])
+    await second.close()
+  })
+
   test('who a machine is stands in a file of its own', async () => {
     const identityFile = join(dir, 'identity.json')
     const identity = { machineId: 'm-aaaaa', zone: 'a' }
