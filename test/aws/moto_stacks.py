@@ -79,6 +79,19 @@ def with_users_of_templates(self, other, parameters=None):
 
 ResourceMap.build_resource_diff = with_users_of_templates
 
+update = ResourceMap.update
+
+
+def update_and_forget(self, template, parameters=None):
+    """moto remembers the resources that an update removes, and would never create them again."""
+    removed = set(self._resource_json_map) - set(template["Resources"])
+    update(self, template, parameters)
+    for name in removed:
+        self._parsed_resources.pop(name, None)
+
+
+ResourceMap.update = update_and_forget
+
 delete_vpc = EC2Backend.delete_vpc
 
 

@@ -284,12 +284,24 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     expect(ids(await volumes())).toEqual(before)
   })
 
-  // Last, and one way only: after this, moto can neither bring the groups back nor delete the stack.
-  soak('three masters become one, and a worker is added', async () => {
-    await whileWriting(() =>
-      holdfast('scale', 'cluster', cluster, '--masters', '1', '--workers', '2', '--yes'),
-    )
+  soak('three masters become one and three again, and a worker comes and goes', async () => {
+    const scale = async (...counts: [masters: number, workers: number]) => {
+      await holdfast('scale', 'cluster', cluster, `--masters=${counts[0]}`, `--workers=${counts[1]}`, '--yes')
+      expect([masters().length, bed.machines().length - masters().length]).toEqual(counts)
+    }
 
-    expect([masters().length, bed.machines().length]).toEqual([1, 3])
+    await whileWriting(async () => {
+      await scale(1, 2)
+      await scale(3, 1)
+    })
+  })
+
+  soak('is deleted with its volumes', async () => {
+    const [volume = ''] = ids(await volumes())
+
+    await holdfast('delete', 'cluster', cluster, '--yes')
+
+    await eventually('no machine is left', 30_000, async () => expect(bed.machines()).toEqual([]))
+    await expect(bed.call('ec2', 'DescribeVolumes', { 'VolumeId.1': volume })).rejects.toThrow(volume)
   })
 })
