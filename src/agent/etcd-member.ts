@@ -9,6 +9,7 @@ import { observeEtcd, type Seen } from './etcd-observe.ts'
 import { runningAs } from './etcd-process.ts'
 import type { EtcdSeat } from './etcd-seat.ts'
 import { isStopped } from './stopped.ts'
+import { tick } from './tick.ts'
 
 const busyPauseMs = 150
 const foundingPauseMs = 300
@@ -91,8 +92,7 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
   /** Someone may stop the member at any time, and it should be back soon afterwards. */
   async function rest(): Promise<void> {
     const end = performance.now() + idlePauseMs
-    while (!hurried && performance.now() < end && (await runningAs(at.etcd)) === 'pod')
-      await sleep(2 * busyPauseMs)
+    while (!hurried && performance.now() < end && (await runningAs(at.etcd)) === 'pod') await tick()
   }
   void loop()
   return {

@@ -33,9 +33,9 @@ import { keepOwnNode } from './own-node.ts'
 import { hurryKubelet } from './renew-kubelet.ts'
 import { waitForTurn } from './standby.ts'
 import { isMissing, isStopped } from './stopped.ts'
+import { tick } from './tick.ts'
 
 const retryMs = 200
-const missingEveryMs = 500
 /** Between attempts that start processes. */
 const longestPauseMs = 10_000
 const calmPauseMs = 3_000
@@ -147,7 +147,7 @@ async function keepCertificates(context: AgentContext): Promise<never> {
  */
 async function keepApiserver(main: EtcdMemberLoop, start: () => Promise<void>): Promise<never> {
   for (;;) {
-    await sleep(retryMs)
+    await tick()
     if (!main.votes || isMissing('kube-apiserver')) await start()
   }
 }
@@ -156,7 +156,7 @@ async function keepApiserver(main: EtcdMemberLoop, start: () => Promise<void>): 
 async function keepControllers(context: AgentContext): Promise<never> {
   const { address } = context.identity
   for (;;) {
-    await sleep(missingEveryMs)
+    await tick()
     await until(context, 'controllers', async () => {
       if (!controllers.some(isMissing)) return
       await waitForApiserver(address, { timeoutMs: 10_000 })

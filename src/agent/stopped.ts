@@ -1,7 +1,6 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { stoppedFolder } from '../constants.ts'
 import { messageOf } from '../errors.ts'
 import { type ComponentName, isComponent, type Mark, stoppedBy, unitNames } from '../quorum/components.ts'
@@ -10,8 +9,8 @@ import type { AgentContext } from './context.ts'
 import { stopEtcd } from './etcd-process.ts'
 import { writeIfChanged } from './files.ts'
 import { endStaticPod, hasManifest } from './static-pod.ts'
+import { tick } from './tick.ts'
 
-const lookEveryMs = 300
 const restart = '.restart'
 
 /**
@@ -62,7 +61,7 @@ export async function keepStopped(context: AgentContext): Promise<never> {
     } catch (error) {
       context.say('stopping', messageOf(error))
     }
-    await sleep(lookEveryMs)
+    await tick()
   }
 }
 

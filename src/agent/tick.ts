@@ -1,0 +1,12 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+
+const everyMs = 400
+let next: Promise<void> | undefined
+
+/** A short pause for loops that only look at a file. They share it, because waking up costs more than looking. */
+export function tick(): Promise<void> {
+  next ??= sleep(everyMs).then(() => {
+    next = undefined
+  })
+  return next
+}
