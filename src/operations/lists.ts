@@ -5,7 +5,7 @@ import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
 import { type Heartbeat, readHeartbeat } from '../store/heartbeats.ts'
 import type { StateStore } from '../store/store.ts'
 import { declaredClusters, readDeclared } from './declared.ts'
-import { type Operation, openDeclared } from './operation.ts'
+import { currentAgent, type Operation, openDeclared } from './operation.ts'
 
 /**
  * All declared clusters, or the named one.
@@ -63,13 +63,10 @@ export interface ListedMachine extends Machine {
 }
 
 export async function listMachines(operation: Operation, cluster: string): Promise<ListedMachine[]> {
-  const [{ declaration }, inventory, agent] = await Promise.all([
-    readDeclared(operation.store, cluster),
-    listInventory(operation, cluster),
-    operation.agent(),
-  ])
+  const { declaration, cloud } = await openDeclared(operation, cluster)
+  const [inventory, agentSha256] = await Promise.all([cloud.observe(cluster), currentAgent(operation, cloud)])
   const outdated = new Map(
-    outdatedMachines(declaration, inventory, agent.sha256).map((one) => [one.machine.id, one.differences]),
+    outdatedMachines(declaration, inventory, agentSha256).map((one) => [one.machine.id, one.differences]),
   )
   return Promise.all(
     inventory.machines.map(async (machine) => {

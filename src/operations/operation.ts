@@ -204,6 +204,10 @@ const interrupted = (remedy: string) =>
     exitCode: 130,
   })
 
+/** The SHA-256 of the agent that a new machine of this cloud gets. */
+export const currentAgent = async (operation: Operation, cloud: Cloud): Promise<string> =>
+  cloud.agentSha256?.() ?? (await operation.agent()).sha256
+
 /** Where to find logs if something does not start. */
 export const logsHint = ({ home }: Operation, cluster: string): string =>
   `Logs: \`holdfast get machines ${cluster}\`, then \`holdfast logs MACHINE\` (agent) or \`--component kubelet\`; the local cloud's own in ${home.dir}/local/cloud.log.`

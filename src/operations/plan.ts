@@ -11,6 +11,7 @@ import { validateDeclaration } from '../spec/validate.ts'
 import { keys } from '../store/keys.ts'
 import { type Declared, readDeclared, refuseUnfinishedDeletion } from './declared.ts'
 import type { Operation } from './operation.ts'
+import { currentAgent } from './operation.ts'
 
 /** The steps of a change, and problems that prevent it. */
 export interface Plan {
@@ -48,7 +49,7 @@ export async function planCluster(
   const [inventory, found, agentSha256] = await Promise.all([
     cloud.observe(cluster),
     cloud.check(declaration),
-    cloud.agentSha256?.() ?? operation.agent().then(({ sha256 }) => sha256),
+    currentAgent(operation, cloud),
   ])
   const general = planSteps(declaration, inventory, { agentSha256, seats }, replace)
   const steps = (await cloud.ownSteps?.(cluster, general, declaration)) ?? general

@@ -126,6 +126,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     console.log(`works ${await works(60 * slack)} s after the deployment`)
     await holdfast('export', 'kubeconfig', cluster)
     target = targetOf(cluster, join(computer, 'config'))
+    expect(await holdfast('get', 'machines', cluster, '-o', 'json')).not.toContain('differences')
     expect(await readyNodes()).toEqual(ids(bed.machines()))
     expect(
       masters()
@@ -173,6 +174,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
   soak('a drill works from outside the network', async () => {
     const { out, said } = await start(['drill', 'kill-master', cluster, '--leader', '-o', 'json'])
 
+    expect(out, said).toContain('verdict')
     const { verdict, fullStrengthMs } = JSON.parse(out) as DrillReport
     expect(hasHealed(verdict, fullStrengthMs), said).toBe(true)
     await works()
