@@ -21,17 +21,18 @@ const mirror = 'kubernetes.io/config.mirror'
  * @throws HoldfastError `drain-not-finished`, with what it was waiting for
  */
 export async function drainNode(
-  api: Pick<KubeApi, 'list' | 'tryGet' | 'patch' | 'create'>,
+  api: Pick<KubeApi, 'list' | 'patch' | 'create'>,
   name: string,
   options: { timeoutMs: number; progress: (detail: string) => void },
 ): Promise<void> {
-  const { items: nodes } = await api.list<Node>('/api/v1/nodes')
-  if (!nodes.some(({ metadata }) => metadata?.name === name)) return
-  if (!nodes.some((node) => node.metadata?.name !== name && takesPods(node))) return
-  await api.patch(`/api/v1/nodes/${name}`, { spec: { unschedulable: true } })
+  let isCordoned = false
+  const attempt = async () => {
+    isCordoned ||= await cordon(api, name)
+    return isCordoned ? evictAll(api, name) : undefined
+  }
   const deadline = performance.now() + options.timeoutMs
   for (;;) {
-    const waiting = await evictAll(api, name).catch((error: unknown) => {
+    const waiting = await attempt().catch((error: unknown) => {
       // For example, an apiserver that has just stopped.
       if (error instanceof KubeApiError) return error.message
       throw error
@@ -41,6 +42,15 @@ export async function drainNode(
     if (performance.now() > deadline) throw notFinished(name, waiting)
     await sleep(pollMs)
   }
+}
+
+/** Returns false if there is no such node, or no other one for its pods. */
+async function cordon(api: Pick<KubeApi, 'list' | 'patch'>, name: string): Promise<boolean> {
+  const { items: nodes } = await api.list<Node>('/api/v1/nodes')
+  if (!nodes.some(({ metadata }) => metadata?.name === name)) return false
+  if (!nodes.some((node) => node.metadata?.name !== name && takesPods(node))) return false
+  await api.patch(`/api/v1/nodes/${name}`, { spec: { unschedulable: true } })
+  return true
 }
 
 /** Returns what it is still waiting for. */
