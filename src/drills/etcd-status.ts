@@ -25,10 +25,10 @@ export interface EtcdStatus {
 /** Asks the given machines about both etcd clusters. A cluster without any answer is left out. */
 export type EtcdProbe = (machines: readonly Machine[]) => Promise<Partial<Record<EtcdName, EtcdStatus>>>
 
-const timeoutMs = 1000
-
 /** Asks each machine at its own address, so that a dead member hides no other. */
 export function etcdProbe(identity: EtcdIdentity): EtcdProbe {
+  // A tunnel first checks that its machine still answers.
+  const timeoutMs = identity.proxy ? 3000 : 1000
   const clients = new Map<string, EtcdClient>()
   const clientAt = (endpoint: string): EtcdClient => {
     const client = clients.get(endpoint) ?? etcdClient({ ...identity, endpoints: [endpoint], timeoutMs })
