@@ -1,6 +1,6 @@
 import type { Machine } from '../clouds/cloud.ts'
 import { ports } from '../constants.ts'
-import { type EtcdClient, type EtcdIdentity, etcdClient } from '../etcd/client.ts'
+import { type EtcdClient, type EtcdConnection, type EtcdIdentity, etcdClient } from '../etcd/client.ts'
 import type { EtcdName } from '../spec/types.ts'
 
 /** One member of an etcd cluster, as reported by itself and its peers. */
@@ -26,7 +26,7 @@ export interface EtcdStatus {
 export type EtcdProbe = (machines: readonly Machine[]) => Promise<Partial<Record<EtcdName, EtcdStatus>>>
 
 /** Asks each machine at its own address, so that a dead member hides no other. */
-export function etcdProbe(identity: EtcdIdentity): EtcdProbe {
+export function etcdProbe(identity: EtcdIdentity & Pick<EtcdConnection, 'proxy'>): EtcdProbe {
   // A tunnel first checks that its machine still answers.
   const timeoutMs = identity.proxy ? 3000 : 1000
   const clients = new Map<string, EtcdClient>()
