@@ -51,7 +51,7 @@ export async function killMaster(
     const title = `Kill the machine ${victim.machine.id}, ${options.which} of etcd main`
     const fault = { machine: victim.machine.id, atMs: nowMs(), title }
     await asStep(report, 'drill-kill', title, () => kill(context, victim, options, report))
-    const replaced = { machine: victim.machine.id, group: victim.machine.group, sinceMs: fault.atMs }
+    const replaced = { machine: victim.machine, sinceMs: fault.atMs }
     const healed = await asStep(report, 'drill-heal', 'Full strength again', (progress) =>
       waitForStrength(context, workload, fault, replaced, progress),
     )

@@ -16,13 +16,15 @@ export interface StrengthExpectation {
    * After a kill: the machine that died, and the time after which the successor's kubelet must have renewed its
    * lease.
    */
-  replaced?: { machine: string; group: string; sinceMs: number }
+  replaced?: { machine: Pick<Machine, 'id' | 'group' | 'bootedAt'>; sinceMs: number }
 }
 
 /** A member with at most this many missing log entries counts as caught up. */
 export const caughtUpLagEntries = 100
 /** kubelet renews its lease every 10 s. An older lease means that it has stopped. */
 const leaseStaleMs = 45_000
+/** A host tells the time of its boot in whole seconds. */
+const bootRoundingMs = 1_000
 const leases = 'kubelets'
 
 /** The number of voters that answered and are caught up. */
@@ -80,10 +82,12 @@ function machinesCondition(
 ): StrengthCondition {
   const alive = running(observation)
   const name = 'machines'
+  // A host keeps its name. Its clock is not ours, so only its own former boot tells whether it has restarted.
   const isNew = ({ id, bootedAt }: Machine): boolean =>
-    id !== replaced?.machine || Date.parse(bootedAt) > replaced.sinceMs
-  if (replaced && !alive.some((machine) => machine.group === replaced.group && isNew(machine))) {
-    return { name, missing: `group ${replaced.group} has no new machine yet` }
+    id !== replaced?.machine.id ||
+    Date.parse(bootedAt) > Date.parse(replaced.machine.bootedAt) + bootRoundingMs
+  if (replaced && !alive.some((machine) => machine.group === replaced.machine.group && isNew(machine))) {
+    return { name, missing: `group ${replaced.machine.group} has no new machine yet` }
   }
   return condition(name, alive.length < masters ? `${alive.length} of ${masters} masters run` : undefined)
 }
@@ -108,7 +112,7 @@ function leasesCondition(observation: Observation, { replaced }: StrengthExpecta
   if (!renewed) return { name: leases, missing: 'the API does not answer' }
   const late = running(observation).filter((machine) => {
     const renewedMs = renewed[machine.id] ?? 0
-    const successor = replaced && machine.group === replaced.group
+    const successor = replaced && machine.group === replaced.machine.group
     const since = successor
       ? Math.max(replaced.sinceMs, Date.parse(machine.bootedAt))
       : observation.atMs - leaseStaleMs

@@ -190,6 +190,7 @@ test('a drill restarts the host of the etcd leader, and nothing is lost', async 
   await restartHost(home, down)
   const { said } = await drill
 
+  expect(said).toContain('verdict')
   const report = JSON.parse(said.slice(said.indexOf('\n{'))) as DrillReport
   expect(hasHealed(report.verdict, report.fullStrengthMs), said).toBe(true)
   expect(report.verdict.longestGapMs).toBeLessThan(10_000)
@@ -237,8 +238,9 @@ test('a host leaves the cluster, and the others are upgraded', async () => {
   const [, second, third] = hosts
   if (!second || !third) throw new Error('no host')
   const target = { ...old, server: `https://${second.address}:6443` }
-  // Only etcd's former data stays.
-  const files = 'find /etc/kubernetes /var/lib/holdfast -type f ! -path "*/etcd-2*" 2>/dev/null || :'
+  // Only etcd's former data and its backups stay.
+  const files =
+    'find /etc/kubernetes /var/lib/holdfast -type f ! -path "*/etcd-2*" ! -path "*/etcd-backups/*" 2>/dev/null || :'
   const left = await hosts[0]?.host.run(['sh', '-c', files])
   expect(left?.stdout).toBe('')
   await makeOlder([second, third])
