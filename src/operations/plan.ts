@@ -10,8 +10,7 @@ import type { Declaration } from '../spec/types.ts'
 import { validateDeclaration } from '../spec/validate.ts'
 import { keys } from '../store/keys.ts'
 import { type Declared, readDeclared, refuseUnfinishedDeletion } from './declared.ts'
-import type { Operation } from './operation.ts'
-import { currentAgent } from './operation.ts'
+import { currentAgent, type Operation } from './operation.ts'
 
 /** The steps of a change, and problems that prevent it. */
 export interface Plan {
