@@ -5,6 +5,7 @@ import { type SshHost, sshHost } from '../../hosts/ssh.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { HostSpec } from '../../spec/types.ts'
 import { lookAtCluster, type SeenCluster } from './look.ts'
+import type { SilentHosts } from './silent-hosts.ts'
 
 export type SshSettings = Pick<HostSpec, 'user' | 'port' | 'identityFile' | 'jump'>
 
@@ -22,6 +23,8 @@ export interface Access {
 export interface AccessOptions {
   home: Pick<Home, 'dir'>
   acceptNewHostKeys?: boolean
+  /** Shared by all connections of one command. */
+  silent?: SilentHosts
 }
 
 export function openAccess(cluster: string, hosts: readonly HostSpec[], options: AccessOptions): Access {
@@ -41,6 +44,7 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
       folder: join(options.home.dir, 'ssh'),
       ...(options.acceptNewHostKeys ? { acceptNewHostKeys: true } : {}),
     })
+    if (options.silent) made.run = options.silent(JSON.stringify(target), made.run)
     open.set(name, made)
     return made
   }

@@ -20,6 +20,7 @@ import { administratorIn, limitedPair, throughAddress } from './kubeconfig.ts'
 import { kubectl, type SeenCluster } from './look.ts'
 import { openOwnEtcd } from './own-etcd.ts'
 import { planHosts } from './plan.ts'
+import { silentHosts } from './silent-hosts.ts'
 import { inTurn } from './turns.ts'
 import { unsupported, upgradePlan } from './upgrade.ts'
 import type { Work } from './work.ts'
@@ -42,7 +43,8 @@ interface Look {
 }
 
 /** Clusters on existing hosts, where kubeadm keeps the configuration. Holdfast never deletes these machines. */
-export function openHostsCloud(options: HostsCloudOptions): Cloud {
+export function openHostsCloud(given: HostsCloudOptions): Cloud {
+  const options = { ...given, silent: silentHosts() }
   const { home, declared, clusters, programs, assets, gateway } = options
   const hostsIn = async (cluster: string): Promise<readonly HostSpec[]> =>
     (await declared(cluster))?.cluster.spec.hosts ?? []

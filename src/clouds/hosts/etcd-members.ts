@@ -6,16 +6,18 @@ import { runningTools } from './etcd-tools.ts'
 const answerTimeoutMs = 60_000
 const defragmentTimeoutMs = 10 * 60_000
 
-/** Also works without a quorum. Each member is asked by this host. */
+/** Also works without a quorum. This host asks all members at once, because each silent one takes five seconds. */
 const statusScript = `${runningTools}
 members=$(etcdctl member list --consistency=s) || exit 1
 echo "$members" | sed 's/^/member, /'
-for url in $(echo "$members" | cut -d , -f 5); do
-  export ETCDCTL_ENDPOINTS=$url
-  etcdctl --command-timeout=5s endpoint status -w fields 2>/dev/null || continue
+ask() {
+  export ETCDCTL_ENDPOINTS=$1
+  etcdctl --command-timeout=5s endpoint status -w fields 2>/dev/null || return
   if etcdctl --command-timeout=5s endpoint health >/dev/null 2>&1; then echo serves; fi
-done
-true`
+}
+# Each answer is written in one piece.
+for url in $(echo "$members" | cut -d , -f 5); do ask "$url" | dd bs=4096 iflag=fullblock 2>/dev/null & done
+wait`
 
 /** A member with what is needed to talk to it. */
 export interface KnownMember extends MemberStatus {
