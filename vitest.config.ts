@@ -1,27 +1,38 @@
 import { defineConfig } from 'vitest/config'
 import { InOrder } from './test/e2e/support/in-order.ts'
 
-/** They start real processes or servers and wait for them: among the unit tests they would take a third of the time. */
-const ofProcesses = [
-  'test/assets/command.test.ts',
-  'test/assets/host-packages.test.ts',
+/** They run whole commands, or start processes and servers, but need no machines. */
+const integration = [
+  'test/{assets,cli,hosts,operations}/**/*.test.ts',
   'test/backups/bucket.test.ts',
-  'test/cli/start-script.test.ts',
   'test/clouds/aws/{cloud,permissions,stack,template-checks}.test.ts',
-  'test/clouds/local/client.test.ts',
-  'test/clouds/local-acting/{firewalld,network}.test.ts',
-  'test/drills/{kill-master,workload}.test.ts',
-  'test/etcd/client.test.ts',
-  'test/host-lock.test.ts',
+  'test/clouds/local/{api,backups,client,cloud,daemon}*.test.ts',
+  'test/clouds/local-acting/*.test.ts',
   'test/store/s3.test.ts',
 ]
 
+/** They measure short times, so nothing may run beside them. */
+const timed = [
+  'test/drills/{kill-master,workload}.test.ts',
+  'test/etcd/client.test.ts',
+  'test/host-lock.test.ts',
+]
+
+const sideBySide = {
+  globalSetup: 'test/temporary-folder.ts',
+  testTimeout: 120_000,
+  // Loading the sources again for each file would take more than half of the time.
+  isolate: false,
+}
+
 const oneAtATime = { fileParallelism: false, testTimeout: 600_000, hookTimeout: 900_000 }
 
-/** They need more than two cores, or a quarter of an hour. */
+/** They need more than two cores, a quarter of an hour, or a second version of Kubernetes. */
 const tooLarge = [
   'test/e2e/12-five-masters.test.ts',
+  'test/e2e/13-upgrade.test.ts',
   'test/e2e/14-recovery-killed.test.ts',
+  'test/e2e/etcd-forgotten-member.test.ts',
   'test/e2e/hosts-faults.test.ts',
 ]
 
@@ -43,18 +54,24 @@ export default defineConfig({
         test: {
           name: 'unit',
           include: ['test/**/*.test.ts'],
-          exclude: ['test/e2e/**', ...ofProcesses],
-          globalSetup: 'test/temporary-folder.ts',
-          testTimeout: 60_000,
-          // Loading the sources again for each file would take more than half of the time.
-          isolate: false,
+          exclude: ['test/e2e/**', ...integration, ...timed],
+          ...sideBySide,
+        },
+      },
+      {
+        test: {
+          name: 'integration',
+          include: integration,
+          ...sideBySide,
+          globalSetup: [sideBySide.globalSetup, 'test/aws/moto.ts'],
+          hookTimeout: 240_000,
         },
       },
       // Parts of it on a real kernel, each with machines of its own.
       {
         test: {
           name: 'e2e',
-          include: ['test/e2e/**/*.test.ts', ...ofProcesses],
+          include: ['test/e2e/**/*.test.ts', ...timed],
           exclude: ['test/e2e/[0-9]*', ...tooLarge],
           globalSetup: 'test/temporary-folder.ts',
           ...oneAtATime,
@@ -73,7 +90,10 @@ export default defineConfig({
       {
         test: {
           name: 'soak',
-          include: [...tooLarge, 'test/e2e/11-up-killed.test.ts', 'test/e2e/aws-cluster.test.ts'],
+          include: [
+            ...tooLarge,
+            'test/e2e/{04-kill-masters,08-wrong-volumes,11-up-killed,aws-cluster}.test.ts',
+          ],
           env: { HOLDFAST_E2E_SOAK: '1' },
           ...sharedCluster,
         },

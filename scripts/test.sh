@@ -27,6 +27,7 @@ printf 'Node %s\n' "$(node --version)"
 check lint biome check .
 check types tsc --noEmit
 tests unit
+tests integration
 if [ "${HOLDFAST_TEST_E2E:-1}" = 1 ]; then
   node scripts/install-for-tests.ts || exit 1
   tests e2e

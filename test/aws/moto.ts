@@ -111,3 +111,8 @@ const freePort = (host: string): Promise<number> =>
       server.close(() => resolve(typeof address === 'object' && address ? address.port : 0))
     })
   })
+
+/** Global setup for test files that run side by side: they must not install it at the same time. */
+export default function setup(): void {
+  if (!whyNoMoto()) motoPrograms()
+}

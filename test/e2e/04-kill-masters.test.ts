@@ -5,7 +5,7 @@ import { isNearStall, watchDisk } from './support/disk.ts'
 import { nothingLost, nothingStale, slack, votersOf } from './support/expectations.ts'
 import { holdfast } from './support/holdfast.ts'
 import { etcdIds, inside, inventory, machinesOf, masterOf } from './support/machines.ts'
-import { clusterName } from './support/place.ts'
+import { clusterName, isSoak } from './support/place.ts'
 import { deployProbe, servicesWork } from './support/probe.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
@@ -28,12 +28,19 @@ const windowMs = 2_000
  */
 const lateShare = ({ cpuBusy }: DrillReport): number => (cpuBusy > 0.9 ? 0.1 : 0.01)
 
-describe.each([
+/** The demo kills a follower and the leader, and both keep their volumes. The soak tries every combination. */
+const kills = [
   { which: 'follower', loses: false },
-  { which: 'leader', loses: false },
-  { which: 'follower', loses: true },
+  ...(isSoak
+    ? [
+        { which: 'leader', loses: false },
+        { which: 'follower', loses: true },
+      ]
+    : []),
   { which: 'leader', loses: true },
-] as const)('a master is killed: $which, its volumes lost: $loses', ({ which, loses }) => {
+]
+
+describe.each(kills)('a master is killed: $which, its volumes lost: $loses', ({ which, loses }) => {
   let report: DrillReport
   let seat: string
   const before = { machines: new Map<string, string>(), ids: {} as Record<string, Map<string, string>> }

@@ -5,7 +5,7 @@ import type { Stamp } from '../../src/quorum/records.ts'
 import { type Target, targetOf } from './support/client.ts'
 import { nothingLost, votersOf } from './support/expectations.ts'
 import { cloud, inside, inventory, masterOf, tryInside } from './support/machines.ts'
-import { clusterName } from './support/place.ts'
+import { clusterName, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { changeStamp, damageLog, imageOf, releaseLoop } from './support/volume-file.ts'
 import { defined, eventually, throughout } from './support/wait.ts'
@@ -49,7 +49,7 @@ async function mustBeRefused(machine: string, why: RegExp): Promise<void> {
   const found = await inside({ id: machine }, listing)
   expect(found).toContain('.wal')
   await throughout(
-    10_000,
+    isSoak ? 10_000 : 4_000,
     async () => {
       const pods = await inside({ id: machine }, 'ls /etc/kubernetes/manifests')
       // Nor an apiserver, which would have no etcd to speak to.
@@ -62,13 +62,17 @@ async function mustBeRefused(machine: string, why: RegExp): Promise<void> {
 }
 
 describe('a volume that is not this seat’s own is refused and left as it is', () => {
-  test('one of another cluster, and a clone; put right, the same member returns', async () => {
+  test('one of another cluster, one of another seat, and a clone; put right, the same member returns', async () => {
     const volume = await volumeOf('c')
     const writer = await startWriter(target)
 
     let machine = await bootWithout('c')
     const own = changeStamp(volume, (stamp): Stamp => ({ ...stamp, uuid: randomUUID() }))
     await mustBeRefused(machine, /etcd main: refuse: volume \S+ belongs to another cluster/)
+
+    machine = await bootWithout('c')
+    changeStamp(volume, () => ({ ...own, seat: 'a' }))
+    await mustBeRefused(machine, /etcd main: refuse: volume \S+ belongs to seat a/)
 
     machine = await bootWithout('c')
     changeStamp(volume, () => ({ ...own, volumeId: 'c-main-00000' }))
@@ -82,7 +86,7 @@ describe('a volume that is not this seat’s own is refused and left as it is', 
     nothingLost(await writer.stop(), 100)
   })
 
-  test('another seat’s, copied over its own; put right, the same member returns', async () => {
+  test.runIf(isSoak)('another seat’s, copied over its own; put right, the same member returns', async () => {
     const [mine, others] = [await volumeOf('c'), await volumeOf('a')]
     const machine = await bootWithout('c')
     releaseLoop(mine)

@@ -1,21 +1,17 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { missingAssets } from '../../src/assets/list.ts'
 import { componentVersions } from '../../src/assets/versions.ts'
 import { kubernetes } from '../../src/constants.ts'
 import { get, nodes, targetOf } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'
 import { holdfast, mustRun } from './support/holdfast.ts'
-import { clusterName, home } from './support/place.ts'
+import { clusterName } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { eventually } from './support/wait.ts'
 import { startWriter } from './support/writer.ts'
 
 const other = 'other-version'
 const [older, newer] = kubernetes.supportedVersions
-// Building it here would take as long as all the tests.
-const missing = await Promise.all(
-  [older, newer].map((kubernetesVersion) => missingAssets({ kubernetesVersion, cache: home().cache })),
-)
+const buildMs = 3_600_000
 
 const versionsIn = async (cluster: string) =>
   new Set((await nodes(targetOf(cluster))).map(({ status }) => status.nodeInfo.kubeletVersion))
@@ -29,10 +25,11 @@ const imageOf = async (path: string): Promise<string | undefined> => {
   return spec.template.spec.containers[0]?.image
 }
 
-describe.runIf(missing.every(({ names }) => names.length === 0))('beside the shared cluster', () => {
+describe('beside the shared cluster', () => {
   beforeAll(async () => {
+    await mustRun(['assets', 'fetch', '--kubernetes-version', older], buildMs)
     await sharedCluster()
-  })
+  }, buildMs)
   afterAll(async () => {
     await holdfast(['delete', 'cluster', other, '--yes'])
   })
