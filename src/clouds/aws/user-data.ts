@@ -79,7 +79,8 @@ AuthorizedKeysCommand /opt/holdfast/ssh-keys.sh %u
 AuthorizedKeysCommandUser nobody
 PermitRootLogin prohibit-password
 END
-systemctl try-reload-or-restart ssh.service || systemctl try-reload-or-restart sshd.service || :
+# systemd drops a reload while sshd is still starting, although it may have read its files already.
+systemctl restart ssh.service || systemctl restart sshd.service || :
 
 cat >/opt/holdfast/prepare.sh <<'END'
 set -eu
