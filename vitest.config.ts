@@ -36,6 +36,12 @@ const tooLarge = [
   'test/e2e/hosts-faults.test.ts',
 ]
 
+/** They have cases that only the soak runs. */
+const withSoakCases = [
+  'test/e2e/{04-kill-masters,05-processes-killed,08-wrong-volumes,11-up-killed}.test.ts',
+  'test/e2e/{assets-bundle,aws-cluster,aws-master}.test.ts',
+]
+
 const sharedCluster = {
   globalSetup: 'test/e2e/support/global-setup.ts',
   setupFiles: 'test/e2e/support/setup.ts',
@@ -90,10 +96,7 @@ export default defineConfig({
       {
         test: {
           name: 'soak',
-          include: [
-            ...tooLarge,
-            'test/e2e/{04-kill-masters,08-wrong-volumes,11-up-killed,aws-cluster}.test.ts',
-          ],
+          include: [...tooLarge, ...withSoakCases],
           env: { HOLDFAST_E2E_SOAK: '1' },
           ...sharedCluster,
         },

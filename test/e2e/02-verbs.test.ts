@@ -1,7 +1,18 @@
 import { chmodSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { isReady, type KubeList, type Node, nodes, targetOf } from './support/client.ts'
+import { sandboxImage } from '../../src/clouds/machine-services.ts'
+import {
+  ensure,
+  get,
+  isReady,
+  type KubeList,
+  type Node,
+  nodes,
+  type Pod,
+  type Target,
+  targetOf,
+} from './support/client.ts'
 import { askJson, holdfast, mustRun, startHoldfast } from './support/holdfast.ts'
 import { inside, machinesOf, masterOf, tryInside } from './support/machines.ts'
 import { base, clusterName } from './support/place.ts'
@@ -150,8 +161,22 @@ describe('create and update, with a network of one’s own', () => {
 
     await eventually('the node is ready', 60_000, async () => expect(await ready()).toEqual([true]))
     await mustBeWell(own, '2m')
+    await runsOrdinaryPods(target)
   })
 })
+
+/** A master without workers beside it has no taint. */
+async function runsOrdinaryPods(target: Target): Promise<void> {
+  const pods = '/api/v1/namespaces/default/pods'
+  const containers = [{ name: 'pause', image: sandboxImage, imagePullPolicy: 'Never' }]
+  await eventually('there is a service account', 10_000, async () => {
+    const pod = { apiVersion: 'v1', kind: 'Pod', metadata: { name: 'ordinary' }, spec: { containers } }
+    await ensure(target, pods, pod)
+  })
+  await eventually('the pod is ready', 30_000, async () =>
+    expect(isReady(await get<Pod>(target, `${pods}/ordinary`))).toBe(true),
+  )
+}
 
 const conflist = JSON.stringify({
   cniVersion: '1.0.0',

@@ -51,13 +51,13 @@ test('a master in another seat leads when asked to', async () => {
   expect(refused).toMatchObject({ code: 2, err: expect.stringContaining('Choose one of: a, b, c.') })
 })
 
-test('a disk of etcd is full: its member ends, `validate` says why, and it returns once there is space', async () => {
+test('a disk of etcd is full: `validate` names it, writes go on, and its member stays', async () => {
   const voters = await votersOf('main')
   const master = await follower()
   const disk = '/var/lib/holdfast/volumes/main'
   const writer = await startWriter(target)
 
-  // What stays free is too little for the next file of the log. A member allocates one when it starts.
+  // The member has to start again with too little space for another file of its log.
   await inside(
     master,
     `free=$(df --output=avail --block-size=1M ${disk} | tail -1)
@@ -66,7 +66,8 @@ test('a disk of etcd is full: its member ends, `validate` says why, and it retur
   try {
     await eventually('validate names the disk', 60_000, async () => {
       const { out } = await holdfast(['validate', 'cluster', clusterName])
-      expect(out).toContain(`etcd main: ${master.id} has only 5 MiB left on its disk`)
+      // df rounds up, and the member goes on writing.
+      expect(out).toMatch(new RegExp(`etcd main: ${master.id} has only [0-5] MiB left on its disk`))
     })
     const acknowledged = writer.acknowledged()
     await eventually('writes go on', 10_000, async () =>

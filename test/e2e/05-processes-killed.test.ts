@@ -7,7 +7,7 @@ import { get, type Target, targetOf } from './support/client.ts'
 import { nothingLost, slack, votersOf } from './support/expectations.ts'
 import { askJson, holdfast } from './support/holdfast.ts'
 import { cloud, follower, inside, inventory, leads, machinesOf, pidOf } from './support/machines.ts'
-import { clusterName } from './support/place.ts'
+import { clusterName, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually, throughout } from './support/wait.ts'
 import { startWriter } from './support/writer.ts'
@@ -158,42 +158,45 @@ test('the leading controllers are killed: others take over', async () => {
   await mustBeWell()
 })
 
-test('a member of etcd that serves nothing is started again, and serves as soon as the others are heard', async () => {
-  const master = await follower()
-  const voters = await votersOf('main')
-  const etcd = async (): Promise<string> => (await inside(master, "pgrep -f '^etcd .*:2379'")).trim()
-  const said = () => inside(master, 'journalctl --no-pager -q -b -u holdfast-agent')
-  const before = await etcd()
-  const writer = await startWriter(target)
+test.runIf(isSoak)(
+  'a member of etcd that serves nothing is started again, and serves as soon as the others are heard',
+  async () => {
+    const master = await follower()
+    const voters = await votersOf('main')
+    const etcd = async (): Promise<string> => (await inside(master, "pgrep -f '^etcd .*:2379'")).trim()
+    const said = () => inside(master, 'journalctl --no-pager -q -b -u holdfast-agent')
+    const before = await etcd()
+    const writer = await startWriter(target)
 
-  // Clients, and so its own agent, still reach it.
-  await inside(
-    master,
-    `nft -f - <<'END'
+    // Clients, and so its own agent, still reach it.
+    await inside(
+      master,
+      `nft -f - <<'END'
 table inet cut {
   chain in { type filter hook input priority -300; tcp dport 2380 drop; tcp sport 2380 drop; }
   chain out { type filter hook output priority -300; tcp dport 2380 drop; tcp sport 2380 drop; }
 }
 END`,
-  )
-  try {
-    await eventually('validate names it', 20_000, async () => {
-      const { out } = await holdfast(['validate', 'cluster', clusterName])
-      expect(out).toMatch(/etcd main.* answers, but serves no linearizable read/)
-    })
-    await eventually('it is ended', 60_000, async () => {
-      expect(await said()).toMatch(/etcd main: restart: the others have a quorum, but for 3\d s/)
-      expect(await etcd()).not.toContain(before)
-    })
-    await eventually('it runs again', 30_000, async () => expect(await etcd()).toMatch(/^\d+$/))
-  } finally {
-    await inside(master, 'nft delete table inet cut')
-  }
+    )
+    try {
+      await eventually('validate names it', 20_000, async () => {
+        const { out } = await holdfast(['validate', 'cluster', clusterName])
+        expect(out).toMatch(/etcd main.* answers, but serves no linearizable read/)
+      })
+      await eventually('it is ended', 60_000, async () => {
+        expect(await said()).toMatch(/etcd main: restart: the others have a quorum, but for 3\d s/)
+        expect(await etcd()).not.toContain(before)
+      })
+      await eventually('it runs again', 30_000, async () => expect(await etcd()).toMatch(/^\d+$/))
+    } finally {
+      await inside(master, 'nft delete table inet cut')
+    }
 
-  await mustBeWell()
-  expect(await votersOf('main')).toEqual(voters)
-  nothingLost(await writer.stop(), 100)
-})
+    await mustBeWell()
+    expect(await votersOf('main')).toEqual(voters)
+    nothingLost(await writer.stop(), 100)
+  },
+)
 
 /** A connection through the endpoint, and the master that it ends at: each apiserver's certificate names its address. */
 async function keptConnection(): Promise<{ kept: TLSSocket; master: Machine }> {

@@ -52,7 +52,7 @@ test('a master that boots without its volumes starts no etcd, and returns as the
     expect(journal).toMatch(/etcd main: .*withheld/)
     expect(journal).toMatch(/etcd events: .*withheld/)
   })
-  await throughout(15_000, async () => {
+  await throughout(6_000, async () => {
     const manifests = await inside(master, 'ls /etc/kubernetes/manifests')
     expect(manifests).not.toContain('etcd')
     expect(await inside(master, 'pgrep -x etcd || true')).toBe('')

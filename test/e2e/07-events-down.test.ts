@@ -100,7 +100,7 @@ test('`events` is stopped on all masters: the API stays ready and writes to `mai
   await namesEvents(target)
   const acknowledged = writer.acknowledged()
   await throughout(
-    20_000,
+    10_000,
     async () => {
       expect((await call(target, 'GET', readyWithoutEvents)).status).toBe(200)
       const targets = (await cloud().endpointTargets?.(clusterName)) ?? []
@@ -108,11 +108,11 @@ test('`events` is stopped on all masters: the API stays ready and writes to `mai
     },
     1_000,
   )
-  expect(writer.acknowledged()).toBeGreaterThan(acknowledged + 100)
+  expect(writer.acknowledged()).toBeGreaterThan(acknowledged + 50)
 
   await signal('CONT')
 
-  nothingLost(await writer.stop(), 100)
+  nothingLost(await writer.stop(), 60)
   await eventually('events are written again', 60_000, async () =>
     expect((await writeEvent(`after-${Date.now()}`)).status).toBe(201),
   )

@@ -3,8 +3,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { linksOf, loopsOf, processesOf } from '../../scripts/leftovers.ts'
-import { sandboxImage } from '../../src/clouds/machine-services.ts'
-import { ensure, get, isReady, nodes, type Pod, type Target, targetOf } from './support/client.ts'
+import { isReady, nodes, targetOf } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'
 import { mustRun, startHoldfast } from './support/holdfast.ts'
 import { cloud, inside, inventory } from './support/machines.ts'
@@ -200,7 +199,7 @@ async function stoppedUp(at: string) {
   throw new Error('The state store is always locked')
 }
 
-test.each(['Create network', ...(isSoak ? [waitsForChecks] : [])])(
+test.runIf(isSoak).each(['Create network', waitsForChecks])(
   'a second up at the same time waits, naming the first one’s process: %s',
   async (at) => {
     const first = await stoppedUp(at)
@@ -216,23 +215,9 @@ test.each(['Create network', ...(isSoak ? [waitsForChecks] : [])])(
     expect((await first.done).code).toBe(0)
     expect((await second.done).code).toBe(0)
     await mustBeWhole(0)
-    await runsOrdinaryPods(targetOf(smallName))
     await deleteSmall()
   },
 )
-
-/** A master without workers beside it has no taint. */
-async function runsOrdinaryPods(target: Target): Promise<void> {
-  const pods = '/api/v1/namespaces/default/pods'
-  const containers = [{ name: 'pause', image: sandboxImage, imagePullPolicy: 'Never' }]
-  await eventually('there is a service account', 10_000, async () => {
-    const pod = { apiVersion: 'v1', kind: 'Pod', metadata: { name: 'ordinary' }, spec: { containers } }
-    await ensure(target, pods, pod)
-  })
-  await eventually('the pod is ready', 30_000, async () =>
-    expect(isReady(await get<Pod>(target, `${pods}/ordinary`))).toBe(true),
-  )
-}
 
 test('a deletion does not wait for an up that waits until its cluster works, which then ends', async () => {
   const up = await stoppedUp(waitsForChecks)

@@ -23,6 +23,7 @@ import { type Bed, startBed, storePlace } from '../aws/bed.ts'
 import { whyNoMoto } from '../aws/moto.ts'
 import { testCli } from '../cli/support.ts'
 import { hostConformance } from '../conformance/host.ts'
+import { isSoak } from './support/place.ts'
 import { eventually } from './support/wait.ts'
 
 const cluster = 'cloudy.example.com'
@@ -247,7 +248,7 @@ describe.skipIf(why)(`a master on AWS${why ? ` (${why})` : ''}`, () => {
     await api.get('/api/v1/namespaces/default/configmaps/before')
   })
 
-  test('after it was deleted, its backups bring it back', async () => {
+  test.runIf(isSoak)('after it was deleted, its backups bring it back', async () => {
     await bed.call('autoscaling', 'DeleteAutoScalingGroup', {
       AutoScalingGroupName: 'master-a',
       ForceDelete: 'true',

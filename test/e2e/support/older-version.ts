@@ -19,6 +19,8 @@ for name in kube-apiserver kube-controller-manager kube-scheduler; do
   older "$@" <$name.yaml >/root/next.yaml
   mv /root/next.yaml $name.yaml
 done
+# It would wait half a minute for its watches.
+pkill -KILL -x kube-apiserver || :
 installed=$(readlink /usr/bin/kubelet)
 older "$@" <"$installed" >/root/kubelet
 chmod 755 /root/kubelet
