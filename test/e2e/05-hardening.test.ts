@@ -8,7 +8,7 @@ import { kubectl, mustKubectl } from './support/kubectl.ts'
 import { etcdctl, inside, inventory, machinesOf } from './support/machines.ts'
 import { clusterName, project } from './support/place.ts'
 import { sharedCluster } from './support/state.ts'
-import { defined } from './support/wait.ts'
+import { defined, eventually } from './support/wait.ts'
 
 beforeAll(async () => {
   await sharedCluster()
@@ -16,15 +16,18 @@ beforeAll(async () => {
 
 test('every item of the CIS benchmark holds or has a reason, and the page shows them', async () => {
   const { machines } = await inventory()
-  const evidence = await collectEvidence({
-    machines: machines.map(({ id }) => id),
-    run: (id, script) => inside({ id }, script),
-    kubectl: (...words) => mustKubectl(words),
+  // A controller that lost its lease in an earlier test ends, and kubelet waits before it starts it again.
+  const table = await eventually('all items hold', 90_000, async () => {
+    const evidence = await collectEvidence({
+      machines: machines.map(({ id }) => id),
+      run: (id, script) => inside({ id }, script),
+      kubectl: (...words) => mustKubectl(words),
+    })
+    const { problems, table } = judge(evidence)
+    expect(problems).toEqual([])
+    return table
   })
 
-  const { problems, table } = judge(evidence)
-
-  expect(problems).toEqual([])
   const page = readFileSync(join(project, 'docs/security.md'), 'utf8')
   expect(page, 'run scripts/cis-benchmark.ts').toBe(withTable(page, table))
 })
