@@ -165,7 +165,7 @@ describe('create and update, with a network of one’s own', () => {
   })
 })
 
-/** A master without workers beside it has no taint. */
+/** In a cluster without workers, masters have no taint. */
 async function runsOrdinaryPods(target: Target): Promise<void> {
   const pods = '/api/v1/namespaces/default/pods'
   const containers = [{ name: 'pause', image: sandboxImage, imagePullPolicy: 'Never' }]
