@@ -15,7 +15,7 @@ const integration = [
 const timed = [
   'test/drills/{kill-master,workload}.test.ts',
   'test/etcd/client.test.ts',
-  'test/host-lock.test.ts',
+  'test/system/host-lock.test.ts',
 ]
 
 const sideBySide = {

@@ -7,11 +7,11 @@ import { initPid, killMachine, removeMachine, startMachine } from '../src/clouds
 import { deleteNetwork, ensureNetwork } from '../src/clouds/local/network.ts'
 import { localPaths, removeClusterFolder, writeRecord } from '../src/clouds/local/records.ts'
 import type { LocalCluster, LocalMachine } from '../src/clouds/local/types.ts'
-import { kubernetes } from '../src/constants.ts'
-import { silent } from '../src/events.ts'
-import { type Home, resolveHome } from '../src/home.ts'
+import { kubernetes } from '../src/common/constants.ts'
+import { silent } from '../src/common/events.ts'
 import type { Host } from '../src/hosts/host.ts'
 import { nspawnHost } from '../src/hosts/nspawn.ts'
+import { type Home, resolveHome } from '../src/system/home.ts'
 
 export interface KubeadmMachine extends LocalMachine {
   host: Host

@@ -4,11 +4,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Backup } from '../src/backups/backup.ts'
 import { openLocalCloud } from '../src/clouds/local/cloud.ts'
 import type { MemberStatus } from '../src/clouds/own-etcd.ts'
-import { readKubeconfig } from '../src/drills/kubeconfig.ts'
+import { apiTarget } from '../src/drills/api-client.ts'
 import { loseVolumes } from '../src/drills/lose-volumes.ts'
 import { readBack } from '../src/drills/readback.ts'
 import { acknowledged, startWorkload, type Workload } from '../src/drills/workload.ts'
-import { resolveHome } from '../src/home.ts'
+import { resolveHome } from '../src/system/home.ts'
 import type { Bench, Measurement } from './measurement.ts'
 import { processorSeconds } from './processor.ts'
 
@@ -143,7 +143,7 @@ async function loseTwoMasters(bench: Bench): Promise<void> {
 
 async function countLost(bench: Bench, workload: Workload): Promise<number> {
   const { namespace, records } = await workload.stop()
-  const target = await readKubeconfig({ path: join(bench.folder, 'kubeconfig') }, `holdfast-${bench.cluster}`)
+  const target = await apiTarget({ path: join(bench.folder, 'kubeconfig') }, `holdfast-${bench.cluster}`)
   const [read] = await readBack(
     target,
     [{ name: 'endpoint', address: target.host, port: target.port }],

@@ -5,7 +5,7 @@ import { build } from 'esbuild'
 import packageJson from '../package.json' with { type: 'json' }
 import { bundleAgent } from '../src/assets/agent-bundle.ts'
 import { sha256OfFile } from '../src/assets/manifest.ts'
-import { resolveHome } from '../src/home.ts'
+import { resolveHome } from '../src/system/home.ts'
 
 /**
  * Makes the package for CDK apps in `dist/cdk`, or in the folder that is named: one file of JavaScript with its types,

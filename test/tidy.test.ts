@@ -60,7 +60,7 @@ describe('the core is pure', () => {
   })
 
   test('quorum and plan import only what is pure too', () => {
-    const pure = /^src\/(quorum|plan|spec)\/|^src\/(errors|constants)\.ts$|^src\/clouds\/cloud\.ts$/
+    const pure = /^src\/(quorum|plan|spec)\/|^src\/common\/(errors|constants)\.ts$|^src\/clouds\/cloud\.ts$/
     expect(those(below('quorum', 'plan'), ({ imports }) => imports.some((path) => !pure.test(path)))).toEqual(
       [],
     )
@@ -105,6 +105,18 @@ describe('who may do what', () => {
     expect(those(others, ({ text }) => asks.test(withoutComments(text)))).toEqual([])
   })
 
+  test('HTTP requests go through one client', () => {
+    // The probe runs on machines without our files. The local cloud's socket has its own time limits.
+    const allowed = [
+      'src/system/http.ts',
+      'src/operations/component-probe.ts',
+      'src/clouds/local/api-wire.ts',
+    ]
+    const sends =
+      /import \{[^}]*\b(request|get)\b[^}]*\} from 'node:https?'|\bhttps?\.(request|get)\(|(?<![\w. ]) *fetch\(/
+    expect(those(files, ({ text }) => sends.test(withoutComments(text))).sort()).toEqual(allowed.sort())
+  })
+
   test('the agent knows no cloud: each has an entry point that passes its own side in', () => {
     const allowed = /^src\/clouds\/(cloud|surroundings)\.ts$/
     expect(
@@ -124,9 +136,7 @@ describe('nothing goes in circles', () => {
   test('no folders import each other; a folder and those in it count as one, except that clouds are separate', () => {
     const folderOf = (path: string): string => {
       const [, folder = '', cloud = ''] = path.split('/')
-      return folder === 'clouds' && !cloud.endsWith('.ts')
-        ? `clouds/${cloud}`
-        : folder.replace(/.*\.ts$/, 'src')
+      return folder === 'clouds' && !cloud.endsWith('.ts') ? `clouds/${cloud}` : folder
     }
     const imports = new Map<string, string[]>()
     for (const { path, imports: wanted } of files) {
@@ -176,25 +186,28 @@ describe('size and dead code', () => {
     for (const entry of entries) visit(entry)
     // What only scripts and the bench use is used too.
     for (const folder of ['scripts', 'bench']) {
-      for (const { imports } of tryFilesBelow(folder)) imports.forEach(visit)
+      for (const { imports } of filesBelow(folder)) imports.forEach(visit)
     }
     expect(those(files, ({ path }) => !reached.has(path))).toEqual([])
   })
 
-  test('every exported name is used somewhere', () => {
-    const all = [...files, ...filesBelow('test'), ...tryFilesBelow('scripts'), ...tryFilesBelow('bench')]
-    const uses = new Map<string, number>()
-    for (const { text } of all) {
-      for (const word of withoutComments(text).match(/[A-Za-z_$][\w$]*/g) ?? [])
-        uses.set(word, (uses.get(word) ?? 0) + 1)
-    }
-    const unused = files.flatMap(({ path, text }) =>
-      [...text.matchAll(/^export (?:async )?(?:const|function|class|interface|type) ([A-Za-z_$][\w$]*)/gm)]
-        .map((match) => match[1] ?? '')
-        .filter((name) => (uses.get(name) ?? 0) < 2)
-        .map((name) => `${path}: ${name}`),
+  test('every export is used; a use in a test does not count', () => {
+    const uses = countWords([...files, ...filesBelow('scripts'), ...filesBelow('bench')])
+    const unused = exported(/const|function|class|interface|type/).filter(
+      ({ name }) => (uses.get(name) ?? 0) < 2,
     )
-    expect(unused).toEqual([])
+    // Users of the package import this one.
+    expect(unused).toEqual([{ path: 'src/clouds/aws/cdk.ts', name: 'HoldfastCluster' }])
+  })
+
+  test('a value that only its own file uses is not exported', () => {
+    const all = [...files, ...['test', 'scripts', 'bench'].flatMap(filesBelow)]
+    const imported = new Set(all.flatMap(importedNames))
+    expect(exported(/const|function|class/).filter(({ name }) => !imported.has(name))).toEqual([])
+  })
+
+  test('every file is in a folder', () => {
+    expect(those(files, ({ path }) => dirname(path) === 'src')).toEqual([])
   })
 })
 
@@ -208,10 +221,30 @@ test('Node comes from the lock file, with its checksum, and no package runs a sc
   expect(read('holdfast')).toMatch(/npm ci --ignore-scripts/)
 })
 
-function tryFilesBelow(folder: string): SourceFile[] {
-  try {
-    return filesBelow(folder)
-  } catch {
-    return []
+/** The top-level exports of `src` with one of these keywords. */
+function exported(keyword: RegExp): { path: string; name: string }[] {
+  const declaration = new RegExp(`^export (?:async )?(?:${keyword.source})\\*? ([\\w$]+)`, 'gm')
+  return files.flatMap(({ path, text }) =>
+    [...text.matchAll(declaration)].map(([, name = '']) => ({ path, name })),
+  )
+}
+
+function wordsOf(text: string): string[] {
+  return text.match(/[A-Za-z_$][\w$]*/g) ?? []
+}
+
+function countWords(some: readonly SourceFile[]): Map<string, number> {
+  const counts = new Map<string, number>()
+  // Lines that are comments. A search for `/*` would also find globs in strings.
+  for (const { text } of some) {
+    for (const word of wordsOf(text.replaceAll(/^\s*(\/\/|\/?\*).*$/gm, '')))
+      counts.set(word, (counts.get(word) ?? 0) + 1)
   }
+  return counts
+}
+
+/** Every word of a file that it does not export itself. */
+function importedNames({ text }: SourceFile): string[] {
+  const own = new Set([...text.matchAll(/^export (?:async )?\w+\*? ([\w$]+)/gm)].map(([, name]) => name))
+  return wordsOf(text).filter((word) => !own.has(word))
 }

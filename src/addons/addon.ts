@@ -1,4 +1,4 @@
-import type { Duty } from '../agent/tend.ts'
+import type { Duty } from '../agent/controller.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import type { AddonName, ClusterSpec } from '../spec/types.ts'
 

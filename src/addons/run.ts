@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { parse } from 'yaml'
 import type { AgentContext } from '../agent/context.ts'
-import { type Duty, forEach } from '../agent/tend.ts'
-import { parseYaml } from '../agent/yaml.ts'
+import { type Duty, forEach } from '../agent/controller.ts'
+import { messageOf } from '../common/errors.ts'
 import type { KubeApi } from '../controlplane/api.ts'
-import { messageOf } from '../errors.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { keys } from '../store/keys.ts'
 import type { Addon } from './addon.ts'
@@ -67,5 +67,5 @@ export async function runAddons(
 /** Read the declaration again, because add-ons may have been enabled or disabled since the agent started. */
 async function declared({ store, identity, cluster }: AgentContext): Promise<ClusterSpec> {
   const stored = await store.get(keys.clusterSpec(identity.cluster))
-  return stored ? (parseYaml(stored.value) as ClusterSpec) : cluster
+  return stored ? (parse(stored.value) as ClusterSpec) : cluster
 }

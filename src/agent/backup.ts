@@ -2,15 +2,15 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Backup, backupId } from '../backups/backup.ts'
 import type { Surroundings } from '../clouds/surroundings.ts'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import type { EtcdClient, EtcdStatus } from '../etcd/client.ts'
 import type { Genesis } from '../quorum/records.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { keys } from '../store/keys.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
-import { tryRestoring } from './etcd-alone.ts'
 import { seatClients } from './etcd-space.ts'
+import { tryRestoring } from './etcd-standalone.ts'
 
 export interface BackupQuestion {
   etcd: EtcdName

@@ -7,7 +7,7 @@ import { kubeadm, kubeadmConfig } from './kubernetes.ts'
  * several zones, the second copy waits for a node in another zone, because in a new cluster the first zone's nodes
  * are often the only ones for a moment. One copy is enough to count as available.
  */
-export const zoneSpread = (zones: number) => ({
+const zoneSpread = (zones: number) => ({
   maxSkew: 1,
   topologyKey: 'topology.kubernetes.io/zone',
   ...(zones > 1
@@ -56,7 +56,7 @@ export async function applyCoreDns(api: KubeApi, zones: number): Promise<void> {
 }
 
 /** kubeadm separates its documents with `---`, prints the first one on the same line, and puts remarks before it. */
-export const manifestsIn = (printed: string): Workload[] =>
+const manifestsIn = (printed: string): Workload[] =>
   printed
     .split(/^---/m)
     .filter((text) => /^\s*apiVersion:/.test(text))

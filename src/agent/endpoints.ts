@@ -1,5 +1,5 @@
 import type { Machine } from '../clouds/cloud.ts'
-import { ports } from '../constants.ts'
+import { ports } from '../common/constants.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import { type EtcdClient, etcdClient } from '../etcd/client.ts'
 import { readEtcdClientPki } from './etcd-pki.ts'

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import { EtcdError } from '../etcd/errors.ts'
 import { podName } from '../etcd/static-pod.ts'
 import { decideMember } from '../quorum/member.ts'

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import { memberHostName } from '../etcd/names.ts'
 import {
   type CertificatePair,

@@ -42,7 +42,7 @@ export async function startFounding(member: MemberFlags): Promise<void> {
 }
 
 /** @throws HostCommandError when it does not end: two processes must never share a data folder. */
-export async function stopFounding(etcd: EtcdName): Promise<void> {
+async function stopFounding(etcd: EtcdName): Promise<void> {
   if ((await readIfThere(unitFile(etcd))) === undefined) return
   await command('systemctl', ['stop', foundingUnit(etcd)], { timeoutMs: 30_000 })
 }

@@ -1,3 +1,4 @@
+import { parse } from 'yaml'
 import { clusterId, memberId } from '../etcd/ids.ts'
 import { peerUrl } from '../etcd/names.ts'
 import { whyNothingIsWritten } from '../quorum/founding.ts'
@@ -7,7 +8,6 @@ import { keys } from '../store/keys.ts'
 import type { StoreLock } from '../store/lock.ts'
 import { changeSeat, readSeats } from './claim.ts'
 import type { AgentContext } from './context.ts'
-import { parseYaml } from './yaml.ts'
 
 /** One etcd member of one seat, as observing and acting need it. */
 export interface EtcdSeat {
@@ -56,7 +56,7 @@ export const seatOfPeerUrl = (url: string): string => new URL(url).hostname.spli
 export async function declaredSeats(context: AgentContext): Promise<string[]> {
   const prefix = keys.groups(context.identity.cluster)
   return (await context.store.entries(prefix))
-    .map(({ value }) => parseYaml(value) as InstanceGroupSpec)
+    .map(({ value }) => parse(value) as InstanceGroupSpec)
     .filter(({ spec }) => spec.role === 'master' && spec.size > 0)
     .flatMap(({ spec }) => spec.seat ?? [])
     .sort()

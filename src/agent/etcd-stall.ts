@@ -1,9 +1,8 @@
-import { get } from 'node:http'
-import { text } from 'node:stream/consumers'
-import { ports } from '../constants.ts'
+import { ports } from '../common/constants.ts'
 import type { MemberObservation } from '../quorum/member.ts'
 import { lookAtStall, type Progress, restarted, type Stall } from '../quorum/stall.ts'
 import type { EtcdName } from '../spec/types.ts'
+import { readText, sendRequest } from '../system/http.ts'
 
 const answerTimeoutMs = 1_000
 
@@ -38,20 +37,13 @@ export function watchStall(
 
 /** Reads the member's own metrics, which it serves as soon as its data is loaded. */
 export async function progressOf(etcd: EtcdName): Promise<Progress | undefined> {
-  const url = `http://127.0.0.1:${ports.etcd[etcd].metrics}/metrics`
+  const url = new URL(`http://127.0.0.1:${ports.etcd[etcd].metrics}/metrics`)
   try {
-    return parseProgress(await ask(url))
+    const response = await sendRequest(url, { signal: AbortSignal.timeout(answerTimeoutMs) })
+    return parseProgress(await readText(response))
   } catch {
     return undefined
   }
-}
-
-function ask(url: string): Promise<string> {
-  return new Promise((resolve, reject) => {
-    get(url, { signal: AbortSignal.timeout(answerTimeoutMs) }, (answer) => {
-      text(answer).then(resolve, reject)
-    }).on('error', reject)
-  })
 }
 
 /** Source: go.etcd.io/etcd server/etcdserver, server/etcdserver/api/rafthttp, server/storage/backend. */

@@ -1,4 +1,5 @@
 import { access } from 'node:fs/promises'
+import { parse } from 'yaml'
 import type { Identity } from '../clouds/surroundings.ts'
 import type { MasterFacts } from '../controlplane/kubeadm-config.ts'
 import { controlPlaneTaint } from '../controlplane/master-taint.ts'
@@ -6,7 +7,6 @@ import type { ClusterSpec, InstanceGroupSpec } from '../spec/types.ts'
 import { keys } from '../store/keys.ts'
 import type { AgentContext } from './context.ts'
 import { groupLabel } from './node-watch.ts'
-import { parseYaml } from './yaml.ts'
 
 /**
  * systemd-resolved's real name servers. With it, /etc/resolv.conf points to itself, and CoreDNS would ask CoreDNS.
@@ -69,6 +69,6 @@ export async function declaredWorkers({ store, identity }: AgentContext): Promis
   const groups = await store.recallAll(keys.groups(identity.cluster))
   return groups
     .flatMap(({ stored, rolledBack }) => (stored && !rolledBack ? [stored.value] : []))
-    .map((text) => (parseYaml(text) as InstanceGroupSpec).spec)
+    .map((text) => (parse(text) as InstanceGroupSpec).spec)
     .reduce((sum, { role, size }) => sum + (role === 'node' ? size : 0), 0)
 }

@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import { command } from './command.ts'
 import { type AgentContext, folders } from './context.ts'
 import { readIfThere, writeDurably } from './files.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Backup, backupEveryMs } from '../backups/backup.ts'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 import { command } from './command.ts'
 import type { AgentContext } from './context.ts'

@@ -1,9 +1,9 @@
 import { rm } from 'node:fs/promises'
-import { dirname, isAbsolute, join } from 'node:path'
-import { renewMark } from '../constants.ts'
+import { join } from 'node:path'
+import { renewMark } from '../common/constants.ts'
 import { certificateInfo, isIssuedBy, verifyPair } from '../pki/certificates.ts'
+import { parseKubeconfig, pemsOf } from '../pki/kubeconfig.ts'
 import { readIfThere } from './files.ts'
-import { parseYaml } from './yaml.ts'
 
 /** kubeadm's certificates on a master, and their issuers. */
 const certificates = [
@@ -91,33 +91,12 @@ export async function expiryOfKubeconfig(path: string): Promise<string> {
   return certificateInfo(certPem).notAfter.toISOString()
 }
 
-interface Kubeconfig {
-  'current-context'?: string
-  users?: {
-    user?: {
-      'client-certificate-data'?: string
-      'client-key-data'?: string
-      'client-certificate'?: string
-      'client-key'?: string
-    }
-  }[]
-}
-
 /** Certificate and key of a kubeconfig's user; undefined if the file is incomplete. */
 async function credentials(path: string, text: string): Promise<(string | undefined)[]> {
-  let parsed: Kubeconfig | undefined
   try {
-    parsed = parseYaml(text) as Kubeconfig | undefined
+    const { cert, key } = await pemsOf(parseKubeconfig(text, path))
+    return [cert, key]
   } catch {
     return []
   }
-  const user = parsed?.['current-context'] ? parsed.users?.[0]?.user : undefined
-  const read = async (data: string | undefined, file: string | undefined): Promise<string | undefined> => {
-    if (data) return Buffer.from(data, 'base64').toString('utf8')
-    return file && readIfThere(isAbsolute(file) ? file : join(dirname(path), file))
-  }
-  return Promise.all([
-    read(user?.['client-certificate-data'], user?.['client-certificate']),
-    read(user?.['client-key-data'], user?.['client-key']),
-  ])
 }

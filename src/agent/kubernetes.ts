@@ -2,7 +2,8 @@ import { chmod, mkdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseDocument } from 'yaml'
-import { ports } from '../constants.ts'
+import { ports } from '../common/constants.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
 import { apiserverFolder, auditFolder, renderApiserverFiles } from '../controlplane/apiserver-files.ts'
 import {
   controlPlanePatches,
@@ -10,7 +11,6 @@ import {
   type MasterFacts,
   renderInitConfiguration,
 } from '../controlplane/kubeadm-config.ts'
-import { HoldfastError, messageOf } from '../errors.ts'
 import type { SecretsKeys } from '../pki/secrets-keys.ts'
 import { controllers } from '../quorum/components.ts'
 import type { ClusterSpec } from '../spec/types.ts'

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import type { AgentContext } from './context.ts'
 import { stopForGood } from './stopped.ts'
 

@@ -1,9 +1,11 @@
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { parse } from 'yaml'
 import type { Surroundings } from '../clouds/surroundings.ts'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { keys } from '../store/keys.ts'
+import { cachingStore } from './caching-store.ts'
 import { answerCertificates } from './certificate-process.ts'
 import { type AgentContext, type Extras, folders } from './context.ts'
 import { asCreated } from './facts.ts'
@@ -13,10 +15,8 @@ import { runMaster } from './master.ts'
 import { routeServices } from './pod-network.ts'
 import { provenMachines } from './proven-machines.ts'
 import { rememberingStore } from './remembering-store.ts'
-import { restingStore } from './resting-store.ts'
 import { keepStopped } from './stopped.ts'
 import { runWorker } from './worker.ts'
-import { parseYaml } from './yaml.ts'
 
 /** The agent is the only process below the command line that prints. Its output goes to the journal. */
 const print = (line: string): void => void process.stdout.write(`${line}\n`)
@@ -38,12 +38,12 @@ async function start(open: () => Promise<Surroundings>, extras: Extras): Promise
   print(
     `agent of ${identity.machineId} (${identity.role} of ${identity.cluster}, ${identity.zone}, ${identity.address})`,
   )
-  const resting = restingStore(surroundings.store(), surroundings.restMs ?? 0)
+  const resting = cachingStore(surroundings.store(), surroundings.restMs ?? 0)
   const store = rememberingStore(resting, folders.state)
   let cluster: ClusterSpec | undefined
   while (!cluster) {
     const { stored } = await store.recall(keys.clusterSpec(identity.cluster))
-    if (stored) cluster = asCreated(parseYaml(stored.value) as ClusterSpec, identity)
+    if (stored) cluster = asCreated(parse(stored.value) as ClusterSpec, identity)
     else {
       say('cluster', 'the state store does not answer, or has no such cluster')
       resting.wake()

@@ -13,10 +13,10 @@ import {
 import { removePolicies, renderPolicies } from '../network/policies/table.ts'
 import { command } from './command.ts'
 import type { AgentContext } from './context.ts'
+import { nudged } from './controller.ts'
 import type { Node } from './node-watch.ts'
 import { type Objects, watchObjects } from './object-watch.ts'
 import { watchSandboxes } from './sandbox-addresses.ts'
-import { nudged } from './tend.ts'
 
 /** Other programs may change the rules, so they are written again from time to time. */
 const renewEveryMs = 30_000

@@ -1,3 +1,4 @@
+import type { Machine } from '../clouds/cloud.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import type { NodeNetwork } from '../network/pod-network.ts'
 import { type Objects, watchObjects } from './object-watch.ts'
@@ -52,4 +53,20 @@ export function networkOf(node: Node): NodeNetwork {
     address: internal?.address ?? '',
     podCidr: node.spec?.podCIDR ?? '',
   }
+}
+
+/**
+ * Finds nodes whose machines the cloud no longer lists. These machines are dead, and their names are never used
+ * again. Machines that are booting, hanging or could not be stopped are still listed. Nodes without our label were
+ * added by someone else, who has to delete them.
+ * @param machines must be read after `nodes`: a machine is listed before it becomes a node.
+ */
+export const deadNodes = (
+  nodes: ReadonlyMap<string, Node>,
+  machines: readonly Pick<Machine, 'id'>[],
+): string[] => {
+  const listed = new Set(machines.map(({ id }) => id))
+  return [...nodes].flatMap(([name, { metadata }]) =>
+    listed.has(name) || !metadata?.labels?.[groupLabel] ? [] : [name],
+  )
 }

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../common/errors.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
-import { messageOf } from '../errors.ts'
 
 /** Objects by name, or `namespace/name`. */
 export type Objects<T> = ReadonlyMap<string, T>

@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises'
 import type { KubeApi } from '../controlplane/api.ts'
-import { fromKubeconfig } from '../controlplane/api-kubeconfig.ts'
+import { fromKubeconfig } from '../controlplane/api.ts'
 import type { AgentContext } from './context.ts'
 import { enforceNetworkPolicies } from './network-policies.ts'
 import { type Node, watchNodes } from './node-watch.ts'

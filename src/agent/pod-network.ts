@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import { cniConfigFile, masqueradeRule, renderCniConfig, renderMasquerade } from '../network/cni.ts'
 import {
   type Kernel,

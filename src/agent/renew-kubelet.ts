@@ -1,14 +1,14 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { firstCertificate, isIssuedBy } from '../pki/certificates.ts'
+import { parseKubeconfig, renderKubeconfig } from '../pki/kubeconfig.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
 import { readIfThere, writeDurably } from './files.ts'
 import { kubeletConf, kubeletPem } from './kubernetes.ts'
 import { isStopped } from './stopped.ts'
-import { parseYaml } from './yaml.ts'
 
 /** With this file and without a kubelet.conf, kubelet asks for its first certificate, as if the node joined. */
 const bootstrapConf = '/etc/kubernetes/bootstrap-kubelet.conf'
@@ -55,32 +55,22 @@ export async function hurryKubelet(startedMs: number): Promise<void> {
   await command('systemctl', ['restart', 'kubelet'])
 }
 
-interface Kubeconfig {
-  clusters: { name: string; cluster: { server: string; 'certificate-authority-data': string } }[]
-}
-
 async function askWithPresentCertificate(): Promise<void> {
   const [conf, pem, authorities] = await Promise.all(
     [kubeletConf, kubeletPem, join(folders.pki, 'ca.crt')].map(readIfThere),
   )
-  // Someone was here before and was interrupted.
+  // An earlier attempt was interrupted after it removed them.
   if (!conf || !pem) return
-  const { clusters } = parseYaml(conf) as Kubeconfig
-  const encode = (text = ''): string => Buffer.from(text).toString('base64')
-  const cluster = {
-    server: clusters[0]?.cluster.server,
-    'certificate-authority-data': encode(authorities),
-  }
-  const user = { 'client-certificate-data': encode(pem), 'client-key-data': encode(pem) }
-  const bootstrap = {
-    apiVersion: 'v1',
-    kind: 'Config',
-    clusters: [{ name: 'cluster', cluster }],
-    contexts: [{ name: 'kubelet', context: { cluster: 'cluster', user: 'kubelet' } }],
-    'current-context': 'kubelet',
-    users: [{ name: 'kubelet', user }],
-  }
-  await writeDurably(bootstrapConf, JSON.stringify(bootstrap))
+  const bootstrap = renderKubeconfig({
+    cluster: 'cluster',
+    user: 'kubelet',
+    context: 'kubelet',
+    server: parseKubeconfig(conf, kubeletConf).server,
+    caPem: authorities ?? '',
+    certPem: pem,
+    keyPem: pem,
+  })
+  await writeDurably(bootstrapConf, bootstrap)
   await rm(kubeletConf, { force: true })
   await rm(kubeletPem, { force: true })
 }

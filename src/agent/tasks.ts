@@ -1,6 +1,6 @@
 import { text } from 'node:stream/consumers'
 import type { Surroundings } from '../clouds/surroundings.ts'
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
 import { takeBackup } from './backup.ts'
 import { advance, findCopies, prepareGeneration } from './recovery.ts'
 import { renewKubelet } from './renew-kubelet.ts'

@@ -1,5 +1,5 @@
 import { type FileHandle, open } from 'node:fs/promises'
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
 import { HostCommandError } from '../hosts/host.ts'
 import { command } from './command.ts'
 

@@ -1,5 +1,5 @@
 import { basename } from 'node:path'
-import { asStep } from '../events.ts'
+import { asStep } from '../common/events.ts'
 import { type Bundle, writeBundle } from './bundle-file.ts'
 import { sha256OfFile } from './manifest.ts'
 import { type AssetOptions, assetContext, obtainLeaves, obtainMetricsServer, obtainProbe } from './resolve.ts'

@@ -51,7 +51,7 @@ function kubernetesVariables(version: string): Record<string, string> {
   )
 }
 
-export const kubernetesBinaries = [
+const kubernetesBinaries = [
   'kube-apiserver',
   'kube-controller-manager',
   'kube-scheduler',
@@ -192,7 +192,7 @@ const imageRecipe = (
   },
 })
 
-export const probeReference = 'holdfast.dev/probe:1'
+const probeReference = 'holdfast.dev/probe:1'
 
 /** Our own program that tests and drills deploy, as an archive for `load image`. */
 export const probeRecipe = (): Recipe =>

@@ -1,5 +1,5 @@
 import type { Result } from 'execa'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 
 export interface CommandOptions {
   cwd?: string

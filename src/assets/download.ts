@@ -4,7 +4,8 @@ import http, { type IncomingMessage } from 'node:http'
 import https from 'node:https'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import { readText, sendRequest } from '../system/http.ts'
 import { sha256OfFile } from './manifest.ts'
 import { takeBundle } from './remedies.ts'
 
@@ -38,14 +39,7 @@ export const downloadText = (url: string, options: DownloadOptions): Promise<str
   withAttempts(url, options, async () => {
     const response = await open(url, options, {}, AbortSignal.timeout(idleTimeoutMs))
     expectStatus(url, response, [200])
-    const chunks: Buffer[] = []
-    let size = 0
-    for await (const chunk of response) {
-      size += (chunk as Buffer).length
-      if (size > textLimitBytes) throw new Error(`${url} is larger than a text should be`)
-      chunks.push(chunk as Buffer)
-    }
-    return Buffer.concat(chunks).toString('utf8')
+    return readText(response, textLimitBytes)
   })
 
 /**
@@ -67,7 +61,10 @@ export async function downloadFile(
     throw new HoldfastError(
       'checksum-mismatch',
       `${url} has the SHA-256 ${received}, but ${sha256} was published. It was not used.`,
-      { remedy: 'Run the command again; if it stays so, something between you and that site alters files.' },
+      {
+        remedy:
+          'Run the command again; if it fails again, something between you and that site is changing files.',
+      },
     )
   }
   await rename(part, file)
@@ -108,7 +105,8 @@ async function open(
 ): Promise<IncomingMessage> {
   let address = new URL(url)
   for (let hops = 0; hops <= redirectLimit; hops++) {
-    const response = await request(address, options.env, headers, signal)
+    const agent = new (address.protocol === 'https:' ? https : http).Agent({ proxyEnv: options.env })
+    const response = await sendRequest(address, { agent, headers, signal, idleTimeoutMs })
     const { location } = response.headers
     const status = response.statusCode ?? 0
     if (status < 300 || status >= 400 || !location) return response
@@ -120,23 +118,6 @@ async function open(
     address = next
   }
   throw new Error(`${url} redirects more than ${redirectLimit} times`)
-}
-
-function request(
-  address: URL,
-  env: NodeJS.ProcessEnv,
-  headers: Record<string, string>,
-  signal: AbortSignal,
-): Promise<IncomingMessage> {
-  const library = address.protocol === 'https:' ? https : http
-  return new Promise((resolve, reject) => {
-    const agent = new library.Agent({ proxyEnv: env })
-    const sent = library.get(address, { agent, headers, signal, timeout: idleTimeoutMs }, resolve)
-    sent.on('timeout', () =>
-      sent.destroy(new Error(`${address.host} sent nothing for ${idleTimeoutMs / 1000} s`)),
-    )
-    sent.on('error', reject)
-  })
 }
 
 function expectStatus(url: string, response: IncomingMessage, wanted: number[]): void {

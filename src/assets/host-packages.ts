@@ -1,9 +1,9 @@
 import { access, constants, mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, isAbsolute, join } from 'node:path'
-import { HoldfastError } from '../errors.ts'
-import { asStep, type Report } from '../events.ts'
-import { hostLockFile, withHostLock } from '../host-lock.ts'
+import { HoldfastError } from '../common/errors.ts'
+import { asStep, type Report } from '../common/events.ts'
+import { hostLockFile, withHostLock } from '../system/host-lock.ts'
 import { runCommand } from './command.ts'
 
 /** A file or program that Holdfast needs on the host, and the Debian package that has it. */

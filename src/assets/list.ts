@@ -1,4 +1,4 @@
-import { isErrno, messageOf } from '../errors.ts'
+import { isErrno, messageOf } from '../common/errors.ts'
 import { type Asset, type AssetSource, assetHome, readAsset } from './cache.ts'
 import {
   binRecipe,

@@ -1,6 +1,6 @@
 import { chmod, copyFile, mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { runCommand } from './command.ts'
 import { answers, type DownloadOptions, downloadFile, downloadText } from './download.ts'
 import { architecture } from './versions.ts'

@@ -1,4 +1,4 @@
-import { leastGo } from '../constants.ts'
+import { leastGo } from '../common/constants.ts'
 
 /**
  * For a host that can neither download nor build. Commands in backquotes are printed the way the user called

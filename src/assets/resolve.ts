@@ -1,6 +1,6 @@
 import { join } from 'node:path'
-import { HoldfastError, messageOf } from '../errors.ts'
-import type { Report } from '../events.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import type { Report } from '../common/events.ts'
 import { type Asset, readAsset } from './cache.ts'
 import {
   binRecipe,

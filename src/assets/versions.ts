@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 
 /** The version of every component for one Kubernetes version, without a leading `v`. */
 export interface ComponentVersions {

@@ -1,9 +1,9 @@
 import { createReadStream, createWriteStream } from 'node:fs'
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
-import { text } from 'node:stream/consumers'
+import type { IncomingHttpHeaders } from 'node:http'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
+import { readText, sendRequest } from '../system/http.ts'
 import { type AwsRequest, type Credentials, isFile, signed } from './sign.ts'
 import { parseXml, textAt } from './xml.ts'
 
@@ -98,29 +98,20 @@ export async function send(
   timeoutMs: number,
   toFile?: string,
 ): Promise<Omit<AwsAnswer, 'repeated'>> {
-  const { request } = await (url.protocol === 'https:' ? import('node:https') : import('node:http'))
   const signal = AbortSignal.timeout(timeoutMs)
-  return new Promise((resolve, reject) => {
-    const fail = (error: unknown) => {
-      const why = signal.aborted ? `no answer within ${timeoutMs / 1000} s` : messageOf(error)
-      reject(new NoAnswerError(`${url.host}: ${why}`, { cause: error }))
-    }
-    const length = isFile(body) ? body.sizeBytes : Buffer.byteLength(body)
-    const sent = request(new URL(path, url), {
+  try {
+    const response = await sendRequest(new URL(path, url), {
       method,
-      headers: { ...headers, 'content-length': length },
+      headers: isFile(body) ? { ...headers, 'content-length': body.sizeBytes } : headers,
+      body: isFile(body) ? createReadStream(body.file) : body,
       signal,
     })
-    sent.on('error', fail)
-    sent.on('response', (response) => void receive(response, toFile).then(resolve, fail))
-    if (isFile(body)) pipeline(createReadStream(body.file), sent).catch(fail)
-    else sent.end(body)
-  })
-}
-
-async function receive(response: IncomingMessage, toFile?: string): Promise<Omit<AwsAnswer, 'repeated'>> {
-  const { statusCode: status = 0, headers } = response
-  if (toFile === undefined || status !== 200) return { status, headers, text: await text(response) }
-  await pipeline(response, createWriteStream(toFile, { mode: 0o600 }))
-  return { status, headers, text: '' }
+    const answer = { status: response.statusCode ?? 0, headers: response.headers }
+    if (toFile === undefined || answer.status !== 200) return { ...answer, text: await readText(response) }
+    await pipeline(response, createWriteStream(toFile, { mode: 0o600 }))
+    return { ...answer, text: '' }
+  } catch (error) {
+    const why = signal.aborted ? `no answer within ${timeoutMs / 1000} s` : messageOf(error)
+    throw new NoAnswerError(`${url.host}: ${why}`, { cause: error })
+  }
 }

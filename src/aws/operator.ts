@@ -1,4 +1,4 @@
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
 import type { AwsClientOptions } from './client.ts'
 import type { Credentials } from './sign.ts'
 

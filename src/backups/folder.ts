@@ -1,10 +1,9 @@
 import { link, readdir, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { readIfThere, writeDurably } from '../durable-file.ts'
-import { HoldfastError, isErrno } from '../errors.ts'
-import { makeFolder, syncPath } from '../folders.ts'
-import type { Home } from '../home.ts'
+import { HoldfastError, isErrno } from '../common/errors.ts'
 import { sha256OfFile } from '../hosts/local.ts'
+import { makeFolder, readIfThere, syncPath, writeDurably } from '../system/files.ts'
+import type { Home } from '../system/home.ts'
 import { type Backup, byAge, expiredBackups, parseBackup } from './backup.ts'
 import { type BackupSource, type BackupStore, backupExists, refuseDamaged } from './store.ts'
 

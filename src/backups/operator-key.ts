@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import { link, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { readIfThere, writeDurably } from '../durable-file.ts'
-import { HoldfastError, isErrno } from '../errors.ts'
-import type { Home } from '../home.ts'
+import { HoldfastError, isErrno } from '../common/errors.ts'
+import { readIfThere, writeDurably } from '../system/files.ts'
+import type { Home } from '../system/home.ts'
 import { createSealingKey, publicHalfOf } from './seal.ts'
 
 const privateFile = ({ dir }: Pick<Home, 'dir'>): string => join(dir, 'backup.key')

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
 import type { Backup } from './backup.ts'

@@ -46,7 +46,7 @@ export const patientBackend = 'apiservers-patient'
 export const backends = [backend, patientBackend] as const
 
 /** The address of an empty slot. Nothing listens there. */
-export const emptySlotAddress = '127.0.0.1'
+const emptySlotAddress = '127.0.0.1'
 
 export const balancerTimes = {
   /** Interval between checks of a server in a stable state. */

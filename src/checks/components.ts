@@ -1,6 +1,6 @@
 import type { CheckOutcome } from '../clouds/check-result.ts'
 import type { Machine } from '../clouds/cloud.ts'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import { type Check, failed, outcome, passed } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { condition, isTrue, type Node, type Pod } from './kube-shapes.ts'

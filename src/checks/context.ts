@@ -1,6 +1,6 @@
 import type { Backup } from '../backups/backup.ts'
 import type { Cloud, EndpointTarget, Inventory, Machine } from '../clouds/cloud.ts'
-import { ports } from '../constants.ts'
+import { ports } from '../common/constants.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../controlplane/api.ts'
 import { healthExclusions } from '../controlplane/kubeadm-config.ts'
 import { type EtcdClient, type EtcdMember, type EtcdStatus, etcdClient } from '../etcd/client.ts'

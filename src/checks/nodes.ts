@@ -1,6 +1,6 @@
 import type { Machine } from '../clouds/cloud.ts'
+import { messageOf } from '../common/errors.ts'
 import { controlPlaneTaint, mastersKeepPodsAway } from '../controlplane/master-taint.ts'
-import { messageOf } from '../errors.ts'
 import type { Role } from '../spec/types.ts'
 import { describeWaiting } from '../store/heartbeats.ts'
 import { type Check, outcome } from './check.ts'

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { CheckResult } from '../clouds/check-result.ts'
-import { HoldfastError, messageOf } from '../errors.ts'
-import { asStep, type Report } from '../events.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import { asStep, type Report } from '../common/events.ts'
 import type { Check } from './check.ts'
 import type { CheckContext } from './context.ts'
 

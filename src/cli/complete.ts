@@ -1,9 +1,9 @@
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { Argument, Command, Option } from 'commander'
-import { homeFolders } from '../home.ts'
+import { homeFolders } from '../system/home.ts'
 import { type Cli, storeOf } from './context.ts'
-import { type Place, placeOf } from './place.ts'
+import { type Place, resolveCommand } from './resolve-command.ts'
 
 /** A possible next word. */
 interface Candidate {
@@ -26,9 +26,9 @@ export async function complete(cli: Cli, program: Command, words: readonly strin
 
 async function candidates(cli: Cli, program: Command, words: readonly string[]): Promise<Candidate[]> {
   const current = words.at(-1) ?? ''
-  const place = placeOf(program, words.slice(0, -1))
+  const place = resolveCommand(program, words.slice(0, -1))
   if (place.pending) return beginning(current, await valuesOfOption(cli, place, place.pending))
-  if (place.command.name() === 'help') return verbs(placeOf(program, place.operands).command, current)
+  if (place.command.name() === 'help') return verbs(resolveCommand(program, place.operands).command, current)
   if (current.startsWith('-') && !place.passedOn) return options(cli, place, current)
   if (place.command.commands.length > 0) return verbs(place.command, current)
   const argument = nextArgument(place)

@@ -1,12 +1,12 @@
 import { chownSync, existsSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { HoldfastError, InvalidInputError } from '../errors.ts'
-import { type Home, homeFolders, makeCache, resolveHome } from '../home.ts'
+import { HoldfastError, InvalidInputError } from '../common/errors.ts'
 import type { Operation } from '../operations/operation.ts'
 import type { StateStore } from '../store/store.ts'
+import { type Home, homeFolders, makeCache, resolveHome } from '../system/home.ts'
 import { type Colours, coloursFor } from './colours.ts'
-import { withCommandName } from './command-name.ts'
 import type { Io } from './io.ts'
+import { withCommandName } from './io.ts'
 import { createRenderer } from './render.ts'
 
 /** Options that every command accepts. */

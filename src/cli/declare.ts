@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { isAbsolute, resolve } from 'node:path'
 import { text as streamText } from 'node:stream/consumers'
-import { HoldfastError, InvalidInputError, messageOf, type Problem } from '../errors.ts'
+import { HoldfastError, InvalidInputError, messageOf, type Problem } from '../common/errors.ts'
 import type { ClusterFlags, FlagsResult } from '../spec/flags.ts'
 import { type Declaration, runsOnThisHost } from '../spec/types.ts'
 import type { HostRoute } from '../spec/validate-ranges.ts'

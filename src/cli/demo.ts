@@ -1,9 +1,9 @@
+import { HoldfastError } from '../common/errors.ts'
 import type { DrillReport } from '../drills/index.ts'
-import { HoldfastError } from '../errors.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { runKillMaster } from './drill-kill-master.ts'
 import { seconds } from './drill-report.ts'
-import { renderTable } from './table.ts'
+import { renderTable } from './print.ts'
 import { bringUp } from './verbs/up.ts'
 
 export interface DemoOptions extends CommonOptions {

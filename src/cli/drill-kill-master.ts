@@ -3,8 +3,8 @@ import type { DrillOptions } from '../operations/drill.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { drillReportLines } from './drill-report.ts'
 import { createLiveView } from './live/view.ts'
+import { needsRunningCluster } from './needs-cluster.ts'
 import { printData } from './print.ts'
-import { whenMade } from './when-made.ts'
 
 /** Runs the drill with its live view and prints what it found. */
 export async function runKillMaster(
@@ -17,7 +17,7 @@ export async function runKillMaster(
   const view = createLiveView(cli.io, { title: `${name}: kill the ${drill.which}` })
   const report = await cli
     .operate(options, (operation) =>
-      whenMade(operation, name, () => drillKillMaster(operation, name, drill, view)),
+      needsRunningCluster(operation, name, () => drillKillMaster(operation, name, drill, view)),
     )
     .finally(() => view.close())
   if (options.output === 'json' || options.output === 'yaml') printData(cli, report, options.output)

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import type { InstanceGroupSpec } from '../spec/types.ts'
 import type { Cli, CommonOptions } from './context.ts'
 

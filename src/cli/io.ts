@@ -1,8 +1,8 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { constants, homedir } from 'node:os'
-import { HoldfastError, isErrno } from '../errors.ts'
+import { HoldfastError, isErrno } from '../common/errors.ts'
 import type { Probes } from '../operations/operation.ts'
-import { isUnderSudo } from '../permission.ts'
+import { isUnderSudo } from '../system/permission.ts'
 
 /**
  * The command line's access to the outside world. `processIo` is the real one. Tests pass their own, so that every
@@ -132,4 +132,22 @@ function attach(
   }).finally(() => {
     for (const signal of signals) process.off(signal, pass)
   })
+}
+
+/**
+ * Matches the position where a command for the user begins: in backquotes, on an indented line or in a usage line.
+ * `sudo` is added there too if needed.
+ */
+const commandStart = /(?<=`|^ {2,}|^Usage: |\(or: |&& |<\()(sudo env "PATH=\$PATH" )?holdfast(?= [a-z[…-])/gm
+
+/**
+ * Prints commands the way the user called Holdfast (`./holdfast`, `sudo ./holdfast`), so that they can be copied. The
+ * start script passes this on. Applies only to text for people; output for programs goes through `Cli.data`.
+ */
+export function withCommandName(io: Io): Io {
+  const called = io.env['HOLDFAST_COMMAND']
+  if (!called || called === 'holdfast') return io
+  const named = (text: string) =>
+    text.replace(commandStart, (_, sudo?: string) => (sudo ? sudo + called.replace(/^sudo /, '') : called))
+  return { ...io, out: (text) => io.out(named(text)), err: (text) => io.err(named(text)) }
 }

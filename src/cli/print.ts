@@ -1,6 +1,6 @@
 import { stringify } from 'yaml'
+import type { ClusterSpec, InstanceGroupSpec } from '../spec/types.ts'
 import type { Cli, CommonOptions, OutputFormat } from './context.ts'
-import { renderTable } from './table.ts'
 
 /** Prints a value for programs. */
 export function printData(cli: Cli, value: unknown, format: Exclude<OutputFormat, 'table'>): void {
@@ -19,3 +19,22 @@ export function printItems<T>(
   else if (items.length === 0) cli.io.err('There are none.\n')
   else cli.io.out(renderTable(headings, items.map(row)))
 }
+
+/**
+ * Formats a table like kubectl: columns as wide as their widest cell, two spaces apart, with headings in capitals.
+ */
+export function renderTable(headings: readonly string[], rows: readonly (readonly string[])[]): string {
+  const widths = headings.map((heading, column) =>
+    Math.max(heading.length, ...rows.map((row) => (row[column] ?? '').length)),
+  )
+  const line = (cells: readonly string[]) =>
+    cells
+      .map((cell, column) => cell.padEnd(widths[column] ?? 0))
+      .join('  ')
+      .trimEnd()
+  return `${[headings.map((heading) => heading.toUpperCase()), ...rows].map(line).join('\n')}\n`
+}
+
+/** Documents as one YAML text, ready for `create -f` and `replace -f`. */
+export const specText = (documents: readonly (ClusterSpec | InstanceGroupSpec)[]): string =>
+  documents.map((document) => stringify(document, { lineWidth: 0 })).join('---\n')

@@ -1,5 +1,5 @@
 import { Command } from 'commander'
-import { version } from '../version.ts'
+import { version } from '../common/version.ts'
 import type { Cli } from './context.ts'
 import { withCommonOptions } from './options.ts'
 import { registerAdopt } from './verbs/adopt.ts'

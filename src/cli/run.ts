@@ -1,13 +1,13 @@
 import type { Command, CommanderError } from 'commander'
-import { type HoldfastError, InvalidInputError } from '../errors.ts'
-import { refusedToUser } from '../permission.ts'
+import { type HoldfastError, InvalidInputError } from '../common/errors.ts'
+import { refusedToUser } from '../system/permission.ts'
 import { type Cli, createCli } from './context.ts'
 import { exitCodes } from './exit-codes.ts'
 import { errorAsData, exitCodeOf, formatError } from './format-error.ts'
 import type { Io } from './io.ts'
 import { insteadOf } from './other-tools.ts'
-import { type Place, placeOf } from './place.ts'
 import { buildProgram } from './program.ts'
+import { type Place, resolveCommand } from './resolve-command.ts'
 
 /**
  * Runs one command and returns its exit code (see docs/errors.md). Prints only through `io`. Exits the process only
@@ -32,7 +32,7 @@ export async function runCli(argv: readonly string[], io: Io): Promise<number> {
 
 function fail(cli: Cli, program: Command, argv: readonly string[], thrown: unknown): number {
   if (isHelp(thrown)) return thrown.exitCode === 0 ? exitCodes.ok : exitCodes.badInput
-  const place = placeOf(program, argv)
+  const place = resolveCommand(program, argv)
   const error = isCommanderError(thrown)
     ? usageError(thrown, place)
     : (refusedToUser('A file that this command needs', thrown) ?? thrown)

@@ -1,5 +1,5 @@
 import type { PlanStep } from '../clouds/cloud.ts'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import type { OutdatedMachine } from '../plan/machine-settings.ts'
 import { mastersSetBy, type QuorumLine } from '../plan/quorum-line.ts'
 import type { Colours } from './colours.ts'

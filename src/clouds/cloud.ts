@@ -1,6 +1,6 @@
 import type { BackupStore } from '../backups/store.ts'
-import type { Problem } from '../errors.ts'
-import type { Report } from '../events.ts'
+import type { Problem } from '../common/errors.ts'
+import type { Report } from '../common/events.ts'
 import type { Host } from '../hosts/host.ts'
 import type { ClusterSpec, Declaration, EtcdName, Role } from '../spec/types.ts'
 import type { CheckResult } from './check-result.ts'
@@ -62,7 +62,7 @@ export interface Cloud {
    * state store, which has a lock.
    * @throws HoldfastError `operation-busy`
    */
-  inTurn?<T>(cluster: string, action: () => Promise<T>): Promise<T>
+  withOperatorLock?<T>(cluster: string, action: () => Promise<T>): Promise<T>
   /** Checks in place of the general ones, for clusters that are built differently. */
   ownChecks?(cluster: string): Promise<CheckResult[]>
   /** For machines without an agent. */

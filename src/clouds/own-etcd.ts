@@ -1,6 +1,6 @@
 import type { Backup } from '../backups/backup.ts'
+import type { Report } from '../common/events.ts'
 import type { EtcdIdentity } from '../etcd/client.ts'
-import type { Report } from '../events.ts'
 import type { Copy, Left } from '../quorum/recovery.ts'
 import type { EtcdName } from '../spec/types.ts'
 

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 
 /** An error response from the API server, or the reason why there is no response. */
 export class KubeApiError extends HoldfastError {

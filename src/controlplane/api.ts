@@ -1,3 +1,4 @@
+import { readKubeconfig } from '../pki/kubeconfig.ts'
 import { KubeApiError, kubeApiError } from './api-error.ts'
 import { type KubeConnection, openTransport } from './api-transport.ts'
 
@@ -177,3 +178,10 @@ async function absentAs<T, U>(answer: Promise<T>, absent: U): Promise<T | U> {
     throw error
   }
 }
+
+/**
+ * A client for the current context of a kubeconfig.
+ * @throws HoldfastError `kubeconfig-unusable`
+ */
+export const fromKubeconfig = async (file: string, options: { timeoutMs?: number } = {}): Promise<KubeApi> =>
+  kubeApi({ ...(await readKubeconfig(file)), ...options })

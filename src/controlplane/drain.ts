@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
 import { isKubeReason, type KubeApi, KubeApiError, type KubeObject } from './api.ts'
 
 interface Node extends KubeObject {

@@ -1,4 +1,4 @@
-import { cipherSuites, ports } from '../constants.ts'
+import { cipherSuites, ports } from '../common/constants.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { apiserverFolder, auditFolder } from './apiserver-files.ts'
 
@@ -203,7 +203,7 @@ export function apiserverNames(cluster: ClusterSpec): string[] {
   return [...new Set([name, `api.${name}`, `api.${name}.internal`, ...(api.dnsName ? [api.dnsName] : [])])]
 }
 
-export function kubeletConfiguration(facts: Pick<MasterFacts, 'cluster' | 'resolvConf' | 'cgroupDriver'>) {
+function kubeletConfiguration(facts: Pick<MasterFacts, 'cluster' | 'resolvConf' | 'cgroupDriver'>) {
   return {
     apiVersion: 'kubelet.config.k8s.io/v1beta1',
     kind: 'KubeletConfiguration',

@@ -1,5 +1,5 @@
 import type { Machine, Volume } from '../clouds/cloud.ts'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { nowMs, sleep } from './clock.ts'
 import { type DrillContext, timingOf } from './drill.ts'
 import { wantedMasters } from './look.ts'

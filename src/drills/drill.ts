@@ -1,6 +1,6 @@
 import type { Cloud } from '../clouds/cloud.ts'
-import type { Report } from '../events.ts'
-import type { KubeconfigSource } from './kubeconfig.ts'
+import type { Report } from '../common/events.ts'
+import type { KubeconfigSource } from './api-client.ts'
 import type { Observation, Observer } from './observation.ts'
 import type { Bounds, Judgement, Verdict } from './verdict.ts'
 import type { WorkloadSnapshot } from './workload.ts'
@@ -41,7 +41,7 @@ export interface DrillTiming {
   atLeastMs: number
 }
 
-export const drillTiming: DrillTiming = {
+const drillTiming: DrillTiming = {
   leasesTimeoutMs: 15_000,
   ratePerSecond: 20,
   steadyWrites: 40,

@@ -1,5 +1,5 @@
 import type { Machine } from '../clouds/cloud.ts'
-import { ports } from '../constants.ts'
+import { ports } from '../common/constants.ts'
 import { type EtcdClient, type EtcdConnection, type EtcdIdentity, etcdClient } from '../etcd/client.ts'
 import type { EtcdName } from '../spec/types.ts'
 

@@ -1,11 +1,11 @@
-import { ports } from '../constants.ts'
-import { HoldfastError, messageOf } from '../errors.ts'
-import { asStep, type Report } from '../events.ts'
+import { ports } from '../common/constants.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import { asStep, type Report } from '../common/events.ts'
+import { apiTarget } from './api-client.ts'
 import { chooseVictim, refuseWhenWeak, type Victim } from './choose-victim.ts'
 import { nowMs } from './clock.ts'
 import { type Drill, type DrillContext, type DrillReport, timingOf } from './drill.ts'
 import { waitForStrength } from './heal.ts'
-import { readKubeconfig } from './kubeconfig.ts'
 import { look, lookOn, untilSteady } from './look.ts'
 import { loseVolumes } from './lose-volumes.ts'
 import { deleteNamespace, type MasterReadBack, readBack } from './readback.ts'
@@ -39,7 +39,7 @@ export async function killMaster(
 ): Promise<DrillReport> {
   await refuseWhenWeak(context)
   const { kubeconfig, kubeconfigContext: name } = context
-  const target = await readKubeconfig(kubeconfig, name)
+  const target = await apiTarget(kubeconfig, name)
   const { ratePerSecond, afterwardsMs, atLeastMs } = timingOf(context)
   const workload = await startWorkload({ kubeconfig, ratePerSecond, ...(name ? { context: name } : {}) })
   try {
@@ -109,7 +109,7 @@ async function kill(
 async function readThroughMasters(
   context: DrillContext,
   workload: Workload,
-  target: Awaited<ReturnType<typeof readKubeconfig>>,
+  target: Awaited<ReturnType<typeof apiTarget>>,
 ): Promise<MasterReadBack[]> {
   const { machines } = await context.cloud.observe(context.cluster)
   const masters = machines.filter((machine) => machine.role === 'master')

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { nowMs, sleep } from './clock.ts'
 import { type DrillContext, type DrillMoment, timingOf } from './drill.ts'
 import type { Observation } from './observation.ts'

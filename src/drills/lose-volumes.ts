@@ -1,6 +1,6 @@
 import type { Cloud, Volume } from '../clouds/cloud.ts'
-import { HoldfastError, messageOf } from '../errors.ts'
-import type { Report } from '../events.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import type { Report } from '../common/events.ts'
 import { nowMs, sleep } from './clock.ts'
 
 const retryMs = 50

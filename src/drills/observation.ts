@@ -1,13 +1,12 @@
 import { z } from 'zod'
 import type { Cloud, EndpointTarget, Inventory, Machine } from '../clouds/cloud.ts'
-import { ports } from '../constants.ts'
-import { messageOf } from '../errors.ts'
+import { ports } from '../common/constants.ts'
+import { messageOf } from '../common/errors.ts'
 import type { EtcdIdentity } from '../etcd/client.ts'
 import type { EtcdName } from '../spec/types.ts'
+import { type ApiClient, type ApiTarget, apiClient, apiTarget, type KubeconfigSource } from './api-client.ts'
 import { nowMs } from './clock.ts'
 import { type EtcdStatus, etcdProbe } from './etcd-status.ts'
-import { type HttpsClient, httpsClient } from './https-client.ts'
-import { type ApiTarget, type KubeconfigSource, readKubeconfig } from './kubeconfig.ts'
 
 /** The state of a cluster at one moment. Parts that did not answer are undefined. */
 export interface Observation {
@@ -49,8 +48,8 @@ const timeoutMs = 1000
  */
 export async function createObserver(options: ObserverOptions): Promise<Observer> {
   const { cloud, cluster, etcds } = options
-  const target = await readKubeconfig(options.kubeconfig, options.context)
-  const api = httpsClient(target)
+  const target = await apiTarget(options.kubeconfig, options.context)
+  const api = apiClient(target)
   const askEtcd = etcdProbe(options.etcdIdentity)
   return {
     async observe() {
@@ -78,7 +77,7 @@ export async function createObserver(options: ObserverOptions): Promise<Observer
   }
 }
 
-async function readLeases(api: HttpsClient): Promise<Record<string, number>> {
+async function readLeases(api: ApiClient): Promise<Record<string, number>> {
   const path = '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases'
   const answer = await api.call({ method: 'GET', path, timeoutMs })
   if (answer.status !== 200) throw new Error(`status ${answer.status}`)
@@ -91,7 +90,7 @@ async function readLeases(api: HttpsClient): Promise<Record<string, number>> {
 }
 
 async function askWhetherReady(target: ApiTarget, { id, address }: Machine): Promise<EndpointTarget> {
-  const client = httpsClient({ ...target, host: address, port: ports.apiserver })
+  const client = apiClient({ ...target, host: address, port: ports.apiserver })
   const answer = await client.call({ method: 'GET', path: '/readyz', timeoutMs }).catch(() => undefined)
   return { name: id, up: answer?.status === 200 }
 }

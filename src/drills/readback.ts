@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import type { ApiTarget } from './api-client.ts'
+import { type ApiClient, apiClient } from './api-client.ts'
 import { nowMs, sleep } from './clock.ts'
-import { type HttpsClient, httpsClient } from './https-client.ts'
-import type { ApiTarget } from './kubeconfig.ts'
 import { drillNamespacePrefix } from './workload.ts'
 
 export interface ReadBackMaster {
@@ -43,7 +43,7 @@ export async function readBack(
   const results: MasterReadBack[] = []
   // One after another, because three full lists at once would slow each other down.
   for (const { name, address, port } of masters) {
-    const client = httpsClient({ ...target, host: address, port })
+    const client = apiClient({ ...target, host: address, port })
     const deadline = nowMs() + timeoutMs
     let result: MasterReadBack = { master: name, error: 'not asked' }
     for (;;) {
@@ -61,7 +61,7 @@ export async function readBack(
   return results
 }
 
-async function listNames(client: HttpsClient, namespace: string): Promise<Set<string>> {
+async function listNames(client: ApiClient, namespace: string): Promise<Set<string>> {
   const names = new Set<string>()
   let next = ''
   do {
@@ -88,7 +88,7 @@ export async function deleteNamespace(
   timeoutMs = 15_000,
 ): Promise<void> {
   if (!namespace.startsWith(drillNamespacePrefix)) throw new Error(`${namespace} is no drill's namespace`)
-  const client = httpsClient(target)
+  const client = apiClient(target)
   const deadline = nowMs() + timeoutMs
   let reason = ''
   while (nowMs() < deadline) {

@@ -20,7 +20,7 @@ export interface StrengthExpectation {
 }
 
 /** A member with at most this many missing log entries counts as caught up. */
-export const caughtUpLagEntries = 100
+const caughtUpLagEntries = 100
 /** kubelet renews its lease every 10 s. An older lease means that it has stopped. */
 const leaseStaleMs = 45_000
 /** A host tells the time of its boot in whole seconds. */

@@ -1,8 +1,7 @@
 import { randomBytes } from 'node:crypto'
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import { type ApiClient, apiClient, apiTarget, type KubeconfigSource } from './api-client.ts'
 import { nowMs, sleep } from './clock.ts'
-import { type HttpsClient, httpsClient } from './https-client.ts'
-import { type KubeconfigSource, readKubeconfig } from './kubeconfig.ts'
 
 export interface WorkloadOptions {
   kubeconfig: KubeconfigSource
@@ -67,13 +66,13 @@ const setupTimeoutMs = 15_000
  * @throws HoldfastError `workload-no-namespace` if the API does not accept the namespace
  */
 export async function startWorkload(options: WorkloadOptions): Promise<Workload> {
-  const client = httpsClient(await readKubeconfig(options.kubeconfig, options.context))
+  const client = apiClient(await apiTarget(options.kubeconfig, options.context))
   const namespace = `${drillNamespacePrefix}${randomBytes(4).toString('hex')}`
   await createNamespace(client, namespace)
   return runSchedule(client, namespace, options)
 }
 
-function runSchedule(client: HttpsClient, namespace: string, options: WorkloadOptions): Workload {
+function runSchedule(client: ApiClient, namespace: string, options: WorkloadOptions): Workload {
   const intervalMs = 1000 / (options.ratePerSecond ?? 20)
   const timeoutMs = options.timeoutMs ?? 1000
   const maxRequests = options.maxRequests ?? 12_000
@@ -162,7 +161,7 @@ function runSchedule(client: HttpsClient, namespace: string, options: WorkloadOp
   }
 }
 
-async function createNamespace(client: HttpsClient, name: string): Promise<void> {
+async function createNamespace(client: ApiClient, name: string): Promise<void> {
   const deadline = nowMs() + setupTimeoutMs
   const body = { apiVersion: 'v1', kind: 'Namespace', metadata: { name } }
   let reason = ''

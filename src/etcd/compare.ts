@@ -30,7 +30,7 @@ export async function compareMembers(members: readonly ComparedMember[]): Promis
 }
 
 /** If a majority has the same data, only the others are named. Pure. */
-export function describeDifference(members: readonly { name: string; hash: number }[]): string | undefined {
+function describeDifference(members: readonly { name: string; hash: number }[]): string | undefined {
   const groups = [...Map.groupBy(members, ({ hash }) => hash).values()].sort(
     (one, other) => other.length - one.length,
   )

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 
 /** Errors that callers distinguish. `other` keeps etcd's message. */
 export type EtcdErrorKind =

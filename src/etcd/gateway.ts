@@ -1,7 +1,8 @@
 import type { IncomingMessage } from 'node:http'
-import { Agent, request } from 'node:https'
+import { Agent } from 'node:https'
 import { isIP } from 'node:net'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
+import { ConnectionError, readLines, readText, sendRequest } from '../system/http.ts'
 import { EtcdError, etcdErrorKind } from './errors.ts'
 
 /** The authority to trust and the certificate to use, in PEM. */
@@ -64,47 +65,21 @@ export function openGateway(connection: EtcdConnection): Gateway {
   const defaultTimeoutMs = connection.timeoutMs ?? 5_000
   const limitMs = connection.proxy ? proxiedTimeoutMs : connectTimeoutMs
 
-  const open = (endpoint: string, path: string, body: object, signal: AbortSignal) =>
-    new Promise<IncomingMessage>((resolve, reject) => {
-      const url = new URL(path, endpoint)
-      const name = url.hostname.replace(/^\[|\]$/g, '')
-      const text = JSON.stringify(body)
-      const outgoing = request({
-        agent,
-        host: connection.lookup?.(name) ?? name,
-        // Check the certificate against the name, whatever the address is.
-        servername: isIP(name) ? '' : name,
-        port: url.port || 443,
-        path: url.pathname,
-        method: 'POST',
-        headers: {
-          'content-type': 'application/json',
-          'content-length': Buffer.byteLength(text),
-          host: url.host,
-        },
-        signal,
-      })
-      let connected = outgoing.reusedSocket
-      outgoing.on('socket', (socket) => {
-        if (!socket.connecting) return
-        const timer = setTimeout(
-          () => outgoing.destroy(new Error(`no connection within ${limitMs} ms`)),
-          limitMs,
-        )
-        socket.once('close', () => clearTimeout(timer))
-        socket.once('secureConnect', () => {
-          connected = true
-          clearTimeout(timer)
-        })
-      })
-      outgoing.on('response', resolve)
-      outgoing.on('error', (error) => {
-        reject(
-          connected || outgoing.reusedSocket ? error : new NotConnected(messageOf(error), { cause: error }),
-        )
-      })
-      outgoing.end(text)
+  const open = (endpoint: string, path: string, body: object, signal: AbortSignal) => {
+    const url = new URL(path, endpoint)
+    const name = url.hostname.replace(/^\[|\]$/g, '')
+    return sendRequest(url, {
+      agent,
+      hostname: connection.lookup?.(name) ?? name,
+      // Check the certificate against the name, whatever the address is.
+      servername: isIP(name) ? '' : name,
+      method: 'POST',
+      headers: { 'content-type': 'application/json', host: url.host },
+      body: JSON.stringify(body),
+      connectTimeoutMs: limitMs,
+      signal,
     })
+  }
 
   /** Sends to the first reachable endpoint and passes its response to `use`. */
   const send = async <T>(
@@ -138,7 +113,7 @@ export function openGateway(connection: EtcdConnection): Gateway {
             error,
           )
         }
-        const kind = error instanceof NotConnected ? 'unreachable' : 'timeout'
+        const kind = error instanceof ConnectionError && !error.connected ? 'unreachable' : 'timeout'
         last = new EtcdError(kind, 14, endpoint, `${path}: ${messageOf(error)}`, error)
         if (kind === 'timeout' && !isRead(path)) throw last
       }
@@ -149,43 +124,29 @@ export function openGateway(connection: EtcdConnection): Gateway {
   return {
     call: <T>(path: string, body: object = {}, timeoutMs = defaultTimeoutMs) =>
       send(path, body, timeoutMs, async (response, endpoint) => {
-        let text = ''
-        response.setEncoding('utf8')
-        for await (const chunk of response) text += chunk
-        const answer = parse(text, endpoint)
+        const answer = parse(await readText(response), endpoint)
         if (response.statusCode !== 200) throw failure(answer, endpoint, response.statusCode)
         return answer as T
       }),
     stream: async (path, body, onMessage, timeoutMs) => {
       let failed: { error: unknown } | undefined
       await send(path, body, timeoutMs, async (response, endpoint) => {
-        let rest = ''
-        response.setEncoding('utf8')
-        for await (const chunk of response) {
-          const lines = (rest + chunk).split('\n')
-          rest = lines.pop() ?? ''
-          for (const line of lines.filter((text) => text !== '')) {
-            const message = result(parse(line, endpoint), endpoint, response)
-            try {
-              await onMessage(message)
-            } catch (error) {
-              // An error in the receiver is not an error of etcd.
-              failed = { error }
-              return
-            }
+        for await (const line of readLines(response)) {
+          const message = result(parse(line, endpoint), endpoint, response)
+          try {
+            await onMessage(message)
+          } catch (error) {
+            // An error in the receiver is not an error of etcd.
+            failed = { error }
+            return
           }
         }
-        // An error at the end of the response may have no newline.
-        if (rest !== '') result(parse(rest, endpoint), endpoint, response)
       })
       if (failed) throw failed.error
     },
     close: () => agent.destroy(),
   }
 }
-
-/** The request was never sent, so it is safe to try another endpoint. */
-class NotConnected extends Error {}
 
 const isRead = (path: string): boolean => /\/(list|range|status|hashkv)$/.test(path)
 
@@ -196,7 +157,7 @@ function parse(text: string, endpoint: string): object {
   } catch {
     // Reported below, with the text that came instead.
   }
-  throw new EtcdError('other', 2, endpoint, `answered no JSON: ${text.slice(0, 200)}`)
+  throw new EtcdError('other', 2, endpoint, `the response is not JSON: ${text.slice(0, 200)}`)
 }
 
 function result(message: object, endpoint: string, response: IncomingMessage): object {

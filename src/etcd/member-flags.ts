@@ -1,4 +1,4 @@
-import { cipherSuites, ports } from '../constants.ts'
+import { cipherSuites, ports } from '../common/constants.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { clientUrl, peerUrl } from './names.ts'
 

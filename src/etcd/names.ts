@@ -1,4 +1,4 @@
-import { ports } from '../constants.ts'
+import { ports } from '../common/constants.ts'
 import type { EtcdName } from '../spec/types.ts'
 
 /**

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 
 /** A machine on which Holdfast can run commands and transfer files. */
 export interface Host {

@@ -3,9 +3,8 @@ import { createHash, randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { chmod, copyFile, mkdir, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { writeDurably } from '../durable-file.ts'
-import { messageOf } from '../errors.ts'
-import { syncPath } from '../folders.ts'
+import { messageOf } from '../common/errors.ts'
+import { syncPath, writeDurably } from '../system/files.ts'
 import { type CommandResult, defaultTimeoutMs, type Host, HostCommandError, type RunOptions } from './host.ts'
 
 /** Output beyond this is dropped, so that an endless command cannot fill our memory. */

@@ -12,8 +12,8 @@ import {
 import { readdir } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, isErrno } from '../errors.ts'
-import { bootId, startTimeOf } from '../process-identity.ts'
+import { HoldfastError, isErrno } from '../common/errors.ts'
+import { bootId, startTimeOf } from '../system/process-identity.ts'
 
 /** Identifies a process, so that it cannot be confused with a later one that has the same PID. */
 export interface ProcessIdentity {

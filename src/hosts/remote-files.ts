@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { open } from 'node:fs/promises'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import { type CommandResult, type Host, HostCommandError, type RunOptions } from './host.ts'
 
 const uploadTimeoutMs = 600_000

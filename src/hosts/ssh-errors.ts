@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { HostCommandError } from './host.ts'
 import { endedItself } from './ssh-command.ts'
 

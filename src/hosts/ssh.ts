@@ -1,7 +1,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { makeFolder } from '../folders.ts'
+import { makeFolder } from '../system/files.ts'
 import { defaultTimeoutMs, type Host, HostCommandError, type RunOptions } from './host.ts'
 import { runCommand } from './local.ts'
 import { remoteFiles } from './remote-files.ts'

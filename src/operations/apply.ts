@@ -1,6 +1,6 @@
 import { backupPublicKey } from '../backups/operator-key.ts'
 import type { Cloud } from '../clouds/cloud.ts'
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
 import { ensureClusterPki, startEncrypting } from '../pki/cluster-pki.ts'
 import { keys } from '../store/keys.ts'
 import type { HeldLock } from '../store/lock.ts'

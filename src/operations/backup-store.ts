@@ -1,6 +1,6 @@
 import { backupFolder } from '../backups/folder.ts'
 import type { BackupStore } from '../backups/store.ts'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import { tryReadDeclared } from './declared.ts'
 import type { Operation } from './operation.ts'
 

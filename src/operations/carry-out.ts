@@ -1,5 +1,5 @@
 import type { PlanStep } from '../clouds/cloud.ts'
-import { asStep } from '../events.ts'
+import { asStep } from '../common/events.ts'
 import type { Journal } from './journal.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 

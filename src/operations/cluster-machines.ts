@@ -1,5 +1,5 @@
 import type { Cloud, Machine } from '../clouds/cloud.ts'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { clusterNotMade } from './credentials.ts'
 import { type Operation, openDeclared } from './operation.ts'
 

@@ -1,6 +1,6 @@
 import type { Cloud } from '../clouds/cloud.ts'
-import { stoppedFolder } from '../constants.ts'
-import { HoldfastError } from '../errors.ts'
+import { stoppedFolder } from '../common/constants.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { type ComponentName, type Mark, planChange, unitNames } from '../quorum/components.ts'
 import { type ComponentStatus, probeMachine } from './component-look.ts'
 

@@ -1,5 +1,5 @@
 import type { Cloud, Machine } from '../clouds/cloud.ts'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { declaredClusters, readDeclared } from './declared.ts'
 import { machineNotFound } from './machines.ts'
 import type { Operation } from './operation.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError, InvalidInputError, type Problem } from '../errors.ts'
+import { HoldfastError, InvalidInputError, type Problem } from '../common/errors.ts'
 import { declaredGroups } from '../spec/master-groups.ts'
 import type { Declaration } from '../spec/types.ts'
 import { writeCluster, writeGroup } from '../spec/write.ts'

@@ -1,5 +1,5 @@
 import type { Cloud, CloudStep, Inventory, PlanStep } from '../clouds/cloud.ts'
-import { HoldfastError, InvalidInputError } from '../errors.ts'
+import { HoldfastError, InvalidInputError } from '../common/errors.ts'
 import { planDelete, planDeleteMachines } from '../plan/delete.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { isKey, keys } from '../store/keys.ts'

@@ -1,5 +1,7 @@
 import type { Cloud } from '../clouds/cloud.ts'
 import type { OwnEtcd } from '../clouds/own-etcd.ts'
+import { HoldfastError } from '../common/errors.ts'
+import type { Report } from '../common/events.ts'
 import {
   createObserver,
   type DrillMoment,
@@ -8,8 +10,6 @@ import {
   killMaster,
   killMasterBounds,
 } from '../drills/index.ts'
-import { HoldfastError } from '../errors.ts'
-import type { Report } from '../events.ts'
 import { type KubeconfigInput, renderKubeconfig } from '../pki/kubeconfig.ts'
 import { ETCD_NAMES } from '../spec/types.ts'
 import { adminEntry } from './admin-entry.ts'

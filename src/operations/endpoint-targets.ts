@@ -3,8 +3,8 @@ import type { EndpointTarget } from '../clouds/cloud.ts'
 import { balancerState } from '../clouds/local/balancer.ts'
 import { localPaths } from '../clouds/local/records.ts'
 import type { LocalCluster } from '../clouds/local/types.ts'
-import { isErrno } from '../errors.ts'
-import type { Home } from '../home.ts'
+import { isErrno } from '../common/errors.ts'
+import type { Home } from '../system/home.ts'
 
 /** The local load balancer's view of each master; empty if it is not running. */
 export async function localEndpointTargets(home: Home, cluster: string): Promise<EndpointTarget[]> {

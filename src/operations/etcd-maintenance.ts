@@ -1,5 +1,5 @@
 import type { Defragmented } from '../clouds/own-etcd.ts'
-import { asStep } from '../events.ts'
+import { asStep } from '../common/events.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 import { type EtcdMembers, withEtcdMembers } from './etcd-members.ts'
 import { withOperationLock } from './lock.ts'

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { type KubeconfigInput, kubeconfigEntryName, renderKubeconfig } from '../pki/kubeconfig.ts'
 import {
   kubeconfigTarget,

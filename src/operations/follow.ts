@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cloud, Machine } from '../clouds/cloud.ts'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import type { ComponentName } from '../quorum/components.ts'
 import { changeInTurn } from './component.ts'
 import { lookAtComponents } from './component-look.ts'

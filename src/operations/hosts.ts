@@ -1,7 +1,7 @@
 import type { ChangeHosts, StepWords } from '../clouds/cloud.ts'
 import { type Access, openAccess } from '../clouds/hosts/access.ts'
 import { examineHosts } from '../clouds/hosts/check-hosts.ts'
-import { HoldfastError, messageOf, type Problem } from '../errors.ts'
+import { HoldfastError, messageOf, type Problem } from '../common/errors.ts'
 import { withHostMasters, withoutHost } from '../spec/change.ts'
 import { mastersAmong } from '../spec/master-groups.ts'
 import type { BalancerSpec, ClusterSpec, HostSpec } from '../spec/types.ts'

@@ -1,5 +1,5 @@
 import { copyFile, open, rm, stat } from 'node:fs/promises'
-import { HoldfastError, InvalidInputError, messageOf } from '../errors.ts'
+import { HoldfastError, InvalidInputError, messageOf } from '../common/errors.ts'
 import { HostCommandError } from '../hosts/host.ts'
 import { localHost } from '../hosts/local.ts'
 

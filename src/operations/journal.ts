@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import type { PlanStep } from '../clouds/cloud.ts'
-import { messageOf } from '../errors.ts'
+import { messageOf } from '../common/errors.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
 

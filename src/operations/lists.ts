@@ -1,5 +1,5 @@
 import type { Inventory, Machine } from '../clouds/cloud.ts'
-import { HoldfastError, InvalidInputError, type Problem } from '../errors.ts'
+import { HoldfastError, InvalidInputError, type Problem } from '../common/errors.ts'
 import { outdatedMachines } from '../plan/machine-settings.ts'
 import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
 import { type Heartbeat, readHeartbeat } from '../store/heartbeats.ts'

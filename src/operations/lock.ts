@@ -1,10 +1,10 @@
 import { hostname } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError } from '../errors.ts'
-import { bootId, startTimeOf } from '../process-identity.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { keys } from '../store/keys.ts'
 import { type HeldLock, openLock } from '../store/lock.ts'
 import { StoreConflictError } from '../store/store.ts'
+import { bootId, startTimeOf } from '../system/process-identity.ts'
 import { tryReadDeclared } from './declared.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 
@@ -31,7 +31,7 @@ export async function withOperationLock<T>(
     // An unreadable declaration is reported by the action.
     const declared = await tryReadDeclared(operation.store, cluster).catch(() => undefined)
     const cloud = declared && (await operation.cloud(declared.declaration.cluster.spec.cloud))
-    return cloud?.inTurn ? cloud.inTurn(cluster, () => action(lock)) : action(lock)
+    return cloud?.withOperatorLock ? cloud.withOperatorLock(cluster, () => action(lock)) : action(lock)
   })
 }
 

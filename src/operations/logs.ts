@@ -1,7 +1,7 @@
 import type { Cloud } from '../clouds/cloud.ts'
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
 import { nearest, orList } from '../spec/nearest.ts'
-import { components, pods, units } from './components.ts'
+import { components, pods, units } from './log-sources.ts'
 import { findMachine } from './machines.ts'
 import type { Operation } from './operation.ts'
 

@@ -1,5 +1,5 @@
 import type { Cloud, Machine } from '../clouds/cloud.ts'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { nearest } from '../spec/nearest.ts'
 import { declaredClusters } from './declared.ts'
 import { type Operation, openDeclared } from './operation.ts'
@@ -42,4 +42,17 @@ export function machineNotFound(name: string, known: readonly string[]): Holdfas
         : 'There are none.',
     exitCode: 2,
   })
+}
+
+/**
+ * The program that opens a shell on a machine or runs a command there.
+ * @throws `machine-not-found`, `machine-not-running`.
+ */
+export async function shellCommand(
+  operation: Operation,
+  name: string,
+  { cluster, command }: { cluster: string | undefined; command: readonly string[] },
+): Promise<[string, ...string[]]> {
+  const { cloud, machine } = await findMachine(operation, name, cluster)
+  return cloud.terminal(machine.id, command.length > 0 ? command : ['bash', '-l'])
 }

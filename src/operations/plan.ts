@@ -1,5 +1,5 @@
 import type { PlanStep } from '../clouds/cloud.ts'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { applyProblems } from '../plan/apply-problems.ts'
 import { type OutdatedMachine, outdatedMachines } from '../plan/machine-settings.ts'
 import { type QuorumLine, quorumProblems, simulateQuorum } from '../plan/quorum-line.ts'

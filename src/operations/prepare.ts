@@ -1,4 +1,4 @@
-import { InvalidInputError } from '../errors.ts'
+import { InvalidInputError } from '../common/errors.ts'
 import { type ClusterSpec, type Declaration, runsOnThisHost } from '../spec/types.ts'
 import type { Operation } from './operation.ts'
 

@@ -1,11 +1,11 @@
 import { backupFolder } from '../backups/folder.ts'
 import type { OwnEtcd } from '../clouds/own-etcd.ts'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import type { HeldLock } from '../store/lock.ts'
 import { refuseLostLock } from './lock.ts'
 import type { Operation } from './operation.ts'
 import { fetchBackup } from './own-etcd.ts'
-import type { WhatIsLeft } from './what-is-left.ts'
+import type { WhatIsLeft } from './surviving-data.ts'
 
 /** The cloud does it where machines run no agent. */
 export async function rebuildOwn(

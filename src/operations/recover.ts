@@ -1,6 +1,6 @@
 import type { BackupStore } from '../backups/store.ts'
-import { HoldfastError } from '../errors.ts'
-import { asStep } from '../events.ts'
+import { HoldfastError } from '../common/errors.ts'
+import { asStep } from '../common/events.ts'
 import type { Host } from '../hosts/host.ts'
 import type { Genesis, SeatRecord, Stamp } from '../quorum/records.ts'
 import type { Recovery } from '../quorum/recovery.ts'
@@ -13,8 +13,8 @@ import { refuseLostLock, withOperationLock } from './lock.ts'
 import { runTask } from './machine-task.ts'
 import type { Operation } from './operation.ts'
 import { rebuildOwn, refuseRivals } from './rebuild-own.ts'
+import { type EtcdLeft, findWhatIsLeft, type LeftCopy, type WhatIsLeft } from './surviving-data.ts'
 import { validateCluster } from './validate.ts'
-import { type EtcdLeft, findWhatIsLeft, type LeftCopy, type WhatIsLeft } from './what-is-left.ts'
 
 /** Enough time for every seat to join again, one after the other. */
 export const wholeAgainMs = 10 * 60_000

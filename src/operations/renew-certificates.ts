@@ -1,6 +1,6 @@
 import type { Cloud, Machine } from '../clouds/cloud.ts'
-import { renewMark } from '../constants.ts'
-import { asStep } from '../events.ts'
+import { renewMark } from '../common/constants.ts'
+import { asStep } from '../common/events.ts'
 import { type CertificateFile, certificatesOn } from './certificates.ts'
 import { clusterNotMade } from './credentials.ts'
 import { follow } from './follow.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError, InvalidInputError, type Problem } from '../errors.ts'
+import { HoldfastError, InvalidInputError, type Problem } from '../common/errors.ts'
 import { fixedFieldProblems } from '../plan/fixed-fields.ts'
 import { upgradeProblems } from '../plan/versions.ts'
 import { assignSeats } from '../spec/defaults.ts'
@@ -10,8 +10,14 @@ import { sortProblems, validateDeclaration } from '../spec/validate.ts'
 import { writeCluster, writeGroup } from '../spec/write.ts'
 import { keys } from '../store/keys.ts'
 import { StoreConflictError } from '../store/store.ts'
-import { anotherName, nameStays } from './another-name.ts'
-import { type Declared, readDeclared, refuseUnfinishedDeletion, requireCluster } from './declared.ts'
+import {
+  anotherName,
+  type Declared,
+  nameStays,
+  readDeclared,
+  refuseUnfinishedDeletion,
+  requireCluster,
+} from './declared.ts'
 import { openJournal } from './journal.ts'
 import { withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'

@@ -3,7 +3,7 @@ import { backupFolder, filesIn, findBackups } from '../backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../backups/operator-key.ts'
 import { type ClusterState, unsealState } from '../backups/state.ts'
 import type { BackupSource } from '../backups/store.ts'
-import { HoldfastError, InvalidInputError } from '../errors.ts'
+import { HoldfastError, InvalidInputError } from '../common/errors.ts'
 import type { SeatRecord } from '../quorum/records.ts'
 import { type ClusterSpec, type Declaration, runsOnThisHost } from '../spec/types.ts'
 import { writeCluster } from '../spec/write.ts'
@@ -21,8 +21,8 @@ import type { Operation } from './operation.ts'
 import { checkMachine, fetchAssets } from './prepare.ts'
 import { bringBack, wholeAgainMs } from './recover.ts'
 import { rebuildFrom } from './restore.ts'
+import { findWhatIsLeft } from './surviving-data.ts'
 import { validateCluster } from './validate.ts'
-import { findWhatIsLeft } from './what-is-left.ts'
 
 type Networking = ClusterSpec['spec']['networking']
 

@@ -2,7 +2,7 @@ import type { Backup } from '../backups/backup.ts'
 import { backupFolder } from '../backups/folder.ts'
 import { backupPrivateKey } from '../backups/operator-key.ts'
 import { unsealState } from '../backups/state.ts'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import { ensureClusterPki } from '../pki/cluster-pki.ts'
 import { parseSecretsKeys, type SecretsKeys } from '../pki/secrets-keys.ts'
 import { rankCopies } from '../quorum/recovery.ts'
@@ -14,8 +14,8 @@ import { withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'
 import { fetchBackup } from './own-etcd.ts'
 import { bringBack, change, wholeAgainMs } from './recover.ts'
+import { copyOfBackup, findWhatIsLeft, type WhatIsLeft } from './surviving-data.ts'
 import { validateCluster } from './validate.ts'
-import { copyOfBackup, findWhatIsLeft, type WhatIsLeft } from './what-is-left.ts'
 
 export interface RestorePlan {
   backup: Backup

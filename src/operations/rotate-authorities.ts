@@ -1,6 +1,6 @@
 import type { Machine } from '../clouds/cloud.ts'
+import { asStep } from '../common/events.ts'
 import type { KubeApi } from '../controlplane/api.ts'
-import { asStep } from '../events.ts'
 import { isIssuedBy } from '../pki/certificates.ts'
 import { type ClusterPki, ensureClusterPki } from '../pki/cluster-pki.ts'
 import { newRotation, nextStage, type Rotation, type RotationStage, readRotation } from '../pki/rotation.ts'
@@ -137,7 +137,7 @@ const changedMs = (files: readonly CertificateFile[]): number =>
   Math.max(...files.filter(({ path }) => authorityFiles.includes(path)).map((file) => file.changedMs))
 
 /** What a machine has not taken over yet. Pure. */
-export function missingOn(
+function missingOn(
   { role }: Pick<Machine, 'role'>,
   files: readonly CertificateFile[],
   { ca, frontProxyCa, etcdCa }: ClusterPki,

@@ -1,4 +1,4 @@
-import { HoldfastError, messageOf } from '../errors.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
 import type { Declaration } from '../spec/types.ts'
 import { keys } from '../store/keys.ts'
 import { checkWritable } from '../store/open.ts'

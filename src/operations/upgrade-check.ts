@@ -1,8 +1,8 @@
 import { componentVersions } from '../assets/versions.ts'
 import type { Machine } from '../clouds/cloud.ts'
-import { ports } from '../constants.ts'
+import { ports } from '../common/constants.ts'
+import { InvalidInputError, type Problem } from '../common/errors.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../controlplane/api.ts'
-import { InvalidInputError, type Problem } from '../errors.ts'
 import { compareVersions, etcdUpgradeFault } from '../plan/versions.ts'
 import { versionFault } from '../spec/kubernetes-version.ts'
 import { identityOf } from './admin-entry.ts'
@@ -20,7 +20,7 @@ export interface DeprecatedApi {
 }
 
 /** Reads them from an apiserver's metrics. Pure. */
-export const deprecatedApis = (metrics: string): DeprecatedApi[] =>
+const deprecatedApis = (metrics: string): DeprecatedApi[] =>
   metrics.split('\n').flatMap((line) => {
     const labels = /^apiserver_requested_deprecated_apis\{(.*)\} 1$/.exec(line)?.[1]
     if (labels === undefined) return []

@@ -1,4 +1,4 @@
-import { createHash, createPrivateKey, randomBytes, webcrypto, X509Certificate } from 'node:crypto'
+import { createPrivateKey, randomBytes, webcrypto, X509Certificate } from 'node:crypto'
 
 /** A certificate and its key, in PEM. */
 export interface CertificatePair {
@@ -196,15 +196,6 @@ export function isIssuedBy(certPem: string, authorityCertPem: string): boolean {
   const authority = new X509Certificate(authorityCertPem)
   const certificate = new X509Certificate(certPem)
   return certificate.checkIssued(authority) && certificate.verify(authority.publicKey)
-}
-
-/**
- * `sha256:…` of the certificate's public key: kubeadm's discovery-token-ca-cert-hash (RFC 7469 pin,
- * hexadecimal).
- */
-export function caCertHash(certPem: string): string {
-  const spki = new X509Certificate(certPem).publicKey.export({ format: 'der', type: 'spki' })
-  return `sha256:${createHash('sha256').update(spki).digest('hex')}`
 }
 
 const unique = (values: readonly string[] | undefined): string[] => [...new Set(values)]

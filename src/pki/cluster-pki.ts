@@ -1,4 +1,6 @@
-import { HoldfastError } from '../errors.ts'
+import { createPublicKey, generateKeyPair } from 'node:crypto'
+import { promisify } from 'node:util'
+import { HoldfastError } from '../common/errors.ts'
 import type { Genesis } from '../quorum/records.ts'
 import { type AuthorityName, keys } from '../store/keys.ts'
 import { type StateStore, StoreConflictError } from '../store/store.ts'
@@ -12,7 +14,6 @@ import {
   readRotation,
 } from './rotation.ts'
 import { createSecretsKey, parseSecretsKeys, type SecretsKeys } from './secrets-keys.ts'
-import { createServiceAccountKeys, publicPemOf, type ServiceAccountKeys } from './service-account.ts'
 
 /** Everything that must be the same on all masters. */
 export interface ClusterPki {
@@ -129,3 +130,20 @@ const damaged = (store: StateStore, key: string) =>
   new HoldfastError('pki-damaged', `${key} in ${store.location} holds no matching certificate and key`, {
     remedy: 'Put it back from a backup of the store; a new authority would be trusted by nobody.',
   })
+
+/** Keys that sign and verify service account tokens: kubeadm's sa.key and sa.pub. */
+export interface ServiceAccountKeys {
+  /** PKCS#1. */
+  privatePem: string
+  publicPem: string
+}
+
+/** RSA with 2048 bits, as kubeadm creates them. */
+async function createServiceAccountKeys(): Promise<ServiceAccountKeys> {
+  const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: 2048 })
+  const privatePem = privateKey.export({ format: 'pem', type: 'pkcs1' }).toString()
+  return { privatePem, publicPem: publicPemOf(privatePem) }
+}
+
+const publicPemOf = (privatePem: string): string =>
+  createPublicKey(privatePem).export({ format: 'pem', type: 'spki' }).toString()

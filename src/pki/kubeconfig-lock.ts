@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { link, open, readFile, rename, unlink } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, isErrno } from '../errors.ts'
-import { startTimeOf } from '../process-identity.ts'
+import { HoldfastError, isErrno } from '../common/errors.ts'
+import { startTimeOf } from '../system/process-identity.ts'
 
 /**
  * The same lock as kubectl and kind use: `FILE.lock`, created exclusively and removed afterwards. Theirs is empty and

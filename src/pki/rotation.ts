@@ -39,7 +39,7 @@ export type Rotation = { present: Records } & (
 )
 
 /** What an authority's record contains: its certificate, its key, its bridges. */
-export const recordOf = ({ certPem, keyPem, bridgesPem }: Omit<Authority, 'trustedPem'>): string =>
+const recordOf = ({ certPem, keyPem, bridgesPem }: Omit<Authority, 'trustedPem'>): string =>
   certPem + keyPem + bridgesPem
 
 /** Undefined if certificate or key are missing. */

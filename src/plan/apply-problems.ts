@@ -1,5 +1,5 @@
 import type { Inventory } from '../clouds/cloud.ts'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { type Declaration, ETCD_NAMES } from '../spec/types.ts'
 import { upgradeProblems } from './versions.ts'
 

@@ -1,7 +1,8 @@
 import type { ChangeHosts, StepWords } from '../clouds/cloud.ts'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { majority } from '../quorum/majority.ts'
 import type { BalancerSpec } from '../spec/types.ts'
+import { apiRoute, certificateNames, isOnItsWay } from './api-route.ts'
 import {
   asMaster,
   type HostNode,
@@ -10,7 +11,6 @@ import {
   isMaster,
   isWholeMaster,
 } from './host-node.ts'
-import { certificateNames, isOnItsWay, wayToApi } from './way-to-api.ts'
 
 export type ConvertStep = StepWords & ChangeHosts
 
@@ -67,7 +67,7 @@ export function planConversion(
     (node) =>
       !node.unreachable &&
       !leaving.includes(node) &&
-      !isOnItsWay(node, wayToApi(node, nodes, wanted, balancer)),
+      !isOnItsWay(node, apiRoute(node, nodes, wanted, balancer)),
   )
   if (astray.length > 0)
     add({
@@ -107,7 +107,7 @@ export function planConversion(
     (node) =>
       !node.unreachable &&
       !leaving.some(({ name }) => name === node.name) &&
-      !isOnItsWay(node, wayToApi(node, grown, wanted, balancer)),
+      !isOnItsWay(node, apiRoute(node, grown, wanted, balancer)),
   )
   if (joining.length > 0 && behind.length > 0)
     add({

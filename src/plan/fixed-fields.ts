@@ -1,4 +1,4 @@
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { type ClusterSpec, topologyOf } from '../spec/types.ts'
 
 /** Fields that are part of what a running cluster is, each with what it takes to change it. */

@@ -1,5 +1,5 @@
 import type { Inventory, ObservedGroup, PlanStep } from '../clouds/cloud.ts'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { majority } from '../quorum/majority.ts'
 
 /** etcd after one step of a plan, once its machines have come up; while a machine is being replaced, for that step. */

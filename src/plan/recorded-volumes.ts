@@ -1,5 +1,5 @@
 import type { Volume } from '../clouds/cloud.ts'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import type { SeatRecord } from '../quorum/records.ts'
 import { andList } from '../spec/nearest.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'

@@ -1,4 +1,4 @@
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { type ConvertStep, stoppedProblems } from './convert.ts'
 import { type HostNode, type HostsCluster, isMaster } from './host-node.ts'
 import { compareVersions, versionProblems } from './versions.ts'

@@ -1,5 +1,5 @@
 import type { Inventory } from '../clouds/cloud.ts'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 
 type Version = readonly [major: number, minor: number, patch: number]
 

@@ -1,9 +1,6 @@
 /** How many voters must agree. */
 export const majority = (voters: number): number => Math.floor(voters / 2) + 1
 
-/** How many voters may fail while a majority remains. */
-export const faultTolerance = (voters: number): number => voters - majority(Math.max(voters, 1))
-
 /** How many of the living voters may still fail before writes stop. Negative if the quorum is already lost. */
 export const mayLose = (voters: number, healthy: number): number => healthy - majority(voters)
 

@@ -1,4 +1,4 @@
-import { kubernetes, ports } from '../constants.ts'
+import { kubernetes, ports } from '../common/constants.ts'
 import { withoutV } from './kubernetes-version.ts'
 import type { ClusterInput, InstanceGroupInput } from './schema.ts'
 import type { ClusterSpec, EtcdSpec, InstanceGroupSpec } from './types.ts'

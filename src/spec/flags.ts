@@ -1,4 +1,4 @@
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { looksLikeAws } from './aws-zones.ts'
 import { clusterWithDefaults, defaultZones } from './defaults.ts'
 import { type FlagReader, flagReader, type ListFlag, type NumberFlag } from './flag-values.ts'

@@ -1,4 +1,4 @@
-import { kubernetes } from '../constants.ts'
+import { kubernetes } from '../common/constants.ts'
 import { andList } from './nearest.ts'
 
 /** `v1.36.3` and `1.36.3` are the same version. Declarations have the second form. */

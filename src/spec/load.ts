@@ -1,4 +1,4 @@
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { assignSeats } from './defaults.ts'
 import { hostGroups } from './master-groups.ts'
 import { inOrder, parseDocuments, type SpecDocument } from './parse.ts'

@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { clusterWithDefaults, type DefaultsContext, groupWithDefaults } from './defaults.ts'
 import { nearest } from './nearest.ts'
 import { networkingChoice } from './networking.ts'

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { nearest, orList } from './nearest.ts'
 import { type Path, pathText, type YamlDocument } from './yaml-source.ts'
 

@@ -1,4 +1,4 @@
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { parseCidr, tryRange } from './cidr.ts'
 import { andList } from './nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'

@@ -1,4 +1,4 @@
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { awsZoneFault, regionOf } from './aws-zones.ts'
 import { andList } from './nearest.ts'
 import type { Declaration, InstanceGroupSpec } from './types.ts'

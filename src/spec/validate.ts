@@ -1,4 +1,4 @@
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 import { balancerProblems } from './balancer.ts'
 import type { Declaration } from './types.ts'
 import { cloudProblems } from './validate-cloud.ts'

@@ -10,7 +10,7 @@ import {
   parseAllDocuments,
   visit,
 } from 'yaml'
-import type { Problem } from '../errors.ts'
+import type { Problem } from '../common/errors.ts'
 
 export interface Position {
   /** 1-based. */

@@ -63,7 +63,7 @@ export function mayUse(identity: StoreIdentity, operation: StoreOperation, key: 
  * Any master may have to finish the founding, but a genesis that goes back would make members set their data aside.
  * So only founders change it, only while it is forming, and only forward. Pure.
  */
-export function mayReplaceGenesis(seat: string | undefined, before: string, after: string): boolean {
+function mayReplaceGenesis(seat: string | undefined, before: string, after: string): boolean {
   const genesis = JSON.parse(before) as Genesis
   if (genesis.phase !== 'forming' || !genesis.founders.some((founder) => founder === seat)) return false
   return [nextAttempt(genesis), formed(genesis)].some((next) => JSON.stringify(next) === after)

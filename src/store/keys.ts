@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import type { EtcdName } from '../spec/types.ts'
 
 /** A cluster's authorities: for Kubernetes, for the aggregation layer and for etcd. */

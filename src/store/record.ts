@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 import type { Stored } from './store.ts'
 
 /** A file in the store was not written by the store. */

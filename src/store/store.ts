@@ -1,4 +1,4 @@
-import { HoldfastError } from '../errors.ts'
+import { HoldfastError } from '../common/errors.ts'
 
 /**
  * StateStore: everything that must last (declarations, PKI, genesis, seats, journals). Values are text.

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { addonChecks } from '../../src/addons/checks.ts'
 import { runChecks, waitForChecks } from '../../src/checks/run.ts'
-import { silent } from '../../src/events.ts'
+import { silent } from '../../src/common/events.ts'
 import { contextOf, healthy, type Seen } from '../checks/support.ts'
 
 const paths = {

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
-import { deadNodes } from '../../src/agent/dead-nodes.ts'
-import { essence, type Node } from '../../src/agent/node-watch.ts'
+import { deadNodes, essence, type Node } from '../../src/agent/node-watch.ts'
 
 /** As the agent keeps them. */
 const node = (name: string, labels: Record<string, string> = { 'holdfast.dev/group': 'nodes' }) =>

@@ -18,10 +18,18 @@ beforeAll(async () => {
   ;[first, second] = await Promise.all([issueCertificate(ca, request), issueCertificate(ca, request)])
 })
 
+const kubeconfigOf = (user: object): string =>
+  JSON.stringify({
+    'current-context': 'x',
+    contexts: [{ name: 'x', context: { cluster: 'x', user: 'x' } }],
+    clusters: [{ name: 'x', cluster: { server: 'https://127.0.0.1:6443' } }],
+    users: [{ name: 'x', user }],
+  })
+
 const kubeconfig = ({ certPem, keyPem }: CertificatePair): string => {
   const data = (pem: string) => Buffer.from(pem).toString('base64')
   const user = { 'client-certificate-data': data(certPem), 'client-key-data': data(keyPem) }
-  return JSON.stringify({ 'current-context': 'x', users: [{ name: 'x', user }] })
+  return kubeconfigOf(user)
 }
 
 const write = (name: string, text: string) => writeFileSync(join(root, name), text)
@@ -73,7 +81,7 @@ describe('before kubeadm runs', () => {
   test('kubelet’s, whose certificate is in a file beside it, is looked at too', async () => {
     const pem = join(root, 'kubelet.pem')
     const user = { 'client-certificate': pem, 'client-key': pem }
-    write('kubelet.conf', JSON.stringify({ 'current-context': 'x', users: [{ name: 'x', user }] }))
+    write('kubelet.conf', kubeconfigOf(user))
     write('kubelet.pem', first.certPem + first.keyPem)
     expect(await removeHalfWritten(root)).toEqual([])
     write('kubelet.pem', first.certPem + second.keyPem)

@@ -41,6 +41,9 @@ const base64 = (text: string): string => Buffer.from(text).toString('base64')
 const asKubeadmWrites = ({ certPem, keyPem }: CertificatePair): string => `apiVersion: v1
 kind: Config
 current-context: system:node:m@try
+contexts:
+- name: system:node:m@try
+  context: {cluster: try, user: "system:node:m"}
 clusters:
 - name: try
   cluster: {server: "https://10.0.0.1:6443"}

@@ -6,8 +6,8 @@ import { describe, expect, test } from 'vitest'
 import { goArguments, goBuild, goIngredients, modulesDir } from '../../src/assets/go-build.ts'
 import { takeBundle } from '../../src/assets/remedies.ts'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/constants.ts'
-import type { HoldfastError } from '../../src/errors.ts'
+import { kubernetes } from '../../src/common/constants.ts'
+import type { HoldfastError } from '../../src/common/errors.ts'
 import { scratch } from './scratch.ts'
 
 const mainModules: Record<string, string> = {

@@ -13,7 +13,7 @@ import {
 } from '../../src/assets/official.ts'
 import { obtain } from '../../src/assets/recipe.ts'
 import { architecture } from '../../src/assets/versions.ts'
-import type { ProgressEvent } from '../../src/events.ts'
+import type { ProgressEvent } from '../../src/common/events.ts'
 import { scratch } from './scratch.ts'
 import { files, serve, sha256 } from './site.ts'
 

@@ -3,7 +3,7 @@ import { existsSync, rmSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { resolveHome } from '../../src/home.ts'
+import { resolveHome } from '../../src/system/home.ts'
 
 const version = '5.2.7'
 /** Python compiles all of moto at its first start. */

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { clusterChecks } from '../../src/checks/list.ts'
 import { runChecks, waitForChecks } from '../../src/checks/run.ts'
-import { kubernetes } from '../../src/constants.ts'
-import { silent } from '../../src/events.ts'
+import { kubernetes } from '../../src/common/constants.ts'
+import { silent } from '../../src/common/events.ts'
 import { declare } from '../operations/support.ts'
 import { contextOf, healthy, type Seen } from './support.ts'
 

@@ -7,10 +7,10 @@ import { assetId } from '../../src/assets/recipe.ts'
 import { componentVersions } from '../../src/assets/versions.ts'
 import { createCli } from '../../src/cli/context.ts'
 import type { Io } from '../../src/cli/io.ts'
-import { placeOf } from '../../src/cli/place.ts'
 import { buildProgram } from '../../src/cli/program.ts'
+import { resolveCommand } from '../../src/cli/resolve-command.ts'
 import { needsCluster } from '../../src/cli/verbs/kubectl.ts'
-import { kubernetes } from '../../src/constants.ts'
+import { kubernetes } from '../../src/common/constants.ts'
 import { applyCluster } from '../../src/operations/apply.ts'
 import { createCluster } from '../../src/operations/create.ts'
 import { declare, givePki, testOperation } from '../operations/support.ts'
@@ -149,6 +149,6 @@ test('exactly the verbs that hand their words on are known to do so', () => {
     const command = path.at(-1)
     if (command?.commands.length) continue
     const handsOn: unknown = command && Reflect.get(command, '_passThroughOptions')
-    expect(placeOf(program, [...words, 'word']).passedOn, words.join(' ')).toBe(handsOn)
+    expect(resolveCommand(program, [...words, 'word']).passedOn, words.join(' ')).toBe(handsOn)
   }
 })

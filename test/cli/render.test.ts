@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { Io } from '../../src/cli/io.ts'
+import { renderTable } from '../../src/cli/print.ts'
 import { createRenderer } from '../../src/cli/render.ts'
-import { renderTable } from '../../src/cli/table.ts'
 
 function screen(terminal: boolean, env: NodeJS.ProcessEnv = {}) {
   let text = ''

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { HoldfastError } from '../../src/errors.ts'
+import { HoldfastError } from '../../src/common/errors.ts'
 import { type StateStore, StoreConflictError } from '../../src/store/store.ts'
 
 /** What every StateStore must do. `open` gives a new, empty store each time. */

@@ -6,8 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { TLSSocket } from 'node:tls'
 import { afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { type KubeApi, type KubeConnection, kubeApi } from '../../src/controlplane/api.ts'
-import { fromKubeconfig } from '../../src/controlplane/api-kubeconfig.ts'
+import { fromKubeconfig, type KubeApi, type KubeConnection, kubeApi } from '../../src/controlplane/api.ts'
 import { type CertificatePair, createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
 import { renderKubeconfig } from '../../src/pki/kubeconfig.ts'
 
@@ -341,7 +340,7 @@ users: [{name: u, user: {client-certificate: both.pem, client-key: both.pem, tok
     writeFileSync(file, text)
 
     await expect(fromKubeconfig(file)).rejects.toMatchObject({
-      reason: 'BadKubeconfig',
+      code: 'kubeconfig-unusable',
       message: expect.stringContaining(file),
     })
   })

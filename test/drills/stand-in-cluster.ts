@@ -1,9 +1,9 @@
 import { createServer } from 'node:https'
 import type { Cloud, Inventory, Machine } from '../../src/clouds/cloud.ts'
-import { ports } from '../../src/constants.ts'
+import { ports } from '../../src/common/constants.ts'
+import { HoldfastError } from '../../src/common/errors.ts'
 import type { DrillContext } from '../../src/drills/drill.ts'
 import { createObserver, type ObserverOptions } from '../../src/drills/observation.ts'
-import { HoldfastError } from '../../src/errors.ts'
 import { ETCD_NAMES, type EtcdName } from '../../src/spec/types.ts'
 import { kubeconfigFor, type StandIn, type StandInPki, standInPki, startStandIn } from './stand-in.ts'
 

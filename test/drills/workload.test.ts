@@ -1,6 +1,6 @@
 import { afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { apiTarget } from '../../src/drills/api-client.ts'
 import { nowMs, sleep } from '../../src/drills/clock.ts'
-import { readKubeconfig } from '../../src/drills/kubeconfig.ts'
 import { deleteNamespace, readBack } from '../../src/drills/readback.ts'
 import { startWorkload, type Workload } from '../../src/drills/workload.ts'
 import { kubeconfigFor, type StandIn, type StandInPki, standInPki, startStandIn } from './stand-in.ts'
@@ -29,7 +29,7 @@ async function begin(options: { ratePerSecond?: number; timeoutMs?: number; maxR
     ...options,
   })
   running.push(workload)
-  return { server, workload, target: await readKubeconfig({ content }) }
+  return { server, workload, target: await apiTarget({ content }) }
 }
 
 /** Machines are noisy: waits for what must come about instead of for a while. */
@@ -102,7 +102,7 @@ describe('workload', () => {
   it('refuses a server whose certificate carries another name', async () => {
     const server = await startStandIn(pki, { address: '127.0.0.2' })
     open.push(server)
-    const target = await readKubeconfig({ content: kubeconfigFor(`https://127.0.0.2:${server.port}`, pki) })
+    const target = await apiTarget({ content: kubeconfigFor(`https://127.0.0.2:${server.port}`, pki) })
 
     const read = await readBack(target, [master(server)], 'holdfast-drill-x', 0)
 

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/constants.ts'
+import { kubernetes } from '../../src/common/constants.ts'
 import { type EtcdClient, type EtcdConnection, EtcdError, etcdClient } from '../../src/etcd/client.ts'
 import { clusterId, memberId } from '../../src/etcd/ids.ts'
 import {

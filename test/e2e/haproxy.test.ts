@@ -14,8 +14,8 @@ import {
   stopBalancer,
 } from '../../src/clouds/local/balancer.ts'
 import type { LocalCluster } from '../../src/clouds/local/types.ts'
-import { type Home, resolveHome } from '../../src/home.ts'
 import { identityOf } from '../../src/hosts/process.ts'
+import { type Home, resolveHome } from '../../src/system/home.ts'
 import { type FakeApiserver, fakeApiserver } from './support/tls-server.ts'
 
 // Loopback addresses of this process's own: others may run the same test at the same time.

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { killMachine } from '../../src/clouds/local/machine.ts'
-import { type Home, resolveHome } from '../../src/home.ts'
+import { type Home, resolveHome } from '../../src/system/home.ts'
 import { startHosts, stopHosts, type TestHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
 

@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { initPid, killMachine } from '../../src/clouds/local/machine.ts'
-import { kubernetes } from '../../src/constants.ts'
+import { kubernetes } from '../../src/common/constants.ts'
 import type { DrillReport } from '../../src/drills/index.ts'
 import { hasHealed } from '../../src/drills/verdict.ts'
-import { type Home, resolveHome } from '../../src/home.ts'
+import { type Home, resolveHome } from '../../src/system/home.ts'
 import {
   ensure,
   get,

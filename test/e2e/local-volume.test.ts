@@ -13,8 +13,8 @@ import {
   volumeFile,
 } from '../../src/clouds/local/volume.ts'
 import { ensureLoop, isFree, loopOf } from '../../src/clouds/local/volume-loop.ts'
-import { type Home, resolveHome } from '../../src/home.ts'
 import { localHost } from '../../src/hosts/local.ts'
+import { type Home, resolveHome } from '../../src/system/home.ts'
 
 const volume: LocalVolume = {
   id: 'vol-a-main-x',

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { ports } from '../../src/constants.ts'
+import { ports } from '../../src/common/constants.ts'
 import { type MemberFlags, memberFlags } from '../../src/etcd/member-flags.ts'
 import { podName, renderEtcdPod } from '../../src/etcd/static-pod.ts'
 

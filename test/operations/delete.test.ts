@@ -1,6 +1,6 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { HoldfastError } from '../../src/errors.ts'
+import { HoldfastError } from '../../src/common/errors.ts'
 import { applyCluster } from '../../src/operations/apply.ts'
 import { createCluster } from '../../src/operations/create.ts'
 import { readDeclared } from '../../src/operations/declared.ts'

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import type { Problem } from '../../src/errors.ts'
+import type { Problem } from '../../src/common/errors.ts'
 import { checkMachine } from '../../src/operations/prepare.ts'
 import { declare, type TestOperation, testOperation } from './support.ts'
 

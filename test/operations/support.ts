@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import type { MachineAssets } from '../../src/assets/machine-assets.ts'
 import type { Cloud, CloudStep, Inventory } from '../../src/clouds/cloud.ts'
 import type { LocalCloud } from '../../src/clouds/local/cloud.ts'
-import type { ProgressEvent } from '../../src/events.ts'
-import { resolveHome } from '../../src/home.ts'
+import type { ProgressEvent } from '../../src/common/events.ts'
 import type { Operation } from '../../src/operations/operation.ts'
 import { ensureClusterPki } from '../../src/pki/cluster-pki.ts'
 import { declarationFromFlags } from '../../src/spec/flags.ts'
 import type { Declaration } from '../../src/spec/types.ts'
 import { openMemoryStore } from '../../src/store/memory.ts'
+import { resolveHome } from '../../src/system/home.ts'
 
 /** A cloud that does at once what it is told, and can be made to fail. */
 export interface InstantCloud extends Cloud {

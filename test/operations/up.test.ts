@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
-import { HoldfastError, InvalidInputError } from '../../src/errors.ts'
+import { HoldfastError, InvalidInputError } from '../../src/common/errors.ts'
 import { createCluster } from '../../src/operations/create.ts'
 import { readDeclared } from '../../src/operations/declared.ts'
 import { deleteCluster } from '../../src/operations/delete.ts'

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { createHash, createPrivateKey, X509Certificate } from 'node:crypto'
+import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -7,7 +7,6 @@ import { connect, createServer, type TLSSocket } from 'node:tls'
 import { beforeAll, describe, expect, test } from 'vitest'
 import {
   type CertificatePair,
-  caCertHash,
   certificateInfo,
   createAuthority,
   isIssuedBy,
@@ -37,13 +36,6 @@ describe('authority', () => {
     expect(createPrivateKey(authority.keyPem).asymmetricKeyDetails).toMatchObject({
       namedCurve: 'prime256v1',
     })
-  })
-
-  test("the hash for kubeadm's discovery is the SHA-256 of its public key, as openssl has it", () => {
-    const pem = execFileSync('openssl', ['x509', '-pubkey', '-noout'], { input: authority.certPem })
-    const der = execFileSync('openssl', ['pkey', '-pubin', '-outform', 'der'], { input: pem })
-
-    expect(caCertHash(authority.certPem)).toBe(`sha256:${createHash('sha256').update(der).digest('hex')}`)
   })
 })
 

@@ -15,7 +15,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { type KubeconfigInput, kubeconfigEntryName, renderKubeconfig } from '../../src/pki/kubeconfig.ts'
+import {
+  type KubeconfigInput,
+  kubeconfigEntryName,
+  parseKubeconfig,
+  renderKubeconfig,
+} from '../../src/pki/kubeconfig.ts'
 import {
   kubeconfigFiles,
   kubeconfigTarget,
@@ -282,4 +287,10 @@ describe('which file', () => {
 
     expect(await kubeconfigTarget(files)).toBe(files[1])
   })
+})
+
+test('the error for a broken kubeconfig does not quote its key', () => {
+  const broken = 'users:\n- user: {client-key-data: c2VjcmV0, : ['
+
+  expect(() => parseKubeconfig(broken, 'admin.conf')).toThrow(/^admin\.conf(?![\s\S]*c2VjcmV0)/)
 })

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { newNode } from '../../src/clouds/hosts/plan.ts'
+import { apiRoute } from '../../src/plan/api-route.ts'
 import { type ConvertStep, conversionProblems, planConversion } from '../../src/plan/convert.ts'
 import { type HostNode, type HostsCluster, masterManifests } from '../../src/plan/host-node.ts'
-import { wayToApi } from '../../src/plan/way-to-api.ts'
 
 const addressOf = (name: string) => `10.0.0.${name.charCodeAt(0) - 96}`
 
@@ -153,7 +153,7 @@ describe('the way to the API', () => {
   const nodes = converted(['a', 'b', 'c'], ['a', 'b', 'c', 'd'])
   const way = (name: string, wanted: string[]) => {
     const node = nodes.find((one) => one.name === name)
-    return node && wayToApi(node, nodes, wanted)
+    return node && apiRoute(node, nodes, wanted)
   }
 
   test('every node has a balancer, and that of a master reaches its own apiserver past the redirection', () => {

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { CloudStep, Inventory } from '../../src/clouds/cloud.ts'
-import { kubernetes } from '../../src/constants.ts'
+import { kubernetes } from '../../src/common/constants.ts'
 import { applyProblems } from '../../src/plan/apply-problems.ts'
 import { planApply } from '../../src/plan/create.ts'
 import { type ClusterFlags, declarationFromFlags } from '../../src/spec/flags.ts'

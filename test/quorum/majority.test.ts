@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { faultTolerance, hasQuorum, majority, mayLose } from '../../src/quorum/majority.ts'
+import { hasQuorum, majority, mayLose } from '../../src/quorum/majority.ts'
 import { decideMember, type MemberObservation, type ViewedMember } from '../../src/quorum/member.ts'
 
 /** The dumb twin: all subsets, and the very meaning of a quorum: any two of them meet. */
@@ -36,7 +36,7 @@ test.each(sizes)('of %i voters: majority, tolerance and what may still be lost',
   const twin = dumbMajority(voters)
 
   expect(majority(voters)).toBe(twin)
-  expect(faultTolerance(voters)).toBe(voters - twin)
+  expect(mayLose(voters, voters)).toBe(voters - twin)
   for (const subset of subsets(voters)) {
     expect(hasQuorum(voters, subset.length)).toBe(subset.length >= twin)
     // Losing one after another, as long as those left are a quorum.
@@ -49,7 +49,7 @@ test.each(sizes)('of %i voters: majority, tolerance and what may still be lost',
 
 test('nobody is no quorum', () => {
   expect(hasQuorum(0, 0)).toBe(false)
-  expect(faultTolerance(0)).toBeLessThanOrEqual(0)
+  expect(mayLose(0, 0)).toBeLessThanOrEqual(0)
 })
 
 /** A cluster as the agent of seat `a` may see it: its own disk is empty, or holds a member that may be stuck. */

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { faultTolerance, hasQuorum } from '../../src/quorum/majority.ts'
+import { hasQuorum, mayLose } from '../../src/quorum/majority.ts'
 import { run, step, wholeTurn } from './agent.ts'
 import { groups, serves } from './etcd-model.ts'
 import { harm } from './harm.ts'
@@ -263,7 +263,7 @@ describe('whatever happens', () => {
           const world = play(count, acts, chances, {
             formed,
             savedAfter,
-            mostLosses: faultTolerance(count),
+            mostLosses: mayLose(count, count),
           })
 
           heal(world)

@@ -5,8 +5,8 @@ import type { AgentContext } from '../../agent/context.ts'
 import { isReady, type Node } from '../../agent/node-watch.ts'
 import { type Objects, watchObjects } from '../../agent/object-watch.ts'
 import { ownNetwork } from '../../agent/own-network.ts'
+import { messageOf } from '../../common/errors.ts'
 import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
-import { messageOf } from '../../errors.ts'
 import { addressCommands, addressOf, type Carrier, carrierOf, type Service } from './addresses.ts'
 
 /** The cloud detects a dead machine within half a second; its addresses move at most this much later. */

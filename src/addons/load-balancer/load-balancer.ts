@@ -1,8 +1,8 @@
+import { type Duty, forEach, runController } from '../../agent/controller.ts'
 import { ownNetwork } from '../../agent/own-network.ts'
-import { type Duty, forEach, tend } from '../../agent/tend.ts'
 import type { KubeApi } from '../../controlplane/api.ts'
 import type { Addon, Manifest } from '../addon.ts'
-import { ownersWarner } from '../owners-warner.ts'
+import { warningEvents } from '../warning-events.ts'
 import { addressAnnotation, addressOf, assignments, poolOf, type Service } from './addresses.ts'
 
 const group = 'rbac.authorization.k8s.io'
@@ -44,8 +44,8 @@ export const loadBalancer: Addon = {
 
 function serve(duty: Duty): void {
   const { identity, surroundings } = duty.context
-  const warn = ownersWarner(duty, 'NoAddress')
-  tend<Service>(duty, 'services', async (services) => {
+  const warn = warningEvents(duty, 'NoAddress')
+  runController<Service>(duty, 'services', async (services) => {
     const machines = (await surroundings.machines()).map(({ address }) => address)
     const pool = poolOf(ownNetwork(identity.address).cidr)
     await forEach(assignments(services, pool, machines), async ({ service, address }) => {

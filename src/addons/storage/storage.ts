@@ -1,11 +1,11 @@
 import { chmod, mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { command } from '../../agent/command.ts'
-import { type Duty, forEach, tend } from '../../agent/tend.ts'
+import { type Duty, forEach, runController } from '../../agent/controller.ts'
+import { isErrno } from '../../common/errors.ts'
 import { isKubeReason, type KubeApi, type KubeObject } from '../../controlplane/api.ts'
-import { isErrno } from '../../errors.ts'
 import type { Addon } from '../addon.ts'
-import { ownersWarner } from '../owners-warner.ts'
+import { warningEvents } from '../warning-events.ts'
 import { sharedFolder } from './claim-folder.ts'
 import {
   type Claim,
@@ -41,15 +41,15 @@ export const storage: Addon = {
 }
 
 function serve(duty: Duty): void {
-  const warn = ownersWarner(duty, 'ProvisioningFailed')
-  tend<Claim>(duty, 'persistentvolumeclaims', (claims) =>
+  const warn = warningEvents(duty, 'ProvisioningFailed')
+  runController<Claim>(duty, 'persistentvolumeclaims', (claims) =>
     forEach(claims.filter(waitsForVolume), async (claim) => {
       const refusal = refusalOf(claim)
       if (refusal === undefined) return await createVolume(await duty.api(), claim)
       await warn('PersistentVolumeClaim', claim, refusal)
     }),
   )
-  tend<Volume>(duty, 'persistentvolumes', (volumes) =>
+  runController<Volume>(duty, 'persistentvolumes', (volumes) =>
     forEach(volumes, async (volume) => {
       const folder = folderToDelete(volume)
       if (folder === undefined) return

@@ -47,24 +47,3 @@ export function recordingToAsciicast(recording: Recording): string {
   const header = { version: 2, width, height, title, env: { TERM: 'xterm-256color' } }
   return `${[header, ...events.map(([at, data]) => [at, 'o', data])].map((line) => JSON.stringify(line)).join('\n')}\n`
 }
-
-/** @throws SyntaxError or TypeError if the text is not asciicast v2 */
-export function recordingFromAsciicast(text: string): Recording {
-  const [first = '', ...rest] = text.split('\n').filter((line) => line.trim())
-  const header: unknown = JSON.parse(first)
-  if (typeof header !== 'object' || header === null || !('version' in header) || header.version !== 2) {
-    throw new TypeError('not an asciicast v2 recording')
-  }
-  const number = (key: 'width' | 'height', otherwise: number): number =>
-    key in header ? Number(header[key as keyof typeof header]) || otherwise : otherwise
-  return {
-    width: number('width', 96),
-    height: number('height', 30),
-    title: 'title' in header ? String(header.title) : '',
-    events: rest.flatMap((line): Recording['events'] => {
-      const event: unknown = JSON.parse(line)
-      if (!Array.isArray(event) || event[1] !== 'o') return []
-      return [[Number(event[0]), String(event[2])]]
-    }),
-  }
-}

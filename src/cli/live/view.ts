@@ -1,6 +1,6 @@
+import type { ProgressEvent, Report } from '../../common/events.ts'
 import { nowMs } from '../../drills/clock.ts'
 import type { DrillMoment } from '../../drills/drill.ts'
-import type { ProgressEvent, Report } from '../../events.ts'
 import type { Io } from '../io.ts'
 import { linesOf, toText } from './lines.ts'
 import { newMemory, type Scene, type SceneMemory, sceneOf } from './scene.ts'

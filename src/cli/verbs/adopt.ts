@@ -2,8 +2,7 @@ import type { Command } from 'commander'
 import type { SeenCluster } from '../../clouds/hosts/look.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { optionsOf, wholeNumber, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
-import { printData } from '../print.ts'
-import { renderTable } from '../table.ts'
+import { printData, renderTable } from '../print.ts'
 
 interface AdoptFlags extends CommonOptions {
   user?: string

@@ -1,12 +1,11 @@
 import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import type { ListedAsset } from '../../assets/list.ts'
-import { kubernetes } from '../../constants.ts'
+import { kubernetes } from '../../common/constants.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
-import { printData } from '../print.ts'
-import { renderTable } from '../table.ts'
+import { printData, renderTable } from '../print.ts'
 
 interface AssetOptions extends CommonOptions {
   kubernetesVersion: string

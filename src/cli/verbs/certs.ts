@@ -2,9 +2,9 @@ import type { Command } from 'commander'
 import type { Operation } from '../../operations/operation.ts'
 import { inUnits } from '../../store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { needsRunningCluster } from '../needs-cluster.ts'
 import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printItems } from '../print.ts'
-import { whenMade } from '../when-made.ts'
 
 const examples = `
 Agents renew certificates by themselves, long before they expire.
@@ -23,7 +23,7 @@ export function registerCerts(program: Command, cli: Cli): void {
     name: string,
     action: (operation: Operation, cluster: string) => Promise<T>,
   ): Promise<T> =>
-    cli.operate(options, (operation) => whenMade(operation, name, () => action(operation, name)))
+    cli.operate(options, (operation) => needsRunningCluster(operation, name, () => action(operation, name)))
   const certs = program
     .command('certs')
     .description('Show certificates, and replace a cluster’s authorities and keys.')

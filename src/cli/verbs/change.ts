@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { InvalidInputError } from '../../errors.ts'
+import { InvalidInputError } from '../../common/errors.ts'
 import type { ChangeOptions } from '../../operations/change.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { Cli, CommonOptions } from '../context.ts'

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import { kubernetes } from '../../constants.ts'
+import { kubernetes } from '../../common/constants.ts'
 import { NETWORKING_KINDS } from '../../spec/networking.ts'
 import { suggesting } from '../options.ts'
 

@@ -1,11 +1,10 @@
 import { Argument, type Command, Option } from 'commander'
-import { HoldfastError, InvalidInputError } from '../../errors.ts'
+import { HoldfastError, InvalidInputError } from '../../common/errors.ts'
 import { type ComponentName, componentNames, isComponent } from '../../quorum/components.ts'
 import { nearest, orList } from '../../spec/nearest.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
-import { printData } from '../print.ts'
-import { renderTable } from '../table.ts'
+import { printData, renderTable } from '../print.ts'
 
 interface ComponentOptions extends CommonOptions {
   on?: string[]

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { InvalidInputError } from '../../errors.ts'
+import { InvalidInputError } from '../../common/errors.ts'
 import type { Cli } from '../context.ts'
 import { optionsOf } from '../options.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { InvalidInputError } from '../../errors.ts'
+import { InvalidInputError } from '../../common/errors.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { pickGroups } from '../groups.ts'
 import { optionsOf, withCommonOptions, withOutput } from '../options.ts'

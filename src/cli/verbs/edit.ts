@@ -2,13 +2,13 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Command } from 'commander'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import type { ClusterSpec, InstanceGroupSpec } from '../../spec/types.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { pickGroups } from '../groups.ts'
 import { optionsOf, withCommonOptions } from '../options.ts'
+import { specText } from '../print.ts'
 import { showPlan } from '../show-plan.ts'
-import { specText } from '../spec-text.ts'
 
 export function registerEdit(program: Command, cli: Cli): void {
   const edit = program

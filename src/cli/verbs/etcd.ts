@@ -3,10 +3,9 @@ import type { ListedBackup } from '../../operations/backups.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { inUnits } from '../../store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { needsRunningCluster } from '../needs-cluster.ts'
 import { goneOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
-import { printData, printItems } from '../print.ts'
-import { renderTable } from '../table.ts'
-import { whenMade } from '../when-made.ts'
+import { printData, printItems, renderTable } from '../print.ts'
 
 const examples = `
 Examples:
@@ -40,7 +39,7 @@ function registerStatus(etcd: Command, cli: Cli): void {
       const name = await cli.clusterName(argument, options)
       const { etcdStatus } = await import('../../operations/etcd-status.ts')
       const members = await cli.operate(options, (operation) =>
-        whenMade(operation, name, () => etcdStatus(operation, name)),
+        needsRunningCluster(operation, name, () => etcdStatus(operation, name)),
       )
       if (options.output === 'json' || options.output === 'yaml') {
         printData(cli, members, options.output)
@@ -143,7 +142,7 @@ function registerDefragment(etcd: Command, cli: Cli): void {
       const name = await cli.clusterName(argument, options)
       const { defragment } = await import('../../operations/etcd-maintenance.ts')
       const members = await cli.operate(options, (operation) =>
-        whenMade(operation, name, () => defragment(operation, name)),
+        needsRunningCluster(operation, name, () => defragment(operation, name)),
       )
       printItems(cli, options, members, ['etcd', 'machine', 'before', 'after'], (member) => [
         member.etcd,
@@ -168,7 +167,7 @@ function registerMoveLeader(etcd: Command, cli: Cli): void {
       const { moveLeader } = await import('../../operations/etcd-maintenance.ts')
       const etcds = options.etcd ? [options.etcd] : ETCD_NAMES
       const led = await cli.operate(options, (operation) =>
-        whenMade(operation, name, () => moveLeader(operation, name, seat, etcds)),
+        needsRunningCluster(operation, name, () => moveLeader(operation, name, seat, etcds)),
       )
       cli.io.out(`Master ${seat} leads etcd ${led.join(' and ')} of ${cli.colours.bold(name)}.\n`)
     })

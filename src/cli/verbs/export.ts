@@ -3,8 +3,8 @@ import { type Command, Option } from 'commander'
 import type { Operation } from '../../operations/operation.ts'
 import { inUnits } from '../../store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { needsRunningCluster } from '../needs-cluster.ts'
 import { durationMs, optionsOf, withCommonOptions } from '../options.ts'
-import { whenMade } from '../when-made.ts'
 
 interface ExportOptions extends CommonOptions {
   kubeconfig?: string
@@ -44,7 +44,7 @@ export function registerExport(program: Command, cli: Cli): void {
         import('../../pki/kubeconfig.ts'),
       ])
     const entryOf = (operation: Operation) =>
-      whenMade(operation, name, () => exportedEntry(operation, name, options.validFor))
+      needsRunningCluster(operation, name, () => exportedEntry(operation, name, options.validFor))
     await cli.operate(options, async (opened) => {
       const named = options.kubeconfig && [resolve(cli.io.cwd, options.kubeconfig)]
       const operation = named ? { ...opened, kubeconfig: { ...opened.kubeconfig, files: named } } : opened

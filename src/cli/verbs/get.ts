@@ -3,8 +3,7 @@ import type { Cli, CommonOptions } from '../context.ts'
 import { formatProblem } from '../format-error.ts'
 import { machineHeadings, machineRow, notesOnMachines } from '../machine-row.ts'
 import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
-import { printItems } from '../print.ts'
-import { specText } from '../spec-text.ts'
+import { printItems, specText } from '../print.ts'
 
 /** Names accepted for each kind, including the short names of kops and kubectl. */
 const kinds = {

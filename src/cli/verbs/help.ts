@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
-import { InvalidInputError } from '../../errors.ts'
+import { InvalidInputError } from '../../common/errors.ts'
 import type { Cli } from '../context.ts'
-import { placeOf } from '../place.ts'
+import { resolveCommand } from '../resolve-command.ts'
 
 /** `help create cluster`. Commander's own help command accepts only one word. */
 export function registerHelp(program: Command, _: Cli): void {
@@ -10,7 +10,7 @@ export function registerHelp(program: Command, _: Cli): void {
     .description('Show what a command does.')
     .addHelpText('after', '\nExamples:\n  holdfast help\n  holdfast help create cluster')
     .action((words: string[]) => {
-      const { command, operands } = placeOf(program, words)
+      const { command, operands } = resolveCommand(program, words)
       const [unknown] = operands
       if (unknown !== undefined && command.commands.length > 0) {
         throw new InvalidInputError(

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { Cli, CommonOptions } from '../context.ts'
+import { needsRunningCluster } from '../needs-cluster.ts'
 import { optionsOf, withCommonOptions } from '../options.ts'
-import { whenMade } from '../when-made.ts'
 
 const examples = `
 Everything after the first kubectl argument is passed to kubectl.
@@ -43,7 +43,7 @@ async function kubectlFor(cli: Cli, options: CommonOptions) {
     import('../../operations/proxy.ts'),
   ])
   return cli.operate(options, async (operation) => {
-    const { file, server, proxy } = await whenMade(operation, name, () =>
+    const { file, server, proxy } = await needsRunningCluster(operation, name, () =>
       adminKubeconfigFile(operation, name),
     )
     return {

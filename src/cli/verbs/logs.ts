@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import { components } from '../../operations/components.ts'
+import { components } from '../../operations/log-sources.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { optionsOf, suggesting, wholeNumber, withCommonOptions } from '../options.ts'
 

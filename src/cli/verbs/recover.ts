@@ -1,10 +1,9 @@
 import type { Command } from 'commander'
-import type { WhatIsLeft } from '../../operations/what-is-left.ts'
+import type { WhatIsLeft } from '../../operations/surviving-data.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { needsRunningCluster } from '../needs-cluster.ts'
 import { goneOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
-import { printData } from '../print.ts'
-import { renderTable } from '../table.ts'
-import { whenMade } from '../when-made.ts'
+import { printData, renderTable } from '../print.ts'
 
 interface RecoverOptions extends CommonOptions {
   from?: string
@@ -34,12 +33,12 @@ export function registerRecover(program: Command, cli: Cli): void {
       const name = await cli.clusterName(argument, options)
       const [{ recoverCluster, refuseIfNeedless }, { findWhatIsLeft }] = await Promise.all([
         import('../../operations/recover.ts'),
-        import('../../operations/what-is-left.ts'),
+        import('../../operations/surviving-data.ts'),
       ])
       const { from, gone, yes = false, output = 'table' } = options
       if (!yes) {
         const left = await cli.operate(options, (operation) =>
-          whenMade(operation, name, () => findWhatIsLeft(operation, name, from, gone)),
+          needsRunningCluster(operation, name, () => findWhatIsLeft(operation, name, from, gone)),
         )
         if (output !== 'table') return printData(cli, leftData(left), output)
         cli.io.out(leftTable(left))

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { kubernetes } from '../../constants.ts'
+import { kubernetes } from '../../common/constants.ts'
 import type { Cli } from '../context.ts'
 import { optionsOf } from '../options.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'

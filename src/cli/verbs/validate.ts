@@ -2,10 +2,9 @@ import type { Command } from 'commander'
 import type { CheckResult } from '../../clouds/check-result.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
+import { needsRunningCluster } from '../needs-cluster.ts'
 import { durationMs, optionsOf, withCommonOptions, withOutput } from '../options.ts'
-import { printData } from '../print.ts'
-import { renderTable } from '../table.ts'
-import { whenMade } from '../when-made.ts'
+import { printData, renderTable } from '../print.ts'
 
 interface ValidateOptions extends CommonOptions {
   wait?: number
@@ -33,7 +32,7 @@ export function registerValidate(program: Command, cli: Cli): void {
       const name = await cli.clusterName(argument, options)
       const { validateCluster } = await import('../../operations/validate.ts')
       const results = await cli.operate(options, (operation) =>
-        whenMade(operation, name, () =>
+        needsRunningCluster(operation, name, () =>
           validateCluster(operation, name, { waitMs: options.wait ?? 0, withAddons: true }),
         ),
       )

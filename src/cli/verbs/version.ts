@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import { kubernetes } from '../../constants.ts'
-import { version as ownVersion } from '../../version.ts'
+import { kubernetes } from '../../common/constants.ts'
+import { version as ownVersion } from '../../common/version.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printData } from '../print.ts'

@@ -1,7 +1,7 @@
 import { type AwsClient, awsError } from '../../aws/client.ts'
 import { formEncode } from '../../aws/sign.ts'
 import { elementsAt, parseXml, textAt, type Xml } from '../../aws/xml.ts'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 
 /** Every call that an operator's command makes, beside those of the state store. `aws iam-policy` prints them. */
 export const operatorCalls = {

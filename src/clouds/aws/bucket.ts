@@ -2,7 +2,7 @@ import { stat } from 'node:fs/promises'
 import { type AwsClient, awsError } from '../../aws/client.ts'
 import type { AwsRequest } from '../../aws/sign.ts'
 import { elementsAt, parseXml } from '../../aws/xml.ts'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import type { StorePlace } from './stack/roles.ts'
 import { assetKey } from './user-data.ts'
 

@@ -1,4 +1,4 @@
-import { ports } from '../../constants.ts'
+import { ports } from '../../common/constants.ts'
 import { connectProxy } from '../../hosts/connect-proxy.ts'
 import type { SshHost } from '../../hosts/ssh.ts'
 import type { Inventory, Machine } from '../cloud.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { elementsAt, textAt, type Xml } from '../../aws/xml.ts'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { ObservedGroup } from '../cloud.ts'
 import { type AwsApi, filters, type Parameters, tagsOf } from './api.ts'

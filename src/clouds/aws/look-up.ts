@@ -1,5 +1,5 @@
 import { elementsAt, textAt } from '../../aws/xml.ts'
-import type { Problem } from '../../errors.ts'
+import type { Problem } from '../../common/errors.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { type AwsApi, AwsRefusedError, filters, numbered, type Parameters } from './api.ts'

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs'
 import { extname, join } from 'node:path'
-import { makeFolder } from '../../folders.ts'
-import type { Home } from '../../home.ts'
 import { localHost } from '../../hosts/local.ts'
 import { type SshHost, sshHost } from '../../hosts/ssh.ts'
+import { makeFolder } from '../../system/files.ts'
+import type { Home } from '../../system/home.ts'
 
 /** TypeScript in the repository, JavaScript in the npm package. */
 const tunnel = join(import.meta.dirname, `tunnel${extname(import.meta.filename)}`)

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { elementsAt, textAt } from '../../aws/xml.ts'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import { type AwsApi, AwsRefusedError, numbered } from './api.ts'
 import type { Template } from './stack/template.ts'
 

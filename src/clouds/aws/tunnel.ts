@@ -3,7 +3,7 @@ import { type AwsClient, awsClient } from '../../aws/client.ts'
 import { operatorAws } from '../../aws/operator.ts'
 import { signedPath } from '../../aws/sign.ts'
 import { textAt, type Xml } from '../../aws/xml.ts'
-import { HoldfastError, messageOf } from '../../errors.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { type AwsApi, awsApi, numbered } from './api.ts'
 import { sshEntrance } from './ssh-entrance.ts'
 

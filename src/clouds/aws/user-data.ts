@@ -1,6 +1,6 @@
 import { awsEndpoint } from '../../aws/client.ts'
-import { agentService } from '../agent-service.ts'
 import type { UserData } from '../cloud.ts'
+import { agentService } from '../machine-services.ts'
 import type { Identity } from '../surroundings.ts'
 
 /** What the agent reads at boot. */

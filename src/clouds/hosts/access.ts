@@ -1,9 +1,9 @@
 import { join } from 'node:path'
-import { HoldfastError, messageOf } from '../../errors.ts'
-import type { Home } from '../../home.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { type SshHost, sshHost } from '../../hosts/ssh.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { HostSpec } from '../../spec/types.ts'
+import type { Home } from '../../system/home.ts'
 import { lookAtCluster, type SeenCluster } from './look.ts'
 import type { SilentHosts } from './silent-hosts.ts'
 

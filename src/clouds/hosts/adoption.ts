@@ -1,4 +1,4 @@
-import type { Problem } from '../../errors.ts'
+import type { Problem } from '../../common/errors.ts'
 import { type HostNode, isMaster } from '../../plan/host-node.ts'
 import { clusterWithDefaults, hostsZone } from '../../spec/defaults.ts'
 import { API_VERSION, type BalancerSpec, type ClusterSpec, type HostSpec } from '../../spec/types.ts'

@@ -1,5 +1,5 @@
 import { type Backup, byAge, parseBackup } from '../../backups/backup.ts'
-import { HoldfastError, messageOf } from '../../errors.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { download } from '../../hosts/download.ts'
 import type { Host } from '../../hosts/host.ts'
 import { backupScript } from './backup-script.ts'

@@ -1,6 +1,6 @@
 import { assignSlots, renderHaproxy, unprivilegedId } from '../../balancer/render.ts'
 import type { Host } from '../../hosts/host.ts'
-import { ownApiserver } from '../../plan/way-to-api.ts'
+import { ownApiserver } from '../../plan/api-route.ts'
 import { balancerConfig, balancerFolder, balancerUnit as unit } from './host-facts.ts'
 
 /** Each worker has a balancer, so their checks add up. */

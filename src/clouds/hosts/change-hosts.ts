@@ -1,7 +1,7 @@
 import type { ChangeHosts } from '../cloud.ts'
 import { checkBalancers } from './check-balancer.ts'
+import { foundCluster, installPrograms, joinHosts } from './create-cluster.ts'
 import { nameEndpoints, useEndpoint } from './endpoint.ts'
-import { foundCluster, installPrograms, joinHosts } from './found.ts'
 import { certifyMasters, prepareMasters, renewCertificates, startMasters } from './masters.ts'
 import { addMembers, compareMembers, guardEtcd } from './members.ts'
 import { removeHosts } from './remove-host.ts'

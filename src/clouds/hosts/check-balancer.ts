@@ -1,8 +1,8 @@
-import { HoldfastError, messageOf, type Problem } from '../../errors.ts'
+import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
 import { type Host, HostCommandError } from '../../hosts/host.ts'
+import { apiRoute, sharedAddress } from '../../plan/api-route.ts'
 import { forwardingTo } from '../../plan/convert.ts'
 import { type HostsCluster, isMaster } from '../../plan/host-node.ts'
-import { sharedAddress, wayToApi } from '../../plan/way-to-api.ts'
 import { balancerProblems as declarationProblems } from '../../spec/balancer.ts'
 import { sharesNetwork } from '../../spec/cidr.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
@@ -22,7 +22,7 @@ retry "$3" kubectl --kubeconfig=/etc/kubernetes/kubelet.conf --server="https://$
 const patientTries = 15
 
 /** Why this host does not reach the API at an address; undefined if it does. */
-export async function balancerFault(
+async function balancerFault(
   host: Host,
   address: string,
   port: number,
@@ -124,7 +124,7 @@ export async function balancerProblems(
     (node) =>
       !node.unreachable &&
       node.endpointAddress !== address &&
-      wayToApi(node, nodes, wanted, balancer).address === address,
+      apiRoute(node, nodes, wanted, balancer).address === address,
   )
   const asked = switching.map(async ({ name, address: own }) => {
     const fault = await balancerFault(access.hostOf(name, own), address, endpoint.port)

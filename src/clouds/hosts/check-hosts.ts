@@ -1,4 +1,4 @@
-import { messageOf, type Problem } from '../../errors.ts'
+import { messageOf, type Problem } from '../../common/errors.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 import type { Access } from './access.ts'
 import { connectionProblems, waysFrom } from './connectivity.ts'

@@ -1,12 +1,12 @@
-import { ports } from '../../constants.ts'
-import { HoldfastError, messageOf, type Problem } from '../../errors.ts'
-import type { Home } from '../../home.ts'
+import { ports } from '../../common/constants.ts'
+import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
+import { sharedAddress } from '../../plan/api-route.ts'
 import { conversionProblems } from '../../plan/convert.ts'
 import { versionProblems } from '../../plan/versions.ts'
-import { sharedAddress } from '../../plan/way-to-api.ts'
 import { hostsZone } from '../../spec/defaults.ts'
 import { hostGroups, mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, Declaration, HostSpec } from '../../spec/types.ts'
+import type { Home } from '../../system/home.ts'
 import type { Cloud, Machine } from '../cloud.ts'
 import { type Access, type AccessOptions, openAccess } from './access.ts'
 import { changeHosts } from './change-hosts.ts'
@@ -14,14 +14,14 @@ import { balancerProblems } from './check-balancer.ts'
 import { checkHosts } from './checks.ts'
 import { componentsOnHosts } from './components.ts'
 import { examineHost, hostProblems } from './examine.ts'
-import { haproxyArchive } from './haproxy-archive.ts'
+import { haproxyArchive } from './gateway-archive.ts'
 import { foundingMark, type HostFacts, readHostFacts } from './host-facts.ts'
 import { administratorIn, limitedPair, throughAddress } from './kubeconfig.ts'
 import { kubectl, type SeenCluster } from './look.ts'
+import { withOperatorLock } from './operator-lock.ts'
 import { openOwnEtcd } from './own-etcd.ts'
 import { planHosts } from './plan.ts'
 import { silentHosts } from './silent-hosts.ts'
-import { inTurn } from './turns.ts'
 import { unsupported, upgradePlan } from './upgrade.ts'
 import type { Work } from './work.ts'
 
@@ -203,11 +203,11 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
       const progress = (detail: string) => report({ type: 'step-progress', id, detail })
       await changeHosts(await workOn(cluster, progress), step)
     },
-    async inTurn(cluster, action) {
+    async withOperatorLock(cluster, action) {
       const hosts = await hostsIn(cluster)
       const { hostOf } = openAccess(cluster, hosts, options)
       const masters = mastersAmong(hosts).map(({ name, address }) => hostOf(name, address))
-      return inTurn(cluster, masters, action)
+      return withOperatorLock(cluster, masters, action)
     },
     ownEtcd: async (cluster) => openOwnEtcd(await workOn(cluster, () => {})),
     returnsWithinMs: 9 * 60_000,

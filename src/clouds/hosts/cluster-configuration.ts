@@ -1,5 +1,5 @@
 import { parse, stringify } from 'yaml'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 
 interface Argument {
   name: string

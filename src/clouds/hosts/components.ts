@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { stoppedFolder } from '../../constants.ts'
+import { stoppedFolder } from '../../common/constants.ts'
 import type { Host } from '../../hosts/host.ts'
 import {
   type ComponentName,

@@ -1,5 +1,5 @@
-import { ports } from '../../constants.ts'
-import type { Problem } from '../../errors.ts'
+import { ports } from '../../common/constants.ts'
+import type { Problem } from '../../common/errors.ts'
 import type { Host } from '../../hosts/host.ts'
 import type { HostSpec } from '../../spec/types.ts'
 

@@ -1,7 +1,7 @@
 import { componentVersions } from '../../assets/versions.ts'
 import type { Host } from '../../hosts/host.ts'
-import { isMaster } from '../../plan/host-node.ts'
 import {
+  apiRoute,
   certificateNames,
   isOnItsWay,
   ownApiserver,
@@ -9,8 +9,8 @@ import {
   turnOf,
   turns,
   type Way,
-  wayToApi,
-} from '../../plan/way-to-api.ts'
+} from '../../plan/api-route.ts'
+import { isMaster } from '../../plan/host-node.ts'
 import { versionFault } from '../../spec/kubernetes-version.ts'
 import { startBalancer, stopBalancer } from './balancer.ts'
 import { checkBalancer } from './check-balancer.ts'
@@ -55,7 +55,7 @@ export async function nameEndpoints(work: Work, names: readonly string[]): Promi
   const shared = sharedAddress(balancer, seen.nodes)
   await stopLeavingGateways(work, seen)
   const ways = nodesNamed(work, seen, names)
-    .map((at) => ({ ...at, way: wayToApi(at.node, seen.nodes, work.wanted, balancer) }))
+    .map((at) => ({ ...at, way: apiRoute(at.node, seen.nodes, work.wanted, balancer) }))
     .filter(({ node, way }) => !isOnItsWay(node, way))
   for (const turn of turns) {
     const next = ways.filter(({ node, way }) => turnOf(node, way) === turn)

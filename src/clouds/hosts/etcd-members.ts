@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import type { Host } from '../../hosts/host.ts'
 import type { Defragmented, MemberStatus } from '../own-etcd.ts'
 import { runningTools } from './etcd-tools.ts'

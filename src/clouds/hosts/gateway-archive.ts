@@ -4,12 +4,12 @@ import { hostPackages, installMissing } from '../../assets/host-packages.ts'
 import { debianRootRecipe } from '../../assets/machine-root.ts'
 import { obtain } from '../../assets/recipe.ts'
 import { assetContext } from '../../assets/resolve.ts'
-import { ensureProgramRoot } from '../../balancer/haproxy-root.ts'
+import { ensureProgramRoot, haproxySource } from '../../balancer/haproxy-root.ts'
 import { nginxStream } from '../../balancer/nginx.ts'
-import { kubernetes } from '../../constants.ts'
-import type { Report } from '../../events.ts'
-import type { Home } from '../../home.ts'
+import { kubernetes } from '../../common/constants.ts'
+import type { Report } from '../../common/events.ts'
 import { localHost } from '../../hosts/local.ts'
+import type { Home } from '../../system/home.ts'
 
 const recipe = debianRootRecipe('balancer-root', 'keepalived and nginx', [
   'keepalived',
@@ -43,6 +43,17 @@ export async function gatewayArchive(options: {
   await mkdir(dirname(folder), { recursive: true, mode: 0o700 })
   await ensureProgramRoot(folder, dir, programs)
   for (const [name, text] of Object.entries(users)) await writeFile(join(folder, 'etc', name), text)
+  await localHost().run(['tar', '-C', folder, '-cf', `${archive}.new`, '.'])
+  await rename(`${archive}.new`, archive)
+  return archive
+}
+
+/** A tar with HAProxy and its libraries, because hosts may have none. */
+export async function haproxyArchive(home: Home): Promise<string> {
+  const folder = join(home.dir, 'hosts', 'haproxy')
+  const archive = `${folder}.tar`
+  await mkdir(dirname(folder), { recursive: true, mode: 0o700 })
+  await ensureProgramRoot(folder, await haproxySource([], home.cache))
   await localHost().run(['tar', '-C', folder, '-cf', `${archive}.new`, '.'])
   await rename(`${archive}.new`, archive)
   return archive

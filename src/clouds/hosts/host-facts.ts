@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto'
-import { stoppedFolder } from '../../constants.ts'
+import { stoppedFolder } from '../../common/constants.ts'
 import type { Host } from '../../hosts/host.ts'
 
 /** What a host says about itself. Nothing secret is read. */

@@ -1,28 +1,23 @@
 import { connect } from 'node:tls'
-import { parse } from 'yaml'
 import type { Host } from '../../hosts/host.ts'
 import type { CertificatePair } from '../../pki/certificates.ts'
+import { type KubeconfigContext, parseKubeconfig } from '../../pki/kubeconfig.ts'
 import type { Administrator } from '../cloud.ts'
-
-interface Kubeconfig {
-  clusters: { cluster: { server: string; 'certificate-authority-data': string } }[]
-  users: { user: { 'client-certificate-data': string; 'client-key-data': string } }[]
-}
 
 /** kubeadm puts this name into every apiserver's certificate. */
 const certificateName = 'kubernetes'
+const adminConf = '/etc/kubernetes/admin.conf'
 const connectTimeoutMs = 1_500
 
 /** kubeadm's admin.conf, with an address that can be reached from outside the cluster. */
 export function administratorIn(text: string, address: string): Administrator {
-  const { clusters } = parse(text) as Kubeconfig
-  const cluster = clusters[0]?.cluster
-  if (!cluster) throw new Error('/etc/kubernetes/admin.conf has no cluster')
+  const context = parseKubeconfig(text, adminConf)
+  if (!context.ca) throw new Error(`${adminConf} contains no certificate authority`)
   return {
-    server: `https://${address}:${new URL(cluster.server).port || 443}`,
+    server: `https://${address}:${new URL(context.server).port || 443}`,
     certificateName,
-    caPem: decode(cluster['certificate-authority-data']),
-    ...pairIn(text),
+    caPem: context.ca,
+    ...pairIn(context),
   }
 }
 
@@ -51,13 +46,10 @@ export async function limitedPair(
 ): Promise<CertificatePair> {
   const words = ['--client-name=kubernetes-admin', `--org=${group}`, `--validity-period=${lastsMs}ms`]
   const { stdout } = await host.run(['kubeadm', 'kubeconfig', 'user', ...words])
-  return pairIn(stdout)
+  return pairIn(parseKubeconfig(stdout, 'the output of `kubeadm kubeconfig user`'))
 }
 
-function pairIn(text: string): CertificatePair {
-  const user = (parse(text) as Kubeconfig).users[0]?.user
-  if (!user) throw new Error('a kubeconfig of kubeadm has no user')
-  return { certPem: decode(user['client-certificate-data']), keyPem: decode(user['client-key-data']) }
+function pairIn({ cert, key }: KubeconfigContext): CertificatePair {
+  if (!cert || !key) throw new Error("kubeadm's kubeconfig contains no client certificate")
+  return { certPem: cert, keyPem: key }
 }
-
-const decode = (base64: string): string => Buffer.from(base64, 'base64').toString('utf8')

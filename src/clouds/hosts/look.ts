@@ -1,5 +1,5 @@
-import { ports } from '../../constants.ts'
-import { HoldfastError, messageOf } from '../../errors.ts'
+import { ports } from '../../common/constants.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import type { Host } from '../../hosts/host.ts'
 import type { HostNode, HostsCluster } from '../../plan/host-node.ts'
 import {

@@ -1,6 +1,6 @@
 import type { Host } from '../../hosts/host.ts'
+import { apiRoute } from '../../plan/api-route.ts'
 import { asMaster } from '../../plan/host-node.ts'
-import { wayToApi } from '../../plan/way-to-api.ts'
 import { restartKubelet, restartKubeProxy, setWay } from './endpoint.ts'
 import { kubectl, masterLabel, type SeenCluster } from './look.ts'
 import { writeConfiguration } from './members.ts'
@@ -102,7 +102,7 @@ async function startMaster(work: Work, seen: SeenCluster, { node, host }: At): P
   await run(controlPlane('apiserver'))
   await untilReady(host, seen)
   const nodes = seen.nodes.map((other) => (other.name === node.name ? asMaster(other) : other))
-  await setWay(work, { node, host }, seen, wayToApi(asMaster(node), nodes, work.wanted))
+  await setWay(work, { node, host }, seen, apiRoute(asMaster(node), nodes, work.wanted))
   await restartKubelet(host)
   await run(controlPlane('controller-manager'))
   await run(controlPlane('scheduler'))

@@ -1,4 +1,4 @@
-import { certificateNames } from '../../plan/way-to-api.ts'
+import { certificateNames } from '../../plan/api-route.ts'
 import { installBackups } from './backups.ts'
 import { nodeConfiguration, withMasters } from './cluster-configuration.ts'
 import { etcdMembers, type Member, withEtcdctl } from './etcdctl.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import { download } from '../../hosts/download.ts'
 import type { SshHost } from '../../hosts/ssh.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
@@ -6,10 +6,10 @@ import type { HostSpec } from '../../spec/types.ts'
 import type { OwnEtcd } from '../own-etcd.ts'
 import type { Access } from './access.ts'
 import { backUp, backupsFolder, backupsIn, removeBackups } from './backups.ts'
-import { copiesOn, rivalsAmong, type Seat, seatOn } from './etcd-left.ts'
 import { defragmentAll, leadWith, membersSeenFrom } from './etcd-members.ts'
 import { completeMasters, rebuildEtcd, startMasters } from './rebuild-etcd.ts'
 import { stopFormerMaster } from './rebuild-scripts.ts'
+import { copiesOn, rivalsAmong, type Seat, seatOn } from './surviving-data.ts'
 import type { Work } from './work.ts'
 
 /** kubeadm's etcd: one member on each master, as a static pod. */

@@ -1,6 +1,6 @@
+import { certificateNames } from '../../plan/api-route.ts'
 import { type ConvertStep, planConversion } from '../../plan/convert.ts'
 import { type HostNode, type HostsCluster, masterManifests } from '../../plan/host-node.ts'
-import { certificateNames } from '../../plan/way-to-api.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 import type { HostFacts } from './host-facts.ts'

@@ -1,4 +1,4 @@
-import { wayToApi } from '../../plan/way-to-api.ts'
+import { apiRoute } from '../../plan/api-route.ts'
 import { removeBackups } from './backups.ts'
 import { stopBalancer } from './balancer.ts'
 import { nameEndpoint, pointKubelet, restartKubelet, restartKubeProxy, setWay } from './endpoint.ts'
@@ -53,7 +53,7 @@ async function becomeWorker(work: Work, { node, host }: At, seen: SeenCluster): 
   const worker = { ...rest, manifests: [], isMarked: false }
   const nodes = seen.nodes.map((other) => (other.name === node.name ? worker : other))
   await stopBalancer(host)
-  await setWay(work, { node, host }, seen, wayToApi(worker, nodes, work.wanted, work.cluster.spec.balancer))
+  await setWay(work, { node, host }, seen, apiRoute(worker, nodes, work.wanted, work.cluster.spec.balancer))
   await restartKubelet(host)
 }
 

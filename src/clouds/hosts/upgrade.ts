@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { imageReferences } from '../../assets/images.ts'
 import { componentVersions } from '../../assets/versions.ts'
-import { HoldfastError, messageOf, type Problem } from '../../errors.ts'
+import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
 import type { Host } from '../../hosts/host.ts'
 import type { ConvertStep } from '../../plan/convert.ts'
 import { isMaster } from '../../plan/host-node.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import type { Host } from '../../hosts/host.ts'
 import { type HostNode, isMaster } from '../../plan/host-node.ts'
 import type { ClusterSpec } from '../../spec/types.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import type { CloudStep } from '../cloud.ts'
 import { type ApiHandler, notFound } from './api-server.ts'
 import type { Daemon } from './daemon.ts'

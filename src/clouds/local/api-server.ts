@@ -1,7 +1,7 @@
 import { chmodSync, closeSync, constants, openSync, rmSync } from 'node:fs'
 import { createServer, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import { encodeError } from './api-wire.ts'
 
 export interface ApiRequest {

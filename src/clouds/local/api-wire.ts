@@ -1,5 +1,5 @@
 import { type Agent, request as httpRequest } from 'node:http'
-import { HoldfastError, messageOf } from '../../errors.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { StoreConflictError, StoreDeniedError, StoreUnavailableError } from '../../store/store.ts'
 
 /**

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import type { PutCondition, StateStore } from '../../store/store.ts'
 import type { Machine, Volume } from '../cloud.ts'

@@ -9,10 +9,10 @@ import {
   type Slot,
   type SlotTable,
 } from '../../balancer/render.ts'
-import { ports } from '../../constants.ts'
-import { writeDurably } from '../../durable-file.ts'
-import { HoldfastError } from '../../errors.ts'
+import { ports } from '../../common/constants.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import { waitFor } from '../../hosts/process.ts'
+import { writeDurably } from '../../system/files.ts'
 
 /** How long requests in flight may take before a removed master's connections are closed. */
 export const drainTimeoutMs = 1_000

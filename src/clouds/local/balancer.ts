@@ -10,11 +10,8 @@ import {
   slots,
   unprivilegedId,
 } from '../../balancer/render.ts'
-import { ports } from '../../constants.ts'
-import { writeDurably } from '../../durable-file.ts'
-import { HoldfastError, messageOf } from '../../errors.ts'
-import type { Home } from '../../home.ts'
-import { withHostLock } from '../../host-lock.ts'
+import { ports } from '../../common/constants.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import {
   allPids,
   identityOf,
@@ -24,6 +21,9 @@ import {
   spawnDetached,
   waitFor,
 } from '../../hosts/process.ts'
+import { writeDurably } from '../../system/files.ts'
+import type { Home } from '../../system/home.ts'
+import { withHostLock } from '../../system/host-lock.ts'
 import {
   applyTargets,
   closeSessions,

@@ -1,6 +1,6 @@
 import type { MachineAssets } from '../../assets/machine-assets.ts'
-import type { Home } from '../../home.ts'
 import type { ProcessIdentity } from '../../hosts/process.ts'
+import type { Home } from '../../system/home.ts'
 import type { Identity } from '../surroundings.ts'
 import type { Target } from './reconcile.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from './types.ts'

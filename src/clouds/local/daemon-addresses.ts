@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import { type HeldCluster, type Runtime, updateCluster } from './daemon-state.ts'
 import { nextAddress } from './records-names.ts'
 

@@ -1,6 +1,6 @@
 import { rmdir } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { isErrno, messageOf } from '../../errors.ts'
+import { isErrno, messageOf } from '../../common/errors.ts'
 import type { FoundMachine } from './daemon-actions.ts'
 import { ensureBalancer } from './daemon-balancer.ts'
 import { forgetIfEmpty, type OpenSocket, reportForeign } from './daemon-machines.ts'

@@ -4,7 +4,7 @@ import { type Backup, parseBackup } from '../../backups/backup.ts'
 import { backupFolder, noRoom } from '../../backups/folder.ts'
 import { backupPublicKey } from '../../backups/operator-key.ts'
 import { sealState } from '../../backups/state.ts'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import type { StateStore } from '../../store/store.ts'
 import type { HeldCluster, Runtime } from './daemon-state.ts'
 

@@ -1,4 +1,4 @@
-import { messageOf } from '../../errors.ts'
+import { messageOf } from '../../common/errors.ts'
 import type { HeldCluster, Runtime } from './daemon-state.ts'
 import type { Target } from './reconcile.ts'
 

@@ -1,9 +1,9 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseClaimFolder } from '../../addons/storage/claim-folder.ts'
-import { HoldfastError, isErrno } from '../../errors.ts'
-import type { Home } from '../../home.ts'
+import { HoldfastError, isErrno } from '../../common/errors.ts'
 import { localHost } from '../../hosts/local.ts'
+import type { Home } from '../../system/home.ts'
 import type { StoredClaim } from '../cloud.ts'
 import { localPaths } from './records.ts'
 

@@ -1,6 +1,6 @@
 import { copyFile, link, mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isErrno } from '../../errors.ts'
+import { isErrno } from '../../common/errors.ts'
 import type { HeldCluster, Runtime } from './daemon-state.ts'
 import { localPaths } from './records.ts'
 import type { LocalMachine } from './types.ts'

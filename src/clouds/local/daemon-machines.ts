@@ -1,5 +1,5 @@
 import { rm } from 'node:fs/promises'
-import { HoldfastError, messageOf } from '../../errors.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import type { UserData } from '../cloud.ts'
 import type { Identity } from '../surroundings.ts'
 import { recordAddress, takeAddress } from './daemon-addresses.ts'

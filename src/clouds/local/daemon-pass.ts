@@ -1,4 +1,4 @@
-import { messageOf } from '../../errors.ts'
+import { messageOf } from '../../common/errors.ts'
 import { balancer, closeDeadSessions, setTargets, startBalancer } from './daemon-balancer.ts'
 import { type OpenSocket, restart, startNew, stopForRestart, terminate } from './daemon-machines.ts'
 import { type HeldCluster, type Runtime, updateCluster, updateMachine } from './daemon-state.ts'

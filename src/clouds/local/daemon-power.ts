@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import { recordAddress, takeAddress } from './daemon-addresses.ts'
 import { type HeldCluster, type Runtime, updateMachine } from './daemon-state.ts'
 import type { LocalMachine } from './types.ts'

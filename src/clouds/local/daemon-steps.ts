@@ -1,7 +1,7 @@
 import { access } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { MachineAssets } from '../../assets/machine-assets.ts'
-import { HoldfastError } from '../../errors.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import type { CloudStep } from '../cloud.ts'
 import { ensureBalancer, sendElsewhere, stopBalancer } from './daemon-balancer.ts'
 import { deleteClaim } from './daemon-claims.ts'

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
-import { HoldfastError, messageOf } from '../../errors.ts'
-import { withoutRepeats } from '../../events.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { withoutRepeats } from '../../common/events.ts'
 import { restrictStore } from '../../store/access.ts'
 import { type StateStore, StoreUnavailableError } from '../../store/store.ts'
 import type { CloudStep, EndpointTarget, Inventory } from '../cloud.ts'

@@ -1,4 +1,4 @@
-import type { Problem } from '../../errors.ts'
+import type { Problem } from '../../common/errors.ts'
 
 export const gib = 1024 ** 3
 

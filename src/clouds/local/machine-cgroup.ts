@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { readdir, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isErrno } from '../../errors.ts'
+import { isErrno } from '../../common/errors.ts'
 import { readIfThere, waitFor } from '../../hosts/process.ts'
 
 const mountpoint = '/sys/fs/cgroup'

@@ -2,9 +2,7 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { MachineAssets } from '../../assets/machine-assets.ts'
-import { HoldfastError, messageOf } from '../../errors.ts'
-import type { Home } from '../../home.ts'
-import { withHostLock } from '../../host-lock.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { localHost } from '../../hosts/local.ts'
 import {
   allPids,
@@ -19,6 +17,8 @@ import {
   spawnDetached,
   waitFor,
 } from '../../hosts/process.ts'
+import type { Home } from '../../system/home.ts'
+import { withHostLock } from '../../system/host-lock.ts'
 import { groupInside, processesInGroup, removeGroup } from './machine-cgroup.ts'
 import { machineFolders, prepareMachineFolder } from './machine-folder.ts'
 import { machineCommand, machineName, machineOfCommand } from './machine-nspawn.ts'

@@ -3,7 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { localHost } from '../../hosts/local.ts'
 
 /** Three machines with systemd, containerd and kubelet need more than the usual 128 instances. */
-export const inotifyLimits = {
+const inotifyLimits = {
   'fs/inotify/max_user_instances': 8_192,
   'fs/inotify/max_user_watches': 524_288,
 } as const

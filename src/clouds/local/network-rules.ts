@@ -1,5 +1,5 @@
 import { writeFile } from 'node:fs/promises'
-import { messageOf } from '../../errors.ts'
+import { messageOf } from '../../common/errors.ts'
 import { HostCommandError } from '../../hosts/host.ts'
 import { localHost } from '../../hosts/local.ts'
 import type { LocalCluster } from './types.ts'

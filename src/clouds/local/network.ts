@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { HoldfastError } from '../../errors.ts'
-import type { Home } from '../../home.ts'
-import { hostLockFile, withHostLock } from '../../host-lock.ts'
+import { HoldfastError } from '../../common/errors.ts'
 import { localHost } from '../../hosts/local.ts'
+import type { Home } from '../../system/home.ts'
+import { hostLockFile, withHostLock } from '../../system/host-lock.ts'
 import { removeGroup } from './machine-cgroup.ts'
 import { prepareKernel } from './network-kernel.ts'
 import { addForwarding, removeForwarding } from './network-rules.ts'
@@ -25,7 +25,7 @@ export interface LocalNetwork {
  * (10.244/16, 10.96/12) and from the first choices of clouds and Docker. The second pool is for hosts where the first
  * one is taken.
  */
-export const machinePools = ['10.213.0.0/16', '10.37.0.0/16'] as const
+const machinePools = ['10.213.0.0/16', '10.37.0.0/16'] as const
 
 /** Name of the bridge and of our nft table. */
 export const networkDevice = (home: Pick<Home, 'prefix'>, cluster: Pick<LocalCluster, 'index'>): string =>

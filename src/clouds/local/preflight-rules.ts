@@ -1,7 +1,7 @@
 import type { HostPackage } from '../../assets/host-packages.ts'
 import { installGo } from '../../assets/remedies.ts'
-import { leastGo } from '../../constants.ts'
-import type { Problem } from '../../errors.ts'
+import { leastGo } from '../../common/constants.ts'
+import type { Problem } from '../../common/errors.ts'
 import { type Declaration, ETCD_NAMES } from '../../spec/types.ts'
 import type { Inventory } from '../cloud.ts'
 import { hostError as error, gib, size, hostWarning as warning } from './host-problem.ts'
@@ -33,7 +33,7 @@ export interface HostFacts {
 }
 
 /** Three masters used 2 GB in all. */
-export const memoryOfMachine = 0.75 * gib
+const memoryOfMachine = 0.75 * gib
 const controllersOfV1 = ['cpu', 'cpuacct', 'cpuset', 'memory', 'pids', 'devices', 'freezer', 'blkio']
 const controllersOfV2 = ['cpu', 'cpuset', 'memory', 'pids']
 

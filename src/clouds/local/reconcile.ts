@@ -49,7 +49,7 @@ export type Action =
   | { action: 'wait'; group: string; until: number; reason: string }
 
 /** A machine that lived no longer than this died "at once". Only such deaths make the group wait. */
-export const quickDeathMs = 20_000
+const quickDeathMs = 20_000
 const deathWindowMs = 10 * 60_000
 const patientAfter = 5
 const patientDelayMs = 60_000

@@ -1,9 +1,8 @@
 import { chmod, lstat, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { writeDurably } from '../../durable-file.ts'
-import { HoldfastError, isErrno, messageOf } from '../../errors.ts'
-import { syncPath } from '../../folders.ts'
-import type { Home } from '../../home.ts'
+import { HoldfastError, isErrno, messageOf } from '../../common/errors.ts'
+import { syncPath, writeDurably } from '../../system/files.ts'
+import type { Home } from '../../system/home.ts'
 import { isMachineId } from './records-names.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from './types.ts'
 

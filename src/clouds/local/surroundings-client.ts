@@ -1,7 +1,7 @@
 import { open, readFile } from 'node:fs/promises'
 import { Agent } from 'node:http'
 import type { Backup } from '../../backups/backup.ts'
-import { HoldfastError, messageOf } from '../../errors.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import {
   type Entry,
   type PutCondition,

@@ -1,7 +1,7 @@
 import { constants } from 'node:fs'
 import { open, readdir, realpath } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { isErrno } from '../../errors.ts'
+import { isErrno } from '../../common/errors.ts'
 import { localHost } from '../../hosts/local.ts'
 import { readIfThere, waitFor } from '../../hosts/process.ts'
 
@@ -15,7 +15,7 @@ export interface LoopDevice {
 }
 
 /** @throws if they cannot be read, because a volume without a device would count as free. */
-export async function loopDevices(): Promise<LoopDevice[]> {
+async function loopDevices(): Promise<LoopDevice[]> {
   const devices: LoopDevice[] = []
   for (const name of await readdir('/sys/block')) {
     if (!name.startsWith('loop')) continue

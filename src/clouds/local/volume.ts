@@ -1,12 +1,12 @@
 import type { Stats } from 'node:fs'
 import { lstat, mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError, isErrno } from '../../errors.ts'
-import { syncPath } from '../../folders.ts'
-import type { Home } from '../../home.ts'
-import { withHostLock } from '../../host-lock.ts'
+import { HoldfastError, isErrno } from '../../common/errors.ts'
 import { localHost } from '../../hosts/local.ts'
 import { waitFor } from '../../hosts/process.ts'
+import { syncPath } from '../../system/files.ts'
+import type { Home } from '../../system/home.ts'
+import { withHostLock } from '../../system/host-lock.ts'
 import { findMachines, initPid } from './machine.ts'
 import { localPaths } from './records.ts'
 import type { LocalMachine, LocalVolume } from './types.ts'
@@ -23,7 +23,7 @@ export const volumeFile = (home: Pick<Home, 'dir'>, volume: Pick<LocalVolume, 'c
   join(localPaths(home).volumes(volume.cluster), `${volume.id}.img`)
 
 /** Where a machine finds the volume. */
-export const volumeDevice = (volumeId: string): string => `/dev/${nodePrefix}${volumeId}`
+const volumeDevice = (volumeId: string): string => `/dev/${nodePrefix}${volumeId}`
 
 /** Creates an empty sparse file of the volume's size. An existing file is left alone. */
 export async function createVolume(home: Pick<Home, 'dir'>, volume: LocalVolume): Promise<void> {

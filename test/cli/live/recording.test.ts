@@ -1,11 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { framesOf } from '../../../src/cli/live/frames.ts'
-import {
-  type Recording,
-  recordIo,
-  recordingFromAsciicast,
-  recordingToAsciicast,
-} from '../../../src/cli/live/recording.ts'
+import { type Recording, recordIo, recordingToAsciicast } from '../../../src/cli/live/recording.ts'
 import { recordingToSvg } from '../../../src/cli/live/recording-svg.ts'
 import { terminalScreen } from '../../../src/cli/live/terminal-screen.ts'
 import { createLiveView } from '../../../src/cli/live/view.ts'
@@ -34,14 +29,17 @@ const text = (screen: ReturnType<typeof terminalScreen>): string[] =>
   screen.lines().map((line) => line.map((segment) => segment.text).join(''))
 
 describe('recording', () => {
-  it('is a terminal with colours for whoever is recorded, and goes through its file unchanged', () => {
+  it('keeps the colours, and is written as asciicast v2', () => {
     const recording = recordedDrill()
 
-    const again = recordingFromAsciicast(recordingToAsciicast(recording))
+    const [header, ...events] = recordingToAsciicast(recording)
+      .trimEnd()
+      .split('\n')
+      .map((line) => JSON.parse(line))
 
     expect(recording.events.map(([, data]) => data).join('')).toContain('\u001b[32m')
-    expect(again).toEqual(recording)
-    expect(() => recordingFromAsciicast('{"version":1}')).toThrow(/asciicast v2/)
+    expect(header).toMatchObject({ version: 2, width: recording.width, height: recording.height })
+    expect(events).toEqual(recording.events.map(([at, data]) => [at, 'o', data]))
   })
 })
 

@@ -3,7 +3,7 @@ import type { Manifest } from '../../../src/addons/addon.ts'
 import type { Node } from '../../../src/agent/node-watch.ts'
 import { loadBalancer, wronglyBalanced } from '../../../src/clouds/aws/addons/load-balancer.ts'
 import { storage } from '../../../src/clouds/aws/addons/storage.ts'
-import { kubernetes } from '../../../src/constants.ts'
+import { kubernetes } from '../../../src/common/constants.ts'
 import { declare } from '../../operations/support.ts'
 
 const { cluster } = declare()

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
+import { withBackOff } from '../../../src/clouds/aws/agent/back-off.ts'
 import { Ec2Error, type Instance } from '../../../src/clouds/aws/agent/ec2.ts'
-import { paced } from '../../../src/clouds/aws/agent/paced.ts'
 import { livingMachines } from '../../../src/clouds/aws/agent/surroundings.ts'
 import type { Machine } from '../../../src/clouds/cloud.ts'
 
@@ -88,7 +88,7 @@ test('EC2 is asked twice a minute once nothing changes, however often the agent 
 test('after a change the next answers are fresh again', async () => {
   let nowMs = 0
   let value = 'a'
-  const ask = paced(
+  const ask = withBackOff(
     async () => value,
     { firstMs: 100, longestMs: 10_000 },
     () => nowMs,

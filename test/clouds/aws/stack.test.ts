@@ -1,8 +1,19 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { rules, rulesAsMarkdown } from '../../../src/clouds/aws/stack/rules.ts'
+import { rules } from '../../../src/clouds/aws/stack/rules.ts'
 import { declared, everything, plain, resources, tagsOf, templateOf, zones } from './template.ts'
+
+/** The list as a table for docs/aws.md. */
+const rulesAsMarkdown = (): string =>
+  [
+    '| From | To | Ports | Why |',
+    '|---|---|---|---|',
+    ...rules().map(
+      ({ from, to, protocol, port, reason }) =>
+        `| ${from} | ${to} | ${port === undefined ? 'all' : `${protocol.toUpperCase()} ${port}`} | ${reason} |`,
+    ),
+  ].join('\n')
 
 /** Most tests look at one cluster. */
 const full = templateOf(everything)

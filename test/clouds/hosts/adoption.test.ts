@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { declarationOf } from '../../../src/clouds/hosts/adoption.ts'
 import type { SeenCluster } from '../../../src/clouds/hosts/look.ts'
 import { newNode } from '../../../src/clouds/hosts/plan.ts'
+import { apiRoute } from '../../../src/plan/api-route.ts'
 import { type HostNode, masterManifests } from '../../../src/plan/host-node.ts'
-import { wayToApi } from '../../../src/plan/way-to-api.ts'
 import type { BalancerSpec } from '../../../src/spec/types.ts'
 
 const plain: HostNode[] = [
@@ -23,7 +23,7 @@ test.each<[BalancerSpec | undefined]>([
   [{ kind: 'nginx', host: 'd' }],
 ])('another computer finds the load balancer that was chosen: %o', (balancer) => {
   const nodes = plain.map((node) => {
-    const { address, ...way } = wayToApi(node, plain, ['a'], balancer)
+    const { address, ...way } = apiRoute(node, plain, ['a'], balancer)
     return { ...node, endpointAddress: address, ...way }
   })
 

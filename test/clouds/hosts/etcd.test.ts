@@ -2,9 +2,9 @@ import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import { backupScript } from '../../../src/clouds/hosts/backup-script.ts'
-import { rivalsAmong } from '../../../src/clouds/hosts/etcd-left.ts'
 import { parseMembers } from '../../../src/clouds/hosts/etcd-members.ts'
 import * as scripts from '../../../src/clouds/hosts/rebuild-scripts.ts'
+import { rivalsAmong } from '../../../src/clouds/hosts/surviving-data.ts'
 
 const answer = (url: string, fields: Record<string, unknown>, serves: boolean) =>
   [

@@ -13,8 +13,8 @@ import {
 } from '../../../src/clouds/local/machine-cgroup.ts'
 import { machineName } from '../../../src/clouds/local/machine-nspawn.ts'
 import type { LocalMachine } from '../../../src/clouds/local/types.ts'
-import { resolveHome } from '../../../src/home.ts'
 import { identityOf, isRunning, type ProcessIdentity } from '../../../src/hosts/process.ts'
+import { resolveHome } from '../../../src/system/home.ts'
 
 const groupsFolder = cgroupVersion() === 2 ? '/sys/fs/cgroup' : '/sys/fs/cgroup/pids'
 const home = resolveHome({ HOLDFAST_HOME: join(tmpdir(), 'hf-death') })

@@ -14,8 +14,8 @@ import {
 import { chainDrops, nftTable, ownIptablesRules } from '../../../src/clouds/local/network-rules.ts'
 import { hostRoutes, overlaps, parseRoutes, rangeOf } from '../../../src/clouds/local/routes.ts'
 import type { LocalCluster } from '../../../src/clouds/local/types.ts'
-import { type Home, resolveHome } from '../../../src/home.ts'
 import { localHost } from '../../../src/hosts/local.ts'
+import { type Home, resolveHome } from '../../../src/system/home.ts'
 
 describe('routes', () => {
   test('are read from ip with their lengths and devices; default and broadcast are none', () => {

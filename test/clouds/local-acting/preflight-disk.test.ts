@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { hostFacts } from '../../../src/clouds/local/preflight.ts'
 import { diskProblems, type FolderFacts, type Wanted } from '../../../src/clouds/local/preflight-disk.ts'
-import { resolveHome } from '../../../src/home.ts'
+import { resolveHome } from '../../../src/system/home.ts'
 import { scratch } from '../../assets/scratch.ts'
 import { gib, goodHost, usual } from './good-host.ts'
 

@@ -9,12 +9,12 @@ import { killMachine, removeMachine, startMachine } from '../../../src/clouds/lo
 import { deleteNetwork, ensureNetwork } from '../../../src/clouds/local/network.ts'
 import { localPaths, writeRecord } from '../../../src/clouds/local/records.ts'
 import type { LocalCluster, LocalMachine } from '../../../src/clouds/local/types.ts'
-import { kubernetes } from '../../../src/constants.ts'
-import { silent } from '../../../src/events.ts'
-import { type Home, resolveHome } from '../../../src/home.ts'
+import { kubernetes } from '../../../src/common/constants.ts'
+import { silent } from '../../../src/common/events.ts'
 import type { Host } from '../../../src/hosts/host.ts'
 import { localHost, sha256OfFile } from '../../../src/hosts/local.ts'
 import { allPids, commandLine, waitFor } from '../../../src/hosts/process.ts'
+import { type Home, resolveHome } from '../../../src/system/home.ts'
 
 export interface ThreeMachines {
   home: Home

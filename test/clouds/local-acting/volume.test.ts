@@ -13,7 +13,7 @@ import {
   sweepVolumes,
   volumeFile,
 } from '../../../src/clouds/local/volume.ts'
-import { type Home, resolveHome } from '../../../src/home.ts'
+import { type Home, resolveHome } from '../../../src/system/home.ts'
 
 const volume = (id: string): LocalVolume => ({
   id,

@@ -4,8 +4,8 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { call } from '../../../src/clouds/local/api-wire.ts'
 import { localPaths } from '../../../src/clouds/local/records.ts'
 import type { Surroundings } from '../../../src/clouds/surroundings.ts'
-import { HoldfastError } from '../../../src/errors.ts'
-import { silent } from '../../../src/events.ts'
+import { HoldfastError } from '../../../src/common/errors.ts'
+import { silent } from '../../../src/common/events.ts'
 import { openStore } from '../../../src/store/open.ts'
 import {
   type StateStore,

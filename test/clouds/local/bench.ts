@@ -12,9 +12,9 @@ import type { LocalActions } from '../../../src/clouds/local/daemon-actions.ts'
 import { localPaths, makePrivateFolder } from '../../../src/clouds/local/records.ts'
 import { localSurroundings } from '../../../src/clouds/local/surroundings-client.ts'
 import type { Surroundings } from '../../../src/clouds/surroundings.ts'
-import type { Home } from '../../../src/home.ts'
 import { openStore } from '../../../src/store/open.ts'
 import type { StateStore } from '../../../src/store/store.ts'
+import type { Home } from '../../../src/system/home.ts'
 import { imagineWorld, type World } from './world.ts'
 
 /** A home in a temporary folder, an imagined host, and daemons on it that can be killed and started. */

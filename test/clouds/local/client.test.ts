@@ -7,7 +7,7 @@ import packageJson from '../../../package.json' with { type: 'json' }
 import type { PowerRequest } from '../../../src/clouds/local/api-operator.ts'
 import { daemonClient } from '../../../src/clouds/local/client.ts'
 import { localPaths, makePrivateFolder } from '../../../src/clouds/local/records.ts'
-import type { Home } from '../../../src/home.ts'
+import type { Home } from '../../../src/system/home.ts'
 import { type Bench, setUpBench, until } from './bench.ts'
 
 describe('a connection that breaks before the answer', () => {

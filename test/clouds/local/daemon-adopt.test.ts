@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import type { Machine } from '../../../src/clouds/cloud.ts'
 import { localPaths } from '../../../src/clouds/local/records.ts'
-import { HoldfastError } from '../../../src/errors.ts'
+import { HoldfastError } from '../../../src/common/errors.ts'
 import { endpoint, group, network, step, until, volume } from './bench.ts'
 import { bench, benchForEach, carryOut, machines, only, running } from './each-bench.ts'
 

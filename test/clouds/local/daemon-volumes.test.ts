@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { localPaths } from '../../../src/clouds/local/records.ts'
 import { sweepVolumes } from '../../../src/clouds/local/volume.ts'
-import { HoldfastError } from '../../../src/errors.ts'
+import { HoldfastError } from '../../../src/common/errors.ts'
 import { endpoint, group, network, step, until, volume } from './bench.ts'
 import { bench, benchForEach, carryOut } from './each-bench.ts'
 

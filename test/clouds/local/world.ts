@@ -3,7 +3,7 @@ import type { MachineAssets } from '../../../src/assets/machine-assets.ts'
 import type { LocalActions } from '../../../src/clouds/local/daemon-actions.ts'
 import type { LocalMachine } from '../../../src/clouds/local/types.ts'
 import type { Identity } from '../../../src/clouds/surroundings.ts'
-import { HoldfastError } from '../../../src/errors.ts'
+import { HoldfastError } from '../../../src/common/errors.ts'
 import type { ProcessIdentity } from '../../../src/hosts/process.ts'
 
 /**

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
-import { resolveHome } from '../../../src/home.ts'
+import { resolveHome } from '../../../src/system/home.ts'
 import { project } from './place.ts'
 
 export interface Said {

@@ -7,8 +7,8 @@ import { machineFolders, prepareMachineFolder } from '../../../src/clouds/local/
 import { machineCommand, machineName } from '../../../src/clouds/local/machine-nspawn.ts'
 import type { LocalCluster, LocalMachine } from '../../../src/clouds/local/types.ts'
 import { containerdConfig } from '../../../src/clouds/machine-services.ts'
-import type { Home } from '../../../src/home.ts'
 import { hostHasSystemd, spawnDetached } from '../../../src/hosts/process.ts'
+import type { Home } from '../../../src/system/home.ts'
 
 /** Where the programs are on a plain host; /usr/bin has links, as from Debian's packages. */
 const programs = '/usr/lib/kubernetes/bin'

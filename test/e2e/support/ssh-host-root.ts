@@ -1,7 +1,7 @@
 import type { Asset } from '../../../src/assets/cache.ts'
 import { debianRootRecipe, machinePackages } from '../../../src/assets/machine-root.ts'
 import { obtain } from '../../../src/assets/recipe.ts'
-import type { Report } from '../../../src/events.ts'
+import type { Report } from '../../../src/common/events.ts'
 
 const recipe = debianRootRecipe('ssh-host-root', 'Root of test hosts with SSH', [
   ...machinePackages,

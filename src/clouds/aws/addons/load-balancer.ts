@@ -1,6 +1,6 @@
 import type { Addon } from '../../../addons/addon.ts'
+import { type Duty, forEach, runController } from '../../../agent/controller.ts'
 import type { Node } from '../../../agent/node-watch.ts'
-import { type Duty, forEach, tend } from '../../../agent/tend.ts'
 import { controlPlaneTaint } from '../../../controlplane/master-taint.ts'
 import { account, onEveryMaster } from './objects.ts'
 
@@ -56,7 +56,7 @@ function releaseFor(kubernetesVersion: string): string | undefined {
 }
 
 function serve(duty: Duty): void {
-  tend<Node>(duty, 'nodes', (nodes) =>
+  runController<Node>(duty, 'nodes', (nodes) =>
     forEach(wronglyBalanced(nodes), async ({ node, label }) => {
       await (await duty.api()).patch(`/api/v1/nodes/${node}`, { metadata: { labels: { [excluded]: label } } })
     }),

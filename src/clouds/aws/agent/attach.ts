@@ -1,6 +1,6 @@
 import { access } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError } from '../../../errors.ts'
+import { HoldfastError } from '../../../common/errors.ts'
 import { type Ec2, Ec2Error } from './ec2.ts'
 
 /** Names that AWS recommends for volumes of data; each takes one volume. */

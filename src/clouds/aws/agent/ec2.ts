@@ -1,7 +1,7 @@
 import { type AwsClient, awsError } from '../../../aws/client.ts'
 import { formEncode } from '../../../aws/sign.ts'
 import { elementsAt, parseXml, textAt, type Xml } from '../../../aws/xml.ts'
-import { HoldfastError } from '../../../errors.ts'
+import { HoldfastError } from '../../../common/errors.ts'
 import type { EtcdName, Role } from '../../../spec/types.ts'
 import type { Machine, Volume } from '../../cloud.ts'
 import { tags } from '../tags.ts'

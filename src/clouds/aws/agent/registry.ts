@@ -1,6 +1,6 @@
 import { awsClient, awsEndpoint } from '../../../aws/client.ts'
 import type { Credentials } from '../../../aws/sign.ts'
-import { HoldfastError } from '../../../errors.ts'
+import { HoldfastError } from '../../../common/errors.ts'
 
 /** Tokens last twelve hours. */
 const cacheDuration = '6h'

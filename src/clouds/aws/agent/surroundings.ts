@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
-import { parseYaml } from '../../../agent/yaml.ts'
+import { parse } from 'yaml'
 import { awsClient } from '../../../aws/client.ts'
-import { HoldfastError } from '../../../errors.ts'
+import { HoldfastError } from '../../../common/errors.ts'
 import type { ClusterSpec, EtcdName } from '../../../spec/types.ts'
 import { keys } from '../../../store/keys.ts'
 import { openS3Store } from '../../../store/s3.ts'
@@ -10,11 +10,11 @@ import type { Identity, Surroundings } from '../../surroundings.ts'
 import { tags } from '../tags.ts'
 import { type AgentSettings, kubeletFlags, settingsFile } from '../user-data.ts'
 import { attachOwn } from './attach.ts'
+import { withBackOff } from './back-off.ts'
 import { bucketBackups } from './backups.ts'
 import { type Ec2, Ec2Error, ec2 } from './ec2.ts'
-import { groupEndsInstance } from './ending.ts'
 import type { Metadata } from './metadata.ts'
-import { paced } from './paced.ts'
+import { groupEndsInstance } from './termination.ts'
 
 /** How often EC2 is asked: at most twice a minute in the long run, so that an account's limits are never near. */
 const machinesPace = { firstMs: 2_000, longestMs: 30_000 }
@@ -43,11 +43,11 @@ export async function awsSurroundings(metadata: Metadata): Promise<Surroundings>
   const providerId = `aws:///${zone}/${id}`
   const identity: Identity = { ...settings, machineId: id, zone, address, providerId, kubeletFlags }
 
-  const volumes = perKey((seat) => paced(() => api.volumes({ cluster, seat }), volumesPace))
+  const volumes = perKey((seat) => withBackOff(() => api.volumes({ cluster, seat }), volumesPace))
   const volume = perKey((volumeId) =>
-    paced(() => api.volumes({ id: volumeId }).catch(unlessDeleted), volumesPace),
+    withBackOff(() => api.volumes({ id: volumeId }).catch(unlessDeleted), volumesPace),
   )
-  const attach = perKey((volumeId) => paced(() => attachOwn(api, id, volumeId), attachPace))
+  const attach = perKey((volumeId) => withBackOff(() => attachOwn(api, id, volumeId), attachPace))
   const { machines, hasEnded } = livingMachines(api, cluster)
 
   return {
@@ -80,7 +80,7 @@ export async function awsSurroundings(metadata: Metadata): Promise<Surroundings>
     const stored = await store.get(keys.clusterSpec(cluster))
     if (!stored)
       throw new HoldfastError('cluster-not-found', `${store.location} does not have the cluster ${cluster}`)
-    return (parseYaml(stored.value) as ClusterSpec).spec.etcd[etcd].volumeSizeGib
+    return (parse(stored.value) as ClusterSpec).spec.etcd[etcd].volumeSizeGib
   }
 }
 
@@ -109,7 +109,7 @@ export function livingMachines(
     unknownSince.set(machineId, since)
     return now() - since >= forgottenMs
   }
-  const ended = perKey((machineId) => paced(() => askFor(machineId), machinesPace, now))
+  const ended = perKey((machineId) => withBackOff(() => askFor(machineId), machinesPace, now))
   const hasEnded = (machineId: string): Promise<boolean> => ended(machineId)()
 
   async function list(): Promise<Machine[]> {
@@ -123,7 +123,7 @@ export function livingMachines(
     return [...known.values()]
   }
 
-  return { machines: paced(list, machinesPace, now), hasEnded }
+  return { machines: withBackOff(list, machinesPace, now), hasEnded }
 }
 
 function unlessDeleted(error: unknown): [] {

@@ -4,7 +4,7 @@ import { NetworkLoadBalancer, NetworkTargetGroup, Protocol } from 'aws-cdk-lib/a
 import { Duration, Tags } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
 import { readinessPath } from '../../../balancer/render.ts'
-import { ports } from '../../../constants.ts'
+import { ports } from '../../../common/constants.ts'
 import { tags } from '../tags.ts'
 
 export interface EndpointOptions {

@@ -1,4 +1,4 @@
-import { ports } from '../../../constants.ts'
+import { ports } from '../../../common/constants.ts'
 
 /** Hosts that share a security group. */
 export type Side = 'load balancer' | 'masters' | 'workers' | 'bastion' | 'EC2 endpoint' | 'SSH entrance'
@@ -74,14 +74,3 @@ export const rules = (endpointPort: number = api): readonly Rule[] => [
   { from: 'bastion', to: 'masters', protocol: 'all', reason: 'the only host that reaches everything' },
   { from: 'bastion', to: 'workers', protocol: 'all', reason: 'the only host that reaches everything' },
 ]
-
-/** The list as a table for docs/aws.md. */
-export const rulesAsMarkdown = (): string =>
-  [
-    '| From | To | Ports | Why |',
-    '|---|---|---|---|',
-    ...rules().map(
-      ({ from, to, protocol, port, reason }) =>
-        `| ${from} | ${to} | ${port === undefined ? 'all' : `${protocol.toUpperCase()} ${port}`} | ${reason} |`,
-    ),
-  ].join('\n')

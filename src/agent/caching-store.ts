@@ -1,0 +1,50 @@
+import type { StateStore } from '../store/store.ts'
+
+/** How long every question goes to the store after something happened. */
+const awakeMs = 20_000
+
+/**
+ * Parts of the agent read the same few records every few seconds, and some stores charge for each request. While
+ * nothing happens, this store repeats its answers. Conditional writes are still checked by the real store.
+ */
+export interface CachingStore extends StateStore {
+  /** Something happened, so answers are current for a while. */
+  wake(): void
+}
+
+/** @param restMs how old an answer may be; 0 never repeats one. */
+export function cachingStore(
+  store: StateStore,
+  restMs: number,
+  now: () => number = () => performance.now(),
+): CachingStore {
+  /** By key, or by prefix, which ends with a slash. */
+  const answers = new Map<string, { answer: Promise<unknown>; atMs: number }>()
+  let wokenMs = now()
+
+  function read<T>(name: string, ask: () => Promise<T>): Promise<T> {
+    const last = answers.get(name)
+    if (last && now() - wokenMs > awakeMs && now() - last.atMs < restMs) return last.answer as Promise<T>
+    const answer = ask()
+    answers.set(name, { answer, atMs: now() })
+    answer.catch(() => answers.delete(name))
+    return answer
+  }
+
+  /** Also after a write that failed: it may have met a newer record. */
+  const forget = (key: string) => () => {
+    for (const name of answers.keys()) if (key.startsWith(name)) answers.delete(name)
+  }
+
+  return {
+    location: store.location,
+    get: (key) => read(key, () => store.get(key)),
+    entries: (prefix) => read(prefix, () => store.entries(prefix)),
+    list: (prefix) => store.list(prefix),
+    put: (key, value, condition) => store.put(key, value, condition).finally(forget(key)),
+    delete: (key, condition) => store.delete(key, condition).finally(forget(key)),
+    wake() {
+      wokenMs = now()
+    },
+  }
+}

@@ -1,0 +1,80 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../common/errors.ts'
+import type { KubeApi, KubeObject } from '../controlplane/api.ts'
+import type { AgentContext } from './context.ts'
+import { watchObjects } from './object-watch.ts'
+
+/** What work for the whole cluster gets. */
+export interface Duty {
+  context: AgentContext
+  api: () => Promise<KubeApi>
+  /** Reports what each part of its work is waiting for. */
+  say: (part: string, reason: string | undefined) => void
+  /** Aborted when the add-on is disabled or another master takes over. */
+  signal: AbortSignal
+}
+
+const retryMs = 1_000
+const longestPauseMs = 5_000
+
+/** Calls `work` with the objects of a resource such as `services`, initially and whenever one of them changes. */
+export function runController<T extends KubeObject>(
+  { api, say, signal }: Duty,
+  resource: string,
+  work: (objects: readonly T[]) => Promise<void>,
+): void {
+  const sayWhy = (reason: string | undefined) => say(resource, reason)
+  const onChange = nudged(() => work([...(objects()?.values() ?? [])]), sayWhy, signal)
+  const objects = watchObjects<T>(api, `/api/v1/${resource}`, {
+    essence: withoutHistory,
+    onChange,
+    say: sayWhy,
+    signal,
+  })
+}
+
+const withoutHistory = <T extends KubeObject>(object: T): T => {
+  const { managedFields: _, ...metadata } = { managedFields: undefined, ...object.metadata }
+  return { ...object, metadata }
+}
+
+/** @returns a function that runs `work` soon, never twice at the same time, and retries until it succeeds */
+export function nudged(
+  work: () => Promise<void>,
+  say: (reason: string | undefined) => void,
+  signal?: AbortSignal,
+): () => void {
+  let wanted = false
+  let running = false
+  const run = async (): Promise<void> => {
+    running = true
+    for (let pauseMs = retryMs; wanted && !signal?.aborted; ) {
+      wanted = false
+      try {
+        await work()
+        say(undefined)
+        pauseMs = retryMs
+      } catch (error) {
+        say(messageOf(error))
+        wanted = true
+        await sleep(pauseMs)
+        pauseMs = Math.min(2 * pauseMs, longestPauseMs)
+      }
+    }
+    running = false
+  }
+  return () => {
+    wanted = true
+    if (!running) void run()
+  }
+}
+
+/**
+ * Runs the action for every item even if some fail.
+ * @throws Error with every reason
+ */
+export async function forEach<T>(items: Iterable<T>, action: (item: T) => Promise<void>): Promise<void> {
+  const failures: string[] = []
+  for (const item of items) await action(item).catch((error: unknown) => failures.push(messageOf(error)))
+  if (failures.length > 0) throw new Error(failures.join('; '))
+}

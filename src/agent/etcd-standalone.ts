@@ -1,0 +1,126 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdir, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import { type EtcdClient, etcdClient } from '../etcd/client.ts'
+import { tlsFlags } from '../etcd/member-flags.ts'
+import { commitWholeLog } from '../etcd/wal.ts'
+import { hostLockFile, withHostLock } from '../system/host-lock.ts'
+import { command, toolsPath } from './command.ts'
+import { folders } from './context.ts'
+import { readEtcdClientPki } from './etcd-pki.ts'
+
+/** Long enough for a database of several gigabytes. */
+export const copyTimeoutMs = 600_000
+/** The first two ports that no member uses. */
+const [peerPort, clientPort] = [2384, 2385]
+
+/** What a restored snapshot contains. */
+export interface Restored {
+  hash: number
+  compactRevision: number
+  /** From the snapshot to an etcd that serves it. */
+  ms: number
+}
+
+/** Restores a snapshot temporarily and returns the hash of its keys up to `revision`. */
+export async function tryRestoring(snapshot: string, revision: number): Promise<Restored> {
+  return inScratch(async (scratch) => {
+    const started = performance.now()
+    const dir = join(scratch, 'restored')
+    await command('etcdutl', ['snapshot', 'restore', snapshot, `--data-dir=${dir}`], {
+      timeoutMs: copyTimeoutMs,
+    })
+    return runAlone(dir, [], async (client) => {
+      const ms = Math.round(performance.now() - started)
+      const { hash, compactRevision } = await client.hashKv(revision)
+      return { hash, compactRevision, ms }
+    })
+  })
+}
+
+/**
+ * Takes a snapshot of a stopped member's data in `folder`, with every entry of its log. It runs a copy; the data
+ * itself is only read.
+ */
+export async function snapshotOf(folder: string, file: string): Promise<void> {
+  await inScratch(async (scratch) => {
+    await command('cp', ['--recursive', join(folder, 'member'), scratch], { timeoutMs: copyTimeoutMs })
+    await commitWholeLog(scratch)
+    await runAlone(scratch, ['--force-new-cluster'], (client) => client.snapshot(file, copyTimeoutMs))
+  })
+}
+
+/** Provides a temporary folder. One at a time, because the ports are fixed. */
+async function inScratch<T>(action: (scratch: string) => Promise<T>): Promise<T> {
+  return withHostLock(hostLockFile('etcd-alone'), { timeoutMs: copyTimeoutMs }, async () => {
+    const scratch = join(folders.state, 'etcd-alone')
+    await rm(scratch, { recursive: true, force: true })
+    await mkdir(scratch, { recursive: true, mode: 0o700 })
+    try {
+      return await action(scratch)
+    } finally {
+      await rm(scratch, { recursive: true, force: true })
+    }
+  })
+}
+
+/** Runs an etcd on loopback until `action` has finished. */
+async function runAlone<T>(
+  dir: string,
+  flags: readonly string[],
+  action: (client: EtcdClient) => Promise<T>,
+): Promise<T> {
+  const alone = spawn('setpriv', ['--pdeathsig=KILL', 'etcd', ...aloneFlags(dir), ...flags], {
+    env: { PATH: toolsPath },
+    stdio: ['ignore', 'ignore', 'pipe'],
+  })
+  let words = ''
+  alone.stderr.on('data', (chunk: Buffer) => {
+    words = `${words}${chunk}`.slice(-2_000)
+  })
+  const ended = once(alone, 'close')
+  const client = await openClient()
+  try {
+    const until = performance.now() + copyTimeoutMs
+    for (;;) {
+      try {
+        await client.memberList()
+        break
+      } catch (error) {
+        const hasEnded = alone.exitCode !== null
+        if (hasEnded || performance.now() > until) {
+          const why = hasEnded ? words : messageOf(error)
+          throw new HoldfastError('etcd-copy-broken', `A copy of etcd's data does not run: ${why}`)
+        }
+        await sleep(50)
+      }
+    }
+    return await action(client)
+  } finally {
+    client.close()
+    alone.kill('SIGKILL')
+    await ended
+  }
+}
+
+async function openClient(): Promise<EtcdClient> {
+  return etcdClient({ endpoints: [`https://127.0.0.1:${clientPort}`], ...(await readEtcdClientPki()) })
+}
+
+function aloneFlags(dir: string): string[] {
+  return [
+    `--data-dir=${dir}`,
+    `--listen-client-urls=https://127.0.0.1:${clientPort}`,
+    `--advertise-client-urls=https://127.0.0.1:${clientPort}`,
+    `--listen-peer-urls=https://127.0.0.1:${peerPort}`,
+    ...tlsFlags(folders.etcdPki),
+    // There are no other voters, and everything written here is thrown away.
+    '--heartbeat-interval=20',
+    '--election-timeout=200',
+    '--unsafe-no-fsync',
+    '--log-level=error',
+  ]
+}
