@@ -75,7 +75,7 @@ export async function claimSeat(
     const now = await store.get(keys.seat(identity.cluster, seat))
     const winner = now && (JSON.parse(now.value) as SeatRecord)
     if (winner?.nonce !== record.nonce) {
-      return { held: false, reason: `seat ${seat} was taken by ${winner?.machine ?? 'nobody yet'}` }
+      return { held: false, reason: `seat ${seat} was taken by ${winner?.machine ?? 'no machine yet'}` }
     }
   }
   return { held: true, epoch: record.epoch }
@@ -104,7 +104,7 @@ export async function changeSeat(
     if (!stored || !record || record.machine !== context.identity.machineId) {
       throw new StoreConflictError(
         key,
-        `seat ${seat} is held by ${record?.machine ?? 'nobody'}, not by this machine`,
+        `seat ${seat} is held by ${record?.machine ?? 'no machine'}, not by this machine`,
       )
     }
     const changed = change(record)

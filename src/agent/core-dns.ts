@@ -42,7 +42,8 @@ export async function applyCoreDns(api: KubeApi, zones: number): Promise<void> {
   ])
   for (const object of manifestsIn(printed)) {
     const path = paths[object.kind ?? '']
-    if (!path) throw new Error(`kubeadm's CoreDNS holds a ${object.kind}, which is not known here`)
+    if (!path)
+      throw new Error(`kubeadm's CoreDNS manifest contains a ${object.kind}, which Holdfast does not support`)
     const spec = object.kind === 'Deployment' ? object.spec?.template?.spec : undefined
     if (spec) {
       spec.topologySpreadConstraints = [zoneSpread(zones)]

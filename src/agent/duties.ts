@@ -65,7 +65,7 @@ export async function runDuties(
         const client = await api()
         phasesDone ||= await clusterPhasesDone(client, context).catch(() => false)
         if (!phasesDone && (await areAllUpgraded(client, context.cluster))) {
-          say('doing the cluster-wide phases')
+          say('running the cluster-wide phases')
           const zones = new Set((await readSeats(context)).map(({ record }) => record.zone))
           await keepAlive(held, doClusterPhases(context, zones.size, giveTokens))
           phasesDone = true

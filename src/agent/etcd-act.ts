@@ -65,7 +65,7 @@ export async function actOn(at: EtcdSeat, observer: Observer, step: MemberStep, 
       await stopEtcd(etcd)
       context.say(
         `etcd ${etcd}`,
-        `set aside: the former data is in ${await setAside(etcd, disk.stamp)}, until somebody removes that folder`,
+        `set aside: the old data is in ${await setAside(etcd, disk.stamp)}; remove that folder when you no longer need it`,
       )
       // While the cluster is being founded, the seat founds again. Later, it joins under a new ID.
       if (genesis?.value.phase === 'forming') await changeMember(at, { state: 'unused' })

@@ -93,7 +93,7 @@ async function runAlone<T>(
         const hasEnded = alone.exitCode !== null
         if (hasEnded || performance.now() > until) {
           const why = hasEnded ? words : messageOf(error)
-          throw new HoldfastError('etcd-copy-broken', `A copy of etcd's data does not run: ${why}`)
+          throw new HoldfastError('etcd-copy-broken', `etcd does not start from a copy of its data: ${why}`)
         }
         await sleep(50)
       }

@@ -87,7 +87,7 @@ export function isUsable(
 /** When the certificate in a kubeconfig expires, as ISO 8601. It differs for each certificate. */
 export async function expiryOfKubeconfig(path: string): Promise<string> {
   const [certPem] = await credentials(path, (await readIfThere(path)) ?? '')
-  if (!certPem) throw new Error(`${path} holds no certificate`)
+  if (!certPem) throw new Error(`${path} contains no certificate`)
   return certificateInfo(certPem).notAfter.toISOString()
 }
 

@@ -33,8 +33,8 @@ export function refusalOf(
   const machine = machines.find(({ id, role }) =>
     serves ? username === `system:node:${id}` : role === 'node' && groups.includes(joinGroupOf(id)),
   )
-  if (!machine) return `${username} is no machine of this cluster`
-  if (!serves && nodes.has(machine.id)) return `${machine.id} is a node already`
+  if (!machine) return `${username} is not a machine of this cluster`
+  if (!serves && nodes.has(machine.id)) return `${machine.id} is already a node`
   const pem = Buffer.from(request, 'base64').toString('latin1')
   if (!isKubeletRequest(pem, machine.id, serves ? machine.address : undefined)) {
     return `this is not what the kubelet of ${machine.id} asks for`
@@ -65,7 +65,7 @@ export async function approveKubeletRequests(
       type: 'Approved',
       status: 'True',
       reason: 'HoldfastChecked',
-      message: 'Asked by the machine itself, for its own name.',
+      message: 'Requested by the machine itself, for its own name.',
     }
     await api.replace(`${path}/${request.metadata?.name}/approval`, {
       ...request,

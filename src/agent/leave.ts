@@ -14,7 +14,7 @@ export async function leaveInTime({ surroundings, say }: AgentContext): Promise<
   if (!proceed) return
   for (;;) {
     try {
-      say('leaving', 'the cloud is about to end this machine')
+      say('leaving', 'the cloud is about to terminate this machine')
       await stopForGood()
       return await proceed()
     } catch (error) {

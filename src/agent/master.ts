@@ -49,7 +49,7 @@ const certificatesEveryMs = 24 * 3600 * 1000
 /** Runs a master from boot on. Never ends; every part is repeated until it succeeds. */
 export async function runMaster(context: AgentContext, tell: (seat: string) => void): Promise<void> {
   const { seat } = context.identity
-  if (seat === undefined) throw new HoldfastError('identity-missing', 'This master was not told its seat')
+  if (seat === undefined) throw new HoldfastError('identity-missing', 'This master has no seat configured')
   tell(seat)
   void leaveInTime(context)
   await until(context, 'seat', async () => {
@@ -82,7 +82,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   void keepSecretsKeys(context)
   const votes = (): void => {
     // An apiserver is useful without `events`, so it does not wait for it.
-    if (!main.votes) throw new Error('it starts once the member of etcd main of this seat votes')
+    if (!main.votes) throw new Error('it starts once this seat is a voter in etcd main')
   }
   await until(context, 'control plane', async () => {
     if (isStopped('kube-apiserver')) return

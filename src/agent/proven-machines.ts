@@ -34,7 +34,10 @@ export function provenMachines(
   async function look(): Promise<Answer> {
     const machines = await list()
     if (!machines.some(({ id }) => id === me)) {
-      throw new HoldfastError('listing-incomplete', `the cloud's list of machines lacks ${me}, which asked`)
+      throw new HoldfastError(
+        'listing-incomplete',
+        `the cloud's list of machines does not include this machine, ${me}`,
+      )
     }
     const answer = { machines, atMs: clock.now() }
     recent = [...recent.filter(({ atMs }) => answer.atMs - atMs < recentMs), answer]

@@ -28,7 +28,7 @@ import {
 /** A member's data on a disk of this machine. */
 export interface FoundCopy {
   etcd: EtcdName
-  /** Has the member's data in it. */
+  /** The folder with the member's data. */
   folder: string
   /** The member uses it, or would; otherwise it was set aside. */
   current: boolean
@@ -36,7 +36,7 @@ export interface FoundCopy {
   log: LogEnd
 }
 
-/** Everything that is left on this machine's volumes, also where its members run; once nothing moves it any more. */
+/** All etcd data on this machine's volumes, including that of running members, once it has stopped changing. */
 export const findCopies = (): Promise<FoundCopy[]> => exclusively(lookForCopies)
 
 async function lookForCopies(): Promise<FoundCopy[]> {
@@ -61,20 +61,20 @@ export interface PrepareQuestion {
   seat: string
   /** Names the seat's volume, which is mounted here if it is not yet. */
   record: MemberRecord
-  /** Of the claim to the seat. */
+  /** The epoch of the claim to the seat. */
   epoch: number
   uuid: string
   /** The new one. */
   generation: number
   /** A member's data on this machine, or a snapshot. */
   from: { folder: string } | { snapshot: string }
-  /** Of that data. */
+  /** Belongs to that data. */
   formerGeneration: number
 }
 
 /**
- * Makes the data of a new generation beside what the seat's volume holds: a cluster of this member alone, with what a
- * copy has. Nothing uses it before `advance`.
+ * Prepares the data of a new generation next to the volume's current data: a cluster with only this member, built
+ * from a copy. Nothing uses it before `advance`.
  */
 export async function prepareGeneration(cloud: Surroundings, question: PrepareQuestion): Promise<Stamp> {
   const { etcd, seat, uuid, generation, from } = question
@@ -114,7 +114,7 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
         `--initial-advertise-peer-urls=${url}`,
         `--initial-cluster-token=${token}`,
         `--data-dir=${join(draft, 'data')}`,
-        // Whoever watched the former data must read everything again.
+        // Clients that watched the old data must read everything again.
         `--bump-revision=${generationsAhead * revisionsPerGeneration}`,
         '--mark-compacted',
       ]
@@ -123,15 +123,16 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
     } finally {
       await rm(own, { force: true })
     }
-    // Written last: what was prepared by half has none.
+    // Written last, so that an interrupted preparation has none.
     await writeDurably(join(draft, 'holdfast.json'), JSON.stringify(stamp))
     return stamp
   })
 }
 
 /**
- * Ends this machine's members of earlier generations and sets their data aside, so that no agent can bring them back,
- * whatever it knows of the state store. Where the new generation was prepared, its data takes the place.
+ * Stops this machine's members of earlier generations and sets their data aside, so that no agent can start them
+ * again, even with an outdated state store. On the machine that prepared the new generation, its data is moved into
+ * place.
  * @param generations by etcd: the one that counts from now on
  */
 export async function advance(
@@ -139,7 +140,7 @@ export async function advance(
   generations: Partial<Record<EtcdName, number>>,
 ): Promise<void> {
   await exclusively(async () => {
-    // They would go on with what they remember of the former data. The agent starts them after the apiserver.
+    // They would keep using their caches of the old data. The agent starts them after the apiserver.
     if (generations.main !== undefined)
       await Promise.all(controllerPods.map((pod) => endStaticPod(pod, { kill: true })))
     for (const etcd of ETCD_NAMES) {
@@ -167,6 +168,6 @@ const controllerPods = ['kube-controller-manager', 'kube-scheduler']
 /** A name that no member's data has, see `lookAtDisk`. */
 const draftFolder = (etcd: EtcdName): string => join(mountPoint(etcd), '.generation.new')
 
-/** A task whose command was killed goes on to its end. */
+/** A task runs to completion even if its command was killed. */
 const exclusively = <T>(action: () => Promise<T>): Promise<T> =>
   withHostLock(hostLockFile('recovery'), { timeoutMs: copyTimeoutMs }, action)

@@ -42,7 +42,7 @@ export async function endStaticPod(
     if (waited > timeoutMs) {
       throw new HoldfastError(
         'static-pod-not-ended',
-        `${pod} still runs ${timeoutMs / 1000} s after its manifest was taken away`,
+        `${pod} is still running ${timeoutMs / 1000} s after its manifest was removed`,
       )
     }
     if (!restarted && waited > patienceMs) {

@@ -35,8 +35,8 @@ export async function hasFileSystem({ path }: BlockDevice): Promise<boolean> {
     if (error.exitStatus === nothingFound) return false
     throw new HoldfastError(
       'volume-unreadable',
-      `what is on ${path} cannot be told, so it is not touched: ${messageOf(error)}`,
-      { cause: error, remedy: 'Look at the device with `wipefs --no-act` and at the kernel’s log.' },
+      `the contents of ${path} cannot be identified, so it is left untouched: ${messageOf(error)}`,
+      { cause: error, remedy: 'Check the device with `wipefs --no-act`, and check the kernel log.' },
     )
   }
 }
@@ -104,7 +104,7 @@ async function assertBlank(device: BlockDevice, bytes: number): Promise<void> {
       if (buffer.compare(zeros, 0, bytesRead, 0, bytesRead) !== 0) {
         throw new HoldfastError(
           'volume-foreign',
-          `${device.path} is not empty and holds no file system: it is not touched`,
+          `${device.path} is not empty but has no file system, so it is left untouched`,
         )
       }
     }

@@ -91,8 +91,8 @@ export async function chooseVolume(
   if (here.length > 1) {
     throw new HoldfastError(
       'volume-ambiguous',
-      `seat ${seat} has ${here.length} volumes for etcd ${etcd} (${here.map(({ id }) => id).join(', ')}) and no record says which`,
-      { remedy: 'Delete or relabel the ones that are not wanted.' },
+      `seat ${seat} has ${here.length} volumes for etcd ${etcd} (${here.map(({ id }) => id).join(', ')}) and no record says which one to use`,
+      { remedy: 'Delete or relabel the ones you do not need.' },
     )
   }
   return here[0] ?? surroundings.createVolume(seat, etcd)
@@ -135,8 +135,8 @@ async function whyNoRoom(mount: string, database: string): Promise<string | unde
   if (bavail * bsize >= size) return undefined
   const gib = (bytes: number) => `${(bytes / 1024 ** 3).toFixed(1)} GiB`
   return (
-    `${gib(bavail * bsize)} is free and a new copy takes ${gib(size)}: remove what was set aside before and ` +
-    `nobody wants (${before.join(', ')} in ${mount} on this machine)`
+    `${gib(bavail * bsize)} is free and a new copy needs ${gib(size)}: remove old data that you ` +
+    `no longer need (${before.join(', ')} in ${mount} on this machine)`
   )
 }
 

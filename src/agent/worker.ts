@@ -56,7 +56,7 @@ async function joinCluster(context: AgentContext): Promise<void> {
   if (!isUsable(token, Date.now())) {
     throw new HoldfastError(
       'join-token-missing',
-      'the masters have not made a join token for this machine yet, or it has run out',
+      'the masters have not created a join token for this machine yet, or it has expired',
     )
   }
   const facts = await nodeFacts(context)

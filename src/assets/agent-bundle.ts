@@ -37,7 +37,7 @@ export async function bundleAgent(entry: string, cache: string): Promise<{ path:
       cause: error,
     })
   }
-  if (!content) throw new HoldfastError('agent-not-bundled', `${entry} gave nothing when it was bundled.`)
+  if (!content) throw new HoldfastError('agent-not-bundled', `Bundling ${entry} produced no output.`)
   const sha256 = createHash('sha256').update(content).digest('hex')
   const dir = join(cache, 'agent')
   const path = join(dir, `${sha256}.cjs`)

@@ -99,12 +99,12 @@ export async function openBundle(file: string): Promise<Bundle> {
     throw refuse(messageOf(error), error)
   })
   const place = index.get(contentsName)
-  if (!place) throw refuse(`it holds no ${contentsName}`)
+  if (!place) throw refuse(`it contains no ${contentsName}`)
   let contents: z.infer<typeof contentsSchema>
   try {
     contents = contentsSchema.parse(JSON.parse(await readPlace(file, place)))
   } catch (error) {
-    throw refuse(`its ${contentsName} is not understood`, error)
+    throw refuse(`its ${contentsName} is invalid`, error)
   }
   if (contents.arch !== process.arch) throw refuse(`it is for ${contents.arch}, this host is ${process.arch}`)
 
@@ -143,7 +143,7 @@ export async function openBundle(file: string): Promise<Bundle> {
 
 const damaged = (file: string, what: string): HoldfastError =>
   new HoldfastError('bundle-damaged', `${file} is damaged: ${what}.`, {
-    remedy: 'Copy the bundle again, and compare its SHA-256 with the one of the machine that made it.',
+    remedy: 'Copy the bundle again, and compare its SHA-256 with that of the original.',
   })
 
 const readPlace = async (file: string, { offset, size }: TarPlace): Promise<string> => {

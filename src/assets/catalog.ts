@@ -245,7 +245,7 @@ export const imagesRecipe = (versions: ComponentVersions, made: Made): Recipe =>
 export const binRecipe = (versions: ComponentVersions, made: Made): Recipe => ({
   name: 'bin',
   version: versions.kubernetes,
-  title: 'Programs of the machines',
+  title: 'Programs for the machines',
   derived: true,
   ingredients: inputs(made.kubernetes, made.containerd, made.runc, made.etcd),
   build: async (dir) => {

@@ -74,7 +74,7 @@ function outputOf(
   const written = (result.all ?? '').trim().slice(-outputLimitChars)
   const missing = result.code === 'ENOENT' || result.exitCode === 127
   const ending = result.timedOut
-    ? `did not end within ${Math.round(options.timeoutMs / 1000)} s`
+    ? `did not finish within ${Math.round(options.timeoutMs / 1000)} s`
     : missing
       ? 'is not installed'
       : `failed (${result.exitCode ?? result.signal ?? result.shortMessage})`
@@ -88,7 +88,7 @@ function outputOf(
 
 function remedyFor(message: string, { remedy }: CommandOptions): string | undefined {
   if (/no space left on device|disk quota exceeded/i.test(message))
-    return 'A disk is full: make room at the place that is named above, and run the command again.'
+    return 'A disk is full: free some space at the path above, and run the command again.'
   return typeof remedy === 'function' ? remedy(message) : remedy
 }
 

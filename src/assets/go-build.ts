@@ -64,7 +64,7 @@ const moduleDir = (build: GoBuild): string =>
 export async function goBuild(build: GoBuild, dir: string, making: Making): Promise<void> {
   let compiled = 0
   let downloaded = 0
-  making.progress('looking at what is compiled already')
+  making.progress('checking the build cache')
   await runCommand('go', ['build', '-v', ...goArguments(build), '-o', `${dir}/`, ...build.packages], {
     cwd: moduleDir(build),
     env: {
@@ -99,10 +99,10 @@ function goRemedy(message: string, env: NodeJS.ProcessEnv): string {
     return installGo(isUnderSudo(env))
   const again = 'run the command again: what was compiled is kept.'
   if (/pkg-config|C compiler|fatal error: \S+\.h|cannot find -l/.test(message))
-    return `Install Debian's packages gcc libc6-dev libseccomp-dev pkg-config or your distribution's counterparts, and ${again} ${takeBundle}`
+    return `Install Debian's packages gcc libc6-dev libseccomp-dev pkg-config or your distribution's equivalents, and ${again} ${takeBundle}`
   if (/SIGKILL|signal: killed|cannot allocate memory/.test(message))
-    return `It was killed, most likely for want of memory: end other programs, and ${again}`
+    return `It was killed, most likely because memory ran out: close other programs, and ${again}`
   if (/GOPROXY|dial tcp|proxyconnect|TLS handshake|i\/o timeout|connection reset/.test(message))
-    return `Check that Go gets its modules (GOPROXY, HTTPS_PROXY), and ${again} ${takeBundle}`
-  return `Mend what is named above, and ${again} ${takeBundle}`
+    return `Check that Go can download modules (GOPROXY, HTTPS_PROXY), and ${again} ${takeBundle}`
+  return `Fix the error above, and ${again} ${takeBundle}`
 }

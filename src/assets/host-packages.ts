@@ -22,7 +22,7 @@ export interface HostPackage {
  */
 export const hostPackages: readonly HostPackage[] = [
   { tool: 'systemd-nspawn', package: 'systemd-container', reason: 'runs the machines' },
-  { tool: 'mmdebstrap', package: 'mmdebstrap', reason: 'makes the machine root', makesAssets: true },
+  { tool: 'mmdebstrap', package: 'mmdebstrap', reason: 'builds the machine root', makesAssets: true },
   {
     tool: '/usr/share/keyrings/debian-archive-keyring.gpg',
     package: 'debian-archive-keyring',
@@ -39,14 +39,14 @@ export const hostPackages: readonly HostPackage[] = [
   },
   { tool: '/usr/include/seccomp.h', package: 'libseccomp-dev', reason: 'compiles runc', makesAssets: true },
   { tool: 'pkg-config', package: 'pkg-config', reason: 'compiles runc', makesAssets: true },
-  { tool: 'ip', package: 'iproute2', reason: 'makes bridges and addresses' },
+  { tool: 'ip', package: 'iproute2', reason: 'creates bridges and addresses' },
   { tool: 'nft', package: 'nftables', reason: 'lets the bridge through the host’s firewall' },
   { tool: 'mkfs.ext4', package: 'e2fsprogs', reason: 'formats volumes' },
   { tool: 'losetup', package: 'mount', reason: 'attaches volumes' },
   { tool: 'mount', package: 'mount', reason: 'mounts the machines’ roots' },
   { tool: 'nsenter', package: 'util-linux', reason: 'runs commands in machines' },
-  { tool: 'setpriv', package: 'util-linux', reason: 'ends what was started with this process' },
-  { tool: 'sysctl', package: 'procps', reason: 'raises limits of the kernel' },
+  { tool: 'setpriv', package: 'util-linux', reason: 'stops child processes when Holdfast exits' },
+  { tool: 'sysctl', package: 'procps', reason: 'raises kernel limits' },
   {
     tool: '/etc/ssl/certs/ca-certificates.crt',
     package: 'ca-certificates',
@@ -116,7 +116,7 @@ export async function installMissing({
   const packages = [...new Set(missing.map((entry) => entry.package))].sort()
   const noApt = (await missingPackages([{ tool: 'apt-get', package: 'apt', reason: '' }], env)).length > 0
   if (noApt) throw notInstallable(missing, 'apt-get is not on this host', packages)
-  if (process.getuid?.() !== 0) throw notInstallable(missing, 'that takes root', packages)
+  if (process.getuid?.() !== 0) throw notInstallable(missing, 'that requires root', packages)
   const title = `Installing on this host: ${packages.join(', ')}`
   return asStep(report, 'host-packages', title, async (progress) => {
     const onWait = (holder?: number) => {
@@ -128,7 +128,7 @@ export async function installMissing({
       if ((await missingPackages(wanted, env)).length === 0) return []
       await installWithApt(packages, report, env, progress)
       const still = await missingPackages(wanted, env)
-      if (still.length > 0) throw notInstallable(still, 'they are missing after their installation', packages)
+      if (still.length > 0) throw notInstallable(still, 'they are still missing after installation', packages)
       return packages
     })
   })
@@ -197,6 +197,6 @@ const notInstallable = (missing: readonly HostPackage[], why: string, packages: 
     'host-packages-missing',
     `This host lacks ${missing.map(({ tool, reason }) => `${tool} (${reason})`).join(', ')}, and ${why}.`,
     {
-      remedy: `Install Debian's packages ${packages.join(' ')} or your distribution's counterparts: sudo apt-get install ${packages.join(' ')}`,
+      remedy: `Install Debian's packages ${packages.join(' ')} or your distribution's equivalents: sudo apt-get install ${packages.join(' ')}`,
     },
   )

@@ -97,7 +97,7 @@ export async function fetchRelease(
     const sha256 = findChecksum(await downloadText(checksumUrl, options), name)
     if (!sha256) {
       throw new HoldfastError('checksum-mismatch', `${checksumUrl} has no SHA-256 of ${name}.`, {
-        remedy: 'Check what the site answers at that address; nothing is used without its checksum.',
+        remedy: 'Check that address. Holdfast uses no download without a checksum.',
       })
     }
     const downloaded = join(options.downloads, sha256)
@@ -117,7 +117,7 @@ async function takePrograms(archive: string, programs: readonly string[], dir: s
   const found = await readdir(unpacked, { recursive: true, withFileTypes: true })
   for (const name of programs) {
     const entry = found.find((candidate) => candidate.isFile() && candidate.name === name)
-    if (!entry) throw new HoldfastError('download-failed', `${archive} does not hold ${name}.`)
+    if (!entry) throw new HoldfastError('download-failed', `${archive} does not contain ${name}.`)
     await rename(join(entry.parentPath, name), join(dir, name))
   }
   await rm(unpacked, { recursive: true })

@@ -110,7 +110,7 @@ export async function obtain(recipe: Recipe, context: AssetContext): Promise<Ass
 }
 
 const madeAgain = ({ title }: Recipe, damage: string): string =>
-  `${title} in the cache is damaged and is not used: ${damage} It is made or fetched again.`
+  `${title} in the cache is damaged and is not used: ${damage} It will be built or downloaded again.`
 
 const notRenewed = ({ title }: Recipe, error: unknown): string =>
   `${title} could not be renewed, so the one in the cache is kept: ${messageOf(error)}`
@@ -149,7 +149,7 @@ async function make(
   progress: (detail: string) => void,
 ): Promise<AssetSource> {
   if (context.bundle && !recipe.derived) {
-    progress('looking into the bundle')
+    progress('reading the bundle')
     if (await context.bundle.extract(id, dir)) return 'bundle'
   }
   if (recipe.release && (await downloaded(recipe.release, recipe, dir, context, progress))) return 'official'

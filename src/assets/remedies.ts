@@ -12,7 +12,7 @@ export const installGo = (sudo: boolean): string =>
   [
     `Install Go ${leastGo} or newer.`,
     ...(sudo
-      ? ['Under sudo a Go of your own may not be on the path: try `sudo env "PATH=$PATH" holdfast …`.']
+      ? ['Under sudo, your own Go may not be on the PATH: try `sudo env "PATH=$PATH" holdfast …`.']
       : []),
     takeBundle,
   ].join(' ')

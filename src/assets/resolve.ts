@@ -69,7 +69,7 @@ export async function resolveAssets(options: AssetOptions): Promise<ResolvedAsse
   const template = await obtain(templateRecipe(versions, images, bin), context)
   const days = await outdatedDays(made['machine-root'].dir)
   if (days !== undefined) {
-    const message = `The Debian packages of the machines are ${days} days old and lack security updates. Run \`holdfast assets fetch\`: machines that are made after it have them.`
+    const message = `The Debian packages of the machines are ${days} days old and lack security updates. Run \`holdfast assets fetch\`: machines created after that get the updates.`
     options.report({ type: 'warning', message })
   }
   return {
@@ -189,6 +189,6 @@ async function obtainIfBuilt(
 function checkedNode(): string {
   if (Number.parseInt(process.versions.node, 10) >= leastNodeMajor) return process.execPath
   throw new HoldfastError('node-too-old', `This is Node ${process.versions.node} at ${process.execPath}.`, {
-    remedy: `Start Holdfast by its start script \`holdfast\`, which brings Node ${leastNodeMajor}.`,
+    remedy: `Start Holdfast with the \`holdfast\` script, which installs Node ${leastNodeMajor}.`,
   })
 }

@@ -49,7 +49,9 @@ export async function* writeTar(entries: readonly TarEntry[]): AsyncGenerator<Ui
       yield chunk
     }
     if (written !== entry.size) {
-      throw new Error(`${entry.path} has ${written} bytes instead of ${entry.size}: it changed meanwhile`)
+      throw new Error(
+        `${entry.path} has ${written} bytes instead of ${entry.size}: it changed while it was read`,
+      )
     }
     yield Buffer.alloc(padding(written))
   }

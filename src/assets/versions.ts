@@ -51,7 +51,11 @@ export function componentVersions(kubernetesVersion: string): ComponentVersions 
 export function architecture(arch: string = process.arch): 'amd64' | 'arm64' {
   if (arch === 'x64') return 'amd64'
   if (arch === 'arm64') return 'arm64'
-  throw new HoldfastError('architecture-unsupported', `Machines cannot be made for the processor ${arch}.`, {
-    remedy: 'Use an amd64 or arm64 host.',
-  })
+  throw new HoldfastError(
+    'architecture-unsupported',
+    `Machines cannot be created for the architecture ${arch}.`,
+    {
+      remedy: 'Use an amd64 or arm64 host.',
+    },
+  )
 }

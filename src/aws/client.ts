@@ -11,9 +11,9 @@ export interface AwsClientOptions {
   region: string
   /** Asked before each request: a role's credentials change every few hours. */
   credentials: () => Promise<Credentials>
-  /** `http://127.0.0.1:5000`, say, for something that speaks like AWS. Default: AWS itself. */
+  /** An AWS-compatible endpoint, such as `http://127.0.0.1:5000`. Default: AWS itself. */
   endpoint?: string | undefined
-  /** For how long a request is repeated while AWS is busy or away. Default 10 s. */
+  /** How long to retry while AWS is busy or unavailable. Default 10 s. */
   patienceMs?: number
   /** For one attempt. Default 5 s. */
   timeoutMs?: number
@@ -36,7 +36,7 @@ export type AwsClient = (request: SentRequest) => Promise<AwsAnswer>
 
 const firstPauseMs = 100
 const longestPauseMs = 3_000
-/** Refused before anything was done. 409 is S3's answer to a write that met another one. */
+/** Refused before anything was done. S3 answers 409 if two writes collide. */
 const refused = new Set([409, 429])
 const throttled =
   /^(SlowDown|Throttling|ThrottlingException|RequestLimitExceeded|RequestThrottled|PriorRequestNotComplete)$/

@@ -3,8 +3,8 @@ import type { AwsClientOptions } from './client.ts'
 import type { Credentials } from './sign.ts'
 
 /**
- * How an operator reaches AWS: with the credentials that the AWS command line would find. `AWS_ENDPOINT_URL` names
- * something else that speaks like AWS.
+ * Connects to AWS with the credentials that the AWS command line would find. `AWS_ENDPOINT_URL` selects a compatible
+ * endpoint.
  */
 export function operatorAws(): Pick<AwsClientOptions, 'credentials' | 'endpoint'> {
   let provide: (() => Promise<Credentials>) | undefined

@@ -5,12 +5,12 @@ export interface Backup {
   /** `main-20261217t193005z`: which etcd, and when. Each is used once. */
   id: string
   cluster: string
-  /** Of the cluster's founding: a later cluster of the same name has another one. */
+  /** Identifies the cluster. A later cluster with the same name has a different one. */
   uuid: string
   etcd: EtcdName
   /** RFC 3339. */
   takenAt: string
-  /** Whose member it was taken from. */
+  /** The master that it was taken from. */
   seat: string
   generation: number
   /** How far that member was in its log, at least. */
@@ -25,7 +25,7 @@ export interface Backup {
   sha256: string
   etcdVersion: string
   kubernetesVersion: string
-  /** An operator asked for it: it is never removed by itself. */
+  /** Taken on request, so it is never removed automatically. */
   manual: boolean
 }
 
@@ -39,7 +39,10 @@ const forms: Record<string, RegExp> = {
 }
 const counts = ['generation', 'term', 'index', 'revision', 'keys', 'restoreMs', 'sizeBytes'] as const
 
-/** Machines write these themselves, so nothing in them is trusted. Undefined for anything that is no backup of this cluster. */
+/**
+ * Machines write these records, so nothing in them is trusted. Returns undefined if it is not a backup of this
+ * cluster.
+ */
 export function parseBackup(cluster: string, value: unknown): Backup | undefined {
   const given = (typeof value === 'object' && value !== null ? value : {}) as Record<string, unknown>
   const etcd = ETCD_NAMES.find((name) => name === given.etcd)
@@ -61,18 +64,18 @@ export function parseBackup(cluster: string, value: unknown): Backup | undefined
 export const backupId = (etcd: EtcdName, at: Date): string =>
   `${etcd}-${at.toISOString().slice(0, 19).replaceAll(/[-:]/g, '').toLowerCase()}z`
 
-/** How often masters take backups by themselves. */
+/** How often masters take automatic backups. */
 export const backupEveryMs = 15 * 60_000
 
 const hourMs = 3_600_000
-/** Of the last so many hours, days and weeks with a backup the newest one of each stays. */
+/** How many hourly, daily and weekly backups are kept. The newest one of each period stays. */
 const kept = [
   { count: 24, ms: hourMs },
   { count: 7, ms: 24 * hourMs },
   { count: 4, ms: 7 * 24 * hourMs },
 ] as const
 
-/** Backups that are no longer wanted. The newest of each etcd, and what an operator asked for, always stays. */
+/** Backups to remove. The newest of each etcd cluster and all manual backups are kept. */
 export function expiredBackups(backups: readonly Backup[]): Backup[] {
   const staying = new Set(backups.filter(({ manual }) => manual))
   const series = new Set(backups.map(seriesOf))

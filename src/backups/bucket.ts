@@ -15,7 +15,7 @@ const transferTimeoutMs = 20 * 60_000
 const requestsAtOnce = 32
 /** S3's answers if the content does not have the checksum that was sent with it. */
 const damagedCodes = ['BadDigest', 'XAmzContentSHA256Mismatch']
-/** By then, nobody still sends the rest of a backup. */
+/** After this time, an incomplete backup has been abandoned. */
 const abandonedMs = 24 * 3_600_000
 
 /** Where a cluster's backups are in the state store's bucket. The store itself uses no names that begin with a dot. */
@@ -30,7 +30,7 @@ interface StoredObject {
 }
 
 /**
- * Backups next to the state store in a bucket of S3, with the same files as a folder has. Objects are only created, never
+ * Backups next to the state store in an S3 bucket, with the same files as a folder has. Objects are only created, never
  * replaced, so machines need no other right. S3 verifies checksums when it receives an object and keeps them.
  * @param scratch a folder for snapshots that are in use
  */
@@ -140,7 +140,7 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
     async add(backup, file, state) {
       await create(backup, '.db', { file, sha256: backup.sha256, sizeBytes: (await stat(file)).size })
       if (state !== undefined) await create(backup, '.state', state)
-      // From here on it counts.
+      // The backup exists once this is written.
       await create(backup, '.json', `${JSON.stringify(backup, undefined, 2)}\n`)
     },
     async prune(cluster) {

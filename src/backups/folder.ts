@@ -53,7 +53,7 @@ export function backupFolder(home: Pick<Home, 'dir'>): BackupFolder {
       try {
         await syncPath(folderOf(backup))
         if (state !== undefined) await writeDurably(fileOf(backup, '.state'), state)
-        // From here on it counts.
+        // The backup exists once this is written.
         await writeDurably(fileOf(backup, '.json'), `${JSON.stringify(backup, undefined, 2)}\n`)
       } catch (error) {
         await remove(backup)
@@ -102,7 +102,7 @@ export function filesIn(folder: string): BackupSource {
   }
 }
 
-/** An error for a full disk; undefined for every other. */
+/** Explains a full disk. Returns undefined for other errors. */
 export function noRoom(location: string, error: unknown): HoldfastError | undefined {
   if (!isErrno(error, 'ENOSPC', 'EDQUOT')) return undefined
   return new HoldfastError('backups-full', `A backup does not fit into ${location}: the disk is full`, {

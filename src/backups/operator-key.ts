@@ -52,7 +52,7 @@ export async function backupPrivateKey(home: Pick<Home, 'dir'>, copy?: string): 
     publicHalfOf(pem)
     return pem
   } catch {
-    throw new HoldfastError('backup-key-wrong', `${file} holds no private key for backups`, {
+    throw new HoldfastError('backup-key-wrong', `${file} contains no private key for backups`, {
       remedy: 'Name the file to which you saved the output of `holdfast export backup-key`.',
       exitCode: 2,
     })

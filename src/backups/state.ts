@@ -4,10 +4,13 @@ import type { StateStore } from '../store/store.ts'
 import type { Backup } from './backup.ts'
 import { seal, unseal } from './seal.ts'
 
-/** What the state store has of a cluster, by keys without the cluster's name. */
+/** A cluster's records in the state store, by key without the cluster's name. */
 export type ClusterState = Record<string, string>
 
-/** Everything that cannot be made again. Locks, journals and heartbeats belong to machines and commands that are gone. */
+/**
+ * Everything that cannot be recreated. Locks, journals and heartbeats belong to machines and commands that no longer
+ * exist.
+ */
 const parts = ['cluster.yaml', 'groups/', 'pki/', 'etcd/', 'seats/']
 
 /** Encrypts a cluster's state for its operator. It can only be opened with this backup, whose snapshot it belongs to. */

@@ -37,7 +37,7 @@ function exchange(path: string, request: string): Promise<string> {
     const socket = connect(path)
     socket.setEncoding('utf8')
     socket.setTimeout(answerTimeoutMs, () =>
-      socket.destroy(new Error(`HAProxy gave no answer within ${answerTimeoutMs} ms`)),
+      socket.destroy(new Error(`HAProxy did not answer within ${answerTimeoutMs} ms`)),
     )
     socket.on('connect', () => socket.write(request))
     socket.on('data', (text: string) => {

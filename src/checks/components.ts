@@ -50,7 +50,7 @@ export const corednsAvailable: Check = {
     // CoreDNS keeps the old version until the last machine has the new one.
     const isUpgraded = ({ status }: Node) => status?.nodeInfo?.kubeletVersion === `v${wanted}`
     if (installed !== wanted && (await context.nodes()).every(isUpgraded))
-      return failed(`it is still that of Kubernetes ${installed ?? 'another version'}`)
+      return failed(`it is still from Kubernetes ${installed ?? 'another version'}`)
     if (isTrue(deployment, 'Available')) {
       return passed(
         `${deployment.status?.availableReplicas ?? 0} of ${deployment.spec?.replicas ?? 0} available`,

@@ -44,7 +44,7 @@ async function lateMaster(
   if (group !== undefined && answering.includes(group)) return undefined
   const { machines } = await context.inventory()
   const machine = machines.find((one) => one.group === group && one.state === 'running')
-  if (!machine) return { seat, why: 'its machine does not run', hasReported: false }
+  if (!machine) return { seat, why: 'its machine is not running', hasReported: false }
   const heartbeat = await context.heartbeat(machine.id)
   if (!heartbeat) return { seat, why: 'it has not reported yet', hasReported: false }
   const own = heartbeat.waiting[`etcd ${etcd}`]

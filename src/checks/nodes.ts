@@ -124,7 +124,7 @@ function readiness(
 
 function tooFew(context: CheckContext, role: Role, machines: number): string[] {
   const wanted = wantedMachines(context, role)
-  return machines < wanted ? [`${machines} of ${wanted} machines are there`] : []
+  return machines < wanted ? [`${machines} of ${wanted} machines exist`] : []
 }
 
 const wantedMachines = (context: CheckContext, role: Role): number =>

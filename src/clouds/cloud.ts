@@ -8,8 +8,8 @@ import type { Components } from './components.ts'
 import type { OwnEtcd } from './own-etcd.ts'
 
 /**
- * Cloud: the operator's side of a place where machines live. Everything is found again by
- * cluster name, so a command that was killed can be repeated.
+ * The operator's side of a cloud. Everything is found by the cluster's name, so an interrupted command can be
+ * repeated.
  */
 export interface Cloud {
   readonly kind: 'local' | 'aws' | 'hosts'
@@ -17,11 +17,11 @@ export interface Cloud {
   readonly keepsBackups?: true
   /** Where its machines keep their backups, if that is not this home. */
   readonly backups?: BackupStore
-  /** What would keep this cluster from working here. Looks only, changes nothing. */
+  /** Problems that would keep this cluster from working here. Changes nothing. */
   check(declaration: Declaration): Promise<Problem[]>
-  /** What is there for this cluster now. */
+  /** What currently exists of this cluster. */
   observe(cluster: string): Promise<Inventory>
-  /** Names of the clusters of which anything is there. Missing where nobody can tell without knowing the cluster. */
+  /** Names of all clusters that have resources here, if the cloud can list them. */
   clusters?(): Promise<string[]>
   /**
    * The cloud's own steps in place of the general plan's, where it changes several things at once.
@@ -31,11 +31,11 @@ export interface Cloud {
   ownDeletion?(cluster: string, steps: readonly CloudStep[]): Promise<CloudStep[]>
   /** The agent that its machines start, if it is not the local cloud's. */
   agentSha256?(): Promise<string>
-  /** Carries out one step. Idempotent: a step that is already true is no error. */
+  /** Carries out one step. Does nothing if the step is already done. */
   carryOut(cluster: string, step: CloudStep, report: Report): Promise<void>
   /**
-   * Makes again what other programs may have taken from the cluster's network since; where there is
-   * none yet it does nothing. Missing where nobody else could.
+   * Restores network rules that other programs may have removed. Does nothing if the network does not exist yet. Only
+   * clouds that share a host need this.
    */
   refreshNetwork?(cluster: string): Promise<void>
   /** Runs commands on a machine as root. */
@@ -76,7 +76,7 @@ export interface Cloud {
   power(machineId: string, action: 'kill' | 'reboot'): Promise<void>
   /** How long a killed machine or its successor may take to run, where that is minutes rather than seconds. */
   readonly returnsWithinMs?: number
-  /** What the load balancer thinks of each master; missing where the cloud's balancer does not tell. */
+  /** Each master's health according to the load balancer, if it reports that. */
   endpointTargets?(cluster: string): Promise<EndpointTarget[]>
 }
 
@@ -120,7 +120,7 @@ export interface ObservedGroup {
   role: Role
   zones: string[]
   size: number
-  /** What its next machine is told, where the cloud can say. */
+  /** The settings for its next machine, if the cloud knows them. */
   userData?: UserData
   /** Why it has fewer machines than it should, where the cloud knows. */
   trouble?: string
@@ -138,7 +138,7 @@ export interface Machine {
   bootedAt: string
   /** Why it does not run, where the cloud knows. */
   trouble?: string
-  /** What it was told when it was created, where the cloud can say. */
+  /** The settings it was created with, if the cloud knows them. */
   userData?: UserData
 }
 
@@ -155,12 +155,12 @@ export interface Volume {
 interface CreateNetwork {
   action: 'create-network'
   cidr?: string
-  /** Ranges that the machines' must not meet: the cluster's pods and services. */
+  /** Ranges that the machines' network must not overlap: those of pods and Services. */
   taken?: readonly string[]
   egress: 'none' | 'nat'
 }
 
-/** What every step of a plan says for people: the thing it changes, and why. */
+/** Every step's description: what it changes, and why. */
 export interface StepWords {
   where: string
   reason: string
@@ -245,7 +245,7 @@ export type EtcdStep = StepWords & {
 export const isCloudStep = (step: PlanStep): step is CloudStep =>
   step.action !== 'replace-machine' && step.action !== 'remove-member'
 
-/** What a machine is told at boot. Holds no secret. */
+/** A machine's settings at boot. They contain no secrets. */
 export interface UserData {
   cluster: string
   group: string

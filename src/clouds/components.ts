@@ -12,7 +12,7 @@ export interface Components {
 export interface ProbeRequest {
   stoppedFolder: string
   components: ComponentFacts[]
-  /** Waits until this is so for every component, or the time is over. Else it looks once, and more thoroughly. */
+  /** Waits until every component is in this state, or until the time is up. Without it, takes one thorough look. */
   until?: { state: 'ended' | 'ready'; timeoutMs: number /** Processes that do not count. */; not: number[] }
 }
 
@@ -34,10 +34,10 @@ export interface ComponentFacts {
 export interface Probed {
   name: string
   pid?: number
-  /** RFC 3339: since when it runs. */
+  /** RFC 3339: when it started. */
   since?: string
   ready: boolean
-  /** How long it took until it was as wanted. */
+  /** How long it took to reach the wanted state. */
   ms?: number
   /** Why it is not ready. */
   why?: string
@@ -45,10 +45,10 @@ export interface Probed {
   stoppedAt?: string
   restarts?: number
   version?: string
-  /** Of those that elect one. */
+  /** Only for components with leader election. */
   leads?: boolean
   certificateExpires?: string
-  /** Of an etcd member: how many its cluster has, and whether it does not vote yet. */
+  /** Only for etcd: the size of its cluster, and whether this member is a learner. */
   members?: number
   isLearner?: boolean
 }

@@ -40,7 +40,7 @@ export type FolderCopy = Copy & { folder: string }
 export type OwnSource = FolderCopy | (Copy & { file: string })
 
 export interface OwnLeft extends Left<FolderCopy> {
-  /** The same for as long as the cluster exists. */
+  /** Never changes while the cluster exists. */
   uuid: string
   /** Masters that cannot be reached and are not gone. */
   silent: readonly string[]

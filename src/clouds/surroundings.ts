@@ -4,11 +4,10 @@ import type { StateStore } from '../store/store.ts'
 import type { Machine, UserData, Volume } from './cloud.ts'
 
 /**
- * Surroundings: the agent's side of a cloud. Small on purpose, so that an agent never carries a
- * cloud's whole library with it.
+ * The agent's side of a cloud. It is small, so that the agent does not need a cloud's whole SDK.
  */
 export interface Surroundings {
-  /** Who and where am I. Known without the network: read from the machine itself. */
+  /** This machine's identity. It is read from the machine itself, without the network. */
   identify(): Promise<Identity>
   /**
    * Every machine of this cluster that is alive. One answer may lack some: to the agent's parts a machine is dead
@@ -30,7 +29,7 @@ export interface Surroundings {
   /** Asks for a new, empty volume in this machine's zone. */
   createVolume(seat: string, etcd: EtcdName): Promise<Volume>
   /**
-   * Resolves when the cloud is about to end this machine. The cloud then waits until the result is called, but not for
+   * Resolves when the cloud is about to terminate this machine. The cloud then waits until the result is called, but not for
    * long. Missing where machines end without notice.
    */
   ending?(): Promise<() => Promise<void>>

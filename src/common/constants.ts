@@ -14,7 +14,7 @@ export const cipherSuites = [
   'TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384',
 ] as const
 
-/** What every module of assets/modules asks for. */
+/** The Go version that the modules in assets/modules require. */
 export const leastGo = '1.26'
 
 export const kubernetes = {

@@ -1,4 +1,4 @@
-/** What every error of Holdfast carries, so that the command line can print it in one form. */
+/** The details of every Holdfast error, so that the command line can print them all the same way. */
 export interface ErrorDetails {
   /** What the user can do next, as a full sentence. */
   remedy?: string
@@ -33,8 +33,8 @@ export interface Problem {
   message: string
   remedy?: string
   /**
-   * An error with `update` does not keep a cluster from being declared: its plan carries it, and
-   * `update cluster --yes` refuses until it is changed. Without it an error is refused at once.
+   * With `update`, the cluster can still be declared. Its plan lists the error, and `update cluster --yes` refuses
+   * until it is fixed. Other errors reject the input immediately.
    */
   blocks?: 'update'
   file?: string

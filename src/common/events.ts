@@ -1,6 +1,5 @@
 /**
- * Libraries never print: they report events to one callback, which the command line renders,
- * the page streams and the journal keeps.
+ * Libraries never print. They report events to a callback, which the command line shows and the journal records.
  */
 export type ProgressEvent =
   | { type: 'step-started'; id: string; title: string }
@@ -15,7 +14,7 @@ export type Report = (event: ProgressEvent) => void
 
 export const silent: Report = () => {}
 
-/** Says a warning that is repeated while its cause lasts once in `everyMs`. */
+/** Reports a repeated warning at most once every `everyMs`. */
 export function withoutRepeats(report: Report, now: () => number, everyMs = 10 * 60_000): Report {
   const said = new Map<string, number>()
   return (event) => {

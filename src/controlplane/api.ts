@@ -59,7 +59,7 @@ export interface KubeApi {
   /** @throws KubeApiError `Conflict` if the object has changed since its resourceVersion */
   replace<T = KubeObject>(path: string, body: unknown): Promise<T>
   patch<T = KubeObject>(path: string, body: unknown, options?: PatchOptions): Promise<T>
-  /** It is no error if the object does not exist. */
+  /** Succeeds if the object does not exist. */
   delete(path: string, body?: unknown): Promise<void>
   /**
    * Runs until the server or `signal` ends it.

@@ -59,7 +59,7 @@ async function evictAll(api: Pick<KubeApi, 'list' | 'create'>, node: string): Pr
   if (left.length === 0) return undefined
   const refused = (await Promise.all(left.map((pod) => evict(api, pod)))).flatMap((why) => why ?? [])
   const names = left.map(({ metadata }) => `${metadata?.namespace}/${metadata?.name}`)
-  return refused[0] ?? `pods are ending: ${names.join(', ')}`
+  return refused[0] ?? `pods are terminating: ${names.join(', ')}`
 }
 
 const takesPods = ({ spec, status }: Node): boolean =>

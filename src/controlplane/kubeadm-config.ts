@@ -85,7 +85,7 @@ export function renderInitConfiguration(facts: MasterFacts, patchesDirectory: st
       kind: 'InitConfiguration',
       // The master that holds the duties lock creates the workers' tokens. kubeadm always creates one, so it gets a
       // description by which we find and delete it immediately (see agent/cluster-phases.ts).
-      bootstrapTokens: [{ description: 'made by kubeadm init, wanted by nobody', ttl: '10m0s' }],
+      bootstrapTokens: [{ description: 'created by kubeadm init and never used', ttl: '10m0s' }],
       localAPIEndpoint: { advertiseAddress: facts.address, bindPort: ports.apiserver },
       nodeRegistration: {
         name: facts.nodeName,

@@ -37,9 +37,8 @@ export async function refuseWhenWeak(context: DrillContext): Promise<void> {
 function refuseTooFew(context: DrillContext, observation: Observation): void {
   if ((mayLoseMore(observation) ?? 0) >= 1) return
   const masters = observation.inventory.machines.filter(({ role }) => role === 'master').length
-  if (masters < 3)
-    throw refusal(context, 'one may be lost only where there are three or more', 'Declare three masters')
-  throw refusal(context, 'it may lose no master without losing the quorum')
+  if (masters < 3) throw refusal(context, 'a drill needs at least three', 'Declare three masters')
+  throw refusal(context, 'losing any master would lose the quorum')
 }
 
 const refusal = (
@@ -47,7 +46,7 @@ const refusal = (
   reason: string,
   remedy = `Wait with \`holdfast validate cluster ${cluster} --wait 5m\``,
 ) =>
-  new HoldfastError('drill-refused', `No master of ${cluster} is killed: ${reason}`, {
+  new HoldfastError('drill-refused', `Refusing to kill a master of ${cluster}: ${reason}`, {
     remedy: `${remedy}, or use --force.`,
   })
 
@@ -71,7 +70,7 @@ export async function chooseVictim(context: DrillContext, which: 'leader' | 'fol
   if (!leader || !machine) {
     const why = leader ? `there is no ${which}` : 'no master says that it leads etcd main'
     throw new HoldfastError('drill-no-victim', `No master of ${context.cluster} can be chosen: ${why}`, {
-      remedy: `Look with \`holdfast validate cluster ${context.cluster}\` and try again.`,
+      remedy: `Check \`holdfast validate cluster ${context.cluster}\` and try again.`,
     })
   }
   if (!context.force) refuseTooFew(context, observation)

@@ -45,7 +45,7 @@ export async function untilSteady(context: DrillContext, workload: Workload): Pr
   const { records } = workload.snapshot()
   const reason = records.findLast((record) => record.error)?.error ?? 'too few answers'
   throw new HoldfastError('drill-not-steady', `Writes do not succeed steadily before the fault: ${reason}`, {
-    remedy: `Look at the cluster with \`holdfast validate cluster ${context.cluster}\`.`,
+    remedy: `Check the cluster with \`holdfast validate cluster ${context.cluster}\`.`,
   })
 }
 
@@ -68,12 +68,8 @@ export async function lookOn(
 /** @throws HoldfastError `drill-stopped` if the caller's signal is aborted */
 export function stopWhenAsked(context: DrillContext): void {
   if (!context.signal?.aborted) return
-  throw new HoldfastError(
-    'drill-stopped',
-    'The drill was stopped before its end; the cluster heals by itself',
-    {
-      remedy: `Watch it with \`holdfast validate cluster ${context.cluster} --wait 5m\`.`,
-      exitCode: 130,
-    },
-  )
+  throw new HoldfastError('drill-stopped', 'The drill was interrupted; the cluster heals by itself', {
+    remedy: `Watch it with \`holdfast validate cluster ${context.cluster} --wait 5m\`.`,
+    exitCode: 130,
+  })
 }

@@ -36,7 +36,7 @@ export async function loseVolumes(
               'volumes-not-lost',
               `${volume.id} could not be deleted: ${messageOf(error)}`,
               {
-                remedy: 'Its successor was faster in attaching it: run the drill again.',
+                remedy: 'The replacement machine attached it first. Run the drill again.',
                 cause: error,
               },
             )

@@ -79,7 +79,7 @@ async function listNames(client: ApiClient, namespace: string): Promise<Set<stri
 }
 
 /**
- * Deletes a drill's namespace. It is no error if the namespace is already gone.
+ * Deletes a drill's namespace. Succeeds if it is already gone.
  * @throws HoldfastError `drill-namespace-left` if the request did not succeed in time
  */
 export async function deleteNamespace(
@@ -87,7 +87,7 @@ export async function deleteNamespace(
   namespace: string,
   timeoutMs = 15_000,
 ): Promise<void> {
-  if (!namespace.startsWith(drillNamespacePrefix)) throw new Error(`${namespace} is no drill's namespace`)
+  if (!namespace.startsWith(drillNamespacePrefix)) throw new Error(`${namespace} does not belong to a drill`)
   const client = apiClient(target)
   const deadline = nowMs() + timeoutMs
   let reason = ''

@@ -120,7 +120,7 @@ function leasesCondition(observation: Observation, { replaced }: StrengthExpecta
   })
   return condition(
     leases,
-    late.length > 0 ? `no fresh Lease of ${late.map((m) => m.id).join(', ')}` : undefined,
+    late.length > 0 ? `no recent Lease from ${late.map((m) => m.id).join(', ')}` : undefined,
   )
 }
 

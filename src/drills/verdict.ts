@@ -150,14 +150,14 @@ export function judge(result: Verdict, bounds: Bounds, fullStrengthMs?: number):
   else if (!result.recovered) reasons.push('no write succeeded after the fault')
   if (bounds.longestGapMs !== undefined && result.longestGapMs > bounds.longestGapMs) {
     reasons.push(
-      `the longest gap was ${seconds(result.longestGapMs)}, at most ${seconds(bounds.longestGapMs)} is allowed`,
+      `the longest gap was ${seconds(result.longestGapMs)}; the limit is ${seconds(bounds.longestGapMs)}`,
     )
   }
   if (bounds.failedFraction !== undefined) {
     const allowed = Math.floor(result.sentSinceFault * bounds.failedFraction + 1e-9)
     if (result.failedWithinWindow > allowed) {
       reasons.push(
-        `${result.failedWithinWindow} of ${result.sentSinceFault} requests failed right after the fault, at most ${allowed} may`,
+        `${result.failedWithinWindow} of ${result.sentSinceFault} requests failed right after the fault; the limit is ${allowed}`,
       )
     }
   }
@@ -165,14 +165,14 @@ export function judge(result: Verdict, bounds: Bounds, fullStrengthMs?: number):
     const last = result.failures.toSorted((a, b) => a.afterFaultMs - b.afterFaultMs).at(-1)
     const which = last ? `; one ${seconds(last.afterFaultMs)} after the fault: ${last.reason}` : ''
     reasons.push(
-      `${result.failedAfterWindow} requests failed later than that, at most ${bounds.failedAfterWindow} may${which}`,
+      `${result.failedAfterWindow} requests failed after the failover window; the limit is ${bounds.failedAfterWindow}${which}`,
     )
   }
   if (bounds.fullStrengthMs !== undefined) {
     if (fullStrengthMs === undefined) reasons.push('full strength was not reached')
     else if (fullStrengthMs > bounds.fullStrengthMs) {
       reasons.push(
-        `full strength took ${seconds(fullStrengthMs)}, at most ${seconds(bounds.fullStrengthMs)} is allowed`,
+        `full strength took ${seconds(fullStrengthMs)}; the limit is ${seconds(bounds.fullStrengthMs)}`,
       )
     }
   }

@@ -178,9 +178,9 @@ async function createNamespace(client: ApiClient, name: string): Promise<void> {
   }
   throw new HoldfastError(
     'workload-no-namespace',
-    `The drill's namespace ${name} could not be made: ${reason}`,
+    `The drill's namespace ${name} could not be created: ${reason}`,
     {
-      remedy: 'Look at the cluster with `holdfast validate cluster NAME` first.',
+      remedy: 'Check the cluster with `holdfast validate cluster NAME` first.',
     },
   )
 }

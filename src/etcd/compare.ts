@@ -38,6 +38,6 @@ function describeDifference(members: readonly { name: string; hash: number }[]):
   if (others.length === 0) return undefined
   const names = (some: readonly { name: string }[]): string => some.map(({ name }) => name).join(', ')
   return hasQuorum(members.length, largest.length)
-    ? `${names(others.flat())} has other data than ${names(largest)}`
+    ? `${names(others.flat())} has different data from ${names(largest)}`
     : `${names(members)} have different data, and no majority agrees`
 }

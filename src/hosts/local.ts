@@ -102,7 +102,7 @@ export function runCommand(command: LocalCommand): Promise<CommandResult> {
     child.on('close', (code, signal) => {
       clearTimeout(timer)
       if (late)
-        reject(failed(host, shown, undefined, stderr.text(), secrets, `no end within ${timeoutMs} ms`))
+        reject(failed(host, shown, undefined, stderr.text(), secrets, `timed out after ${timeoutMs} ms`))
       else if (code === 0) resolve({ stdout: stdout.text(), stderr: stderr.text() })
       else reject(failed(host, shown, code ?? undefined, stderr.text(), secrets, signal ?? undefined))
     })

@@ -116,5 +116,5 @@ const notRoot = (place: SshPlace, written: string): HoldfastError =>
 
 const noClient = (): HoldfastError =>
   new HoldfastError('host-packages-missing', 'This host lacks `ssh` (connects to other hosts).', {
-    remedy: 'Install Debian’s package openssh-client or your distribution’s counterpart.',
+    remedy: 'Install Debian’s package openssh-client or your distribution’s equivalent.',
   })

@@ -32,7 +32,7 @@ export async function actOn(
       if (!machines.some(({ id }) => id === step.machine)) return
       await drain(at, step.machine, progress)
       if (step.role === 'master') await withEtcdMembers(at, (etcd) => etcd.moveLeaders(step.machine))
-      progress('its machine ends')
+      progress('its machine shuts down')
       const { role: _role, group: _group, ...words } = step
       return cloud.carryOut(cluster, { ...words, action: 'terminate-machine' }, operation.report)
     }

@@ -37,7 +37,7 @@ export async function adoptCluster(operation: Operation, options: AdoptOptions):
   try {
     const { manifests } = await readHostFacts(access.hostOf(address, address))
     if (!manifests.includes('kube-apiserver')) {
-      throw new HoldfastError('cluster-not-supported', `${address} is no master made with kubeadm`, {
+      throw new HoldfastError('cluster-not-supported', `${address} is not a kubeadm master`, {
         remedy: 'Name a host that has /etc/kubernetes/manifests/kube-apiserver.yaml.',
         exitCode: 2,
       })

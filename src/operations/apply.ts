@@ -57,7 +57,7 @@ export async function applyCluster(
         return plan
       } catch (error) {
         if (!(error instanceof StoreConflictError) || attempt === planAttempts) throw error
-        operation.report({ type: 'note', message: `${cluster} was changed meanwhile: planning again` })
+        operation.report({ type: 'note', message: `${cluster} was changed in the meantime: planning again` })
       }
     }
   })
@@ -96,7 +96,7 @@ async function carryOut(
         before: async (batch) => {
           await refuseLostLock(lock, cluster)
           await throwIfChanged(store, declared)
-          // A machine is only taken away while all others work. After that, nothing else changes until it is back.
+          // A machine is only removed while all others work. Nothing else changes until it has been replaced.
           if (!begun && !batch.some(({ action }) => action === 'replace-machine')) return
           await untilComplete(operation, cluster, begun ? timeoutMs : Math.min(timeoutMs, completeAtStartMs))
           begun = true

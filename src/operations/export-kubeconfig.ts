@@ -68,7 +68,7 @@ export async function removeKubeconfig(operation: Operation, cluster: string): P
     const left = await removeFromKubeconfig(file, kubeconfigEntryName(cluster))
     if (left === undefined) continue
     const next = left.length > 0 ? ` Choose another: kubectl config use-context ${left.join('|')}` : ''
-    operation.report({ type: 'note', message: `kubectl has no current context any more.${next}` })
+    operation.report({ type: 'note', message: `kubectl no longer has a current context.${next}` })
   }
 }
 

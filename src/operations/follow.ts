@@ -37,7 +37,7 @@ export async function follow(
     if (performance.now() > end) {
       throw new HoldfastError(
         'machine-not-following',
-        `${id} did not take over the change within ${followTimeoutMs / 1000} s: ${reason}`,
+        `${id} did not apply the change within ${followTimeoutMs / 1000} s: ${reason}`,
         { remedy: `Check \`holdfast logs ${id}\`, then run the same command again to continue.` },
       )
     }

@@ -144,7 +144,7 @@ async function mastersWithout(
   if (!masters.includes(name)) return successor === undefined ? undefined : masters
   const staying = masters.filter((one) => one !== name)
   if (successor !== undefined && staying.includes(successor))
-    throw new HoldfastError('host-needed', `${successor} is a master already`, {
+    throw new HoldfastError('host-needed', `${successor} is already a master`, {
       remedy: `Choose a worker to take the place of ${name}.`,
       exitCode: 2,
     })

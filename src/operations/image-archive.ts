@@ -86,7 +86,7 @@ export function reasonOf(error: unknown): string {
  */
 export function fullImageName(name: string): string {
   if (!/^[a-z0-9][\w.:/@-]*$/i.test(name)) {
-    throw new InvalidInputError(`"${name}" is no name of an image`, [], 'Write it like my-app:1.')
+    throw new InvalidInputError(`"${name}" is not a valid image name`, [], 'Write it like my-app:1.')
   }
   const [first = '', ...rest] = name.split('/')
   const hasRegistry = rest.length > 0 && (/[.:]/.test(first) || first === 'localhost')

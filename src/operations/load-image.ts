@@ -115,7 +115,7 @@ async function importInto(
   } finally {
     await host.run(['rm', '-f', remote]).catch(() => {})
   }
-  throw new HoldfastError('image-without-name', `${source} does not say what its image is called`, {
+  throw new HoldfastError('image-without-name', `${source} does not name its image`, {
     remedy: 'Add --tag with a name for it, such as --tag my-app:1.',
     exitCode: 2,
   })

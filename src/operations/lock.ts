@@ -86,7 +86,7 @@ async function waitForLock(
         'operation-busy',
         `Another operation on ${cluster} does not finish: ${describeHolder(outcome.heldBy)}`,
         {
-          remedy: 'Check what that process is doing. Commands continue as soon as it has ended.',
+          remedy: 'Check what that process is doing. Commands continue as soon as it has finished.',
           exitCode: 4,
         },
       )

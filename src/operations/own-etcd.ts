@@ -8,7 +8,7 @@ import { makeFolder } from '../system/files.ts'
 import { tryReadDeclared } from './declared.ts'
 import type { Operation } from './operation.ts'
 
-/** Of a cluster whose machines run no agent; undefined for others. */
+/** Only for clusters whose machines run no agent. */
 export async function ownEtcdOf(operation: Operation, cluster: string): Promise<OwnEtcd | undefined> {
   const declared = await tryReadDeclared(operation.store, cluster)
   if (!declared) return undefined

@@ -116,7 +116,7 @@ async function choose(operation: Operation, options: RestoreOptions): Promise<Fo
   return newest
 }
 
-/** A restore that was interrupted may go on. */
+/** An interrupted restore may continue. */
 async function refuseExisting(store: StateStore, { cluster, id }: Backup): Promise<void> {
   await refuseUnfinishedDeletion(store, cluster)
   if (!(await store.get(keys.clusterSpec(cluster))) || (await store.get(keys.restoring(cluster)))) return

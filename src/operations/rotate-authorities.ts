@@ -18,8 +18,8 @@ import { validateCluster } from './validate.ts'
 
 /** What each stage does, for people. */
 export const stageWords: Record<RotationStage, string> = {
-  trust: 'Create new authorities and accept their certificates, too',
-  sign: 'Replace all certificates by some of the new authorities',
+  trust: 'Create new authorities and trust them, too',
+  sign: 'Reissue all certificates with the new authorities',
   retire: 'Stop accepting the old authorities',
 }
 

@@ -91,7 +91,7 @@ async function writeAgain(api: KubeApi, progress: (detail: string) => void): Pro
   return written
 }
 
-/** Returns false if somebody changed or deleted it meanwhile. */
+/** Returns false if it was changed or deleted in the meantime. */
 async function writeSame(api: KubeApi, secret: KubeObject): Promise<boolean> {
   const { namespace, name } = secret.metadata ?? {}
   try {

@@ -93,8 +93,8 @@ export async function ensureSecretsKeys(store: StateStore, cluster: string): Pro
   if (found) return found
   throw new HoldfastError(
     'secrets-key-damaged',
-    `${key} in ${store.location} holds no intact key, so the Secrets in etcd cannot be read`,
-    { remedy: 'Put it back from a backup of the store. Without the key, all Secrets are lost.' },
+    `${key} in ${store.location} contains no valid key, so the Secrets in etcd cannot be read`,
+    { remedy: 'Restore it from a backup of the store. Without the key, all Secrets are lost.' },
   )
 }
 
@@ -127,8 +127,8 @@ const block = (text: string, label: string): string | undefined =>
   new RegExp(`-----BEGIN ${label}-----[^-]+-----END ${label}-----\n`).exec(text)?.[0]
 
 const damaged = (store: StateStore, key: string) =>
-  new HoldfastError('pki-damaged', `${key} in ${store.location} holds no matching certificate and key`, {
-    remedy: 'Put it back from a backup of the store; a new authority would be trusted by nobody.',
+  new HoldfastError('pki-damaged', `${key} in ${store.location} contains no matching certificate and key`, {
+    remedy: 'Restore it from a backup of the store. No machine would trust a new authority.',
   })
 
 /** Keys that sign and verify service account tokens: kubeadm's sa.key and sa.pub. */

@@ -144,7 +144,7 @@ async function orNotWritable<T>(file: string, action: () => Promise<T>): Promise
   } catch (error) {
     if (error instanceof HoldfastError) throw error
     throw new HoldfastError('kubeconfig-not-writable', `${file} cannot be changed: ${messageOf(error)}`, {
-      remedy: 'Name a file that can be written in KUBECONFIG.',
+      remedy: 'Set KUBECONFIG to a writable file.',
       cause: error,
     })
   }
@@ -152,8 +152,8 @@ async function orNotWritable<T>(file: string, action: () => Promise<T>): Promise
 
 function parse(file: string, text: string): Document {
   const broken = (reason: string) =>
-    new HoldfastError('kubeconfig-broken', `${file} is no kubeconfig: ${reason}. It was not changed.`, {
-      remedy: `Mend or move away ${file}, or name another file in KUBECONFIG.`,
+    new HoldfastError('kubeconfig-broken', `${file} is not a kubeconfig: ${reason}. It was not changed.`, {
+      remedy: `Fix or remove ${file}, or name another file in KUBECONFIG.`,
     })
   // Keep every scalar as text: kubectl and we would read `012` as different numbers.
   const document = parseDocument(text, { schema: 'failsafe' })
@@ -161,10 +161,10 @@ function parse(file: string, text: string): Document {
   if (error) throw broken(error.message.split('\n')[0] ?? 'bad YAML')
   if (document.contents === null)
     document.contents = document.createNode({}) as unknown as typeof document.contents
-  if (!isMap(document.contents)) throw broken('it holds no mapping')
+  if (!isMap(document.contents)) throw broken('it is not a mapping')
   for (const list of ['clusters', 'contexts', 'users']) {
     const value: unknown = document.get(list)
-    if (!isSeq(value) && !isNothing(value)) throw broken(`"${list}" is no list`)
+    if (!isSeq(value) && !isNothing(value)) throw broken(`"${list}" is not a list`)
   }
   return document as unknown as Document
 }

@@ -20,7 +20,7 @@ export async function withKubeconfigLock<T>(
   while (!(await tryTake(path, mine))) {
     if (await removeIfDead(path)) continue
     if (performance.now() > until) {
-      throw new HoldfastError('kubeconfig-locked', `${path} has been there for ${timeoutMs} ms`, {
+      throw new HoldfastError('kubeconfig-locked', `${path} is still locked after ${timeoutMs} ms`, {
         remedy: `If no kubectl or kind is changing ${file} now, remove ${path} and try again.`,
       })
     }

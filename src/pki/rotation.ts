@@ -107,7 +107,7 @@ export async function newRotation(present: Authorities): Promise<Rotation> {
     createAuthority(commonNames['front-proxy-ca']),
     createAuthority(commonNames['etcd-ca']),
   ])
-  // Only pods have clients that nobody can tell about new authorities.
+  // Only clients in pods cannot be given the new authorities.
   const bridgesPem = (await crossSign(present.ca, ca.certPem)) + present.ca.bridgesPem
   const next = {
     ca: { ...ca, bridgesPem },

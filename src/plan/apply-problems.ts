@@ -4,8 +4,8 @@ import { type Declaration, ETCD_NAMES } from '../spec/types.ts'
 import { upgradeProblems } from './versions.ts'
 
 /**
- * What is declared and cannot be reached from what is there. Errors refuse the whole plan; nothing
- * may be carried out then. Pure. Paths are those of the declaration.
+ * Declared changes that are impossible from the current state. An error rejects the whole plan. Paths refer to the
+ * declaration. Pure.
  */
 export function applyProblems({ cluster, groups }: Declaration, inventory: Inventory): Problem[] {
   const problems: Problem[] = []

@@ -207,7 +207,7 @@ export function conversionProblems(
     )
   if (planConversion(cluster, wanted, balancer).length > 0) problems.push(...stoppedProblems(nodes))
   if (!voters.some(({ name, unreachable }) => wanted.includes(name) && !unreachable))
-    problems.push(error('none of the present masters would stay', `Keep at least one of ${listed(voters)}.`))
+    problems.push(error('none of the current masters would stay', `Keep at least one of ${listed(voters)}.`))
   return problems
 }
 

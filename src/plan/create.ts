@@ -151,7 +151,7 @@ const newReason = ({ spec }: InstanceGroupSpec): string =>
     ? `master in seat ${spec.seat}, zone ${spec.zones[0]}: replaced automatically if it dies`
     : `${machines(spec.size)} in zone${spec.zones.length === 1 ? '' : 's'} ${andList(spec.zones)}: replaced automatically if they die`
 
-/** Why a group that is there changes, or undefined when it is as declared. */
+/** Why an existing group changes; undefined if it matches its declaration. */
 function changeReason(
   observed: ObservedGroup,
   group: InstanceGroupSpec,

@@ -67,7 +67,7 @@ export function planDelete(inventory: Inventory): CloudStep[] {
       ? [
           {
             where: `network ${inventory.network.cidr} (${inventory.network.device})`,
-            reason: 'not used any more',
+            reason: 'no longer used',
             action: 'delete-network',
           } satisfies CloudStep,
         ]

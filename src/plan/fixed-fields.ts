@@ -39,7 +39,7 @@ const fixed: [path: string, of: (cluster: ClusterSpec) => string, why: string][]
   ['cluster.spec.api.port', (cluster) => String(cluster.spec.api.port), 'kubeconfigs and workers use it'],
 ]
 
-/** Refuses to change what cannot change once the cluster is there. Pure. */
+/** Rejects changes to fields that are fixed once the cluster exists. Pure. */
 export const fixedFieldProblems = (before: ClusterSpec, after: ClusterSpec): Problem[] =>
   fixed
     .filter(([, of]) => of(before) !== of(after))

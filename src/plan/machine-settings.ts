@@ -1,7 +1,7 @@
 import type { Inventory, Machine, UserData } from '../clouds/cloud.ts'
 import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
 
-/** What new machines of a group are told. */
+/** The settings for a group's new machines. */
 export function userDataFor(
   { cluster }: Pick<Declaration, 'cluster'>,
   group: InstanceGroupSpec,

@@ -10,7 +10,7 @@ export interface QuorumLine {
   running: number
   /** How many must run. */
   needed: number
-  /** How many of the running ones may be lost and the cluster goes on; 0 also when it does not. */
+  /** How many running masters may fail without losing the quorum; 0 if it is already lost. */
   mayLose: number
   /** Whether a majority runs. */
   quorum: boolean

@@ -9,7 +9,7 @@ export type { ClusterView, Disk, MemberObservation, MemberStep, ViewedMember } f
 export function decideMember(observed: MemberObservation): MemberStep {
   const step = decide(ofThisCluster(observed))
   if (observed.leaving && !['idle', 'wait', 'refuse', 'stop', 'start'].includes(step.do)) {
-    return { do: 'wait', reason: `an operator removes this master: it does not ${step.do}` }
+    return { do: 'wait', reason: `an operator is removing this master: it does not ${step.do}` }
   }
   const noRoom = observed.disk.kind === 'stamped' && observed.disk.noRoom
   if (step.do !== 'set-aside' || !noRoom) return step
@@ -59,7 +59,7 @@ function withoutGenesis(seen: MemberObservation): MemberStep {
       do: 'stop',
       reason:
         `the state store has no genesis of etcd ${seen.etcd}, but it was formed before (${signs.join('; ')}): ` +
-        'rebuild the store; it is never founded anew',
+        'rebuild the store; etcd is never founded twice',
     }
   }
   // The founders are recorded once, so the cluster is not founded before all its groups are declared.
@@ -134,7 +134,7 @@ function whileForming(seen: MemberObservation, genesis: Genesis): MemberStep {
       do: 'stop',
       reason:
         `the genesis of etcd ${seen.etcd} says forming, but its members hold acknowledged writes: ` +
-        'rebuild the store; it is never founded anew',
+        'rebuild the store; etcd is never founded twice',
     }
   }
   if (record.state !== 'unused' && record.state !== 'founding') {
@@ -142,7 +142,7 @@ function whileForming(seen: MemberObservation, genesis: Genesis): MemberStep {
       do: 'stop',
       reason:
         `the genesis of etcd ${seen.etcd} says forming, but seat ${seen.seat} is recorded as ${record.state}: ` +
-        'rebuild the store; it is never founded anew',
+        'rebuild the store; etcd is never founded twice',
     }
   }
   // A record of an earlier attempt does not count: its disk was set aside or never stamped.
@@ -162,7 +162,7 @@ function whileForming(seen: MemberObservation, genesis: Genesis): MemberStep {
     if (seen.foundingStarts < vainStarts * 2 ** (genesis.attempt - 1)) {
       return { do: 'found', reason: 'a founder starts its member' }
     }
-    const reason = `the member of seat ${seen.seat} has ended ${seen.foundingStarts} times while founding etcd ${seen.etcd}`
+    const reason = `the member of seat ${seen.seat} has exited ${seen.foundingStarts} times while founding etcd ${seen.etcd}`
     return { do: 'new-attempt', reason }
   }
   const healthy = cluster?.members.filter((member) => member.healthy) ?? []
@@ -204,7 +204,7 @@ function withMyMember(seen: MemberObservation, id: string): MemberStep {
   if (!cluster) return { do: 'idle', reason: 'no member answers' }
   const remedy = whenStuck(seen, id)
   if (remedy) return remedy
-  if (!seen.storeReachable) return { do: 'idle', reason: 'the state store is away: no changes' }
+  if (!seen.storeReachable) return { do: 'idle', reason: 'the state store does not answer: no changes' }
   if (!cluster.quorum) return { do: 'idle', reason: `etcd ${seen.etcd} has no quorum: no changes` }
   const me = cluster.members.find((member) => member.id === id)
   if (me?.isLearner && me.caughtUp) return { do: 'promote', id, reason: 'the learner has caught up' }
@@ -236,7 +236,7 @@ function withoutMyMember(seen: MemberObservation): MemberStep {
       : `no other member of etcd ${seen.etcd} answers; should they all be lost`
     return {
       do: 'wait',
-      reason: `the disk is empty and ${why}: it is never founded anew; only its own data or a backup brings it back`,
+      reason: `the disk is empty and ${why}: etcd is never founded twice; only its own data or a backup brings it back`,
     }
   }
   const recorded = cluster.members.find((member) => member.id === record.memberId)
@@ -269,7 +269,7 @@ function withoutMyMember(seen: MemberObservation): MemberStep {
   // A leader that removes a member is blocked until its connections to that member have ended.
   return seen.deadConnectionsEnded
     ? { do: 'remove-members', ids, reason: 'their disks are lost' }
-    : { do: 'wait', reason: 'the others’ connections to the machine before this one end first' }
+    : { do: 'wait', reason: 'the other members must first close their connections to the previous machine' }
 }
 
 const isListed = (seen: MemberObservation, id: string): boolean =>

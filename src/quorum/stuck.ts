@@ -34,7 +34,7 @@ export function whenStuck(seen: MemberObservation, id: string): MemberStep | und
   if (follows && restarts >= restartsBeforeRejoining && storeReachable) {
     return { do: 'set-aside', reason: `${what}, though it follows them, and restarts have not helped` }
   }
-  return { do: 'restart', reason: `${what} and come no nearer` }
+  return { do: 'restart', reason: `${what} and has not caught up` }
 }
 
 /** Whether the voters other than `id` have a majority on their own. */

@@ -51,7 +51,7 @@ export function flagReader(): FlagReader {
       if (value === undefined || value === '') return undefined
       const text = String(value).trim()
       if (/^\d{1,6}$/.test(text)) return Number(text)
-      error(flag, `${flag} must be a whole number, and is "${text}"`, 'Write a number such as 3.')
+      error(flag, `${flag} must be a whole number, but is "${text}"`, 'Write a number such as 3.')
       return undefined
     },
 

@@ -33,6 +33,6 @@ export function versionFault(
   const isNew = compare(wanted, newest) > 0
   if (isOld) return { message: `Kubernetes ${wanted} is too old; the oldest supported is ${oldest}`, remedy }
   if (isNew) return { message: `Kubernetes ${wanted} is too new; the newest supported is ${newest}`, remedy }
-  if (minor) return { message: `${wanted} is not a whole version: the last number is missing`, remedy }
+  if (minor) return { message: `${wanted} is not a complete version: the last number is missing`, remedy }
   return { message: `Kubernetes ${wanted} is not among the supported versions`, remedy }
 }

@@ -12,7 +12,7 @@ export function labelFault(name: string, longest = 63): string | undefined {
   if (name === '') return 'is empty'
   if (name.length > longest) return `has ${name.length} characters; at most ${longest} are allowed`
   if (dnsLabel.test(name)) return undefined
-  return 'may hold only lower-case letters, digits and "-", and must start and end with a letter or digit'
+  return 'may contain only lower-case letters, digits and "-", and must start and end with a letter or digit'
 }
 
 /** The same for a DNS name with dots, in which every part has at most 63 characters. */
@@ -20,7 +20,7 @@ export function dnsNameFault(name: string, longest = 253): string | undefined {
   if (name === '') return 'is empty'
   if (name.length > longest) return `has ${name.length} characters; at most ${longest} are allowed`
   if (!dnsName.test(name))
-    return 'may hold only lower-case letters, digits, "-" and ".", and every part must start and end with a letter or digit'
+    return 'may contain only lower-case letters, digits, "-" and ".", and every part must start and end with a letter or digit'
   const long = name.split('.').find((part) => part.length > 63)
   return long ? `has a part of ${long.length} characters; at most 63 are allowed` : undefined
 }
@@ -31,7 +31,8 @@ export function labelKeyFault(key: string): string | undefined {
   if (parts.length > 2) return 'has more than one "/"'
   const name = parts.at(-1) ?? ''
   const prefix = parts.length === 2 ? parts[0] : undefined
-  if (prefix !== undefined && dnsNameFault(prefix)) return `has the prefix "${prefix}", which is no DNS name`
+  if (prefix !== undefined && dnsNameFault(prefix))
+    return `has the prefix "${prefix}", which is not a DNS name`
   if (name === '') return 'has no name'
   if (name.length > 63) return 'has a name of more than 63 characters'
   return qualified.test(name)
@@ -43,7 +44,7 @@ export function labelValueFault(value: string): string | undefined {
   if (value.length > 63) return 'is longer than 63 characters'
   return value === '' || qualified.test(value)
     ? undefined
-    : 'may hold only letters, digits, "-", "_" and ".", and must start and end with a letter or digit'
+    : 'may contain only letters, digits, "-", "_" and ".", and must start and end with a letter or digit'
 }
 
 /**

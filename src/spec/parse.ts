@@ -76,7 +76,7 @@ function parseOne(
       problems: [
         problem(
           [],
-          `the document must be a mapping of fields, and is ${kindOf(value)}`,
+          `the document must be a mapping of fields, but is ${kindOf(value)}`,
           'Begin with `kind: Cluster`.',
         ),
       ],

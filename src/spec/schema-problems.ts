@@ -97,7 +97,7 @@ export function kindOf(value: unknown): string {
   if (Array.isArray(value)) return 'a list'
   if (typeof value === 'object') return 'a mapping of fields'
   if (typeof value === 'string') return `the text "${value.length > 40 ? `${value.slice(0, 40)}…` : value}"`
-  return typeof value === 'boolean' ? `the truth value ${value}` : `the number ${String(value)}`
+  return typeof value === 'boolean' ? `the boolean ${value}` : `the number ${String(value)}`
 }
 
 function describeIssue(
@@ -131,7 +131,7 @@ function describeIssue(
   if (issue.code === 'invalid_type') {
     const expected = expectedWords[issue.expected] ?? issue.expected
     return {
-      message: `${name} must be ${expected}, and is ${kindOf(value)}`,
+      message: `${name} must be ${expected}, but is ${kindOf(value)}`,
       remedy: typeRemedy(issue.expected, value),
     }
   }

@@ -27,7 +27,7 @@ const etcd = (name: string) =>
       volumeSizeGib: count(`Size of each master's volume for etcd ${name}, in GiB.`, {
         minimum: 1,
       }).optional(),
-      quotaBytes: count(`Most that etcd ${name} may hold, in bytes; must fit the volume.`).optional(),
+      quotaBytes: count(`Size limit of etcd ${name}, in bytes; must fit the volume.`).optional(),
     })
     .meta({ description: `The etcd cluster ${name}.` })
     .optional()
@@ -45,15 +45,14 @@ export const clusterSchema = z
       .strictObject({
         cloud: z
           .enum(['local', 'aws', 'hosts'])
-          .meta({ description: 'Where the machines live.', default: 'local' })
+          .meta({ description: 'Where the machines run.', default: 'local' })
           .optional(),
         kubernetesVersion: text('For example 1.36.3.', { pattern: '^v?\\d+\\.\\d+\\.\\d+$' }).optional(),
         zones: z
           .array(text('A zone.'))
           .min(1)
           .meta({
-            description:
-              'Every zone that groups may use; on the local cloud a, b and c where nothing is said.',
+            description: 'Every zone that groups may use; the local cloud defaults to a, b and c.',
           })
           .optional(),
         topology: z
@@ -70,18 +69,16 @@ export const clusterSchema = z
               })
               .optional(),
             podCidr: text(
-              'Addresses of pods; every node gets a /24 of it. Another range is chosen where nothing is said and this one is taken.',
+              'Addresses of pods; every node gets a /24 of it. If you leave it out and the default is in use, another range is chosen.',
               {
                 default: '10.244.0.0/16',
               },
             ).optional(),
             serviceCidr: text(
-              'Addresses of services. Another range is chosen where nothing is said and this one is taken.',
+              'Addresses of services. If you leave it out and the default is in use, another range is chosen.',
               { default: '10.96.0.0/12' },
             ).optional(),
-            machineCidr: text(
-              "The machines' own network; a free one is chosen where nothing is said.",
-            ).optional(),
+            machineCidr: text("The machines' own network; by default a free one is chosen.").optional(),
             clusterDomain: text('DNS domain inside the cluster.', { default: 'cluster.local' }).optional(),
           })
           .optional(),
@@ -125,9 +122,7 @@ export const clusterSchema = z
           .optional(),
         aws: z
           .strictObject({
-            vpc: text(
-              'An existing VPC, such as vpc-12345678; a new one is created where nothing is said.',
-            ).optional(),
+            vpc: text('An existing VPC, such as vpc-12345678; by default a new one is created.').optional(),
             apiAccess: z
               .array(text('A range such as 192.0.2.0/24.'))
               .meta({
@@ -168,7 +163,7 @@ export const clusterSchema = z
                 'per-node: one on every node; external: your own; vip: an address that the masters share; nginx: on one host.',
             }),
             address: text('external and vip: an IPv4 address.').optional(),
-            host: text('nginx: the name of a host that is no master.').optional(),
+            host: text('nginx: the name of a host that is not a master.').optional(),
           })
           .meta({ description: 'Only for clusters on existing hosts: what leads to the Kubernetes API.' })
           .optional(),
@@ -202,14 +197,13 @@ export const instanceGroupSchema = z
       }).optional(),
       rawDisks: z
         .array(z.strictObject({ sizeGib: count('Size of the disk in GiB.', { minimum: 1 }) }))
-        .meta({ description: 'Workers on AWS only: empty disks for Rook Ceph. They end with their machine.' })
+        .meta({
+          description: 'Workers on AWS only: empty disks for Rook Ceph. They are deleted with their machine.',
+        })
         .optional(),
-      seat: text(
-        'Masters only: the seat of the machine; free letters are given in order where nothing is said.',
-        {
-          pattern: '^[a-z]$',
-        },
-      ).optional(),
+      seat: text('Masters only: the seat of the machine; by default the next free letter.', {
+        pattern: '^[a-z]$',
+      }).optional(),
       machineType: text('For example t3.medium.').optional(),
       image: text('Operating system image.').optional(),
       securityGroups: z.array(text('For example sg-12345678.')).optional(),

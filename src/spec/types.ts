@@ -43,9 +43,9 @@ export interface ClusterSpec {
 /** `per-node`: every node has a load balancer. Otherwise all nodes use the same address. */
 export interface BalancerSpec {
   kind: 'per-node' | 'external' | 'vip' | 'nginx'
-  /** Of `external` and `vip`. */
+  /** Only for `external` and `vip`. */
   address?: string
-  /** Of `nginx`: the name of the host that runs it. */
+  /** Only for `nginx`: the name of the host that runs it. */
   host?: string
 }
 

@@ -38,7 +38,7 @@ function networkProblems({ spec }: ClusterSpec): Problem[] {
   const range = tryRange(networking.machineCidr ?? '')
   const [largest, smallest] = networkPrefixes
   if (range && !aws.vpc && (range.prefix < largest || range.prefix > smallest)) {
-    const message = `a network of AWS for this cluster cannot have the prefix length ${range.prefix}`
+    const message = `this cluster's VPC cannot have the prefix length ${range.prefix}`
     problems.push(error('cluster.spec.networking.machineCidr', message, `Use ${largest} to ${smallest}.`))
   }
   if (aws.vpc !== undefined && !/^vpc-([0-9a-f]{8}|[0-9a-f]{17})$/.test(aws.vpc))

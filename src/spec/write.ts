@@ -2,12 +2,12 @@ import { Document, isMap, isScalar } from 'yaml'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 
 const clusterComments: Record<string, string> = {
-  'spec.cloud': 'Where the machines live: local, aws or hosts.',
+  'spec.cloud': 'Where the machines run: local, aws or hosts.',
   'spec.zones': 'Every zone that groups may use.',
   'spec.networking.kind': 'vxlan works everywhere; routed needs one layer-2 network; cni: bring your own.',
   'spec.networking.podCidr':
     'None of these ranges may overlap another, nor a route of the host. They cannot change later.',
-  'spec.egress': 'Whether machines may reach out, to pull images: none or nat.',
+  'spec.egress': 'Whether machines may reach the internet, to pull images: none or nat.',
   'spec.api.extraNames': 'More DNS names or addresses for the serving certificates.',
   'spec.addons': 'What Holdfast installs in the cluster; false removes it, but no data.',
   'spec.podSecurity': 'Which pods are refused: warn (none), baseline or restricted.',

@@ -12,12 +12,11 @@ export function checkCondition(
 ): void {
   if (!condition) return
   if ('ifAbsent' in condition) {
-    if (found !== undefined)
-      throw new StoreConflictError(key, `${key} is there already, at revision ${found}`)
+    if (found !== undefined) throw new StoreConflictError(key, `${key} already exists, at revision ${found}`)
     return
   }
   if (found !== condition.ifRevision) {
-    const now = found === undefined ? 'it is not there' : `it is at revision ${found}`
+    const now = found === undefined ? 'it does not exist' : `it is at revision ${found}`
     throw new StoreConflictError(key, `${key} was expected at revision ${condition.ifRevision}, but ${now}`)
   }
 }

@@ -57,7 +57,7 @@ export function assertKey(key: string): void {
   if (!isKey(key)) {
     throw new HoldfastError(
       'store-key-invalid',
-      `${JSON.stringify(key.slice(0, 100))} is no key of the state store: lower-case words of letters, digits, ".", "_" and "-", separated by "/"`,
+      `${JSON.stringify(key.slice(0, 100))} is not a valid key for the state store: lower-case words of letters, digits, ".", "_" and "-", separated by "/"`,
       { remedy: 'Choose a name made of lower-case letters, digits, dots and dashes.' },
     )
   }

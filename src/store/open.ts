@@ -11,7 +11,7 @@ export async function openStore(url: string): Promise<StateStore> {
   try {
     parsed = new URL(url)
   } catch {
-    throw badUrl(url, 'it is no URL')
+    throw badUrl(url, 'it is not a URL')
   }
   if (parsed.protocol === 's3:') return openBucket(url, parsed)
   if (parsed.protocol !== 'file:') throw badUrl(url, `"${parsed.protocol}" is not known`)

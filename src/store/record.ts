@@ -7,7 +7,7 @@ export class StoreCorruptError extends HoldfastError {
   readonly file: string
   constructor(file: string, reason: string) {
     super('store-corrupt', `The state store's file ${file} is damaged: ${reason}`, {
-      remedy: 'Put back this file from a backup. Nothing reads or replaces it until then.',
+      remedy: 'Restore this file from a backup. Nothing reads or replaces it until then.',
     })
     this.file = file
   }
@@ -27,7 +27,7 @@ export function decodeRecord(file: string, bytes: Buffer): Stored {
   const header = /^# holdfast 1 revision ([1-9]\d{0,14}) sha256 ([0-9a-f]{64})$/.exec(
     bytes.subarray(0, Math.max(end, 0)).toString('latin1'),
   )
-  if (!header) throw new StoreCorruptError(file, 'its first line is no header of the store')
+  if (!header) throw new StoreCorruptError(file, 'its first line is not a valid header')
   const record = { value: bytes.subarray(end + 1).toString('utf8'), revision: Number(header[1]) }
   if (checksum(record) !== header[2])
     throw new StoreCorruptError(file, 'its checksum does not match its content')

@@ -29,7 +29,7 @@ const tombstoneForm = /^# holdfast 1 deleted at revision ([1-9]\d{0,14})\n$/
 const smallestRecord = encodeRecord({ value: '', revision: 1 }).length
 
 /**
- * A store in a bucket of S3: each key is an object, in the same form as the files of `file.ts`.
+ * A store in an S3 bucket: each key is an object, in the same form as the files of `file.ts`.
  *
  * Writes name the ETag that they replace. ETags follow content, and content contains the revision, so an ETag never
  * comes back. A deleted key leaves a tombstone with its revision: a key that is made again counts on from there.

@@ -43,7 +43,7 @@ export class StoreConflictError extends HoldfastError {
   readonly key: string
   constructor(key: string, message: string) {
     super('store-conflict', message, {
-      remedy: 'Somebody else changed it in between: look again and repeat.',
+      remedy: 'Someone else changed it in the meantime. Check it and try again.',
     })
     this.key = key
   }
@@ -55,11 +55,10 @@ export class StoreUnavailableError extends HoldfastError {
     super('store-unavailable', `The state store ${location} cannot be used: ${reason}`, {
       ...(wrongPlace
         ? {
-            remedy:
-              'Name another place with --state or in HOLDFAST_STATE_STORE: a folder or bucket that can be written.',
+            remedy: 'Set --state or HOLDFAST_STATE_STORE to a writable folder or bucket.',
             exitCode: 2,
           }
-        : { remedy: 'A running cluster goes on without it; changes wait until it is back.' }),
+        : { remedy: 'A running cluster keeps working without it; changes wait until it is back.' }),
       cause,
     })
   }

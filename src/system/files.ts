@@ -4,19 +4,19 @@ import { mkdir, open, readFile, rename, rm } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { isErrno, messageOf } from '../common/errors.ts'
 
-const chosenByChance = (path: string): string => `.${basename(path)}.${randomBytes(6).toString('hex')}.new`
+const randomDraftName = (path: string): string => `.${basename(path)}.${randomBytes(6).toString('hex')}.new`
 
 /**
- * Written aside, synced, renamed, folder synced: after a kill or a power cut it is the old content or the new
- * one, whole. Makes the folder where it is missing. `draft` is the name of the file aside: one that is always
- * the same is overwritten after a kill, where nobody else writes. It begins with a dot, because kubelet reads
- * every other file in its folder of manifests.
+ * Writes a temporary file, syncs it and renames it, so that after a kill or a power cut the file has either its old
+ * or its new content. Creates the folder if necessary. `draft` names the temporary file; if only one process writes
+ * here, a fixed name is simply overwritten after a kill. The name begins with a dot, because kubelet reads every
+ * other file in its manifest folder.
  */
 export async function writeDurably(
   path: string,
   content: string | Buffer,
   mode = 0o600,
-  draft = chosenByChance(path),
+  draft = randomDraftName(path),
 ): Promise<void> {
   const folder = dirname(path)
   await mkdir(folder, { recursive: true })
@@ -49,9 +49,9 @@ export async function readIfThere(path: string): Promise<string | undefined> {
 }
 
 /**
- * Makes the folder `path` and what is missing above it, each with `mode`, and returns the uppermost that
- * it made. For paths that a user names: `mkdir` of node:fs with `recursive` never returns where the kernel
- * lets nobody make a folder, as below /proc.
+ * Creates the folder `path` and its missing parents, each with `mode`, and returns the topmost one it created. Use
+ * this for paths that come from users: Node's recursive `mkdir` never returns where folders cannot be created, such
+ * as below /proc.
  *
  * @throws what the kernel says of the uppermost folder that cannot be made
  */
@@ -62,7 +62,7 @@ export function makeFolder(path: string, mode = 0o700): string | undefined {
   try {
     mkdirSync(path, { mode })
   } catch (error) {
-    // Somebody else was quicker.
+    // Another process created it first.
     if (!(isErrno(error, 'EEXIST') && isFolder(path))) throw error
   }
   return first ?? path
@@ -70,7 +70,7 @@ export function makeFolder(path: string, mode = 0o700): string | undefined {
 
 const isFolder = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
 
-/** Makes a file's content last, or what was renamed or made in a folder, whatever happens to the host. */
+/** Flushes a file or a folder's entries to disk. */
 export async function syncPath(path: string): Promise<void> {
   const handle = await open(path, 'r')
   try {
@@ -85,7 +85,6 @@ export function folderFault(error: unknown): string {
   if (isErrno(error, 'EACCES', 'EPERM')) return `permission denied (${messageOf(error)})`
   if (isErrno(error, 'EROFS')) return `it is on a read-only file system (${messageOf(error)})`
   if (isErrno(error, 'ENOSPC', 'EDQUOT')) return `no space is left (${messageOf(error)})`
-  if (isErrno(error, 'ENOTDIR', 'EEXIST', 'EISDIR'))
-    return `something that is no folder is in the way (${messageOf(error)})`
+  if (isErrno(error, 'ENOTDIR', 'EEXIST', 'EISDIR')) return `a file is in the way (${messageOf(error)})`
   return messageOf(error)
 }

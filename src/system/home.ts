@@ -7,8 +7,8 @@ import { HoldfastError } from '../common/errors.ts'
 import { folderFault, makeFolder } from './files.ts'
 
 /**
- * Where one user's things are. Everything Holdfast makes on the host is either below these
- * folders or carries `prefix` in its name, so that cleaning up touches this home's things only.
+ * One user's folders. Everything Holdfast creates on the host is below them or has `prefix` in its name, so that
+ * cleaning up never touches another home.
  */
 export interface Home {
   dir: string
@@ -21,7 +21,7 @@ export interface Home {
 }
 
 /**
- * Where they are, by HOLDFAST_HOME, HOLDFAST_CACHE, XDG_DATA_HOME and XDG_CACHE_HOME.
+ * Finds the folders from HOLDFAST_HOME, HOLDFAST_CACHE, XDG_DATA_HOME and XDG_CACHE_HOME.
  * @param userHome asked only where those leave it open.
  */
 export function homeFolders(env: NodeJS.ProcessEnv, userHome: () => string): { home: string; cache: string } {
@@ -33,7 +33,7 @@ export function homeFolders(env: NodeJS.ProcessEnv, userHome: () => string): { h
   }
 }
 
-/** Makes the home (0700) where it is missing. @throws HoldfastError `path-not-usable`. */
+/** Creates the home (0700) if it is missing. @throws HoldfastError `path-not-usable`. */
 export function resolveHome(env: NodeJS.ProcessEnv = process.env, userHome = homedir): Home {
   const { home, cache } = homeFolders(env, userHome)
   makeUsable("Holdfast's home", home, 'HOLDFAST_HOME')
@@ -42,15 +42,15 @@ export function resolveHome(env: NodeJS.ProcessEnv = process.env, userHome = hom
   return { dir, cache, prefix: `hf-${hash}`, storeUrl: pathToFileURL(join(dir, 'store')).href }
 }
 
-/** Before anything is changed that will need it. @throws HoldfastError `path-not-usable`. */
+/** Call this before any change that needs the cache. @throws HoldfastError `path-not-usable`. */
 export const makeCache = ({ cache }: Home): void => makeUsable('The cache', cache, 'HOLDFAST_CACHE')
 
 function makeUsable(what: string, path: string, variable: string): void {
   try {
     makeFolder(path)
   } catch (error) {
-    throw new HoldfastError('path-not-usable', `${what} ${path} cannot be made: ${folderFault(error)}`, {
-      remedy: `Name a folder that is there or can be made in ${variable}.`,
+    throw new HoldfastError('path-not-usable', `${what} ${path} cannot be created: ${folderFault(error)}`, {
+      remedy: `Set ${variable} to a folder that exists or can be created.`,
       exitCode: 2,
       cause: error,
     })

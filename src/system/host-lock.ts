@@ -74,7 +74,7 @@ export function takeHostLock(file: string): boolean {
   }
 }
 
-/** Whoever can open the file can lock it, so only its owner may. SQLite would make it readable for everybody. */
+/** Anyone who can open the file can lock it, so only its owner may. SQLite would make it world-readable. */
 function makeLockFile(file: string): void {
   makeFolder(dirname(file))
   try {

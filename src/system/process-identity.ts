@@ -2,20 +2,20 @@ import { readFileSync } from 'node:fs'
 import { isErrno } from '../common/errors.ts'
 
 let boot: string | undefined
-/** This boot of the host: another one counts pids and clock ticks anew. */
+/** Identifies this boot of the host. Process IDs and clock ticks start over at each boot. */
 export function bootId(): string {
   boot ??= readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
   return boot
 }
 
 /**
- * Start time in clock ticks since boot, which tells a reused pid from the former process;
- * undefined when it has ended. A zombie has ended, unless some of its threads still run.
+ * Start time in clock ticks since boot, which distinguishes processes with the same ID; undefined if the process has
+ * exited. A zombie has exited, unless some of its threads are still running.
  */
 export async function startTimeOf(pid: number): Promise<string | undefined> {
   let stat: string
   try {
-    // The kernel's own file: nothing to wait for.
+    // Reading /proc never blocks.
     stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
   } catch (error) {
     if (isErrno(error, 'ENOENT', 'ESRCH')) return undefined

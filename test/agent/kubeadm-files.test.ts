@@ -110,6 +110,6 @@ test('when a kubeconfig’s certificate runs out', async () => {
 
   write('admin.conf', '{}')
   await expect(expiryOfKubeconfig(join(root, 'admin.conf'))).rejects.toThrow(
-    /admin.conf holds no certificate/,
+    /admin.conf contains no certificate/,
   )
 })

@@ -86,7 +86,7 @@ describe('a machine that joins', () => {
   })
 
   test('does not become a node that exists, not even the one of its own name', async () => {
-    expect(refusal(await joining(worker.id, worker.id), [worker.id])).toMatch(/node already/)
+    expect(refusal(await joining(worker.id, worker.id), [worker.id])).toMatch(/already a node/)
   })
 
   test('does not join with a token that kubeadm made', async () => {
@@ -136,7 +136,7 @@ describe('a kubelet serves', () => {
     expect(refusal(serving(worker.id, pem, { username: `system:node:${other.id}` }))).toBeDefined()
     expect(refusal(serving(worker.id, pem, { username: worker.id }))).toBeDefined()
     const ofDead = await certificateRequest(subjectOf(dead), `dns:${dead}`, 'ip:10.0.0.9')
-    expect(refusal(serving(dead, ofDead))).toMatch(/no machine/)
+    expect(refusal(serving(dead, ofDead))).toMatch(/not a machine/)
   })
 
   test('and is no client with it', () => {

@@ -56,7 +56,7 @@ test('data that no second copy of fits is not set aside while earlier data is th
   for (const disk of [alone, small]) expect(disk).not.toHaveProperty('noRoom')
   expect(crowded).toMatchObject({
     noRoom: expect.stringMatching(
-      /GiB is free and a new copy takes 8192\.0 GiB: .* \(set-aside-m1-\d+ in .* on this machine\)$/,
+      /GiB is free and a new copy needs 8192\.0 GiB: .* \(set-aside-m1-\d+ in .* on this machine\)$/,
     ),
   })
 })

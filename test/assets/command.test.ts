@@ -103,7 +103,7 @@ test('a full disk has a remedy of its own, whatever the command', async () => {
 
   await expect(write('/dev/full')).rejects.toMatchObject({
     code: 'asset-command-failed',
-    remedy: expect.stringMatching(/^A disk is full: make room/),
+    remedy: expect.stringMatching(/^A disk is full: free some space/),
   })
   await expect(write('/dev/full/x')).rejects.toMatchObject({ remedy: 'Install dd.' })
 })

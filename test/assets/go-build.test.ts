@@ -93,7 +93,7 @@ test.skipIf(!hasGo)('a compiler’s complaint is passed on', { timeout: 60_000 }
   await expect(building).rejects.toMatchObject({
     code: 'asset-command-failed',
     message: expect.stringContaining('nonsense'),
-    remedy: expect.stringMatching(/^Mend what is named above/),
+    remedy: expect.stringMatching(/^Fix the error above/),
   })
 })
 
@@ -152,7 +152,7 @@ describe('a build that fails says what to do about it', () => {
       )
     }
 
-    expect((await failure(env, wants)).remedy).toMatch(/^Check that Go gets its modules .* Or /)
+    expect((await failure(env, wants)).remedy).toMatch(/^Check that Go can download modules .* Or /)
   })
 
   test('without memory', async () => {
@@ -160,6 +160,6 @@ describe('a build that fails says what to do about it', () => {
     const killed = 'k8s.io/api/core/v1: /usr/local/go/pkg/tool/linux_amd64/compile: signal: killed'
     await writeFile(join(bin, 'go'), `#!/bin/sh\necho '${killed}' >&2\nexit 1\n`, { mode: 0o755 })
 
-    expect((await failure({ PATH: `${bin}:/usr/bin:/bin` })).remedy).toContain('end other programs')
+    expect((await failure({ PATH: `${bin}:/usr/bin:/bin` })).remedy).toContain('close other programs')
   })
 })

@@ -90,7 +90,7 @@ test('a damaged asset is never used: it is made again, and a warning says so', a
   expect(await readFile(join(again.dir, 'thing'), 'utf8')).toBe('a')
   expect(events).toContainEqual({
     type: 'warning',
-    message: `Thing 1 in the cache is damaged and is not used: ${dir}/thing was changed. It is made or fetched again.`,
+    message: `Thing 1 in the cache is damaged and is not used: ${dir}/thing was changed. It will be built or downloaded again.`,
   })
   events.splice(0)
   expect(await obtain(recipe, context)).toEqual(again)

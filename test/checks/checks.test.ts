@@ -78,7 +78,7 @@ describe('each fault is named by its own check', () => {
       (seen) => seen.inventory.machines.pop(),
       [
         ['machines', 'nodes: 0 of 1 runs'],
-        ['workers', '0 of 1 machines are there'],
+        ['workers', '0 of 1 machines exist'],
       ],
     ],
     [
@@ -230,7 +230,7 @@ describe('each fault is named by its own check', () => {
         const nodeInfo = { kubeletVersion: `v${kubernetes.defaultVersion}` }
         for (const node of seen.nodes) node.status = { ...node.status, nodeInfo }
       },
-      [['coredns', 'it is still that of Kubernetes 1.30.0']],
+      [['coredns', 'it is still from Kubernetes 1.30.0']],
     ],
   ]
 
@@ -263,12 +263,12 @@ describe('each fault is named by its own check', () => {
     const reason = async () => (await results(seen)).find(({ name }) => name === 'founding')?.reason
 
     expect(await reason()).toBe(
-      'waiting for master b: it has not reported yet; master c: its machine does not run',
+      'waiting for master b: it has not reported yet; master c: its machine is not running',
     )
 
     const status = healthy().main.statuses[0]?.status
     for (const one of seen.main.statuses.slice(0, 2)) one.status = status
-    expect(await reason()).toBe('waiting for master c: its machine does not run')
+    expect(await reason()).toBe('waiting for master c: its machine is not running')
   })
 
   test('what cannot be asked is a reason, not a crash', async () => {

@@ -4,7 +4,7 @@ import { dataPart, diskPart } from '../../src/store/heartbeats.ts'
 import { contextOf, healthy } from './support.ts'
 
 test.each([
-  [sameData, dataPart('main'), 'etcd main', 'b has other data than a, c'],
+  [sameData, dataPart('main'), 'etcd main', 'b has different data from a, c'],
   [roomOnDisks, diskPart('events'), 'etcd events', 'master-a-1 has only 5 MiB left on its disk'],
 ])('validate says what the masters found out: $title', async (check, part, etcd, problem) => {
   const seen = healthy()

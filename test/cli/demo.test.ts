@@ -24,5 +24,5 @@ test('nor does HOLDFAST_CLUSTER choose one for it', async () => {
     probes: { hostFacts: async () => ({ ...goodHost, root: false }) },
   })
   expect(ran.err).not.toContain('prod')
-  expect(ran.err).toContain('which takes root')
+  expect(ran.err).toContain('needs root')
 })

@@ -41,7 +41,7 @@ describe.runIf(isRoot)('without sudo, where everything was made with it', () => 
     const ran = await runAsNobody(words, first)
 
     expect(ran.err).toMatch(/^Error: The state store .* belongs to another user: .*permission denied/m)
-    expect(ran.err).toMatch(/→ .*run this command with sudo/)
+    expect(ran.err).toMatch(/→ .*Run this command with sudo/)
     expect(ran.code).toBe(2)
     expect(cli.snapshot()).toEqual(before)
   })

@@ -61,7 +61,7 @@ describe('kill-master', () => {
 
     expect(cluster.actions).toEqual([`kill ${follower}`])
     expect(report.judgement.passed).toBe(false)
-    expect(report.judgement.reasons[0]).toMatch(/requests failed right after the fault, at most \d+ may/)
+    expect(report.judgement.reasons[0]).toMatch(/requests failed right after the fault; the limit is \d+ may/)
   })
 
   it('loses the volumes too, before the successor has them', async () => {
@@ -101,7 +101,7 @@ describe('kill-master', () => {
 
   it.each([
     ['a learner', (c: StandInCluster) => c.learners.add('c'), /etcd main: c still a learner/],
-    ['a stale Lease', (c: StandInCluster) => c.endpoint.leases.clear(), /kubelets: no fresh Lease of/],
+    ['a stale Lease', (c: StandInCluster) => c.endpoint.leases.clear(), /kubelets: no recent Lease from/],
     ['a missing master', (c: StandInCluster) => c.inventory.machines.pop(), /machines: 2 of 3 masters run/],
     ['no leader', (c: StandInCluster) => Object.assign(c.leaders, { main: '0' }), /etcd main: no leader/],
   ])('refuses a cluster with %s, and kills nothing', async (_name, weaken, reason) => {
@@ -141,7 +141,7 @@ describe('kill-master', () => {
 
     await expect(attempt).rejects.toMatchObject({
       code: 'drill-refused',
-      message: expect.stringMatching(/may lose no master/),
+      message: expect.stringMatching(/would lose the quorum/),
     })
     expect(cluster.actions).toEqual([])
     expect(cluster.endpoint.namespaces.size).toBe(0)

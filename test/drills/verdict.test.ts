@@ -202,10 +202,10 @@ describe('judge', () => {
     )
 
     expect(reasons).toEqual([
-      'the longest gap was 4.00 s, at most 3.00 s is allowed',
-      '100 of 102 requests failed right after the fault, at most 1 may',
-      '1 requests failed later than that, at most 0 may; one 3.00 s after the fault: connect ECONNREFUSED',
-      'full strength took 31.00 s, at most 30.00 s is allowed',
+      'the longest gap was 4.00 s; the limit is 3.00 s',
+      '100 of 102 requests failed right after the fault; the limit is 1',
+      '1 requests failed after the failover window; the limit is 0; one 3.00 s after the fault: connect ECONNREFUSED',
+      'full strength took 31.00 s; the limit is 30.00 s',
     ])
   })
 

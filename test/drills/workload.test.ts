@@ -146,6 +146,6 @@ describe('read back', () => {
     await deleteNamespace(target, workload.namespace)
 
     expect(server.namespaces.size).toBe(0)
-    await expect(deleteNamespace(target, 'kube-system')).rejects.toThrow(/no drill/)
+    await expect(deleteNamespace(target, 'kube-system')).rejects.toThrow(/does not belong to a drill/)
   })
 })

@@ -47,7 +47,7 @@ describe('a rolling update of the masters, while a client writes', () => {
 
     const killed = startHoldfast(rolling)
     killed.onLine((line) => {
-      if (line.includes('its machine ends')) killed.child.kill('SIGKILL')
+      if (line.includes('its machine shuts down')) killed.child.kill('SIGKILL')
     })
     expect((await killed.done).code).toBeNull()
     await mustRun(rolling, 400_000)

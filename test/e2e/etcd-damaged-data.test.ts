@@ -128,7 +128,7 @@ test('a member whose data has changed on the disk is found by its hash', async (
   etcd.start('c', 'existing', [snapshotFlag])
   await eventually('it serves', 10_000, () => etcd.members('c'))
 
-  expect(await compareMembers(compared)).toBe('c has other data than a, b')
+  expect(await compareMembers(compared)).toBe('c has different data from a, b')
 })
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64')

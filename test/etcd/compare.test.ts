@@ -16,7 +16,7 @@ const member = (name: string, hash: number, compacted: readonly number[] = [5]):
 test.each([
   ['one member', [member('a', 1)], undefined],
   ['three that agree', [member('a', 1), member('b', 1), member('c', 1)], undefined],
-  ['one of three', [member('a', 1), member('b', 2), member('c', 1)], 'b has other data than a, c'],
+  ['one of three', [member('a', 1), member('b', 2), member('c', 1)], 'b has different data from a, c'],
   ['two', [member('a', 1), member('b', 2)], 'a, b have different data, and no majority agrees'],
 ])('members with different data are named: %s', async (_, members, difference) => {
   expect(await compareMembers(members)).toBe(difference)

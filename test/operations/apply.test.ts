@@ -105,7 +105,7 @@ describe('applying a declaration', () => {
 
     await applyCluster(setup.operation, 'try')
 
-    expect(setup.notes()).toContain('try was changed meanwhile: planning again')
+    expect(setup.notes()).toContain('try was changed in the meantime: planning again')
     expect(setup.cloud.inventory.groups.find((group) => group.name === 'nodes')?.size).toBe(3)
   })
 

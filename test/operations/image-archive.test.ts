@@ -68,6 +68,6 @@ test.each([
   expect(fullImageName(name)).toBe(full)
 })
 
-test.each(['--all', 'a b', ''])('%j is no name of an image', (name) => {
-  expect(() => fullImageName(name)).toThrow(/no name of an image/)
+test.each(['--all', 'a b', ''])('%j is not a valid image name', (name) => {
+  expect(() => fullImageName(name)).toThrow(/not a valid image name/)
 })

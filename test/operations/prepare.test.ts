@@ -13,7 +13,7 @@ const memory: Problem = {
   severity: 'warning',
   path: 'host.memory',
   message: '4 machines need 3.0 GiB of memory, 1.0 GiB is available now',
-  remedy: 'End other programs, or use fewer machines.',
+  remedy: 'Close other programs, or use fewer machines.',
 }
 const fuse: Problem = { severity: 'warning', path: 'host.fuse', message: '/dev/fuse is missing' }
 const user: Problem = { severity: 'error', path: 'host.user', message: 'It takes root', remedy: 'Use sudo.' }

@@ -115,5 +115,5 @@ test('another private key does not open it', async () => {
   await expect(open({ keyFile })).rejects.toMatchObject({ code: 'backup-key-wrong', exitCode: 2 })
 
   await writeFile(keyFile, 'my notes')
-  await expect(open({ keyFile })).rejects.toThrow('holds no private key')
+  await expect(open({ keyFile })).rejects.toThrow('contains no private key')
 })

@@ -167,9 +167,9 @@ describe('a kubeconfig file', () => {
 
   test.each([
     ['clusters: [', 'YAML'],
-    ['- a\n- b\n', 'no mapping'],
-    ['clusters: {a: 1}\n', '"clusters" is no list'],
-    ['just words', 'no mapping'],
+    ['- a\n- b\n', 'not a mapping'],
+    ['clusters: {a: 1}\n', '"clusters" is not a list'],
+    ['just words', 'not a mapping'],
   ])('that is broken (%j) gives a clear error and stays as it is', async (text) => {
     writeFileSync(file, text)
 

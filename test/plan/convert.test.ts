@@ -182,7 +182,7 @@ describe('problems', () => {
   test.each<[string, string[], HostNode[], RegExp]>([
     ['an unknown node', ['a', 'b', 'x'], nodes, /no node x/],
     ['two masters', ['a', 'b'], nodes, /no safer than 1/],
-    ['none of the present ones', ['d'], nodes, /none of the present masters/],
+    ['none of the present ones', ['d'], nodes, /none of the current masters/],
     ['a master that cannot be reached', ['a', 'b', 'c'], without('c'), /c cannot be reached/],
     ['no quorum', ['a'], without('b', 'c'), /no quorum: 1 of 3/],
     ['the same node twice', ['a', 'b', 'b'], nodes, /twice/],

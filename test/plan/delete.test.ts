@@ -53,6 +53,6 @@ test('says why, and that data is lost', () => {
     'group nodes: stops replacing machines',
     'group master-a: stops replacing machines',
     'volume v1, zone a: etcd main of seat a: deletes its data',
-    'network 172.31.0.0/24 (br0): not used any more',
+    'network 172.31.0.0/24 (br0): no longer used',
   ])
 })

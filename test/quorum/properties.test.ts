@@ -83,8 +83,8 @@ const byChance = hunted
 const timeoutMs = hunted ? 3_600_000 : 120_000
 const toBeReached = [
   /^set-aside: .* though it follows them, and restarts have not helped/,
-  /^restart: .* the member has served nothing and come no nearer/,
-  /^wait: the others’ connections to the machine before this one end first/,
+  /^restart: .* the member has served nothing and has not caught up/,
+  /^wait: the other members must first close their connections to the previous machine/,
   /^wait: seat . is held by another machine, which is running/,
   /^wait: seat . is held by another machine now/,
   /^wait: volume .* is attached to another machine/,

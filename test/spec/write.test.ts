@@ -52,7 +52,7 @@ describe('a declaration written as YAML', () => {
 
     const text = declaration ? writeDeclaration(declaration) : ''
 
-    expect(text).toContain('# Where the machines live: local, aws or hosts.\n  cloud: local\n')
+    expect(text).toContain('# Where the machines run: local, aws or hosts.\n  cloud: local\n')
     expect(text).toContain(
       "# The master's place in etcd. Its name and its volumes stay when the machine is replaced.\n  seat: a\n",
     )

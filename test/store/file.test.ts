@@ -82,7 +82,7 @@ describe('file store: damage', () => {
       (bytes: Buffer) => bytes.writeUInt8(bytes.readUInt8(bytes.length - 1) ^ 1, bytes.length - 1),
     ],
     ['one digit of the revision', (bytes: Buffer) => bytes.write('9', bytes.indexOf(' sha256') - 1)],
-    ['no header', (bytes: Buffer) => bytes.write('!', 0)],
+    ['not a valid header', (bytes: Buffer) => bytes.write('!', 0)],
   ])('%s is noticed, named, and never overwritten', async (_what, spoil) => {
     const folder = newFolder()
     const file = join(folder, 'c/x')
@@ -115,7 +115,7 @@ describe('file store: damage', () => {
     await expect(store.put('c/x', 'x')).rejects.toThrow(StoreUnavailableError)
     await expect(store.put('c/x', 'x')).rejects.toMatchObject({
       code: 'store-unavailable',
-      message: expect.stringContaining('no folder is in the way'),
+      message: expect.stringContaining('a file is in the way'),
     })
   })
 

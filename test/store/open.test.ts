@@ -7,8 +7,8 @@ import { checkWritable, openStore } from '../../src/store/open.ts'
 
 describe('openStore', () => {
   test.each([
-    ['', 'it is no URL'],
-    ['/var/lib/store', 'it is no URL'],
+    ['', 'it is not a URL'],
+    ['/var/lib/store', 'it is not a URL'],
     ['file:', 'it names no folder'],
     ['file:///', 'it names no folder'],
     ['file://var/lib/store', 'it names a host ("var")'],

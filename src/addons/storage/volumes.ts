@@ -34,10 +34,10 @@ export const waitsForVolume = ({ metadata, spec, status }: Claim): boolean =>
 
 /** Why a claim gets no volume, as a message for its owner. */
 export function refusalOf({ spec }: Claim): string | undefined {
-  if (spec?.selector)
-    return 'a claim with a selector is bound to volumes that are there already; none is made for it'
-  if (spec?.volumeMode === 'Block') return 'there are no block devices; use volumeMode Filesystem'
-  if (spec?.dataSource ?? spec?.dataSourceRef) return 'volumes cannot be made from snapshots or other volumes'
+  if (spec?.selector) return 'a claim with a selector can only bind to an existing volume'
+  if (spec?.volumeMode === 'Block') return 'block volumes are not supported; use volumeMode Filesystem'
+  if (spec?.dataSource ?? spec?.dataSourceRef)
+    return 'volumes cannot be created from snapshots or other volumes'
   return undefined
 }
 

@@ -26,8 +26,8 @@ export function registerAdopt(program: Command, cli: Cli): void {
     .description('Manage a cluster that kubeadm made on existing hosts, over SSH.')
     .addHelpText('after', examples)
   withHostKeys(withOutput(withCommonOptions(adopt)))
-    .option('--user <user>', 'the user for SSH; others than root need sudo without a password')
-    .option('--port <port>', 'the port of SSH', wholeNumber)
+    .option('--user <user>', 'the user for SSH; users other than root need sudo without a password')
+    .option('--port <port>', 'the SSH port', wholeNumber)
     .option('--identity <file>', 'the private key for SSH')
     .option('--jump <host>', 'a host to connect through: [user@]host[:port]')
     .action(async (host: string, _: unknown, self: Command) => {
@@ -88,7 +88,7 @@ function adoptedText(cluster: string, seen: SeenCluster): string {
 function registerRelease(program: Command, cli: Cli): void {
   const release = program
     .command('release <NAME>')
-    .description('Forget a cluster on existing hosts and end its automatic backups. It keeps running.')
+    .description('Forget a cluster on existing hosts and stop its automatic backups. It keeps running.')
     .addHelpText('after', '\nExamples:\n  holdfast release shop')
   withCommonOptions(release).action(async (name: string, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)

@@ -4,11 +4,11 @@ import type { Cli } from '../context.ts'
 export function registerAws(program: Command, cli: Cli): void {
   const aws = program
     .command('aws')
-    .description('Prepare an account of AWS.')
+    .description('Prepare an AWS account.')
     .addHelpText('after', '\nExamples:\n  holdfast aws iam-policy --bucket my-state >policy.json')
   aws
     .command('iam-policy')
-    .description('Print the permissions that creating, changing and deleting clusters needs.')
+    .description('Print the permissions needed to create, change and delete clusters.')
     .addHelpText(
       'after',
       `

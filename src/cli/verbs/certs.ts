@@ -73,7 +73,7 @@ ${examples}`,
     }
     await run(options, name, rotateAuthorities)
     cli.io.out(
-      `Cluster ${cli.colours.bold(name)} has new authorities. Older kubeconfigs do not work any more: \`holdfast export kubeconfig ${name}\`.\n`,
+      `Cluster ${cli.colours.bold(name)} has new authorities. Older kubeconfigs no longer work: \`holdfast export kubeconfig ${name}\`.\n`,
     )
   })
 
@@ -100,7 +100,7 @@ ${examples}`,
   withCommonOptions(
     certs
       .command('revoke-kubeconfigs [NAME]')
-      .description('Make every kubeconfig useless that was exported until now.')
+      .description('Revoke every kubeconfig that was exported so far.')
       .addHelpText('after', examples),
   ).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
@@ -108,7 +108,7 @@ ${examples}`,
     const { revokeExported } = await import('../../operations/admin-entry.ts')
     await run(options, name, revokeExported)
     cli.io.out(
-      `The exported kubeconfigs of ${cli.colours.bold(name)} have no rights any more. For a new one: \`holdfast export kubeconfig ${name}\`.\n`,
+      `The exported kubeconfigs of ${cli.colours.bold(name)} are revoked. For a new one: \`holdfast export kubeconfig ${name}\`.\n`,
     )
   })
 

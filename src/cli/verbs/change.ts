@@ -17,7 +17,7 @@ export const withChangeOptions = (command: Command): Command =>
     .option('-y, --yes', 'carry out the plan')
     .option(
       '--validation-timeout <duration>',
-      'how long a new machine may take to work, 10m by default',
+      'how long to wait for each new machine (default: 10m)',
       durationMs,
     )
 

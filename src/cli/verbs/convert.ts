@@ -20,7 +20,7 @@ export function registerConvert(program: Command, cli: Cli): void {
     .option('--masters <nodes>', 'names of the hosts that will be masters, separated by commas')
     .option(
       '--balancer <kind>',
-      'what leads to the API: per-node, external=ADDRESS, vip=ADDRESS or nginx=HOST',
+      'the load balancer for the API: per-node, external=ADDRESS, vip=ADDRESS or nginx=HOST',
     )
     .addHelpText('after', examples)
   withChangeOptions(convert).action(async (argument: string | undefined, _: unknown, self: Command) => {

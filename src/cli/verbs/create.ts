@@ -91,7 +91,7 @@ function registerCreateGroup(create: Command, cli: Cli): void {
     .description('Add an instance group to a cluster. With --yes, create its machines.')
     .option('--role <role>', 'worker or master', 'worker')
     .option('--size <count>', 'number of machines', wholeNumber, 1)
-    .option('--zones <zones>', 'its zones, all of the cluster by default')
+    .option('--zones <zones>', 'its zones (default: all zones of the cluster)')
     .option('--node-size <type>', 'machine type, such as t3.medium')
     .addHelpText(
       'after',

@@ -31,7 +31,7 @@ function registerStatus(etcd: Command, cli: Cli): void {
   const status = etcd
     .command('status [NAME]')
     .alias('members')
-    .description('Show the members of both etcd clusters, and what they complain about.')
+    .description('Show the members of both etcd clusters and their alarms.')
     .addHelpText('after', '\nExamples:\n  holdfast etcd status try')
   withOutput(withCommonOptions(status)).action(
     async (argument: string | undefined, _: unknown, self: Command) => {

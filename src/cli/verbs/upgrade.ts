@@ -25,7 +25,7 @@ export function registerUpgrade(program: Command, cli: Cli): void {
       `one of ${kubernetes.supportedVersions.join(', ')}`,
       kubernetes.supportedVersions.at(-1),
     )
-    .option('--force', 'upgrade although clients use APIs that the new version removes')
+    .option('--force', 'upgrade even if clients use APIs that the new version removes')
     .addHelpText('after', examples)
   withChangeOptions(cluster).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<ChangeFlags & { kubernetesVersion: string; force?: boolean }>(self)

@@ -3,7 +3,7 @@ import { formEncode } from '../../aws/sign.ts'
 import { elementsAt, parseXml, textAt, type Xml } from '../../aws/xml.ts'
 import { HoldfastError } from '../../common/errors.ts'
 
-/** Every call that an operator's command makes, beside those of the state store. `aws iam-policy` prints them. */
+/** Every call that commands make, apart from those to the state store. `aws iam-policy` prints them. */
 export const operatorCalls = {
   ec2: [
     'DeleteSecurityGroup',
@@ -58,7 +58,7 @@ const versions: Record<Service, string> = {
   cloudformation: '2010-05-15',
   elasticloadbalancing: '2015-12-01',
 }
-/** Load balancers of the first generation have the same calls in another version. */
+/** Classic load balancers use the same calls with another API version. */
 export const classic = '2012-06-01'
 
 /** AWS refused a request. `reason` is its own code, such as `ValidationError`. */

@@ -3,12 +3,12 @@ import type { EndpointTarget, Inventory } from '../cloud.ts'
 import { type AwsApi, classic, numbered, tagsOf } from './api.ts'
 import { madeFor, tags } from './tags.ts'
 
-/** AWS describes the tags of so many load balancers at once. */
+/** AWS describes the tags of at most this many load balancers per call. */
 const mostAtOnce = 20
 const serviceTag = 'kubernetes.io/service-name'
 
 interface Balancer {
-  /** An ARN, or the name of one of the first generation. */
+  /** An ARN, or the name of a classic load balancer. */
   id: string
   address: string
   tags: Record<string, string>
@@ -16,7 +16,7 @@ interface Balancer {
   service?: string
 }
 
-/** The two generations of load balancers, which answer in other words. */
+/** Classic and current load balancers, whose responses use different field names. */
 const generations = [
   {
     version: {},
@@ -34,7 +34,7 @@ const generations = [
   },
 ] as const
 
-/** Load balancers of the cluster and of its Services. AWS cannot look for them by tag, so all are asked. */
+/** Load balancers of the cluster and its Services. AWS cannot filter them by tag, so all are listed. */
 export async function balancersOf(api: AwsApi, cluster: string): Promise<Balancer[]> {
   const found = await Promise.all(generations.map((generation) => ofGeneration(api, cluster, generation)))
   return found.flat()
@@ -103,7 +103,7 @@ async function targetGroups(
   return found.flat()
 }
 
-/** What the load balancer thinks of each master. */
+/** Each master's health according to the load balancer. */
 export async function targetsOf(api: AwsApi, cluster: string): Promise<EndpointTarget[]> {
   const group = (await targetGroups(api, cluster)).find(({ kind }) => kind === 'internal')
   if (!group) return []

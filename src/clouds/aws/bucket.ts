@@ -12,7 +12,7 @@ export interface Program {
   sha256: string
 }
 
-/** What is in the state store's bucket beside the store: what machines download, and templates. */
+/** The other objects in the state store's bucket: downloads for machines, and templates. */
 export interface BucketFiles {
   /** By SHA-256, or by the name of an archive. */
   has(name: string): Promise<boolean>

@@ -123,7 +123,8 @@ function declare({ clusterName, zones, masters, workers, ...props }: HoldfastClu
     name: clusterName,
     cloud: 'aws',
     zones,
-    // With three masters in two zones, each zone could take the quorum with it; so one zone can do so and not both.
+    // With two zones, all masters go into one. Spreading them would not survive the loss of the zone with the
+    // majority either.
     ...(zones.length === 2 ? { masterZones: zones.slice(0, 1) } : {}),
     masterCount: masters ?? ([1, 3, 5].includes(zones.length) ? zones.length : 3),
     nodeCount: workers ?? zones.length,

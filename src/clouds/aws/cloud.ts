@@ -32,7 +32,7 @@ export interface AwsCloudOptions {
   storeUrl: string
   /** Asked before each request. */
   credentials: () => Promise<Credentials>
-  /** Something that speaks like AWS. Default: AWS itself. */
+  /** An AWS-compatible endpoint. Default: AWS itself. */
   endpoint?: string | undefined
   declared(cluster: string): Promise<Declaration | undefined>
   /** What machines download at their first boot. */
@@ -195,7 +195,7 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
     host: (machineId) => access(homeOf(machineId).region, machineId),
     async terminal(machineId, command) {
       const host = await access(homeOf(machineId).region, machineId)
-      // Says why if nobody is let in. In the user's terminal, `ssh` would not.
+      // Explains a failed login, which `ssh` in the user's terminal would not do.
       await host.run(['true'])
       return host.command(command, true)
     },
@@ -224,7 +224,7 @@ async function terminate(api: AwsApi, machineId: string): Promise<void> {
   })
 }
 
-/** Older types of machines only have what they wrote when they booted. */
+/** Older instance types only keep the output from their boot. */
 async function consoleOf(api: AwsApi, machineId: string): Promise<string> {
   const ask = (more: Record<string, string>) =>
     api.call('ec2', 'GetConsoleOutput', { InstanceId: machineId, ...more })
@@ -235,7 +235,7 @@ async function consoleOf(api: AwsApi, machineId: string): Promise<string> {
   return Buffer.from(textAt(answer, 'output'), 'base64').toString()
 }
 
-/** A machine that ends keeps its volumes for some seconds. */
+/** A terminating machine keeps its volumes for a few seconds. */
 const deleteVolume = (api: AwsApi, volumeId: string): Promise<void> =>
   untilFree(() => api.call('ec2', 'DeleteVolume', { VolumeId: volumeId }))
 
@@ -243,7 +243,7 @@ const noBucket: Problem = {
   severity: 'error',
   blocks: 'update',
   path: 'state',
-  message: 'machines on AWS need the state store in a bucket of S3',
+  message: 'machines on AWS need the state store in an S3 bucket',
   remedy: 'Create the cluster with --state s3://BUCKET.',
 }
 
@@ -254,7 +254,7 @@ const foreignStack = ({ cluster }: Declaration): Problem[] => {
   return [{ severity: 'warning', path: 'cluster.spec.aws.stack', message }]
 }
 
-/** The CDK is too large for everybody to install. */
+/** The CDK is too large to install for every user. */
 function missingPackages(): Problem[] {
   try {
     import.meta.resolve('aws-cdk-lib/core')

@@ -45,7 +45,7 @@ export async function clusterProxy(
   })
 }
 
-/** The machine that answered first, as long as it runs and answers. Callers at the same time share one question. */
+/** The machine that answered first, for as long as it keeps answering. Concurrent callers share one attempt. */
 function oneOf(machines: () => Machine[], access: Access): () => Promise<SshHost> {
   let chosen: { id: string; host: SshHost; atMs: number } | undefined
   let choosing: Promise<SshHost> | undefined

@@ -1,4 +1,4 @@
-/** The machines' network where none is named. */
+/** The default network for machines. */
 export const defaultNetwork = '10.0.0.0/16'
 export const defaultMachineType = 't3.medium'
 
@@ -9,7 +9,7 @@ export interface MachineImage {
   rootDevice: string
 }
 
-/** For images that were not looked up. Ubuntu calls the root volume otherwise than Debian and Amazon. */
+/** For images that were not looked up. Ubuntu names its root device differently from Debian and Amazon Linux. */
 export const imageById = (id: string): MachineImage => ({
   id,
   rootDevice: /ubuntu|canonical/.test(id) ? '/dev/sda1' : '/dev/xvda',

@@ -43,8 +43,8 @@ export async function resizeGroup(
 }
 
 /**
- * Has a machine's group end it, which first takes it out of the load balancer and waits for its agent. Several can be
- * ended at the same time. Returns false if it is in no group.
+ * Asks a machine's group to terminate it. The group first removes it from the load balancer and waits for its agent.
+ * Several can be terminated at once. Returns false if it is not in a group.
  * @param shrink no successor starts, if the group has more machines than declared.
  */
 export async function endInGroup(
@@ -71,12 +71,15 @@ export async function endInGroup(
   const ended = { InstanceId: machine, ShouldDecrementDesiredCapacity: String(shrinks) }
   await api.call('autoscaling', 'TerminateInstanceInAutoScalingGroup', ended)
   const after = shrinks && (await find((one) => textAt(one, 'AutoScalingGroupName') === name))
-  // A lower limit would end machines that still have pods.
+  // A lower limit would terminate machines that still have pods.
   if (after && desired(after) === size) await change({ MaxSize: String(size) })
   return true
 }
 
-/** A master works for a while after its end was ordered. Until then, checks would pass, and the next one would be ended. */
+/**
+ * A terminating master keeps working for a while. Checks would still pass, and the next master would be terminated
+ * too early.
+ */
 export async function untilEnded(
   api: AwsApi,
   machine: string,
@@ -89,7 +92,7 @@ export async function untilEnded(
     const state = found ? textAt(found, 'instanceState/name') : 'terminated'
     if (state === 'terminated') return
     if (performance.now() > deadline) {
-      throw new HoldfastError('aws-refused', `${machine} did not end in time: it is still ${state}`, {
+      throw new HoldfastError('aws-refused', `${machine} did not terminate in time: it is still ${state}`, {
         remedy: 'Check the activities of its auto scaling group, then run the same command again.',
       })
     }

@@ -38,7 +38,7 @@ async function revoke(api: AwsApi, from: string, rule: Xml, named: string): Prom
   })
 }
 
-/** Deletes what something else still uses for a moment. What is gone already is no error. */
+/** Retries while the resource is still in use. Succeeds if it is already gone. */
 export async function untilFree(remove: () => Promise<unknown>): Promise<void> {
   const deadline = performance.now() + longestMs
   for (;;) {

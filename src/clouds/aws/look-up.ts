@@ -10,7 +10,7 @@ import type { ExistingVpc } from './stack/template.ts'
 export interface LookedUp {
   images: Record<string, MachineImage>
   vpc?: ExistingVpc
-  /** What the account does not have, or not there. */
+  /** Resources that are missing from the account or the region. */
   problems: Problem[]
 }
 
@@ -153,7 +153,7 @@ async function existingVpc(api: AwsApi, id: string): Promise<ExistingVpc | undef
   }
 }
 
-/** Security groups must exist, and be of the network that the machines are in. */
+/** Security groups must exist and belong to the machines' VPC. */
 async function groupProblems(
   api: AwsApi,
   groups: readonly InstanceGroupSpec[],

@@ -12,7 +12,7 @@ const claimTags = {
   name: 'kubernetes.io/created-for/pvc/name',
 }
 
-/** What EC2 and its relatives have of a cluster, found by tags. */
+/** A cluster's resources in EC2 and related services, found by their tags. */
 export async function observeCluster(api: AwsApi, { metadata, spec }: ClusterSpec): Promise<Inventory> {
   const cluster = metadata.name
   const [network, balancers, { groups, told }, machines, volumes, claims] = await Promise.all([
@@ -47,7 +47,7 @@ async function networkOf(api: AwsApi, cluster: string, existing?: string): Promi
   return { cidr, gateway: cidr.replace(/\d+\/\d+$/, '1'), device: textAt(vpc, 'vpcId') }
 }
 
-/** The groups, and what each of their machines was told when it was created. */
+/** The groups, and the settings that each machine was created with. */
 async function groupsOf(
   api: AwsApi,
   cluster: string,

@@ -10,9 +10,9 @@ interface Statement {
   Condition?: Record<string, Record<string, string>>
 }
 
-/** CloudFormation reads the current image's ID with the rights of whoever deploys. */
+/** CloudFormation looks up the current image's ID with the deploying user's permissions. */
 const forParameters = ['ssm:GetParameters']
-/** What AWS itself creates roles for, the first time that an account uses it. */
+/** Services for which AWS creates a role when an account first uses them. */
 const linkedRoles = 'iam:CreateServiceLinkedRole'
 
 /**

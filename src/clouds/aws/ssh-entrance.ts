@@ -10,7 +10,7 @@ export interface SshEntrance {
 
 const usable = ['create-complete', 'update-in-progress', 'update-failed', 'update-complete']
 
-/** The network's own: AWS allows one in each. */
+/** The VPC's endpoint. AWS allows only one per VPC. */
 export async function sshEntrance(api: AwsApi, vpc: string): Promise<SshEntrance | undefined> {
   const wanted = filters({ 'vpc-id': vpc, state: usable })
   const path = 'instanceConnectEndpointSet/item'

@@ -4,10 +4,10 @@ import { HoldfastError } from '../../common/errors.ts'
 import { type AwsApi, AwsRefusedError, numbered } from './api.ts'
 import type { Template } from './stack/template.ts'
 
-/** CloudFormation takes minutes; a stack that takes longer than this has a machine or a resource that never comes. */
+/** CloudFormation takes minutes. A stack that takes longer than this is stuck. */
 const longestMs = 45 * 60_000
 const pauseMs = 3_000
-/** Its creation failed. It can only be deleted, and made again. */
+/** Its creation failed, so it must be deleted and created again. */
 const unusable = [
   'ROLLBACK_COMPLETE',
   'ROLLBACK_FAILED',
@@ -86,7 +86,7 @@ export async function deployStack(
   )
 }
 
-/** Deletes the stack with all its machines, and waits. A stack that is not there is no error. */
+/** Deletes the stack with all its machines, and waits. Succeeds if there is no such stack. */
 export async function deleteStack(api: AwsApi, name: string, work: StackWork): Promise<void> {
   if ((await settled(api, name, work)) === undefined) return
   await api.call('cloudformation', 'DeleteStack', { StackName: name })
@@ -113,15 +113,15 @@ async function settled(
     const last = events.find((event) => event.status.endsWith('_COMPLETE'))
     if (last) onProgress(`${last.type.replace('AWS::', '')} ${last.resource}`)
     if (stop.aborted)
-      throw new HoldfastError('interrupted', `Stopped. CloudFormation goes on with ${name}.`, {
+      throw new HoldfastError('interrupted', `Stopped. CloudFormation continues with ${name}.`, {
         remedy: 'Run the same command again to wait for it and continue.',
         exitCode: 130,
       })
     if (performance.now() > deadline)
       throw new HoldfastError(
         'aws-stack-failed',
-        `CloudFormation still works on ${name} after ${longestMs / 60_000} minutes`,
-        { remedy: 'Look at its events in the AWS console, then run the same command again.' },
+        `CloudFormation is still working on ${name} after ${longestMs / 60_000} minutes`,
+        { remedy: 'Check its events in the AWS console, then run the same command again.' },
       )
     await sleep(pauseMs, undefined, { signal: stop }).catch(() => {})
   }

@@ -33,7 +33,7 @@ export function foldSteps(
   const stack: PlanStep = {
     where: `stack ${name}, region ${region}`,
     reason: changes
-      ? 'changes what is different, and no running machine'
+      ? 'applies the differences; running machines are not changed'
       : 'creates everything with CloudFormation',
     action: 'apply-stack',
     changes: told,

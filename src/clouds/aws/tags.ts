@@ -5,12 +5,12 @@ export const tags = {
   role: 'holdfast/role',
   seat: 'holdfast/seat',
   etcd: 'holdfast/etcd',
-  /** Of load balancers in front of the apiservers: internal or public. */
+  /** On the API's load balancers: internal or public. */
   endpoint: 'holdfast/endpoint',
 } as const
 
-/** The tag that Kubernetes' own programs look for, and give to what they create. */
+/** The tag that Kubernetes' controllers look for and add to what they create. */
 export const madeFor = (cluster: string): string => `kubernetes.io/cluster/${cluster}`
 
-/** While an auto scaling group ends a master, it waits for this hook, so that the agent can stop in order. */
+/** An auto scaling group waits for this hook before it terminates a master, so that the agent can shut down cleanly. */
 export const terminationHook = 'holdfast-leave'

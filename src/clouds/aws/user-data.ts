@@ -150,7 +150,7 @@ systemctl start --no-block holdfast-agent.service
 `
 }
 
-/** What a script tells its machine; undefined for one that is not ours. */
+/** The settings in a user data script; undefined if Holdfast did not write it. */
 export function readUserData(script: string): UserData | undefined {
   const text = script.split(`cat >${settingsFile} <<'END'\n`)[1]?.split('\nEND\n')[0]
   if (text === undefined) return undefined

@@ -25,7 +25,10 @@ export function adoptionProblems({ configuration, facts, nodes }: SeenCluster): 
     )
   if (configuration.etcd?.external)
     problems.push(
-      error('its etcd was not made by kubeadm', 'Holdfast can only manage etcd as a static pod of kubeadm.'),
+      error(
+        'its etcd was not set up by kubeadm',
+        'Holdfast can only manage etcd as a static pod of kubeadm.',
+      ),
     )
   for (const node of nodes.filter(isMaster)) {
     const missing = ['pki/ca.key', 'pki/etcd/ca.key', 'pki/front-proxy-ca.key', 'pki/sa.key'].filter(
@@ -34,7 +37,7 @@ export function adoptionProblems({ configuration, facts, nodes }: SeenCluster): 
     if (missing.length > 0)
       problems.push(
         error(
-          `${node.name} lacks ${missing.join(', ')}, so no certificates can be made for other masters`,
+          `${node.name} lacks ${missing.join(', ')}, so no certificates can be issued for other masters`,
           'Put the keys into /etc/kubernetes first.',
         ),
       )

@@ -85,7 +85,7 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
     const { kubernetesVersion: wanted, hosts = [] } = spec
     const before = (await declared(metadata.name))?.cluster.spec.kubernetesVersion
     const { steps, problems } = await upgradePlan(openAccess(metadata.name, hosts, options), seen, wanted)
-    // After `kubeadm upgrade`, the cluster may be newer than declared. That is no problem until somebody asks for less.
+    // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
     const isAsked = steps.length === 0 && before !== wanted
     return [...(isAsked ? versionProblems(wanted, [seen.version]) : []), ...problems]
   }
@@ -212,7 +212,7 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
     ownEtcd: async (cluster) => openOwnEtcd(await workOn(cluster, () => {})),
     returnsWithinMs: 9 * 60_000,
     async power(machineId, action) {
-      // Nothing ends in order with `--force --force`. The command must be over before the connection is.
+      // `--force --force` skips the clean shutdown. The command must return before the connection drops.
       const force = action === 'kill' ? '--force --force' : ''
       const restart = `sleep 0.3; systemctl reboot ${force}`
       await (await connect(machineId)).run(['systemd-run', '--quiet', 'sh', '-c', restart])

@@ -17,8 +17,8 @@ const installTimeoutMs = 15 * 60_000
 const kubeadmTimeoutMs = 5 * 60_000
 
 /**
- * `kubeadm` gets its name last: a host that has it has everything. A container runtime that is there already belongs to
- * somebody.
+ * `kubeadm` is renamed last, so a host that has it has everything. An existing container runtime is not ours to
+ * replace.
  */
 const installScript = `
 set -e

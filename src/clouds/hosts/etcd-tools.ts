@@ -15,7 +15,7 @@ field() { sed -n "s/^\\"$1\\" : //p" | tr -d '"' | head -n 1; }
  * run outside of it, where they see the host's files.
  */
 export const runningTools = `${toOwnMember}
-pid=$(pgrep -o -x etcd) || fail "etcd does not run on this host"
+pid=$(pgrep -o -x etcd) || fail "etcd is not running on this host"
 PATH=/proc/$pid/root/usr/local/bin:$PATH
 `
 
@@ -48,7 +48,7 @@ export const copiedTools = `${toOwnMember}${findManifest}
 # The script of a killed command goes on to its end.
 mkdir -p /var/lib/holdfast
 exec 9>/var/lib/holdfast/etcd.lock
-flock -w 600 9 || fail "another command still changes etcd on this host"
+flock -w 600 9 || fail "another command is still changing etcd on this host"
 tools=${toolsFolder}
 ctr() { command ctr --namespace k8s.io "$@" 2>$tools.log; }
 name=holdfast-etcd-tools

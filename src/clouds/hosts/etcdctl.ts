@@ -14,7 +14,7 @@ export interface Member {
  * own. kubeadm mounts the certificates at the same paths.
  */
 const enter = `
-pid=$(pgrep -o -x etcd) || { echo "etcd does not run on this host" >&2; exit 1; }
+pid=$(pgrep -o -x etcd) || { echo "etcd is not running on this host" >&2; exit 1; }
 pki=/etc/kubernetes/pki/etcd
 etcdctl() {
   nsenter --target "$pid" --mount -- etcdctl --endpoints=https://127.0.0.1:2379 --cacert=$pki/ca.crt \\

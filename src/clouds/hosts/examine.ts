@@ -142,7 +142,7 @@ export function hostProblems(
     if (host.hasSwap && isNew)
       say(
         'error',
-        'has swap, with which kubelet does not start',
+        'has swap enabled, which prevents kubelet from starting',
         'Turn it off with `swapoff -a`, and in /etc/fstab.',
       )
     if (host.processors < least.processors && willBeMaster)

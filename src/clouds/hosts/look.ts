@@ -14,7 +14,7 @@ import { endpointName } from './plan.ts'
 
 /** A cluster that kubeadm made, seen over SSH. */
 export interface SeenCluster extends HostsCluster {
-  /** Of Kubernetes, as kubeadm recorded it. */
+  /** The Kubernetes version that kubeadm recorded. */
   version: string
   configuration: ClusterConfiguration
   /** `https://10.0.0.1:6443`: what the masters' administrators use now. */

@@ -119,7 +119,7 @@ const taint = `${masterLabel}:NoSchedule`
 /** Takes the marks of a master from a node. */
 export async function unmark(master: Host, node: string): Promise<void> {
   await kubectl(master, ['label', 'node', node, ...labels.map((label) => `${label}-`)])
-  // It is no error if the taint is missing.
+  // A missing taint is fine.
   await kubectl(master, ['taint', 'node', node, `${masterLabel}-`]).catch(() => {})
 }
 

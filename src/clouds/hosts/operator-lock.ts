@@ -47,7 +47,7 @@ export async function withOperatorLock<T>(
 
 interface Lock {
   child: ChildProcess
-  /** Somebody else. */
+  /** Another operator has it. */
   heldBy?: string
 }
 
@@ -90,6 +90,6 @@ async function release(child: ChildProcess): Promise<void> {
 
 const busy = (cluster: string, holder: string) =>
   new HoldfastError('operation-busy', `Another operator changes ${cluster}: ${holder}`, {
-    remedy: 'Run the same command again when that has ended.',
+    remedy: 'Run the same command again when it has finished.',
     exitCode: 4,
   })

@@ -63,7 +63,7 @@ export function openOwnEtcd(work: Work & Access): OwnEtcd {
     },
     async fetchBackup({ id, seat }, file) {
       const master = masters.find(({ name }) => name === seat)
-      if (!master) throw new HoldfastError('backup-not-found', `${seat} is no master of ${cluster}`)
+      if (!master) throw new HoldfastError('backup-not-found', `${seat} is not a master of ${cluster}`)
       await download(hostOf(seat, master.address), `${backupsFolder}/${id}.db`, file)
     },
     async left(gone) {

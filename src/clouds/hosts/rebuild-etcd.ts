@@ -54,7 +54,7 @@ export async function rebuildEtcd(
       await onAll((seat) =>
         prepare(seats, seat, file, [
           `--initial-cluster-token=${token}`,
-          // Whoever watched the former data must read everything again.
+          // Clients that watched the old data must read everything again.
           `--bump-revision=${(generation - from.generation) * revisionsPerGeneration}`,
         ]),
       )
@@ -94,7 +94,7 @@ async function prepare(seats: readonly Seat[], seat: Seat, file: string, options
  */
 async function snapshotOf(seats: readonly Seat[], from: FolderCopy, file: string): Promise<void> {
   const host = seats.find((seat) => seat.host.name === from.where)?.host
-  if (!host) throw new Error(`${from.where} does not answer any more`)
+  if (!host) throw new Error(`${from.where} no longer answers`)
   await sh(host, scripts.copyScript, from.folder)
   const copy = `${scripts.workFolder}/copy`
   await withLog(host, copy, async (local, newest) => {

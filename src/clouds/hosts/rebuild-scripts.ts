@@ -28,7 +28,7 @@ for try in $(seq 60); do
   [ "$quiet" -lt 2 ] || exit 0
   [ -z "$found" ] || [ "$try" -lt 3 ] || kill -KILL $found 2>/dev/null || true
 done
-fail "the control plane does not end"`
+fail "the control plane does not stop"`
 
 export const stopFormerMaster = `[ -f /etc/kubernetes/manifests/etcd.yaml ] || exit 0
 ${stopScript}`
@@ -52,7 +52,7 @@ setpriv --pdeathsig=KILL etcd --data-dir=copy --force-new-cluster --unsafe-no-fs
 alone=$!
 trap 'kill -KILL $alone' EXIT
 export ETCDCTL_ENDPOINTS=$url
-retry 300 etcdctl --command-timeout=5s endpoint health || fail "a copy of the data does not run: $(tail -n 5 log)"
+retry 300 etcdctl --command-timeout=5s endpoint health || fail "etcd does not start from a copy of the data: $(tail -n 5 log)"
 etcdctl snapshot save snapshot.db >log 2>&1 || fail "$(cat log)"`
 
 /**

@@ -37,7 +37,7 @@ async function retireMaster(work: Work, name: string): Promise<void> {
     const next = memberAt(members, staying.node.address)?.id
     if (next) await withEtcdctl(host, moveLeaderScript, [next], endTimeoutMs)
   }
-  work.progress('its apiserver ends')
+  work.progress('its apiserver stops')
   await host.run(['sh', '-c', endControlPlane, 'sh', String(seen.endpoint.port)], { timeoutMs: endTimeoutMs })
   work.progress('its member leaves etcd')
   // A member that stops before it has left counts as lost.

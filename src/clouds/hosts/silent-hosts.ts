@@ -4,7 +4,7 @@ import type { Host } from '../../hosts/host.ts'
 
 interface Silence {
   error: HoldfastError
-  /** There while a new connection is tried. Resolves with that attempt, or when callers have waited long enough. */
+  /** Set while a new connection is attempted. Resolves with that attempt, or when callers have waited long enough. */
   attempt?: Promise<unknown> | undefined
 }
 

@@ -12,9 +12,9 @@ import { clusterUuid, copiedTools, findManifest, recoveryFolder, removeTools } f
 /** A master's etcd as its files describe it, whether or not it runs. */
 export interface Seat {
   host: Host
-  /** Of the cluster. */
+  /** The cluster's ID. */
   uuid: string
-  /** Of the member. */
+  /** The member's ID. */
   name: string
   peerUrl: string
   dataFolder: string
@@ -102,8 +102,7 @@ export async function withLog<T>(
 }
 
 /**
- * Silent voters that could form a quorum without the others. Then they could go on with the old data beside the new
- * one. Pure.
+ * Silent voters that could form a quorum on their own, and so keep running with the old data. Pure.
  */
 export const rivalsAmong = (voters: readonly string[], silent: readonly string[]): readonly string[] =>
   silent.length >= majority(voters.length) ? silent : []

@@ -94,7 +94,7 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
   for await (const chunk of request) {
     size += (chunk as Buffer).length
     if (size > maxBodyBytes)
-      throw new HoldfastError('request-too-large', `A request of more than ${maxBodyBytes} bytes`)
+      throw new HoldfastError('request-too-large', `The request is larger than ${maxBodyBytes} bytes`)
     chunks.push(chunk as Buffer)
   }
   const text = Buffer.concat(chunks).toString('utf8')
@@ -107,4 +107,7 @@ async function readBody(request: IncomingMessage): Promise<unknown> {
 }
 
 export const notFound = (request: ApiRequest): HoldfastError =>
-  new HoldfastError('no-such-call', `The local cloud knows no ${request.method} /${request.parts.join('/')}`)
+  new HoldfastError(
+    'no-such-call',
+    `The local cloud does not support ${request.method} /${request.parts.join('/')}`,
+  )

@@ -10,7 +10,7 @@ export interface WireError {
   code: string
   message: string
   remedy?: string
-  /** Of a lost race in the store. */
+  /** Only for a conflict in the store. */
   key?: string
 }
 
@@ -76,7 +76,7 @@ export function call<T>(options: Call): Promise<T> {
       const chunks: Buffer[] = []
       response.on('data', (chunk: Buffer) => chunks.push(chunk))
       response.on('error', (error) => fail(messageOf(error), error))
-      response.on('aborted', () => fail('the answer broke off'))
+      response.on('aborted', () => fail('the answer was cut off'))
       response.on('end', () => {
         const text = Buffer.concat(chunks).toString('utf8')
         try {
@@ -123,7 +123,7 @@ export function encodeError(error: unknown): { status: number; body: { error: Wi
 export function decodeError(answer: unknown): HoldfastError {
   const wire = (answer as { error?: Partial<WireError> } | undefined)?.error
   if (!wire?.code)
-    return new HoldfastError('local-cloud-failed', 'The local cloud answered with an error that says nothing')
+    return new HoldfastError('local-cloud-failed', 'The local cloud returned an error without details')
   const message = wire.message ?? wire.code
   switch (wire.code) {
     case 'store-conflict':

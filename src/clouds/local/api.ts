@@ -68,7 +68,7 @@ async function storeApi(store: StateStore, request: ApiRequest): Promise<unknown
       }
     case 'DELETE': {
       const condition = putCondition(field(body, 'condition'))
-      if (condition && !('ifRevision' in condition)) throw bad('a delete knows only ifRevision')
+      if (condition && !('ifRevision' in condition)) throw bad('a delete supports only ifRevision')
       await store.delete(key, condition)
       return undefined
     }

@@ -141,7 +141,7 @@ async function untilAnswers(started: ProcessIdentity, folders: ReturnType<typeof
   const log = (await readFile(folders.log, 'utf8').catch(() => '')).trim().slice(-1000)
   throw new HoldfastError(
     'balancer-not-started',
-    `HAProxy did not start: ${end === 'ended' ? 'it ended' : last}\n${log}`,
+    `HAProxy did not start: ${end === 'ended' ? 'it exited' : last}\n${log}`,
     {
       remedy: `See ${folders.log}. Does another process listen on the endpoint's address and port?`,
     },
@@ -237,15 +237,15 @@ async function endBalancer(cluster: Pick<LocalCluster, 'name'>, running: Process
   if (await killProcess(running)) return
   throw new HoldfastError(
     'balancer-not-stopped',
-    `HAProxy of ${cluster.name} (process ${running.pid}) does not end`,
+    `HAProxy of ${cluster.name} (process ${running.pid}) does not exit`,
   )
 }
 
 async function runningIn(root: string, cluster: Pick<LocalCluster, 'name'>): Promise<ProcessIdentity> {
   const running = await findBalancer(root)
   if (running) return running
-  throw new HoldfastError('balancer-not-running', `The balancer of ${cluster.name} does not run`, {
-    remedy: 'The local cloud starts it again by itself within seconds.',
+  throw new HoldfastError('balancer-not-running', `The balancer of ${cluster.name} is not running`, {
+    remedy: 'The local cloud restarts it within seconds.',
   })
 }
 

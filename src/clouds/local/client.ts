@@ -16,7 +16,7 @@ export interface DaemonClient {
   /** The running process; undefined if there is none. Starts nothing. */
   status(): Promise<DaemonStatus | undefined>
   /**
-   * Ends the process; machines and load balancers keep running. With `ifEmpty`, only if it has nothing to look after.
+   * Ends the process; machines and load balancers keep running. With `ifEmpty`, only if it has no clusters are left.
    */
   stop(options?: { ifEmpty?: boolean }): Promise<void>
 }
@@ -107,9 +107,9 @@ export function daemonClient(home: Home): DaemonClient {
       if (performance.now() > until) {
         throw new HoldfastError(
           'local-cloud-not-stopped',
-          `Process ${found.pid} of the local cloud does not end`,
+          `Process ${found.pid} of the local cloud does not exit`,
           {
-            remedy: `End it by hand: kill -9 ${found.pid}. Machines go on.`,
+            remedy: `Kill it: kill -9 ${found.pid}. Machines keep running.`,
           },
         )
       }

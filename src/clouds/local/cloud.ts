@@ -176,7 +176,7 @@ async function refuseOtherStore(cluster: string, other: string, storeUrl: string
     'other-store',
     `The machines of ${cluster} on this host belong to the cluster of that name in ${other}, not in ${storeUrl}`,
     {
-      remedy: `Name that store with \`--state ${other}\`. What is declared in this one can be removed alone: \`holdfast delete cluster ${cluster} --yes --state ${storeUrl}\`.`,
+      remedy: `Use that store with \`--state ${other}\`. To remove only the declaration in this store: \`holdfast delete cluster ${cluster} --yes --state ${storeUrl}\`.`,
       exitCode: 2,
     },
   )

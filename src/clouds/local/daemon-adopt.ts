@@ -82,14 +82,14 @@ async function adoptMachine(runtime: Runtime, held: HeldCluster, found: FoundMac
     await runtime.actions.joinNetwork(runtime.home, { ...known, process })
   } catch (error) {
     // With a process in its record, the machine would count as running and hold its seat without a network.
-    const message = `${held.name}: ${id} cannot be put on its network: ${messageOf(error)}`
+    const message = `${held.name}: ${id} cannot be connected to its network: ${messageOf(error)}`
     return runtime.report({ type: 'warning', message })
   }
   const { restart: _done, ...machine } = known
   // In memory first: what the kernel says counts even if it cannot be written, for example because the disk is full.
   held.machines.set(id, { ...machine, state: 'running', process })
   await updateMachine(runtime.home, held, id, (now) => now).catch((error: unknown) => {
-    const message = `${held.name}: ${id} runs, which is not written down: ${messageOf(error)}`
+    const message = `${held.name}: ${id} is running, but that could not be recorded: ${messageOf(error)}`
     runtime.report({ type: 'warning', message })
   })
 }
@@ -129,7 +129,7 @@ async function endOrphan(runtime: Runtime, found: FoundMachine): Promise<void> {
   const { home, actions, report } = runtime
   report({
     type: 'warning',
-    message: `${found.cluster}: ${found.id} runs but nobody remembers it: it is ended`,
+    message: `${found.cluster}: ${found.id} is running but has no record; stopping it`,
   })
   const machine: LocalMachine = {
     id: found.id,

@@ -27,7 +27,7 @@ export function backupCalls(
   const draft = join(incoming, `${machineId}.part`)
   const refuseWorkers = (): void => {
     if (held.machines.get(machineId)?.role === 'master') return
-    throw new HoldfastError('backup-denied', `${machineId} is no master: backups are the masters' alone`)
+    throw new HoldfastError('backup-denied', `${machineId} is not a master; only masters may use backups`)
   }
   return {
     async list(): Promise<Backup[]> {
@@ -55,8 +55,7 @@ export function backupCalls(
     async add(value: unknown): Promise<void> {
       refuseWorkers()
       const backup = parseBackup(held.name, value)
-      if (!backup)
-        throw new HoldfastError('bad-request', `${machineId} sent a backup without what belongs to it`)
+      if (!backup) throw new HoldfastError('bad-request', `${machineId} sent an incomplete backup`)
       try {
         const { pem } = await backupPublicKey(runtime.home)
         await store.add(backup, draft, await sealState(await openStore(), backup, pem))

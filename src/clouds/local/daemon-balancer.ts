@@ -14,7 +14,7 @@ export function setTargets(runtime: Runtime, held: HeldCluster, targets: Target[
 
 /** Starts another one, because it died. */
 export function startBalancer(runtime: Runtime, held: HeldCluster): void {
-  runtime.report({ type: 'note', message: `${held.name}: the balancer does not run; it is started` })
+  runtime.report({ type: 'note', message: `${held.name}: the load balancer is not running; starting it` })
   inBackground(runtime, held, () => ensureBalancer(runtime, held))
 }
 

@@ -19,7 +19,8 @@ export async function storedClaims(home: Pick<Home, 'dir'>, cluster: string): Pr
 }
 
 export async function deleteClaim(home: Pick<Home, 'dir'>, cluster: string, id: string): Promise<void> {
-  if (!parseClaimFolder(id)) throw new HoldfastError('bad-request', `${JSON.stringify(id)} is no claim`)
+  if (!parseClaimFolder(id))
+    throw new HoldfastError('bad-request', `${JSON.stringify(id)} is not a valid claim ID`)
   const path = join(localPaths(home).claims(cluster), id)
   await localHost().run(['rm', '-rf', '--one-file-system', '--', path], { timeoutMs: deleteTimeoutMs })
 }

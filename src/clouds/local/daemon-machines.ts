@@ -34,7 +34,7 @@ export function startNew(
   if (!declared) return
   const { userData, assets } = declared
   if (!assets) {
-    throw new HoldfastError('assets-missing', `Group ${group} says not what its machines are made of`)
+    throw new HoldfastError('assets-missing', `Group ${group} has no assets configured`)
   }
   const suffix = freeSuffix(runtime)
   const id = `${group}-${suffix}`
@@ -95,8 +95,8 @@ async function boot(runtime: Runtime, held: HeldCluster, id: string, open: OpenS
   // Records of earlier versions do not say what their machine was made from.
   const made = machine?.made ?? held.cluster.groups[machine?.group ?? '']
   if (!machine || !made?.assets) {
-    throw new HoldfastError('assets-missing', `Nobody remembers what ${id} is made of`, {
-      remedy: `Terminate it; its group makes another.`,
+    throw new HoldfastError('assets-missing', `Machine ${id} has no record of its assets`, {
+      remedy: `Delete it; its group creates a new one.`,
     })
   }
   await makePrivateFolder(localPaths(runtime.home).machineSocketDir(held.name, id))
@@ -196,7 +196,7 @@ async function recordDeath(
   } catch (error) {
     runtime.report({
       type: 'warning',
-      message: `${held.name}: the death of ${machine.id} is not written down: ${messageOf(error)}`,
+      message: `${held.name}: the death of ${machine.id} could not be recorded: ${messageOf(error)}`,
     })
   }
 }

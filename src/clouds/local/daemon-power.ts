@@ -56,7 +56,7 @@ async function beginReboot(
     updateMachine(runtime.home, held, machine.id, (now) => ({
       ...now,
       address,
-      restart: 'a reboot was asked for',
+      restart: 'a reboot was requested',
       ...(options.request ? { reboot: options.request } : {}),
       ...(options.withholdVolumes ? { withholdVolumes: true } : {}),
     }))
@@ -71,12 +71,12 @@ async function untilRebooted(held: HeldCluster, id: string): Promise<void> {
   const until = performance.now() + rebootTimeoutMs
   for (;;) {
     const now = held.machines.get(id)
-    if (!now) throw new HoldfastError('machine-missing', `${id} went away while it was to reboot`)
+    if (!now) throw new HoldfastError('machine-missing', `${id} disappeared during its reboot`)
     if (now.state === 'running' && !now.restart) return
     if (performance.now() > until) {
       throw new HoldfastError(
         'machine-not-rebooted',
-        `${id} is ${now.state} ${rebootTimeoutMs / 1000} s after its reboot: ${now.trouble ?? 'no reason known'}`,
+        `${id} is ${now.state} ${rebootTimeoutMs / 1000} s after its reboot: ${now.trouble ?? 'reason unknown'}`,
       )
     }
     await sleep(10)

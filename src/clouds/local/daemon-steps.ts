@@ -33,7 +33,7 @@ export async function carryOut(
   if (!held) {
     const removes = ['drain-endpoint', 'terminate-machine'].includes(step.action)
     if (removes || step.action.startsWith('delete-')) return
-    throw new HoldfastError('network-missing', `The local cloud has nothing of ${name} yet`, {
+    throw new HoldfastError('network-missing', `The local cloud has no cluster ${name} yet`, {
       remedy: 'Create its network first.',
     })
   }
@@ -155,7 +155,7 @@ async function createNetwork(
     throw new HoldfastError(
       'network-differs',
       `The network of ${held.name} is ${network.cidr} with egress ${network.egress}; asked for ${step.cidr ?? network.cidr} with egress ${step.egress}`,
-      { remedy: 'A network stays as it is; delete the cluster to make it another way.' },
+      { remedy: 'A network cannot be changed. Delete the cluster and create it again.' },
     )
   }
   const cidr = network?.cidr ?? step.cidr
@@ -177,13 +177,17 @@ async function createNetwork(
 
 async function createEndpoint(runtime: Runtime, held: HeldCluster, port: number): Promise<void> {
   const { network, endpoint } = held.cluster
-  if (!network) throw new HoldfastError('network-missing', `${held.name} has no network yet, so no endpoint`)
+  if (!network)
+    throw new HoldfastError(
+      'network-missing',
+      `${held.name} has no network yet, so it cannot have an endpoint`,
+    )
   if (endpoint && endpoint.port !== port) {
     throw new HoldfastError(
       'endpoint-differs',
       `The endpoint of ${held.name} has port ${endpoint.port}, not ${port}`,
       {
-        remedy: 'An endpoint stays as it is; delete the cluster to make it another way.',
+        remedy: 'An endpoint cannot be changed. Delete the cluster and create it again.',
       },
     )
   }
@@ -206,12 +210,11 @@ async function setGroup(
   assertName(group.name)
   const known = held.cluster.groups[group.name]
   const assets = context.assets ?? known?.assets
-  if (!assets)
-    throw new HoldfastError('assets-missing', `Nobody said what machines of group ${group.name} are made of`)
+  if (!assets) throw new HoldfastError('assets-missing', `Group ${group.name} has no assets configured`)
   if (!held.cluster.endpoint) {
     throw new HoldfastError(
       'endpoint-missing',
-      `${held.name} has no endpoint yet, so machines could not be told of it`,
+      `${held.name} has no endpoint yet, so its machines cannot start`,
       {
         remedy: 'Create the endpoint before the groups.',
       },
@@ -270,7 +273,7 @@ async function untilGone(runtime: Runtime, held: HeldCluster, which: () => strin
         'machine-not-gone',
         `Still there after ${goneTimeoutMs / 1000} s: ${states.join(', ')}`,
         {
-          remedy: 'Repeat the command; the log of the local cloud says more.',
+          remedy: 'Run the command again. The local cloud’s log has details.',
         },
       )
     }
@@ -282,7 +285,7 @@ function assertName(name: string): void {
   if (isName(name)) return
   throw new HoldfastError(
     'name-invalid',
-    `${JSON.stringify(name)} is no name for a cluster or group of the local cloud`,
+    `${JSON.stringify(name)} is not a valid name for a cluster or group`,
     {
       remedy: 'Use lower-case letters, digits, dots and dashes.',
     },

@@ -129,7 +129,7 @@ export function deleteVolume(runtime: Runtime, held: HeldCluster, volumeId: stri
     if (holder !== undefined && held.machines.has(holder)) {
       throw new HoldfastError(
         'volume-busy',
-        `Volume ${volumeId} is attached to ${holder}, so it is not deleted`,
+        `Volume ${volumeId} is attached to ${holder}, so it cannot be deleted`,
         {
           remedy: `Terminate ${holder} first.`,
         },
@@ -148,7 +148,7 @@ export async function adoptVolumes(runtime: Runtime, held: HeldCluster): Promise
   for (const file of kept) {
     runtime.report({
       type: 'warning',
-      message: `${held.name}: ${file} is no volume that is remembered, but may hold data: it is kept. Delete it when nobody wants it.`,
+      message: `${held.name}: ${file} is not a known volume, but may hold data, so it is kept. Delete it if you do not need it.`,
     })
   }
 }
@@ -189,19 +189,19 @@ function askingMaster(held: HeldCluster, machineId: string, seat: string | undef
   const machine = held.machines.get(machineId)
   const busy = held.busy.get(machineId)
   if (!machine || machine.doomed || busy === 'stopping' || busy === 'removing') {
-    throw new HoldfastError('machine-going', `Machine ${machineId} is on its way out, so it gets no volumes`)
+    throw new HoldfastError('machine-going', `Machine ${machineId} is shutting down, so it gets no volumes`)
   }
   if (machine.role !== 'master') {
     throw new HoldfastError(
       'volume-denied',
-      `${machineId} is no master: etcd's volumes are the masters' alone`,
+      `${machineId} is not a master; only masters may use etcd volumes`,
     )
   }
   const own = machine.made?.userData.seat
   if (seat !== undefined && seat !== own) {
     throw new HoldfastError(
       'volume-denied',
-      `${machineId} sits in seat ${own}: volumes of seat ${seat} are not for it`,
+      `${machineId} has seat ${own} and may not use the volumes of seat ${seat}`,
     )
   }
   return machine

@@ -125,7 +125,10 @@ export function createDaemon(options: DaemonOptions): Daemon {
   async function openStore(held: HeldCluster): Promise<StateStore> {
     const url = held.cluster.storeUrl
     if (!url)
-      throw new StoreUnavailableError('(unknown)', `nobody told the local cloud where ${held.name}'s is`)
+      throw new StoreUnavailableError(
+        '(unknown)',
+        `the local cloud does not know the state store of ${held.name}`,
+      )
     let opening = stores.get(url)
     if (!opening) {
       opening = options.openStore(url)
@@ -164,7 +167,7 @@ export function createDaemon(options: DaemonOptions): Daemon {
     const held = [...clusters.values()].find(({ machines }) => machines.has(id))
     if (held) return held
     throw new HoldfastError('machine-missing', `The local cloud has no machine ${id}`, {
-      remedy: '`holdfast get machines` lists those that are there.',
+      remedy: '`holdfast get machines` lists the existing ones.',
     })
   }
 

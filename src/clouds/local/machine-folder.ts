@@ -111,7 +111,7 @@ async function placeAgent(assets: MachineAssets, target: string): Promise<void> 
     throw new HoldfastError(
       'agent-checksum',
       `The agent's bundle ${assets.agentBundle} has SHA-256 ${found}, expected ${assets.agentSha256}`,
-      { remedy: 'Run the command again: the bundle is made anew. Was it changed by hand?' },
+      { remedy: 'Run the command again: it rebuilds the bundle.' },
     )
   }
   await rename(temporary, target)

@@ -84,7 +84,7 @@ async function networkOf(home: Home, cluster: string): Promise<NonNullable<Local
   const network = (JSON.parse(text) as LocalCluster).network
   if (network) return network
   throw new HoldfastError('network-missing', `The cluster ${cluster} has no network on this host yet`, {
-    remedy: 'Make the network before its machines.',
+    remedy: 'Create the network before its machines.',
   })
 }
 
@@ -178,7 +178,7 @@ async function end(
   }, timeoutMs)
   if (ended) return
   throw new HoldfastError('machine-not-dead', `${machine.id} is not gone: ${left}`, {
-    remedy: 'Repeat the command; when it stays, look at the process named above.',
+    remedy: 'Run the command again. If it still fails, check the process named above.',
   })
 }
 
@@ -233,10 +233,10 @@ async function leftovers(
     await localHost()
       .run(['ip', 'link', 'delete', device])
       .catch(() => {})
-    if (linkIsThere(device)) return `network device ${device} is there`
+    if (linkIsThere(device)) return `network device ${device} still exists`
   }
   for (const group of groups) {
-    if (!(await removeGroup(group, { timeoutMs: 200 }))) return `control group ${group} is there`
+    if (!(await removeGroup(group, { timeoutMs: 200 }))) return `control group ${group} still exists`
   }
   return undefined
 }
@@ -269,14 +269,14 @@ async function removeFolder(dir: string): Promise<void> {
     .filter((path) => path === dir || path.startsWith(`${dir}/`))
   if (mounted.length > 0) {
     throw new HoldfastError('folder-busy', `${mounted.join(', ')} is mounted below ${dir}`, {
-      remedy: 'Unmount it, then repeat the command.',
+      remedy: 'Unmount it, then run the command again.',
     })
   }
   // A machine's folder never contains volumes. However it came to this, etcd's data must not be deleted with a
   // machine.
   if (existsSync(join(dir, 'volumes'))) {
     throw new HoldfastError('folder-busy', `${dir} contains volumes, so it is not removed`, {
-      remedy: 'Move the volumes elsewhere, then repeat the command.',
+      remedy: 'Move the volumes elsewhere, then run the command again.',
     })
   }
   await localHost().run(['rm', '-rf', '--one-file-system', '--', dir], { timeoutMs: 120_000 })

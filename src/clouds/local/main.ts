@@ -29,11 +29,11 @@ async function main(home: Home): Promise<void> {
   const log = boundedLog(paths.log)
   log(`local cloud of ${home.dir} starts, process ${process.pid}`)
   process.on('uncaughtException', (error) => {
-    log(`ends because of ${error.stack ?? messageOf(error)}`)
+    log(`exits because of ${error.stack ?? messageOf(error)}`)
     process.exit(1)
   })
   process.on('unhandledRejection', (error) => {
-    log(`ends because of ${error instanceof Error ? error.stack : messageOf(error)}`)
+    log(`exits because of ${error instanceof Error ? error.stack : messageOf(error)}`)
     process.exit(1)
   })
   const report = (event: ProgressEvent) => {
@@ -79,7 +79,7 @@ async function main(home: Home): Promise<void> {
     process.on('SIGINT', () => void end('SIGINT'))
     setInterval(() => {
       if (daemon.clusters().length > 0 || steps > 0) lastUse = performance.now()
-      else if (performance.now() - lastUse > idleMs) void end('nothing to look after')
+      else if (performance.now() - lastUse > idleMs) void end('no clusters are left')
     }, 5_000)
   })
 }

@@ -67,7 +67,7 @@ export function diskProblems(folders: readonly FolderFacts[], wanted: Wanted): P
         hostError(
           `host.disk.${what}`,
           `${path} cannot be written to`,
-          `${settings[what]} names another place.`,
+          `Set ${settings[what]} to another folder.`,
         ),
       ),
     ...[...shared.values()].flatMap((together) => roomProblems(together, wanted)),
@@ -86,7 +86,7 @@ function roomProblems(together: readonly FolderFacts[], wanted: Wanted): Problem
   const home = together.find(({ what }) => what === 'home')
   if (!home || free - needed >= volumesGib * gib) return []
   const message = `The volumes may grow to ${volumesGib} GiB, ${size(free - needed)} is left for them at ${home.path}`
-  return [hostWarning('host.disk.home', message, 'A full disk stops etcd: make room there in time.')]
+  return [hostWarning('host.disk.home', message, 'Free some space there: a full disk stops etcd.')]
 }
 
 /** Names every folder that uses the same disk. */
@@ -96,9 +96,13 @@ function tooSmall(filled: readonly FolderFacts[], needed: number, free: number):
   if (first && others.length === 0) {
     const { what, path } = first
     const message = `${fillers[what]} need ${size(needed)} of disk, ${size(free)} is free at ${path}`
-    return hostError(`host.disk.${what}`, message, `Make room there; ${names} names another place.`)
+    return hostError(
+      `host.disk.${what}`,
+      message,
+      `Free some space there, or set ${names} to another folder.`,
+    )
   }
   const parts = filled.map(({ what, path }) => `${fillers[what]} (${size(needs[what])} at ${path})`)
   const message = `${andList(parts)} need ${size(needed)} of one disk, ${size(free)} is free`
-  return hostError('host.disk', message, `Make room there; ${names} name other places.`)
+  return hostError('host.disk', message, `Free some space there, or set ${names} to other folders.`)
 }

@@ -68,11 +68,7 @@ function systemProblems({ root, distribution, architecture }: HostFacts): Proble
   const problems: Problem[] = []
   if (!root) {
     problems.push(
-      error(
-        'host.user',
-        'The local cloud makes machines and networks, which takes root',
-        'Run it with sudo.',
-      ),
+      error('host.user', 'The local cloud needs root to create machines and networks', 'Run it with sudo.'),
     )
   }
   if (!['x64', 'arm64'].includes(architecture)) {
@@ -84,7 +80,7 @@ function systemProblems({ root, distribution, architecture }: HostFacts): Proble
     problems.push(
       warning(
         'host.distribution',
-        `${distribution.id || 'This distribution'} has not been tried; Debian and Ubuntu are known to work`,
+        `${distribution.id || 'This distribution'} is untested; Debian and Ubuntu are known to work`,
       ),
     )
   }
@@ -100,7 +96,7 @@ function memoryProblems({ memory }: HostFacts, { machines, running }: Wanted): P
   const started = Math.max(0, machines - running)
   if (memory.available >= started * memoryOfMachine) return []
   const message = `${started}${running > 0 ? ' more' : ''} machines need ${size(started * memoryOfMachine)} of memory, ${size(memory.available)} is available now`
-  return [warning('host.memory', message, 'End other programs, or use fewer machines.')]
+  return [warning('host.memory', message, 'Close other programs, or use fewer machines.')]
 }
 
 function toolProblems({ missingTools, hasApt, go, sudo }: HostFacts, { fetch, build }: Wanted): Problem[] {
@@ -171,7 +167,7 @@ function kernelProblems(facts: HostFacts): Problem[] {
   }
   for (const { kind, works, reason } of facts.links) {
     if (works) continue
-    const message = `The kernel makes no ${kind} devices${because(reason)}`
+    const message = `The kernel cannot create ${kind} devices${because(reason)}`
     problems.push(error(`host.network.${kind}`, message, `Try: modprobe ${kind}.`))
   }
   if (facts.inotify.instances < 1_024 && !facts.inotify.writable) {

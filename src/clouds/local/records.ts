@@ -159,7 +159,7 @@ async function readRecord<T>(path: string): Promise<T | undefined> {
       `The local cloud's record ${path} is broken: ${messageOf(error)}`,
       {
         cause: error,
-        remedy: 'Somebody edited it; put it right, or remove the folder once nothing of that cluster runs.',
+        remedy: 'Fix or restore it, or remove the folder once that cluster has stopped.',
       },
     )
   }

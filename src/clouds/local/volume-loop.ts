@@ -50,7 +50,7 @@ export async function ensureLoop(file: string): Promise<LoopDevice> {
   await localHost().run(['losetup', '--find', '--nooverlap', '--', file])
   // udev and other programs may lock the devices for a moment.
   const made = await waitFor(() => loopOf(file), 3_000)
-  if (!made) throw new Error(`losetup made no loop device for ${file}`)
+  if (!made) throw new Error(`losetup created no loop device for ${file}`)
   return made
 }
 

@@ -73,7 +73,7 @@ export async function attachVolume(
   if (!(await statIfThere(file))) {
     throw new HoldfastError(
       'volume-missing',
-      `Volume ${volume.id} has no data on this host: ${file} is not there`,
+      `Volume ${volume.id} has no data on this host: ${file} is missing`,
       {
         remedy: 'Create a new volume for the seat; its member joins again as a learner.',
       },

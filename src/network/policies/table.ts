@@ -5,7 +5,7 @@ import { allAddresses, allPorts, type Ranges } from './ranges.ts'
 
 const table = 'table inet holdfast-policies'
 
-/** For `nft -f`. It is no error if the table does not exist. */
+/** For `nft -f`. Also works if the table does not exist. */
 export const removePolicies = `${table}\ndelete ${table}\n`
 
 /**

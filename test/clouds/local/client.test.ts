@@ -57,7 +57,7 @@ describe('a connection that breaks before the answer', () => {
   })
 })
 
-/** The real process, with nothing to look after. */
+/** The real process, with no clusters are left. */
 describe("the local cloud's process", () => {
   let home: Home
   beforeEach(() => {
@@ -91,7 +91,7 @@ describe("the local cloud's process", () => {
     expect(next).not.toBe(pid)
 
     await clients[0]?.stop({ ifEmpty: true })
-    await until('it ended', () => !existsSync(`/proc/${next}`))
+    await until('it exited', () => !existsSync(`/proc/${next}`))
     expect(existsSync(localPaths(home).root)).toBe(false)
     expect(readdirSync(home.dir)).toEqual([])
   })

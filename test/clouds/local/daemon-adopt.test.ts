@@ -139,7 +139,9 @@ describe('another daemon takes over', () => {
     await bench.start({ actions: { ...bench.world.actions(), joinNetwork } })
 
     expect(await only()).toEqual(before)
-    expect(bench.reports.join('\n')).toContain(`c: ${before.id} runs, which is not written down: EISDIR`)
+    expect(bench.reports.join('\n')).toContain(
+      `c: ${before.id} is running, but that could not be recorded: EISDIR`,
+    )
   })
 
   test('a machine that died meanwhile is replaced', async () => {

@@ -27,7 +27,7 @@ describe('records of volumes and their data', () => {
     await expect(carryOut(network)).rejects.toMatchObject({ code: 'range-overlap' })
 
     expect(readFileSync(wanted, 'utf8')).toBe('somebody wants this')
-    expect(bench.reports.join('\n')).toContain(`${wanted} is no volume that is remembered`)
+    expect(bench.reports.join('\n')).toContain(`${wanted} is not a known volume`)
     await carryOut(step({ action: 'delete-network' }))
     expect(await bench.cloud.clusters()).toEqual([])
   })

@@ -135,7 +135,7 @@ describe('groups keep their size', () => {
     await until('it waits', async () => (await bench.cloud.observe('c')).groups[0]?.trouble !== undefined)
     await new Promise((resolve) => setTimeout(resolve, 100))
     expect(bench.reports.filter((line) => line.includes(' starts at '))).toHaveLength(2)
-    expect(bench.reports.join('\n')).toContain(`the death of ${first.id} is not written down`)
+    expect(bench.reports.join('\n')).toContain(`the death of ${first.id} could not be recorded`)
     expect(readdirSync(join(localPaths(bench.home).cluster('c'), 'machines'))).toEqual([])
   })
 

@@ -5,14 +5,14 @@ import { controlPlaneTaint } from '../../../controlplane/master-taint.ts'
 import { account, onEveryMaster } from './objects.ts'
 
 const name = 'aws-cloud-controller-manager'
-/** Releases by Kubernetes' minor version. Not each of them has an image. */
+/** Releases by minor version of Kubernetes. Some releases have no image. */
 const releases: Record<string, string> = { '1.36': '1.36.1', '1.37': '1.37.0' }
 const port = 10258
 const excluded = 'node.kubernetes.io/exclude-from-external-load-balancers'
 
 /**
- * Creates load balancers of AWS for Services. The controller manager has others, which would initialize nodes and
- * delete them. Agents do that, so it runs only this one.
+ * Creates AWS load balancers for Services. The other controllers would initialize and delete nodes, which agents do,
+ * so they are disabled.
  */
 export const loadBalancer: Addon = {
   name: 'loadBalancer',
@@ -36,7 +36,7 @@ export const loadBalancer: Addon = {
             '--configure-cloud-routes=false',
             '--bind-address=127.0.0.1',
             `--secure-port=${port}`,
-            // Only its health is asked for, which needs no authentication.
+            // Only health checks use it, and they need no authentication.
             '--authentication-skip-lookup',
           ],
           livenessProbe: {
@@ -64,8 +64,8 @@ function serve(duty: Duty): void {
 }
 
 /**
- * Masters that keep pods away get no traffic of Services, so that the ports of Services stay closed on them. Returns
- * the nodes whose label has to change. Pure.
+ * Tainted masters get no Service traffic, so their node ports can stay closed. Returns the nodes whose label must
+ * change. Pure.
  */
 export function wronglyBalanced(nodes: readonly Node[]): { node: string; label: '' | null }[] {
   return nodes.flatMap(({ metadata, spec }) => {

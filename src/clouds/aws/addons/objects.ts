@@ -77,7 +77,7 @@ export function onEveryMachine(
   }
 }
 
-/** The same on masters only, without any of root's rights. */
+/** The same on masters only, without root privileges. */
 export const onEveryMaster = (
   name: string,
   { containers, ...pod }: Parameters<typeof onEveryMachine>[1],

@@ -18,7 +18,7 @@ const plugin = (mode: 'controller' | 'node', args: readonly string[]): Container
   volumeMounts: [sockets],
 })
 
-/** A program of Kubernetes that works for any driver. */
+/** A Kubernetes sidecar that works with any CSI driver. */
 const helper = (name: string, version: string, args: readonly string[]): Container => ({
   name,
   image: `registry.k8s.io/sig-storage/${name}:v${version}`,

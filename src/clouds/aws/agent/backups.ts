@@ -15,9 +15,13 @@ export function bucketBackups(options: BucketOptions, store: StateStore, cluster
     async add(backup, file) {
       const publicKey = await store.get(keys.backupKey(cluster))
       if (!publicKey) {
-        throw new HoldfastError('backup-key-missing', 'The state store has no key to encrypt backups to', {
-          remedy: `Run \`holdfast update cluster ${cluster} --yes\`.`,
-        })
+        throw new HoldfastError(
+          'backup-key-missing',
+          'The state store has no public key for encrypting backups',
+          {
+            remedy: `Run \`holdfast update cluster ${cluster} --yes\`.`,
+          },
+        )
       }
       await backups.add(backup, file, await sealState(store, backup, publicKey.value))
     },

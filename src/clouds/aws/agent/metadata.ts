@@ -35,7 +35,7 @@ export function instanceMetadata(): Metadata {
     const headers = { 'x-aws-ec2-metadata-token': token }
     const { status, text } = await send(service, 'GET', `/latest/${path}`, headers, '', timeoutMs)
     if (status === 200) return text
-    // It has run out, or is from before the machine stopped.
+    // It has expired, or was issued before the machine stopped.
     if (status === 401) token = undefined
     throw new Error(`${path}: ${status}`)
   }

@@ -6,7 +6,7 @@ import { HoldfastError } from '../../../common/errors.ts'
 const cacheDuration = '6h'
 
 /**
- * Answers kubelet's question for the credentials of an image in ECR, with the rights of the machine's role.
+ * Gives kubelet the credentials for an image in ECR, using the machine's role.
  * @see https://kubernetes.io/docs/tasks/administer-cluster/kubelet-credential-provider/
  */
 export async function registryCredentials(

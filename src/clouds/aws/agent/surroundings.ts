@@ -16,7 +16,7 @@ import { type Ec2, Ec2Error, ec2 } from './ec2.ts'
 import type { Metadata } from './metadata.ts'
 import { groupEndsInstance } from './termination.ts'
 
-/** How often EC2 is asked: at most twice a minute in the long run, so that an account's limits are never near. */
+/** How often EC2 is polled. It slows down to twice a minute, to stay far below the account's rate limits. */
 const machinesPace = { firstMs: 2_000, longestMs: 30_000 }
 /** Short at first: a volume that is missing twice, 250 ms apart, may be replaced. */
 const volumesPace = { firstMs: 200, longestMs: 30_000 }

@@ -8,7 +8,8 @@ import type { Metadata } from './metadata.ts'
 const lookEveryMs = 5_000
 
 /**
- * Waits until the auto scaling group ends this instance. The result tells the group that it need not wait any longer.
+ * Waits until the auto scaling group terminates this instance. Call the result to tell the group that it can
+ * continue.
  * @see https://docs.aws.amazon.com/autoscaling/ec2/userguide/retrieving-target-lifecycle-state-through-imds.html
  */
 export async function groupEndsInstance(

@@ -30,12 +30,12 @@ export interface InfrastructureProps {
 
 /** What cdk-nag would report, so that an app with a cluster passes it. */
 const exceptions = {
-  'AwsSolutions-AS3':
-    '`holdfast validate` reports missing machines; whoever wants notifications can add a topic',
-  'AwsSolutions-ELB2': 'network load balancers log TLS listeners only, and the apiservers end TLS themselves',
+  'AwsSolutions-AS3': '`holdfast validate` reports missing machines; add a topic if you want notifications',
+  'AwsSolutions-ELB2':
+    'network load balancers log TLS listeners only, and the apiservers terminate TLS themselves',
   'AwsSolutions-IAM5':
     'each wildcard ends at a folder of this cluster or at resources with its tags, or the call has no narrower form',
-  'AwsSolutions-VPC7': 'flow logs cost money; whoever wants them can add them to the network',
+  'AwsSolutions-VPC7': 'flow logs cost money; add them to the network if you need them',
 }
 
 /**

@@ -18,7 +18,7 @@ import { rawDiskLetters } from '../../../spec/validate-aws.ts'
 import { defaultImage, defaultMachineType, type MachineImage } from '../defaults.ts'
 import { terminationHook } from '../tags.ts'
 
-/** A machine whose agent is dead ends only after that. */
+/** If its agent is dead, a machine is terminated after this time. */
 const leaveWithinSeconds = 90
 /** Programs, images and logs. etcd has volumes of its own. */
 const rootGib = 32
@@ -28,7 +28,7 @@ export interface MachineGroup {
   region: string
   vpc: IVpc
   subnets: readonly ISubnet[]
-  /** What has to be there before the first machine. */
+  /** Resources that must exist before the first machine starts. */
   ready?: Construct | undefined
   least: number
   most: number
@@ -40,7 +40,7 @@ export interface MachineGroup {
   userData?: string
   keyName?: string | undefined
   hasPublicAddress: boolean
-  /** The group waits until the agent has stopped the machine in order. */
+  /** The group waits until the agent has shut down cleanly. */
   leaves: boolean
   tags: Record<string, string>
 }

@@ -55,7 +55,7 @@ export class OwnNetwork extends Construct implements ClusterNetwork {
     super(scope, id)
     Validations.of(this).acknowledge({
       id: 'CloudFormation-Validate::W3010',
-      reason: 'Volumes of etcd stay in their zone, so zones are named.',
+      reason: 'etcd volumes cannot move between zones, so zones are named explicitly.',
     })
     this.#zones = zones
     this.isPrivate = topology === 'private'
@@ -109,7 +109,7 @@ export class OwnNetwork extends Construct implements ClusterNetwork {
     })
   }
 
-  /** Masters reach their volumes even while the internet is away. */
+  /** Masters can attach their volumes without internet access. */
   addEc2Endpoint(securityGroup: ISecurityGroup): void {
     new CfnVPCEndpoint(this, 'EC2', {
       vpcId: this.vpc.vpcId,
@@ -121,7 +121,7 @@ export class OwnNetwork extends Construct implements ClusterNetwork {
     })
   }
 
-  /** Operators reach machines through it, as far as AWS lets them. It costs nothing. */
+  /** Operators reach machines through it, if IAM allows them to. It is free. */
   addSshEntrance(securityGroup: ISecurityGroup): void {
     const [zone = ''] = this.#zones
     new CfnInstanceConnectEndpoint(this, 'SshEntrance', {
@@ -149,7 +149,7 @@ export class OwnNetwork extends Construct implements ClusterNetwork {
   }
 }
 
-/** A VPC that exists already. Its routes are its owner's business. */
+/** An existing VPC. Its owner manages its routes. */
 export interface ExistingNetwork {
   vpc: IVpc
   publicSubnets: readonly ISubnet[]

@@ -61,7 +61,7 @@ function storeStatements(
     ...(created.length > 0
       ? [allow(['s3:PutObject'], objects(created), { Null: { 's3:if-none-match': 'false' } })]
       : []),
-    // Without this, S3 answers "forbidden" for an object that does not exist. That question has no prefix.
+    // Without this, S3 answers "forbidden" for a missing object. It cannot be limited to a prefix.
     allow(['s3:ListBucket'], [`${arn('s3')}:::${bucket}`], {
       StringLikeIfExists: { 's3:prefix': those('list').length > 0 ? those('list') : folder },
     }),

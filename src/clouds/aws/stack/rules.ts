@@ -38,7 +38,7 @@ const pods = (from: Side, to: Side): Rule => ({
 })
 
 /**
- * Who may reach whom, and nothing else may. Security groups and the table in docs/aws.md are made from this list.
+ * All allowed connections. The security groups and the table in docs/aws.md come from this list.
  * @param endpointPort the port of the cluster's endpoint.
  */
 export const rules = (endpointPort: number = api): readonly Rule[] => [
