@@ -144,7 +144,7 @@ async function makeCertificates(): Promise<void> {
 }
 
 function tellRemoved(names: readonly string[], progress: (reason: string) => void): void {
-  if (names.length > 0) progress(`made again: ${names.join(', ')}`)
+  if (names.length > 0) progress(`recreated: ${names.join(', ')}`)
 }
 
 /** Deletes files that contain the machine's former address, so that they are created again. */

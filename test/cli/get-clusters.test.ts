@@ -38,7 +38,7 @@ test.each([[[]], [['-o', 'json']], [['-o', 'yaml']]])(
     expect(out).toContain('good')
     expect(out).not.toContain('bad')
     expect(err).toMatch(
-      /^ {2}warning bad: The state store's file .*bad\/cluster\.yaml is damaged: .*\n +Put back/,
+      /^ {2}warning bad: The state store's file .*bad\/cluster\.yaml is damaged: .*\n +Restore/,
     )
   },
 )

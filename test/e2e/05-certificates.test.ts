@@ -52,10 +52,10 @@ test('certificates of kubeadm near their end are made again while their master w
   }
   const files = await inside(
     master,
-    'ls /etc/kubernetes; journalctl --no-pager -q -b -u holdfast-agent | grep "made again" | tail -n 1',
+    'ls /etc/kubernetes; journalctl --no-pager -q -b -u holdfast-agent | grep recreated | tail -n 1',
   )
   expect(files).toMatch(
-    /made again: .*pki\/apiserver.crt.*pki\/apiserver-kubelet-client.crt.*admin.conf.*controller-manager.conf.*scheduler.conf/,
+    /recreated: .*pki\/apiserver.crt.*pki\/apiserver-kubelet-client.crt.*admin.conf.*controller-manager.conf.*scheduler.conf/,
   )
   expect(files).not.toMatch(/^super-admin.conf$/m)
   const writes = await writer.stop()

@@ -32,7 +32,7 @@ test('a master makes again what kubeadm had not written to its end, and what has
 
   await eventually('it says so', 60_000, async () => {
     const journal = await inside(master, 'journalctl --no-pager -q -b -u holdfast-agent')
-    expect(journal).toMatch(/made again: .*pki\/apiserver.crt.*admin.conf.*scheduler.conf/)
+    expect(journal).toMatch(/recreated: .*pki\/apiserver.crt.*admin.conf.*scheduler.conf/)
   })
   await mustBeWell()
 })
