@@ -5,7 +5,7 @@ import { fromKubeconfig, isKubeReason, type KubeApi, type KubeObject } from '../
 import { compareVersions } from '../plan/versions.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { type AgentContext, folders } from './context.ts'
-import { applyCoreDns } from './core-dns.ts'
+import { apiEnvironment, applyCoreDns } from './core-dns.ts'
 import { readIfThere } from './files.ts'
 import { joinGroup } from './join-tokens.ts'
 import { clusterPhases, kubeadmInit, superAdminConf } from './kubernetes.ts'
@@ -76,7 +76,7 @@ export async function doClusterPhases(
     const joinable = Promise.all([kubeadmInit(clusterPhases), allowJoining(first)])
     await Promise.all([
       joinable.then(() => Promise.all([onJoinable(first), closeWhatKubeadmOpened(first)])),
-      applyCoreDns(first, zones),
+      applyCoreDns(first, zones, apiEnvironment(context.identity.endpoint, cluster.spec.networking.kind)),
       allowReadingNodes(first),
       cluster.spec.networking.kind === 'cni' ? undefined : allowReadingPolicies(first),
     ])

@@ -1,5 +1,8 @@
+import { isIP } from 'node:net'
 import { parse } from 'yaml'
+import type { Identity } from '../clouds/cloud.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
+import type { ClusterSpec } from '../spec/types.ts'
 import { kubeadm, kubeadmConfig } from './kubernetes.ts'
 
 /**
@@ -16,6 +19,22 @@ const zoneSpread = (zones: number) => ({
   labelSelector: { matchLabels: { 'k8s-app': 'kube-dns' } },
 })
 
+/**
+ * Makes CoreDNS use the endpoint instead of the `kubernetes` Service, which only works once kube-proxy runs. If its
+ * first request fails, CoreDNS waits for seconds. Pods may not be able to resolve an endpoint's name, and a user's own
+ * pod network may not reach it, so those clusters keep the Service. Pure.
+ */
+export function apiEnvironment(
+  { address, port }: Identity['endpoint'],
+  networking: ClusterSpec['spec']['networking']['kind'],
+): Variable[] {
+  if (!isIP(address) || networking === 'cni') return []
+  return [
+    { name: 'KUBERNETES_SERVICE_HOST', value: address },
+    { name: 'KUBERNETES_SERVICE_PORT', value: String(port) },
+  ]
+}
+
 const paths: Record<string, string> = {
   Deployment: '/apis/apps/v1/namespaces/kube-system/deployments',
   ConfigMap: '/api/v1/namespaces/kube-system/configmaps',
@@ -25,9 +44,14 @@ const paths: Record<string, string> = {
   ClusterRoleBinding: '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings',
 }
 
+interface Variable {
+  name: string
+  value: string
+}
+
 interface PodSpec {
   topologySpreadConstraints?: unknown[]
-  containers?: { readinessProbe?: { periodSeconds?: number } }[]
+  containers?: { env?: Variable[]; readinessProbe?: { periodSeconds?: number } }[]
 }
 
 interface Workload extends KubeObject {
@@ -35,7 +59,7 @@ interface Workload extends KubeObject {
 }
 
 /** Installs kubeadm's CoreDNS, spread over zones from the start. `zones`: how many zones have a master. */
-export async function applyCoreDns(api: KubeApi, zones: number): Promise<void> {
+export async function applyCoreDns(api: KubeApi, zones: number, env: readonly Variable[]): Promise<void> {
   const printed = await kubeadm([
     ...['init', 'phase', 'addon', 'coredns', '--print-manifest'],
     `--config=${kubeadmConfig}`,
@@ -50,6 +74,7 @@ export async function applyCoreDns(api: KubeApi, zones: number): Promise<void> {
       // The default is ten seconds, and a new cluster would wait that long for DNS.
       for (const container of spec.containers ?? []) {
         if (container.readinessProbe) container.readinessProbe.periodSeconds = 1
+        container.env = [...(container.env ?? []), ...env]
       }
     }
     await api.patch(`${path}/${object.metadata?.name}`, object, { type: 'apply', fieldManager: 'holdfast' })
