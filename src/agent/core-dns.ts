@@ -1,6 +1,6 @@
 import { isIP } from 'node:net'
 import { parse } from 'yaml'
-import type { Identity } from '../clouds/cloud.ts'
+import type { Identity } from '../clouds/surroundings.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { kubeadm, kubeadmConfig } from './kubernetes.ts'

@@ -22,7 +22,7 @@ export const etcdVoters = (name: EtcdName): Check => ({
     const wanted = masters.filter(runs).length
     const stopped = new Set(masters.filter((group) => !runs(group)).map(({ spec }) => spec.seat))
     const { members, statuses } = await context.etcd(name)
-    if (members.length === 0) return failed('nobody answers')
+    if (members.length === 0) return failed('no member answers')
     const expected = members.filter((member) => !stopped.has(member.name))
     const voters = expected.filter((member) => !member.isLearner)
     const missing = [

@@ -94,7 +94,7 @@ function machinesCondition(
 
 function etcdCondition(name: EtcdName, etcd: EtcdStatus | undefined, masters: number): StrengthCondition {
   const missing = (): string | undefined => {
-    if (!etcd) return 'nobody answers'
+    if (!etcd) return 'no member answers'
     if (!etcd.leaderMachine) return 'no leader'
     const learners = etcd.members.filter((member) => !member.voter)
     if (learners.length > 0) return `${learners.map((m) => m.name || m.id).join(', ')} still a learner`

@@ -59,7 +59,7 @@ export async function adoptCluster(operation: Operation, options: AdoptOptions):
   }
 }
 
-/** Forgets a cluster and ends its automatic backups. Its hosts keep running. @throws HoldfastError `not-on-hosts`. */
+/** Forgets a cluster and stops its automatic backups. Its hosts keep running. @throws HoldfastError `not-on-hosts`. */
 export async function releaseCluster(operation: Operation, cluster: string): Promise<void> {
   const { store } = operation
   const { declaration } = await readDeclared(store, cluster)

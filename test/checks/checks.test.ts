@@ -213,7 +213,7 @@ describe('each fault is named by its own check', () => {
       (seen) => {
         seen.events = { members: [], statuses: [] }
       },
-      [['etcd-events', 'nobody answers']],
+      [['etcd-events', 'no member answers']],
     ],
     ['a kube-proxy that is missing', (seen) => seen.pods.pop(), [['kube-proxy', 'nodes-1: no pod yet']]],
     [

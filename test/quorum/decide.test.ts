@@ -29,7 +29,7 @@ import { inWords } from './in-words.ts'
  *   running no|founding|pod                      := running no
  *   starts N                                     := the founding process was not started yet
  *   founded CLUSTER                              := it is not compared with the cluster that answers
- *   cluster quorum|no-quorum [CLUSTER [written]] := nobody answers, nothing written
+ *   cluster quorum|no-quorum [CLUSTER [written]] := no member answers, nothing written
  *   member ID NAME|- voter|learner healthy|away|unserved  := none; learners that are healthy have caught up
  *   stalled SECONDS after RESTARTS [silent|follows] := it is not
  *   recorded IDS   lost IDS   sign TEXT…   declared SEATS|-   founder ID
