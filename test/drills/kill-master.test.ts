@@ -61,7 +61,7 @@ describe('kill-master', () => {
 
     expect(cluster.actions).toEqual([`kill ${follower}`])
     expect(report.judgement.passed).toBe(false)
-    expect(report.judgement.reasons[0]).toMatch(/requests failed right after the fault; the limit is \d+ may/)
+    expect(report.judgement.reasons[0]).toMatch(/requests failed right after the fault; the limit is \d+/)
   })
 
   it('loses the volumes too, before the successor has them', async () => {
