@@ -47,7 +47,7 @@ async function lostQuorum(context: CheckContext, name: EtcdName, view: EtcdView)
   const isFormed = (await context.genesis(name))?.phase === 'formed'
   if (!isFormed || hasQuorum(voters.length, answering.length)) return []
   const { name: cluster } = context.declaration.cluster.metadata
-  return [`the quorum is lost: if it does not come back, run \`holdfast recover ${cluster}\``]
+  return [`too few members answer for a quorum; if this lasts, run \`holdfast recover ${cluster}\``]
 }
 
 function faultOf(member: EtcdMember, statuses: EtcdView['statuses']): string[] {

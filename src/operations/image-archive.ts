@@ -1,4 +1,4 @@
-import { copyFile, open, rm, stat } from 'node:fs/promises'
+import { open, rm, stat } from 'node:fs/promises'
 import { HoldfastError, InvalidInputError, messageOf } from '../common/errors.ts'
 import { HostCommandError } from '../hosts/host.ts'
 import { localHost } from '../hosts/local.ts'
@@ -13,18 +13,18 @@ const exporters: ((image: string) => string[])[] = [
 ]
 
 /**
- * Writes an archive to `target`, from a file or from an image in docker, podman or containerd.
- * @throws HoldfastError `archive-unreadable`, `image-not-found`.
+ * Whether `source` is an archive at `path`. Otherwise it is the name of an image.
+ * @throws HoldfastError `archive-unreadable` for any other file, and for a missing one.
  */
-export async function writeArchive(source: string, path: string, target: string): Promise<void> {
+export async function isArchiveFile(source: string, path: string): Promise<boolean> {
   const found = await stat(path).catch((error: unknown) => {
     if (looksLikeFile(source)) throw unreadable(source, messageOf(error))
     return undefined
   })
-  if (!found?.isFile()) return exportImage(source, target)
+  if (!found?.isFile()) return false
   if (found.size === 0) throw unreadable(source, 'it is empty')
   if (!(await isArchive(path))) throw unreadable(source, 'it is not a tar archive')
-  await copyFile(path, target)
+  return true
 }
 
 const looksLikeFile = (source: string): boolean => /^[./~]|\.(tar|tgz|gz)$/.test(source)
@@ -35,7 +35,7 @@ const unreadable = (source: string, why: string): HoldfastError =>
     exitCode: 2,
   })
 
-/** The first block of a tar says so. containerd also reads compressed ones. */
+/** Recognizes a tar by its first block. containerd also reads compressed ones. */
 async function isArchive(path: string): Promise<boolean> {
   const file = await open(path)
   try {
@@ -47,7 +47,11 @@ async function isArchive(path: string): Promise<boolean> {
   }
 }
 
-async function exportImage(image: string, target: string): Promise<void> {
+/**
+ * Writes an image from docker, podman or containerd to `target`.
+ * @throws HoldfastError `image-not-found`.
+ */
+export async function exportImage(image: string, target: string): Promise<void> {
   const reasons: string[] = []
   for (const words of exporters.map((exporter) => exporter(image))) {
     try {

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { link, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
+import { copyFile, link, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { Machine } from '../clouds/cloud.ts'
 import { HoldfastError, isErrno } from '../common/errors.ts'
@@ -8,7 +8,7 @@ import { sha256OfFile } from '../hosts/local.ts'
 import { identityOf, isRunning } from '../hosts/process.ts'
 import { syncPath } from '../system/files.ts'
 import { clusterNotMade } from './credentials.ts'
-import { fullImageName, reasonOf, writeArchive } from './image-archive.ts'
+import { exportImage, fullImageName, isArchiveFile, reasonOf } from './image-archive.ts'
 import { type Operation, openDeclared } from './operation.ts'
 
 const importTimeoutMs = 300_000
@@ -44,6 +44,7 @@ export async function loadImage(
     })
   }
   const name = tag === undefined ? undefined : fullImageName(tag)
+  const isFile = await isArchiveFile(source, path)
   const kept = cloud.imagesFolder?.(cluster)
   const folder = kept ?? join(operation.home.dir, 'images')
   const draft = await newDraft(folder)
@@ -61,7 +62,7 @@ export async function loadImage(
   const step = { id: 'load', title: `Load ${basename(source)} into ${cluster}` }
   operation.report({ type: 'step-started', ...step })
   try {
-    await writeArchive(source, path, draft)
+    await (isFile ? copyFile(path, draft) : exportImage(source, draft))
     await importIntoAll(running)
     // Machines that started in the meantime may have looked for archives too early.
     const later = (await cloud.observe(cluster)).machines.filter(
@@ -71,7 +72,11 @@ export async function loadImage(
     operation.report({ type: 'step-finished', id: step.id })
   } catch (error) {
     // The error itself contains the reason.
-    operation.report({ type: 'step-failed', id: step.id, error: `${importedBy.size} have it` })
+    operation.report({
+      type: 'step-failed',
+      id: step.id,
+      error: `loaded into ${importedBy.size} of ${running.length} machines`,
+    })
     throw error
   } finally {
     await rm(draft, { force: true })

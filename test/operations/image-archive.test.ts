@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { fullImageName, writeArchive } from '../../src/operations/image-archive.ts'
+import { exportImage, fullImageName, isArchiveFile } from '../../src/operations/image-archive.ts'
 
 let folder: string
 let target: string
@@ -23,7 +23,7 @@ function program(name: string, script: string): void {
   writeFileSync(join(folder, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 })
 }
 
-const write = (image: string) => writeArchive(image, join(folder, image), target)
+const write = (image: string) => exportImage(image, target)
 
 test('an image comes from the first program that has it', async () => {
   program('docker', 'echo "Error: no such image: $2" >&2; exit 1')
@@ -53,9 +53,7 @@ test('an image that nobody has is an error with every reason, and one without an
 })
 
 test.each(['app.tar', './app'])('%s is a file that is missing, not an image', async (name) => {
-  program('docker', 'echo archive')
-
-  await expect(write(name)).rejects.toMatchObject({ code: 'archive-unreadable' })
+  await expect(isArchiveFile(name, join(folder, name))).rejects.toMatchObject({ code: 'archive-unreadable' })
 })
 
 test.each([
