@@ -2,9 +2,9 @@ import { z } from 'zod'
 import type { Measurement } from './measurement.ts'
 
 /**
- * Everything in the agent's unit: resident kilobytes of all its processes (pages they share count
- * twice), and clock ticks that they and their children that ended have used. Reads /proc alone, in
- * one shell without children of its own, so that looking costs next to nothing.
+ * Measures the agent's whole unit: resident kilobytes of all its processes (shared pages count twice), and the clock
+ * ticks used by them and their finished children. It only reads /proc from one shell, so measuring costs almost
+ * nothing.
  */
 export const usageScript = `
 group=$(systemctl show -p ControlGroup --value holdfast-agent)
@@ -27,7 +27,7 @@ echo "$main $rss $ticks"
 const ticksPerSecond = 100
 
 export interface AgentUsage {
-  /** Of its first process, so that a restart is noticed. */
+  /** The ID of its first process, to detect a restart. */
   pid: number
   rssMb: number
   cpuSeconds: number

@@ -6,7 +6,7 @@ import { quietDisk } from './quiet-disk.ts'
 const seconds = 20
 const share = 0.5
 
-/** `up` from nothing against plain kubeadm one by one, alternating so that both meet the same noise. */
+/** Compares `up` with plain kubeadm. The two alternate, so that both see the same noise. */
 export const bringUp: Measurement = {
   name: 'bring-up',
   title: 'Three masters and one worker, warm',
@@ -37,14 +37,14 @@ export const bringUp: Measurement = {
         atMost: seconds,
       },
       {
-        name: 'processors’ work during it, in seconds of one: the same work, more where the host is slow',
+        name: 'CPU time on the host meanwhile; higher if the host is slow',
         unit: 's',
         values: work,
         judged: 'median',
       },
       { name: 'plain kubeadm, machines already booted', unit: 's', values: theirs, judged: 'median' },
       {
-        name: 'of the medians, ours to theirs',
+        name: 'ratio of the medians, Holdfast to kubeadm',
         unit: 'times',
         values: [median(ours) / median(theirs)],
         judged: 'median',

@@ -106,7 +106,7 @@ async function drill(bench: Bench, which: 'follower' | 'leader', loseVolumes: bo
     `--${which}`,
     ...(loseVolumes ? ['--lose-volumes'] : []),
   ]
-  // A drill that did not pass ends with an exit code of its own and its report all the same.
+  // A failed drill has a non-zero exit code, but still prints its report.
   const run = await bench.holdfast([...args, '--output', 'json'], { mayFail: true, timeoutMs: 300_000 })
   try {
     return shape.parse(JSON.parse(run.stdout)) as unknown as DrillReport

@@ -23,7 +23,7 @@ const registration = (name: string, address: string) => ({
   kubeletExtraArgs: [{ name: 'node-ip', value: address }],
 })
 
-/** kubeadm's own defaults but for what these machines need to work at all. */
+/** kubeadm's defaults, plus what these machines need to work at all. */
 export function initConfiguration(facts: KubeadmFacts, name: string, address: string): string {
   return documents([
     {
@@ -90,7 +90,7 @@ export function joinConfiguration(
   ])
 }
 
-/** A pod network on each machine by itself, there from the start: kubeadm never waits for one to be installed. */
+/** A pod network local to each machine. It exists from the start, so kubeadm never waits for one. */
 export function podNetwork(subnet: string): string {
   return JSON.stringify({
     cniVersion: '1.0.0',

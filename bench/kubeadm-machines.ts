@@ -27,8 +27,8 @@ const plan = [
 ] as const
 
 /**
- * Four machines as the local cloud makes them, from the same root and images, but without its
- * process and with the agent stopped: bare machines for kubeadm. Removed again whatever happens.
+ * Four bare machines for kubeadm, from the local cloud's root and images, but without its process or an agent. They
+ * are always removed afterwards.
  */
 export async function withBareMachines<T>(
   folder: string,
@@ -92,7 +92,7 @@ async function untilBare({ host }: KubeadmMachine): Promise<void> {
   }
 }
 
-/** Also what an earlier run left that was killed. */
+/** Also removes what a killed run left behind. */
 async function clear(home: Home, cluster: LocalCluster): Promise<void> {
   await mkdir(localPaths(home).cluster(name), { recursive: true })
   for (const planned of plan) {

@@ -67,7 +67,7 @@ async function main(): Promise<number> {
   const bench = await openBench({ folder: flags.folder, rounds, idleSeconds: Number(flags.idle) })
   const file = join(flags.out, 'results.json')
   const results: BenchResults = { machine: thisMachine(), sections: flags.only ? await earlier(file) : [] }
-  // Asked for before the results are written: they are no change to what is measured.
+  // Checked before the results are written, because they would count as a change.
   const commit = describeCommit()
   try {
     for (const measurement of measurements.filter(({ name }) => wanted.includes(name))) {
@@ -80,7 +80,7 @@ async function main(): Promise<number> {
       )
       const sections = [...results.sections.filter((known) => known.name !== name), section]
       results.sections = sections.sort((a, b) => placeOf(a.name) - placeOf(b.name))
-      // After each one, so that a run that is cut short leaves what it has.
+      // Saved after each one, so that an interrupted run keeps its results.
       await mkdir(flags.out, { recursive: true })
       await writeFile(file, `${JSON.stringify(results, null, 2)}\n`)
       await writeFile(join(flags.out, 'results.md'), renderResults(results))

@@ -27,7 +27,7 @@ export interface Bench {
   say(text: string): void
   /** Runs the product by its start script, under the bench's own home. */
   holdfast(args: readonly string[], options?: { timeoutMs?: number; mayFail?: boolean }): Promise<CommandRun>
-  /** Brings the bench's cluster up where it is not; most measurements share one. */
+  /** Starts the bench's cluster if necessary. Most measurements share it. */
   ensureCluster(): Promise<void>
   deleteCluster(): Promise<void>
 }

@@ -50,7 +50,7 @@ export async function openBench(options: {
   }
 }
 
-/** Its own process group is not made, so that Ctrl-C reaches the product too. */
+/** It stays in our process group, so that Ctrl-C reaches it too. */
 function runCommand(
   command: readonly string[],
   env: NodeJS.ProcessEnv,

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs'
 
 /**
- * Seconds that this host's processors have worked since its boot, all together. On a host that shares its processors
- * the same work takes more of them in a busy hour: it tells a slow hour from a slow program.
+ * Total CPU seconds used on this host since boot. The same work takes more of them on a busy shared host, which
+ * distinguishes a slow host from a slow program.
  */
 export function processorSeconds(stat = readFileSync('/proc/stat', 'utf8')): number {
   const [user = 0, nice = 0, system = 0, , , irq = 0, softirq = 0] = (stat.split('\n')[0] ?? '')

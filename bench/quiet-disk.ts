@@ -3,7 +3,7 @@ import { runCommand } from '../src/assets/command.ts'
 
 const restMs = 3_000
 
-/** What the run before still has to write would make the first syncs of the next one wait. */
+/** Pending writes of the previous run would delay the first syncs of the next one. */
 export async function quietDisk(): Promise<void> {
   await runCommand('sync', [], { timeoutMs: 120_000 })
   await sleep(restMs)

@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 /**
- * What one home made on this host, found without the home's own records: by the folder that it lies
- * in and by its `hf-…` prefix, and by nothing else. For test runs that were killed.
+ * Finds what one home created on this host, only by its folder and its `hf-…` prefix. Used to clean up after killed
+ * test runs.
  */
 export interface Place {
   /** Everything below it is the home's. Absolute, no symbolic link. */
@@ -32,7 +32,7 @@ export function processesOf({ base, prefix }: Place): FoundProcess[] {
       grouped.has(pid) ||
       words.includes(`${base}/`) ||
       named.test(words) ||
-      // A shell with that home in its environment is somebody's who looks on: only our own programs end.
+      // A shell with that home in its environment belongs to a user. Only our own programs are stopped.
       (/\/src\/(cli|clouds\/local)\/main\.ts/.test(words) &&
         environmentOf(pid).includes(`HOLDFAST_HOME=${base}/`)) ||
       rootOf(pid).startsWith(`${base}/`)
@@ -68,9 +68,9 @@ export const tablesOf = ({ prefix }: Place): string[] =>
 export const groupsOf = ({ prefix }: Place): string[] =>
   lines('find', controlGroups, '-depth', '-type', 'd', '-path', `*/${prefix}*`)
 
-/** Ends the home's processes and takes its links, tables, mounts and loop devices away; its files stay. */
+/** Stops the home's processes and removes its links, tables, mounts and loop devices. Its files stay. */
 export async function removeLeftovers(place: Place, say: (line: string) => void): Promise<void> {
-  // Anybody can make a folder of that name among the temporary ones, with a link in it to the home of a real cluster.
+  // Any user can create a temporary folder with that name, with a link to the home of a real cluster.
   if (lstatSync(place.base).uid !== process.getuid?.()) return say(`${place.base} belongs to another user`)
   for (let round = 0; round < 10; round++) {
     const found = processesOf(place)
@@ -108,7 +108,7 @@ function allProcesses(): FoundProcess[] {
     if (!/^\d+$/.test(name)) return []
     try {
       const words = readFileSync(`/proc/${name}/cmdline`, 'utf8').replaceAll('\0', ' ')
-      // A kernel thread or a zombie has no words; nothing can be done about either.
+      // Kernel threads and zombies have no arguments, and cannot be stopped anyway.
       return words === '' ? [] : [{ pid: Number(name), words }]
     } catch {
       return []
@@ -130,7 +130,7 @@ function pidsInGroups(prefix: string): number[] {
   )
 }
 
-/** This process and those that started it: their words may name the home too. */
+/** This process and its ancestors, whose arguments may also name the home. */
 function ancestors(): number[] {
   const found: number[] = []
   for (let pid = process.pid; pid > 1; ) {

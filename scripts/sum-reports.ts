@@ -1,6 +1,6 @@
 /**
- * Adds up what `scripts/test.sh` left in a folder: what failed, once more and why, for whoever sees only the end of a
- * long log, which files took longest, and `N passed, N failed` as the last line.
+ * Summarizes the reports of `scripts/test.sh`: failures and their reasons, the slowest files, and `N passed, N
+ * failed` as the last line.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'

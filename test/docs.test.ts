@@ -6,11 +6,11 @@ import { createCli } from '../src/cli/context.ts'
 import { processIo } from '../src/cli/io.ts'
 import { buildProgram } from '../src/cli/program.ts'
 
-/** The pages for people say nothing that is not there. */
+/** Everything that the documentation mentions must exist. */
 const root = join(import.meta.dirname, '..')
 const pages = ['README.md', 'CHANGELOG.md', ...markdownIn('docs')].map((path) => ({
   path,
-  // What stands in a comment of HTML is for whoever writes the page.
+  // HTML comments are notes for authors.
   text: readFileSync(join(root, path), 'utf8').replaceAll(/<!--[\s\S]*?-->/g, ''),
 }))
 

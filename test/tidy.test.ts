@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, realpathSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { describe, expect, test } from 'vitest'
 
-/** Rules of the sources that no linter knows; see docs/architecture.md for their reasons. */
+/** Rules for the sources that no linter checks. docs/development.md lists them. */
 const root = join(import.meta.dirname, '..')
 const files = filesBelow('src')
 
@@ -39,13 +39,13 @@ function filesBelow(folder: string): SourceFile[] {
 const withoutComments = (text: string): string =>
   text.replaceAll(/\/\*[\s\S]*?\*\//g, '').replaceAll(/(^|\s)\/\/.*$/gm, '$1')
 
-/** Without what stands in quotes either. */
+/** Also removes string literals. */
 const code = (text: string): string => withoutComments(text).replaceAll(/'(?:[^'\\\n]|\\.)*'/g, "''")
 
 const below = (...folders: string[]) =>
   files.filter(({ path }) => folders.some((folder) => path.startsWith(`src/${folder}/`)))
 
-/** Names of files for which something is so, so that a failure says all of them. */
+/** The files that match, so that a failure lists all of them. */
 const those = (some: readonly SourceFile[], is: (file: SourceFile) => boolean): string[] =>
   some.filter(is).map(({ path }) => path)
 

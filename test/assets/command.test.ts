@@ -13,7 +13,7 @@ import { scratch } from './scratch.ts'
 const sources = join(import.meta.dirname, '..', '..', 'src')
 const isAlive = async (pid: number) => {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8').catch(() => '')
-  // A zombie has ended; whoever adopted it has not looked yet.
+  // A zombie has exited, but has not been reaped yet.
   return stat !== '' && !/\) [ZX] /.test(stat)
 }
 

@@ -50,7 +50,7 @@ test.for([
   await harm(asset.dir)
 
   expect(await findDamage(asset)).toContain(`${asset.dir}/${words}.`)
-  // What was found stays so until it is made again.
+  // Damage is remembered until the asset is rebuilt.
   expect(await findDamage(asset)).toContain(words)
 })
 

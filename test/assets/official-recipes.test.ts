@@ -169,7 +169,7 @@ test('everything that is released anywhere is taken from there, and no more than
   const expected = Object.values(published).flatMap((all) =>
     all.flatMap((one) => [one.checksumPath, one.path]),
   )
-  // Two are for the question whether the sites are there.
+  // Two requests check whether the sites can be reached.
   expect(seen.slice(2).sort()).toEqual(expected.sort())
 })
 

@@ -14,7 +14,7 @@ export async function scratch(): Promise<string> {
 
 /** Changes one byte of a file; its size and its mtime stay, as after a copy that keeps times. */
 export async function changeByte(file: string): Promise<void> {
-  // The kernel's clock of files goes on every few milliseconds only.
+  // File times advance only every few milliseconds.
   await sleep(20)
   const { size } = await stat(file)
   const times = join(await scratch(), 'times')

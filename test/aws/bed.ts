@@ -133,7 +133,7 @@ export async function startBed(): Promise<Bed> {
     `${gateway}:${metadataPort}`,
   )
 
-  // As from outside of a private network, nobody reaches etcd.
+  // etcd is unreachable, as it would be from outside a private network.
   run('nft', 'add', 'chain', 'ip', `${device}-imds`, 'out', '{ type filter hook output priority 0; }')
   const toEtcd = ['ip', 'daddr', cidr, 'tcp', 'dport', '{ 2379, 4002 }']
   run('nft', 'add', 'rule', 'ip', `${device}-imds`, 'out', ...toEtcd, 'reject')

@@ -16,7 +16,7 @@ const isRoot = process.geteuid?.() === 0
 
 /** Runs a command as another user than the one who made everything. */
 async function runAsNobody(words: string, first: string): Promise<Ran> {
-  // What is loaded on first use is loaded by root: nobody may not read this folder.
+  // Lazily loaded modules are loaded as root, because the user `nobody` cannot read this folder.
   await cli.run(first.split(' '))
   for (const folder of [dirname(cli.cwd), cli.cwd, cli.home]) chmodSync(folder, 0o755)
   process.seteuid?.(nobody)

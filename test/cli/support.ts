@@ -64,7 +64,7 @@ export function testCli(): TestCli {
       const code = await runCli(words, io)
       return { code, out, err }
     },
-    // All of them are in here. That home and cache are there is no change: nothing can be looked at without.
+    // All of them are in this folder. Creating the home and the cache does not count as a change.
     snapshot: () => filesBelow(base).filter((line) => line !== 'home' && line !== 'cache'),
     remove: () => rmSync(base, { recursive: true, force: true }),
   }

@@ -32,7 +32,7 @@ async function begin(options: { ratePerSecond?: number; timeoutMs?: number; maxR
   return { server, workload, target: await apiTarget({ content }) }
 }
 
-/** Machines are noisy: waits for what must come about instead of for a while. */
+/** Hosts are noisy, so this waits for a condition instead of a fixed time. */
 async function until(condition: () => boolean): Promise<void> {
   for (const deadline = nowMs() + 30_000; !condition() && nowMs() < deadline; ) await sleep(10)
 }

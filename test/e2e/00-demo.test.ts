@@ -13,7 +13,7 @@ test('README’s first command: a cluster comes up, two masters are killed, noth
   const passed = ran.out.match(
     /^Killed \S+ in zone [abc] \((?:a follower|it led etcd main)\)\n {2}Passed: /gm,
   )
-  // The demo keeps to the bench's bounds, and says so where a busy machine does not hold them.
+  // The demo uses the bench's limits, and reports it if a busy host misses them.
   expect(`${ran.code}\n${ran.err}${ran.out}`).toMatch(passed?.length === 2 ? /^0\n/ : /^1\n[\s\S]*✗ /)
   const [, follower, leader] = /^(a follower .*)\n(the leader .*)$/m.exec(ran.out) ?? []
   for (const row of [follower, leader]) {
@@ -24,7 +24,7 @@ test('README’s first command: a cluster comes up, two masters are killed, noth
     expect(lost).toMatch(/^0 of [1-9]\d+$/)
     expect(Number.parseFloat(strength ?? '')).toBeLessThan(90)
   }
-  // What it watched is told as plain lines where there is no terminal.
+  // Without a terminal, progress is printed as plain lines.
   expect(ran.err).toMatch(/etcd main \d of 3 voters.*may lose/)
 
   const masters = (await machinesOf('master', 'demo')).map(({ id }) => id)
@@ -32,7 +32,7 @@ test('README’s first command: a cluster comes up, two masters are killed, noth
   const killed = [...ran.out.matchAll(/Killed (\S+) in zone/g)].map(([, id]) => id)
   expect(masters.filter((id) => killed.includes(id))).toEqual([])
 
-  // The next commands that it names are there to be typed.
+  // The suggested commands work as printed.
   const next = ran.out.split('Try next:\n')[1]?.trim().split('\n') ?? []
   expect(next).toHaveLength(3)
   const nodes = await mustRun((next[0] ?? '').trim().split(' ').slice(1))

@@ -13,7 +13,9 @@ beforeAll(async () => {
   await sharedCluster()
 })
 
-/** A line out of the middle of each authority's private key, and the key for Secrets: where it is, the key is. */
+/**
+ * A line from the middle of each authority's private key, and the key for Secrets. Finding one means finding the key.
+ */
 function authorityKeys(): Map<string, string> {
   const folder = join(storeFolder, 'pki', 'private')
   return new Map(

@@ -15,7 +15,7 @@ import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
 
 let target: Target
-/** Of the Service `web`, and the machine that carries it: the one that is killed. */
+/** The address of the Service `web`, and the machine that carries it, which will be killed. */
 let address: string
 let carrier: string
 
@@ -152,7 +152,7 @@ test('what a claim stored is deleted with it', async () => {
   expect((await call(target, 'GET', inDefault('persistentvolumeclaims/store'))).status).toBe(404)
 })
 
-/** etcd is in every machine's image store, and stores what it is told. Rather on the carrier than elsewhere. */
+/** Uses etcd as a storage workload, because every machine has its image. It prefers to run on the carrier. */
 function storingPod(): object {
   const preference = {
     matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: [carrier] }],

@@ -20,7 +20,7 @@ beforeAll(async () => {
 
 const etcds = ['main', 'events'] as const
 
-/** For so long after the kill a follower's death may be felt. */
+/** Requests may fail for this long after a follower is killed. */
 const windowMs = 2_000
 /**
  * The bench allows none. Here the host is shared, and a request that gets no CPU time fails after a second. So one in a

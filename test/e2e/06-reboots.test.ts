@@ -18,8 +18,8 @@ beforeAll(async () => {
 
 test('a master makes again what kubeadm had not written to its end, and what has expired', async () => {
   const master = await masterOf('c')
-  // A key whose certificate was not written yet, one of another issue, a kubeconfig that is cut off, and one
-  // that is over when the machine boots.
+  // A key without a certificate, a key that does not match, a truncated kubeconfig, and one that has expired by the
+  // time the machine boots.
   await inside(
     master,
     `cd /etc/kubernetes && : >pki/apiserver.crt && : >admin.conf && : >controller-manager.conf &&
@@ -82,7 +82,7 @@ test('all masters boot at once, with new addresses and the store away: API and d
   await eventually('it writes', 10_000, async () => expect(writer.acknowledged()).toBeGreaterThan(20))
   const writes = await writer.stop({ keep: true })
 
-  // A file in its place: whoever would make the folder anew cannot.
+  // A file in its place keeps the folder from being created again.
   renameSync(store, `${store}.away`)
   writeFileSync(store, 'away')
   try {

@@ -13,7 +13,7 @@ import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually, throughout } from './support/wait.ts'
 import { startWriter } from './support/writer.ts'
 
-/** One whose members follow: nobody notices when they stop. */
+/** A master whose members are followers, so stopping them causes no election. */
 let master: Machine
 let others: Machine[]
 

@@ -16,7 +16,7 @@ beforeAll(async () => {
   target = targetOf(clusterName)
 })
 
-/** Stopped rather than ended: the agent and kubelet would start it again at once. */
+/** Suspended instead of killed, because the agent and kubelet would restart it at once. */
 const signal = async (name: 'STOP' | 'CONT', machines?: readonly Machine[]): Promise<void> => {
   for (const machine of machines ?? (await machinesOf('master'))) {
     const pids = (await inside(machine, "pgrep -f '^etcd .*:4002'")).trim()
@@ -135,7 +135,7 @@ test('`events` has no quorum: an apiserver that is killed is ready again all the
   expect(before).toMatch(/^\d+$/)
   const writer = await startWriter(target)
 
-  // Its own member lives: an apiserver gives up after 20 s where nobody takes its connection.
+  // Its own member keeps running, because an apiserver gives up after 20 s if it cannot connect.
   await signal('STOP', others)
   await namesEvents(own)
   await inside(killed, `kill -9 ${before}`)

@@ -121,7 +121,7 @@ test('a worker gets a certificate for its own name, and none for a master’s or
   const refused = [await askFrom(second, 'token', master.id), await askFrom(second, 'token', first.id)]
   // Kubernetes itself does not let a kubelet ask in another node's name.
   expect(await askFrom(second, 'kubelet', master.id)).toMatch(/is forbidden/)
-  // Whoever approves these has looked at the others too.
+  // Once these are approved, the others have been checked too.
   const approved = [await askFrom(second, 'token', second.id), await askFrom(second, 'kubelet', second.id)]
 
   for (const name of [...refused, ...approved]) expect(name).toMatch(/^test-\w+$/)

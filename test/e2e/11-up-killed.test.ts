@@ -37,7 +37,7 @@ async function deleteSmall(): Promise<void> {
   expect(await inventory(smallName)).toEqual({ groups: [], machines: [], volumes: [] })
 }
 
-/** What the small cluster must be in the end, however often it was cut short; and nothing besides. */
+/** The small cluster's final state, however often `up` was interrupted. Nothing else may exist. */
 async function mustBeWhole(workers: number, zones = ['a']): Promise<void> {
   await mustBeWell(smallName)
   const there = await inventory(smallName)
@@ -93,7 +93,7 @@ describe('up is cut short', () => {
       expect(runs).toBeLessThan(60)
       const up = startHoldfast(upSmall)
       up.onLine((line) => {
-        // What it said besides in the same breath is for the next run.
+        // Other lines from the same write are left for the next run.
         if (up.child.killed || seen.has(shape(line))) return
         seen.add(shape(line))
         up.child.kill('SIGKILL')
@@ -256,7 +256,7 @@ async function killDuring(words: readonly string[], victim: Victim, afterMs: num
   if (isThere && victim !== 'cloud') up.child.kill('SIGKILL')
   if (isThere && localCloud) process.kill(localCloud.pid, 'SIGKILL')
   const { code, err } = await up.done
-  // Without its local cloud the command starts another one and goes on by itself.
+  // If the local cloud is killed, the command starts another one and continues.
   const wasKilled = isThere && victim !== 'cloud' && code === null
   if (!wasKilled) expect({ code, err }).toMatchObject({ code: 0 })
   return victim === 'cloud' ? isThere : wasKilled

@@ -43,7 +43,7 @@ function run(program: string, words: readonly string[], env: NodeJS.ProcessEnv):
   })
 }
 
-/** In a network namespace with no device that is up, and with compilers that only note that somebody wanted them. */
+/** Runs without a network, and with fake compilers that record any call. */
 const airGapped = (...words: string[]): Promise<Ran> =>
   run('unshare', ['--net', process.execPath, main, ...words], {
     HOLDFAST_CACHE: cache,

@@ -9,8 +9,8 @@ import { filesOf, newestLog, nonsense, overwrite, walFrames } from './support/et
 import { defined, eventually } from './support/wait.ts'
 
 /**
- * What a real member says of its data, each file of it damaged in each way: that decides whether it joins again at
- * once. One of three, on loopback; the two others go on.
+ * Damages each file of a real member in each way, and checks what etcd logs, because that decides whether it rejoins
+ * at once. It is one of three members on loopback; the other two keep running.
  */
 let etcd: BareEtcd
 let good: string
@@ -90,7 +90,7 @@ test.each(damages)('%s: it says that its data is damaged', async (what, damage) 
 test('what it can mend itself is not called damaged', async () => {
   await restore()
   const harmless: [what: string, damage: () => void][] = [
-    // What was not whole when the power went.
+    // A write that was incomplete when the power failed.
     ['a record of which only the beginning was written', beginRecord],
     // Not restored any more: it has confirmed more since.
     ['one snapshot of several', () => overwrite(defined(snapshots().at(-1), 'snapshot'), 10, nonsense(200))],

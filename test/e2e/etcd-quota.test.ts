@@ -70,7 +70,7 @@ test('an etcd that is full of old revisions takes writes again', async () => {
 test('one that is full of data says so, and takes writes again once some of it is deleted', async () => {
   await expect(fill((index) => `key-${index}`)).rejects.toMatchObject({ kind: 'no-space' })
 
-  // Its file is smaller once it is written anew, so that more than half of the quota stands for a full one.
+  // Defragmenting shrinks the file, so more than half of the quota counts as full.
   expect(await freeSpace([client], quotaBytes / 2)).toContain('it refuses writes')
   await expect(client.put('still', 'full')).rejects.toMatchObject({ kind: 'no-space' })
   await client.delete('key-', { prefix: true })

@@ -25,7 +25,7 @@ async function podNetwork(kind: 'vxlan' | 'routed'): Promise<Record<string, Look
   return JSON.parse(stdout)
 }
 
-/** What somebody else set, and nobody touches. */
+/** Settings of other programs, which must stay untouched. */
 const before = '10.9.0.0/24 dev eth0 proto kernel scope link src 10.9.0.1'
 const behind = '192.168.7.0/24 via 10.9.0.77 dev eth0'
 const stranger = '10.9.0.77 dev eth0 lladdr 02:00:00:00:00:77 PERMANENT'

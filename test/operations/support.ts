@@ -12,7 +12,7 @@ import type { Declaration } from '../../src/spec/types.ts'
 import { openMemoryStore } from '../../src/store/memory.ts'
 import { resolveHome } from '../../src/system/home.ts'
 
-/** A cloud that does at once what it is told, and can be made to fail. */
+/** A cloud that carries out every step immediately, and can be made to fail. */
 export interface InstantCloud extends Cloud {
   readonly done: CloudStep[]
   /** Clusters whose network was looked after, once for each time. */

@@ -73,9 +73,9 @@ const actsOf = (chances: Record<string, number>, most: number) =>
     { maxLength: most, size: 'max' },
   )
 
-/** The same plays everywhere, however slow it is; they come to everything in `toBeReached`. */
+/** Fixed seeds that run on every host. Together they reach everything in `toBeReached`. */
 const always = { numRuns: 60, seed: 3 }
-/** Others by chance: more for a hunt; on a machine that is busy with other things, what fits into a few seconds. */
+/** Additional random seeds. On a busy host, only as many as fit into a few seconds. */
 const hunted = process.env.QUORUM_RUNS
 const byChance = hunted
   ? { numRuns: Number(hunted) }
@@ -150,7 +150,7 @@ function passTime(world: World, index: number): void {
   }
 }
 
-/** Faults stop: everyone has power and disk, the store answers, and time goes on. */
+/** Faults stop: every machine has power and a disk, the store answers, and time passes. */
 function heal(world: World): void {
   world.store.away = false
   world.choose = () => 0
@@ -159,7 +159,7 @@ function heal(world: World): void {
     it.cut = false
     if (!it.mounted) harm(world, 'mount', seat)
     else if (!it.on || !it.listed) harm(world, 'on', seat)
-    // While those who serve are no majority, agents end nobody who is stuck: kubelet's probes do.
+    // Without a serving majority, agents restart no stuck member. kubelet's probes do.
     else if (it.stuck && !serveAsMajority(world)) harm(world, 'on', seat)
   }
 }
@@ -223,7 +223,7 @@ describe('whatever happens', () => {
           heal(world)
           run(world)
 
-          // A majority of disks is left that can serve, or nothing was formed yet: nobody is left waiting.
+          // If a majority of usable disks is left, or nothing was formed yet, no seat may be left waiting.
           const isFormed = world.store.genesis?.value.phase === 'formed'
           const expected = !isFormed || majoritySurvives(world, ({ data }) => !data?.unserving)
           if (expected) expect(isWhole(world), status(world).join('\n')).toBe(true)

@@ -38,7 +38,7 @@ export interface MachineInWorld {
   seat: string
   machine: string
   on: boolean
-  /** The cloud lists it; of one that runs and is not listed, everybody else believes that it is dead. */
+  /** Whether the cloud lists it. A running machine that is not listed looks dead to all others. */
   listed: boolean
   mounted: boolean
   disk: DiskInWorld
@@ -157,7 +157,7 @@ export function at(world: World, name: string): MachineInWorld {
   return found
 }
 
-/** Why this machine cannot have its volume; it has it from now on where nothing is said. */
+/** Why this machine cannot have its volume. If there is no reason, the volume is attached. */
 export function attach(world: World, it: MachineInWorld): string | undefined {
   const { disk } = it
   if (!it.mounted) return `volume ${disk.volumeId} is not mounted`
@@ -198,7 +198,7 @@ export function tick(world: World): void {
   checkSeats(world)
 }
 
-/** Whoever has a majority holds everything that was acknowledged. */
+/** Any majority has every acknowledged write. */
 export function checkAcknowledged(world: World): void {
   const clusters = new Set(world.acknowledged.map(({ clusterId }) => clusterId))
   if (clusters.size > 1) throw new Error(`two clusters acknowledged writes: ${[...clusters].join(', ')}`)

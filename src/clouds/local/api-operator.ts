@@ -14,7 +14,7 @@ export interface DaemonStatus {
 export interface OperatorCalls {
   daemon: Daemon
   version: string
-  /** Ends the process once the answer has been sent; with `ifEmpty` only if it has no clusters are left. */
+  /** Ends the process once the answer has been sent; with `ifEmpty` only if no clusters are left. */
   stop(options: { ifEmpty: boolean }): boolean
   /** Called for each request. */
   used(): void

@@ -16,7 +16,7 @@ export interface DaemonClient {
   /** The running process; undefined if there is none. Starts nothing. */
   status(): Promise<DaemonStatus | undefined>
   /**
-   * Ends the process; machines and load balancers keep running. With `ifEmpty`, only if it has no clusters are left.
+   * Ends the process; machines and load balancers keep running. With `ifEmpty`, only if no clusters are left.
    */
   stop(options?: { ifEmpty?: boolean }): Promise<void>
 }

@@ -27,5 +27,5 @@ export const goodHost: HostFacts = {
   inotify: { instances: 128, writable: true },
 }
 export const usual: Wanted = { machines: 4, running: 0, volumesGib: 12, fetch: true, build: true }
-/** Nobody listens there, so nothing leaves this host. */
+/** Nothing listens there, so no traffic leaves this host. */
 export const noSites: OfficialSites = { kubernetes: 'http://127.0.0.1:1', github: 'http://127.0.0.1:1' }

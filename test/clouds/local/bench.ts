@@ -28,10 +28,10 @@ export interface Bench {
     actions?: LocalActions
     openStore?: (url: string) => Promise<StateStore>
   }): Promise<Daemon>
-  /** As `kill -9`: it does nothing any more, nothing is put in order. */
+  /** Like `kill -9`: it stops at once and cleans up nothing. */
   kill(): Promise<void>
   surroundings(machineId: string): Surroundings
-  /** What tests may move: time itself, and by how much the host's clock was set otherwise than that. */
+  /** Tests can advance time, and set the host's clock forward or back. */
   clock: { now: number; setBy: number }
   close(): Promise<void>
 }
@@ -62,7 +62,7 @@ export function setUpBench(): Bench {
           if (event.type === 'note' || event.type === 'warning') reports.push(event.message)
         },
         now: () => clock.now + clock.setBy,
-        // It goes on by itself as well, so that what failed is tried again.
+        // It also runs on its own, so that failed actions are retried.
         monotonicNow: () => clock.now + performance.now() - began,
         pollMs: 5,
       })

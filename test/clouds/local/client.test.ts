@@ -57,7 +57,7 @@ describe('a connection that breaks before the answer', () => {
   })
 })
 
-/** The real process, with no clusters are left. */
+/** The real process, without any cluster. */
 describe("the local cloud's process", () => {
   let home: Home
   beforeEach(() => {

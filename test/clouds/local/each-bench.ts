@@ -6,7 +6,7 @@ import { type Bench, setUpBench, until } from './bench.ts'
 /** The bench of the test that runs. */
 export let bench: Bench
 
-/** For a file of tests: a bench for each, whose world must not have been wronged. */
+/** Gives each test its own bench, and checks afterwards that no rule of its world was broken. */
 export function benchForEach(): void {
   beforeEach(() => {
     bench = setUpBench()

@@ -7,8 +7,8 @@ import { HoldfastError } from '../../../src/common/errors.ts'
 import type { ProcessIdentity } from '../../../src/hosts/process.ts'
 
 /**
- * An imagined host: machines, bridges, volumes and balancers as plain objects, which outlive any
- * daemon. It refuses what a real host would refuse and checks what must never happen.
+ * A simulated host. Machines, bridges, volumes and load balancers are plain objects that outlive any daemon. It
+ * refuses what a real host would refuse, and records what must never happen.
  */
 export interface World {
   machines: Map<string, ImaginedMachine>
@@ -26,7 +26,7 @@ export interface World {
   sessionLooks: number
   /** Why each such look fails. */
   sessionsFault: string | undefined
-  /** Broken rules; empty in a right world. */
+  /** Violated rules; empty if all is well. */
   violations: string[]
   /** Makes the next starts fail. */
   failStarts: number
@@ -35,8 +35,8 @@ export interface World {
   /** Every process, bridge and balancer gone, disks kept. */
   rebootHost(): void
   /**
-   * Actions for one daemon. From the given call on, counted from one, it hangs for ever before or
-   * after it acts: so a killed daemon looks to the world.
+   * Actions for one daemon. From the given call on, counted from one, it hangs forever before or after it acts. That
+   * is how a killed daemon looks to the host.
    */
   actions(killed?: {
     atCall: number

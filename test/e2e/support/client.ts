@@ -4,8 +4,8 @@ import { parse } from 'yaml'
 import { kubeconfigFile } from './place.ts'
 
 /**
- * An independent client of the API: Node's own https with what stands in the exported kubeconfig.
- * Nothing of Holdfast's own clients, so that a fault in those cannot hide.
+ * An independent API client: Node's own https with the exported kubeconfig. It shares no code with Holdfast's
+ * clients, so it cannot hide their bugs.
  */
 export interface Target {
   server: string

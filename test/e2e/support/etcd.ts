@@ -28,8 +28,8 @@ export async function killChild(child: ChildProcess | undefined): Promise<void> 
 }
 
 /**
- * A free port below those that the kernel gives to outgoing connections: whoever dials one of them before anybody
- * listens there could otherwise take it, or be connected to itself.
+ * A free port below the ephemeral range. Otherwise a client that connects too early could take the port, or connect
+ * to itself.
  */
 export async function freePort(): Promise<number> {
   for (let attempt = 0; attempt < 50; attempt += 1) {

@@ -5,8 +5,8 @@ import { eventually } from './wait.ts'
 import type { Writes } from './writer.ts'
 
 /**
- * Machines are noisy: the bench asserts the figures themselves, these tests three times as much. What may
- * never happen (an acknowledged write that is lost) has no slack.
+ * Hosts are noisy, so these tests allow three times the limits that the bench asserts. Losing an acknowledged write
+ * is never allowed.
  */
 export const slack = Number(process.env.HOLDFAST_E2E_SLACK ?? 3)
 

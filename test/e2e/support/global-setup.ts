@@ -31,7 +31,7 @@ export async function setup(): Promise<void> {
   writeState({ before })
 }
 
-/** Whatever the tests left standing goes; that nothing had to go is the last file's matter. */
+/** Removes whatever the tests left behind. The last test file checks that there is nothing. */
 export async function teardown(): Promise<void> {
   if (keep) return
   for (const name of [smallName, clusterName]) {

@@ -20,7 +20,7 @@ export interface Running {
   done: Promise<Ran>
 }
 
-/** Machines of tests have no way out: whatever declares a cluster says so. */
+/** Test machines have no egress, so every new cluster is declared that way. */
 const withoutEgress = (words: readonly string[]): readonly string[] =>
   /^(up|demo|create cluster)\b/.test(words.join(' ')) && !words.includes('--egress')
     ? [...words, '--egress', 'none']

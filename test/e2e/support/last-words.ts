@@ -1,6 +1,6 @@
 import { machinesOf, tryInside } from './machines.ts'
 
-/** Why a master does not work is in its logs, and the machines are gone when somebody reads of it. */
+/** Prints the masters' logs after a failure, because the machines are gone by the time someone reads the report. */
 export async function lastWords(cluster?: string): Promise<string> {
   const words = (await machinesOf('master', cluster)).map(
     async (machine) => `== ${machine.id} ${machine.address}\n${(await tryInside(machine, script)).stdout}`,

@@ -5,7 +5,7 @@ import { initPid } from '../../../src/clouds/local/machine.ts'
 import { clusterName, home } from './place.ts'
 import { defined } from './wait.ts'
 
-/** The local cloud as drills use it: to look, to kill and to reboot. It makes nothing here. */
+/** The local cloud, used only to observe, kill and reboot machines. */
 export const cloud = () => {
   const own = home()
   return openLocalCloud({

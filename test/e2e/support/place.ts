@@ -33,7 +33,7 @@ export const keep = process.env.HOLDFAST_E2E_KEEP === '1'
 /** `npm run soak` also runs the cases that take long and rarely find anything. */
 export const isSoak = process.env.HOLDFAST_E2E_SOAK === '1'
 
-/** The kubeconfig that is there before: somebody else's context, with their comments and order. */
+/** The existing kubeconfig, with an unrelated context, comments and its own order. */
 export const kubeconfigBefore = `# my clusters
 apiVersion: v1
 kind: Config

@@ -30,8 +30,8 @@ export const upWords = [
 ]
 
 /**
- * The one cluster that all files share: brought up by whoever comes first, so that each file can also be
- * run alone. Afterwards it must be well; each file starts from there.
+ * The cluster that all files share. The first file that needs it creates it, so each file can also run alone. Later
+ * files wait until it is healthy.
  */
 export async function sharedCluster(): Promise<State> {
   if (!existsSync(stateFile)) throw new Error('the global setup did not run')

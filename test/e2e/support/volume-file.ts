@@ -50,7 +50,7 @@ function whileMounted<T>(volumeId: string, action: (folder: string) => T): T {
   }
 }
 
-/** Whoever takes a volume's file away must not leave its device behind. */
+/** A volume's loop device must be removed together with its file. */
 export function releaseLoop(volumeId: string): void {
   const devices = run('losetup', '--noheadings', '--output', 'NAME', '--associated', imageOf(volumeId))
   for (const device of devices.split('\n').filter(Boolean)) run('losetup', '--detach', device.trim())

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
-/** Repeats until it no longer throws; at the end the last reason is the error. */
+/** Retries until it stops throwing. After the time limit, throws the last reason. */
 export async function eventually<T>(
   what: string,
   timeoutMs: number,
@@ -23,7 +23,7 @@ export async function eventually<T>(
   }
 }
 
-/** What must stay so: looks again and again for the whole time, and throws at the first that is not so. */
+/** Checks a condition repeatedly for the whole time, and throws at the first failure. */
 export async function throughout(forMs: number, look: () => Promise<void>, everyMs = 500): Promise<void> {
   const until = performance.now() + forMs
   do {
@@ -32,7 +32,7 @@ export async function throughout(forMs: number, look: () => Promise<void>, every
   } while (performance.now() < until)
 }
 
-/** What must be there. */
+/** Throws if the value is missing. */
 export function defined<T>(value: T | undefined, what: string): T {
   if (value === undefined) throw new Error(`there is no ${what}`)
   return value

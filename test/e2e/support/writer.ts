@@ -18,7 +18,7 @@ export interface Writer {
   stop(options: { keep: true }): Promise<Kept>
 }
 
-/** Writes that have ended but are still to be there. */
+/** Finished writes that must still exist. */
 export interface Kept {
   /** Acknowledged, but not there now. @throws Error while the API does not answer. */
   missing(): Promise<string[]>
