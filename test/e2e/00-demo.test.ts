@@ -1,15 +1,36 @@
 import { afterAll, expect, test } from 'vitest'
-import { holdfast, mustRun } from './support/holdfast.ts'
-import { machinesOf } from './support/machines.ts'
+import { targetOf } from './support/client.ts'
+import { nothingLost } from './support/expectations.ts'
+import { holdfast, mustRun, startHoldfast } from './support/holdfast.ts'
+import { inside, inventory, machinesOf } from './support/machines.ts'
 import { mustBeWell } from './support/state.ts'
+import { startWriter } from './support/writer.ts'
 
 afterAll(async () => {
   await holdfast(['delete', 'cluster', 'demo', '--yes'])
 })
 
-test('README’s first command: a cluster comes up, two masters are killed, nothing is lost, it goes on', async () => {
-  const ran = await holdfast(['demo'], 280_000)
+const volumesOfDemo = async () => (await inventory('demo')).volumes.map(({ id }) => id).sort()
 
+test('the README’s first command creates a cluster and kills two masters without losing a write', async () => {
+  const demo = startHoldfast(['demo'], 280_000)
+  const firstDrill = new Promise<void>((resolve) =>
+    demo.onLine((line) => {
+      if (line.includes('until it is steady')) resolve()
+    }),
+  )
+  const early = await Promise.race([firstDrill, demo.done])
+  expect(early?.err).toBeUndefined()
+  const volumes = await volumesOfDemo()
+  const writer = await startWriter(targetOf('demo'))
+
+  const ran = await demo.done
+
+  nothingLost(await writer.stop(), 100)
+  // The new masters continue with the same volumes and members.
+  expect(await volumesOfDemo()).toEqual(volumes)
+  for (const master of await machinesOf('master', 'demo'))
+    expect(await inside(master, 'journalctl --no-pager -q -u holdfast-agent')).not.toContain('add-learner')
   const passed = ran.out.match(
     /^Killed \S+ in zone [abc] \((?:a follower|it led etcd main)\)\n {2}Passed: /gm,
   )

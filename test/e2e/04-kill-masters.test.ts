@@ -28,16 +28,16 @@ const windowMs = 2_000
  */
 const lateShare = ({ cpuBusy }: DrillReport): number => (cpuBusy > 0.9 ? 0.1 : 0.01)
 
-/** The demo kills a follower and the leader, and both keep their volumes. The soak tries every combination. */
+/** 00-demo.test.ts kills a follower and the leader that keep their volumes. The soak tries every combination. */
 const kills = [
-  { which: 'follower', loses: false },
   ...(isSoak
     ? [
+        { which: 'follower', loses: false },
         { which: 'leader', loses: false },
-        { which: 'follower', loses: true },
+        { which: 'leader', loses: true },
       ]
     : []),
-  { which: 'leader', loses: true },
+  { which: 'follower', loses: true },
 ]
 
 describe.each(kills)('a master is killed: $which, its volumes lost: $loses', ({ which, loses }) => {

@@ -105,25 +105,28 @@ describe('a volume that is not this seat’s own is refused and left as it is', 
   })
 })
 
-test('a member whose data is damaged is set aside when its machine boots, and joins again under a new id', async () => {
-  const writer = await startWriter(target)
-  const volume = await volumeOf('c')
-  const machine = await bootWithout('c')
-  damageLog(volume)
+test.runIf(isSoak)(
+  'a member whose data is damaged is set aside when its machine boots, and joins again under a new id',
+  async () => {
+    const writer = await startWriter(target)
+    const volume = await volumeOf('c')
+    const machine = await bootWithout('c')
+    damageLog(volume)
 
-  await cloud().releaseVolumes(machine)
+    await cloud().releaseVolumes(machine)
 
-  const said = () => inside({ id: machine }, 'journalctl --no-pager -q -b -u holdfast-agent')
-  await eventually('it is set aside', 120_000, async () =>
-    expect(await said()).toMatch(/etcd main: set-aside: the member's data is corrupt: ./),
-  )
-  await mustBeWell()
-  const now = await votersOf('main')
-  expect([...now.keys()]).toEqual([...voters.keys()])
-  for (const seat of ['a', 'b']) expect(now.get(seat)).toBe(voters.get(seat))
-  expect(now.get('c')).not.toBe(voters.get('c'))
-  // Nothing is deleted: what was damaged can still be looked at.
-  const kept = await inside({ id: machine }, `find ${mount}/set-aside-* -name '*.wal'`)
-  expect(kept).toContain(`set-aside-${voters.get('c')?.padStart(16, '0')}`)
-  nothingLost(await writer.stop(), 100)
-})
+    const said = () => inside({ id: machine }, 'journalctl --no-pager -q -b -u holdfast-agent')
+    await eventually('it is set aside', 120_000, async () =>
+      expect(await said()).toMatch(/etcd main: set-aside: the member's data is corrupt: ./),
+    )
+    await mustBeWell()
+    const now = await votersOf('main')
+    expect([...now.keys()]).toEqual([...voters.keys()])
+    for (const seat of ['a', 'b']) expect(now.get(seat)).toBe(voters.get(seat))
+    expect(now.get('c')).not.toBe(voters.get('c'))
+    // Nothing is deleted: what was damaged can still be looked at.
+    const kept = await inside({ id: machine }, `find ${mount}/set-aside-* -name '*.wal'`)
+    expect(kept).toContain(`set-aside-${voters.get('c')?.padStart(16, '0')}`)
+    nothingLost(await writer.stop(), 100)
+  },
+)
