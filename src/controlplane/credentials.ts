@@ -1,19 +1,10 @@
 import { readFileSync, statSync } from 'node:fs'
 import { Agent } from 'node:https'
 import { createSecureContext } from 'node:tls'
+import type { KubeconfigContext } from '../pki/kubeconfig.ts'
 
 /** Client credentials. Files are read again when they change, as kubelet's do when it rotates its certificate. */
-export interface KubeCredentials {
-  /** PEM texts. */
-  ca?: string
-  cert?: string
-  key?: string
-  /** Paths. kubelet stores certificate and key in one file, which can be given twice. */
-  caFile?: string
-  certFile?: string
-  keyFile?: string
-  token?: string
-}
+export type KubeCredentials = Omit<KubeconfigContext, 'server' | 'serverName'>
 
 /**
  * An agent with the current credentials. After a rotation, new connections use the new certificate, while requests in

@@ -65,7 +65,7 @@ export interface KubeconfigContext {
   ca?: string
   cert?: string
   key?: string
-  /** Absolute paths, if the kubeconfig names files instead. */
+  /** Absolute paths, if the kubeconfig names files instead. kubelet uses one file for certificate and key. */
   caFile?: string
   certFile?: string
   keyFile?: string
