@@ -2,7 +2,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { renewMark } from '../common/constants.ts'
 import { certificateInfo, isIssuedBy, verifyPair } from '../pki/certificates.ts'
-import { parseKubeconfig, pemsOf } from '../pki/kubeconfig.ts'
+import { type KubeconfigContext, parseKubeconfig } from '../pki/kubeconfig.ts'
 import { readIfThere } from './files.ts'
 
 /** kubeadm's certificates on a master, and their issuers. */
@@ -93,10 +93,13 @@ export async function expiryOfKubeconfig(path: string): Promise<string> {
 
 /** Certificate and key of a kubeconfig's user; undefined if the file is incomplete. */
 async function credentials(path: string, text: string): Promise<(string | undefined)[]> {
+  let context: KubeconfigContext
   try {
-    const { cert, key } = await pemsOf(parseKubeconfig(text, path))
-    return [cert, key]
+    context = parseKubeconfig(text, path)
   } catch {
     return []
   }
+  // Only a missing file counts as incomplete. Any other error must not get a good kubeconfig deleted.
+  const { cert, certFile, key, keyFile } = context
+  return Promise.all([cert ?? (certFile && readIfThere(certFile)), key ?? (keyFile && readIfThere(keyFile))])
 }

@@ -2,7 +2,7 @@ import { stoppedFolder } from '../common/constants.ts'
 
 /**
  * How systemd runs the agent, on every cloud. A small heap, one arena, few threads and no top-tier compiler keep it
- * below 90 MB, of which 56 are Node's own code.
+ * below 90 MB, including 56 MB of Node's own code.
  * KillMode=process: what the agent started (a restore, a shell) keeps running when the agent restarts.
  */
 export const agentService = `[Service]

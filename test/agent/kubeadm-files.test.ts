@@ -78,6 +78,18 @@ describe('before kubeadm runs', () => {
     expect(readdirSync(root)).toEqual(expect.arrayContaining(['admin.conf', 'pki']))
   })
 
+  test('a kubeconfig stays if its certificate cannot be read, and is removed if that is missing', async () => {
+    const pem = join(root, 'kubelet.pem')
+    write('kubelet.conf', kubeconfigOf({ 'client-certificate': pem, 'client-key': pem }))
+    mkdirSync(pem)
+
+    await expect(removeHalfWritten(root)).rejects.toMatchObject({ code: 'EISDIR' })
+    expect(readdirSync(root)).toContain('kubelet.conf')
+
+    rmSync(pem, { recursive: true })
+    expect(await removeHalfWritten(root)).toEqual(['kubelet.conf'])
+  })
+
   test('kubelet’s, whose certificate is in a file beside it, is looked at too', async () => {
     const pem = join(root, 'kubelet.pem')
     const user = { 'client-certificate': pem, 'client-key': pem }
