@@ -1,4 +1,5 @@
 import { defineConfig } from 'vitest/config'
+import { areas, soakOnly } from './test/areas.ts'
 import { InOrder } from './test/e2e/support/in-order.ts'
 
 /** They run whole commands, or start processes and servers, but need no machines. */
@@ -27,21 +28,6 @@ const sideBySide = {
 
 const oneAtATime = { fileParallelism: false, testTimeout: 600_000, hookTimeout: 900_000 }
 
-/** They need more than two cores, a quarter of an hour, or a second version of Kubernetes. */
-const tooLarge = [
-  'test/e2e/12-five-masters.test.ts',
-  'test/e2e/13-upgrade.test.ts',
-  'test/e2e/14-recovery-killed.test.ts',
-  'test/e2e/etcd-forgotten-member.test.ts',
-  'test/e2e/hosts-faults.test.ts',
-]
-
-/** They have cases that only the soak runs. */
-const withSoakCases = [
-  'test/e2e/{04-kill-masters,05-processes-killed,08-wrong-volumes,11-up-killed}.test.ts',
-  'test/e2e/{assets-bundle,aws-cluster,aws-master}.test.ts',
-]
-
 const sharedCluster = {
   globalSetup: 'test/e2e/support/global-setup.ts',
   setupFiles: 'test/e2e/support/setup.ts',
@@ -60,7 +46,7 @@ export default defineConfig({
         test: {
           name: 'unit',
           include: ['test/**/*.test.ts'],
-          exclude: ['test/e2e/**', ...integration, ...timed],
+          exclude: ['test/{e2e,soak}/**', ...integration, ...timed],
           ...sideBySide,
         },
       },
@@ -78,7 +64,7 @@ export default defineConfig({
         test: {
           name: 'e2e',
           include: ['test/e2e/**/*.test.ts', ...timed],
-          exclude: ['test/e2e/[0-9]*', ...tooLarge],
+          exclude: ['test/e2e/[0-9]*', ...soakOnly],
           globalSetup: 'test/temporary-folder.ts',
           ...oneAtATime,
         },
@@ -88,19 +74,14 @@ export default defineConfig({
         test: {
           name: 'cluster',
           include: ['test/e2e/[0-9]*.test.ts'],
-          exclude: tooLarge,
+          exclude: soakOnly,
           ...sharedCluster,
         },
       },
-      // What takes long and rarely finds anything: `npm run soak`.
-      {
-        test: {
-          name: 'soak',
-          include: [...tooLarge, ...withSoakCases],
-          env: { HOLDFAST_E2E_SOAK: '1' },
-          ...sharedCluster,
-        },
-      },
+      // `npm run soak -- AREA`.
+      ...Object.entries(areas).map(([area, include]) => ({
+        test: { name: `soak-${area}`, include, env: { HOLDFAST_E2E_SOAK: '1' }, ...sharedCluster },
+      })),
     ],
   },
 })

@@ -5,10 +5,12 @@ import { call, ensure, get, remove, type Target, targetOf } from './support/clie
 import { nothingLost } from './support/expectations.ts'
 import { askJson, mustRun, startHoldfast } from './support/holdfast.ts'
 import { inside, masterOf } from './support/machines.ts'
-import { clusterName } from './support/place.ts'
+import { clusterName, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { eventually } from './support/wait.ts'
 import { startWriter } from './support/writer.ts'
+
+const soak = test.runIf(isSoak)
 
 const dayMs = 24 * 3600 * 1000
 
@@ -101,28 +103,31 @@ test('an operator can renew all certificates of the masters at once', async () =
   await mustBeWell()
 })
 
-test('the authorities are replaced, although the command is killed, and a client like a pod does not notice', async () => {
-  const admin = targetOf(clusterName)
-  const pod = await podLike(admin)
-  const writer = await startWriter(pod)
-  const words = ['certs', 'rotate-ca', clusterName, '--yes']
+soak(
+  'the authorities are replaced, although the command is killed, and a client like a pod does not notice',
+  async () => {
+    const admin = targetOf(clusterName)
+    const pod = await podLike(admin)
+    const writer = await startWriter(pod)
+    const words = ['certs', 'rotate-ca', clusterName, '--yes']
 
-  const first = startHoldfast(words, 600_000)
-  first.onLine((line) => {
-    if (line.includes('Kubelet of')) first.child.kill('SIGKILL')
-  })
-  expect((await first.done).code).toBe(null)
-  await mustRun(words, 600_000)
+    const first = startHoldfast(words, 600_000)
+    first.onLine((line) => {
+      if (line.includes('Kubelet of')) first.child.kill('SIGKILL')
+    })
+    expect((await first.done).code).toBe(null)
+    await mustRun(words, 600_000)
 
-  expect((await call(admin, 'GET', '/api/v1/nodes')).status).toBe(401)
-  await mustRun(['export', 'kubeconfig', clusterName])
-  await get(targetOf(clusterName), '/api/v1/nodes')
-  const writes = await writer.stop()
-  await remove(targetOf(clusterName), podRights)
-  nothingLost(writes, 100)
-  expect(writes.failed).toBeLessThanOrEqual(Math.ceil(writes.sent * 0.03))
-  await mustBeWell()
-})
+    expect((await call(admin, 'GET', '/api/v1/nodes')).status).toBe(401)
+    await mustRun(['export', 'kubeconfig', clusterName])
+    await get(targetOf(clusterName), '/api/v1/nodes')
+    const writes = await writer.stop()
+    await remove(targetOf(clusterName), podRights)
+    nothingLost(writes, 100)
+    expect(writes.failed).toBeLessThanOrEqual(Math.ceil(writes.sent * 0.03))
+    await mustBeWell()
+  },
+)
 
 const podRights = '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/writer'
 

@@ -6,9 +6,11 @@ import { nodes, type Target, targetOf } from './support/client.ts'
 import { nothingLost, nothingStale, slack, votersOf } from './support/expectations.ts'
 import { holdfast, mustRun, startHoldfast } from './support/holdfast.ts'
 import { inventory, machinesOf } from './support/machines.ts'
-import { base, clusterName } from './support/place.ts'
+import { base, clusterName, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { startWriter } from './support/writer.ts'
+
+const soak = test.runIf(isSoak)
 
 let target: Target
 
@@ -77,7 +79,7 @@ test('workers are replaced after one more has started', async () => {
   await mustBeWell()
 })
 
-test('three masters become one and three again, while a client writes', async () => {
+soak('three masters become one and three again, while a client writes', async () => {
   const writer = await startWriter(target)
 
   await mustRun(['scale', 'cluster', clusterName, '--masters', '1', '--yes'])

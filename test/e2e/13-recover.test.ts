@@ -6,9 +6,11 @@ import { call, ensure, get, type Target, targetOf } from './support/client.ts'
 import { nothingLost, nothingStale, votersOf } from './support/expectations.ts'
 import { askJson, holdfast, mustRun } from './support/holdfast.ts'
 import { loseQuorum } from './support/lost-quorum.ts'
-import { base, clusterName, homeFolder } from './support/place.ts'
+import { base, clusterName, homeFolder, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
+
+const soak = test.runIf(isSoak)
 
 let target: Target
 let backups: Backup[]
@@ -74,33 +76,36 @@ test('a backup is restored: what was written since is gone, and the cluster work
   await mustBeWell()
 })
 
-test('the cluster is lost with everything in its home: a copy of the backups and the key bring it back', async () => {
-  const core = '/api/v1/namespaces/default'
-  const treasure = {
-    apiVersion: 'v1',
-    kind: 'Secret',
-    metadata: { name: 'treasure' },
-    stringData: { is: 'gold' },
-  }
-  await ensure(target, `${core}/secrets`, treasure)
-  const issued = await call(target, 'POST', `${core}/serviceaccounts/default/token`, {})
-  const { token } = (JSON.parse(issued.body) as { status: { token: string } }).status
-  await mustRun(['etcd', 'backup', 'now', clusterName])
-  const copy = join(base, 'copy')
-  const key = join(base, 'backup.key')
-  writeFileSync(key, await mustRun(['export', 'backup-key']))
-  cpSync(join(homeFolder, 'backups'), copy, { recursive: true })
-  await mustRun(['delete', 'cluster', clusterName, '--yes'])
-  for (const name of readdirSync(homeFolder)) rmSync(join(homeFolder, name), { recursive: true })
+soak(
+  'the cluster is lost with everything in its home: a copy of the backups and the key bring it back',
+  async () => {
+    const core = '/api/v1/namespaces/default'
+    const treasure = {
+      apiVersion: 'v1',
+      kind: 'Secret',
+      metadata: { name: 'treasure' },
+      stringData: { is: 'gold' },
+    }
+    await ensure(target, `${core}/secrets`, treasure)
+    const issued = await call(target, 'POST', `${core}/serviceaccounts/default/token`, {})
+    const { token } = (JSON.parse(issued.body) as { status: { token: string } }).status
+    await mustRun(['etcd', 'backup', 'now', clusterName])
+    const copy = join(base, 'copy')
+    const key = join(base, 'backup.key')
+    writeFileSync(key, await mustRun(['export', 'backup-key']))
+    cpSync(join(homeFolder, 'backups'), copy, { recursive: true })
+    await mustRun(['delete', 'cluster', clusterName, '--yes'])
+    for (const name of readdirSync(homeFolder)) rmSync(join(homeFolder, name), { recursive: true })
 
-  await mustRun(['restore', copy, '--name', clusterName, '--key', key, '--yes'], 400_000)
+    await mustRun(['restore', copy, '--name', clusterName, '--key', key, '--yes'], 400_000)
 
-  // With the former address, authority and certificate.
-  const { data } = await get<{ data: object }>(target, `${core}/secrets/treasure`)
-  expect(data).toEqual({ is: Buffer.from('gold').toString('base64') })
-  const review = { apiVersion: 'authentication.k8s.io/v1', kind: 'TokenReview', spec: { token } }
-  const reviewed = await call(target, 'POST', '/apis/authentication.k8s.io/v1/tokenreviews', review)
-  expect(JSON.parse(reviewed.body)).toMatchObject({ status: { authenticated: true } })
-  for (const etcd of ['main', 'events'] as const) await votersOf(etcd)
-  await mustBeWell()
-})
+    // With the former address, authority and certificate.
+    const { data } = await get<{ data: object }>(target, `${core}/secrets/treasure`)
+    expect(data).toEqual({ is: Buffer.from('gold').toString('base64') })
+    const review = { apiVersion: 'authentication.k8s.io/v1', kind: 'TokenReview', spec: { token } }
+    const reviewed = await call(target, 'POST', '/apis/authentication.k8s.io/v1/tokenreviews', review)
+    expect(JSON.parse(reviewed.body)).toMatchObject({ status: { authenticated: true } })
+    for (const etcd of ['main', 'events'] as const) await votersOf(etcd)
+    await mustBeWell()
+  },
+)

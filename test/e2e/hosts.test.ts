@@ -21,9 +21,12 @@ import { checksumOfKeys, createObjects, everyObject } from './support/every-obje
 import { kubeadmCluster } from './support/kubeadm-cluster.ts'
 import { makeOlder, olderVersion } from './support/older-version.ts'
 import { type OnLine, runAt, type Said } from './support/operator.ts'
+import { isSoak } from './support/place.ts'
 import { restartHost, startHosts, stopHosts, type TestHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
 import { startWriter, type Writes } from './support/writer.ts'
+
+const soak = test.runIf(isSoak)
 
 /** A cluster as kubeadm's documentation builds it: one master and three workers, on hosts that Holdfast did not create. */
 let home: Home
@@ -157,7 +160,7 @@ test('one master becomes three, although the command is killed, and clients of t
   expect(await run(['validate', 'cluster', 'shop'])).toContain('works')
 })
 
-test('components stop, also if kubelet restarts, but none that a quorum needs', async () => {
+soak('components stop, also if kubelet restarts, but none that a quorum needs', async () => {
   const component = (...words: string[]) => ['component', ...words, '--name', 'shop']
   await run(component('stop', 'kube-scheduler', '--on', 'host-c'))
   await run(component('stop', 'kubelet', '--on', 'host-d'))
@@ -178,7 +181,7 @@ test('components stop, also if kubelet restarts, but none that a quorum needs', 
   expect([await isRunning(2, 'kube-scheduler'), await isRunning(3, 'kubelet')]).toEqual([true, true])
 })
 
-test('a drill restarts the host of the etcd leader, and nothing is lost', async () => {
+soak('a drill restarts the host of the etcd leader, and nothing is lost', async () => {
   const drill = start(['drill', 'kill-master', 'shop', '--leader', '--output', 'json'])
   const down = await eventually('a host is down', 60_000, async () => {
     const pids = await Promise.all(hosts.map(({ machine }) => initPid(machine)))
@@ -196,7 +199,7 @@ test('a drill restarts the host of the etcd leader, and nothing is lost', async 
   expect(report.verdict.longestGapMs).toBeLessThan(10_000)
 })
 
-test('the cluster survives its first master, and a worker takes its place', async () => {
+soak('the cluster survives its first master, and a worker takes its place', async () => {
   const [first, second] = hosts
   if (!first || !second) throw new Error('no host')
   await killMachine(home, first.machine)
@@ -216,7 +219,7 @@ test('the cluster survives its first master, and a worker takes its place', asyn
   })
 })
 
-test('a master that comes back becomes a worker, and three masters become one', async () => {
+soak('a master that comes back becomes a worker, and three masters become one', async () => {
   const [first, second] = hosts
   if (!first || !second) throw new Error('no host')
   await restartHost(home, first)
@@ -232,7 +235,7 @@ test('a master that comes back becomes a worker, and three masters become one', 
   )
 })
 
-test('a host leaves the cluster, and the others are upgraded', async () => {
+soak('a host leaves the cluster, and the others are upgraded', async () => {
   await run(['host', 'reset', 'host-a', '--yes'])
   await run(['host', 'reset', 'host-d', '--yes'])
   const [, second, third] = hosts

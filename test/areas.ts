@@ -1,0 +1,44 @@
+import { existsSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+
+/** Files of test/e2e in one area of the soak, without `.test.ts`. An area takes at most 30 minutes. */
+interface Area {
+  /** `npm test` leaves these out. */
+  only?: string[]
+  /** `npm test` runs these too, without their cases that depend on `isSoak`. */
+  also?: string[]
+}
+
+const listed: Record<string, Area> = {
+  assets: { only: ['interrupt'], also: ['assets-bundle'] },
+  aws: { also: ['aws-cluster'] },
+  'aws-master': { only: ['aws-master'] },
+  changes: { only: ['12-five-masters'], also: ['05-certificates', '10-changes'] },
+  etcd: { only: ['etcd-forgotten-member', 'etcd-quota'] },
+  healing: {
+    only: ['05-processes-killed', '06-reboots', '07-events-down', '08-wrong-volumes'],
+    also: ['04-kill-masters'],
+  },
+  hosts: { also: ['hosts', 'hosts-create'] },
+  'hosts-faults': { only: ['hosts-faults'] },
+  recovery: { only: ['14-recovery-killed'], also: ['13-recover'] },
+  up: { only: ['10-host-reboot', '11-up-killed'] },
+  upgrade: { only: ['13-upgrade'] },
+}
+
+const paths = (names: string[] = []): string[] => names.map((name) => `test/e2e/${name}.test.ts`)
+
+const soakFolder = join(import.meta.dirname, 'soak')
+const folders = existsSync(soakFolder) ? readdirSync(soakFolder) : []
+
+/** The files of each area: those listed above, and those in test/soak/AREA. */
+export const areas: Record<string, string[]> = Object.fromEntries(
+  [...new Set([...Object.keys(listed), ...folders])]
+    .sort()
+    .map((name) => [
+      name,
+      [...paths(listed[name]?.only), ...paths(listed[name]?.also), `test/soak/${name}/**/*.test.ts`],
+    ]),
+)
+
+export const soakOnly: string[] = Object.values(listed).flatMap(({ only }) => paths(only))
