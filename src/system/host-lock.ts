@@ -1,4 +1,4 @@
-import { accessSync, closeSync, constants, openSync, readFileSync, statSync } from 'node:fs'
+import { accessSync, closeSync, constants, existsSync, openSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -21,7 +21,10 @@ const busy = 5
 /** The byte of the file that SQLite locks for a writer, see https://sqlite.org/src/file/src/os.h. */
 const reservedByte = 0x40000001
 
-/** The lock file for something that the whole host has once. Only root can enter the folder. */
+/**
+ * The lock file for something that a Linux host has once, such as its network. Only root can enter the folder, so
+ * commands for AWS and hosts keep their locks in Holdfast's home or cache instead.
+ */
 export const hostLockFile = (name: string): string => join('/run/holdfast', `${name}.lock`)
 
 /**
@@ -94,8 +97,9 @@ function timedOut(file: string, timeoutMs: number): HoldfastError {
   })
 }
 
-/** Undefined when the lock is free by now, or its holder is in another container. */
+/** Undefined when the lock is free by now, its holder is in another container, or the system is not Linux. */
 function holderOf(file: string): number | undefined {
+  if (!existsSync('/proc/locks')) return undefined
   const inode = statSync(file, { throwIfNoEntry: false })?.ino
   const lock = new RegExp(` WRITE +(\\d+) \\S+:${inode} ${reservedByte} `).exec(
     readFileSync('/proc/locks', 'utf8'),
