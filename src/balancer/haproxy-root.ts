@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { chmod, copyFile, mkdir, readdir, rename, rm } from 'node:fs/promises'
+import { chmod, copyFile, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { HoldfastError } from '../common/errors.ts'
 import { localHost } from '../hosts/local.ts'
@@ -8,27 +8,51 @@ export const haproxyBinary = '/usr/sbin/haproxy'
 
 /**
  * Creates the small root folder that HAProxy or other programs run in, with the libraries listed by ldd. They are
- * copied from `source`: the machines' root, or / if the host has HAProxy. Done only once and atomically.
+ * copied from `source`: the machines' root, or / if the host has HAProxy. A folder with other contents is replaced,
+ * so nothing may be running in it.
  */
 export async function ensureProgramRoot(
   target: string,
   source: string,
   programs: readonly string[] = [haproxyBinary],
 ): Promise<void> {
-  if (existsSync(target)) return
+  const files = await programFiles(source, programs)
+  const same = await Promise.all(files.map(({ path, original }) => isCopy(join(target, path), original)))
+  if (same.every(Boolean)) return
   const half = `${target}.half`
   await rm(half, { recursive: true, force: true })
-  const { stdout } = await localHost().run(
-    source === '/' ? ['ldd', ...programs] : ['chroot', source, 'ldd', ...programs],
-  )
-  for (const path of new Set([...programs, ...libraries(stdout)])) {
+  for (const { path, original } of files) {
     const copy = join(half, path)
     await mkdir(dirname(copy), { recursive: true, mode: 0o755 })
-    await copyFile(join(source, path), copy)
+    await copyFile(original, copy)
     await chmod(copy, 0o755)
   }
   for (const folder of ['etc', 'run', 'empty']) await mkdir(join(half, folder), { mode: 0o755 })
+  await rm(target, { recursive: true, force: true })
   await rename(half, target)
+}
+
+interface ProgramFile {
+  /** Where the program looks for it. */
+  path: string
+  /** The file on this host. */
+  original: string
+}
+
+/**
+ * Links are resolved inside `source`. The loader is an absolute link: from outside it leads to the host's loader,
+ * which crashes with any libc but its own.
+ */
+async function programFiles(source: string, programs: readonly string[]): Promise<ProgramFile[]> {
+  const inside = async (...command: [string, ...string[]]): Promise<string> =>
+    (await localHost().run(source === '/' ? command : ['chroot', source, ...command])).stdout
+  const paths = [...new Set([...programs, ...libraries(await inside('ldd', ...programs))])]
+  const resolved = (await inside('readlink', '-e', '--', ...paths)).split('\n')
+  return paths.map((path, index) => ({ path, original: join(source, resolved[index] ?? path) }))
+}
+
+async function isCopy(copy: string, original: string): Promise<boolean> {
+  return existsSync(copy) && (await readFile(copy)).equals(await readFile(original))
 }
 
 /** The files in ldd's output, including the loader. Pure. */
