@@ -4,43 +4,11 @@ import { chmod, mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { runCommand } from '../assets/command.ts'
 import type { MachineAssets } from '../assets/machine-assets.ts'
-import { containerdConfig, containerdUnit, kubeletDropIn, kubeletUnit } from './machine-services.ts'
+import { realMachineFiles } from './real-machine.ts'
 
 type Sources = Pick<MachineAssets, 'binDir' | 'cniDir' | 'containerdTemplate'>
 
 const timeoutMs = 600_000
-
-const bootUnit = `[Unit]
-Description=Prepare the kernel for Kubernetes
-After=systemd-modules-load.service systemd-sysctl.service
-
-[Service]
-Type=oneshot
-RemainAfterExit=yes
-ExecStart=/bin/sh -c 'modprobe -a overlay br_netfilter || :; sysctl --quiet --load=/etc/sysctl.d/90-holdfast.conf || :'
-`
-
-/** For the reasons see `local/machine-boot.ts`. */
-const sysctls = `net.ipv4.ip_forward = 1
-net.ipv4.tcp_retries2 = 2
-net.ipv4.conf.all.rp_filter = 0
-net.ipv4.conf.all.route_localnet = 1
-net.bridge.bridge-nf-call-iptables = 1
-net.bridge.bridge-nf-call-ip6tables = 1
-`
-
-/** What the local cloud writes into its machines, for one that boots by itself and has cgroup version 2. */
-const settings: Record<string, string> = {
-  'etc/containerd/config.toml': containerdConfig(2),
-  'etc/crictl.yaml': 'runtime-endpoint: unix:///run/containerd/containerd.sock\n',
-  'etc/profile.d/holdfast.sh':
-    'export PATH="/opt/holdfast/bin:$PATH" KUBECONFIG=/etc/kubernetes/admin.conf\n',
-  'etc/sysctl.d/90-holdfast.conf': sysctls,
-  'etc/systemd/system/holdfast-boot.service': bootUnit,
-  'etc/systemd/system/containerd.service': containerdUnit,
-  'etc/systemd/system/kubelet.service': kubeletUnit,
-  'etc/systemd/system/kubelet.service.d/10-kubeadm.conf': kubeletDropIn,
-}
 
 /**
  * Everything that turns a bare Debian or Ubuntu into a machine for Kubernetes, to be unpacked at `/`: programs, images
@@ -54,7 +22,7 @@ export async function machineArchive(sources: Sources, cache: string): Promise<s
     'var/lib/containerd': containerdTemplate,
   }
   const id = createHash('sha256')
-    .update(JSON.stringify([folders, settings]))
+    .update(JSON.stringify([folders, realMachineFiles]))
     .digest('hex')
     .slice(0, 12)
   const path = join(cache, 'machines', `machine-${id}.tar.gz`)
@@ -63,7 +31,7 @@ export async function machineArchive(sources: Sources, cache: string): Promise<s
   const draft = await mkdtemp(`${path}.`)
   try {
     const root = join(draft, 'root')
-    for (const [name, text] of Object.entries(settings)) {
+    for (const [name, text] of Object.entries(realMachineFiles)) {
       await mkdir(dirname(join(root, name)), { recursive: true, mode: 0o755 })
       await writeFile(join(root, name), text, { mode: name.includes('kubelet.service') ? 0o600 : 0o644 })
     }

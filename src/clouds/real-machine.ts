@@ -1,0 +1,33 @@
+import { containerdConfig, containerdUnit, kubeletDropIn, kubeletUnit } from './machine-services.ts'
+
+const bootUnit = `[Unit]
+Description=Prepare the kernel for Kubernetes
+After=systemd-modules-load.service systemd-sysctl.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/sh -c 'modprobe -a overlay br_netfilter || :; sysctl --quiet --load=/etc/sysctl.d/90-holdfast.conf || :'
+`
+
+/** For the reasons see `local/machine-boot.ts`. */
+const sysctls = `net.ipv4.ip_forward = 1
+net.ipv4.tcp_retries2 = 2
+net.ipv4.conf.all.rp_filter = 0
+net.ipv4.conf.all.route_localnet = 1
+net.bridge.bridge-nf-call-iptables = 1
+net.bridge.bridge-nf-call-ip6tables = 1
+`
+
+/** Services and settings of a machine that boots by itself and has cgroup version 2, by their paths below `/`. */
+export const realMachineFiles: Readonly<Record<string, string>> = {
+  'etc/containerd/config.toml': containerdConfig(2),
+  'etc/crictl.yaml': 'runtime-endpoint: unix:///run/containerd/containerd.sock\n',
+  'etc/profile.d/holdfast.sh':
+    'export PATH="/opt/holdfast/bin:$PATH" KUBECONFIG=/etc/kubernetes/admin.conf\n',
+  'etc/sysctl.d/90-holdfast.conf': sysctls,
+  'etc/systemd/system/holdfast-boot.service': bootUnit,
+  'etc/systemd/system/containerd.service': containerdUnit,
+  'etc/systemd/system/kubelet.service': kubeletUnit,
+  'etc/systemd/system/kubelet.service.d/10-kubeadm.conf': kubeletDropIn,
+}
