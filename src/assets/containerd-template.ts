@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
+import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -114,24 +114,5 @@ async function end(child: ChildProcess): Promise<void> {
   if (!stopped) {
     child.kill('SIGKILL')
     await ended
-  }
-}
-
-/** Creates a machine's /var/lib/containerd from the template. All files except the databases are shared. */
-export async function cloneContainerd(template: string, target: string): Promise<void> {
-  await mkdir(target, { recursive: true, mode: 0o711 })
-  const limit = { timeoutMs: 120_000 }
-  try {
-    await runCommand('cp', ['-al', '--', `${template}/.`, target], limit)
-  } catch {
-    // On another file system: shares blocks if it can, otherwise copies.
-    await runCommand('cp', ['-a', '--reflink=auto', '--', `${template}/.`, target], limit)
-    return
-  }
-  // containerd writes to these files. A hard link would change the template and every other machine.
-  for (const name of await readdir(template, { recursive: true })) {
-    if (!name.endsWith('.db') || name.includes('/snapshots/')) continue
-    await rm(join(target, name))
-    await runCommand('cp', ['-a', '--reflink=auto', '--', join(template, name), join(target, name)], limit)
   }
 }

@@ -1,13 +1,12 @@
 import { createHash, randomBytes } from 'node:crypto'
-import { existsSync } from 'node:fs'
 import { chmod, copyFile, mkdir, readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { cloneContainerd } from '../../assets/containerd-template.ts'
 import type { MachineAssets } from '../../assets/machine-assets.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import { sha256OfFile } from '../../hosts/local.ts'
 import type { Home } from '../../system/home.ts'
 import { cgroupVersion } from './machine-cgroup.ts'
+import { placeContainerd } from './machine-containerd.ts'
 import { machineFiles } from './machine-files.ts'
 import { localPaths } from './records.ts'
 import type { LocalCluster, LocalMachine } from './types.ts'
@@ -65,7 +64,10 @@ export async function prepareMachineFolder(
     await mkdir(folder, { recursive: true })
     await chmod(folder, 0o755)
   }
-  await Promise.all([placeContainerd(assets.containerdTemplate, folders), placeAgent(assets, folders.agent)])
+  await Promise.all([
+    placeContainerd(home, assets.containerdTemplate, folders.containerd),
+    placeAgent(assets, folders.agent),
+  ])
   const files = machineFiles({
     machine,
     identity,
@@ -90,15 +92,6 @@ export async function prepareMachineFolder(
     }
     await rename(temporary, path)
   }
-}
-
-/** Copied under another name first, so that a half-finished copy never looks complete. */
-async function placeContainerd(template: string, folders: ReturnType<typeof machineFolders>): Promise<void> {
-  if (existsSync(folders.containerd)) return
-  const half = `${folders.containerd}.half`
-  await rm(half, { recursive: true, force: true })
-  await cloneContainerd(template, half)
-  await rename(half, folders.containerd)
 }
 
 async function placeAgent(assets: MachineAssets, target: string): Promise<void> {

@@ -10,6 +10,7 @@ import { operatorApi } from './api-operator.ts'
 import { serveSocket } from './api-server.ts'
 import { createDaemon } from './daemon.ts'
 import { hostActions } from './daemon-host.ts'
+import { templateCopies } from './machine-containerd.ts'
 import { localPaths } from './records.ts'
 
 /**
@@ -47,7 +48,7 @@ async function main(home: Home): Promise<void> {
       log(`ends: ${reason}`)
       await api.then((socket) => socket.close())
       await daemon.stop()
-      if (daemon.clusters().length === 0) leaveNothing(paths)
+      if (daemon.clusters().length === 0) leaveNothing(home)
       process.exit(0)
     }
     const handler = operatorApi({
@@ -84,8 +85,10 @@ async function main(home: Home): Promise<void> {
   })
 }
 
-/** Removes what this process created outside of the clusters' folders. Not recursive, so that other files stay. */
-function leaveNothing(paths: ReturnType<typeof localPaths>): void {
+/** Removes what this process created outside of the clusters' folders. Other files stay. */
+function leaveNothing(home: Home): void {
+  const paths = localPaths(home)
+  rmSync(templateCopies(home), { recursive: true, force: true })
   for (const file of [paths.log, `${paths.log}.1`]) rmSync(file, { force: true })
   for (const folder of [paths.clusters, paths.root]) {
     try {
