@@ -1,10 +1,9 @@
 import { kubernetes, ports } from '../common/constants.ts'
+import { etcdDefaults } from './etcd-defaults.ts'
 import { withoutV } from './kubernetes-version.ts'
 import type { ClusterInput, InstanceGroupInput } from './schema.ts'
-import type { ClusterSpec, EtcdSpec, InstanceGroupSpec } from './types.ts'
+import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
 import { freeRange } from './validate-ranges.ts'
-
-const GIB = 2 ** 30
 
 export const defaultZones: readonly string[] = ['a', 'b', 'c']
 /** The only zone of existing hosts. Holdfast does not know where they are. */
@@ -19,21 +18,6 @@ const podCidrs = [
   '172.24.0.0/16',
 ] as const
 const serviceCidrs = ['10.96.0.0/12', '10.112.0.0/12', '100.64.0.0/12', '172.20.0.0/16'] as const
-
-/**
- * Small on the local cloud, otherwise kops' defaults. Each volume can hold twice the quota plus half a GiB, so that a
- * full etcd can be defragmented, which writes a second copy.
- */
-const etcdDefaults: Record<'local' | 'other', { main: EtcdSpec; events: EtcdSpec }> = {
-  local: {
-    main: { volumeSizeGib: 5, quotaBytes: 2 * GIB },
-    events: { volumeSizeGib: 3, quotaBytes: GIB },
-  },
-  other: {
-    main: { volumeSizeGib: 20, quotaBytes: 8 * GIB },
-    events: { volumeSizeGib: 20, quotaBytes: 4 * GIB },
-  },
-}
 
 /** Leaves out undefined fields, so that equal declarations are deeply equal. */
 function given<T extends object>(fields: T): { [K in keyof T]: Exclude<T[K], undefined> } {

@@ -1,13 +1,14 @@
 import { z } from 'zod'
 import { BALANCER_KINDS } from './balancer.ts'
+import { etcdDefaults, GIB } from './etcd-defaults.ts'
 import { DNS_LABEL, DNS_NAME } from './names.ts'
 import { NETWORKING_KINDS } from './networking.ts'
-import { API_VERSION } from './types.ts'
+import { API_VERSION, type EtcdName } from './types.ts'
 
 /**
  * The file format: structure and types only. `validate.ts` checks how values fit together (ranges, zones,
  * majorities), so that flags and files produce the same errors. Unknown fields are errors. Patterns and defaults in
- * `meta` are for editors, through the JSON Schema in docs/schema.
+ * `meta` are for editors and readers: `npm run schema` writes them to docs/schema and docs/declaration.md.
  */
 const text = (description: string, meta: Record<string, unknown> = {}) =>
   z.string().meta({ description, ...meta })
@@ -21,15 +22,20 @@ const countOrShare = (description: string, preset: number) => {
   return z.union([z.int().nonnegative(), share], { error }).meta({ description, default: preset })
 }
 
-const etcd = (name: string) =>
+const etcd = (name: EtcdName) =>
   z
     .strictObject({
-      volumeSizeGib: count(`Size of each master's volume for etcd ${name}, in GiB.`, {
-        minimum: 1,
-      }).optional(),
-      quotaBytes: count(`Size limit of etcd ${name}, in bytes; must fit the volume.`).optional(),
+      volumeSizeGib: count(
+        `Size of each master's volume for etcd ${name}, in GiB. Default: ${etcdDefaults.local[name].volumeSizeGib} locally, ${etcdDefaults.other[name].volumeSizeGib} on AWS. Existing volumes keep their size.`,
+        {
+          minimum: 1,
+        },
+      ).optional(),
+      quotaBytes: count(
+        `Size limit of etcd ${name}, in bytes; must fit the volume. Default: ${etcdDefaults.local[name].quotaBytes / GIB} GiB locally, ${etcdDefaults.other[name].quotaBytes / GIB} GiB on AWS.`,
+      ).optional(),
     })
-    .meta({ description: `The etcd cluster ${name}.` })
+    .meta({ description: `The etcd cluster ${name}. Ignored on existing hosts.` })
     .optional()
 
 const addon = (description: string) => z.boolean().meta({ description, default: true }).optional()
@@ -47,7 +53,9 @@ export const clusterSchema = z
           .enum(['local', 'aws', 'hosts'])
           .meta({ description: 'Where the machines run.', default: 'local' })
           .optional(),
-        kubernetesVersion: text('For example 1.36.3.', { pattern: '^v?\\d+\\.\\d+\\.\\d+$' }).optional(),
+        kubernetesVersion: text('For example 1.36.3. `holdfast version` shows the default.', {
+          pattern: '^v?\\d+\\.\\d+\\.\\d+$',
+        }).optional(),
         zones: z
           .array(text('A zone.'))
           .min(1)
@@ -57,7 +65,7 @@ export const clusterSchema = z
           .optional(),
         topology: z
           .enum(['public', 'private'])
-          .meta({ description: 'Whether machines have public addresses.', default: 'private' })
+          .meta({ description: 'AWS only: whether machines have public addresses.', default: 'private' })
           .optional(),
         networking: z
           .strictObject({
@@ -85,17 +93,23 @@ export const clusterSchema = z
         egress: z
           .enum(['none', 'nat'])
           .meta({
-            description: 'Whether machines may reach the outside, to pull images for example.',
+            description:
+              'Whether machines may reach the outside, to pull images for example. Ignored on existing hosts.',
             default: 'nat',
           })
           .optional(),
         api: z
           .strictObject({
             port: count("The endpoint's port.", { minimum: 1, maximum: 65535, default: 6443 }).optional(),
-            dnsName: text('A DNS name that leads to the endpoint.').optional(),
+            dnsName: text(
+              "A DNS name for the endpoint, added to the apiservers' certificates. Ignored on existing hosts.",
+            ).optional(),
             extraNames: z
               .array(text('A DNS name or an IPv4 address.'))
-              .meta({ description: 'More names for the serving certificates.' })
+              .meta({
+                description:
+                  "More DNS names or IPv4 addresses for the apiservers' certificates. Ignored on existing hosts.",
+              })
               .optional(),
           })
           .optional(),
@@ -104,14 +118,16 @@ export const clusterSchema = z
           .enum(['warn', 'baseline', 'restricted'])
           .meta({
             description:
-              'Pod Security Standard of namespaces without labels of their own. warn only warns about pods below baseline.',
+              'Pod Security Standard of namespaces without labels of their own. warn only warns about pods below baseline. On existing hosts, it is only read when the cluster is created.',
             default: 'warn',
           })
           .optional(),
-        dnsZone: text('Hosted DNS zone that gets the names of the cluster.').optional(),
+        dnsZone: text(
+          'AWS only: a Route 53 zone that gets a record for `api.dnsName`, pointing to the internal load balancer. No effect without `api.dnsName`.',
+        ).optional(),
         cloudLabels: z
           .record(z.string(), z.string())
-          .meta({ description: 'Tags on everything in the cloud.' })
+          .meta({ description: "AWS only: tags for the resources of the cluster's stack." })
           .optional(),
         addons: z
           .strictObject({
@@ -119,6 +135,7 @@ export const clusterSchema = z
             loadBalancer: addon('Addresses for Services of type LoadBalancer.'),
             metricsServer: addon('Metrics for `kubectl top` and for autoscaling.'),
           })
+          .meta({ description: 'Ignored on existing hosts, which have no add-ons.' })
           .optional(),
         aws: z
           .strictObject({
@@ -126,12 +143,15 @@ export const clusterSchema = z
             apiAccess: z
               .array(text('A range such as 192.0.2.0/24.'))
               .meta({
-                description: 'Where the Kubernetes API can be reached from, through a public load balancer.',
+                description: 'CIDR ranges that may reach the Kubernetes API, through a public load balancer.',
               })
               .optional(),
             sshAccess: z
               .array(text('A range such as 192.0.2.0/24.'))
-              .meta({ description: 'Where the bastion accepts SSH from; without it there is no bastion.' })
+              .meta({
+                description:
+                  'CIDR ranges that may reach a bastion over SSH; without them there is no bastion.',
+              })
               .optional(),
             sshKeyName: text('An EC2 key pair that may log in to all machines.').optional(),
             natPerZone: z
@@ -146,15 +166,18 @@ export const clusterSchema = z
           .array(
             z.strictObject({
               name: text('The name of its Kubernetes node.'),
-              address: text('Where SSH finds it.'),
+              address: text('Its address for SSH.'),
               role: z.enum(['master', 'node']).meta({ description: 'Change it with `holdfast convert`.' }),
-              user: text('Users other than root need sudo without a password.').optional(),
-              port: count('The port of SSH.', { minimum: 1, maximum: 65535 }).optional(),
+              user: text('The SSH user. Users other than root need sudo without a password.').optional(),
+              port: count('The SSH port.', { minimum: 1, maximum: 65535 }).optional(),
               identityFile: text('The private key for SSH.').optional(),
               jump: text('A host to connect through: [user@]host[:port].').optional(),
             }),
           )
-          .meta({ description: 'Only for clusters on existing hosts: written by `holdfast adopt`.' })
+          .meta({
+            description:
+              'Only for clusters on existing hosts. List them yourself, or let `holdfast adopt` do it.',
+          })
           .optional(),
         balancer: z
           .strictObject({
@@ -165,7 +188,10 @@ export const clusterSchema = z
             address: text('external and vip: an IPv4 address.').optional(),
             host: text('nginx: the name of a host that is not a master.').optional(),
           })
-          .meta({ description: 'Only for clusters on existing hosts: what leads to the Kubernetes API.' })
+          .meta({
+            description:
+              'Only for clusters on existing hosts: the load balancer of the Kubernetes API. Default: per-node.',
+          })
           .optional(),
       })
       .optional(),
@@ -184,10 +210,9 @@ export const instanceGroupSchema = z
       role: z
         .enum(['master', 'control-plane', 'node', 'worker'])
         .meta({ description: 'master and control-plane are the same, and so are node and worker.' }),
-      zones: z
-        .array(text('A zone.'))
-        .min(1)
-        .meta({ description: 'A master group has one; nodes are spread over theirs.' }),
+      zones: z.array(text('A zone.')).min(1).meta({
+        description: 'A master group has one zone. Workers are spread over the zones of their group.',
+      }),
       size: count('Machines that the group keeps alive; a master group has 0 or 1.', {
         minimum: 0,
         default: 1,
@@ -204,13 +229,16 @@ export const instanceGroupSchema = z
       seat: text('Masters only: the seat of the machine; by default the next free letter.', {
         pattern: '^[a-z]$',
       }).optional(),
-      machineType: text('For example t3.medium.').optional(),
-      image: text('Operating system image.').optional(),
-      securityGroups: z.array(text('For example sg-12345678.')).optional(),
+      machineType: text('AWS only: the instance type. Default: t3.medium.').optional(),
+      image: text('AWS only: the image, as `ami-…`, `OWNER/NAME` or `ssm:…`. Default: Debian 13.').optional(),
+      securityGroups: z
+        .array(text('For example sg-12345678.'))
+        .meta({ description: 'AWS only: IDs of additional security groups. Requires `aws.vpc`.' })
+        .optional(),
       nodeLabels: z.record(z.string(), z.string()).meta({ description: 'Labels of the nodes.' }).optional(),
       taints: z
         .array(text('For example dedicated=gpu:NoSchedule.'))
-        .meta({ description: 'Taints of the nodes.' })
+        .meta({ description: 'Taints of the nodes, such as `dedicated=gpu:NoSchedule`.' })
         .optional(),
       rollingUpdate: z
         .strictObject({

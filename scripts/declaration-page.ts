@@ -1,0 +1,67 @@
+import { jsonSchemas } from '../src/spec/schema.ts'
+
+/** The part of JSON Schema that zod writes for our declarations. */
+interface Schema {
+  type?: string
+  description?: string
+  default?: unknown
+  const?: string
+  enum?: string[]
+  anyOf?: Schema[]
+  items?: Schema
+  properties?: Record<string, Schema>
+  required?: string[]
+}
+
+const introduction = `# The declaration
+
+<!-- Written by \`npm run schema\`. Edit src/spec/schema.ts or scripts/declaration-page.ts. -->
+
+A declaration is a YAML file with one \`Cluster\` and its \`InstanceGroup\`s, separated by \`---\`. A cluster on
+[existing hosts](hosts.md) lists its hosts and has no groups. Unknown fields are errors.
+
+\`\`\`sh
+holdfast create cluster try --dry-run >try.yaml   # a complete example
+holdfast create -f try.yaml                       # stores it and shows the plan
+holdfast update cluster try --yes                 # carries out the plan
+\`\`\`
+
+Your editor can complete these files with the JSON Schemas in [schema](schema).
+
+Once a cluster exists, you cannot change its name, \`cloud\`, \`networking\`, \`egress\`, \`topology\`, \`aws.vpc\` or
+\`api.port\`. Running machines keep their other settings until [\`rolling-update\`](cli.md#rolling-update) replaces them.`
+
+/** The reference of all fields, as docs/declaration.md has it. */
+export function declarationPage(): string {
+  const schemas = Object.values(jsonSchemas()) as Schema[]
+  return `${[introduction, ...schemas.map(section)].join('\n\n')}\n`
+}
+
+const section = (schema: Schema): string =>
+  [
+    `## ${schema.properties?.['kind']?.const}`,
+    '',
+    '| Field | Type | Default | Meaning |',
+    '|---|---|---|---|',
+    ...rows(schema, ''),
+  ].join('\n')
+
+/** One row for each field. An object that only groups its fields needs none. */
+function rows({ properties = {}, required = [] }: Schema, prefix: string): string[] {
+  return Object.entries(properties).flatMap(([name, field]) => {
+    const path = `${prefix}${name}`
+    const inner = field.items ? rows(field.items, `${path}[].`) : rows(field, `${path}.`)
+    if (inner.length > 0 && !field.description) return inner
+    const preset = field.default === undefined ? '' : `\`${String(field.default)}\``
+    const cells = [`\`${path}\``, typeOf(field), required.includes(name) ? 'required' : preset]
+    return [`| ${[...cells, field.description ?? ''].join(' | ')} |`, ...inner]
+  })
+}
+
+function typeOf(field: Schema): string {
+  const choices = field.const === undefined ? field.enum : [field.const]
+  if (choices) return choices.map((choice) => `\`${choice}\``).join(', ')
+  if (field.anyOf) return field.anyOf.map(typeOf).join(' or ')
+  if (field.items) return `list of ${typeOf(field.items)}s`
+  return field.type === 'object' && !field.properties ? 'map of strings' : String(field.type)
+}
