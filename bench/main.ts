@@ -1,8 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { dirname, join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { isErrno, messageOf } from '../src/common/errors.ts'
 import { agent } from './agent.ts'
@@ -20,6 +19,7 @@ import {
   type MeasuredSection,
   renderResults,
   thisMachine,
+  withResults,
 } from './table.ts'
 
 /** In this order, so that the idle cluster is measured before anything is killed. */
@@ -47,7 +47,7 @@ const { values: flags } = parseArgs({
     rounds: { type: 'string', default: '5' },
     idle: { type: 'string', default: '120' },
     folder: { type: 'string', default: join(tmpdir(), 'holdfast-bench') },
-    out: { type: 'string', default: fileURLToPath(new URL('.', import.meta.url)) },
+    out: { type: 'string' },
     keep: { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
   },
@@ -65,7 +65,9 @@ async function main(): Promise<number> {
     return 2
   }
   const bench = await openBench({ folder: flags.folder, rounds, idleSeconds: Number(flags.idle) })
-  const file = join(flags.out, 'results.json')
+  const file = join(flags.out ?? import.meta.dirname, 'results.json')
+  const docs = join(import.meta.dirname, '..', 'docs')
+  const page = await readFile(join(docs, 'measurements.md'), 'utf8')
   const results: BenchResults = { machine: thisMachine(), sections: flags.only ? await earlier(file) : [] }
   // Checked before the results are written, because they would count as a change.
   const commit = describeCommit()
@@ -81,9 +83,9 @@ async function main(): Promise<number> {
       const sections = [...results.sections.filter((known) => known.name !== name), section]
       results.sections = sections.sort((a, b) => placeOf(a.name) - placeOf(b.name))
       // Saved after each one, so that an interrupted run keeps its results.
-      await mkdir(flags.out, { recursive: true })
+      await mkdir(dirname(file), { recursive: true })
       await writeFile(file, `${JSON.stringify(results, null, 2)}\n`)
-      await writeFile(join(flags.out, 'results.md'), renderResults(results))
+      await writeFile(join(flags.out ?? docs, 'measurements.md'), withResults(page, results))
     }
   } finally {
     if (!flags.keep) await bench.deleteCluster()

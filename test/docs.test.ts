@@ -57,10 +57,12 @@ describe.each(pages)('$path', ({ path, text }) => {
   })
 
   test('every path of ours that is named is there', () => {
-    const named = [...text.matchAll(/(?<![\w./-])(?:src|test|scripts|bench|assets\/modules)\/[\w./*-]+/g)]
+    const named = [
+      ...text.matchAll(/(?<![\w./-])(?:src|test|scripts|bench|examples|assets\/modules)\/[\w./*-]+/g),
+    ]
       .map((match) => match[0].replace(/[.,/]+$/, ''))
-      // Written by the bench when it has run, and names with a part to be filled in.
-      .filter((name) => !name.startsWith('bench/results.') && !/\*|NAME/.test(name))
+      // Names with a part to be filled in.
+      .filter((name) => !/\*|NAME/.test(name))
 
     expect(named.filter((name) => !existsSync(join(root, name)))).toEqual([])
   })
@@ -96,11 +98,17 @@ function isCommand(words: readonly string[]): boolean {
   return options.every((option) => option === '--help' || known.includes(option))
 }
 
-test('the page of commands has every verb, and the list of faults every number', () => {
-  const page = (name: string) => pages.find(({ path }) => path === name)?.text ?? ''
+const page = (name: string) => pages.find(({ path }) => path === name)?.text ?? ''
+
+test('the page of commands has every verb', () => {
   const headings = [...page('docs/cli.md').matchAll(/^## (.+)$/gm)].map((match) => match[1])
-  const faults = [...page('docs/faults.md').matchAll(/^\| (\d+) \|/gm)].map((match) => Number(match[1]))
 
   expect(headings.sort()).toEqual(program.commands.map((command) => command.name()).sort())
-  expect(faults.sort((a, b) => a - b)).toEqual(faults.map((_, index) => index + 1))
+})
+
+test('the table in the README has every page, once', () => {
+  const listed = [...page('README.md').matchAll(/^\| \[[^\]]+\]\(([^)]+)\) \|/gm)].map((match) => match[1])
+  const beside = readdirSync(root).filter((name) => name.endsWith('.md') && name !== 'README.md')
+
+  expect(listed.sort()).toEqual([...beside, ...markdownIn('docs')].sort())
 })

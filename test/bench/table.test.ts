@@ -1,7 +1,8 @@
+import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import { figuresOf } from '../../bench/kills.ts'
 import { type Figure, holds, judgedValue, median } from '../../bench/measurement.ts'
-import { allHold, type BenchResults, broken, renderResults } from '../../bench/table.ts'
+import { allHold, type BenchResults, broken, renderResults, withResults } from '../../bench/table.ts'
 import type { DrillReport } from '../../src/drills/index.ts'
 import { verdict } from '../../src/drills/verdict.ts'
 
@@ -60,6 +61,7 @@ describe('results', () => {
     expect(page).toContain('| it | 2 s | 9.13 s | worst ≤ 3 s | **no** | 1, 2, 9.13 |')
     expect(page).toContain('| it | 1 s | 1 s | median ≤ 3 s | yes | 1 |')
     expect(page).toContain('| it | 7 s | 7 s |  |  | 7 |')
+    expect(page).toMatch(/Missed bounds.*\n\n- .*: it\n\n/)
     expect(broken(results)).toEqual(['n: it: worst 9.13 s, bound 3'])
     expect(allHold(results)).toBe(false)
   })
@@ -69,6 +71,31 @@ describe('results', () => {
 
     expect(allHold(results)).toBe(false)
     expect(renderResults(results)).toContain('Ended early: no cluster')
+  })
+})
+
+describe('the published figures', () => {
+  const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8')
+  const results = JSON.parse(read('bench/results.json')) as BenchResults
+
+  it('docs/measurements.md has the last results', () => {
+    const page = read('docs/measurements.md')
+
+    expect(page).toBe(withResults(page, results))
+  })
+
+  it.each([
+    ['bring-up', '`holdfast up`', 0],
+    ['bring-up', 'plain kubeadm', 0],
+    ['kills', 'follower: longest gap', 1],
+    ['kills', 'leader: longest gap', 1],
+    ['kills', 'full strength', 0],
+    ['kills-with-volumes', 'full strength', 0],
+  ])('the README has the median of %s, %s', (section, start, digits) => {
+    const figures = results.sections.find(({ name }) => name === section)?.figures
+    const values = figures?.find(({ name }) => name.startsWith(start))?.values ?? []
+
+    expect(read('README.md')).toContain(` ${median(values).toFixed(digits)} s`)
   })
 })
 

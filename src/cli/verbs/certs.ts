@@ -7,7 +7,7 @@ import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printItems } from '../print.ts'
 
 const examples = `
-Agents renew certificates by themselves, long before they expire.
+Agents renew certificates long before they expire. Existing hosts have no agents: run \`certs renew\` within a year.
 
 Examples:
   holdfast certs list try

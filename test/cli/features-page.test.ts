@@ -1,0 +1,132 @@
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import type { Cloud } from '../../src/clouds/cloud.ts'
+import { HoldfastError } from '../../src/common/errors.ts'
+import { silent } from '../../src/common/events.ts'
+import { openOperation } from '../../src/operations/operation.ts'
+import { withBalancer, withHostMasters, withMasters } from '../../src/spec/change.ts'
+import { clusterWithDefaults } from '../../src/spec/defaults.ts'
+import { API_VERSION, type Declaration } from '../../src/spec/types.ts'
+import { openMemoryStore } from '../../src/store/memory.ts'
+import { resolveHome } from '../../src/system/home.ts'
+import { testCli } from './support.ts'
+
+/** docs/features.md says what the code does, as far as the code can tell without machines. */
+type Kind = Cloud['kind']
+const root = join(import.meta.dirname, '..', '..')
+const columns: readonly Kind[] = ['local', 'aws', 'hosts', 'hosts']
+const rows = readFileSync(join(root, 'docs', 'features.md'), 'utf8')
+  .split('\n')
+  .map((line) => line.split('|').slice(1, -1))
+  .filter((cells) => cells.length === columns.length + 1)
+  .map((cells) => cells.map((cell) => cell.trim()))
+
+const cli = testCli()
+beforeAll(() => {
+  vi.stubEnv('AWS_EC2_METADATA_DISABLED', 'true')
+  vi.stubEnv('AWS_ENDPOINT_URL', 'http://127.0.0.1:9')
+})
+afterAll(() => {
+  vi.unstubAllEnvs()
+  cli.remove()
+})
+
+const cloud = (kind: Kind): Promise<Cloud> =>
+  openOperation({
+    home: resolveHome({ HOLDFAST_HOME: cli.home, HOLDFAST_CACHE: join(cli.cwd, 'cache') }),
+    store: openMemoryStore(),
+    report: silent,
+    stop: new AbortController().signal,
+    kubeconfig: { files: [] },
+  }).cloud(kind)
+
+/** The entry point of the cloud's agent, if it has one. */
+function agentOf(kind: Kind): string | undefined {
+  const folder = join(root, 'src', 'clouds', kind)
+  return readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    .filter((name) => name.endsWith('.ts'))
+    .map((name) => readFileSync(join(folder, name), 'utf8'))
+    .find((text) => /^runAgent\(/m.test(text))
+}
+
+const hasAgent = (kind: Kind): boolean => agentOf(kind) !== undefined
+
+const addonsOf = (kind: Kind): string[] =>
+  /^const addons = \[(.*)\]/m.exec(agentOf(kind) ?? '')?.[1]?.split(', ') ?? []
+
+/** Nothing listens there. */
+const hosts = [{ name: 'a', address: '127.0.0.9', port: 9, role: 'master' as const }]
+
+const declarationOn = (kind: Kind): Declaration => ({
+  cluster: clusterWithDefaults({
+    apiVersion: API_VERSION,
+    kind: 'Cluster',
+    metadata: { name: 'try' },
+    spec: { cloud: kind, ...(kind === 'hosts' ? { hosts } : {}) },
+  }),
+  groups: [],
+})
+
+const accepts = (change: (declaration: Declaration) => unknown) => (kind: Kind) => {
+  try {
+    change(declarationOn(kind))
+    return true
+  } catch (error) {
+    if (error instanceof HoldfastError) return false
+    throw error
+  }
+}
+
+const has = (member: keyof Cloud) => async (kind: Kind) => (await cloud(kind))[member] !== undefined
+const lacks = (member: keyof Cloud) => async (kind: Kind) => !(await has(member)(kind))
+
+const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
+  'Dead machines are replaced automatically': hasAgent,
+  'Damaged etcd members are repaired automatically': hasAgent,
+  'A full etcd is defragmented automatically': hasAgent,
+  'NetworkPolicies are enforced': hasAgent,
+  'Certificates are renewed automatically': hasAgent,
+  '`scale`': accepts((declaration) => withMasters(declaration, 3)),
+  '`convert`, `host`': accepts((declaration) => withHostMasters(declaration, ['a'])),
+  "Choice of the API's load balancer": accepts((declaration) =>
+    withBalancer(declaration, { kind: 'per-node' }),
+  ),
+  '`drill kill-master --lose-volumes`': lacks('ownEtcd'),
+  'Separate etcd cluster for events': lacks('ownEtcd'),
+  "The cluster's keys in backups are encrypted": has('keepsBackups'),
+  '`restore` of a lost cluster': has('keepsBackups'),
+  'Later machines get loaded images too': has('imagesFolder'),
+  '`certs rotate-ca`, `certs rotate-secrets-key`': lacks('administrator'),
+  ...Object.fromEntries(
+    columns
+      .flatMap(addonsOf)
+      .map((name) => [`Add-on \`${name}\``, (kind: Kind) => addonsOf(kind).includes(name)]),
+  ),
+}
+
+test.each(Object.entries(features))('%s', async (feature, works) => {
+  const [, ...cells] = rows.find(([name]) => name === feature) ?? []
+  const expected = await Promise.all(columns.map(async (kind) => ((await works(kind)) ? 'yes' : 'no')))
+
+  expect(cells.map((cell) => cell.split(',')[0])).toEqual(expected)
+})
+
+test('every add-on on the page exists', () => {
+  const listed = rows.flatMap(([name = '']) => /^Add-on `(\w+)`/.exec(name)?.[1] ?? [])
+
+  expect(listed).toEqual([...new Set(columns.flatMap(addonsOf))])
+})
+
+test('the flags of kops are accepted or refused as docs/kops.md says', async () => {
+  const page = readFileSync(join(root, 'docs', 'kops.md'), 'utf8')
+  const claims = [...page.matchAll(/^\| (`--.*`) \| (accepted|refused)/gm)].flatMap(([, flags = '', claim]) =>
+    (flags.match(/--[a-z-]+/g) ?? []).map((flag) => ({ flag, claim })),
+  )
+  expect(claims.length).toBeGreaterThan(20)
+
+  for (const { flag, claim } of claims) {
+    const { err } = await cli.run(['create', 'cluster', 'try', '--dry-run', flag, '1'])
+    expect(/unknown option/i.test(err) ? 'refused' : 'accepted', flag).toBe(claim)
+  }
+})
