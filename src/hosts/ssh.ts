@@ -39,7 +39,7 @@ export interface SshHost extends Host {
 
 const connectTimeoutS = 10
 const killTimeoutMs = 5_000
-/** A socket's path has at most 104 characters on some systems, and `ssh` first adds 17 to it. */
+/** A socket's path has at most 104 bytes on some systems, and `ssh` first adds 17 to it. */
 const maxSocketPath = 104 - 17 - 1
 
 /**
@@ -143,7 +143,7 @@ function clientWords(target: SshTarget, { folder, acceptNewHostKeys }: SshOption
     ...login,
     ...optionWords({
       ControlMaster: 'auto',
-      ControlPath: socket.length > maxSocketPath ? 'none' : configPath(socket),
+      ControlPath: Buffer.byteLength(socket) > maxSocketPath ? 'none' : configPath(socket),
       ControlPersist: 60,
       ClearAllForwardings: 'yes',
       RemoteCommand: 'none',

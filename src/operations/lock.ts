@@ -4,7 +4,7 @@ import { HoldfastError } from '../common/errors.ts'
 import { keys } from '../store/keys.ts'
 import { type HeldLock, openLock } from '../store/lock.ts'
 import { StoreConflictError } from '../store/store.ts'
-import { bootId, startTimeOf } from '../system/process-identity.ts'
+import { bootId, isOtherBoot, startTimeOf, stateOfProcess } from '../system/process-identity.ts'
 import { tryReadDeclared } from './declared.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 
@@ -68,7 +68,11 @@ async function waitForLock(
   onPoll?: () => Promise<void>,
 ): Promise<HeldLock> {
   const key = keys.lock(cluster, name)
-  const lock = openLock(operation.store, key, { holder: await describeThisProcess(), termMs, stateOf })
+  const lock = openLock(operation.store, key, {
+    holder: await describeThisProcess(),
+    termMs,
+    stateOf: (holder) => stateOf(holder, operation.store.location.startsWith('s3:')),
+  })
   const deadline = performance.now() + waitMs
   for (let said = false; ; ) {
     const outcome = await lock.acquire()
@@ -101,12 +105,16 @@ async function describeThisProcess(): Promise<string> {
   return ['process', process.pid, await startTimeOf(process.pid), hostname(), bootId()].join(' ')
 }
 
-/** Nothing is known about processes on other hosts. A lock of this process may be one that it failed to release. */
-async function stateOf(holder: string): Promise<'dead' | 'alive' | 'unknown'> {
+/**
+ * Nothing is known about processes on other hosts. A lock of this process may be one that it failed to release.
+ * @param isShared whether other hosts use the store. Two of them may have the same name, as new laptops do.
+ */
+async function stateOf(holder: string, isShared: boolean): Promise<'dead' | 'alive' | 'unknown'> {
   const [, pid, start, host, boot] = holder.split(' ')
   if (host !== hostname()) return 'unknown'
-  if (boot !== bootId() || (await startTimeOf(Number(pid))) !== start) return 'dead'
-  return Number(pid) === process.pid ? 'unknown' : 'alive'
+  if (isShared && boot !== bootId()) return 'unknown'
+  const state = isOtherBoot(boot) ? 'dead' : await stateOfProcess(Number(pid), start)
+  return state === 'alive' && Number(pid) === process.pid ? 'unknown' : state
 }
 
 /**

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { link, open, readFile, rename, unlink } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, isErrno } from '../common/errors.ts'
-import { startTimeOf } from '../system/process-identity.ts'
+import { startTimeOf, stateOfProcess } from '../system/process-identity.ts'
 
 /**
  * The same lock as kubectl and kind use: `FILE.lock`, created exclusively and removed afterwards. Theirs is empty and
@@ -54,7 +54,7 @@ async function removeIfDead(path: string): Promise<boolean> {
   const content = await readFile(path, 'utf8').catch(() => undefined)
   if (content === undefined) return true
   const [, pid, start] = /^holdfast (\d+) (\d+) /.exec(content) ?? []
-  if (pid === undefined || (await startTimeOf(Number(pid))) === start) return false
+  if (pid === undefined || (await stateOfProcess(Number(pid), start)) !== 'dead') return false
   const aside = `${path}.${randomBytes(6).toString('hex')}`
   try {
     await rename(path, aside)

@@ -78,6 +78,16 @@ test('a process of another host is believed to live, and the wait ends when aske
   expect(setup.notes()).toEqual(['Waiting for another operation on try: process 77 on elsewhere'])
 })
 
+test('in a bucket, a holder with the name of this host may be another computer', async () => {
+  const store = { ...setup.operation.store, location: 's3://shared' }
+  await store.put(keys.lock('try', 'operation'), record(`process 4194300 1 ${hostname()} its-own-boot`))
+  setTimeout(() => setup.stop.abort(), 100)
+
+  const waiting = withOperationLock({ ...setup.operation, store }, 'try', async () => {})
+
+  await expect(waiting).rejects.toMatchObject({ code: 'interrupted' })
+})
+
 test('leaves nothing in the store', async () => {
   await withOperationLock(setup.operation, 'try', async () => {
     expect(await setup.operation.store.list('')).toEqual([keys.lock('try', 'operation')])
