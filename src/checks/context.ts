@@ -39,6 +39,8 @@ export interface CheckContext {
   heartbeat(machine: string): Promise<Heartbeat | undefined>
   /** Which members formed this etcd cluster; undefined until its first master has begun. */
   genesis(name: EtcdName): Promise<Genesis | undefined>
+  /** Whether an earlier round, or this one, found an etcd cluster that was not formed yet. */
+  sawFounding(): boolean
   /** Backups of every cluster that ever had this name, newest first. */
   backups(): Promise<Backup[]>
   /** `/readyz` through the endpoint. */
@@ -83,6 +85,7 @@ export function createCheckContext({
   const clients = new Map<string, EtcdClient>()
   const apis = new Map<string, KubeApi>()
   let answers = new Map<string, Promise<unknown>>()
+  let sawFounding = false
 
   const once = <T>(key: string, ask: () => Promise<T>): Promise<T> => {
     const known = answers.get(key) as Promise<T> | undefined
@@ -159,7 +162,12 @@ export function createCheckContext({
     declaration,
     inventory,
     heartbeat,
-    genesis,
+    async genesis(name) {
+      const found = await genesis(name)
+      sawFounding ||= found?.phase !== 'formed'
+      return found
+    },
+    sawFounding: () => sawFounding,
     backups,
     readyz: () => once('readyz', async () => (await api()).rawGet('/readyz', { timeoutMs: answerTimeoutMs })),
     readyzOf: ({ id, address }) =>

@@ -40,12 +40,18 @@ export const etcdVoters = (name: EtcdName): Check => ({
   },
 })
 
+/** The revision of an etcd cluster to which nothing was written. */
+const emptyRevision = 1
+
 /** Most voters are silent. They may be about to start. */
 async function lostQuorum(context: CheckContext, name: EtcdName, view: EtcdView): Promise<string[]> {
   const voters = view.members.filter((member) => !member.isLearner)
   const answering = voters.filter(({ id }) => view.statuses.some(({ status }) => status?.memberId === id))
   const isFormed = (await context.genesis(name))?.phase === 'formed'
   if (!isFormed || hasQuorum(voters.length, answering.length)) return []
+  // Founders restart together once etcd is formed, and the first start of Kubernetes keeps them busy.
+  const isEmpty = view.statuses.every(({ status }) => !status || status.revision <= emptyRevision)
+  if (isEmpty || context.sawFounding()) return ['too few members answer for a quorum yet']
   const { name: cluster } = context.declaration.cluster.metadata
   return [`too few members answer for a quorum; if this lasts, run \`holdfast recover ${cluster}\``]
 }
