@@ -1,6 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { constants, homedir } from 'node:os'
 import { HoldfastError, isErrno } from '../common/errors.ts'
+import type { ProgressEvent } from '../common/events.ts'
 import type { Probes } from '../operations/operation.ts'
 import { isUnderSudo } from '../system/permission.ts'
 
@@ -13,6 +14,8 @@ export interface Io {
   out(text: string): void
   /** Writes to standard error: progress, notes and errors. */
   err(text: string): void
+  /** Set if a program reads standard error. It gets events instead of text. */
+  event?: (event: ProgressEvent | { type: 'error'; error: Record<string, unknown> }) => void
   /** Whether standard error is a terminal on which lines can be redrawn. */
   terminal: boolean
   columns: number
@@ -56,26 +59,37 @@ const unchanged = -1
  * service. We never fall back to root's home, because the user would not look there.
  * @throws HoldfastError `caller-unknown`
  */
-export function callersHome(env: NodeJS.ProcessEnv, timeoutMs = lookupTimeoutMs): string {
-  const words = ['passwd', env['SUDO_UID'] ?? '']
-  const { stdout, status, error } = spawnSync('getent', words, {
+export function callersHome(
+  env: NodeJS.ProcessEnv,
+  timeoutMs = lookupTimeoutMs,
+  platform = process.platform,
+): string {
+  const { command, homeField } = userLookup(env['SUDO_UID'] ?? '', platform)
+  const [program, ...words] = command
+  const { stdout, status, error } = spawnSync(program, words, {
     env,
     encoding: 'utf8',
     timeout: timeoutMs,
     killSignal: 'SIGKILL',
   })
-  const home = stdout?.trim().split(':')[5]
+  const home = stdout?.trim().split(':')[homeField]
   if (home) return home
   const notThere = 2
-  if (status === 0 || status === notThere) throw callerUnknown(words, 'who has no home folder on this host')
+  if (status === 0 || status === notThere) throw callerUnknown(command, 'who has no home folder on this host')
   const late = isErrno(error, 'ETIMEDOUT') && `did not answer within ${timeoutMs / 1000} s`
   const why = late || (error ? `could not be run: ${error.message}` : `failed (${status})`)
-  throw callerUnknown(words, `whose home folder is unknown: \`getent ${words.join(' ')}\` ${why}`)
+  throw callerUnknown(command, `whose home folder is unknown: \`${command.join(' ')}\` ${why}`)
 }
+
+/** macOS has no `getent`. Its `id -P` prints a line of BSD's master.passwd, which has three more fields. */
+const userLookup = (uid: string, platform: string): { command: [string, ...string[]]; homeField: number } =>
+  platform === 'darwin'
+    ? { command: ['id', '-P', uid], homeField: 8 }
+    : { command: ['getent', 'passwd', uid], homeField: 5 }
 
 const callerUnknown = (words: readonly string[], why: string) =>
   new HoldfastError('caller-unknown', `sudo was called by user ${words.at(-1)}, ${why}`, {
-    remedy: `Check \`getent ${words.join(' ')}\`, or set HOLDFAST_HOME, HOLDFAST_CACHE and KUBECONFIG. To use root's home, unset SUDO_UID.`,
+    remedy: `Check \`${words.join(' ')}\`, or set HOLDFAST_HOME, HOLDFAST_CACHE and KUBECONFIG. To use root's home, unset SUDO_UID.`,
     exitCode: 2,
   })
 
@@ -150,4 +164,11 @@ export function withCommandName(io: Io): Io {
   const named = (text: string) =>
     text.replace(commandStart, (_, sudo?: string) => (sudo ? sudo + called.replace(/^sudo /, '') : called))
   return { ...io, out: (text) => io.out(named(text)), err: (text) => io.err(named(text)) }
+}
+
+/** With HOLDFAST_PROGRESS=json, each line of standard error is an event in JSON. Text for people becomes a note. */
+export function withJsonProgress(io: Io): Io {
+  if (io.env['HOLDFAST_PROGRESS'] !== 'json') return io
+  const event: Io['event'] = (one) => io.err(`${JSON.stringify(one)}\n`)
+  return { ...io, terminal: false, event, err: (text) => event({ type: 'note', message: text.trim() }) }
 }

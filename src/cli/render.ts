@@ -4,8 +4,8 @@ import type { Io } from './io.ts'
 
 const FRAMES = ['⠋', '⠙', '⠹', '⠸', '⠼', '⠴', '⠦', '⠧', '⠇', '⠏']
 const FRAME_MS = 100
-/** Without a terminal, how often a step reports its progress: the longer it has taken, the less often. */
-const paceMs = (elapsedMs: number): number => Math.min(15_000, Math.max(1_000, elapsedMs / 15))
+/** Without a terminal, the time between two lines about running steps. */
+export const plainEveryMs = 10_000
 
 export interface Renderer {
   report: Report
@@ -15,6 +15,7 @@ export interface Renderer {
 
 /** Shows a spinner for each running step on a terminal, otherwise plain lines with the elapsed seconds. */
 export function createRenderer(io: Io, now: () => number = Date.now): Renderer {
+  if (io.event) return { report: io.event, close: () => {} }
   if (io.env['HOLDFAST_QUIET']) return { report: () => {}, close: () => {} }
   return io.terminal ? terminalRenderer(io, now) : plainRenderer(io, now)
 }
@@ -23,47 +24,57 @@ interface RunningStep {
   title: string
   detail?: string
   startedMs: number
-  saidMs: number
 }
 
 function plainRenderer(io: Io, now: () => number): Renderer {
   const running = new Map<string, RunningStep>()
   const startedMs = now()
   const say = (text: string) => io.err(`${((now() - startedMs) / 1000).toFixed(1).padStart(6)}s  ${text}\n`)
+  /** Steps whose detail has changed since it was printed. They take turns. */
+  const changed = new Set<RunningStep>()
+  const sayProgress = () => {
+    const [step] = changed
+    if (!step) return
+    changed.delete(step)
+    say(`  ${step.title}: ${step.detail}`)
+  }
+  const timer = setInterval(sayProgress, plainEveryMs).unref()
+  const end = (id: string): RunningStep | undefined => {
+    const step = running.get(id)
+    running.delete(id)
+    if (step) changed.delete(step)
+    return step
+  }
   const report = (event: ProgressEvent) => {
     switch (event.type) {
       case 'step-started':
-        running.set(event.id, { title: event.title, startedMs: now(), saidMs: 0 })
+        end(event.id)
+        running.set(event.id, { title: event.title, startedMs: now() })
         return say(event.title)
       case 'step-progress': {
         const step = running.get(event.id)
-        if (!step || step.detail === event.detail || now() - step.saidMs < paceMs(now() - step.startedMs))
-          return
+        if (!step || step.detail === event.detail) return
         step.detail = event.detail
-        step.saidMs = now()
-        return say(`  ${step.title}: ${event.detail}`)
+        changed.add(step)
+        return
       }
       case 'step-finished': {
-        const step = running.get(event.id)
-        running.delete(event.id)
+        const step = end(event.id)
         // A step that ends immediately needs no second line.
         if (!step || (now() - step.startedMs < 200 && !event.detail)) return
         return say(
           `✓ ${step.title}${event.detail ? `: ${event.detail}` : ''} (${elapsed(now() - step.startedMs)})`,
         )
       }
-      case 'step-failed': {
-        const title = running.get(event.id)?.title ?? event.id
-        running.delete(event.id)
-        return say(`✗ ${title}: ${event.error}`)
-      }
+      case 'step-failed':
+        return say(`✗ ${end(event.id)?.title ?? event.id}: ${event.error}`)
       case 'note':
         return say(event.message)
       case 'warning':
         return say(`Warning: ${event.message}`)
     }
   }
-  return { report, close: () => {} }
+  return { report, close: () => clearInterval(timer) }
 }
 
 function terminalRenderer(io: Io, now: () => number): Renderer {
@@ -92,7 +103,7 @@ function terminalRenderer(io: Io, now: () => number): Renderer {
   const report = (event: ProgressEvent) => {
     switch (event.type) {
       case 'step-started':
-        running.set(event.id, { title: event.title, startedMs: now(), saidMs: 0 })
+        running.set(event.id, { title: event.title, startedMs: now() })
         timer ??= setInterval(draw, FRAME_MS).unref()
         return draw()
       case 'step-progress': {

@@ -4,7 +4,7 @@ import { refusedToUser } from '../system/permission.ts'
 import { type Cli, createCli } from './context.ts'
 import { exitCodes } from './exit-codes.ts'
 import { errorAsData, exitCodeOf, formatError } from './format-error.ts'
-import type { Io } from './io.ts'
+import { type Io, withJsonProgress } from './io.ts'
 import { insteadOf } from './other-tools.ts'
 import { buildProgram } from './program.ts'
 import { type Place, resolveCommand } from './resolve-command.ts'
@@ -15,7 +15,7 @@ import { type Place, resolveCommand } from './resolve-command.ts'
  * @param argv the arguments after `holdfast`
  */
 export async function runCli(argv: readonly string[], io: Io): Promise<number> {
-  const cli = createCli(io)
+  const cli = createCli(withJsonProgress(io))
   const program = buildProgram(cli)
   if (argv[0] === '__complete') {
     const { complete } = await import('./complete.ts')
@@ -36,9 +36,10 @@ function fail(cli: Cli, program: Command, argv: readonly string[], thrown: unkno
   const error = isCommanderError(thrown)
     ? usageError(thrown, place)
     : (refusedToUser('A file that this command needs', thrown) ?? thrown)
+  cli.io.event?.({ type: 'error', error: errorAsData(error) })
   if (wantsJson(argv.slice(0, place.own))) {
     cli.data(`${JSON.stringify({ error: errorAsData(error) }, undefined, 2)}\n`)
-  } else {
+  } else if (!cli.io.event) {
     cli.io.err(formatError(error, cli.colours, { trace: Boolean(cli.io.env['HOLDFAST_DEBUG']) }))
   }
   return exitCodeOf(error)

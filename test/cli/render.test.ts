@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import type { Io } from '../../src/cli/io.ts'
 import { renderTable } from '../../src/cli/print.ts'
 import { createRenderer } from '../../src/cli/render.ts'
@@ -20,13 +20,17 @@ function screen(terminal: boolean, env: NodeJS.ProcessEnv = {}) {
     ...renderer,
     pass: (ms: number) => {
       nowMs += ms
+      if (vi.isFakeTimers()) vi.advanceTimersByTime(ms)
     },
     text: () => text,
   }
 }
 
 describe('without a terminal', () => {
-  test('says plain lines with elapsed seconds, and what a step waits for at most once a second', () => {
+  beforeEach(() => vi.useFakeTimers())
+  afterEach(() => vi.useRealTimers())
+
+  test('says starts, ends and warnings at once, and what a step waits for after ten seconds', () => {
     const { report, pass, text } = screen(false)
 
     report({ type: 'step-started', id: 'a', title: 'Make network' })
@@ -35,24 +39,41 @@ describe('without a terminal', () => {
     report({ type: 'step-started', id: 'b', title: 'Wait' })
     pass(1500)
     report({ type: 'step-progress', id: 'b', detail: 'no leader' })
-    pass(100)
-    report({ type: 'step-progress', id: 'b', detail: 'no nodes' })
-    pass(1050)
-    report({ type: 'step-progress', id: 'b', detail: 'no nodes' })
     report({ type: 'warning', message: 'slow' })
+    report({ type: 'step-progress', id: 'b', detail: 'no nodes' })
+    pass(8450)
+    report({ type: 'step-progress', id: 'b', detail: 'no nodes' })
+    pass(10_000)
+    report({ type: 'step-progress', id: 'b', detail: 'no pods' })
     report({ type: 'step-failed', id: 'b', error: 'too late' })
+    pass(10_000)
 
     expect(text()).toBe(
       [
         '   0.0s  Make network',
         '   0.1s  Wait',
-        '   1.6s    Wait: no leader',
-        '   2.7s    Wait: no nodes',
-        '   2.7s  Warning: slow',
-        '   2.7s  ✗ Wait: too late',
+        '   1.6s  Warning: slow',
+        '  10.0s    Wait: no nodes',
+        '  20.0s  ✗ Wait: too late',
         '',
       ].join('\n'),
     )
+  })
+
+  test('steps that run together take turns', () => {
+    const { report, pass, text } = screen(false)
+    for (const id of ['a', 'b']) report({ type: 'step-started', id, title: id })
+
+    for (let second = 1; second <= 35; second++) {
+      for (const id of ['a', 'b']) report({ type: 'step-progress', id, detail: `${second}` })
+      pass(1000)
+    }
+
+    expect(text().split('\n').slice(2, -1)).toEqual([
+      '  10.0s    a: 10',
+      '  20.0s    b: 20',
+      '  30.0s    a: 30',
+    ])
   })
 })
 

@@ -50,6 +50,15 @@ describe('who called through sudo', () => {
     )
   })
 
+  test('on macOS, `id` knows the home', () => {
+    const line = 'me:********:4000001:20::0:0:Me:/Users/me:/bin/zsh'
+    writeFileSync(join(cli.cwd, 'id'), `#!/bin/sh\n[ "$*" = '-P 4000001' ] && echo '${line}'`, {
+      mode: 0o755,
+    })
+
+    expect(callersHome({ PATH: cli.cwd, SUDO_UID: '4000001' }, 3_000, 'darwin')).toBe('/Users/me')
+  })
+
   test('and a host without getent says so', () => {
     expect(() => callersHome({ PATH: cli.cwd, SUDO_UID: '4000001' })).toThrow(/could not be run: .*ENOENT/)
   })

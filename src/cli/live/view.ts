@@ -2,6 +2,7 @@ import type { ProgressEvent, Report } from '../../common/events.ts'
 import { nowMs } from '../../drills/clock.ts'
 import type { DrillMoment } from '../../drills/drill.ts'
 import type { Io } from '../io.ts'
+import { plainEveryMs } from '../render.ts'
 import { linesOf, toText } from './lines.ts'
 import { newMemory, type Scene, type SceneMemory, sceneOf } from './scene.ts'
 import { summaryOf } from './summary.ts'
@@ -15,17 +16,18 @@ export interface LiveView {
 }
 
 const redrawMs = 250
-const plainEveryMs = 1000
 const cellMs = 500
 
 /**
- * On a terminal, redraws one part of the screen. Otherwise prints a plain line when something changed, at most once a
- * second. Prints nothing with HOLDFAST_QUIET, and no colours with NO_COLOR (https://no-color.org).
+ * On a terminal, redraws one part of the screen. Otherwise prints a plain line when a phase begins, and at most
+ * every ten seconds when something changed during it. Prints nothing with HOLDFAST_QUIET,
+ * and no colours with NO_COLOR (https://no-color.org).
  */
 export function createLiveView(
-  io: Pick<Io, 'err' | 'terminal' | 'columns' | 'env'>,
+  io: Pick<Io, 'err' | 'terminal' | 'columns' | 'env' | 'event'>,
   options: { title: string; now?: () => number },
 ): LiveView {
+  if (io.event) return { watch: () => {}, report: io.event, close: () => {} }
   if (io.env['HOLDFAST_QUIET']) return { watch: () => {}, report: () => {}, close: () => {} }
   const now = options.now ?? nowMs
   const memory = newMemory(now())
@@ -79,15 +81,16 @@ function terminalView(io: Output, title: string, memory: SceneMemory, now: () =>
 const stripCells = (columns: number): number => Math.max(10, Math.min(56, columns - 40))
 
 function plainView(io: Output, title: string, memory: SceneMemory, now: () => number): LiveView {
-  let said = { key: '', atMs: Number.NEGATIVE_INFINITY }
+  let said = { key: '', phase: '', atMs: Number.NEGATIVE_INFINITY }
   let last: Scene | undefined
   const say = (text: string): void =>
     io.err(`${((now() - memory.startedMs) / 1000).toFixed(1).padStart(6)}s  ${text}\n`)
   const flush = (force: boolean): void => {
     if (!last) return
     const { key, text } = summaryOf(last)
-    if (key === said.key || (!force && now() - said.atMs < plainEveryMs)) return
-    said = { key, atMs: now() }
+    const isDue = force || last.phase !== said.phase || now() - said.atMs >= plainEveryMs
+    if (key === said.key || !isDue) return
+    said = { key, phase: last.phase, atMs: now() }
     say(text)
   }
   return {

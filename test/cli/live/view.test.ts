@@ -64,20 +64,20 @@ describe('live view', () => {
     expect(text()).toBe('')
   })
 
-  it('says at most one line a second, and the newest at the end', () => {
+  it('says at most one line in ten seconds during a phase, and the newest at the end', () => {
     const { clock, view, text } = captured(false)
 
-    for (const [index, [stage]] of stages.entries()) {
-      clock.ms = beginMs + index * 100
-      view.watch(momentAt(stage, 20_000))
+    for (let second = 0; second <= 15; second++) {
+      clock.ms = beginMs + second * 1000
+      view.watch(momentAt(second % 3 === 0 ? 'just killed' : 'replacing', 20_000))
     }
     view.close()
 
-    const lines = text().trimEnd().split('\n')
-    expect(lines).toHaveLength(2)
-    expect(lines[0]).toContain('warming up')
-    expect(lines[1]).toContain('done')
-    expect(lines[1]).toContain('0 lost')
+    expect(
+      text()
+        .match(/^ *[\d.]+s/gm)
+        ?.map(Number.parseFloat),
+    ).toEqual([0, 10, 15])
   })
 
   it('draws over its own lines on a terminal and nothing else', () => {
