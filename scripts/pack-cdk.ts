@@ -1,22 +1,22 @@
 import { execFileSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { build } from 'esbuild'
 import packageJson from '../package.json' with { type: 'json' }
 import { bundleAgent } from '../src/assets/agent-bundle.ts'
 import { sha256OfFile } from '../src/assets/manifest.ts'
-import { resolveHome } from '../src/system/home.ts'
 
 /**
  * Makes the package for CDK apps in `dist/cdk`, or in the folder that is named: one file of JavaScript with its types,
- * which needs nothing but the CDK.
+ * which needs nothing but the CDK. A second argument names the entry point of the agent that the command line uploads.
  */
 const root = join(import.meta.dirname, '..')
 const target = resolve(process.argv[2] ?? join(root, 'dist/cdk'))
 rmSync(target, { recursive: true, force: true })
 mkdirSync(target, { recursive: true })
 
-const agent = await bundleAgent(join(root, 'src/clouds/aws/agent/main.ts'), resolveHome(process.env).cache)
+const agent = await bundleAgent(process.argv[3] ?? join(root, 'src/clouds/aws/agent/main.ts'), target)
+rmSync(dirname(agent.path), { recursive: true })
 const programs = { nodeSha256: await sha256OfFile(process.execPath), agentSha256: agent.sha256 }
 await build({
   entryPoints: [join(root, 'src/clouds/aws/cdk.ts')],
@@ -46,7 +46,7 @@ writeFileSync(
     files: [join(root, 'src/clouds/aws/cdk.ts')],
   }),
 )
-execFileSync(join(root, 'node_modules/.bin/tsc'), ['-p', settings], { stdio: 'inherit' })
+execFileSync(process.execPath, [join(root, 'node_modules/.bin/tsc'), '-p', settings], { stdio: 'inherit' })
 // It names no types but CDK's.
 copyFileSync(join(types, 'clouds/aws/cdk.d.ts'), join(target, 'cdk.d.ts'))
 rmSync(types, { recursive: true })

@@ -176,7 +176,14 @@ describe('size and dead code', () => {
     const agents = ['src/clouds/local/agent-main.ts', 'src/clouds/aws/agent/main.ts']
     const sent = ['src/operations/component-probe.ts']
     const own = ['src/clouds/local/main.ts', 'src/clouds/aws/tunnel.ts']
-    const entries = ['src/cli/main.ts', 'src/clouds/aws/cdk.ts', ...own, ...sent, ...agents]
+    const entries = [
+      'src/cli/main.ts',
+      'src/library/index.ts',
+      'src/clouds/aws/cdk.ts',
+      ...own,
+      ...sent,
+      ...agents,
+    ]
     const reached = new Set<string>()
     const visit = (path: string): void => {
       if (reached.has(path)) return

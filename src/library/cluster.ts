@@ -1,0 +1,114 @@
+import { InvalidInputError } from '../common/errors.ts'
+import { type CallOptions, runCommand, type Settings } from './command.ts'
+import type { Backup, DrillReport, Machine, Validation } from './results.ts'
+
+/** The flags of `holdfast up`, with the same defaults. */
+export interface UpOptions extends CallOptions {
+  /** 1, 3 or 5. Default: 3. */
+  masters?: number
+  /** Default: 1. */
+  workers?: number
+  /** Default: a, b and c. */
+  zones?: readonly string[]
+  kubernetesVersion?: string
+  /** Default: `vxlan`. With `cni` you install the pod network yourself. */
+  networking?: 'vxlan' | 'routed' | 'cni'
+  podCidr?: string
+  serviceCidr?: string
+  networkCidr?: string
+  /** Whether machines can reach the internet. Default: `nat`, they can. */
+  egress?: 'nat' | 'none'
+  /** How long to wait until it works, once its assets are there. Default: 10 minutes. */
+  waitMs?: number
+}
+
+/** One cluster. Every method rejects with a `HoldfastError`, whose `code` is listed in docs/errors.md. */
+export interface Cluster {
+  readonly name: string
+  /** Creates it on this machine and waits until it works. Needs Linux and root. Can be called again at any time. */
+  up(options?: UpOptions): Promise<void>
+  /** Runs all checks, or repeats them for `waitMs` until all pass. A failed check is a result, not an error. */
+  validate(options?: CallOptions & { waitMs?: number }): Promise<Validation>
+  /** An administrator's kubeconfig as YAML. Default: it works for 18 hours. */
+  kubeconfig(options?: CallOptions & { validForMs?: number }): Promise<string>
+  machines(options?: CallOptions): Promise<Machine[]>
+  /**
+   * Kills a master's machine while a client writes, and waits until the cluster has healed. Default: a follower, whose
+   * volumes survive. A missed limit is a result, not an error.
+   */
+  killMaster(
+    options?: CallOptions & { which?: 'leader' | 'follower'; loseVolumes?: boolean },
+  ): Promise<DrillReport>
+  /** Backs up etcd now. Returns a backup for each etcd cluster, `main` first. */
+  backup(options?: CallOptions): Promise<Backup[]>
+  /** All backups, newest first. */
+  backups(options?: CallOptions): Promise<Backup[]>
+  /** Brings the running cluster back to a backup. Later writes are lost. */
+  restore(backupId: string, options?: CallOptions): Promise<void>
+  /** Changes the number of masters, workers or both, and waits until the cluster works. */
+  scale(options: CallOptions & { masters?: number; workers?: number }): Promise<void>
+  /** Deletes it with its data. Backups stay. */
+  delete(options?: CallOptions): Promise<void>
+}
+
+type Flags = Record<string, string | number | boolean | undefined>
+
+/** Exit codes of commands that still print their result; see docs/errors.md. */
+const checksFailed = 3
+const limitMissed = 1
+
+/** Names a cluster, which need not exist yet. Nothing happens until you call a method. */
+export function openCluster(name: string, settings: Settings = {}): Cluster {
+  // Without a name, commands would choose a cluster themselves.
+  if (typeof name !== 'string' || name === '')
+    throw new InvalidInputError('The cluster has no name', [], "Pass one, as in openCluster('test').")
+  const words = (command: string, flags: Flags = {}): string[] => [
+    ...command.split(' '),
+    ...flagWords({ name, ...flags }),
+  ]
+  const ask = async <T>(command: string, flags: Flags, call: CallOptions, resultCodes?: number[]) =>
+    JSON.parse(
+      await runCommand(words(command, { ...flags, output: 'json' }), settings, call, resultCodes),
+    ) as T
+
+  return {
+    name,
+    async up({ signal, onEvent, zones, waitMs, ...flags } = {}) {
+      const all = { ...flags, zones: zones?.join(','), wait: duration(waitMs) }
+      await runCommand(words('up', all), settings, { signal, onEvent })
+    },
+    validate: (call = {}) => ask('validate cluster', { wait: duration(call.waitMs) }, call, [checksFailed]),
+    kubeconfig: (call = {}) =>
+      runCommand(
+        words('export kubeconfig', { print: true, validFor: duration(call.validForMs) }),
+        settings,
+        call,
+      ),
+    machines: (call = {}) => ask('get machines', {}, call),
+    killMaster: ({ which = 'follower', loseVolumes, ...call } = {}) =>
+      ask('drill kill-master', { [which]: true, loseVolumes }, call, [limitMissed]),
+    backup: (call = {}) => ask('etcd backup now', {}, call),
+    backups: (call = {}) => ask('etcd backups', {}, call),
+    async restore(backupId, call = {}) {
+      await runCommand([...words('etcd restore', { yes: true }), '--', backupId], settings, call)
+    },
+    async scale({ masters, workers, ...call }) {
+      await runCommand(words('scale cluster', { masters, workers, yes: true }), settings, call)
+    },
+    async delete(call = {}) {
+      await runCommand(words('delete cluster', { yes: true }), settings, call)
+    },
+  }
+}
+
+/** `{ podCidr: 'x' }` becomes `--pod-cidr=x`. In this form no value can be mistaken for a flag. */
+const flagWords = (flags: Flags): string[] =>
+  Object.entries(flags).flatMap(([key, value]) => {
+    if (value === undefined || value === false) return []
+    const flag = `--${key.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
+    return value === true ? flag : `${flag}=${value}`
+  })
+
+/** The command line takes at most six digits for each unit. */
+const duration = (ms: number | undefined): string | undefined =>
+  ms === undefined ? undefined : `${Math.floor(ms / 1000)}s${Math.floor(ms % 1000)}ms`

@@ -1,0 +1,64 @@
+/** The library's results. They are the JSON output of commands, whose other fields are in docs/json.md. */
+
+export interface Validation {
+  cluster: string
+  /** Whether every check passed. */
+  ok: boolean
+  checks: Check[]
+}
+
+export interface Check {
+  name: string
+  title: string
+  ok: boolean
+  /** What was found if the check passes, otherwise what is missing. */
+  reason: string
+  note?: 'warning' | 'soon'
+}
+
+export interface Machine {
+  /** Also the name of its Kubernetes node. */
+  id: string
+  group: string
+  role: 'master' | 'node'
+  zone: string
+  address: string
+  state: 'starting' | 'running' | 'stopped'
+  /** RFC 3339. */
+  bootedAt: string
+}
+
+export interface Backup {
+  /** Such as `main-20261217t193005z`. */
+  id: string
+  /** `main` has everything except Kubernetes' events. */
+  etcd: 'main' | 'events'
+  /** RFC 3339. */
+  takenAt: string
+  revision: number
+  keys: number
+  sizeBytes: number
+  /** Why it cannot be restored. */
+  damage?: string
+}
+
+export interface DrillReport {
+  /** The machine that was killed. */
+  machine: string
+  zone: string
+  /** RFC 3339. */
+  faultAt: string
+  /** From the kill until the cluster was complete again; missing if it never was. */
+  fullStrengthMs?: number
+  /** What a client saw that kept writing. */
+  verdict: {
+    sent: number
+    acknowledged: number
+    failed: number
+    longestGapMs: number
+    /** Writes that were acknowledged and are gone. */
+    lost: { name: string; missingFrom: string[] }[]
+  }
+  /** `reasons` has a sentence for each limit that was exceeded. */
+  judgement: { passed: boolean; reasons: string[] }
+}
