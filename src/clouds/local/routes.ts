@@ -1,3 +1,4 @@
+import { HostCommandError } from '../../hosts/host.ts'
 import { localHost } from '../../hosts/local.ts'
 
 export interface HostRoute {
@@ -5,10 +6,21 @@ export interface HostRoute {
   device: string
 }
 
-/** The host's IPv4 routes without default routes, to find overlaps. From `ip -json route`. */
+/** No private network is larger. VPNs replace the default route with a few such routes, like 0.0.0.0/1. */
+const shortestPrefix = 8
+
+/**
+ * The host's IPv4 routes without default routes, to find overlaps. From `ip -json route`. Empty on other systems and
+ * before `ip` is installed; creating the network checks them again.
+ */
 export async function hostRoutes(): Promise<HostRoute[]> {
-  const { stdout } = await localHost().run(['ip', '-json', '-4', 'route', 'show', 'table', 'all'])
-  return parseRoutes(stdout)
+  if (process.platform !== 'linux') return []
+  try {
+    return parseRoutes((await localHost().run(['ip', '-json', '-4', 'route', 'show', 'table', 'all'])).stdout)
+  } catch (error) {
+    if (error instanceof HostCommandError && error.reason === 'could not be started') return []
+    throw error
+  }
 }
 
 export function parseRoutes(json: string): HostRoute[] {
@@ -17,7 +29,7 @@ export function parseRoutes(json: string): HostRoute[] {
   const routes: HostRoute[] = []
   for (const row of rows as { dst?: string; dev?: string; type?: string; nexthops?: { dev?: string }[] }[]) {
     const { dst, type } = row
-    if (!dst || dst === 'default' || dst === '0.0.0.0/0') continue
+    if (!dst || dst === 'default' || Number(dst.split('/')[1] ?? 32) < shortestPrefix) continue
     if (type === 'broadcast' || type === 'multicast') continue
     routes.push({
       cidr: dst.includes('/') ? dst : `${dst}/32`,

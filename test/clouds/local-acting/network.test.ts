@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import {
   chooseRange,
   deleteNetwork,
@@ -35,6 +35,22 @@ describe('routes', () => {
       { cidr: '10.50.0.0/16', device: 'wg0' },
     ])
     expect(parseRoutes('')).toEqual([])
+  })
+
+  test('of a VPN that takes all traffic leave every range free, and those to its own networks do not', () => {
+    const all = ['0.0.0.0/1', '128.0.0.0/1', '0.0.0.0/5', '8.0.0.0/7']
+    const routes = (...more: string[]) =>
+      parseRoutes(JSON.stringify([...all, ...more].map((dst) => ({ dst, dev: 'tun0' }))))
+
+    expect(routes()).toEqual([])
+    expect(routes('10.0.0.0/8')).toEqual([{ cidr: '10.0.0.0/8', device: 'tun0' }])
+  })
+
+  test('are unknown until ip is installed', async () => {
+    vi.stubEnv('PATH', '/nonexistent')
+    onTestFinished(() => void vi.unstubAllEnvs())
+
+    expect(await hostRoutes()).toEqual([])
   })
 
   test.each([
