@@ -17,7 +17,8 @@ export function formatProblem(problem: Problem, colours: Colours): string {
 export function formatError(error: unknown, colours: Colours, options: { trace?: boolean } = {}): string {
   const lines = [`${colours.red('Error:')} ${messageOf(error)}`]
   if (error instanceof InvalidInputError) {
-    for (const problem of error.problems) lines.push(formatProblem(problem, colours))
+    const untold = error.problems.filter(({ message, remedy }) => error.message !== `${message}. ${remedy}`)
+    for (const problem of untold) lines.push(formatProblem(problem, colours))
   }
   if (error instanceof HoldfastError) {
     if (error.remedy) lines.push(`${colours.bold('→')} ${error.remedy}`)

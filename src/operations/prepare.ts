@@ -10,6 +10,8 @@ export async function checkMachine(operation: Operation, declaration: Declaratio
   const { spec } = declaration.cluster
   if (!runsOnThisHost(spec)) return
   const problems = await (await operation.cloud(spec.cloud)).check(declaration)
+  const refusal = problems.find(({ path }) => path === 'host.system' || path === 'host.user')
+  if (refusal) throw new InvalidInputError(`${refusal.message}. ${refusal.remedy}`, [refusal])
   if (problems.some((problem) => problem.severity === 'error')) {
     throw new InvalidInputError(
       'This machine does not meet the requirements',

@@ -176,9 +176,10 @@ export const badInputs: BadInput[] = [
   {
     name: 'no root',
     words: 'up try',
-    machine: { root: false },
+    machine: { root: false, loopControl: false },
     code: 2,
   },
+  { name: 'no Linux', words: 'up try', machine: { system: 'darwin', loopControl: false }, code: 2 },
   {
     name: 'missing tools',
     words: 'up try',

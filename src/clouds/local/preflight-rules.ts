@@ -9,6 +9,8 @@ import { diskProblems, type FolderFacts, type Wanted } from './preflight-disk.ts
 
 /** Facts about this host. Sizes are in bytes; undefined means unknown. */
 export interface HostFacts {
+  /** As Node names it: `linux`, `darwin`, `win32`. */
+  system: string
   root: boolean
   /** Called through sudo, which may hide programs on the caller's path. */
   sudo: boolean
@@ -27,9 +29,16 @@ export interface HostFacts {
   cgroup: { version: 1 | 2 | undefined; controllers: string[] }
   loopControl: boolean
   fuse: boolean
-  overlay: { works: boolean; reason?: string }
-  links: { kind: 'bridge' | 'veth' | 'vxlan'; works: boolean; reason?: string }[]
+  overlay: Trial
+  links: (Trial & { kind: 'bridge' | 'veth' | 'vxlan' })[]
   inotify: { instances: number; writable: boolean }
+}
+
+/** The result of trying a feature of the kernel. A trial that timed out proves nothing. */
+export interface Trial {
+  works: boolean
+  reason?: string
+  timedOut?: boolean
 }
 
 /** Three masters used 2 GB in all. */
@@ -55,6 +64,8 @@ export function wantedBy(
 
 /** Everything that would keep the local cloud from working on this host, in one list. Pure. */
 export function preflightProblems(facts: HostFacts, wanted: Wanted): Problem[] {
+  const refusal = accessProblem(facts)
+  if (refusal) return [refusal]
   return [
     ...systemProblems(facts),
     ...memoryProblems(facts, wanted),
@@ -64,13 +75,18 @@ export function preflightProblems(facts: HostFacts, wanted: Wanted): Problem[] {
   ]
 }
 
-function systemProblems({ root, distribution, architecture }: HostFacts): Problem[] {
-  const problems: Problem[] = []
-  if (!root) {
-    problems.push(
-      error('host.user', 'The local cloud needs root to create machines and networks', 'Run it with sudo.'),
-    )
+/** Without Linux and root, nothing else can be checked, and nothing else matters. Pure. */
+export function accessProblem({ system, root }: Pick<HostFacts, 'system' | 'root'>): Problem | undefined {
+  if (system !== 'linux') {
+    const remedy = 'Use a Linux virtual machine, or a cluster on AWS or on hosts.'
+    return error('host.system', 'The local cloud needs Linux and root', remedy)
   }
+  if (root) return undefined
+  return error('host.user', 'The local cloud needs root to create machines and networks', 'Run it with sudo.')
+}
+
+function systemProblems({ distribution, architecture }: HostFacts): Problem[] {
+  const problems: Problem[] = []
   if (!['x64', 'arm64'].includes(architecture)) {
     problems.push(
       error('host.architecture', `The processor is ${architecture}; amd64 and arm64 are supported`),
@@ -80,7 +96,7 @@ function systemProblems({ root, distribution, architecture }: HostFacts): Proble
     problems.push(
       warning(
         'host.distribution',
-        `${distribution.id || 'This distribution'} is untested; Debian and Ubuntu are known to work`,
+        `${distribution.id || 'This distribution'} is untested; the local cloud is made for Debian and Ubuntu`,
       ),
     )
   }
@@ -159,14 +175,16 @@ function kernelProblems(facts: HostFacts): Problem[] {
   if (!facts.fuse) {
     problems.push(warning('host.fuse', '/dev/fuse is missing: pods that use FUSE will not work'))
   }
-  // Without root, these could not be tested, and that problem is reported above.
-  if (!facts.root) return problems
-  if (!facts.overlay.works) {
+  if ([facts.overlay, ...facts.links].some(({ timedOut }) => timedOut)) {
+    const message = 'This host is so busy that checking its kernel timed out'
+    problems.push(warning('host.load', message, 'Machines may not start in time. Close other programs.'))
+  }
+  if (!facts.overlay.works && !facts.overlay.timedOut) {
     const message = `An overlay file system cannot be mounted in the home${because(facts.overlay.reason)}`
     problems.push(error('host.overlay', message, 'Set HOLDFAST_HOME to a folder on ext4, xfs or btrfs.'))
   }
-  for (const { kind, works, reason } of facts.links) {
-    if (works) continue
+  for (const { kind, works, reason, timedOut } of facts.links) {
+    if (works || timedOut) continue
     const message = `The kernel cannot create ${kind} devices${because(reason)}`
     problems.push(error(`host.network.${kind}`, message, `Try: modprobe ${kind}.`))
   }

@@ -7,11 +7,14 @@ import { missingPackages } from '../../assets/host-packages.ts'
 import { missingAssets } from '../../assets/list.ts'
 import { type OfficialSites, officialSites, reachableSites } from '../../assets/official.ts'
 import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
+import { HostCommandError } from '../../hosts/host.ts'
 import { localHost } from '../../hosts/local.ts'
 import type { Home } from '../../system/home.ts'
 import { isUnderSudo } from '../../system/permission.ts'
 import type { FolderFacts, Wanted } from './preflight-disk.ts'
-import { type HostFacts, preflightProblems } from './preflight-rules.ts'
+import { accessProblem, type HostFacts, preflightProblems, type Trial } from './preflight-rules.ts'
+
+const probeTimeoutMs = 60_000
 
 /** Facts about this host. Tests replace them. */
 export interface HostProbes {
@@ -31,10 +34,10 @@ export async function preflight(
   wanted: Omit<Wanted, 'fetch' | 'build'>,
   probes: HostProbes = {},
 ): Promise<Problem[]> {
-  const [facts, missing] = await Promise.all([
-    (probes.hostFacts ?? hostFacts)(home),
-    missingAssets({ kubernetesVersion, cache: home.cache }).catch(noneOfThisVersion),
-  ])
+  const facts = await (probes.hostFacts ?? hostFacts)(home)
+  const refusal = accessProblem(facts)
+  if (refusal) return [refusal]
+  const missing = await missingAssets({ kubernetesVersion, cache: home.cache }).catch(noneOfThisVersion)
   const problems = (build: boolean) =>
     preflightProblems(facts, { ...wanted, fetch: missing.names.length > 0, build })
   const unbuilt = problems(false)
@@ -52,7 +55,8 @@ function noneOfThisVersion(error: unknown): Awaited<ReturnType<typeof missingAss
 }
 
 export async function hostFacts(home: Home): Promise<HostFacts> {
-  const root = process.getuid?.() === 0
+  const caller = { system: process.platform, root: process.getuid?.() === 0 }
+  const canTry = !accessProblem(caller)
   const foundGo = goFacts()
   const [osRelease, memory, missingTools, noApt, go, cgroup, overlay, links, inotify, ...disk] =
     await Promise.all([
@@ -62,8 +66,8 @@ export async function hostFacts(home: Home): Promise<HostFacts> {
       missingPackages([{ tool: 'apt-get', package: 'apt', reason: '' }]),
       foundGo,
       cgroupFacts(),
-      root ? tryOverlay(home.dir) : { works: false },
-      root ? tryLinks() : [],
+      canTry ? tryOverlay(home.dir) : { works: false },
+      canTry ? tryLinks() : [],
       inotifyFacts(),
       folderFacts(home.dir, 'home'),
       folderFacts(home.cache, 'cache'),
@@ -71,7 +75,7 @@ export async function hostFacts(home: Home): Promise<HostFacts> {
       foundGo.then((found) => folderFacts(found?.moduleCache || usualGo.moduleCache, 'go-modules')),
     ])
   return {
-    root,
+    ...caller,
     sudo: isUnderSudo(process.env),
     distribution: parseOsRelease(osRelease),
     architecture: arch(),
@@ -129,7 +133,9 @@ const usualGo = {
 const goFacts = (): Promise<(NonNullable<HostFacts['go']> & typeof usualGo) | undefined> =>
   localHost()
     // Run outside of any module, because a module may ask for another version.
-    .run(['sh', '-c', 'cd / && go env GOVERSION GOTOOLCHAIN GOCACHE GOMODCACHE'], { timeoutMs: 10_000 })
+    .run(['sh', '-c', 'cd / && go env GOVERSION GOTOOLCHAIN GOCACHE GOMODCACHE'], {
+      timeoutMs: probeTimeoutMs,
+    })
     .then(
       ({ stdout }) => {
         const [version = '', toolchain = '', buildCache = '', moduleCache = ''] = stdout
@@ -161,11 +167,6 @@ async function inotifyFacts(): Promise<HostFacts['inotify']> {
   return { instances, writable }
 }
 
-interface Trial {
-  works: boolean
-  reason?: string
-}
-
 /** In its own mount namespace, on the home's own file system, because an overlay on an overlay fails. */
 async function tryOverlay(dir: string): Promise<Trial> {
   let folder: string | undefined
@@ -173,10 +174,12 @@ async function tryOverlay(dir: string): Promise<Trial> {
     await mkdir(dir, { recursive: true, mode: 0o700 })
     folder = await mkdtemp(join(dir, '.preflight-'))
     const script = 'cd "$1" && mkdir l u w m && mount -t overlay -o lowerdir=l,upperdir=u,workdir=w overlay m'
-    await localHost().run(['unshare', '--mount', 'sh', '-c', script, 'sh', folder], { timeoutMs: 10_000 })
+    await localHost().run(['unshare', '--mount', 'sh', '-c', script, 'sh', folder], {
+      timeoutMs: probeTimeoutMs,
+    })
     return { works: true }
   } catch (error) {
-    return { works: false, reason: lastLine(error) }
+    return failedTrial(error)
   } finally {
     if (folder) await rm(folder, { recursive: true, force: true })
   }
@@ -193,13 +196,14 @@ function tryLinks(): Promise<HostFacts['links']> {
     kinds.map(async ([kind, script]) => ({
       kind,
       ...(await localHost()
-        .run(['unshare', '--net', 'sh', '-c', script], { timeoutMs: 10_000 })
-        .then(
-          (): Trial => ({ works: true }),
-          (error: unknown): Trial => ({ works: false, reason: lastLine(error) }),
-        )),
+        .run(['unshare', '--net', 'sh', '-c', script], { timeoutMs: probeTimeoutMs })
+        .then((): Trial => ({ works: true }), failedTrial)),
     })),
   )
 }
 
-const lastLine = (error: unknown): string => messageOf(error).trim().split('\n').at(-1) ?? ''
+export const failedTrial = (error: unknown): Trial => ({
+  works: false,
+  reason: messageOf(error).trim().split('\n').at(-1) ?? '',
+  timedOut: error instanceof HostCommandError && error.reason?.startsWith('timed out') === true,
+})

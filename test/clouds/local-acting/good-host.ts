@@ -5,6 +5,7 @@ import type { HostFacts } from '../../../src/clouds/local/preflight-rules.ts'
 export const gib = 1024 ** 3
 /** A host on which preflight finds nothing. */
 export const goodHost: HostFacts = {
+  system: 'linux',
   root: true,
   sudo: false,
   distribution: { id: 'debian', like: [], version: '12' },

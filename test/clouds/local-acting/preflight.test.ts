@@ -5,10 +5,11 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { hostPackages } from '../../../src/assets/host-packages.ts'
 import type { Machine } from '../../../src/clouds/cloud.ts'
-import { hostFacts, parseOsRelease, preflight } from '../../../src/clouds/local/preflight.ts'
+import { failedTrial, hostFacts, parseOsRelease, preflight } from '../../../src/clouds/local/preflight.ts'
 import type { Wanted } from '../../../src/clouds/local/preflight-disk.ts'
 import { type HostFacts, preflightProblems, wantedBy } from '../../../src/clouds/local/preflight-rules.ts'
 import { kubernetes, leastGo } from '../../../src/common/constants.ts'
+import { localHost } from '../../../src/hosts/local.ts'
 import { resolveHome } from '../../../src/system/home.ts'
 import { scratch } from '../../assets/scratch.ts'
 import { declare } from '../../operations/support.ts'
@@ -32,7 +33,8 @@ describe('preflight', () => {
     changes: Partial<Wanted>,
     expected: RegExp | undefined,
   ][] = [
-    ['not root', { root: false, overlay: { works: false }, links: [] }, {}, /^error host.user: .*root/],
+    ['not root', { root: false, overlay: { works: false }, go: undefined }, {}, /^error host.user: .*root/],
+    ['macOS', { system: 'darwin', root: false, loopControl: false }, {}, /^error host.system: .*Linux/],
     [
       'a processor we have nothing for',
       { architecture: 'riscv64' },
@@ -183,6 +185,16 @@ describe('preflight', () => {
     }
   })
 
+  test('a trial that times out blames the load, not the kernel', async () => {
+    const late = await localHost()
+      .run(['sleep', '60'], { timeoutMs: 1 })
+      .then(() => good.overlay, failedTrial)
+
+    const found = lines({ overlay: late, links: [{ kind: 'bridge', ...late }] })
+
+    expect(found).toEqual([expect.stringMatching(/^warning host.load/)])
+  })
+
   test('what is wanted of this host is what is declared and not there yet', () => {
     const declaration = declare({ masters: 3, zones: 'a,b,c', workers: 2 })
     const inventory = {
@@ -245,7 +257,7 @@ describe('preflight', () => {
     expect(remedy).toContain('sudo env "PATH=$PATH"')
   })
 
-  test('looks at this host and leaves nothing in the home', async () => {
+  test.runIf(process.getuid?.() === 0)('looks at this host and leaves nothing in the home', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'hf-preflight-'))
     const home = resolveHome({ HOLDFAST_HOME: folder })
 
