@@ -102,7 +102,9 @@ function deployment(version: string): Manifest {
       '--kubelet-request-timeout=5s',
     ],
     ports: [{ name: 'https', containerPort: port }],
-    livenessProbe: probe('/livez'),
+    // It creates a key before it listens. On a busy host, the default probes would restart it again and again.
+    startupProbe: { ...probe('/livez'), periodSeconds: 1, timeoutSeconds: 5, failureThreshold: 300 },
+    livenessProbe: { ...probe('/livez'), timeoutSeconds: 5, failureThreshold: 6 },
     readinessProbe: { ...probe('/readyz'), periodSeconds: 2 },
     resources: { requests: { cpu: '20m', memory: '60Mi' } },
     securityContext: {
