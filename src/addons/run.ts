@@ -1,10 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { parse } from 'yaml'
 import type { AgentContext } from '../agent/context.ts'
 import { type Duty, forEach } from '../agent/controller.ts'
 import { messageOf } from '../common/errors.ts'
+import { rethrowTooNew } from '../common/format.ts'
 import type { KubeApi } from '../controlplane/api.ts'
 import type { ClusterSpec } from '../spec/types.ts'
+import { parseStoredCluster } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
 import type { Addon } from './addon.ts'
 import { keepInstalled, keepRemoved } from './objects.ts'
@@ -31,7 +32,7 @@ export async function runAddons(
     const isYoung = performance.now() - start < comingUpMs
     let pauseMs = isYoung ? comingUpMs : everyMs
     try {
-      cluster = await declared(context).catch(() => cluster)
+      cluster = (await declared(context).catch(rethrowTooNew)) ?? cluster
       await forEach(addons, async (addon) => {
         if (!addon.runsPods || !isYoung) await keep(addon)
       })
@@ -47,8 +48,7 @@ export async function runAddons(
   async function keep(addon: Addon): Promise<void> {
     const { name } = addon
     const client = await api()
-    // Declarations from older versions do not mention add-ons.
-    if (cluster.spec.addons?.[name] ?? true) {
+    if (cluster.spec.addons[name]) {
       await keepInstalled(client, addon.manifests(cluster))
       if (!addon.serve || serving.has(name)) return
       const controller = new AbortController()
@@ -66,6 +66,7 @@ export async function runAddons(
 
 /** Read the declaration again, because add-ons may have been enabled or disabled since the agent started. */
 async function declared({ store, identity, cluster }: AgentContext): Promise<ClusterSpec> {
-  const stored = await store.get(keys.clusterSpec(identity.cluster))
-  return stored ? (parse(stored.value) as ClusterSpec) : cluster
+  const key = keys.clusterSpec(identity.cluster)
+  const stored = await store.get(key)
+  return stored ? parseStoredCluster(stored.value, key) : cluster
 }

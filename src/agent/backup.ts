@@ -6,6 +6,7 @@ import { HoldfastError } from '../common/errors.ts'
 import type { EtcdClient, EtcdStatus } from '../etcd/client.ts'
 import type { Genesis } from '../quorum/records.ts'
 import type { EtcdName } from '../spec/types.ts'
+import { readGenesis } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
@@ -26,9 +27,9 @@ export async function takeBackup(cloud: Surroundings, { etcd, manual }: BackupQu
   const { cluster, kubernetesVersion } = await cloud.identify()
   const store = cloud.store()
   const genesisOf = async (name: EtcdName): Promise<Genesis> => {
-    const stored = await store.get(keys.genesis(cluster, name))
-    if (!stored) throw notTaken(etcd, 'it was never founded')
-    return JSON.parse(stored.value) as Genesis
+    const genesis = await readGenesis(store, cluster, name)
+    if (!genesis) throw notTaken(etcd, 'it was never founded')
+    return genesis
   }
   const [{ uuid }, { generation }] = await Promise.all([genesisOf('main'), genesisOf(etcd)])
   const seats = (await store.list(keys.seats(cluster))).map((key) =>

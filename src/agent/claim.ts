@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { type SeatRecord, unusedMember } from '../quorum/records.ts'
+import { seatFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import { StoreConflictError, StoreUnavailableError } from '../store/store.ts'
 import type { AgentContext } from './context.ts'
@@ -18,8 +19,8 @@ export async function readSeat(context: AgentContext, seat: string): Promise<See
   return seen(await context.store.recall(keys.seat(context.identity.cluster, seat)))
 }
 
-const seen = ({ stored, fresh, rolledBack }: Recalled): SeenSeat | undefined =>
-  stored && { record: JSON.parse(stored.value) as SeatRecord, revision: stored.revision, fresh, rolledBack }
+const seen = ({ key, stored, fresh, rolledBack }: Recalled): SeenSeat | undefined =>
+  stored && { record: seatFormat.parse(stored.value, key), revision: stored.revision, fresh, rolledBack }
 
 /** Every seat that has a record. */
 export async function readSeats(context: AgentContext): Promise<SeenSeat[]> {
@@ -72,8 +73,9 @@ export async function claimSeat(
   } catch (error) {
     // After a timeout, the write may or may not have happened. The nonce tells.
     if (!(error instanceof StoreConflictError || error instanceof StoreUnavailableError)) throw error
-    const now = await store.get(keys.seat(identity.cluster, seat))
-    const winner = now && (JSON.parse(now.value) as SeatRecord)
+    const key = keys.seat(identity.cluster, seat)
+    const now = await store.get(key)
+    const winner = now && seatFormat.parse(now.value, key)
     if (winner?.nonce !== record.nonce) {
       return { held: false, reason: `seat ${seat} was taken by ${winner?.machine ?? 'no machine yet'}` }
     }
@@ -84,7 +86,7 @@ export async function claimSeat(
 const put = (context: AgentContext, record: SeatRecord, revision: number | undefined): Promise<number> =>
   context.store.put(
     keys.seat(context.identity.cluster, record.seat),
-    JSON.stringify(record),
+    seatFormat.write(record),
     revision === undefined ? { ifAbsent: true } : { ifRevision: revision },
   )
 
@@ -100,7 +102,7 @@ export async function changeSeat(
   const key = keys.seat(context.identity.cluster, seat)
   for (let attempt = 0; attempt < 10; attempt++) {
     const stored = await context.store.get(key)
-    const record = stored && (JSON.parse(stored.value) as SeatRecord)
+    const record = stored && seatFormat.parse(stored.value, key)
     if (!stored || !record || record.machine !== context.identity.machineId) {
       throw new StoreConflictError(
         key,
@@ -109,7 +111,7 @@ export async function changeSeat(
     }
     const changed = change(record)
     try {
-      await context.store.put(key, JSON.stringify(changed), { ifRevision: stored.revision })
+      await context.store.put(key, seatFormat.write(changed), { ifRevision: stored.revision })
       return changed
     } catch (error) {
       if (!(error instanceof StoreConflictError)) throw error

@@ -3,6 +3,7 @@ import type { MemberFlags } from '../etcd/member-flags.ts'
 import { peerUrl } from '../etcd/names.ts'
 import { decideMember, type MemberStep } from '../quorum/member.ts'
 import { etcdToken, formed, type Genesis, nextAttempt, type Stamp } from '../quorum/records.ts'
+import { genesisFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import { StoreConflictError } from '../store/store.ts'
 import { folders } from './context.ts'
@@ -23,7 +24,7 @@ export async function actOn(at: EtcdSeat, observer: Observer, step: MemberStep, 
       const made: Genesis = { uuid: randomUUID(), generation: 1, attempt: 1, phase: 'forming', founders }
       // Another founder may have been faster. The next look sees its record.
       await context.store
-        .put(genesisKey, JSON.stringify(made), { ifAbsent: true })
+        .put(genesisKey, genesisFormat.write(made), { ifAbsent: true })
         .catch((error: unknown) => {
           if (!(error instanceof StoreConflictError)) throw error
         })
@@ -57,7 +58,7 @@ export async function actOn(at: EtcdSeat, observer: Observer, step: MemberStep, 
       if (!genesis) return
       const { value, revision } = genesis
       const next = step.do === 'new-attempt' ? nextAttempt(value) : formed(value)
-      await context.store.put(genesisKey, JSON.stringify(next), { ifRevision: revision })
+      await context.store.put(genesisKey, genesisFormat.write(next), { ifRevision: revision })
       return
     }
     case 'set-aside':

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../common/errors.ts'
+import { isTooNew } from '../common/format.ts'
 import { EtcdError } from '../etcd/errors.ts'
 import { podName } from '../etcd/static-pod.ts'
 import { decideMember } from '../quorum/member.ts'
@@ -115,4 +116,7 @@ function isVoter({ observation: { disk, cluster } }: Seen): boolean {
 }
 
 const isExpected = (error: unknown): boolean =>
-  error instanceof StoreConflictError || error instanceof StoreUnavailableError || error instanceof EtcdError
+  isTooNew(error) ||
+  error instanceof StoreConflictError ||
+  error instanceof StoreUnavailableError ||
+  error instanceof EtcdError

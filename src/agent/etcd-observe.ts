@@ -3,6 +3,7 @@ import { type LearnerWatch, watchLearner } from '../quorum/adding.ts'
 import type { Disk, MemberObservation, ViewedMember } from '../quorum/member.ts'
 import type { LearnerAhead } from '../quorum/observation.ts'
 import type { Genesis, SeatRecord } from '../quorum/records.ts'
+import { genesisFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import { readSeats } from './claim.ts'
 import { findCorruption } from './corruption.ts'
@@ -87,7 +88,7 @@ export function observeEtcd(at: EtcdSeat): Observer {
       return { waiting: `seat ${seat} is held by ${own.record.machine} now` }
     }
     const recalled = await context.store.recall(keys.genesis(cluster, etcd))
-    const genesis = recalled.stored && (JSON.parse(recalled.stored.value) as Genesis)
+    const genesis = recalled.stored && genesisFormat.parse(recalled.stored.value, recalled.key)
     const record = own.record.members[etcd]
     // Without a volume no member runs here, so the quorum seen last belongs to the others.
     const dispensable = record.state === 'unused' || genesis?.phase === 'forming'

@@ -1,9 +1,10 @@
-import { parse } from 'yaml'
 import { clusterId, memberId } from '../etcd/ids.ts'
 import { peerUrl } from '../etcd/names.ts'
 import { whyNothingIsWritten } from '../quorum/founding.ts'
 import { etcdToken, type Genesis, type MemberRecord, type SeatRecord } from '../quorum/records.ts'
-import { ETCD_NAMES, type EtcdName, type InstanceGroupSpec } from '../spec/types.ts'
+import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
+import { parseStoredGroup } from '../store/declarations.ts'
+import { genesisFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import type { StoreLock } from '../store/lock.ts'
 import { changeSeat, readSeats } from './claim.ts'
@@ -40,8 +41,8 @@ export function founderIds(at: EtcdSeat, genesis: Genesis): { mine: string; clus
 export async function whyNoFirstApiserver(context: AgentContext): Promise<string | undefined> {
   const seats = await readSeats(context)
   for (const etcd of ETCD_NAMES) {
-    const { stored } = await context.store.recall(keys.genesis(context.identity.cluster, etcd))
-    const genesis = stored && (JSON.parse(stored.value) as Genesis)
+    const { key, stored } = await context.store.recall(keys.genesis(context.identity.cluster, etcd))
+    const genesis = stored && genesisFormat.parse(stored.value, key)
     const members = seats.map(({ record }) => ({ seat: record.seat, member: record.members[etcd] }))
     const why = whyNothingIsWritten(etcd, genesis, members)
     if (why) return why
@@ -56,7 +57,7 @@ export const seatOfPeerUrl = (url: string): string => new URL(url).hostname.spli
 export async function declaredSeats(context: AgentContext): Promise<string[]> {
   const prefix = keys.groups(context.identity.cluster)
   return (await context.store.entries(prefix))
-    .map(({ value }) => parse(value) as InstanceGroupSpec)
+    .map(({ key, value }) => parseStoredGroup(value, key))
     .filter(({ spec }) => spec.role === 'master' && spec.size > 0)
     .flatMap(({ spec }) => spec.seat ?? [])
     .sort()

@@ -1,9 +1,9 @@
 import { access } from 'node:fs/promises'
-import { parse } from 'yaml'
 import type { Identity } from '../clouds/surroundings.ts'
 import type { MasterFacts } from '../controlplane/kubeadm-config.ts'
 import { controlPlaneTaint } from '../controlplane/master-taint.ts'
-import type { ClusterSpec, InstanceGroupSpec } from '../spec/types.ts'
+import type { ClusterSpec } from '../spec/types.ts'
+import { parseStoredGroup } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
 import type { AgentContext } from './context.ts'
 import { groupLabel } from './node-watch.ts'
@@ -68,7 +68,8 @@ export function asCreated(cluster: ClusterSpec, { kubernetesVersion, settings }:
 export async function declaredWorkers({ store, identity }: AgentContext): Promise<number> {
   const groups = await store.recallAll(keys.groups(identity.cluster))
   return groups
-    .flatMap(({ stored, rolledBack }) => (stored && !rolledBack ? [stored.value] : []))
-    .map((text) => (parse(text) as InstanceGroupSpec).spec)
+    .flatMap(({ key, stored, rolledBack }) =>
+      stored && !rolledBack ? [parseStoredGroup(stored.value, key).spec] : [],
+    )
     .reduce((sum, { role, size }) => sum + (role === 'node' ? size : 0), 0)
 }

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Heartbeat } from '../store/heartbeats.ts'
+import { type Heartbeat, heartbeatFormat } from '../store/heartbeats.ts'
 import { keys } from '../store/keys.ts'
 import type { AgentContext } from './context.ts'
 
@@ -8,7 +8,7 @@ const lookMs = 1_000
 
 /** If the store is unavailable, heartbeats are skipped. That does no harm. */
 export async function runHeartbeat(
-  context: AgentContext,
+  context: Pick<AgentContext, 'identity' | 'surroundings'>,
   waiting: () => Record<string, string>,
   seat: () => string | undefined,
 ): Promise<never> {
@@ -38,7 +38,7 @@ export function heartbeats(
       ...(own ? { seat: own } : {}),
       waiting: waiting(),
     }
-    await surroundings.store().put(keys.machine(cluster, machine), JSON.stringify(beat))
+    await surroundings.store().put(keys.machine(cluster, machine), heartbeatFormat.write(beat))
     last = { said, atMs: now() }
   }
 }

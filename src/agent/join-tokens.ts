@@ -1,6 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
+import { type Format, jsonFormat } from '../common/format.ts'
+import { object, string } from '../common/shape.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import { keys } from '../store/keys.ts'
 import { type AgentContext, folders } from './context.ts'
@@ -13,6 +15,10 @@ export interface WorkerJoin {
   server: string
   caPem: string
 }
+
+export const joinFormat: Format<WorkerJoin> = jsonFormat(
+  object<WorkerJoin>({ token: string, expires: string, server: string, caPem: string }),
+)
 
 /** The group of everyone who joins. It is not kubeadm's, whose members Kubernetes may approve as any node. */
 export const joinGroup = 'system:bootstrappers:holdfast'
@@ -53,7 +59,7 @@ export function joinTokens(
     const good = new Map<string, string>()
     for (const { key, value } of records) {
       const machine = joining.find((id) => key === keys.join(cluster, id))
-      const join = JSON.parse(value) as WorkerJoin
+      const join = joinFormat.parse(value, key)
       const lasts = Date.parse(join.expires) - Date.now() > renewBeforeMs
       if (machine && lasts && join.server === server && known.has(secretName(join.token))) {
         good.set(machine, secretName(join.token))
@@ -63,7 +69,7 @@ export function joinTokens(
       const expires = new Date(Date.now() + lifetimeMs).toISOString()
       const join = { token: newToken(), expires, server, caPem: await readCa() }
       await api.create(secrets, tokenSecret(machine, join))
-      await store.put(keys.join(cluster, machine), JSON.stringify(join))
+      await store.put(keys.join(cluster, machine), joinFormat.write(join))
     }
     const kept = new Set(good.values())
     for (const { metadata } of made.items) {

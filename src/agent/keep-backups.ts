@@ -4,7 +4,7 @@ import { messageOf } from '../common/errors.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 import { command } from './command.ts'
 import type { AgentContext } from './context.ts'
-import type { TaskAnswer } from './tasks.ts'
+import { parseTaskAnswer } from './task-protocol.ts'
 
 /** A starting cluster needs its CPUs for other things. */
 const firstMs = 60_000
@@ -40,6 +40,6 @@ async function backUp(etcd: EtcdName): Promise<void> {
   const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']
   const program = [process.execPath, process.argv[1] ?? '', 'backup']
   const answer = await command('systemd-run', [...unit, ...program], { input, timeoutMs })
-  const said = JSON.parse(answer) as TaskAnswer
+  const said = parseTaskAnswer(answer, `backup of etcd ${etcd}`)
   if ('error' in said) throw new Error(said.error.message)
 }

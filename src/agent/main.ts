@@ -1,9 +1,10 @@
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { parse } from 'yaml'
 import type { Surroundings } from '../clouds/surroundings.ts'
 import { messageOf } from '../common/errors.ts'
+import { isTooNew } from '../common/format.ts'
 import type { ClusterSpec } from '../spec/types.ts'
+import { parseStoredCluster } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
 import { cachingStore } from './caching-store.ts'
 import { answerCertificates } from './certificate-process.ts'
@@ -14,7 +15,7 @@ import { loadImages } from './images.ts'
 import { runMaster } from './master.ts'
 import { routeServices } from './pod-network.ts'
 import { provenMachines } from './proven-machines.ts'
-import { rememberingStore } from './remembering-store.ts'
+import { type RememberingStore, rememberingStore } from './remembering-store.ts'
 import { keepStopped } from './stopped.ts'
 import { runWorker } from './worker.ts'
 
@@ -40,17 +41,13 @@ async function start(open: () => Promise<Surroundings>, extras: Extras): Promise
   )
   const resting = cachingStore(surroundings.store(), surroundings.restMs ?? 0)
   const store = rememberingStore(resting, folders.state)
-  let cluster: ClusterSpec | undefined
-  while (!cluster) {
-    const { stored } = await store.recall(keys.clusterSpec(identity.cluster))
-    if (stored) cluster = asCreated(parse(stored.value) as ClusterSpec, identity)
-    else {
-      say('cluster', 'the state store does not answer, or has no such cluster')
-      resting.wake()
-      await sleep(500)
-    }
-  }
-  say('cluster', undefined)
+  // Started early, so that operators see why the agent waits for its declaration.
+  void runHeartbeat(
+    { identity, surroundings },
+    () => waiting,
+    () => seat,
+  )
+  const cluster = asCreated(await waitForDeclaration(store, identity.cluster, resting.wake), identity)
   const context: AgentContext = {
     extras,
     identity,
@@ -68,16 +65,31 @@ async function start(open: () => Promise<Surroundings>, extras: Extras): Promise
   void routeServices(context)
   void keepStopped(context)
   collectGarbage()
-  void runHeartbeat(
-    context,
-    () => waiting,
-    () => seat,
-  )
   if (identity.role === 'master') {
     await runMaster(context, (own) => {
       seat = own
     })
   } else await runWorker(context)
+}
+
+async function waitForDeclaration(
+  store: RememberingStore,
+  cluster: string,
+  wake: () => void,
+): Promise<ClusterSpec> {
+  for (;;) {
+    try {
+      const { key, stored } = await store.recall(keys.clusterSpec(cluster))
+      const declared = stored && parseStoredCluster(stored.value, key)
+      say('cluster', declared ? undefined : 'the state store does not answer, or has no such cluster')
+      if (declared) return declared
+      wake()
+    } catch (error) {
+      if (!isTooNew(error)) throw error
+      say('cluster', error.message)
+    }
+    await sleep(500)
+  }
 }
 
 /** Without a task, this is the agent itself. Otherwise it answers one question and ends. */
@@ -92,7 +104,7 @@ async function work(
     return process.stdout.write(await extras.registryCredentials(await text(process.stdin)))
   // Loaded only here, to keep the agent small.
   const { answerTask } = await import('./tasks.ts')
-  return process.stdout.write(await answerTask(task, await open()))
+  return process.stdout.write(await answerTask(task, process.argv[3], await text(process.stdin), open))
 }
 
 /**

@@ -7,6 +7,7 @@ import { peerUrl } from '../etcd/names.ts'
 import { type LogEnd, readLogEnd } from '../etcd/wal.ts'
 import { etcdToken, type MemberRecord, revisionsPerGeneration, type Stamp } from '../quorum/records.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
+import { stampFormat } from '../store/etcd-records.ts'
 import { hostLockFile, withHostLock } from '../system/host-lock.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
@@ -23,6 +24,7 @@ import {
   mountVolume,
   setAside,
   stampDisk,
+  stampFile,
 } from './volumes.ts'
 
 /** A member's data on a disk of this machine. */
@@ -45,15 +47,20 @@ async function lookForCopies(): Promise<FoundCopy[]> {
     const mount = mountPoint(etcd)
     if (!(await isMounted(mount))) continue
     for (const place of [mount, ...(await asideFolders(etcd))]) {
-      const text = await readIfThere(join(place, 'holdfast.json'))
-      if (text === undefined) continue
-      const stamp = JSON.parse(text) as Stamp
+      const stamp = await stampIn(etcd, place)
+      if (!stamp) continue
       const folder = dataDir(etcd, stamp, place)
       const log = await readLogEnd(folder)
       if (log) found.push({ etcd, folder, current: place === mount, stamp, log })
     }
   }
   return found
+}
+
+async function stampIn(etcd: EtcdName, folder: string): Promise<Stamp | undefined> {
+  const file = stampFile(etcd, folder)
+  const text = await readIfThere(file)
+  return text === undefined ? undefined : stampFormat.parse(text, file)
 }
 
 export interface PrepareQuestion {
@@ -124,7 +131,7 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
       await rm(own, { force: true })
     }
     // Written last, so that an interrupted preparation has none.
-    await writeDurably(join(draft, 'holdfast.json'), JSON.stringify(stamp))
+    await writeDurably(stampFile(etcd, draft), stampFormat.write(stamp))
     return stamp
   })
 }
@@ -152,8 +159,7 @@ export async function advance(
         await setAside(etcd, disk.stamp)
       }
       const draft = draftFolder(etcd)
-      const text = await readIfThere(join(draft, 'holdfast.json'))
-      const prepared = text === undefined ? undefined : (JSON.parse(text) as Stamp)
+      const prepared = await stampIn(etcd, draft)
       if (prepared?.generation === generation) {
         await rename(join(draft, 'data'), dataDir(etcd, prepared))
         await stampDisk(etcd, prepared)

@@ -1,4 +1,6 @@
 import { join } from 'node:path'
+import { jsonFormat } from '../common/format.ts'
+import { mapOf, number, object, string } from '../common/shape.ts'
 import { type StateStore, type Stored, StoreUnavailableError } from '../store/store.ts'
 import { readIfThere, writeIfChanged } from './files.ts'
 
@@ -25,6 +27,9 @@ interface Memory {
   [key: string]: Stored
 }
 
+/** Keys of the store contain a slash, so none is called `version`. */
+const memoryFormat = jsonFormat<Memory>(mapOf(object<Stored>({ value: string, revision: number })))
+
 export function rememberingStore(store: StateStore, folder: string): RememberingStore {
   const file = join(folder, 'remembered.json')
   let memory: Promise<Memory> | undefined
@@ -32,7 +37,7 @@ export function rememberingStore(store: StateStore, folder: string): Remembering
   /** The file lacks changes, for example because the disk was full. */
   let unsaved = false
   const load = (): Promise<Memory> => {
-    memory ??= readIfThere(file).then((text) => (text ? (JSON.parse(text) as Memory) : {}))
+    memory ??= readIfThere(file).then((text) => (text ? memoryFormat.parse(text, file) : {}))
     return memory
   }
   const remember = async (key: string, stored: Stored): Promise<void> => {
@@ -47,7 +52,7 @@ export function rememberingStore(store: StateStore, folder: string): Remembering
   }
   const save = async (known: Memory): Promise<void> => {
     unsaved = true
-    await writeIfChanged(file, JSON.stringify(known))
+    await writeIfChanged(file, memoryFormat.write(known))
     unsaved = false
   }
   /** The store's answer; undefined while it is unavailable. */

@@ -1,13 +1,14 @@
-import { text } from 'node:stream/consumers'
 import type { Surroundings } from '../clouds/surroundings.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
+import { refuseNewer } from '../common/format.ts'
 import { takeBackup } from './backup.ts'
 import { advance, findCopies, prepareGeneration } from './recovery.ts'
 import { renewKubelet } from './renew-kubelet.ts'
+import { type Hello, type TaskAnswer, taskVersion } from './task-protocol.ts'
 
 /**
  * Tasks that operators' commands run on a machine. They start the agent's program once more, with the task's name as
- * its argument. The input comes on standard input and the result goes to standard output, both as JSON.
+ * its argument and its version after that. The input comes on standard input and the result goes to standard output, both as JSON.
  */
 const tasks = {
   backup: takeBackup,
@@ -19,19 +20,29 @@ const tasks = {
 
 export type Tasks = typeof tasks
 
-/** What operators get: the task's answer, or why there is none. */
-export type TaskAnswer = { answer: unknown } | { error: { code: string; message: string } }
-
-export async function answerTask(name: string, cloud: Surroundings): Promise<string> {
+/**
+ * @param version of the question; operators whose release has no versions leave it out
+ * @param open is not called for `hello`, which must work whatever state the machine is in
+ */
+export async function answerTask(
+  name: string,
+  version: string | undefined,
+  input: string,
+  open: () => Promise<Surroundings>,
+): Promise<string> {
   const known: Record<string, (cloud: Surroundings, question: never) => Promise<unknown>> = tasks
-  const question = JSON.parse(await text(process.stdin))
-  const work = known[name]?.(cloud, question as never)
-  if (!work) throw new Error(`there is no task ${name}`)
-  const said: TaskAnswer = await work.then(
+  const work = async (): Promise<unknown> => {
+    if (name === 'hello') return { versions: [taskVersion], tasks: Object.keys(tasks) } satisfies Hello
+    refuseNewer(`The task ${name}`, Number(version ?? 1), taskVersion)
+    const task = Object.hasOwn(known, name) ? known[name] : undefined
+    if (!task) throw new HoldfastError('agent-too-old', `This agent has no task ${name}`)
+    return task(await open(), JSON.parse(input) as never)
+  }
+  const said: TaskAnswer = await work().then(
     (answer) => ({ answer: answer ?? null }),
     (error: unknown) => {
-      const code = error instanceof HoldfastError ? error.code : 'unexpected'
-      return { error: { code, message: messageOf(error) } }
+      const { code = 'unexpected', remedy } = error instanceof HoldfastError ? error : {}
+      return { error: { code, message: messageOf(error), ...(remedy ? { remedy } : {}) } }
     },
   )
   return JSON.stringify(said)

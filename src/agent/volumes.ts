@@ -6,6 +6,7 @@ import { HoldfastError, isErrno, messageOf } from '../common/errors.ts'
 import type { Disk } from '../quorum/member.ts'
 import type { MemberRecord, Stamp } from '../quorum/records.ts'
 import type { EtcdName } from '../spec/types.ts'
+import { stampFormat } from '../store/etcd-records.ts'
 import { syncPath } from '../system/files.ts'
 import { command } from './command.ts'
 import { type AgentContext, folders } from './context.ts'
@@ -116,7 +117,7 @@ export async function lookAtDisk(etcd: EtcdName, volumeId: string, mount = mount
     }
     return { kind: 'empty', volumeId }
   }
-  const stamp = JSON.parse(text) as Stamp
+  const stamp = stampFormat.parse(text, `${stampFile(etcd, mount)} on volume ${volumeId}`)
   const member = join(dataDir(etcd, stamp, mount), 'member')
   const walFiles = await filesIn(join(member, 'wal'))
   const data = walFiles.some((name) => name.endsWith('.wal')) ? 'present' : 'none'
@@ -159,7 +160,7 @@ export async function stampDisk(etcd: EtcdName, stamp: Stamp, mount = mountPoint
   const file = stampFile(etcd, mount)
   const now = new Date()
   // A full disk does not accept new files. Logs older than the stamp belong to an earlier start (corruption.ts).
-  if (!(await writeIfChanged(file, `${JSON.stringify(stamp, null, 2)}\n`))) await utimes(file, now, now)
+  if (!(await writeIfChanged(file, `${stampFormat.write(stamp, 2)}\n`))) await utimes(file, now, now)
   await mkdir(dataDir(etcd, stamp, mount), { recursive: true, mode: 0o700 })
   await syncPath(mount)
 }

@@ -8,7 +8,7 @@ import { command } from './command.ts'
 import { type AgentContext, folders } from './context.ts'
 import { nodeFacts } from './facts.ts'
 import { readIfThere, writeIfChanged } from './files.ts'
-import { isUsable, type WorkerJoin } from './join-tokens.ts'
+import { isUsable, joinFormat, type WorkerJoin } from './join-tokens.ts'
 import { closeKubeletConfig, kubeadm, kubeletConf, kubeletPem } from './kubernetes.ts'
 import { keepOwnNode } from './own-node.ts'
 
@@ -51,8 +51,9 @@ async function joinCluster(context: AgentContext): Promise<void> {
     await command('systemctl', ['start', 'kubelet'])
     return
   }
-  const stored = await context.store.get(keys.join(context.identity.cluster, context.identity.machineId))
-  const token = stored && (JSON.parse(stored.value) as WorkerJoin)
+  const key = keys.join(context.identity.cluster, context.identity.machineId)
+  const stored = await context.store.get(key)
+  const token = stored && joinFormat.parse(stored.value, key)
   if (!isUsable(token, Date.now())) {
     throw new HoldfastError(
       'join-token-missing',

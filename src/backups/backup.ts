@@ -1,3 +1,6 @@
+import type { HoldfastError } from '../common/errors.ts'
+import { isTooNew, refuseNewer } from '../common/format.ts'
+import { isObject } from '../common/shape.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 
 /** What is known about one snapshot of one etcd cluster. */
@@ -29,6 +32,8 @@ export interface Backup {
   manual: boolean
 }
 
+const version = 1
+
 const forms: Record<string, RegExp> = {
   id: /^(main|events)-\d{8}t\d{6}z$/,
   uuid: /^[0-9a-f-]{36}$/,
@@ -42,9 +47,16 @@ const counts = ['generation', 'term', 'index', 'revision', 'keys', 'restoreMs', 
 /**
  * Machines write these records, so nothing in them is trusted. Returns undefined if it is not a backup of this
  * cluster.
+ * @param where the record's file, for errors
+ * @throws HoldfastError `format-too-new`
  */
-export function parseBackup(cluster: string, value: unknown): Backup | undefined {
-  const given = (typeof value === 'object' && value !== null ? value : {}) as Record<string, unknown>
+export function parseBackup(
+  cluster: string,
+  value: unknown,
+  where = `A backup of ${cluster}`,
+): Backup | undefined {
+  const given = isObject(value) ? value : {}
+  refuseNewer(where, given.version, version)
   const etcd = ETCD_NAMES.find((name) => name === given.etcd)
   const takenAt = new Date(String(given.takenAt))
   const texts = Object.entries(forms).map(([name, form]) => [name, form.test(String(given[name]))] as const)
@@ -58,6 +70,47 @@ export function parseBackup(cluster: string, value: unknown): Backup | undefined
     etcd,
     takenAt: takenAt.toISOString(),
     manual: given.manual === true,
+  }
+}
+
+/** The text of `ID.json`. */
+export const writeBackup = (backup: Backup): string =>
+  `${JSON.stringify({ version, ...backup }, undefined, 2)}\n`
+
+/** A backup that a newer release took. */
+export interface NewerBackup {
+  id: string
+  /** Undefined if its record does not say. */
+  cluster: string | undefined
+  error: HoldfastError
+}
+
+/** Decides what a list does about such a backup: it can throw, warn, or go on. */
+export type OnNewer = (backup: NewerBackup) => void
+
+export const failOnNewer: OnNewer = ({ error }) => {
+  throw error
+}
+
+/** For masters and for pruning, which only deal with backups that this release can restore. */
+export const ignoreNewer: OnNewer = () => {}
+
+/** Like `parseBackup`, for one entry of a list. Returns undefined for a backup of a newer release. */
+export function parseListed(
+  cluster: string,
+  id: string,
+  value: unknown,
+  where: string,
+  onNewer: OnNewer,
+): Backup | undefined {
+  try {
+    return parseBackup(cluster, value, where)
+  } catch (error) {
+    if (!isTooNew(error)) throw error
+    const named = isObject(value) && typeof value.cluster === 'string' ? value.cluster : undefined
+    // A folder can have other JSON files with a version.
+    if (ETCD_NAMES.some((etcd) => id.startsWith(`${etcd}-`))) onNewer({ id, cluster: named, error })
+    return undefined
   }
 }
 

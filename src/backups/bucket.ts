@@ -1,13 +1,23 @@
 import { hash } from 'node:crypto'
 import { mkdtemp, rm, stat } from 'node:fs/promises'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { type BucketOptions, bucketClient } from '../aws/bucket.ts'
 import { type AwsAnswer, type AwsClient, awsError } from '../aws/client.ts'
 import type { FileBody } from '../aws/sign.ts'
 import { elementsAt, parseXml, textAt } from '../aws/xml.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
+import { parseJson } from '../common/format.ts'
 import { sha256OfFile } from '../hosts/local.ts'
-import { type Backup, byAge, expiredBackups, parseBackup } from './backup.ts'
+import {
+  type Backup,
+  byAge,
+  failOnNewer,
+  ignoreNewer,
+  type OnNewer,
+  parseListed,
+  writeBackup,
+} from './backup.ts'
+import { removableBackups } from './state.ts'
 import { type BackupStore, backupExists, refuseDamaged } from './store.ts'
 
 /** S3 takes 5 GB at once. */
@@ -39,7 +49,7 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
   const client = bucketClient(aws)
   const transfer = bucketClient({ ...aws, timeoutMs: transferTimeoutMs })
   /** Records never change, so each is read once. */
-  const known = new Map<string, Backup | undefined>()
+  const known = new Map<string, unknown>()
   const keyOf = ({ cluster, uuid, id }: Backup, ending: string): string =>
     `${backupPrefix(prefix, cluster)}${uuid}/${id}${ending}`
 
@@ -81,19 +91,29 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
     return found
   }
 
-  async function read(cluster: string, name: string): Promise<Backup | undefined> {
+  async function read(cluster: string, name: string, onNewer: OnNewer): Promise<Backup | undefined> {
     const key = backupPrefix(prefix, cluster) + name
-    if (known.has(key)) return known.get(key)
-    const { status, text } = await ask(key, { method: 'GET' }, [200, 404])
-    const backup = status === 200 ? parseBackup(cluster, parseJson(text)) : undefined
-    const own = backup && name === `${backup.uuid}/${backup.id}.json` ? backup : undefined
-    known.set(key, own)
-    return own
+    if (!known.has(key)) {
+      const { status, text } = await ask(key, { method: 'GET' }, [200, 404])
+      known.set(key, status === 200 ? parseJson(text) : undefined)
+    }
+    const backup = parseListed(
+      cluster,
+      basename(name, '.json'),
+      known.get(key),
+      `s3://${bucket}/${key}`,
+      onNewer,
+    )
+    return backup && name === `${backup.uuid}/${backup.id}.json` ? backup : undefined
   }
 
-  async function backupsIn(cluster: string, objects: readonly StoredObject[]): Promise<Backup[]> {
+  async function backupsIn(
+    cluster: string,
+    objects: readonly StoredObject[],
+    onNewer: OnNewer,
+  ): Promise<Backup[]> {
     const records = objects.filter(({ name }) => name.endsWith('.json'))
-    const found = await inBatches(records, ({ name }) => read(cluster, name))
+    const found = await inBatches(records, ({ name }) => read(cluster, name, onNewer))
     return found.flatMap((backup) => backup ?? []).sort(byAge)
   }
 
@@ -134,23 +154,31 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
     }
   }
 
+  async function stateOf(backup: Backup): Promise<string | undefined> {
+    const { status, text } = await ask(keyOf(backup, '.state'), { method: 'GET' }, [200, 404])
+    return status === 200 ? text : undefined
+  }
+
   return {
     location,
-    list: async (cluster) => backupsIn(cluster, await objectsOf(cluster)),
+    list: async (cluster, onNewer = failOnNewer) => backupsIn(cluster, await objectsOf(cluster), onNewer),
     async add(backup, file, state) {
       await create(backup, '.db', { file, sha256: backup.sha256, sizeBytes: (await stat(file)).size })
       if (state !== undefined) await create(backup, '.state', state)
       // The backup exists once this is written.
-      await create(backup, '.json', `${JSON.stringify(backup, undefined, 2)}\n`)
+      await create(backup, '.json', writeBackup(backup))
     },
     async prune(cluster) {
       const objects = await objectsOf(cluster)
       const names = new Set(objects.map(({ name }) => name))
-      const expired = expiredBackups(await backupsIn(cluster, objects)).map(({ uuid, id }) => `${uuid}/${id}`)
-      // Machines cannot remove a backup that they did not finish.
+      const removable = await removableBackups(await backupsIn(cluster, objects, ignoreNewer), stateOf)
+      const expired = removable.map(({ uuid, id }) => `${uuid}/${id}`)
+      // Machines cannot remove a backup that they did not finish. Files of other kinds may belong to a newer release.
       const abandoned = objects.filter(
         ({ name, modifiedMs }) =>
-          !names.has(name.replace(/\.\w+$/, '.json')) && Date.now() - modifiedMs > abandonedMs,
+          /\dz\.(db|state)$/.test(name) &&
+          !names.has(name.replace(/\.\w+$/, '.json')) &&
+          Date.now() - modifiedMs > abandonedMs,
       )
       const remove = (name: string) =>
         ask(backupPrefix(prefix, cluster) + name, { method: 'DELETE' }, [200, 204, 404])
@@ -166,10 +194,7 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
       refuseDamaged(backup, found, `s3://${bucket}/${keyOf(backup, '.db')}`)
     },
     withSnapshot,
-    async state(backup) {
-      const { status, text } = await ask(keyOf(backup, '.state'), { method: 'GET' }, [200, 404])
-      return status === 200 ? text : undefined
-    },
+    state: stateOf,
   }
 }
 
@@ -179,12 +204,4 @@ async function inBatches<T, R>(items: readonly T[], action: (item: T) => Promise
   for (let start = 0; start < items.length; start += requestsAtOnce)
     results.push(...(await Promise.all(items.slice(start, start + requestsAtOnce).map(action))))
   return results
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
 }

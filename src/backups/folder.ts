@@ -1,10 +1,21 @@
 import { link, readdir, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { HoldfastError, isErrno } from '../common/errors.ts'
+import { parseJson } from '../common/format.ts'
+import { isObject } from '../common/shape.ts'
 import { sha256OfFile } from '../hosts/local.ts'
 import { makeFolder, readIfThere, syncPath, writeDurably } from '../system/files.ts'
 import type { Home } from '../system/home.ts'
-import { type Backup, byAge, expiredBackups, parseBackup } from './backup.ts'
+import {
+  type Backup,
+  byAge,
+  failOnNewer,
+  ignoreNewer,
+  type OnNewer,
+  parseListed,
+  writeBackup,
+} from './backup.ts'
+import { removableBackups } from './state.ts'
 import { type BackupSource, type BackupStore, backupExists, refuseDamaged } from './store.ts'
 
 /** Backups of this home. */
@@ -27,8 +38,8 @@ export function backupFolder(home: Pick<Home, 'dir'>): BackupFolder {
   const folderOf = ({ cluster, uuid }: Backup): string => join(root, cluster, uuid)
   const fileOf = (backup: Backup, ending: string): string => join(folderOf(backup), backup.id + ending)
 
-  async function list(cluster: string): Promise<Backup[]> {
-    const found = await findBackups(join(root, cluster))
+  async function list(cluster: string, onNewer?: OnNewer): Promise<Backup[]> {
+    const found = await findBackups(join(root, cluster), onNewer)
     return found.flatMap(({ backup, folder }) =>
       backup.cluster === cluster && basename(folder) === backup.uuid ? [backup] : [],
     )
@@ -54,14 +65,16 @@ export function backupFolder(home: Pick<Home, 'dir'>): BackupFolder {
         await syncPath(folderOf(backup))
         if (state !== undefined) await writeDurably(fileOf(backup, '.state'), state)
         // The backup exists once this is written.
-        await writeDurably(fileOf(backup, '.json'), `${JSON.stringify(backup, undefined, 2)}\n`)
+        await writeDurably(fileOf(backup, '.json'), writeBackup(backup))
       } catch (error) {
         await remove(backup)
         throw noRoom(root, error) ?? error
       }
     },
     async prune(cluster) {
-      for (const expired of expiredBackups(await list(cluster))) await remove(expired)
+      const state = (backup: Backup) => filesIn(folderOf(backup)).state(backup)
+      for (const expired of await removableBackups(await list(cluster, ignoreNewer), state))
+        await remove(expired)
     },
     addMasterFiles: (backup, archive) =>
       writeDurably(join(folderOf(backup), 'etc-kubernetes.tar.gz'), archive),
@@ -76,15 +89,21 @@ export function backupFolder(home: Pick<Home, 'dir'>): BackupFolder {
 const levels = 3
 
 /** Every backup in a folder and below it, newest first. */
-export async function findBackups(folder: string, depth = levels): Promise<FoundBackup[]> {
+export async function findBackups(
+  folder: string,
+  onNewer = failOnNewer,
+  depth = levels,
+): Promise<FoundBackup[]> {
   const found: FoundBackup[] = []
   for (const name of await entries(folder)) {
     const path = join(folder, name)
     if (name.endsWith('.json')) {
       const record = parseJson((await readIfThere(path).catch(() => undefined)) ?? '')
-      const backup = parseBackup(String(record?.['cluster']), record)
+      const cluster = String(isObject(record) ? record.cluster : undefined)
+      const backup = parseListed(cluster, basename(name, '.json'), record, path, onNewer)
       if (backup && name === `${backup.id}.json`) found.push({ backup, folder })
-    } else if (depth > 1 && !name.startsWith('.')) found.push(...(await findBackups(path, depth - 1)))
+    } else if (depth > 1 && !name.startsWith('.'))
+      found.push(...(await findBackups(path, onNewer, depth - 1)))
   }
   return found.sort((one, other) => byAge(one.backup, other.backup))
 }
@@ -125,13 +144,5 @@ async function entries(folder: string): Promise<string[]> {
   } catch (error) {
     if (isErrno(error, 'ENOENT', 'ENOTDIR')) return []
     throw error
-  }
-}
-
-function parseJson(text: string): Record<string, unknown> | undefined {
-  try {
-    return JSON.parse(text) as Record<string, unknown>
-  } catch {
-    return undefined
   }
 }

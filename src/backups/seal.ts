@@ -8,6 +8,8 @@ import {
   hkdfSync,
   type KeyObject,
 } from 'node:crypto'
+import { parseJson, refuseNewer } from '../common/format.ts'
+import { isObject, object, oneOf, string } from '../common/shape.ts'
 
 /**
  * A text that only the owner of a private key can read, as JSON. docs/backups.md describes the format. Keys are points
@@ -23,7 +25,8 @@ interface Sealed {
   data: string
 }
 
-const format = 'holdfast-sealed-1'
+const version = 1
+const format = `holdfast-sealed-${version}` as const
 const cipher = 'aes-256-gcm'
 const [keyBytes, nonceBytes, tagBytes] = [32, 12, 16]
 
@@ -78,12 +81,25 @@ function derive(shared: Buffer, from: string, to: string): { key: Buffer; nonce:
 
 const pointOf = (key: KeyObject): string => key.export({ format: 'jwk' }).x ?? ''
 
+const sealedShape = object<Sealed>({ format: oneOf(format), to: string, from: string, data: string })
+
 function parse(text: string): Sealed | undefined {
   try {
-    const given = JSON.parse(text) as Partial<Sealed> | null
-    const isWhole = [given?.to, given?.from, given?.data].every((part) => typeof part === 'string')
-    return isWhole && given?.format === format ? (given as Sealed) : undefined
+    return sealedShape(parseJson(text), '')
   } catch {
     return undefined
   }
 }
+
+/** The number in `format`; undefined if the text has none. */
+function versionOf(sealed: string | undefined): number | undefined {
+  const given = parseJson(sealed ?? '')
+  const [, found] = /^holdfast-sealed-(\d+)$/.exec(String(isObject(given) && given.format)) ?? []
+  return found === undefined ? undefined : Number(found)
+}
+
+export const isNewerSeal = (sealed: string | undefined): boolean => (versionOf(sealed) ?? 0) > version
+
+/** Needs no key. Call it before `unseal`. @throws HoldfastError `format-too-new` */
+export const refuseNewerSeal = (sealed: string | undefined, where: string): void =>
+  refuseNewer(where, versionOf(sealed), version)

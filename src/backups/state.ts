@@ -1,8 +1,10 @@
 import { HoldfastError } from '../common/errors.ts'
+import { checked, parseJson } from '../common/format.ts'
+import { mapOf, string } from '../common/shape.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
-import type { Backup } from './backup.ts'
-import { seal, unseal } from './seal.ts'
+import { type Backup, expiredBackups } from './backup.ts'
+import { isNewerSeal, refuseNewerSeal, seal, unseal } from './seal.ts'
 
 /** A cluster's records in the state store, by key without the cluster's name. */
 export type ClusterState = Record<string, string>
@@ -30,8 +32,9 @@ export async function sealState(store: StateStore, backup: Backup, publicPem: st
   return seal(publicPem, JSON.stringify(state), wordsAbout(backup))
 }
 
-/** @throws HoldfastError `backup-key-wrong`, `backup-damaged` */
+/** @throws HoldfastError `backup-key-wrong`, `backup-damaged`, `format-too-new` */
 export function unsealState(sealed: string, backup: Backup, privatePem: string): ClusterState {
+  refuseNewerSeal(sealed, `Backup ${backup.id}`)
   const opened = unseal(privatePem, sealed, wordsAbout(backup))
   if (opened === 'wrong-key') {
     throw new HoldfastError('backup-key-wrong', `Backup ${backup.id} is encrypted to another key`, {
@@ -47,8 +50,19 @@ export function unsealState(sealed: string, backup: Backup, privatePem: string):
       { remedy: 'Use another copy of this folder, or an older backup with --backup.' },
     )
   }
-  const state = Object.entries(JSON.parse(opened.text) as ClusterState)
+  const state = Object.entries(checked(mapOf(string), parseJson(opened.text), `${backup.id}.state`))
   return Object.fromEntries(state.filter(([key]) => parts.some((part) => key.startsWith(part))))
+}
+
+/** The expired backups, except those whose copy of the state store comes from a newer release. */
+export async function removableBackups(
+  backups: readonly Backup[],
+  stateOf: (backup: Backup) => Promise<string | undefined>,
+): Promise<Backup[]> {
+  const removable: Backup[] = []
+  for (const backup of expiredBackups(backups))
+    if (!isNewerSeal(await stateOf(backup))) removable.push(backup)
+  return removable
 }
 
 const wordsAbout = ({ cluster, uuid, id, sha256 }: Backup): string => [cluster, uuid, id, sha256].join('\n')

@@ -1,5 +1,5 @@
 import { HoldfastError } from '../common/errors.ts'
-import type { Backup } from './backup.ts'
+import type { Backup, OnNewer } from './backup.ts'
 
 /**
  * Where backups are kept, apart from the cluster and its state store: deleting a cluster leaves them. `CLUSTER/UUID` has
@@ -8,8 +8,11 @@ import type { Backup } from './backup.ts'
 export interface BackupStore {
   /** For people. */
   readonly location: string
-  /** Backups of every cluster that ever had this name, newest first. */
-  list(cluster: string): Promise<Backup[]>
+  /**
+   * Backups of every cluster that ever had this name, newest first.
+   * @throws HoldfastError `format-too-new` for a backup of a newer release, unless `onNewer` is given.
+   */
+  list(cluster: string, onNewer?: OnNewer): Promise<Backup[]>
   /**
    * Takes a file of this host as the snapshot of a backup. It may be gone afterwards.
    * @param state the encrypted copy of the state store, see `state.ts`. Without it, the backup cannot bring back a
@@ -17,7 +20,7 @@ export interface BackupStore {
    * @throws HoldfastError `backup-damaged` unless the checksum is right, `backup-exists`, `backups-full`
    */
   add(backup: Backup, file: string, state?: string): Promise<void>
-  /** Removes backups that are no longer wanted. */
+  /** Removes backups that are no longer wanted, but none of a newer release. */
   prune(cluster: string): Promise<void>
   /** Proves that the snapshot is whole. @throws HoldfastError `backup-damaged` */
   verify(backup: Backup): Promise<void>

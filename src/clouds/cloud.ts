@@ -255,7 +255,8 @@ export interface UserData {
   kubernetesVersion: string
   /** SHA-256 of the agent's bundle, hexadecimal: the machine starts no other. */
   agentSha256: string
-  settings: MachineSettings
+  /** Missing on legacy machines; see `src/plan/legacy-machines.ts`. */
+  settings?: MachineSettings
 }
 
 /** What else a declaration says about a machine. A machine keeps its settings for as long as it lives. */

@@ -1,7 +1,7 @@
 import type { Backup } from '../backups/backup.ts'
 import type { EtcdName } from '../spec/types.ts'
 import type { StateStore } from '../store/store.ts'
-import type { Machine, UserData, Volume } from './cloud.ts'
+import type { Machine, MachineSettings, UserData, Volume } from './cloud.ts'
 
 /**
  * The agent's side of a cloud. It is small, so that the agent does not need a cloud's whole SDK.
@@ -49,6 +49,7 @@ export interface Backups {
 }
 
 export interface Identity extends UserData {
+  settings: MachineSettings
   machineId: string
   zone: string
   address: string

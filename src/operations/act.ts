@@ -2,6 +2,7 @@ import { type Cloud, isCloudStep, type ObservedGroup, type PlanStep } from '../c
 import { drainNode } from '../controlplane/drain.ts'
 import { surplusWorkers } from '../plan/surplus.ts'
 import { type SeatRecord, unusedMember } from '../quorum/records.ts'
+import { seatFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import { StoreConflictError } from '../store/store.ts'
 import { withAdminApi } from './admin-entry.ts'
@@ -94,9 +95,9 @@ async function changeSeat(
   for (let attempt = 1; ; attempt++) {
     const stored = await store.get(key)
     if (!stored) return
-    const record = change(JSON.parse(stored.value) as SeatRecord)
+    const record = change(seatFormat.parse(stored.value, key))
     try {
-      await store.put(key, JSON.stringify(record), { ifRevision: stored.revision })
+      await store.put(key, seatFormat.write(record), { ifRevision: stored.revision })
       return
     } catch (error) {
       if (!(error instanceof StoreConflictError) || attempt === attempts) throw error

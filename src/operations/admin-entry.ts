@@ -8,6 +8,7 @@ import {
   clusterNotMade,
   credentialsFolder,
   operatorCredentials,
+  pairFormat,
   readKept,
   writePrivate,
 } from './credentials.ts'
@@ -88,7 +89,7 @@ async function exportedPair(
   ])
   const { ca } = await ensureClusterPki(store, cluster)
   const file = join(credentialsFolder(home, cluster), 'exported.json')
-  const kept = await readKept<CertificatePair>(file)
+  const kept = await readKept(file, pairFormat)
   if (kept && isIssuedBy(kept.certPem, ca.certPem)) {
     const { organizations, notAfter } = certificateInfo(kept.certPem)
     const leftMs = notAfter.getTime() - Date.now()
@@ -100,7 +101,7 @@ async function exportedPair(
     usages: 'client',
     days: lastsMs / dayMs,
   })
-  await writePrivate(file, JSON.stringify(made))
+  await writePrivate(file, pairFormat.write(made))
   return made
 }
 

@@ -1,3 +1,4 @@
+import type { NewerBackup, OnNewer } from '../backups/backup.ts'
 import { backupFolder } from '../backups/folder.ts'
 import type { BackupStore } from '../backups/store.ts'
 import { messageOf } from '../common/errors.ts'
@@ -12,7 +13,19 @@ export async function backupsOf(operation: Operation, cluster: string): Promise<
   if (declared) return (await operation.cloud(declared.declaration.cluster.spec.cloud)).backups ?? folder
   // A deleted cluster may have been on any cloud.
   const bucket = store.location.startsWith('s3:') ? (await operation.cloud('aws')).backups : undefined
-  return bucket && (await bucket.list(cluster)).length > 0 ? bucket : folder
+  const newer: NewerBackup[] = []
+  const listed = (await bucket?.list(cluster, (one) => newer.push(one))) ?? []
+  return bucket && listed.length + newer.length > 0 ? bucket : folder
+}
+
+/** For lists that go on without the backups of a newer release. Names each of them once. */
+export function warnOfNewer({ report }: Pick<Operation, 'report'>): OnNewer {
+  const named = new Set<string>()
+  return ({ id, error }) => {
+    if (!named.has(id))
+      report({ type: 'warning', message: `${error.message}. It cannot be used (${error.code}).` })
+    named.add(id)
+  }
 }
 
 /** Machines on AWS cannot remove backups, so operators' commands do. */

@@ -1,10 +1,13 @@
 import { type Backup, byAge } from '../backups/backup.ts'
 import { backupPrivateKey } from '../backups/operator-key.ts'
+import { refuseNewerSeal } from '../backups/seal.ts'
 import { unsealState } from '../backups/state.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
+import { isTooNew } from '../common/format.ts'
+import { isLegacy } from '../plan/legacy-machines.ts'
 import { ETCD_NAMES } from '../spec/types.ts'
-import { backupsOf, pruneBackups } from './backup-store.ts'
+import { backupsOf, pruneBackups, warnOfNewer } from './backup-store.ts'
 import { runTask } from './machine-task.ts'
 import { type Operation, openDeclared } from './operation.ts'
 import { backUpOwn, ownEtcdOf } from './own-etcd.ts'
@@ -15,18 +18,20 @@ export async function backupNow(operation: Operation, cluster: string): Promise<
   if (own) return [await backUpOwn(operation, own, cluster)]
   const { cloud } = await openDeclared(operation, cluster)
   const { machines } = await cloud.observe(cluster)
-  const master = machines.find(({ role, state }) => role === 'master' && state === 'running')
+  const running = machines.filter(({ role, state }) => role === 'master' && state === 'running')
+  const master = running.find((one) => !isLegacy(one)) ?? running[0]
   if (!master) {
     throw new HoldfastError('no-machine-runs', `No master of ${cluster} is running`, {
       remedy: `Check \`holdfast get machines ${cluster}\`.`,
     })
   }
-  const host = await cloud.host(master.id)
   const taken: Backup[] = []
   for (const etcd of ETCD_NAMES) {
     const title = `Back up etcd ${etcd} of ${cluster}`
     taken.push(
-      await asStep(operation.report, etcd, title, () => runTask(host, 'backup', { etcd, manual: true })),
+      await asStep(operation.report, etcd, title, () =>
+        runTask(cloud, master, 'backup', { etcd, manual: true }),
+      ),
     )
   }
   await pruneBackups(operation, cluster)
@@ -51,15 +56,21 @@ export async function listBackups(operation: Operation, cluster: string): Promis
   const check = async (backup: Backup): Promise<void> => {
     await store.verify(backup)
     const sealed = await store.state(backup)
+    refuseNewerSeal(sealed, `Backup ${backup.id}`)
     if (sealed !== undefined && privateKey !== undefined) unsealState(sealed, backup, privateKey)
   }
+  const warn = warnOfNewer(operation)
   const found: ListedBackup[] = []
-  for (const backup of await store.list(cluster)) {
+  for (const backup of await store.list(cluster, warn)) {
     const damage = await check(backup).then(
       () => undefined,
-      (error: unknown) =>
+      (error: unknown) => {
+        if (isTooNew(error)) return void warn({ id: backup.id, cluster, error })
         // A copy from another home has another key.
-        error instanceof HoldfastError && error.code === 'backup-key-wrong' ? undefined : messageOf(error),
+        return error instanceof HoldfastError && error.code === 'backup-key-wrong'
+          ? undefined
+          : messageOf(error)
+      },
     )
     found.push({ ...backup, ...(damage ? { damage } : {}) })
   }

@@ -9,6 +9,7 @@ import { componentsOf, lookAtComponents, mastersSeen } from './component-look.ts
 import type { Place } from './component-place.ts'
 import { withEtcdMembers } from './etcd-members.ts'
 import { withOperationLock } from './lock.ts'
+import { refuseLegacyAgents } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 
 export interface ChangeOptions {
@@ -32,6 +33,7 @@ export async function changeComponents(
   action: ComponentAction,
   options: ChangeOptions,
 ): Promise<ChangedComponent[]> {
+  refuseLegacyAgents(place.chosen, 'stop and start components')
   const run = () => changeInTurn(operation, place, action, options)
   // Two commands at once could each stop a member. Starting is harmless, and must work without the state store.
   return action === 'start' || options.force ? run() : withOperationLock(operation, place.cluster, run)

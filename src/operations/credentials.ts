@@ -1,9 +1,11 @@
-import { readFile, rm, rmdir } from 'node:fs/promises'
+import { rm, rmdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { HoldfastError, isErrno } from '../common/errors.ts'
+import { type Format, jsonFormat } from '../common/format.ts'
+import { object, string } from '../common/shape.ts'
 import { type CertificatePair, certificateInfo, issueCertificate } from '../pki/certificates.ts'
 import { ensureClusterPki } from '../pki/cluster-pki.ts'
-import { makeFolder, writeDurably } from '../system/files.ts'
+import { makeFolder, readIfThere, writeDurably } from '../system/files.ts'
 import type { Home } from '../system/home.ts'
 import { tryReadDeclared } from './declared.ts'
 import type { Operation } from './operation.ts'
@@ -19,6 +21,14 @@ export interface OperatorCredentials {
   /** Leads to the cluster, where this host does not reach it itself. */
   proxy?: string | undefined
 }
+
+const pair = object<CertificatePair>({ certPem: string, keyPem: string })
+
+export const pairFormat: Format<CertificatePair> = jsonFormat(pair)
+
+const credentialsFormat = jsonFormat(
+  object<Omit<OperatorCredentials, 'proxy'>>({ admin: pair, caPem: string, etcd: pair, etcdCaPem: string }),
+)
 
 const renewBeforeMs = 30 * 24 * 3600 * 1000
 
@@ -58,7 +68,7 @@ async function certificatesFor(
   ])
   if (!caPem || !etcdCaPem) throw clusterNotMade(cluster)
   const file = join(credentialsFolder(operation.home, cluster), 'operator.json')
-  const kept = await readKept<OperatorCredentials>(file)
+  const kept = await readKept(file, credentialsFormat)
   if (kept && kept.caPem === caPem && kept.etcdCaPem === etcdCaPem && isFresh(kept)) return kept
   const pki = await ensureClusterPki(operation.store, cluster)
   const made = {
@@ -71,7 +81,7 @@ async function certificatesFor(
     etcd: await issueCertificate(pki.etcdCa, { commonName: 'holdfast-operator', usages: 'client' }),
     etcdCaPem: pki.etcdCa.trustedPem,
   }
-  await writePrivate(file, JSON.stringify(made))
+  await writePrivate(file, credentialsFormat.write(made))
   return made
 }
 
@@ -107,11 +117,6 @@ const isFresh = (kept: OperatorCredentials): boolean =>
   )
 
 /** Undefined if the file is missing or incomplete. */
-export async function readKept<T>(file: string): Promise<T | undefined> {
-  try {
-    return JSON.parse(await readFile(file, 'utf8')) as T
-  } catch (error) {
-    if (isErrno(error, 'ENOENT') || error instanceof SyntaxError) return undefined
-    throw error
-  }
+export async function readKept<T>(file: string, format: Format<T>): Promise<T | undefined> {
+  return format.tryParse((await readIfThere(file)) ?? '', file)
 }

@@ -1,8 +1,10 @@
-import { HoldfastError, InvalidInputError } from '../common/errors.ts'
+import { HoldfastError, InvalidInputError, type Problem } from '../common/errors.ts'
+import { FormatTooNewError } from '../common/format.ts'
 import { joinDocuments } from '../spec/load.ts'
 import { nearest } from '../spec/nearest.ts'
 import { parseDocuments } from '../spec/parse.ts'
 import type { Declaration } from '../spec/types.ts'
+import { refuseNewerDeclaration } from '../store/declarations.ts'
 import { isKey, keys } from '../store/keys.ts'
 import { type StateStore, StoreUnavailableError } from '../store/store.ts'
 
@@ -40,9 +42,11 @@ export async function tryReadDeclared(store: StateStore, cluster: string): Promi
   if (!isKey(specKey)) return undefined
   const spec = await store.get(specKey)
   if (!spec) return undefined
+  refuseNewerDeclaration(spec.value, specKey)
   const revisions: Record<string, number> = { [specKey]: spec.revision }
   const texts = [spec.value]
   for (const { key, value, revision } of await store.entries(keys.groups(cluster))) {
+    refuseNewerDeclaration(value, key)
     revisions[key] = revision
     texts.push(value)
   }
@@ -51,9 +55,18 @@ export async function tryReadDeclared(store: StateStore, cluster: string): Promi
   const problems = [...parsed.problems, ...joined.problems]
   const { declaration } = joined
   if (!declaration || problems.some((problem) => problem.severity === 'error')) {
+    refuseNewerFields(cluster, problems)
     throw new InvalidInputError(`The declaration of ${cluster} in ${store.location} has errors`, problems)
   }
   return { declaration, revisions }
+}
+
+/** Only Holdfast writes to the store, and it writes only valid fields. So an unknown one comes from a newer release. */
+function refuseNewerFields(cluster: string, problems: readonly Problem[]): void {
+  const unknown = problems.filter(({ message }) => message.startsWith('unknown field '))
+  if (unknown.length === 0) return
+  const fields = unknown.map(({ path }) => path).join(', ')
+  throw new FormatTooNewError(`The declaration of ${cluster}`, `this release does not know ${fields}`)
 }
 
 /**

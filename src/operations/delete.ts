@@ -4,6 +4,7 @@ import { planDelete, planDeleteMachines } from '../plan/delete.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { isKey, keys } from '../store/keys.ts'
 import type { HeldLock } from '../store/lock.ts'
+import { deletionFormat } from '../store/marks.ts'
 import { actOn } from './act.ts'
 import { carryOutSteps } from './carry-out.ts'
 import { forgetCredentials } from './credentials.ts'
@@ -119,7 +120,7 @@ async function removeEverything(
 
 /** Call this before deleting anything that cannot be created again. */
 const markDeletion = ({ store }: Operation, cluster: string): Promise<unknown> =>
-  store.put(keys.deletion(cluster), '{}\n')
+  store.put(keys.deletion(cluster), deletionFormat.write({}))
 
 /**
  * The cluster's own document is deleted late, its mark last, and the lock ends after that. Until then, the deletion

@@ -1,6 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import type { PlanStep } from '../clouds/cloud.ts'
 import { messageOf } from '../common/errors.ts'
+import { type Format, isTooNew, jsonFormat } from '../common/format.ts'
+import { objectWith, oneOf } from '../common/shape.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
 
@@ -26,6 +28,11 @@ export interface JournalStep {
   endedAt?: string
 }
 
+/** Steps are only read by people. */
+const journalFormat: Format<JournalRecord> = jsonFormat(
+  objectWith<JournalRecord>({ kind: oneOf('create', 'replace', 'update', 'delete', 'recover', 'restore') }),
+)
+
 export interface Journal {
   readonly id: string
   /** Records the steps that are about to be carried out. */
@@ -44,7 +51,7 @@ export async function openJournal(store: StateStore, cluster: string, kind: Oper
   // Steps may end at the same time. Writes happen one after the other, each with the latest state.
   let writes: Promise<unknown> = Promise.resolve()
   const write = () => {
-    writes = writes.then(() => store.put(keys.operation(cluster, id), JSON.stringify(record, undefined, 2)))
+    writes = writes.then(() => store.put(keys.operation(cluster, id), journalFormat.write(record, 2)))
     return writes.then(() => {})
   }
   await dropOldest(store, cluster)
@@ -74,10 +81,18 @@ export async function openJournal(store: StateStore, cluster: string, kind: Oper
 /** What was done to this cluster, oldest first. */
 export async function journaledKinds(store: StateStore, cluster: string): Promise<OperationKind[]> {
   const records = await store.entries(keys.operations(cluster))
-  return records.map(({ value }) => (JSON.parse(value) as JournalRecord).kind)
+  return records.map(({ key, value }) => journalFormat.parse(value, key).kind)
 }
 
 async function dropOldest(store: StateStore, cluster: string): Promise<void> {
   const found = await store.list(keys.operations(cluster))
-  for (const key of found.slice(0, Math.max(0, found.length - keptJournals + 1))) await store.delete(key)
+  for (const key of found.slice(0, Math.max(0, found.length - keptJournals + 1))) {
+    try {
+      journalFormat.tryParse((await store.get(key))?.value ?? '', key)
+      await store.delete(key)
+    } catch (error) {
+      // A newer release removes its own journals.
+      if (!isTooNew(error)) throw error
+    }
+  }
 }

@@ -1,5 +1,6 @@
 import type { Inventory, Machine } from '../clouds/cloud.ts'
 import { HoldfastError, InvalidInputError, type Problem } from '../common/errors.ts'
+import { isTooNew } from '../common/format.ts'
 import { outdatedMachines } from '../plan/machine-settings.ts'
 import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
 import { type Heartbeat, readHeartbeat } from '../store/heartbeats.ts'
@@ -9,7 +10,7 @@ import { currentAgent, type Operation, openDeclared } from './operation.ts'
 
 /**
  * All declared clusters, or the named one.
- * @param leftOut is called for each cluster with a damaged declaration. It is skipped, unless it was named or no
+ * @param leftOut is called for each cluster with a damaged or newer declaration. It is skipped, unless it was named or no
  * other can be read.
  * @throws HoldfastError `cluster-not-found`; `store-corrupt` or `invalid-input` for a damaged declaration.
  */
@@ -25,7 +26,7 @@ export async function listClusters(
     try {
       found.push((await readDeclared(store, cluster)).declaration)
     } catch (error) {
-      if (!isDamage(error)) throw error
+      if (!isUnreadable(error)) throw error
       damaged.push({ cluster, error })
     }
   }
@@ -35,8 +36,10 @@ export async function listClusters(
   return found
 }
 
-const isDamage = (error: unknown): error is HoldfastError =>
-  error instanceof InvalidInputError || (error instanceof HoldfastError && error.code === 'store-corrupt')
+const isUnreadable = (error: unknown): error is HoldfastError =>
+  isTooNew(error) ||
+  error instanceof InvalidInputError ||
+  (error instanceof HoldfastError && error.code === 'store-corrupt')
 
 const damageOf = (cluster: string, { message, remedy }: HoldfastError): Problem => ({
   severity: 'warning',

@@ -1,11 +1,13 @@
 import { hostname } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../common/errors.ts'
+import { rethrowTooNew } from '../common/format.ts'
 import { keys } from '../store/keys.ts'
 import { type HeldLock, openLock } from '../store/lock.ts'
 import { StoreConflictError } from '../store/store.ts'
 import { bootId, isOtherBoot, startTimeOf, stateOfProcess } from '../system/process-identity.ts'
 import { tryReadDeclared } from './declared.ts'
+import { refuseNewerRecords } from './newer-records.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 
 const termMs = 30_000
@@ -28,8 +30,9 @@ export async function withOperationLock<T>(
 ): Promise<T> {
   const taken = await waitForLock(operation, cluster, 'operation', operationWaitMs)
   return held(taken, async (lock) => {
-    // An unreadable declaration is reported by the action.
-    const declared = await tryReadDeclared(operation.store, cluster).catch(() => undefined)
+    await refuseNewerRecords(operation.store, cluster)
+    // A damaged declaration is reported by the action.
+    const declared = await tryReadDeclared(operation.store, cluster).catch(rethrowTooNew)
     const cloud = declared && (await operation.cloud(declared.declaration.cluster.spec.cloud))
     return cloud?.withOperatorLock ? cloud.withOperatorLock(cluster, () => action(lock)) : action(lock)
   })

@@ -1,14 +1,14 @@
 import type { PlanStep } from '../clouds/cloud.ts'
 import type { Problem } from '../common/errors.ts'
 import { applyProblems } from '../plan/apply-problems.ts'
+import { legacyProblems } from '../plan/legacy-machines.ts'
 import { type OutdatedMachine, outdatedMachines } from '../plan/machine-settings.ts'
 import { type QuorumLine, quorumProblems, simulateQuorum } from '../plan/quorum-line.ts'
 import { volumeProblems } from '../plan/recorded-volumes.ts'
 import { planSteps, type Replacements } from '../plan/rolling-update.ts'
-import type { SeatRecord } from '../quorum/records.ts'
 import type { Declaration } from '../spec/types.ts'
 import { validateDeclaration } from '../spec/validate.ts'
-import { keys } from '../store/keys.ts'
+import { readSeatRecords } from '../store/etcd-records.ts'
 import { type Declared, readDeclared, refuseUnfinishedDeletion } from './declared.ts'
 import { currentAgent, type Operation } from './operation.ts'
 
@@ -42,9 +42,7 @@ export async function planCluster(
   await refuseUnfinishedDeletion(operation.store, cluster)
   const declaration = change(declared.declaration)
   const cloud = await operation.cloud(declaration.cluster.spec.cloud)
-  const seats = (await operation.store.entries(keys.seats(cluster))).map(
-    ({ value }) => JSON.parse(value) as SeatRecord,
-  )
+  const seats = await readSeatRecords(operation.store, cluster)
   const [inventory, found, agentSha256] = await Promise.all([
     cloud.observe(cluster),
     cloud.check(declaration),
@@ -62,6 +60,7 @@ export async function planCluster(
     problems: [
       ...validateDeclaration(declaration),
       ...applyProblems(declaration, inventory),
+      ...legacyProblems(declaration, inventory, steps),
       ...quorumProblems(steps, quorum),
       ...volumeProblems(seats, inventory.volumes),
       ...found,

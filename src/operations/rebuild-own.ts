@@ -1,3 +1,4 @@
+import { ignoreNewer } from '../backups/backup.ts'
 import { backupFolder } from '../backups/folder.ts'
 import type { OwnEtcd } from '../clouds/own-etcd.ts'
 import { HoldfastError } from '../common/errors.ts'
@@ -23,7 +24,7 @@ export async function rebuildOwn(
     if ('folder' in from) await own.rebuild(from, generation, operation.report)
     if ('backup' in from) {
       const store = backupFolder(operation.home)
-      const isHere = (await store.list(left.cluster)).some(({ id }) => id === from.backup.id)
+      const isHere = (await store.list(left.cluster, ignoreNewer)).some(({ id }) => id === from.backup.id)
       if (!isHere) await fetchBackup(operation, left.cluster, from.backup.id)
       await store.withSnapshot(from.backup, (file) =>
         own.rebuild({ ...from, file }, generation, operation.report),

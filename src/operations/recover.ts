@@ -1,10 +1,12 @@
 import type { BackupStore } from '../backups/store.ts'
+import type { Machine } from '../clouds/cloud.ts'
 import { HoldfastError } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
-import type { Host } from '../hosts/host.ts'
-import type { Genesis, SeatRecord, Stamp } from '../quorum/records.ts'
+import type { Format } from '../common/format.ts'
+import type { Stamp } from '../quorum/records.ts'
 import type { Recovery } from '../quorum/recovery.ts'
 import type { EtcdName } from '../spec/types.ts'
+import { genesisFormat, seatFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import type { HeldLock } from '../store/lock.ts'
 import { backupsOf } from './backup-store.ts'
@@ -113,9 +115,9 @@ export async function bringBack(
     await step('advance', 'Put the new data in place', async () => {
       const generations = Object.fromEntries(stamps.map(({ etcd, generation }) => [etcd, generation]))
       const rebuilt = left.seats.filter(({ seat }) => stamps.some((stamp) => stamp.seat === seat))
-      const isRebuilt = (host: Host): boolean => rebuilt.some(({ machine }) => machine === host.name)
-      for (const some of [hosts.filter((host) => !isRebuilt(host)), hosts.filter(isRebuilt)])
-        await Promise.all(some.map((host) => runTask(host, 'advance', generations)))
+      const isRebuilt = ({ id }: Machine): boolean => rebuilt.some(({ machine }) => machine === id)
+      for (const some of [masters.filter((one) => !isRebuilt(one)), masters.filter(isRebuilt)])
+        await Promise.all(some.map((one) => runTask(cloud, one, 'advance', generations)))
     })
     for (const stamp of stamps) await recordGeneration(operation, cluster, stamp)
   } finally {
@@ -148,7 +150,8 @@ async function prepare(
   const seat = bySeat.find(({ machine }) =>
     'machine' in from ? machine === from.machine : left.masters.some(({ id }) => id === machine),
   )
-  if (!seat) throw new HoldfastError('no-machine-runs', `No master of ${left.cluster} is running`)
+  const master = left.masters.find(({ id }) => id === seat?.machine)
+  if (!seat || !master) throw new HoldfastError('no-machine-runs', `No master of ${left.cluster} is running`)
   const host = await left.cloud.host(seat.machine)
   const question = {
     etcd,
@@ -159,12 +162,13 @@ async function prepare(
     generation: decision.do === 'rebuild' ? decision.generation : from.generation,
     formerGeneration: from.generation,
   }
-  if ('found' in from) return runTask(host, 'prepare', { ...question, from: { folder: from.found.folder } })
+  if ('found' in from)
+    return runTask(left.cloud, master, 'prepare', { ...question, from: { folder: from.found.folder } })
   if (!('backup' in from)) throw new Error(`${from.where} has no agent`)
   const remote = `/var/lib/holdfast/${from.backup.id}.db`
   await withSnapshot(from.backup, (file) => host.upload(file, remote))
   try {
-    return await runTask(host, 'prepare', { ...question, from: { snapshot: remote } })
+    return await runTask(left.cloud, master, 'prepare', { ...question, from: { snapshot: remote } })
   } finally {
     await host.run(['rm', '-f', remote]).catch(() => {})
   }
@@ -176,15 +180,15 @@ async function prepare(
  */
 async function recordGeneration({ store }: Operation, cluster: string, stamp: Stamp): Promise<void> {
   const { etcd, seat, volumeId, epoch, memberId, uuid, generation, attempt } = stamp
-  await change<SeatRecord>(store, keys.seat(cluster, seat), (record) => ({
+  await change(store, keys.seat(cluster, seat), seatFormat, (record) => ({
     ...record,
     members: { ...record.members, [etcd]: { state: 'voter', memberId, volumeId, epoch } },
   }))
-  await change<Genesis>(store, keys.genesis(cluster, etcd as EtcdName), () => ({
+  await change(store, keys.genesis(cluster, etcd as EtcdName), genesisFormat, () => ({
     uuid,
     generation,
     attempt,
-    phase: 'formed',
+    phase: 'formed' as const,
     founders: [seat],
   }))
 }
@@ -193,9 +197,10 @@ async function recordGeneration({ store }: Operation, cluster: string, stamp: St
 export async function change<T>(
   store: Operation['store'],
   key: string,
-  next: (value: T) => T,
+  format: Format<T>,
+  next: (value: T) => NoInfer<T>,
 ): Promise<void> {
   const stored = await store.get(key)
   if (!stored) throw new HoldfastError('store-corrupt', `The state store has no ${key}`)
-  await store.put(key, JSON.stringify(next(JSON.parse(stored.value) as T)), { ifRevision: stored.revision })
+  await store.put(key, format.write(next(format.parse(stored.value, key))), { ifRevision: stored.revision })
 }

@@ -5,6 +5,7 @@ import { type CertificateFile, certificatesOn } from './certificates.ts'
 import { clusterNotMade } from './credentials.ts'
 import { follow } from './follow.ts'
 import { withOperationLock } from './lock.ts'
+import { refuseLegacyAgents } from './machine-task.ts'
 import { type Operation, openDeclared, throwIfStopped } from './operation.ts'
 
 /** Gives the masters new certificates now, one master after the other. Kubelets renew their own. */
@@ -13,6 +14,7 @@ export const renewCertificates = (operation: Operation, cluster: string): Promis
     const { cloud } = await openDeclared(operation, cluster)
     const masters = (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
     if (masters.length === 0) throw clusterNotMade(cluster)
+    refuseLegacyAgents(masters, 'renew certificates on request')
     for (const master of masters) {
       throwIfStopped(operation, cluster)
       const title = `Certificates of ${master.id}`

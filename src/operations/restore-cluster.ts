@@ -1,13 +1,14 @@
-import type { Backup } from '../backups/backup.ts'
+import type { Backup, NewerBackup } from '../backups/backup.ts'
 import { backupFolder, filesIn, findBackups } from '../backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../backups/operator-key.ts'
 import { type ClusterState, unsealState } from '../backups/state.ts'
 import type { BackupSource } from '../backups/store.ts'
 import { HoldfastError, InvalidInputError } from '../common/errors.ts'
-import type { SeatRecord } from '../quorum/records.ts'
 import { type ClusterSpec, type Declaration, runsOnThisHost } from '../spec/types.ts'
 import { writeCluster } from '../spec/write.ts'
+import { seatFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
+import { restoringFormat } from '../store/marks.ts'
 import { openMemoryStore } from '../store/memory.ts'
 import { checkWritable } from '../store/open.ts'
 import type { StateStore } from '../store/store.ts'
@@ -17,6 +18,7 @@ import { backupsOf } from './backup-store.ts'
 import { readDeclared, refuseUnfinishedDeletion } from './declared.ts'
 import { addContext, checkKubeconfig } from './export-kubeconfig.ts'
 import { withOperationLock } from './lock.ts'
+import { refuseNewerRecords } from './newer-records.ts'
 import type { Operation } from './operation.ts'
 import { checkMachine, fetchAssets } from './prepare.ts'
 import { bringBack, wholeAgainMs } from './recover.ts'
@@ -67,21 +69,27 @@ export async function openLostCluster(operation: Operation, options: RestoreOpti
   await source.verify(backup)
   const store = openMemoryStore()
   for (const [key, value] of Object.entries(state)) await store.put(keys.cluster(backup.cluster) + key, value)
+  await refuseNewerRecords(store, backup.cluster)
   const { declaration } = await readDeclared(store, backup.cluster)
   return { ...found, state, declaration, privateKey }
 }
 
 async function findAll(
   operation: Operation,
-  { folder, cluster }: RestoreOptions,
+  { folder, cluster, backup: id }: RestoreOptions,
 ): Promise<{ location: string; all: FoundBackup[] }> {
+  // An older backup is only used in place of an unreadable one if the operator names it.
+  const refuseIfMeant = (newer: NewerBackup): void => {
+    const isMeant = id === undefined ? newer.id.startsWith('main-') : newer.id === id
+    if (isMeant && (cluster === undefined || (newer.cluster ?? cluster) === cluster)) throw newer.error
+  }
   if (folder === undefined && cluster !== undefined) {
     const source = await backupsOf(operation, cluster)
-    const all = (await source.list(cluster)).map((backup) => ({ backup, source }))
+    const all = (await source.list(cluster, refuseIfMeant)).map((backup) => ({ backup, source }))
     return { location: source.location, all }
   }
   const location = folder ?? backupFolder(operation.home).location
-  const found = await findBackups(location)
+  const found = await findBackups(location, refuseIfMeant)
   return { location, all: found.map((one) => ({ backup: one.backup, source: filesIn(one.folder) })) }
 }
 
@@ -167,7 +175,7 @@ async function writeState(operation: Operation, { backup, state, declaration }: 
   const { cluster } = backup
   const last = keys.clusterSpec(cluster)
   const left = [last, keys.genesis(cluster, 'events'), keys.seats(cluster)]
-  await store.put(keys.restoring(cluster), JSON.stringify({ backup: backup.id }))
+  await store.put(keys.restoring(cluster), restoringFormat.write({ backup: backup.id }))
   for (const key of await store.list(keys.groups(cluster))) await store.delete(key)
   for (const [name, value] of Object.entries(state)) {
     const key = keys.cluster(cluster) + name
@@ -193,7 +201,7 @@ async function localNetworking(
 /** The local cloud chose a /24, which the masters' addresses show. */
 function formerRange(state: ClusterState): string | undefined {
   const seat = Object.entries(state).find(([key]) => key.startsWith('seats/'))
-  return seat && (JSON.parse(seat[1]) as SeatRecord).address.replace(/\.\d+$/, '.0/24')
+  return seat && seatFormat.parse(seat[1], seat[0]).address.replace(/\.\d+$/, '.0/24')
 }
 
 /** In the same range, the endpoint has the same address, so that former kubeconfigs find it. */

@@ -1,10 +1,12 @@
 import type { Backup } from '../backups/backup.ts'
 import { backupFolder } from '../backups/folder.ts'
 import { backupPrivateKey } from '../backups/operator-key.ts'
+import { refuseNewerSeal } from '../backups/seal.ts'
 import { unsealState } from '../backups/state.ts'
 import { HoldfastError } from '../common/errors.ts'
+import { isTooNew } from '../common/format.ts'
 import { ensureClusterPki } from '../pki/cluster-pki.ts'
-import { parseSecretsKeys, type SecretsKeys } from '../pki/secrets-keys.ts'
+import { secretsKeysFormat } from '../pki/secrets-keys.ts'
 import { rankCopies } from '../quorum/recovery.ts'
 import { keys } from '../store/keys.ts'
 import { backupsOf } from './backup-store.ts'
@@ -38,8 +40,10 @@ export async function planRestore(
   gone?: readonly string[],
 ): Promise<RestorePlan> {
   const store = await backupsOf(operation, cluster)
-  const backup =
-    (await store.list(cluster)).find((one) => one.id === id) ?? (await fetchBackup(operation, cluster, id))
+  const listed = await store.list(cluster, (newer) => {
+    if (newer.id === id) throw newer.error
+  })
+  const backup = listed.find((one) => one.id === id) ?? (await fetchBackup(operation, cluster, id))
   if (!backup) {
     throw new HoldfastError('backup-not-found', `There is no backup ${id} of ${cluster}`, {
       remedy: `\`holdfast etcd backups ${cluster}\` lists them.`,
@@ -47,6 +51,7 @@ export async function planRestore(
     })
   }
   await store.verify(backup)
+  refuseNewerSeal(await store.state(backup), `Backup ${id}`)
   const left = await findWhatIsLeft(operation, cluster, undefined, gone)
   const isOwn = backup.uuid === left.etcds.find(({ etcd }) => etcd === 'main')?.genesis.uuid
   const copies = left.etcds.find(({ etcd }) => etcd === backup.etcd)?.copies ?? []
@@ -105,13 +110,13 @@ export async function restoreBackup(
 async function adoptSecretsKeys(operation: Operation, { backup, isOwn }: RestorePlan): Promise<void> {
   const { store } = operation
   const text = await secretsKeysOf(operation, backup).catch((error: unknown) => {
-    if (!isOwn || !(error instanceof HoldfastError)) throw error
+    if (!isOwn || isTooNew(error) || !(error instanceof HoldfastError)) throw error
     const message = `${error.message}. Secrets in the backup can only be read if their key has not been replaced since`
     operation.report({ type: 'warning', message })
     return undefined
   })
   if (text === undefined) return
-  const former = parseSecretsKeys(text)
+  const former = secretsKeysFormat.tryParse(text, `The key for the Secrets in backup ${backup.id}`)
   if (!former) {
     throw new HoldfastError(
       'secrets-key-damaged',
@@ -120,7 +125,7 @@ async function adoptSecretsKeys(operation: Operation, { backup, isOwn }: Restore
     )
   }
   await ensureClusterPki(store, backup.cluster)
-  await change<SecretsKeys>(store, keys.secretsKeys(backup.cluster), (present) => {
+  await change(store, keys.secretsKeys(backup.cluster), secretsKeysFormat, (present) => {
     const more = former.keys.filter(({ name }) => !present.keys.some((key) => key.name === name))
     return { ...present, keys: [...present.keys, ...more] }
   })

@@ -3,7 +3,14 @@ import { asStep } from '../common/events.ts'
 import type { KubeApi } from '../controlplane/api.ts'
 import { isIssuedBy } from '../pki/certificates.ts'
 import { type ClusterPki, ensureClusterPki } from '../pki/cluster-pki.ts'
-import { newRotation, nextStage, type Rotation, type RotationStage, readRotation } from '../pki/rotation.ts'
+import {
+  newRotation,
+  nextStage,
+  type Rotation,
+  type RotationStage,
+  readRotation,
+  rotationFormat,
+} from '../pki/rotation.ts'
 import type { ComponentName } from '../quorum/components.ts'
 import { type AuthorityName, keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
@@ -12,7 +19,7 @@ import { type CertificateFile, certificatesOn } from './certificates.ts'
 import { clusterMachines } from './cluster-machines.ts'
 import { type Followers, follow, restartOlder } from './follow.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
-import { runTask } from './machine-task.ts'
+import { meetAgent, runTask } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 import { validateCluster } from './validate.ts'
 
@@ -47,7 +54,8 @@ export async function stagesLeft(operation: Operation, cluster: string): Promise
 export const rotateAuthorities = (operation: Operation, cluster: string): Promise<void> =>
   withOperationLock(operation, cluster, async (lock) => {
     const { store } = operation
-    await clusterMachines(operation, cluster)
+    const { cloud, masters, workers } = await clusterMachines(operation, cluster)
+    await Promise.all([...masters, ...workers].map((machine) => meetAgent(cloud, machine, 'renew-kubelet')))
     let rotation = await readRotation(store, cluster)
     if (!rotation || rotation.stage === 'done') {
       await untilComplete()
@@ -67,7 +75,7 @@ export const rotateAuthorities = (operation: Operation, cluster: string): Promis
     }
 
     async function write(next: Rotation): Promise<Rotation> {
-      await store.put(keys.rotation(cluster), JSON.stringify(next))
+      await store.put(keys.rotation(cluster), rotationFormat.write(next))
       return next
     }
     async function untilComplete(): Promise<void> {
@@ -105,8 +113,8 @@ async function carryOut(operation: Operation, cluster: string, stage: RotationSt
   })
   // Only now do all masters sign with the new authority.
   if (stage === 'sign') {
-    await each([...masters, ...workers], 'Kubelet of', async ({ id }) => {
-      await runTask(await cloud.host(id), 'renew-kubelet')
+    await each([...masters, ...workers], 'Kubelet of', async (machine) => {
+      await runTask(cloud, machine, 'renew-kubelet')
     })
     await withAdminApi(operation, cluster, restartMetricsServer)
   }

@@ -4,13 +4,14 @@ import { asStep } from '../common/events.ts'
 import { isKubeReason, type KubeApi, type KubeObject } from '../controlplane/api.ts'
 import { apiserverFolder, renderApiserverFiles } from '../controlplane/apiserver-files.ts'
 import { ensureSecretsKeys } from '../pki/cluster-pki.ts'
-import { nextSecretsKeys, type SecretsKeys } from '../pki/secrets-keys.ts'
+import { nextSecretsKeys, type SecretsKeys, secretsKeysFormat } from '../pki/secrets-keys.ts'
 import { keys } from '../store/keys.ts'
 import { withAdminApi } from './admin-entry.ts'
 import { clusterMachines } from './cluster-machines.ts'
 import { readDeclared } from './declared.ts'
 import { follow, restartOlder } from './follow.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
+import { refuseLegacyAgents } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 
 const pageSize = 500
@@ -24,12 +25,12 @@ const file = `${apiserverFolder}/encryption.json`
 export const rotateSecretsKey = (operation: Operation, cluster: string): Promise<number> =>
   withOperationLock(operation, cluster, async (lock) => {
     const { store, report } = operation
-    await clusterMachines(operation, cluster)
+    refuseLegacyAgents((await clusterMachines(operation, cluster)).masters, 'encrypt Secrets')
     let written = 0
     const advance = async (from: SecretsKeys): Promise<SecretsKeys> => {
       await refuseLostLock(lock, cluster)
       const next = nextSecretsKeys(from)
-      await store.put(keys.secretsKeys(cluster), JSON.stringify(next))
+      await store.put(keys.secretsKeys(cluster), secretsKeysFormat.write(next))
       return next
     }
     let record = await ensureSecretsKeys(store, cluster)

@@ -7,11 +7,13 @@ import type { Cloud, Machine } from '../clouds/cloud.ts'
 import type { OwnEtcd } from '../clouds/own-etcd.ts'
 import { messageOf } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
+import { isTooNew } from '../common/format.ts'
 import type { Genesis, SeatRecord } from '../quorum/records.ts'
 import { type Copy, decideRecovery, type Left, type Recovery, rankCopies } from '../quorum/recovery.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
-import { keys } from '../store/keys.ts'
-import { runTask } from './machine-task.ts'
+import { readSeatRecords } from '../store/etcd-records.ts'
+import { warnOfNewer } from './backup-store.ts'
+import { isAgentTooOld, runTask } from './machine-task.ts'
 import { type Operation, openDeclared } from './operation.ts'
 import { openCheckContext } from './validate.ts'
 
@@ -70,7 +72,7 @@ export async function findWhatIsLeft(
           progress(why)
         } catch (error) {
           // A member or machine that is starting may answer once and then be gone again.
-          if (isLast) throw error
+          if (isLast || isTooNew(error) || isAgentTooOld(error)) throw error
           progress(messageOf(error))
         }
         await sleep(lookEveryMs)
@@ -92,9 +94,7 @@ async function look(
   const { machines } = await context.inventory()
   const masters = machines.filter(({ role, state }) => role === 'master' && state === 'running')
   const found = await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))
-  const seats = (await operation.store.entries(keys.seats(cluster))).map(
-    ({ value }) => JSON.parse(value) as SeatRecord,
-  )
+  const seats = await readSeatRecords(operation.store, cluster)
   const uuid = (await context.genesis('main'))?.uuid
   const backups = (await context.backups()).filter((backup) => backup.uuid === uuid)
   const etcds: EtcdLeft[] = []
@@ -123,8 +123,9 @@ async function look(
   return { cluster, cloud, masters, seats, etcds }
 }
 
-async function copiesOn(cloud: Cloud, { id }: Machine): Promise<(LeftCopy & { found: FoundCopy })[]> {
-  const copies = await runTask(await cloud.host(id), 'copies')
+async function copiesOn(cloud: Cloud, machine: Machine): Promise<(LeftCopy & { found: FoundCopy })[]> {
+  const { id } = machine
+  const copies = await runTask(cloud, machine, 'copies')
   return copies.map((found) => ({
     kind: found.current ? 'member' : 'set-aside',
     where: id,
@@ -176,7 +177,10 @@ async function lookAtOwn(
   { chosen, gone = [] }: { chosen?: string | undefined; gone?: readonly string[] | undefined },
 ): Promise<WhatIsLeft> {
   const { uuid, silent, rivals, ...found } = await own.left(gone)
-  const kept = [...(await backupFolder(operation.home).list(cluster)), ...(await own.backups())]
+  const kept = [
+    ...(await backupFolder(operation.home).list(cluster, warnOfNewer(operation))),
+    ...(await own.backups()),
+  ]
   const backups = new Map(kept.filter((backup) => backup.uuid === uuid).map((backup) => [backup.id, backup]))
   const copies: LeftCopy[] = rankCopies([...found.copies, ...[...backups.values()].map(copyOfBackup)])
   const genesis = { ...found.genesis, uuid, attempt: 1, founders: [] }

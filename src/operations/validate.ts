@@ -5,13 +5,16 @@ import { roomOnDisks, sameData } from '../checks/etcd-data.ts'
 import { clusterChecks } from '../checks/list.ts'
 import { runChecks, waitForChecks, waitForResults } from '../checks/run.ts'
 import type { CheckResult } from '../clouds/check-result.ts'
-import type { Genesis } from '../quorum/records.ts'
+import type { Cloud } from '../clouds/cloud.ts'
+import { rethrowTooNew } from '../common/format.ts'
+import { hasOnlyLegacyMasters, replaceLegacyMachines } from '../plan/legacy-machines.ts'
 import type { EtcdName } from '../spec/types.ts'
+import { readGenesis } from '../store/etcd-records.ts'
 import { readHeartbeat } from '../store/heartbeats.ts'
-import { keys } from '../store/keys.ts'
-import { backupsOf } from './backup-store.ts'
+import { backupsOf, warnOfNewer } from './backup-store.ts'
 import { operatorCredentials } from './credentials.ts'
 import { refuseDeleted } from './declared.ts'
+import { refuseNewerRecords } from './newer-records.ts'
 import { type Operation, openDeclared, throwIfStopped } from './operation.ts'
 
 /** For clouds whose machines take minutes. They may also limit how often they are asked. */
@@ -28,6 +31,7 @@ export async function validateCluster(
   options: { waitMs: number; mustPass?: boolean; withAddons?: boolean },
 ): Promise<CheckResult[]> {
   const { cloud } = await openDeclared(operation, cluster)
+  await refuseNewerRecords(operation.store, cluster)
   const waiting = {
     timeoutMs: options.waitMs,
     report: operation.report,
@@ -40,8 +44,9 @@ export async function validateCluster(
   const isOnce = options.waitMs === 0 && !options.mustPass
   const { ownChecks } = cloud
   if (ownChecks) return isOnce ? ownChecks(cluster) : waitForResults(() => ownChecks(cluster), waiting)
+  const withAddons = options.withAddons && !(await lacksAddons(operation, cloud, cluster))
   const context = await openCheckContext(operation, cluster)
-  const checks = options.withAddons
+  const checks = withAddons
     ? [...clusterChecks, sameData, roomOnDisks, recentBackups, ...addonChecks(context.declaration)]
     : clusterChecks
   const pace = cloud.returnsWithinMs ? { pauseMs: slowPauseMs } : {}
@@ -54,16 +59,24 @@ export async function validateCluster(
   }
 }
 
+/** Legacy masters take no backups and install no add-ons. That is no failure of theirs, but the operator must know. */
+async function lacksAddons({ report }: Operation, cloud: Cloud, cluster: string): Promise<boolean> {
+  // The checks report a cloud that does not answer.
+  const inventory = await cloud.observe(cluster).catch(rethrowTooNew)
+  if (!inventory || !hasOnlyLegacyMasters(inventory.machines)) return false
+  const message = `${cluster} has no backups and no add-ons, because its masters run a legacy agent. ${replaceLegacyMachines(cluster)}`
+  report({ type: 'warning', message })
+  return true
+}
+
 /** Looks at the cluster from this host. The caller closes it. */
 export async function openCheckContext(operation: Operation, cluster: string): Promise<CheckContext> {
   const { cloud, declaration } = await openDeclared(operation, cluster)
   const credentials = await operatorCredentials(operation, cluster)
   const heartbeat = (machine: string) => readHeartbeat(operation.store, cluster, machine)
-  const genesis = async (etcd: EtcdName) => {
-    const stored = await operation.store.get(keys.genesis(cluster, etcd))
-    return stored && (JSON.parse(stored.value) as Genesis)
-  }
+  const genesis = (etcd: EtcdName) => readGenesis(operation.store, cluster, etcd)
   const kept = await backupsOf(operation, cluster)
-  const backups = () => kept.list(cluster)
+  const warn = warnOfNewer(operation)
+  const backups = () => kept.list(cluster, warn)
   return createCheckContext({ cloud, declaration, heartbeat, genesis, backups, credentials })
 }

@@ -1,7 +1,7 @@
 import { createPublicKey, generateKeyPair } from 'node:crypto'
 import { promisify } from 'node:util'
 import { HoldfastError } from '../common/errors.ts'
-import type { Genesis } from '../quorum/records.ts'
+import { readGenesis } from '../store/etcd-records.ts'
 import { type AuthorityName, keys } from '../store/keys.ts'
 import { type StateStore, StoreConflictError } from '../store/store.ts'
 import { createAuthority, verifyPair } from './certificates.ts'
@@ -13,7 +13,7 @@ import {
   type Rotation,
   readRotation,
 } from './rotation.ts'
-import { createSecretsKey, parseSecretsKeys, type SecretsKeys } from './secrets-keys.ts'
+import { createSecretsKey, type SecretsKeys, secretsKeysFormat } from './secrets-keys.ts'
 
 /** Everything that must be the same on all masters. */
 export interface ClusterPki {
@@ -85,11 +85,10 @@ async function ensureServiceAccount(store: StateStore, cluster: string): Promise
 export async function ensureSecretsKeys(store: StateStore, cluster: string): Promise<SecretsKeys> {
   const key = keys.secretsKeys(cluster)
   const text = await createOnce(store, key, async () => {
-    const genesis = await store.get(keys.genesis(cluster, 'main'))
-    const isOlder = genesis !== undefined && (JSON.parse(genesis.value) as Genesis).phase === 'formed'
-    return JSON.stringify({ keys: [createSecretsKey()], encrypts: !isOlder } satisfies SecretsKeys)
+    const isOlder = (await readGenesis(store, cluster, 'main'))?.phase === 'formed'
+    return secretsKeysFormat.write({ keys: [createSecretsKey()], encrypts: !isOlder })
   })
-  const found = parseSecretsKeys(text)
+  const found = secretsKeysFormat.tryParse(text, key)
   if (found) return found
   throw new HoldfastError(
     'secrets-key-damaged',
@@ -102,9 +101,11 @@ export async function ensureSecretsKeys(store: StateStore, cluster: string): Pro
 export async function startEncrypting(store: StateStore, cluster: string): Promise<void> {
   const key = keys.secretsKeys(cluster)
   const stored = await store.get(key)
-  const record = stored && parseSecretsKeys(stored.value)
+  const record = stored && secretsKeysFormat.tryParse(stored.value, key)
   if (!record || record.encrypts) return
-  await store.put(key, JSON.stringify({ ...record, encrypts: true }), { ifRevision: stored.revision })
+  await store.put(key, secretsKeysFormat.write({ ...record, encrypts: true }), {
+    ifRevision: stored.revision,
+  })
 }
 
 /** Returns the value at `key`, after creating it if it does not exist. */

@@ -1,3 +1,5 @@
+import { type Format, jsonFormat } from '../common/format.ts'
+import { isObject, object, oneOf, string } from '../common/shape.ts'
 import { type AuthorityName, keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
 import { type CertificatePair, certificatesIn, createAuthority, crossSign } from './certificates.ts'
@@ -28,14 +30,32 @@ type Records = Record<AuthorityName, string>
  * Once the authorities have been replaced, this record has them, together, so that they change at the same moment. Their
  * own records only matter before.
  */
-export type Rotation = { present: Records } & (
-  | { stage: 'done' }
-  | {
-      stage: RotationStage
-      next: Records
-      /** The present authority for Kubernetes, signed by the next one. */
-      back: string
-    }
+export type Rotation = FinishedRotation | RunningRotation
+
+interface FinishedRotation {
+  stage: 'done'
+  present: Records
+}
+
+interface RunningRotation {
+  stage: RotationStage
+  present: Records
+  next: Records
+  /** The present authority for Kubernetes, signed by the next one. */
+  back: string
+}
+
+const records = object<Records>({ ca: string, 'front-proxy-ca': string, 'etcd-ca': string })
+const finished = object<FinishedRotation>({ stage: oneOf('done'), present: records })
+const running = object<RunningRotation>({
+  stage: oneOf('trust', 'sign', 'retire'),
+  present: records,
+  next: records,
+  back: string,
+})
+
+export const rotationFormat: Format<Rotation> = jsonFormat<Rotation>((value, path) =>
+  isObject(value) && value.stage === 'done' ? finished(value, path) : running(value, path),
 )
 
 /** What an authority's record contains: its certificate, its key, its bridges. */
@@ -89,7 +109,7 @@ export async function readRotation(
   cluster: string,
 ): Promise<Rotation | undefined> {
   const stored = await store.get(keys.rotation(cluster))
-  return stored && (JSON.parse(stored.value) as Rotation)
+  return stored && rotationFormat.parse(stored.value, keys.rotation(cluster))
 }
 
 type Authorities = Readonly<Record<AuthorityName, Omit<Authority, 'trustedPem'>>>

@@ -1,4 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto'
+import { type Format, jsonFormat } from '../common/format.ts'
+import { boolean, listOf, object, oneOf, optional, type Shape, ShapeError, string } from '../common/shape.ts'
 
 /** The keys that encrypt Kubernetes' Secrets in etcd. The record is created once, like the authorities. */
 export interface SecretsKeys {
@@ -28,23 +30,21 @@ export function createSecretsKey(): SecretsKey {
 const nameOf = (secret: string): string =>
   `key-${createHash('sha256').update(Buffer.from(secret, 'base64')).digest('hex').slice(0, 16)}`
 
-/** Undefined unless the record is complete and every key is intact. */
-export function parseSecretsKeys(text: string): SecretsKeys | undefined {
-  let given: Partial<SecretsKeys> | null
-  try {
-    given = JSON.parse(text) as Partial<SecretsKeys> | null
-  } catch {
-    return undefined
-  }
-  const { keys, encrypts, rotation } = given ?? {}
-  const isIntact = (key: Partial<SecretsKey> | null): boolean =>
-    typeof key?.secret === 'string' &&
-    Buffer.from(key.secret, 'base64').length === 32 &&
-    key.name === nameOf(key.secret)
-  if (!Array.isArray(keys) || keys.length === 0 || !keys.every(isIntact)) return undefined
-  if (typeof encrypts !== 'boolean') return undefined
-  return { keys, encrypts, ...(rotation ? { rotation } : {}) }
+const intactKey: Shape<SecretsKey> = (value, path) => {
+  const key = object<SecretsKey>({ name: string, secret: string })(value, path)
+  if (Buffer.from(key.secret, 'base64').length === 32 && key.name === nameOf(key.secret)) return key
+  throw new ShapeError(`${path} does not match its name`)
 }
+
+const someKeys: Shape<SecretsKey[]> = (value, path) => {
+  const keys = listOf(intactKey)(value, path)
+  if (keys.length === 0) throw new ShapeError(`${path} is empty`)
+  return keys
+}
+
+export const secretsKeysFormat: Format<SecretsKeys> = jsonFormat(
+  object<SecretsKeys>({ keys: someKeys, encrypts: boolean, rotation: optional(oneOf('trust', 'sign')) }),
+)
 
 /** The record after the next stage of a rotation. At its end, only the new key is left. */
 export function nextSecretsKeys({ keys, encrypts, rotation }: SecretsKeys): SecretsKeys {

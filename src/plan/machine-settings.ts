@@ -1,4 +1,4 @@
-import type { Inventory, Machine, UserData } from '../clouds/cloud.ts'
+import type { Inventory, Machine, MachineSettings, UserData } from '../clouds/cloud.ts'
 import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
 
 /** The settings for a group's new machines. */
@@ -6,7 +6,7 @@ export function userDataFor(
   { cluster }: Pick<Declaration, 'cluster'>,
   group: InstanceGroupSpec,
   agentSha256: string,
-): UserData {
+): UserData & { settings: MachineSettings } {
   const { role, seat, machineType, image, rawDisks, nodeLabels, taints } = group.spec
   const { api, etcd, kubernetesVersion, podSecurity } = cluster.spec
   return {
@@ -33,26 +33,34 @@ export function userDataFor(
   }
 }
 
-const compared: [what: string, of: (data: UserData) => unknown][] = [
-  ['Kubernetes', ({ kubernetesVersion }) => kubernetesVersion],
-  ['machine type', ({ settings }) => settings.machineType ?? 'default'],
-  ['image', ({ settings }) => settings.image ?? 'default'],
-  ['raw disks', ({ settings }) => settings.rawDisks],
-  ['labels', ({ settings }) => settings.nodeLabels],
-  ['taints', ({ settings }) => settings.taints],
-  ['names in certificates', ({ settings }) => settings.apiNames],
-  ['etcd quota', ({ settings }) => settings.etcdQuotaBytes],
-  ['pod security', ({ settings }) => settings.podSecurity ?? 'warn'],
-  ['agent', ({ agentSha256 }) => ({ agentSha256 })],
+const compared: [what: string, of: (settings: MachineSettings) => unknown][] = [
+  ['machine type', ({ machineType }) => machineType ?? 'default'],
+  ['image', ({ image }) => image ?? 'default'],
+  ['raw disks', ({ rawDisks }) => rawDisks],
+  ['labels', ({ nodeLabels }) => nodeLabels],
+  ['taints', ({ taints }) => taints],
+  ['names in certificates', ({ apiNames }) => apiNames],
+  ['etcd quota', ({ etcdQuotaBytes }) => etcdQuotaBytes],
+  ['pod security', ({ podSecurity }) => podSecurity ?? 'warn'],
 ]
 
-/** How two machines differ that were told this, in words: `Kubernetes 1.36.3 → 1.37.3`, `labels`. */
-export const differences = (told: UserData, wanted: UserData): string[] =>
-  compared.flatMap(([what, of]) => {
-    const [before, after] = [of(told), of(wanted)]
-    if (sorted(before) === sorted(after)) return []
-    return typeof after === 'string' ? [`${what} ${before} → ${after}`] : [what]
-  })
+/**
+ * How two machines differ that were told this, in words: `Kubernetes 1.36.3 → 1.37.3`, `labels`. The settings of a legacy
+ * machine are unknown, but its agent always differs.
+ */
+export function differences(told: UserData, wanted: UserData): string[] {
+  const [had, gets] = [told.settings, wanted.settings]
+  return [
+    ...difference('Kubernetes', told.kubernetesVersion, wanted.kubernetesVersion),
+    ...(had && gets ? compared.flatMap(([what, of]) => difference(what, of(had), of(gets))) : []),
+    ...(told.agentSha256 === wanted.agentSha256 ? [] : ['agent']),
+  ]
+}
+
+function difference(what: string, before: unknown, after: unknown): string[] {
+  if (sorted(before) === sorted(after)) return []
+  return typeof after === 'string' ? [`${what} ${before} → ${after}`] : [what]
+}
 
 /** Labels are equal in any order. */
 const sorted = (value: unknown): string =>

@@ -1,6 +1,8 @@
-import { formed, type Genesis, nextAttempt } from '../quorum/records.ts'
+import { isDeepStrictEqual } from 'node:util'
+import { formed, nextAttempt } from '../quorum/records.ts'
 import { ETCD_NAMES, type Role } from '../spec/types.ts'
 import { checkCondition } from './condition.ts'
+import { genesisFormat } from './etcd-records.ts'
 import { type PutCondition, type StateStore, StoreDeniedError } from './store.ts'
 
 export interface StoreIdentity {
@@ -63,10 +65,12 @@ export function mayUse(identity: StoreIdentity, operation: StoreOperation, key: 
  * Any master may have to finish the founding, but a genesis that goes back would make members set their data aside.
  * So only founders change it, only while it is forming, and only forward. Pure.
  */
-function mayReplaceGenesis(seat: string | undefined, before: string, after: string): boolean {
-  const genesis = JSON.parse(before) as Genesis
+function mayReplaceGenesis(seat: string | undefined, key: string, before: string, after: string): boolean {
+  const genesis = genesisFormat.parse(before, key)
   if (genesis.phase !== 'forming' || !genesis.founders.some((founder) => founder === seat)) return false
-  return [nextAttempt(genesis), formed(genesis)].some((next) => JSON.stringify(next) === after)
+  // Not as text: agents of different releases write the same record with and without its version.
+  const wanted = genesisFormat.tryParse(after, key)
+  return [nextAttempt(genesis), formed(genesis)].some((next) => isDeepStrictEqual(next, wanted))
 }
 
 /** The same store with one machine's rights. Everything else throws StoreDeniedError. */
@@ -89,7 +93,7 @@ export function restrictStore(store: StateStore, identity: StoreIdentity): State
       const found = await store.get(key)
       checkCondition(key, found?.revision, condition)
       if (!found) return store.put(key, value, { ifAbsent: true })
-      if (!mayReplaceGenesis(identity.seat, found.value, value)) throw denied(key)
+      if (!mayReplaceGenesis(identity.seat, key, found.value, value)) throw denied(key)
       return store.put(key, value, { ifRevision: found.revision })
     },
     async delete(key, condition) {

@@ -22,7 +22,7 @@ const lockTimeoutMs = 20_000
  * them may be killed at any moment.
  *
  * Readers take no lock, because files are replaced by a single rename. Writers take `.holdfast/write.lock`, compare,
- * write and sync `.holdfast/pending`, rename it to the key, and sync the folder. `.holdfast/floor` contains the
+ * write and sync `.holdfast/draft`, rename it to the key, and sync the folder. `.holdfast/floor` contains the
  * highest revision of any deleted key. A key that is created again counts on from there, so that old conditions fail.
  * So this file outlives the last key, and so does the lock.
  *
@@ -31,7 +31,8 @@ const lockTimeoutMs = 20_000
 export function openFileStore(place: string): StateStore {
   const root = place.startsWith('file:') ? fileURLToPath(place) : resolve(place)
   const own = join(root, '.holdfast')
-  const pending = join(own, 'pending')
+  // Not `pending`: the legacy local cloud writes that file under another lock.
+  const draft = join(own, 'draft')
   const floorFile = join(own, 'floor')
   const lock = join(own, 'write.lock')
   const location = pathToFileURL(root).href
@@ -74,14 +75,14 @@ export function openFileStore(place: string): StateStore {
   /** Replaces a file, so that it is complete after a crash, either old or new. Needs the lock. */
   const replace = async (path: string, record: Stored) => {
     await makeSynced(dirname(path), root)
-    const handle = await open(pending, 'w', 0o600)
+    const handle = await open(draft, 'w', 0o600)
     try {
       await handle.writeFile(encodeRecord(record))
       await handle.sync()
     } finally {
       await handle.close()
     }
-    await rename(pending, path)
+    await rename(draft, path)
     await syncPath(dirname(path))
   }
 

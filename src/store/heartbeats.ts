@@ -1,3 +1,5 @@
+import { type Format, isTooNew, jsonFormat } from '../common/format.ts'
+import { isObject, ShapeError, string } from '../common/shape.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { keys } from './keys.ts'
 import type { StateStore } from './store.ts'
@@ -35,27 +37,30 @@ export async function readHeartbeat(
   cluster: string,
   machine: string,
 ): Promise<Heartbeat | undefined> {
-  // Nothing depends on heartbeats, so a damaged one must not prevent a listing.
-  const stored = await store.get(keys.machine(cluster, machine)).catch(() => undefined)
-  return stored && parseHeartbeat(machine, stored.value)
+  const key = keys.machine(cluster, machine)
+  try {
+    const stored = await store.get(key)
+    return stored && { ...heartbeatFormat.parse(stored.value, key), machine }
+  } catch (error) {
+    // Nothing depends on heartbeats, so an unreadable one must not prevent a listing.
+    if (!isTooNew(error)) return undefined
+    return { machine, at: new Date().toISOString(), waiting: { heartbeat: error.message } }
+  }
 }
 
 /** Machines write these themselves. Nothing in them is trusted, and control characters never reach a terminal. */
-function parseHeartbeat(machine: string, text: string): Heartbeat | undefined {
-  try {
-    const { at, seat, waiting }: Partial<Record<keyof Heartbeat, unknown>> = JSON.parse(text)
-    const date = new Date(typeof at === 'string' ? at : Number.NaN)
-    const said = Object.entries(typeof waiting === 'object' && waiting !== null ? waiting : {})
-    return {
-      machine,
-      at: date.toISOString(),
-      ...(typeof seat === 'string' ? { seat: printable(seat) } : {}),
-      waiting: Object.fromEntries(said.map(([part, why]) => [printable(part), printable(String(why))])),
-    }
-  } catch {
-    return undefined
+export const heartbeatFormat: Format<Heartbeat> = jsonFormat((value): Heartbeat => {
+  const { machine, at, seat, waiting } = isObject(value) ? value : {}
+  const date = new Date(string(at, 'at'))
+  if (Number.isNaN(date.getTime())) throw new ShapeError('at is not a time')
+  const said = Object.entries(isObject(waiting) ? waiting : {})
+  return {
+    machine: printable(String(machine)),
+    at: date.toISOString(),
+    ...(typeof seat === 'string' ? { seat: printable(seat) } : {}),
+    waiting: Object.fromEntries(said.map(([part, why]) => [printable(part), printable(String(why))])),
   }
-}
+})
 
 const printable = (text: string): string => text.replaceAll(/\p{Cc}+/gu, ' ')
 

@@ -1,5 +1,11 @@
 import { randomUUID } from 'node:crypto'
+import { jsonFormat } from '../common/format.ts'
+import { object, optional, string } from '../common/shape.ts'
 import { type StateStore, StoreConflictError } from './store.ts'
+
+const lockFormat = jsonFormat(
+  object<{ holder: string; nonce?: string }>({ holder: string, nonce: optional(string) }),
+)
 
 export interface LockOptions {
   /** Who wants the lock. Others see this and pass it to `stateOf`. */
@@ -47,10 +53,10 @@ export function openLock(store: StateStore, key: string, options: LockOptions): 
   async function acquire(): Promise<LockOutcome> {
     const found = await store.get(key)
     if (found) {
-      const heldBy = holderIn(found.value)
+      const heldBy = holderIn(found.value, key)
       if (!(await mayTake(found.revision, heldBy))) return { acquired: false, heldBy }
     }
-    const record = JSON.stringify({ holder, nonce: randomUUID() })
+    const record = lockFormat.write({ holder, nonce: randomUUID() })
     try {
       await store.put(key, record, found ? { ifRevision: found.revision } : { ifAbsent: true })
     } catch (error) {
@@ -59,7 +65,7 @@ export function openLock(store: StateStore, key: string, options: LockOptions): 
       if (winner?.value !== record) {
         if (!(error instanceof StoreConflictError)) throw error
         // Someone else was faster and may have released it already.
-        return winner ? { acquired: false, heldBy: holderIn(winner.value) } : acquire()
+        return winner ? { acquired: false, heldBy: holderIn(winner.value, key) } : acquire()
       }
     }
     return { acquired: true, lock: heldLock(store, key, record) }
@@ -92,10 +98,4 @@ function heldLock(store: StateStore, key: string, record: string): HeldLock {
 }
 
 /** Empty if the record is unreadable. Then only time ends the hold. */
-function holderIn(record: string): string {
-  try {
-    return String(JSON.parse(record).holder ?? '')
-  } catch {
-    return ''
-  }
-}
+const holderIn = (record: string, key: string): string => lockFormat.tryParse(record, key)?.holder ?? ''

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { HoldfastError } from '../common/errors.ts'
+import { refuseNewer } from '../common/format.ts'
 import type { Stored } from './store.ts'
 
 /** A file in the store was not written by the store. */
@@ -21,12 +22,12 @@ export function encodeRecord(record: Stored): string {
   return `# holdfast 1 revision ${record.revision} sha256 ${checksum(record)}\n${record.value}`
 }
 
-/** @throws StoreCorruptError naming `file`. */
+/** @throws StoreCorruptError or `format-too-new`, naming `file`. */
 export function decodeRecord(file: string, bytes: Buffer): Stored {
   const end = bytes.indexOf(10)
-  const header = /^# holdfast 1 revision ([1-9]\d{0,14}) sha256 ([0-9a-f]{64})$/.exec(
-    bytes.subarray(0, Math.max(end, 0)).toString('latin1'),
-  )
+  const line = bytes.subarray(0, Math.max(end, 0)).toString('latin1')
+  refuseNewer(file, Number(/^# holdfast (\d+)\b/.exec(line)?.[1] ?? 1))
+  const header = /^# holdfast 1 revision ([1-9]\d{0,14}) sha256 ([0-9a-f]{64})$/.exec(line)
   if (!header) throw new StoreCorruptError(file, 'its first line is not a valid header')
   const record = { value: bytes.subarray(end + 1).toString('utf8'), revision: Number(header[1]) }
   if (checksum(record) !== header[2])

@@ -156,7 +156,9 @@ describe('a store that remembers', () => {
     await Promise.all(names.map((name) => store.put(name, name)))
 
     const file = join(folder, 'remembered.json')
-    expect(Object.keys(JSON.parse(await readFile(file, 'utf8'))).sort()).toEqual([...names].sort())
+    const { version, ...records } = JSON.parse(await readFile(file, 'utf8'))
+    expect(version).toBe(1)
+    expect(Object.keys(records).sort()).toEqual([...names].sort())
     expect((await stat(file)).mode & 0o777).toBe(0o600)
   })
 })

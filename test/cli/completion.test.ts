@@ -8,6 +8,7 @@ import type { Io } from '../../src/cli/io.ts'
 import { buildProgram } from '../../src/cli/program.ts'
 import { localPaths, writeRecord } from '../../src/clouds/local/records.ts'
 import { type ClusterFlags, declarationFromFlags } from '../../src/spec/flags.ts'
+import { sampleMachine } from '../clouds/local/sample-records.ts'
 import { type TestCli, testCli } from './support.ts'
 
 const program = join(import.meta.dirname, '..', '..', 'holdfast')
@@ -18,9 +19,9 @@ beforeAll(async () => {
   cli = testCli()
   for (const name of ['one', 'two']) await cli.run(['create', 'cluster', name, '--zones', 'a,b,c'])
   const paths = localPaths({ dir: cli.home })
-  await writeRecord(paths.clusterRecord('one'), { name: 'one' })
+  await writeRecord(paths.clusterRecord('one'), { name: 'one', index: 0, groups: {} })
   for (const id of ['master-a-x7k2p', 'nodes-9q1zz'])
-    await writeRecord(paths.machineRecord('one', id), { id })
+    await writeRecord(paths.machineRecord('one', id), sampleMachine('one', id))
   script = (await cli.run(['completion', 'bash'])).out
 })
 afterAll(() => cli.remove())

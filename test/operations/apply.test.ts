@@ -115,7 +115,8 @@ describe('applying a declaration', () => {
     const members = Object.fromEntries(
       ['main', 'events'].map((etcd) => [etcd, { state: 'voter', volumeId: `a-${etcd}`, epoch: 1 }]),
     )
-    await setup.operation.store.put(keys.seat('try', 'a'), JSON.stringify({ seat: 'a', members }))
+    const holder = { group: 'master-a', zone: 'a', epoch: 1, nonce: 'n', machine: 'm', address: '10.0.0.2' }
+    await setup.operation.store.put(keys.seat('try', 'a'), JSON.stringify({ seat: 'a', ...holder, members }))
     setup.cloud.inventory.volumes = setup.cloud.inventory.volumes.filter(({ seat }) => seat !== 'a')
 
     await expect(applyCluster(setup.operation, 'try')).rejects.toMatchObject({

@@ -5,7 +5,7 @@ import { beforeAll, expect, test } from 'vitest'
 import { isIssuedBy, issueCertificate } from '../../src/pki/certificates.ts'
 import { type ClusterPki, ensureClusterPki } from '../../src/pki/cluster-pki.ts'
 import { newRotation, nextStage, type Rotation } from '../../src/pki/rotation.ts'
-import { createSecretsKey, nextSecretsKeys, parseSecretsKeys } from '../../src/pki/secrets-keys.ts'
+import { createSecretsKey, nextSecretsKeys, secretsKeysFormat } from '../../src/pki/secrets-keys.ts'
 import { keys } from '../../src/store/keys.ts'
 import { openMemoryStore } from '../../src/store/memory.ts'
 
@@ -82,5 +82,6 @@ test('a key for Secrets is read by all before one writes with it, and goes last'
   expect(trust).toEqual({ keys: [old, made], encrypts: true, rotation: 'trust' })
   expect(sign).toEqual({ keys: [made, old], encrypts: true, rotation: 'sign' })
   expect(done).toEqual({ keys: [made], encrypts: true })
-  for (const record of [trust, sign, done]) expect(parseSecretsKeys(JSON.stringify(record))).toEqual(record)
+  for (const record of [trust, sign, done])
+    expect(secretsKeysFormat.parse(secretsKeysFormat.write(record), 'keys')).toEqual(record)
 })

@@ -169,7 +169,7 @@ describe('file store: damage', () => {
     const folder = newFolder()
     mkdirSync(join(folder, '.holdfast'), { recursive: true })
     // A pending file that leads to /dev/full: the write fails as it does on a full disk.
-    execFileSync('ln', ['-s', '/dev/full', join(folder, '.holdfast/pending')])
+    execFileSync('ln', ['-s', '/dev/full', join(folder, '.holdfast/draft')])
 
     const put = openFileStore(folder).put('c/x', 'x')
 

@@ -1,20 +1,34 @@
 import { awsEndpoint } from '../../aws/client.ts'
+import { type Format, jsonFormat } from '../../common/format.ts'
+import { object, string } from '../../common/shape.ts'
 import type { UserData } from '../cloud.ts'
 import { agentService } from '../machine-services.ts'
 import type { Identity } from '../surroundings.ts'
+import { endpointShape, settingsShape, userDataFields } from '../user-data-shape.ts'
 
 /** What the agent reads at boot. */
-export interface AgentSettings extends UserData, Pick<Identity, 'endpoint'> {
+export interface AgentSettings extends Omit<UserData, 'settings'>, Pick<Identity, 'settings' | 'endpoint'> {
   region: string
   bucket: string
   prefix: string
 }
 
 export interface UserDataOptions extends Omit<AgentSettings, keyof UserData> {
-  userData: UserData
+  userData: UserData & Pick<Identity, 'settings'>
   nodeSha256: string
   agentSha256: string
 }
+
+export const agentSettingsFormat: Format<AgentSettings> = jsonFormat(
+  object<AgentSettings>({
+    ...userDataFields,
+    settings: settingsShape,
+    endpoint: endpointShape,
+    region: string,
+    bucket: string,
+    prefix: string,
+  }),
+)
 
 export const settingsFile = '/etc/holdfast/user-data.json'
 
@@ -45,7 +59,7 @@ export function userDataScript({ userData, nodeSha256, agentSha256, ...place }: 
 set -eu
 mkdir -p /etc/holdfast ${registries.programs}
 cat >${settingsFile} <<'END'
-${JSON.stringify(settings, null, 2)}
+${agentSettingsFormat.write(settings, 2)}
 END
 
 cat >${registries.programs}/ecr <<'END'
@@ -150,10 +164,13 @@ systemctl start --no-block holdfast-agent.service
 `
 }
 
-/** The settings in a user data script; undefined if Holdfast did not write it. */
+/** The settings in a user data script; undefined if Holdfast did not write it. @throws HoldfastError `format-too-new` */
 export function readUserData(script: string): UserData | undefined {
   const text = script.split(`cat >${settingsFile} <<'END'\n`)[1]?.split('\nEND\n')[0]
   if (text === undefined) return undefined
-  const { region, bucket, prefix, endpoint, ...userData } = JSON.parse(text) as AgentSettings
+  const { region, bucket, prefix, endpoint, ...userData } = agentSettingsFormat.parse(
+    text,
+    'The user data of a launch template',
+  )
   return userData
 }

@@ -49,7 +49,7 @@ seat=$(sed -n 's/^ *- --name=//p' /etc/kubernetes/manifests/etcd.yaml)
 manual=false
 [ "$2" = timer ] || manual=true
 cat >"$new/json" <<END
-{"id":"$id","uuid":"$uuid","etcd":"main","takenAt":"$(date -u -d "@$seconds" +%FT%TZ)","seat":"$seat",
+{"version":1,"id":"$id","uuid":"$uuid","etcd":"main","takenAt":"$(date -u -d "@$seconds" +%FT%TZ)","seat":"$seat",
 "generation":$((revision / 1000000000 + 1)),"term":$(of RaftTerm),"index":$(of RaftAppliedIndex),
 "revision":$revision,"keys":$keys,"restoreMs":$took,"sizeBytes":$(stat -c %s "$new/db"),
 "sha256":"$(sha256sum <"$new/db" | cut -c -64)","etcdVersion":"$(of Version)",

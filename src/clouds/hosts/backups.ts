@@ -1,5 +1,6 @@
 import { type Backup, byAge, parseBackup } from '../../backups/backup.ts'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { parseJson } from '../../common/format.ts'
 import { download } from '../../hosts/download.ts'
 import type { Host } from '../../hosts/host.ts'
 import { backupScript } from './backup-script.ts'
@@ -50,13 +51,8 @@ export async function backupsIn(cluster: string, host: Host, folder: string): Pr
   const script =
     'cd "$1" 2>/dev/null || exit 0; for f in *.json; do [ ! -f "$f" ] || tr -d "\\n" <"$f"; echo; done'
   const { stdout } = await host.run(['sh', '-c', script, 'sh', folder])
-  const records = stdout.split('\n').flatMap((line): Backup[] => {
-    try {
-      return [parseBackup(cluster, JSON.parse(line)) ?? []].flat()
-    } catch {
-      return []
-    }
-  })
+  const where = `A backup in ${folder} on ${host.name}`
+  const records = stdout.split('\n').flatMap((line) => parseBackup(cluster, parseJson(line), where) ?? [])
   return records.sort(byAge)
 }
 

@@ -5,9 +5,18 @@ import type { Daemon } from './daemon.ts'
 import type { PowerOptions } from './daemon-power.ts'
 import type { StepContext } from './daemon-steps.ts'
 
+/**
+ * The version of this API, of the machines' API and of the records together. Raise it when the process of an earlier
+ * release must not keep running: a command replaces a process with a lower number, and refuses one with a higher number.
+ */
+export const daemonProtocol = 2
+
 export interface DaemonStatus {
   pid: number
+  /** Holdfast's version. */
   version: string
+  /** Missing for protocol 1. */
+  protocol?: number
   clusters: number
 }
 
@@ -40,7 +49,12 @@ export function operatorApi({ daemon, version, stop, used }: OperatorCalls): Api
     const [kind = '', name = '', verb = ''] = parts
     switch (`${method} ${kind}/${verb}`) {
       case 'GET status/':
-        return { pid: process.pid, version, clusters: daemon.clusters().length } satisfies DaemonStatus
+        return {
+          pid: process.pid,
+          version,
+          protocol: daemonProtocol,
+          clusters: daemon.clusters().length,
+        } satisfies DaemonStatus
       case 'GET clusters/':
         return name === '' ? daemon.clusters() : await daemon.observe(name)
       case 'GET clusters/endpoint-targets':

@@ -3,10 +3,11 @@ import { closeSync, constants, existsSync, openSync } from 'node:fs'
 import { dirname, extname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../../common/errors.ts'
+import { refuseNewer } from '../../common/format.ts'
 import { version } from '../../common/version.ts'
 import { isRunning, type ProcessIdentity, spawnDetached } from '../../hosts/process.ts'
 import type { Home } from '../../system/home.ts'
-import type { DaemonStatus } from './api-operator.ts'
+import { type DaemonStatus, daemonProtocol } from './api-operator.ts'
 import { CloudUnavailableError, call } from './api-wire.ts'
 import { localPaths, makePrivateFolder } from './records.ts'
 
@@ -65,9 +66,11 @@ export function daemonClient(home: Home): DaemonClient {
 
   async function meet(): Promise<void> {
     const found = await status()
-    // A process of an older version gives way. Ours takes over whatever it looked after.
-    if (found && found.version !== version) await stop()
-    if (found?.version !== version) await start()
+    refuseNewer(`The local cloud's process ${found?.pid}`, found?.protocol, daemonProtocol)
+    // The process of another release gives way. Ours takes over whatever it looked after.
+    const isOurs = found?.version === version && found.protocol === daemonProtocol
+    if (found && !isOurs) await stop()
+    if (!isOurs) await start()
     met = true
   }
 

@@ -5,6 +5,7 @@ import type { MachineAssets } from '../../assets/machine-assets.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import type { Host } from '../../hosts/host.ts'
 import { keys } from '../../store/keys.ts'
+import { localHomeFormat } from '../../store/marks.ts'
 import type { StateStore } from '../../store/store.ts'
 import type { Home } from '../../system/home.ts'
 import type { Cloud, EndpointTarget, Inventory } from '../cloud.ts'
@@ -186,9 +187,9 @@ async function refuseOtherStore(cluster: string, other: string, storeUrl: string
 async function recordHome(home: Home, cluster: string, storeUrl: string): Promise<void> {
   const { openStore } = await import('../../store/open.ts')
   const store = await openStore(storeUrl)
-  const record = `${JSON.stringify({ home: home.dir })}\n`
-  if ((await store.get(keys.localHome(cluster)))?.value !== record)
-    await store.put(keys.localHome(cluster), record)
+  const key = keys.localHome(cluster)
+  const recorded = localHomeFormat.tryParse((await store.get(key))?.value ?? '', key)
+  if (recorded?.home !== home.dir) await store.put(key, `${localHomeFormat.write({ home: home.dir })}\n`)
 }
 
 /**
@@ -198,7 +199,7 @@ async function recordHome(home: Home, cluster: string, storeUrl: string): Promis
 async function refuseOtherHome(home: Home, cluster: string, store: StateStore): Promise<void> {
   const stored = await store.get(keys.localHome(cluster))
   if (!stored) return
-  const { home: other } = JSON.parse(stored.value) as { home: string }
+  const { home: other } = localHomeFormat.parse(stored.value, keys.localHome(cluster))
   if (other === home.dir || !existsSync(localPaths({ dir: other }).clusterRecord(cluster))) return
   throw new HoldfastError(
     'other-home',

@@ -1,6 +1,6 @@
 import { mkdir, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type Backup, parseBackup } from '../../backups/backup.ts'
+import { type Backup, ignoreNewer, parseBackup } from '../../backups/backup.ts'
 import { backupFolder, noRoom } from '../../backups/folder.ts'
 import { backupPublicKey } from '../../backups/operator-key.ts'
 import { sealState } from '../../backups/state.ts'
@@ -32,7 +32,7 @@ export function backupCalls(
   return {
     async list(): Promise<Backup[]> {
       refuseWorkers()
-      return await store.list(held.name)
+      return await store.list(held.name, ignoreNewer)
     },
     async receive({ offset, base64 }: SnapshotPart): Promise<void> {
       refuseWorkers()

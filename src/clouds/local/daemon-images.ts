@@ -20,7 +20,7 @@ export async function shareImages(
   const own = made?.userData.kubernetesVersion
   const wanted = new Map<string, string>()
   for (const { made: other } of held.machines.values()) {
-    if (!other || other.userData.kubernetesVersion === own) continue
+    if (!other?.assets.imagesDir || other.userData.kubernetesVersion === own) continue
     for (const image of images) {
       const name = `kubernetes-${other.userData.kubernetesVersion}-${image}.tar`
       wanted.set(name, join(other.assets.imagesDir, `${image}.tar`))

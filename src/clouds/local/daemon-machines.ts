@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
 import type { UserData } from '../cloud.ts'
@@ -106,7 +107,8 @@ async function boot(runtime: Runtime, held: HeldCluster, id: string, open: OpenS
     runtime.home,
     machine,
     identityOf(held, machine, made.userData),
-    made.assets,
+    // An upgrade of Holdfast may have moved its Node.
+    existsSync(made.assets.nodeBinary) ? made.assets : { ...made.assets, nodeBinary: process.execPath },
   )
   await updateMachine(runtime.home, held, id, ({ restart: _done, trouble: _gone, ...now }) => ({
     ...now,
@@ -239,7 +241,16 @@ function identityOf(held: HeldCluster, machine: LocalMachine, userData: UserData
       { remedy: 'Create the endpoint before the groups.' },
     )
   }
-  return { ...userData, machineId: machine.id, zone: machine.zone, address: machine.address, endpoint }
+  // A legacy agent ignores the settings.
+  const { settings = { nodeLabels: {}, taints: [] } } = userData
+  return {
+    ...userData,
+    settings,
+    machineId: machine.id,
+    zone: machine.zone,
+    address: machine.address,
+    endpoint,
+  }
 }
 
 /** Unique in the whole home, because it is part of interface names. */

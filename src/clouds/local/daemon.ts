@@ -9,6 +9,7 @@ import { serveSocket } from './api-server.ts'
 import { adopt, adoptLeftAlone } from './daemon-adopt.ts'
 import { backupCalls } from './daemon-backups.ts'
 import { inventoryOf, listedMachines } from './daemon-inventory.ts'
+import { recordLegacySeats, withLegacyKeys } from './daemon-legacy.ts'
 import { pass } from './daemon-pass.ts'
 import { type PowerOptions, power, rebootItself, releaseVolumes } from './daemon-power.ts'
 import {
@@ -91,10 +92,13 @@ export function createDaemon(options: DaemonOptions): Daemon {
           })
         }
         for (const held of [...clusters.values()]) {
+          const warn = (error: unknown): void =>
+            runtime.report({ type: 'warning', message: `${held.name}: ${messageOf(error)}` })
           try {
+            await recordLegacySeats(runtime, held, () => openStore(held)).catch(warn)
             await pass(runtime, held, openSocket)
           } catch (error) {
-            runtime.report({ type: 'warning', message: `${held.name}: ${messageOf(error)}` })
+            warn(error)
           }
         }
       }
@@ -148,7 +152,8 @@ export function createDaemon(options: DaemonOptions): Daemon {
     if (!machine) throw new HoldfastError('machine-missing', `There is no machine ${machineId}`)
     const store = await openStore(held)
     const { role, group, cluster, made } = machine
-    return restrictStore(store, { role, group, cluster, machineId, seat: made?.userData.seat })
+    const own = restrictStore(store, { role, group, cluster, machineId, seat: made?.userData.seat })
+    return withLegacyKeys(own, store, held, machine)
   }
 
   const queueOf = (name: string): Serial => {

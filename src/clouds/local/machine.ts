@@ -22,7 +22,7 @@ import { withHostLock } from '../../system/host-lock.ts'
 import { groupInside, processesInGroup, removeGroup } from './machine-cgroup.ts'
 import { machineFolders, prepareMachineFolder } from './machine-folder.ts'
 import { machineCommand, machineName, machineOfCommand } from './machine-nspawn.ts'
-import { localPaths } from './records.ts'
+import { readClusterRecord } from './records.ts'
 import type { LocalCluster, LocalMachine } from './types.ts'
 
 export { machineName } from './machine-nspawn.ts'
@@ -79,9 +79,7 @@ export async function startMachine(
 }
 
 async function networkOf(home: Home, cluster: string): Promise<NonNullable<LocalCluster['network']>> {
-  const path = localPaths(home).clusterRecord(cluster)
-  const text = await readFile(path, 'utf8').catch(() => '{}')
-  const network = (JSON.parse(text) as LocalCluster).network
+  const network = (await readClusterRecord(home, cluster))?.network
   if (network) return network
   throw new HoldfastError('network-missing', `The cluster ${cluster} has no network on this host yet`, {
     remedy: 'Create the network before its machines.',

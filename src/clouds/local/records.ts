@@ -1,8 +1,10 @@
 import { chmod, lstat, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { HoldfastError, isErrno, messageOf } from '../../common/errors.ts'
+import { type Format, isTooNew } from '../../common/format.ts'
 import { syncPath, writeDurably } from '../../system/files.ts'
 import type { Home } from '../../system/home.ts'
+import { anyRecordFormat, clusterFormat, machineFormat, volumeFormat } from './records-formats.ts'
 import { isMachineId } from './records-names.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from './types.ts'
 
@@ -43,7 +45,7 @@ export async function clusterNames(home: Pick<Home, 'dir'>): Promise<string[]> {
 
 /**
  * All records of one cluster; undefined if it has none.
- * @throws HoldfastError `record-broken`.
+ * @throws HoldfastError `record-broken`, `format-too-new`.
  */
 export async function readCluster(
   home: Pick<Home, 'dir'>,
@@ -62,27 +64,27 @@ export async function readCluster(
   const machines: LocalMachine[] = []
   for (const id of (await listing(join(paths.cluster(name), 'machines'))).sort()) {
     const machine = isMachineId(id)
-      ? await readRecord<LocalMachine>(paths.machineRecord(name, id))
+      ? await readRecord(paths.machineRecord(name, id), machineFormat)
       : undefined
     if (machine?.id === id) machines.push(machine)
   }
   const volumes: LocalVolume[] = []
   for (const file of (await listing(paths.volumes(name))).sort()) {
     if (!file.endsWith('.json')) continue
-    const volume = await readRecord<LocalVolume>(join(paths.volumes(name), file))
+    const volume = await readRecord(join(paths.volumes(name), file), volumeFormat)
     if (volume) volumes.push(volume)
   }
   return { cluster, machines, volumes }
 }
 
-/** The cluster's own record alone. @throws HoldfastError `record-broken`. */
+/** The cluster's own record alone. @throws HoldfastError `record-broken`, `format-too-new`. */
 export const readClusterRecord = (home: Pick<Home, 'dir'>, name: string): Promise<LocalCluster | undefined> =>
-  readRecord<LocalCluster>(localPaths(home).clusterRecord(name))
+  readRecord(localPaths(home).clusterRecord(name), clusterFormat)
 
 /** Atomic and durable: whenever the process is killed, the file is complete, either old or new. Mode 0600. */
-export async function writeRecord(path: string, value: unknown): Promise<void> {
+export async function writeRecord(path: string, value: object): Promise<void> {
   await mkdir(dirname(path), { recursive: true, mode: 0o700 })
-  await writeDurably(path, `${JSON.stringify(value, undefined, 2)}\n`)
+  await writeDurably(path, `${anyRecordFormat.write(value, 2)}\n`)
 }
 
 export async function removeRecord(path: string): Promise<void> {
@@ -143,7 +145,7 @@ export async function makePrivateFolder(path: string): Promise<void> {
   await chmod(path, 0o700)
 }
 
-async function readRecord<T>(path: string): Promise<T | undefined> {
+async function readRecord<T>(path: string, format: Format<T>): Promise<T | undefined> {
   let text: string
   try {
     text = await readFile(path, 'utf8')
@@ -152,16 +154,13 @@ async function readRecord<T>(path: string): Promise<T | undefined> {
     throw error
   }
   try {
-    return JSON.parse(text) as T
+    return format.parse(text, path)
   } catch (error) {
-    throw new HoldfastError(
-      'record-broken',
-      `The local cloud's record ${path} is broken: ${messageOf(error)}`,
-      {
-        cause: error,
-        remedy: 'Fix or restore it, or remove the folder once that cluster has stopped.',
-      },
-    )
+    if (isTooNew(error)) throw error
+    throw new HoldfastError('record-broken', messageOf(error), {
+      cause: error,
+      remedy: 'Fix or restore it, or remove the folder once that cluster has stopped.',
+    })
   }
 }
 

@@ -2,6 +2,7 @@ import { open, readFile } from 'node:fs/promises'
 import { Agent } from 'node:http'
 import type { Backup } from '../../backups/backup.ts'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { isTooNew } from '../../common/format.ts'
 import {
   type Entry,
   type PutCondition,
@@ -10,8 +11,9 @@ import {
   StoreUnavailableError,
 } from '../../store/store.ts'
 import type { Machine, Volume } from '../cloud.ts'
-import type { Backups, Identity, Surroundings } from '../surroundings.ts'
+import type { Backups, Surroundings } from '../surroundings.ts'
 import { CloudUnavailableError, call } from './api-wire.ts'
+import { identityFormat } from './records-formats.ts'
 
 export interface LocalSurroundingsOptions {
   /** Default `/etc/holdfast/identity.json`. */
@@ -40,8 +42,9 @@ export function localSurroundings(options: LocalSurroundingsOptions = {}): Surro
   return {
     async identify() {
       try {
-        return JSON.parse(await readFile(identityFile, 'utf8')) as Identity
+        return identityFormat.parse(await readFile(identityFile, 'utf8'), identityFile)
       } catch (error) {
+        if (isTooNew(error)) throw error
         throw new HoldfastError('identity-missing', `${identityFile} cannot be read: ${messageOf(error)}`, {
           cause: error,
           remedy: 'The local cloud writes it before a machine boots; replace this machine.',

@@ -71,7 +71,12 @@ describe('the wire', () => {
 
   test('who a machine is stands in a file of its own', async () => {
     const identityFile = join(dir, 'identity.json')
-    const identity = { machineId: 'm-aaaaa', zone: 'a' }
+    const identity = {
+      ...{ cluster: 'c', group: 'm', role: 'node', kubernetesVersion: '1.37.3', agentSha256: 'none' },
+      ...{ machineId: 'm-aaaaa', zone: 'a', address: '10.0.0.2' },
+      settings: { nodeLabels: {}, taints: [] },
+      endpoint: { address: '10.0.0.1', port: 6443 },
+    }
     writeFileSync(identityFile, JSON.stringify(identity))
 
     expect(await localSurroundings({ identityFile }).identify()).toEqual(identity)

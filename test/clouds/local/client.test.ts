@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import packageJson from '../../../package.json' with { type: 'json' }
-import type { PowerRequest } from '../../../src/clouds/local/api-operator.ts'
+import { daemonProtocol, type PowerRequest } from '../../../src/clouds/local/api-operator.ts'
 import { daemonClient } from '../../../src/clouds/local/client.ts'
 import { localPaths, makePrivateFolder } from '../../../src/clouds/local/records.ts'
 import type { Home } from '../../../src/system/home.ts'
@@ -27,7 +27,8 @@ describe('a connection that breaks before the answer', () => {
       for await (const chunk of request) text += chunk
       if (request.method === 'POST') asked.push(JSON.parse(text))
       if (request.method === 'POST' && asked.length === 1) return request.socket.destroy()
-      const answer = request.method === 'POST' ? afterwards() : { version: packageJson.version }
+      const answer =
+        request.method === 'POST' ? afterwards() : { version: packageJson.version, protocol: daemonProtocol }
       response.writeHead(answer ? 200 : 422)
       response.end(JSON.stringify(answer ?? { error: { code: 'machine-missing' } }))
     })

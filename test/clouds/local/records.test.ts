@@ -14,6 +14,7 @@ import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { localPaths, readCluster, removeDrafts, writeRecord } from '../../../src/clouds/local/records.ts'
 import { nextAddress, suffixFrom } from '../../../src/clouds/local/records-names.ts'
+import { sampleMachine, sampleVolume } from './sample-records.ts'
 
 describe('records', () => {
   let home: { dir: string }
@@ -26,12 +27,16 @@ describe('records', () => {
     const paths = localPaths(home)
     const cluster = { name: 'c', index: 0, groups: {} }
     await writeRecord(paths.clusterRecord('c'), cluster)
-    await writeRecord(paths.machineRecord('c', 'm-aaaaa'), { id: 'm-aaaaa' })
-    await writeRecord(paths.volumeRecord('c', 'a-main-bbbbb'), { id: 'a-main-bbbbb' })
+    await writeRecord(paths.machineRecord('c', 'm-aaaaa'), sampleMachine('c', 'm-aaaaa'))
+    await writeRecord(paths.volumeRecord('c', 'a-main-bbbbb'), sampleVolume('c', 'a-main-bbbbb'))
 
     const found = await readCluster(home, 'c')
 
-    expect(found).toEqual({ cluster, machines: [{ id: 'm-aaaaa' }], volumes: [{ id: 'a-main-bbbbb' }] })
+    expect(found).toEqual({
+      cluster,
+      machines: [sampleMachine('c', 'm-aaaaa')],
+      volumes: [sampleVolume('c', 'a-main-bbbbb')],
+    })
     expect(statSync(paths.clusterRecord('c')).mode & 0o777).toBe(0o600)
     expect(statSync(paths.cluster('c')).mode & 0o777).toBe(0o700)
     expect(await readCluster(home, 'other')).toBeUndefined()

@@ -1,5 +1,6 @@
 import { folders } from '../../../agent/context.ts'
 import type { BucketOptions } from '../../../aws/bucket.ts'
+import { ignoreNewer } from '../../../backups/backup.ts'
 import { backupBucket } from '../../../backups/bucket.ts'
 import { sealState } from '../../../backups/state.ts'
 import { HoldfastError } from '../../../common/errors.ts'
@@ -11,7 +12,7 @@ import type { Backups } from '../../surroundings.ts'
 export function bucketBackups(options: BucketOptions, store: StateStore, cluster: string): Backups {
   const backups = backupBucket(options, folders.state)
   return {
-    list: () => backups.list(cluster),
+    list: () => backups.list(cluster, ignoreNewer),
     async add(backup, file) {
       const publicKey = await store.get(keys.backupKey(cluster))
       if (!publicKey) {

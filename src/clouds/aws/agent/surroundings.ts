@@ -1,14 +1,14 @@
 import { readFile } from 'node:fs/promises'
-import { parse } from 'yaml'
 import { awsClient } from '../../../aws/client.ts'
 import { HoldfastError } from '../../../common/errors.ts'
-import type { ClusterSpec, EtcdName } from '../../../spec/types.ts'
+import type { EtcdName } from '../../../spec/types.ts'
+import { parseStoredCluster } from '../../../store/declarations.ts'
 import { keys } from '../../../store/keys.ts'
 import { openS3Store } from '../../../store/s3.ts'
 import type { Machine } from '../../cloud.ts'
 import type { Identity, Surroundings } from '../../surroundings.ts'
 import { tags } from '../tags.ts'
-import { type AgentSettings, kubeletFlags, settingsFile } from '../user-data.ts'
+import { agentSettingsFormat, kubeletFlags, settingsFile } from '../user-data.ts'
 import { attachOwn } from './attach.ts'
 import { withBackOff } from './back-off.ts'
 import { bucketBackups } from './backups.ts'
@@ -29,7 +29,7 @@ const forgottenMs = 60_000
 
 /** The agent's side of AWS. It needs the instance's role and metadata service, and `settingsFile`. */
 export async function awsSurroundings(metadata: Metadata): Promise<Surroundings> {
-  const settings = JSON.parse(await readFile(settingsFile, 'utf8')) as AgentSettings
+  const settings = agentSettingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
   const { region, bucket, prefix, cluster } = settings
   const { credentials } = metadata
   const id = await metadata.read('meta-data/instance-id')
@@ -80,7 +80,7 @@ export async function awsSurroundings(metadata: Metadata): Promise<Surroundings>
     const stored = await store.get(keys.clusterSpec(cluster))
     if (!stored)
       throw new HoldfastError('cluster-not-found', `${store.location} does not have the cluster ${cluster}`)
-    return (parse(stored.value) as ClusterSpec).spec.etcd[etcd].volumeSizeGib
+    return parseStoredCluster(stored.value, keys.clusterSpec(cluster)).spec.etcd[etcd].volumeSizeGib
   }
 }
 

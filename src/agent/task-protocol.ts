@@ -1,0 +1,31 @@
+import { checked, parseJson } from '../common/format.ts'
+import { isObject, listOf, number, object, optional, type Shape, string } from '../common/shape.ts'
+
+/** The version of the tasks' questions and answers. The command line passes it after the task's name. */
+export const taskVersion = 1
+
+/** An agent's answer to the task `hello`. Every release keeps this task and its fields. */
+export interface Hello {
+  /** The versions of tasks that the agent understands. */
+  versions: number[]
+  tasks: string[]
+}
+
+export const helloShape: Shape<Hello> = object<Hello>({ versions: listOf(number), tasks: listOf(string) })
+
+interface TaskFailure {
+  error: { code: string; message: string; remedy?: string }
+}
+
+/** What a task prints: its answer, or why there is none. */
+export type TaskAnswer = { answer: unknown } | TaskFailure
+
+const failure = object<TaskFailure>({
+  error: object({ code: string, message: string, remedy: optional(string) }),
+})
+
+/** @throws HoldfastError `record-broken` */
+export function parseTaskAnswer(output: string, where: string): TaskAnswer {
+  const said = parseJson(output)
+  return isObject(said) && 'answer' in said ? { answer: said.answer } : checked(failure, said, where)
+}

@@ -1,0 +1,39 @@
+import {
+  type Fields,
+  listOf,
+  mapOf,
+  number,
+  object,
+  oneOf,
+  optional,
+  type Shape,
+  string,
+} from '../common/shape.ts'
+import type { MachineSettings, UserData } from './cloud.ts'
+
+export const settingsShape: Shape<MachineSettings> = object<MachineSettings>({
+  machineType: optional(string),
+  image: optional(string),
+  rawDisks: optional(listOf(object({ sizeGib: number }))),
+  nodeLabels: mapOf(string),
+  taints: listOf(string),
+  apiNames: optional(listOf(string)),
+  etcdQuotaBytes: optional(object({ main: number, events: number })),
+  podSecurity: optional(oneOf('warn', 'baseline', 'restricted')),
+})
+
+/** Each cloud stores user data inside a record of its own, which has the version. */
+export const userDataFields: Fields<UserData> = {
+  cluster: string,
+  group: string,
+  role: oneOf('master', 'node'),
+  seat: optional(string),
+  kubernetesVersion: string,
+  agentSha256: string,
+  settings: optional(settingsShape),
+}
+
+export const endpointShape: Shape<{ address: string; port: number }> = object({
+  address: string,
+  port: number,
+})

@@ -1,0 +1,89 @@
+import { HoldfastError } from './errors.ts'
+import { isObject, type Shape, ShapeError } from './shape.ts'
+
+/** A newer release wrote this. It is not damaged, and nothing may change it or act on it. */
+export class FormatTooNewError extends HoldfastError {
+  /** @param why for example `it has version 2, and this release knows only version 1` */
+  constructor(where: string, why: string) {
+    super('format-too-new', `${where} comes from a newer release of Holdfast: ${why}`, {
+      remedy: 'Use that release or a later one. This release leaves the data as it is.',
+    })
+  }
+}
+
+/** Also recognizes the error after it has come from another process. */
+export const isTooNew = (error: unknown): error is HoldfastError =>
+  error instanceof HoldfastError && error.code === 'format-too-new'
+
+/** For `catch`, where every other failure is harmless or is reported elsewhere. */
+export function rethrowTooNew(error: unknown): undefined {
+  if (isTooNew(error)) throw error
+  return undefined
+}
+
+/** @throws FormatTooNewError if `found` is a higher version than `known`. */
+export function refuseNewer(where: string, found: unknown, known = 1): void {
+  if (typeof found !== 'number' || found <= known) return
+  throw new FormatTooNewError(where, `it has version ${found}, and this release knows up to version ${known}`)
+}
+
+/**
+ * One kind of JSON record; docs/formats.md lists them. The field `version` exists only in the text, so values compare
+ * as equal whether or not their record had one. A record without it has version 1.
+ */
+export interface Format<T> {
+  /**
+   * @param where the record's key or file, for errors
+   * @throws HoldfastError `format-too-new`, `record-broken`
+   */
+  parse(text: string, where: string): T
+  /** The same, but returns undefined for a broken record. @throws HoldfastError `format-too-new` */
+  tryParse(text: string, where: string): T | undefined
+  write(value: T, indent?: number): string
+}
+
+export function jsonFormat<T extends object>(shape: Shape<T>, version = 1): Format<T> {
+  function parse(text: string, where: string): T {
+    const given = parseJson(text)
+    if (!isObject(given)) throw brokenRecord(where, 'it is not a JSON object')
+    const { version: found = 1, ...fields } = given
+    // Before the fields: those of a newer version can be anything.
+    refuseNewer(where, found, version)
+    if (!Number.isInteger(found) || Number(found) < 1) throw brokenRecord(where, 'its version is not valid')
+    return checked(shape, fields, where)
+  }
+  return {
+    parse,
+    tryParse(text, where) {
+      try {
+        return parse(text, where)
+      } catch (error) {
+        return rethrowTooNew(error)
+      }
+    },
+    write: (value, indent) => JSON.stringify({ version, ...value }, undefined, indent),
+  }
+}
+
+/** @throws HoldfastError `record-broken` */
+export function checked<T>(shape: Shape<T>, value: unknown, where: string): T {
+  try {
+    return shape(value, '')
+  } catch (error) {
+    throw error instanceof ShapeError ? brokenRecord(where, error.message) : error
+  }
+}
+
+/** Undefined if it is not JSON. Node's own message is dropped, because it quotes the text. */
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
+const brokenRecord = (where: string, why: string): HoldfastError =>
+  new HoldfastError('record-broken', `The record ${where} is broken: ${why}`, {
+    remedy: 'Fix it, or restore it from a copy.',
+  })
