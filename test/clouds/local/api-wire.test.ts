@@ -19,7 +19,7 @@ describe('the wire', () => {
     const socketPath = join(dir, 'silent.sock')
     const server = createServer(() => {})
     await new Promise<void>((resolve) => server.listen(socketPath, () => resolve()))
-    const surroundings = localSurroundings({ socketPath, answerTimeoutMs: 50 })
+    const surroundings = localSurroundings({ socketPath, answerTimeoutMs: 1_000 })
 
     await expect(surroundings.machines()).rejects.toMatchObject({
       code: 'cloud-unavailable',

@@ -1,0 +1,46 @@
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { execa } from 'execa'
+
+const project = join(import.meta.dirname, '..')
+
+/** Commits whose data must keep opening (docs/formats.md), and the Kubernetes that each creates by default. */
+export const oldReleases = { a016404: '1.36.3', dd27bbd: '1.37.3' } as const
+
+export type OldCommit = keyof typeof oldReleases
+
+export interface OldRelease {
+  folder: string
+  /** Its own cache of assets. */
+  cache: string
+  /** Its own Node. */
+  node: string
+}
+
+/**
+ * Takes a commit from git's history, lets it install its packages, and fills a cache for it without compiling anything.
+ * @param sharedCache today's cache. Only today's assets are added to it; the release's own cache is in its folder `tests`.
+ */
+export async function installOldRelease(
+  commit: OldCommit,
+  folder: string,
+  sharedCache: string,
+): Promise<OldRelease> {
+  const cache = join(sharedCache, 'tests', `release-${commit}`)
+  const node = join(folder, 'node_modules', '.bin', 'node')
+  const version = oldReleases[commit]
+  await mkdir(folder, { recursive: true })
+  await execa('git', ['archive', commit], { cwd: project, encoding: 'buffer', maxBuffer: 2 ** 30 }).pipe(
+    'tar',
+    ['-x', '-C', folder],
+  )
+  await execa(join(folder, 'holdfast'), ['version'])
+  await execa(process.execPath, [
+    join(import.meta.dirname, 'seed-old-assets.ts'),
+    folder,
+    cache,
+    sharedCache,
+    version,
+  ])
+  return { folder, cache, node }
+}

@@ -1,0 +1,111 @@
+/**
+ * `write-fixtures.ts [COMMIT…]`: creates a real cluster with each old release and copies what it stored to
+ * test/fixtures/COMMIT. Needs root. Nothing is edited: the cluster lives in a folder whose name says nothing about this host.
+ */
+import { existsSync, globSync } from 'node:fs'
+import { copyFile, mkdir, rm, symlink, writeFile } from 'node:fs/promises'
+import { homedir } from 'node:os'
+import { basename, dirname, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { execa } from 'execa'
+import { homeFolders } from '../src/system/home.ts'
+import { installOldRelease, type OldCommit, type OldRelease, oldReleases } from './old-release.ts'
+
+const base = '/tmp/holdfast-fixtures'
+const home = join(base, 'home')
+const cluster = 'fixture'
+const env = {
+  HOLDFAST_HOME: home,
+  HOLDFAST_CACHE: join(base, 'cache'),
+  HOLDFAST_STATE_STORE: '',
+  KUBECONFIG: join(base, 'kubeconfig'),
+}
+
+/** The text files of a home. Snapshots and disks are left out. */
+const records = [
+  `store/${cluster}/**/*.*`,
+  'store/.holdfast/floor',
+  `local/clusters/${cluster}/{cluster.json,machines/*/machine.json,volumes/*.json}`,
+  'backups/*/*/*.{json,state}',
+  'backup.{key,pub}',
+  'credentials/*/*.json',
+]
+
+async function copyFromHome(patterns: string[], target: string): Promise<void> {
+  for (const path of globSync(patterns, { cwd: home })) {
+    await mkdir(dirname(join(target, 'home', path)), { recursive: true })
+    await copyFile(join(home, path), join(target, 'home', path)).catch((error: unknown) => {
+      // Locks and join tokens come and go.
+      if (existsSync(join(home, path))) throw error
+    })
+  }
+}
+
+async function writeCluster(commit: OldCommit, { folder }: OldRelease, target: string): Promise<void> {
+  const holdfast = async (...words: string[]): Promise<string> =>
+    (await execa(join(folder, 'holdfast'), words, { env, stripFinalNewline: false })).stdout
+  try {
+    let isUp = false
+    const up = holdfast('up', cluster, '--masters', '1', '--workers', '1', '--zones', 'a', '--egress', 'none')
+    const end = () => (isUp = true)
+    up.then(end, end)
+    // A worker's token exists only until it has joined.
+    for (; !isUp; await sleep(200)) await copyFromHome([`store/${cluster}/join/*.json`], target)
+    await up
+    if (commit !== 'a016404') await holdfast('etcd', 'backup', 'now', cluster)
+    await copyFromHome(records, target)
+    const [machine = ''] = globSync(`local/clusters/${cluster}/machines/master-*`, { cwd: home })
+    const onMaster = {
+      'identity.json': '/etc/holdfast/identity.json',
+      'stamp-main.json': '/var/lib/holdfast/volumes/main/holdfast.json',
+      'stamp-events.json': '/var/lib/holdfast/volumes/events/holdfast.json',
+    }
+    await mkdir(join(target, 'master'))
+    for (const [name, path] of Object.entries(onMaster))
+      await writeFile(
+        join(target, 'master', name),
+        await holdfast('shell', basename(machine), '--', 'cat', path),
+      )
+  } finally {
+    await holdfast('delete', 'cluster', cluster, '--yes')
+  }
+}
+
+/** Records that need AWS or many minutes come from the release's own functions, for the same cluster. */
+async function writeOthers({ folder }: OldRelease, target: string): Promise<void> {
+  const load = (path: string) => import(join(folder, 'src', `${path}.ts`))
+  const store = (await load('store/file')).openFileStore(join(target, 'home', 'store'))
+  const { declaration } = await (await load('operations/declared')).readDeclared(store, cluster)
+  const master = declaration.groups.find(({ spec }: { spec: { role: string } }) => spec.role === 'master')
+  const [agentSha256, nodeSha256] = ['a'.repeat(64), 'b'.repeat(64)]
+  const script = (await load('clouds/aws/user-data')).userDataScript({
+    userData: (await load('plan/machine-settings')).userDataFor(declaration, master, agentSha256),
+    ...{ agentSha256, nodeSha256, region: 'us-east-1', bucket: 'state', prefix: 'clusters' },
+    endpoint: { address: 'api.example.com', port: 443 },
+  })
+  await writeFile(join(target, 'aws-user-data.txt'), script)
+  const { ca, frontProxyCa, etcdCa } = await (await load('pki/cluster-pki')).ensureClusterPki(store, cluster)
+  const rotation = await (await load('pki/rotation')).newRotation({
+    ca,
+    'front-proxy-ca': frontProxyCa,
+    'etcd-ca': etcdCa,
+  })
+  await writeFile(join(target, 'rotation.json'), JSON.stringify(rotation))
+}
+
+const known = Object.keys(oldReleases) as OldCommit[]
+const named = process.argv.slice(2)
+if (named.some((name) => !Object.hasOwn(oldReleases, name)))
+  throw new Error(`Choose from: ${known.join(', ')}`)
+for (const commit of known.filter((one) => named.length === 0 || named.includes(one))) {
+  const target = join(import.meta.dirname, '..', 'test', 'fixtures', commit)
+  // Fails if it exists: it may be another user's, or have the machines of a run that was killed.
+  await mkdir(base, { mode: 0o700 })
+  const release = await installOldRelease(commit, join(base, commit), homeFolders(process.env, homedir).cache)
+  await symlink(release.cache, env.HOLDFAST_CACHE)
+  await rm(target, { recursive: true, force: true })
+  await writeCluster(commit, release, target)
+  if (commit !== 'a016404') await writeOthers(release, target)
+  await rm(base, { recursive: true })
+  console.log(`Wrote ${target}`)
+}
