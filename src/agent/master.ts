@@ -62,7 +62,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   await Promise.all([writeAuthorities(pki), writeApiserverFiles(context.cluster, pki.secretsKeys)])
 
   const certificates = ensureEtcdPki(context, seat, pki.etcdCa)
-  const names = machinesNow(context).then((machines) => updateHosts(context, machines))
+  const names = until(context, 'names', async () => updateHosts(context, await machinesNow(context)))
   const ready = Promise.all([certificates, names]).then(() => {})
   const image = `registry.k8s.io/etcd:${componentVersions(context.cluster.spec.kubernetesVersion).etcd}-0`
   const run = (etcd: EtcdName): EtcdMemberLoop => {

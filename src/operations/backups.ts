@@ -54,25 +54,23 @@ export async function listBackups(operation: Operation, cluster: string): Promis
   const store = await backupsOf(operation, cluster)
   const privateKey = await backupPrivateKey(home).catch(() => undefined)
   const check = async (backup: Backup): Promise<void> => {
-    await store.verify(backup)
     const sealed = await store.state(backup)
     refuseNewerSeal(sealed, `Backup ${backup.id}`)
+    await store.verify(backup)
     if (sealed !== undefined && privateKey !== undefined) unsealState(sealed, backup, privateKey)
   }
   const warn = warnOfNewer(operation)
   const found: ListedBackup[] = []
   for (const backup of await store.list(cluster, warn)) {
-    const damage = await check(backup).then(
-      () => undefined,
-      (error: unknown) => {
-        if (isTooNew(error)) return void warn({ id: backup.id, cluster, error })
-        // A copy from another home has another key.
-        return error instanceof HoldfastError && error.code === 'backup-key-wrong'
-          ? undefined
-          : messageOf(error)
-      },
-    )
-    found.push({ ...backup, ...(damage ? { damage } : {}) })
+    try {
+      await check(backup)
+      found.push(backup)
+    } catch (error) {
+      // A copy from another home has another key.
+      const hasOtherKey = error instanceof HoldfastError && error.code === 'backup-key-wrong'
+      if (isTooNew(error)) warn({ id: backup.id, cluster, error })
+      else found.push(hasOtherKey ? backup : { ...backup, damage: messageOf(error) })
+    }
   }
   const own = await ownEtcdOf(operation, cluster)
   for (const backup of (await own?.backups()) ?? [])

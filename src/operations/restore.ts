@@ -50,8 +50,8 @@ export async function planRestore(
       exitCode: 2,
     })
   }
-  await store.verify(backup)
   refuseNewerSeal(await store.state(backup), `Backup ${id}`)
+  await store.verify(backup)
   const left = await findWhatIsLeft(operation, cluster, undefined, gone)
   const isOwn = backup.uuid === left.etcds.find(({ etcd }) => etcd === 'main')?.genesis.uuid
   const copies = left.etcds.find(({ etcd }) => etcd === backup.etcd)?.copies ?? []

@@ -34,8 +34,8 @@ describe.skipIf(why)(`backups in a bucket${why ? ` (${why})` : ''}`, () => {
         const { text } = await client({ service: 's3', method: 'GET', path: '/state', query })
         return elementsAt(parseXml(text), 'ListBucketResult/Contents').map((one) => textAt(one, 'Key'))
       },
-      async damage(name) {
-        await client({ service: 's3', method: 'PUT', path: `/state/${folder}${name}`, body: 'rotten' })
+      async damage(name, body = 'rotten') {
+        await client({ service: 's3', method: 'PUT', path: `/state/${folder}${name}`, body })
       },
     }
   }

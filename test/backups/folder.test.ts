@@ -14,10 +14,10 @@ backupConformance('folder', async () => {
       const found = await readdir(store.location, { recursive: true, withFileTypes: true })
       return found.filter((one) => one.isFile()).map(({ name, parentPath }) => join(parentPath, name))
     },
-    async damage(name) {
+    async damage(name, text = 'rotten') {
       const path = join(store.location, name)
       await mkdir(dirname(path), { recursive: true })
-      await writeFile(path, 'rotten')
+      await writeFile(path, text)
     },
   }
 })

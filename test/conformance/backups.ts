@@ -12,7 +12,7 @@ export interface OpenedBackups {
   /** All files and their content, by `CLUSTER/UUID/NAME`. */
   files(): Promise<string[]>
   /** Replaces a file behind the store's back. */
-  damage(name: string): Promise<void>
+  damage(name: string, text?: string): Promise<void>
 }
 
 /** A file that was sent, and what is known about it. */
@@ -93,6 +93,25 @@ export function backupConformance(name: string, open: () => Promise<OpenedBackup
       const left = ['main-20261217t190000z', 'main-20261217t183000z', 'main-20261217t181500z']
       expect((await store.list('try')).map(({ id }) => id)).toEqual(left)
       expect(await opened.files()).toHaveLength(3 * left.length + 1)
+    })
+
+    test('backups of a newer release are never left out silently, and never removed', async () => {
+      const backups: Backup[] = []
+      for (const at of ['18:00', '18:15', '18:30']) {
+        const { backup, file } = await sent(`2026-12-17T${at}:00Z`, at)
+        await store.add(backup, file, at === '18:15' ? '{"format":"holdfast-sealed-2"}' : 'sealed')
+        backups.push(backup)
+      }
+      const id = backups[0]?.id
+      await opened.damage(`try/${backups[0]?.uuid}/${id}.json`, '{"version":2}')
+      const newer: string[] = []
+
+      await store.prune('try')
+
+      await expect(store.list('try')).rejects.toMatchObject({ code: 'format-too-new' })
+      expect(await store.list('try', (one) => newer.push(one.id))).toHaveLength(2)
+      expect(newer).toEqual([id])
+      expect(await opened.files()).toHaveLength(9)
     })
   })
 }

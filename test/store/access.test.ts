@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { Genesis } from '../../src/quorum/records.ts'
 import { mayUse, restrictStore, type StoreIdentity, type StoreOperation } from '../../src/store/access.ts'
+import { genesisFormat } from '../../src/store/etcd-records.ts'
 import { openMemoryStore } from '../../src/store/memory.ts'
 
 const master: StoreIdentity = { role: 'master', cluster: 'c', group: 'm-a', machineId: 'm-1', seat: 'a' }
@@ -93,10 +94,13 @@ describe('a genesis', () => {
   const key = 'c/etcd/main/genesis.json'
   const first: Genesis = { uuid: 'u', generation: 1, attempt: 1, phase: 'forming', founders: ['a', 'b'] }
   const formed: Genesis = { ...first, phase: 'formed' }
+  const marked = (genesis: Genesis): Genesis => JSON.parse(genesisFormat.write(genesis))
 
   test.each<[string, Genesis, Genesis, string, boolean]>([
     ['starts over', first, { ...first, attempt: 2 }, 'a', true],
     ['is formed', first, formed, 'b', true],
+    ['is formed by an agent that adds the version', first, marked(formed), 'b', true],
+    ['is formed by an agent that drops the version', marked(first), formed, 'b', true],
     ['is changed by no founder', first, formed, 'c', false],
     ['skips an attempt', first, { ...first, attempt: 3 }, 'a', false],
     ['goes back', { ...first, attempt: 2 }, first, 'a', false],

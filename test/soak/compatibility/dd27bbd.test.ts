@@ -1,14 +1,19 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { OldRelease } from '../../../scripts/old-release.ts'
 import type { Backup } from '../../../src/backups/backup.ts'
+import { ports } from '../../../src/common/constants.ts'
+import { readHeartbeat } from '../../../src/store/heartbeats.ts'
+import { keys } from '../../../src/store/keys.ts'
+import { openStore } from '../../../src/store/open.ts'
 import { type Target, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
-import { cloud } from '../../e2e/support/machines.ts'
-import { clusterName } from '../../e2e/support/place.ts'
+import { cloud, inside, masterOf } from '../../e2e/support/machines.ts'
+import { clusterName, home } from '../../e2e/support/place.ts'
 import { mustBeWell } from '../../e2e/support/state.ts'
-import { defined } from '../../e2e/support/wait.ts'
+import { defined, eventually, throughout } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
+import { newerRecord } from '../../formats/fixtures.ts'
 import {
   agentsOf,
   expectNoSecret,
@@ -84,6 +89,29 @@ describe('a cluster that dd27bbd created', () => {
     expect(agents).not.toEqual(old)
     expect(await agentsOf('node')).toEqual(agents)
     await expectSecret(target, 'first')
+  })
+
+  test('an agent that finds a newer record waits and says why, while its master keeps working', async () => {
+    const store = await openStore(home().storeUrl)
+    const key = keys.seat(clusterName, 'c')
+    const { value } = defined(await store.get(key), key)
+    const master = await masterOf('a')
+    const agentPid = () => inside(master, 'systemctl show --property MainPID --value holdfast-agent')
+    await store.put(key, newerRecord)
+
+    await inside(master, 'systemctl restart holdfast-agent')
+
+    const pid = await agentPid()
+    await eventually('it says why', 30_000, async () => {
+      expect((await readHeartbeat(store, clusterName, master.id))?.waiting.names).toContain('newer release')
+    })
+    await throughout(5_000, async () => {
+      expect(await agentPid()).toBe(pid)
+      await expectSecret({ ...target, server: `https://${master.address}:${ports.apiserver}` }, 'first')
+    })
+    expect((await store.get(key))?.value).toBe(newerRecord)
+    await store.put(key, value)
+    await mustBeWell()
   })
 
   test('is backed up and restored', async () => {
