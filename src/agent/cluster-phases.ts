@@ -16,7 +16,7 @@ const rbac = 'rbac.authorization.k8s.io'
 const rbacPath = `/apis/${rbac}/v1`
 
 /** Raised when the phases themselves change, so that they run again. */
-const revision = 3
+const revision = 4
 
 /**
  * Whether the cluster-wide phases ran for this version of Kubernetes, or for a newer one, and here: a restored backup

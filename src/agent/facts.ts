@@ -1,4 +1,5 @@
 import { access } from 'node:fs/promises'
+import { totalmem } from 'node:os'
 import type { Identity } from '../clouds/surroundings.ts'
 import type { MasterFacts } from '../controlplane/kubeadm-config.ts'
 import { controlPlaneTaint } from '../controlplane/master-taint.ts'
@@ -12,14 +13,16 @@ import { groupLabel } from './node-watch.ts'
  * systemd-resolved's real name servers. With it, /etc/resolv.conf points to itself, and CoreDNS would ask CoreDNS.
  */
 const resolvedConf = '/run/systemd/resolve/resolv.conf'
+/** systemd writes it when it is the first process of a container (https://systemd.io/CONTAINER_INTERFACE). */
+const containerMark = '/run/systemd/container'
 
 /** What kubelet and kubeadm are told about this machine. */
 export async function nodeFacts(context: AgentContext): Promise<MasterFacts> {
   const { identity, cluster } = context
   const { nodeLabels, taints } = identity.settings
   const keepsPodsAway = identity.role === 'master' && (await declaredWorkers(context)) > 0
-  const [unified, resolved] = await Promise.all(
-    ['/sys/fs/cgroup/cgroup.controllers', resolvedConf].map((path) =>
+  const [unified, resolved, isContainer = false] = await Promise.all(
+    ['/sys/fs/cgroup/cgroup.controllers', resolvedConf, containerMark].map((path) =>
       access(path).then(
         () => true,
         () => false,
@@ -36,6 +39,7 @@ export async function nodeFacts(context: AgentContext): Promise<MasterFacts> {
     endpoint: identity.endpoint,
     resolvConf: resolved ? resolvedConf : '/etc/resolv.conf',
     cgroupDriver: unified ? 'systemd' : 'cgroupfs',
+    machine: { isContainer, memoryBytes: totalmem() },
     nodeLabels: { [groupLabel]: identity.group, ...nodeLabels },
     taints: keepsPodsAway ? [`${controlPlaneTaint.key}=:${controlPlaneTaint.effect}`, ...taints] : taints,
   }

@@ -18,11 +18,17 @@ KillMode=process
 export const sandboxImage = 'registry.k8s.io/pause:3.10.2'
 
 /**
- * containerd 2's configuration, version 3. Without `restrict_oom_score_adj` and CAP_SYS_RESOURCE, each sandbox would
- * fail with "can't get final child's PID from pipe: EOF". runc must use the same cgroup driver as kubelet: cgroupfs
- * on version 1, systemd on version 2.
+ * containerd 2's configuration, version 3. runc must use the same cgroup driver as kubelet: cgroupfs on version 1,
+ * systemd on version 2.
+ *
+ * `restrict_oom_score_adj` keeps pods from getting a lower score than containerd. Without it and CAP_SYS_RESOURCE,
+ * each sandbox would fail with "can't get final child's PID from pipe: EOF". Elsewhere it changes nothing, because
+ * containerd has -999 and no pod asks for less than -998.
+ *
+ * containerd uses AppArmor only if the kernel has it and /sbin/apparmor_parser exists. Machines that share their
+ * host's kernel turn it off, because its profiles would be loaded for the whole host.
  */
-export function containerdConfig(cgroupVersion: 1 | 2): string {
+export function containerdConfig(cgroupVersion: 1 | 2, { appArmor } = { appArmor: true }): string {
   return `version = 3
 root = '/var/lib/containerd'
 state = '/run/containerd'
@@ -38,7 +44,7 @@ disabled_plugins = ['io.containerd.nri.v1.nri', 'io.containerd.tracing.processor
 
 [plugins.'io.containerd.cri.v1.runtime']
   restrict_oom_score_adj = true
-  disable_apparmor = true
+  disable_apparmor = ${!appArmor}
   [plugins.'io.containerd.cri.v1.runtime'.containerd]
     default_runtime_name = 'runc'
     [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]

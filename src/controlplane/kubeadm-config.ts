@@ -1,6 +1,7 @@
 import { cipherSuites, ports } from '../common/constants.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { apiserverFolder, auditFolder } from './apiserver-files.ts'
+import { inContainers, type MachineKind, reservedResources } from './machine-limits.ts'
 
 export interface MasterFacts {
   cluster: ClusterSpec
@@ -13,6 +14,7 @@ export interface MasterFacts {
   /** The resolv.conf that kubelet gives to pods. */
   resolvConf: string
   cgroupDriver: 'cgroupfs' | 'systemd'
+  machine: MachineKind
   nodeLabels: Record<string, string>
   /** `key=value:Effect`, as kubectl writes them. */
   taints: readonly string[]
@@ -105,21 +107,20 @@ export function renderInitConfiguration(facts: MasterFacts, patchesDirectory: st
       kind: 'KubeProxyConfiguration',
       mode: 'nftables',
       clusterCIDR: facts.cluster.spec.networking.podCidr,
-      // The kernel's connection tracking limits belong to the host, not to a machine's namespace.
-      conntrack: { maxPerCore: 0, min: 0 },
+      ...(facts.machine.isContainer ? inContainers.kubeProxy : {}),
     },
   ]
     .map(document)
     .join('\n---\n')
 }
 
-export function kubeletFlags(
-  facts: Pick<MasterFacts, 'address' | 'providerId' | 'kubeletFlags' | 'zone' | 'nodeLabels' | 'taints'>,
-): Record<string, string> {
+export function kubeletFlags(facts: MasterFacts): Record<string, string> {
   const labels = { 'topology.kubernetes.io/zone': facts.zone, ...facts.nodeLabels }
   return {
     'node-ip': facts.address,
     ...(facts.providerId ? { 'provider-id': facts.providerId } : {}),
+    // A container sees all of its host's memory, so a reserve would protect nothing.
+    ...(facts.machine.isContainer ? {} : reservedResources(facts.machine.memoryBytes)),
     ...facts.kubeletFlags,
     'node-labels': Object.entries(labels)
       .map(([key, value]) => `${key}=${value}`)
@@ -203,12 +204,13 @@ export function apiserverNames(cluster: ClusterSpec): string[] {
   return [...new Set([name, `api.${name}`, `api.${name}.internal`, ...(api.dnsName ? [api.dnsName] : [])])]
 }
 
-function kubeletConfiguration(facts: Pick<MasterFacts, 'cluster' | 'resolvConf' | 'cgroupDriver'>) {
+function kubeletConfiguration(facts: MasterFacts) {
   return {
     apiVersion: 'kubelet.config.k8s.io/v1beta1',
     kind: 'KubeletConfiguration',
     cgroupDriver: facts.cgroupDriver,
     failCgroupV1: false,
+    // Pods get no swap either way, and a master whose kubelet refuses to start helps no one.
     failSwapOn: false,
     rotateCertificates: true,
     serverTLSBootstrap: true,
@@ -221,8 +223,7 @@ function kubeletConfiguration(facts: Pick<MasterFacts, 'cluster' | 'resolvConf' 
     shutdownGracePeriod: '0s',
     serializeImagePulls: false,
     ...kubeletHardening,
-    imageGCHighThresholdPercent: 100,
-    evictionHard: { 'memory.available': '100Mi', 'nodefs.available': '2%', 'imagefs.available': '2%' },
+    ...(facts.machine.isContainer ? inContainers.kubelet : {}),
   }
 }
 

@@ -10,11 +10,11 @@ const context = { cluster, identity } as AgentContext
 
 test.each([
   [undefined, false],
-  ['1.36.3/3', false],
-  ['1.37.3/2', false],
-  ['1.37.3/3', true],
+  ['1.36.3/4', false],
+  ['1.37.3/3', false],
+  ['1.37.3/4', true],
   // The backup of another cluster was restored into this one.
-  ['1.37.3/3/0123456789abcdef', false],
+  ['1.37.3/4/0123456789abcdef', false],
   // A master of the former version has the duties for a moment.
   ['1.38.0/1', true],
 ])('phases that ran for %s are enough: %s', async (phases, done) => {

@@ -1,6 +1,7 @@
 import { basename } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { parseAllDocuments } from 'yaml'
+import { realMachineFiles } from '../../src/clouds/real-machine.ts'
 import { renderApiserverFiles } from '../../src/controlplane/apiserver-files.ts'
 import {
   apiserverNames,
@@ -46,6 +47,7 @@ const facts: MasterFacts = {
   endpoint: { address: '10.0.0.254', port: 8443 },
   resolvConf: '/etc/resolv.conf',
   cgroupDriver: 'cgroupfs',
+  machine: { isContainer: true, memoryBytes: 16 * 2 ** 30 },
   nodeLabels: { 'holdfast.dev/group': 'master-a' },
   taints: ['gpu=yes:NoSchedule'],
 }
@@ -170,5 +172,33 @@ test('kubelet’s labels of a group come besides the zone', () => {
   expect(kubeletFlags({ ...facts, taints: [] })).toEqual({
     'node-ip': '10.0.0.1',
     'node-labels': 'topology.kubernetes.io/zone=a,holdfast.dev/group=master-a',
+  })
+})
+
+describe('settings for containers on one host', () => {
+  const real = (gib: number): MasterFacts => ({
+    ...facts,
+    machine: { isContainer: false, memoryBytes: gib * 2 ** 30 },
+  })
+
+  test('leave the host’s disk and connection tracking alone', () => {
+    expect(of('KubeletConfiguration')).toMatchObject({
+      imageGCHighThresholdPercent: 100,
+      evictionHard: { 'nodefs.available': '2%' },
+    })
+    expect(of('KubeProxyConfiguration').conntrack).toEqual({ maxPerCore: 0, min: 0 })
+  })
+
+  test('do not reach other machines', () => {
+    expect(renderInitConfiguration(real(4), '/patches')).not.toMatch(/imageGC|eviction|conntrack/)
+    expect(Object.values(realMachineFiles).join('')).not.toMatch(/route_localnet|rp_filter|apparmor = true/)
+  })
+
+  test.each([
+    [2, 402],
+    [16, 1119],
+    [512, 4096],
+  ])('a real machine with %i GiB keeps %i MiB from its pods', (gib, mib) => {
+    expect(kubeletFlags(real(gib))['kube-reserved']).toBe(`cpu=100m,memory=${mib}Mi`)
   })
 })

@@ -87,6 +87,17 @@ test('three masters are created over SSH, one of them on a host that has nothing
   expect(Buffer.from(read, 'base64').toString()).toBe('rumpelstiltskin')
 })
 
+test('the bare host got the settings of a real machine, not those of a container', async () => {
+  const onBare = async (...command: [string, ...string[]]) => (await hosts[2]?.host.run(command))?.stdout
+  const { status } = JSON.parse(await kubectl('get', 'node', 'host-c', '-o', 'json'))
+  const keptKib = Number.parseInt(status.capacity.memory, 10) - Number.parseInt(status.allocatable.memory, 10)
+
+  expect(status.allocatable.cpu).toBe(`${status.capacity.cpu * 1000 - 100}m`)
+  expect(keptKib).toBeGreaterThan(400 * 1024)
+  expect(await onBare('sysctl', '-n', 'net.ipv4.conf.all.route_localnet')).toBe('0\n')
+  expect(await onBare('/opt/holdfast/bin/containerd', 'config', 'dump')).toContain('disable_apparmor = false')
+})
+
 const readSecret = `
 pki=/etc/kubernetes/pki/etcd
 nsenter --target "$(pgrep -o -x etcd)" --mount -- etcdctl --endpoints=https://127.0.0.1:2379 --cacert=$pki/ca.crt \\

@@ -1,6 +1,7 @@
 import { componentVersions } from '../../assets/versions.ts'
 import { apiserverFolder, renderApiserverFiles } from '../../controlplane/apiserver-files.ts'
 import { hardened } from '../../controlplane/kubeadm-config.ts'
+import { reservedResources } from '../../controlplane/machine-limits.ts'
 import type { Host } from '../../hosts/host.ts'
 import { createSecretsKey } from '../../pki/secrets-keys.ts'
 import { certificateNames } from '../../plan/api-route.ts'
@@ -94,7 +95,7 @@ export async function foundCluster(work: Work, names: readonly string[]): Promis
       apiVersion: 'kubeadm.k8s.io/v1beta4',
       kind: 'InitConfiguration',
       localAPIEndpoint: { advertiseAddress: address, bindPort: endpoint.port },
-      nodeRegistration: registration(name, address),
+      nodeRegistration: await registration(host, name, address),
     },
     {
       apiVersion: 'kubeadm.k8s.io/v1beta4',
@@ -152,10 +153,11 @@ async function writeApiserverFiles(host: Host, cluster: ClusterSpec): Promise<vo
   }
 }
 
-const registration = (name: string, address: string) => ({
-  name,
-  kubeletExtraArgs: [{ name: 'node-ip', value: address }],
-})
+async function registration(host: Host, name: string, address: string): Promise<object> {
+  const memoryKib = /^MemTotal:\s+(\d+)/m.exec(await host.readFile('/proc/meminfo'))?.[1] ?? 0
+  const flags = { 'node-ip': address, ...reservedResources(Number(memoryKib) * 1024) }
+  return { name, kubeletExtraArgs: Object.entries(flags).map(([flag, value]) => ({ name: flag, value })) }
+}
 
 const joinFile = '/etc/kubernetes/holdfast-join.yaml'
 const discoveryFile = '/etc/kubernetes/holdfast-discovery.conf'
@@ -206,7 +208,7 @@ async function joinHost(host: Host, { name, address, token, discovery, seen, via
     apiVersion: seen.configuration.apiVersion,
     kind: 'JoinConfiguration',
     discovery: { file: { kubeConfigPath: discoveryFile }, tlsBootstrapToken: token },
-    nodeRegistration: registration(name, own),
+    nodeRegistration: await registration(host, name, own),
   }
   await host.writeFile(joinFile, JSON.stringify(configuration))
   try {

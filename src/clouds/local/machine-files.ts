@@ -29,10 +29,7 @@ export interface MachineFilesInput {
 /** Tools that `nsenter` and kubeadm look for in the usual places. */
 const linkedTools = ['kubelet', 'kubeadm', 'kubectl', 'containerd', 'ctr', 'etcdctl', 'etcdutl'] as const
 
-/**
- * Units that cost boot time and are useless in a machine. systemd-sysctl would also change the host's settings,
- * because /proc/sys is writable. The host loads kernel modules.
- */
+/** Units that cost boot time and are useless in a machine. The kernel's settings and modules belong to the host. */
 const maskedUnits = [
   'ctrl-alt-del.target',
   'kexec.target',
@@ -91,7 +88,10 @@ export function machineFiles(input: MachineFilesInput): MachineFile[] {
       mode: 0o755,
     },
     { path: '/etc/profile.d/holdfast.sh', content: profile },
-    { path: '/etc/containerd/config.toml', content: containerdConfig(input.cgroupVersion) },
+    {
+      path: '/etc/containerd/config.toml',
+      content: containerdConfig(input.cgroupVersion, { appArmor: false }),
+    },
     { path: '/etc/crictl.yaml', content: 'runtime-endpoint: unix:///run/containerd/containerd.sock\n' },
     { path: '/etc/systemd/journald.conf.d/holdfast.conf', content: journald },
     { path: '/etc/systemd/system/holdfast-boot.service', content: bootUnit },
