@@ -73,7 +73,12 @@ export async function startBalancer(
   haproxy: () => Promise<string>,
   { port, targets, master }: BalancerPlace,
 ): Promise<void> {
-  const { stdout } = await host.run(['sh', '-c', `ls ${balancerFolder}/usr/sbin/haproxy 2>/dev/null || true`])
+  // A copy that does not run is replaced, too.
+  const { stdout } = await host.run([
+    'sh',
+    '-c',
+    `chroot ${balancerFolder} /usr/sbin/haproxy -v 2>/dev/null || :`,
+  ])
   if (stdout === '') {
     const archive = `${balancerFolder}.tar`
     await host.upload(await haproxy(), archive)

@@ -55,7 +55,8 @@ export async function startGateway(
   { kind, address, masters }: Gateway,
   { own, port }: { own: string; port: number },
 ): Promise<void> {
-  const ask = `ls ${folder}/etc/passwd 2>/dev/null || :; ip -o -4 address | awk -v own="$1" 'index($4, own "/") == 1 { print "device", $2 }'`
+  // A copy whose binaries do not run is replaced, too.
+  const ask = `chroot ${folder} /bin/bash -c '[ -e /etc/passwd ] && echo passwd' 2>/dev/null; ip -o -4 address | awk -v own="$1" 'index($4, own "/") == 1 { print "device", $2 }'`
   const { stdout } = await host.run(['sh', '-c', ask, 'sh', own])
   if (!stdout.includes('passwd')) {
     await host.upload(await archive(), `${folder}.tar`)
