@@ -13,6 +13,7 @@ import {
   removeMachine,
   startMachine,
 } from '../../src/clouds/local/machine.ts'
+import { kubeletTunables } from '../../src/clouds/local/machine-boot.ts'
 import { deleteNetwork } from '../../src/clouds/local/network.ts'
 import { localPaths } from '../../src/clouds/local/records.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from '../../src/clouds/local/types.ts'
@@ -109,6 +110,16 @@ describe('three machines on a bridge', () => {
       const failed = await inside.run(['systemctl', 'list-units', '--failed', '--no-legend'])
       expect(failed.stdout).toBe('')
     }
+  })
+
+  test('can change the kernel’s settings only for their own network', async () => {
+    const writable = ['/proc/sys', '-type', 'f', '-writable', '-printf', '%F %P\\n']
+    const lines = (await host(at(0)).run(['find', ...writable])).stdout.trim().split('\n')
+
+    expect(lines).toContain('proc net/ipv4/ip_forward')
+    expect(lines.filter((line) => !line.startsWith('proc net/')).sort()).toEqual(
+      kubeletTunables.map((name) => `tmpfs ${name}`),
+    )
   })
 
   test('a second start of a running machine changes nothing', async () => {

@@ -47,9 +47,23 @@ export interface BootNetwork {
 }
 
 /**
- * nspawn mounts control groups and /proc/sys read-only, but containerd and kubelet write to both. A plain remount
- * leaves cgroup v1's \`memory\` read-only, hence \`bind\`. Container mounts must reach kubelet, hence shared.
- * Settings that this kernel does not know are skipped.
+ * kubelet does not start unless it can set these, but they belong to the whole host, which would then reboot on every
+ * kernel oops. Machines get plain files in their place. See `setupKernelTunables` in kubelet's container manager.
+ */
+export const kubeletTunables = [
+  'kernel/keys/root_maxbytes',
+  'kernel/keys/root_maxkeys',
+  'kernel/panic',
+  'kernel/panic_on_oops',
+  'vm/overcommit_memory',
+  'vm/panic_on_oom',
+] as const
+
+/**
+ * nspawn mounts control groups read-only, but containerd and kubelet write to them. A plain remount leaves cgroup
+ * v1's `memory` read-only, hence `bind`. Container mounts must reach kubelet, hence shared. /proc/sys stays read-only
+ * except for the machine's own network, so that neither systemd nor a package changes the host's kernel. Settings
+ * that this kernel does not know are skipped.
  */
 export function bootScript(network: BootNetwork): string {
   const prefixLength = network.cidr.split('/')[1] ?? '24'
@@ -65,7 +79,11 @@ else
     case "$hierarchy $kind" in "/sys/fs/cgroup/"*" cgroup"*) mount -o remount,bind,rw "$hierarchy" ;; esac
   done </proc/mounts
 fi
-mount -o remount,bind,rw /proc/sys
+mkdir -p /run/tunables
+for name in ${kubeletTunables.join(' ')}; do
+  copy="/run/tunables/\${name##*/}"
+  cat "/proc/sys/$name" >"$copy" && mount --bind "$copy" "/proc/sys/$name"
+done
 mkdir -p /etc/kubernetes/manifests
 
 set_sysctl() {
@@ -94,7 +112,6 @@ const sysctls = {
   'net/ipv4/conf/default/rp_filter': 0,
   'net/ipv4/conf/eth0/rp_filter': 0,
   'net/ipv4/conf/eth0/arp_notify': 1,
-  'net/ipv4/conf/all/route_localnet': 1,
   'net/bridge/bridge-nf-call-iptables': 1,
   'net/bridge/bridge-nf-call-ip6tables': 1,
   'net/ipv6/conf/eth0/accept_ra': 0,
