@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import {
   closeSync,
   existsSync,
@@ -87,14 +87,13 @@ export async function allPids(): Promise<number[]> {
  * control group.
  */
 export async function spawnDetached(options: {
-  /** Unit name without `.scope`. */
+  /** Unit name without `.scope`. An earlier scope with this name is stopped. */
   name: string
   command: readonly [string, ...string[]]
   logFile: string
   env?: NodeJS.ProcessEnv
 }): Promise<ProcessIdentity> {
-  const scope = ['systemd-run', '--scope', '--quiet', '--collect', `--unit=${options.name}`]
-  const prefix = hostHasSystemd() ? [...scope, '--property=Delegate=yes', '--'] : []
+  const prefix = hostHasSystemd() ? await freshScope(options.name) : []
   const [file, ...args] = [...prefix, ...options.command]
   setAsideLongLog(options.logFile)
   const log = openSync(options.logFile, 'a', 0o600)
@@ -121,6 +120,25 @@ export async function spawnDetached(options: {
   } finally {
     closeSync(log)
   }
+}
+
+/**
+ * systemd's default limit of tasks is about that of two pods, so a machine has none: each of its pods has one. The
+ * weight keeps other services from starving the control plane and its load balancer.
+ */
+const scopeProperties = ['Delegate=yes', 'TasksMax=infinity', 'CPUWeight=400']
+const stopScopeTimeoutMs = 30_000
+
+/**
+ * The words that run a command in a new scope. systemd may not have noticed yet that the processes of an earlier
+ * scope have ended, and would refuse its name. Usually there is none to stop, so failures are ignored.
+ */
+async function freshScope(name: string): Promise<string[]> {
+  await new Promise((resolve) =>
+    execFile('systemctl', ['stop', `${name}.scope`], { timeout: stopScopeTimeoutMs }, resolve),
+  )
+  const properties = scopeProperties.map((property) => `--property=${property}`)
+  return ['systemd-run', '--scope', '--quiet', '--collect', `--unit=${name}`, ...properties, '--']
 }
 
 export const hostHasSystemd = (): boolean => existsSync('/run/systemd/system')

@@ -36,7 +36,7 @@ import {
 import { localPaths } from './records.ts'
 import type { LocalCluster } from './types.ts'
 
-const startTimeoutMs = 5_000
+const startTimeoutMs = 20_000
 /** If an apiserver has not answered its checks for this long, its connections are closed. */
 const silentSeconds = 4
 const adminSocket = '/run/admin.sock'

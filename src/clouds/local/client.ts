@@ -22,7 +22,7 @@ export interface DaemonClient {
   stop(options?: { ifEmpty?: boolean }): Promise<void>
 }
 
-const startTimeoutMs = 20_000
+const startTimeoutMs = 60_000
 const stopTimeoutMs = 5_000
 /** A step may wait for machines to end; see `daemon-steps.ts`. */
 const defaultAnswerTimeoutMs = 60_000

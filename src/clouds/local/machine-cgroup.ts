@@ -11,14 +11,17 @@ export const cgroupVersion = (): 1 | 2 => (existsSync(`${mountpoint}/cgroup.cont
 
 /**
  * Shell lines that put the calling shell ($$) into the control group `$1/$2` of every hierarchy. Each machine needs
- * its own. With a shared root, one machine's kubelet would remove the others' pods as orphans. Hosts with systemd use
- * a delegated scope instead. A group shares CPU time equally with its parent's other groups and processes, so all
- * machines together would weigh as much as a single process of the host, and a build would starve every apiserver. So
- * they weigh as much as four, like the machines of a usual cluster would.
+ * its own. With a shared root, one machine's kubelet would remove the others' pods as orphans. Hierarchies in which
+ * systemd has given it the scope `$2` are skipped; on version 1, systemd manages only some of them.
+ *
+ * A group shares CPU time equally with its parent's other groups and processes, so all machines together would weigh
+ * as much as a single process of the host, and a build would starve every apiserver. So they weigh as much as four,
+ * like the machines of a usual cluster would.
  */
 export const enterCgroupScript = `
 group="$1/$2"; shift 2
 enter() {
+  if grep -qsx $$ "$1/system.slice/\${group##*/}.scope/cgroup.procs"; then return; fi
   mkdir -p "$1/$group" || mkdir -p "$1/$group" || exit 1
   for folder in "$1/\${group%/*}" "$1/$group"; do
     for setting in cpuset.cpus cpuset.mems; do

@@ -5,7 +5,7 @@ import { sharedFolder } from '../../addons/storage/claim-folder.ts'
 import type { MachineAssets } from '../../assets/machine-assets.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import type { Home } from '../../system/home.ts'
-import { enterCgroupScript } from './machine-cgroup.ts'
+import { cgroupVersion, enterCgroupScript } from './machine-cgroup.ts'
 import { machineFolders } from './machine-folder.ts'
 import { unusableInPaths } from './preflight-disk.ts'
 import { localPaths } from './records.ts'
@@ -53,6 +53,7 @@ export function machineCommand(
   folders: Folders,
   assets: MachineAssets,
   hostHasSystemd: boolean,
+  cgroups: 1 | 2 = cgroupVersion(),
 ): MachineCommand {
   const nspawn = nspawnWords(machineName(home, machine.id), machine, folders, assets)
   const inNamespace = [
@@ -75,7 +76,7 @@ export function machineCommand(
     home.prefix,
     machineName(home, machine.id),
   ]
-  const [file = '', ...rest] = hostHasSystemd ? inNamespace : [...group, ...inNamespace]
+  const [file = '', ...rest] = hostHasSystemd && cgroups === 2 ? inNamespace : [...group, ...inNamespace]
   for (const path of [assets.machineRoot, folders.upper, folders.work]) {
     if (unusableInPaths.test(path)) {
       throw new HoldfastError('path-not-usable', `${path} has a comma, colon or backslash in it`, {
@@ -88,6 +89,8 @@ export function machineCommand(
     env: {
       HOLDFAST_OVERLAY: `lowerdir=${assets.machineRoot},upperdir=${folders.upper},workdir=${folders.work}`,
       HOLDFAST_ROOT: folders.root,
+      // Otherwise nspawn guesses from the root's files. Before systemd 252 it misses Debian's and gives version 1.
+      ...(cgroups === 2 ? { SYSTEMD_NSPAWN_UNIFIED_HIERARCHY: '1' } : {}),
     },
   }
 }

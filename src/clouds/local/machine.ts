@@ -27,7 +27,7 @@ import type { LocalCluster, LocalMachine } from './types.ts'
 
 export { machineName } from './machine-nspawn.ts'
 
-const bootTimeoutMs = 15_000
+const bootTimeoutMs = 45_000
 const killTimeoutMs = 10_000
 
 /** A machine of this home according to the kernel. `process` is nspawn's, on the host. */

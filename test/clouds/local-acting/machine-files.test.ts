@@ -140,6 +140,13 @@ describe("a machine's command", () => {
     expect(machineOfCommand(home, words)).toBeUndefined()
   })
 
+  test('tells nspawn to use cgroup v2 where the host does', () => {
+    const envOf = (version: 1 | 2) => machineCommand(home, machine, folders, assets, true, version).env
+
+    expect(envOf(2)).toMatchObject({ SYSTEMD_NSPAWN_UNIFIED_HIERARCHY: '1' })
+    expect(envOf(1)).not.toHaveProperty('SYSTEMD_NSPAWN_UNIFIED_HIERARCHY')
+  })
+
   test('a home that an overlay cannot be made in is refused by name', () => {
     const odd = machineFolders({ dir: '/home/a,b' }, machine.cluster, machine.id)
 
