@@ -1,37 +1,109 @@
-import { execFile } from 'node:child_process'
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { bundleAgent } from '../../src/assets/agent-bundle.ts'
+import { borrow, gitUrl, installGlobally, installInApp, pack, runIn } from './support/installed.ts'
+import { project } from './support/place.ts'
 
-const run = promisify(execFile)
-const project = join(import.meta.dirname, '..', '..')
-
-let folder: string
-beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
-  await run('npm', ['pack', '--pack-destination', folder], { cwd: project })
-  const [archive = ''] = readdirSync(folder)
-  writeFileSync(join(folder, 'package.json'), '{ "private": true }')
-  await run('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund', join(folder, archive)], {
-    cwd: folder,
-  })
-})
+/** What takes no machines. test/soak/package runs the demo and the library on real clusters. */
+const folder = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
+const app = join(folder, 'app')
+const prefix = join(folder, 'global')
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
-const holdfast = async (...words: string[]): Promise<string> => {
-  const env = { ...process.env, HOLDFAST_HOME: join(folder, 'home'), HOLDFAST_CACHE: join(folder, 'cache') }
-  return (await run('npx', ['holdfast', ...words], { cwd: folder, env })).stdout
+const env = {
+  HOLDFAST_HOME: join(folder, 'home'),
+  HOLDFAST_CACHE: join(folder, 'cache'),
+  KUBECONFIG: join(folder, 'kubeconfig'),
 }
+const examples = (page: string): string[] =>
+  [...readFileSync(join(project, page), 'utf8').matchAll(/```ts\n([\s\S]*?)```/g)].map(
+    ([, code = '']) => code,
+  )
 
-test('the npm package works after its installation', async () => {
-  expect(await holdfast('version')).toMatch(/^holdfast \d/i)
-  // The plan needs the agent, which is bundled from the package's own files.
-  expect(
-    await holdfast('create', 'cluster', 'try', '--masters', '1', '--cloud', 'aws', '--zones', 'us-west-2a'),
-  ).toMatch(/declared/)
-  // For apps of the AWS CDK, which bring the CDK themselves.
-  const { stdout } = await run('node', ['-p', 'require.resolve("holdfast/cdk")'], { cwd: folder })
-  expect(stdout).toMatch(/cdk\.cjs$/m)
+describe.each([
+  {
+    how: 'globally from `npm pack`',
+    above: join(prefix, 'lib'),
+    install: async () => installGlobally(prefix, await pack(folder)),
+  },
+  {
+    how: 'in a project from a git URL',
+    above: app,
+    install: async () => installInApp(app, await gitUrl(folder)),
+  },
+])('installed $how', ({ above, install }) => {
+  const installed = join(above, 'node_modules/holdfast')
+  let command: string
+  beforeAll(async () => {
+    command = await install()
+  })
+  const holdfast = async (words: string): Promise<string> =>
+    (await runIn('/', [command, ...words.split(' ')], env)).stdout
+
+  test('its commands run on its own Node', async () => {
+    expect(JSON.parse(await holdfast('version -o json')).node).toMatch(/^24\./)
+    // The plan needs the agent, which is bundled from the package's own files.
+    expect(await holdfast('create cluster try --masters 1')).toMatch(/declared/)
+    expect(await holdfast('delete cluster try --yes')).toMatch(/Deleted/)
+  })
+
+  test('it has all assets', () => {
+    const assets = (root: string) => readdirSync(join(root, 'assets'), { recursive: true }).sort()
+
+    expect(assets(installed)).toEqual(assets(project))
+  })
+
+  test('a CDK app makes a stack with the agent that the command line uploads', async () => {
+    borrow(above, 'aws-cdk-lib', 'constructs')
+    const [example = ''] = examples('docs/aws.md')
+    writeFileSync(join(above, 'stack.mjs'), example)
+
+    await runIn(above, ['node', 'stack.mjs'], { CDK_OUTDIR: 'out' })
+
+    const agent = await bundleAgent(join(installed, 'lib/clouds/aws/agent/main.js'), env.HOLDFAST_CACHE)
+    expect(readFileSync(join(above, 'out/Kubernetes.template.json'), 'utf8')).toContain(agent.sha256)
+  })
+})
+
+test('a global installation from a git URL, which npm would break, says what to do instead', async () => {
+  const installing = installGlobally(join(folder, 'other'), `git+file://${folder}/repository`)
+
+  await expect(installing).rejects.toThrow('npm pack --silent GIT_URL')
+})
+
+describe('the library', () => {
+  test('its examples compile, and a wrong option does not', async () => {
+    borrow(app, '@types', 'undici-types')
+    const wrong = `import { openCluster } from 'holdfast'\n// @ts-expect-error\nopenCluster('a').up({ masters: 'three' })`
+    const files = [...examples('docs/library.md'), wrong].map((code, index) => {
+      writeFileSync(join(app, `${index}.ts`), code)
+      return `${index}.ts`
+    })
+    const settings = ['--noEmit', '--strict', '--module', 'nodenext', '--types', 'node']
+
+    const { stdout } = await runIn(app, [
+      process.execPath,
+      join(project, 'node_modules/.bin/tsc'),
+      ...settings,
+      ...files,
+    ])
+
+    expect([files.length, stdout]).toEqual([3, ''])
+  })
+
+  test('on the user’s Node it prints nothing, handles no signal and leaves nothing open', async () => {
+    const script = `
+      import { HoldfastError, openCluster } from 'holdfast'
+      const error = await openCluster('none').machines().catch((error) => error)
+      await new Promise((resolve) => setTimeout(resolve))
+      const handled = process.eventNames().filter((name) => String(name).startsWith('SIG'))
+      const open = process.getActiveResourcesInfo().filter((kind) => kind !== 'Timeout')
+      console.log(JSON.stringify([error instanceof HoldfastError, error.code, handled, open]))`
+
+    const said = await runIn(app, ['node', '--input-type=module', '--eval', script], env)
+
+    expect(said).toEqual({ stdout: '[true,"cluster-not-found",[],[]]\n', stderr: '' })
+  })
 })

@@ -56,7 +56,7 @@ const targetOf = (host: string): { user?: string; address: string } => {
   return user ? { user, address } : { address }
 }
 
-const adoptedData = (cluster: string, { configuration, server, nodes }: SeenCluster) => ({
+export const adoptedData = (cluster: string, { configuration, server, nodes }: SeenCluster) => ({
   cluster,
   kubernetesVersion: configuration.kubernetesVersion,
   server,

@@ -53,7 +53,7 @@ export function registerRecover(program: Command, cli: Cli): void {
     })
 }
 
-const leftData = ({ cluster, etcds }: WhatIsLeft) => ({
+export const leftData = ({ cluster, etcds }: WhatIsLeft) => ({
   cluster,
   etcds: etcds.map(({ etcd, voters, answering, quorum, copies, decision }) => ({
     etcd,

@@ -1,0 +1,86 @@
+import { join } from 'node:path'
+import type { Command } from 'commander'
+import { expect, onTestFinished, test } from 'vitest'
+import { createCli } from '../../src/cli/context.ts'
+import { processIo } from '../../src/cli/io.ts'
+import { buildProgram } from '../../src/cli/program.ts'
+import { complaintsAbout, hasShape, root, shapes } from './json-page.ts'
+import { testCli } from './support.ts'
+
+const withOutput = (command: Command, path: string[] = []): string[] => [
+  ...(command.options.some(({ long }) => long === '--output') ? [path.join(' ')] : []),
+  ...command.commands.flatMap((below) => withOutput(below, [...path, below.name()])),
+]
+
+test('docs/json.md lists exactly the commands that print JSON', () => {
+  const listed = new Set([...shapes.keys()].map((command) => command.replace(/ --.*/, '')))
+
+  expect([...listed].sort()).toEqual(withOutput(buildProgram(createCli(processIo()))).sort())
+})
+
+const source = (path: string): string => `import(${JSON.stringify(join(root, 'src', path))})`
+const returned = (path: string, name: string): string => `ReturnType<typeof ${source(path)}.${name}>`
+
+/** Output that needs a running cluster is compared by its type in the sources. */
+const printed: Record<string, string> = {
+  Adopted: returned('cli/verbs/adopt.ts', 'adoptedData'),
+  Asset: `${source('assets/list.ts')}.ListedAsset`,
+  Backup: `${source('operations/backups.ts')}.ListedBackup`,
+  Certificate: `${source('operations/certificates.ts')}.ListedCertificate`,
+  ChangedComponent: `${source('operations/component-change.ts')}.ChangedComponent`,
+  Check: `${source('clouds/check-result.ts')}.CheckResult`,
+  Component: `${source('operations/component-look.ts')}.ComponentStatus`,
+  Defragmented: `${source('clouds/own-etcd.ts')}.Defragmented`,
+  DrillReport: `${source('drills/drill.ts')}.DrillReport`,
+  Machine: `${source('operations/lists.ts')}.ListedMachine`,
+  Member: `${source('clouds/own-etcd.ts')}.MemberStatus`,
+  Problem: `${source('common/errors.ts')}.Problem`,
+  ProgressEvent: `${source('common/events.ts')}.ProgressEvent`,
+  Quorum: `${source('plan/quorum-line.ts')}.QuorumLine`,
+  Recovery: returned('cli/verbs/recover.ts', 'leftData'),
+  Verdict: `${source('drills/verdict.ts')}.Verdict`,
+  Volume: `${source('clouds/cloud.ts')}.Volume`,
+}
+
+/** These commands run here for real, in this order. */
+const runnable: [command: string, ...more: string[]][] = [
+  ['version'],
+  ['assets list'],
+  ['create cluster --dry-run'],
+  ['create cluster'],
+  ['get clusters'],
+  ['get instancegroups'],
+  ['update cluster'],
+  ['scale cluster', '--workers', '2'],
+  ['delete cluster'],
+  ['delete cluster --yes'],
+]
+
+test('its types are those of the sources, of real output and of the library', async () => {
+  const cli = testCli()
+  onTestFinished(cli.remove)
+  const run = (words: string[]) =>
+    cli.run([...words, '--name', 'try', '--output', 'json'], { env: { HOLDFAST_PROGRESS: 'json' } })
+  const outputs: string[] = []
+  for (const [command, ...more] of runnable) {
+    const { out, err } = await run([...command.split(' '), ...more])
+    outputs.push(hasShape(shapes.get(command), JSON.parse(out)))
+    for (const line of err.split('\n').filter(Boolean)) outputs.push(hasShape('Line', JSON.parse(line)))
+  }
+  const refused = await run(['create', 'cluster', '--masters', '2'])
+
+  const complaints = complaintsAbout([
+    'declare function like<Documented>(): <Real extends Documented>(real: Real, differing: Record<Exclude<keyof Real, keyof Documented> | Exclude<keyof Documented, keyof Real>, 0>) => void',
+    ...Object.entries(printed).map(([shape, real]) => `like<${shape}>()({} as ${real}, {})`),
+    ...['Backup', 'DrillReport', 'Machine', 'Validation'].map(
+      (shape) => `;({} as ${shape}) satisfies ${source('library/index.ts')}.${shape}`,
+    ),
+    ...outputs,
+    hasShape('Failure', JSON.parse(refused.out)),
+    hasShape('Line', JSON.parse(refused.err)),
+    // The comparison can fail.
+    hasShape('Outcome', { cluster: 'try', state: 'gone', undocumented: true }),
+  ])
+
+  expect(complaints).toEqual([expect.stringContaining('"undocumented"')])
+})

@@ -1,0 +1,36 @@
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { beforeEach, expect, onTestFinished, test } from 'vitest'
+import { gitUrl, installGlobally, installInApp, pack, runIn } from '../../e2e/support/installed.ts'
+import { homeFolder, kubeconfigFile } from '../../e2e/support/place.ts'
+
+let folder: string
+beforeEach(() => {
+  folder = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
+})
+
+test.each([
+  ['`npm pack`, installed globally', async () => installGlobally(join(folder, 'global'), await pack(folder))],
+  ['a git URL, installed in a project', async () => installInApp(join(folder, 'app'), await gitUrl(folder))],
+])('the demo runs from %s', { timeout: 900_000 }, async (_, install) => {
+  const command = await install()
+  const holdfast = (words: string) =>
+    runIn('/', [command, ...words.split(' ')], { HOLDFAST_HOME: homeFolder, KUBECONFIG: kubeconfigFile })
+  onTestFinished(async () => {
+    await holdfast('delete cluster demo --yes').finally(() =>
+      rmSync(folder, { recursive: true, force: true }),
+    )
+  })
+
+  // On a busy host it misses a limit of time, and says so with its exit code.
+  const { stdout, stderr } = await holdfast('demo --egress none').catch((error) => error)
+  console.log(stdout)
+
+  for (const killed of ['a follower', 'the leader'])
+    expect(stdout, stderr).toMatch(new RegExp(`^${killed} .* 0 of [1-9]\\d+ +[\\d.]+ s$`, 'm'))
+  expect(stderr).not.toContain('recover ')
+  expect((await holdfast('kubectl get nodes')).stdout.match(/ Ready /g)).toHaveLength(4)
+  const components = JSON.parse((await holdfast('component status kubelet -o json')).stdout)
+  expect(components).toMatchObject(Array(4).fill({ state: 'ready' }))
+})
