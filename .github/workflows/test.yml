@@ -1,0 +1,54 @@
+name: Test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  # What a new user does: a fresh clone, an empty cache, and sudo.
+  demo:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Run the demo
+        run: sudo env "PATH=$PATH" ./holdfast demo
+      - name: Show what the machines are waiting for
+        if: failure()
+        run: |
+          sudo ./holdfast get machines demo || true
+          sudo tail -n 200 ~/.local/share/holdfast/local/cloud.log
+      - name: Delete the cluster
+        run: sudo ./holdfast delete cluster demo --yes
+
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # The oldest Node that the library supports. The tests install the package with it.
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+          package-manager-cache: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - name: Install what the tests need
+        run: sudo apt-get update && sudo apt-get install --yes python3-venv
+      - name: Run the tests as root
+        run: sudo env -u SUDO_USER -u SUDO_UID -u SUDO_GID "PATH=$PATH" npm test
