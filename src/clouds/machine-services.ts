@@ -28,7 +28,10 @@ export const sandboxImage = 'registry.k8s.io/pause:3.10.2'
  * containerd uses AppArmor only if the kernel has it and /sbin/apparmor_parser exists. Machines that share their
  * host's kernel turn it off, because its profiles would be loaded for the whole host.
  */
-export function containerdConfig(cgroupVersion: 1 | 2, { appArmor } = { appArmor: true }): string {
+export function containerdConfig(
+  cgroupVersion: 1 | 2,
+  { appArmor = true, runc = '/opt/holdfast/bin/runc' } = {},
+): string {
   return `version = 3
 root = '/var/lib/containerd'
 state = '/run/containerd'
@@ -50,7 +53,7 @@ disabled_plugins = ['io.containerd.nri.v1.nri', 'io.containerd.tracing.processor
     [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]
       runtime_type = 'io.containerd.runc.v2'
       [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
-        BinaryName = '/opt/holdfast/bin/runc'
+        BinaryName = '${runc}'
         SystemdCgroup = ${cgroupVersion === 2}
   [plugins.'io.containerd.cri.v1.runtime'.cni]
     bin_dirs = ['/opt/cni/bin']

@@ -6,6 +6,7 @@ import {
   kubeletUnit,
 } from '../machine-services.ts'
 import { bootScript, bootUnit, rebootScript, rebootTarget, rebootUnit } from './machine-boot.ts'
+import { anyRecordFormat } from './records-formats.ts'
 import type { LocalMachine } from './types.ts'
 
 /** One file, folder or link inside a machine's root. */
@@ -81,7 +82,7 @@ export function machineFiles(input: MachineFilesInput): MachineFile[] {
     { path: '/etc/hosts', content: hosts(machine) },
     { path: '/etc/resolv.conf', content: resolvConf(input) },
     { path: '/etc/holdfast', folder: true },
-    { path: '/etc/holdfast/identity.json', content: `${JSON.stringify(input.identity, null, 2)}\n` },
+    { path: '/etc/holdfast/identity.json', content: `${anyRecordFormat.write(input.identity, 2)}\n` },
     {
       path: '/etc/holdfast/boot.sh',
       content: bootScript({ ...network, address: machine.address }),
@@ -90,7 +91,8 @@ export function machineFiles(input: MachineFilesInput): MachineFile[] {
     { path: '/etc/profile.d/holdfast.sh', content: profile },
     {
       path: '/etc/containerd/config.toml',
-      content: containerdConfig(input.cgroupVersion, { appArmor: false }),
+      // runc is found on the unit's PATH: legacy machines have it in their root, not among their binaries.
+      content: containerdConfig(input.cgroupVersion, { appArmor: false, runc: 'runc' }),
     },
     { path: '/etc/crictl.yaml', content: 'runtime-endpoint: unix:///run/containerd/containerd.sock\n' },
     { path: '/etc/systemd/journald.conf.d/holdfast.conf', content: journald },

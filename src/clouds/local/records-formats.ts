@@ -18,7 +18,7 @@ import type { Identity } from '../surroundings.ts'
 import { endpointShape, settingsShape, userDataFields } from '../user-data-shape.ts'
 import type { Death, LocalCluster, LocalGroup, LocalMachine, LocalVolume } from './types.ts'
 
-/** The records of clusters, machines and volumes change together; see `daemonProtocol`. */
+/** All records in this file change together; see `daemonProtocol`. */
 const version = 1
 
 export const anyRecordFormat: Format<object> = jsonFormat(object<object>({}), version)
@@ -116,4 +116,5 @@ export const identityFormat: Format<Identity> = jsonFormat(
     kubeletFlags: optional(mapOf(string)),
     endpoint: endpointShape,
   }),
+  version,
 )
