@@ -119,6 +119,8 @@ function nextStep(
   // Something missing on this host is not an error in the declaration.
   if (errors.every(({ path }) => path.startsWith('host.')))
     return `Fix the errors above on this machine, then carry out the plan with ${carryOut}.`
+  if (errors.some(({ path }) => /^(nodes\.|kubeadm-config)/.test(path)))
+    return `Fix the errors above, then carry out the plan with ${carryOut}.`
   return [
     'Fix the errors above first:',
     `  holdfast get cluster ${cluster} -o yaml >cluster.yaml   (edit it)`,

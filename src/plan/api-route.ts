@@ -90,3 +90,21 @@ export const certificateNames = (
   ...nodes.filter(({ name, member }) => wanted.includes(name) || member).map(({ address }) => address),
   ...[sharedAddress(balancer, nodes)].filter((address) => address !== undefined),
 ]
+
+/**
+ * What a new certificate gets: the names that it needs, and all that a master's certificate has now. kubeadm's
+ * configuration does not list those of the endpoint or of the master itself, and clients may use any of them.
+ */
+export const namesToCertify = (
+  cluster: Pick<HostsCluster, 'endpoint' | 'nodes'>,
+  wanted: readonly string[],
+  balancer?: BalancerSpec,
+): string[] => [
+  ...new Set([
+    ...certificateNames(cluster, wanted, balancer),
+    ...cluster.nodes
+      .filter(isMaster)
+      .flatMap((master) => master.certificateNames.map((name) => name.toLowerCase()))
+      .filter((name) => !/^kubernetes(\.default(\.svc)?)?$/.test(name)),
+  ]),
+]

@@ -10,6 +10,7 @@ import {
   hasTraces,
   isMaster,
   isWholeMaster,
+  taintsNewMasters,
 } from './host-node.ts'
 
 export type ConvertStep = StepWords & ChangeHosts
@@ -100,7 +101,9 @@ export function planConversion(
       action: 'start-masters',
       nodes: named(starting),
       where: `control plane of ${listed(starting)}`,
-      reason: 'apiserver, controllers, scheduler, label and taint',
+      reason: taintsNewMasters(nodes, wanted)
+        ? 'apiserver, controllers, scheduler, label and taint'
+        : 'apiserver, controllers, scheduler and label; no taint, so pods can still run there',
     })
   const grown = nodes.map((node) => (joining.includes(node) ? asMaster(node) : node))
   const behind = grown.filter(

@@ -32,8 +32,12 @@ export interface HostNode {
   stopped?: readonly string[]
   /** Versions of Kubernetes that kubelet and the control plane have. */
   versions?: readonly string[]
-  /** Has the label and the taint of a master. */
+  /** Has the label of a master. On a worker, the label alone does not count. */
   isMarked: boolean
+  /** Has the taint of a master. Small clusters often remove it. */
+  isTainted?: boolean
+  /** Is cordoned, or has another taint that keeps ordinary pods away. */
+  isReserved?: boolean
   /** Names and addresses in the certificate of its apiserver. */
   certificateNames: readonly string[]
   /** Where its hosts file sends the endpoint's name. */
@@ -55,11 +59,12 @@ export const masterManifests = [
   'kube-scheduler',
 ] as const
 
+/** Votes and has all static pods of a master. */
+export const hasControlPlane = (node: HostNode): boolean =>
+  node.member === 'voter' && masterManifests.every((name) => node.manifests.includes(name))
+
 export const isWholeMaster = (node: HostNode): boolean =>
-  node.member === 'voter' &&
-  node.isMarked &&
-  node.endpointAddress !== undefined &&
-  masterManifests.every((name) => node.manifests.includes(name))
+  hasControlPlane(node) && node.isMarked && node.endpointAddress !== undefined
 
 /** Runs an apiserver and votes, even if Holdfast has not changed anything yet. */
 export const isMaster = (node: HostNode): boolean =>
@@ -71,6 +76,21 @@ export const asMaster = (node: HostNode): HostNode => ({
   member: 'voter',
   manifests: masterManifests,
 })
+
+/** Whether ordinary pods can run there once it is a worker. */
+const canRunPods = ({ unreachable, isReserved }: HostNode): boolean => !unreachable && !isReserved
+
+/** New masters get the taint if a present master has it and a worker remains to run pods. */
+export const taintsNewMasters = (nodes: readonly HostNode[], wanted: readonly string[]): boolean =>
+  nodes.some(({ isTainted }) => isTainted) &&
+  nodes.some((node) => !wanted.includes(node.name) && canRunPods(node))
+
+/** The masters that must lose their taint, because the last node that runs pods leaves the cluster. */
+export function mastersToUntaint(nodes: readonly HostNode[], leaving: readonly string[]): HostNode[] {
+  const staying = nodes.filter(({ name }) => !leaving.includes(name))
+  if (staying.some(({ isTainted }) => !isTainted)) return []
+  return nodes.some(({ name, isTainted }) => leaving.includes(name) && !isTainted) ? staying : []
+}
 
 /** Has anything that only masters have. */
 export const hasTraces = (node: HostNode): boolean =>

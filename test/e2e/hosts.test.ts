@@ -87,9 +87,17 @@ const webPods = async () => {
   return items.map(({ metadata }) => metadata.uid).sort()
 }
 
+const role = 'node-role.kubernetes.io/control-plane'
+
 const mastersOf = async (target: Target) =>
   (await nodes(target))
-    .filter(({ spec }) => spec.taints?.some(({ key }) => key === 'node-role.kubernetes.io/control-plane'))
+    .filter(({ metadata }) => role in (metadata.labels ?? {}))
+    .map(({ metadata }) => metadata.name)
+    .sort()
+
+const taintedIn = async (target: Target) =>
+  (await nodes(target))
+    .filter(({ spec }) => spec.taints?.some(({ key }) => key === role))
     .map(({ metadata }) => metadata.name)
     .sort()
 
@@ -149,6 +157,7 @@ test('one master becomes three, although the command is killed, and clients of t
 
   expectNoOutage(await writer.stop())
   expect(await mastersOf(old)).toEqual(['host-a', 'host-b', 'host-c'])
+  expect(await taintedIn(old)).toEqual(['host-a', 'host-b', 'host-c'])
   expect(await webPods()).toEqual(pods)
   // An apiserver that has just started refuses custom resources for a moment.
   await eventually('every object is as before', 20_000, async () => {
@@ -213,6 +222,8 @@ soak('the cluster survives its first master, and a worker takes its place', asyn
   await run(['convert', 'shop', '--masters', 'host-b,host-c,host-d', '--yes'])
 
   expect(await mastersOf(target)).toEqual(['host-a', 'host-b', 'host-c', 'host-d'])
+  // No worker is left, so the new master must keep running pods.
+  expect(await taintedIn(target)).toEqual(['host-a', 'host-b', 'host-c'])
   await eventually('its node is not ready any more', 90_000, async () => {
     const ready = (await nodes(target)).filter(isReady).map(({ metadata }) => metadata.name)
     expect(ready.sort()).toEqual(['host-b', 'host-c', 'host-d'])
@@ -230,6 +241,7 @@ soak('a master that comes back becomes a worker, and three masters become one', 
 
   expectNoOutage(await writer.stop())
   expect(await mastersOf(target)).toEqual(['host-b'])
+  expect(await taintedIn(target)).toEqual(['host-b'])
   await eventually('all nodes are ready', 60_000, async () =>
     expect((await nodes(target)).filter(isReady)).toHaveLength(4),
   )

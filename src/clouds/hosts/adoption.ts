@@ -2,12 +2,14 @@ import type { Problem } from '../../common/errors.ts'
 import { type HostNode, isMaster } from '../../plan/host-node.ts'
 import { clusterWithDefaults, hostsZone } from '../../spec/defaults.ts'
 import { API_VERSION, type BalancerSpec, type ClusterSpec, type HostSpec } from '../../spec/types.ts'
+import { addressProblems } from './address-problems.ts'
 import type { SeenCluster } from './look.ts'
 
 /** etcd 3.5 may have stored promotions wrongly, and kubeadm installs 3.6 since Kubernetes 1.34. */
 const oldestMinor = 34
 
-export function adoptionProblems({ configuration, facts, nodes }: SeenCluster): Problem[] {
+export function adoptionProblems(seen: SeenCluster): Problem[] {
+  const { configuration, facts, nodes } = seen
   const error = (message: string, remedy: string): Problem => ({
     severity: 'error',
     path: 'cluster',
@@ -42,9 +44,29 @@ export function adoptionProblems({ configuration, facts, nodes }: SeenCluster): 
         ),
       )
   }
+  const mismatched = addressProblems(seen)
+  problems.push(...mismatched)
+  if (mismatched.length === 0 && !nodes.some(isMaster)) problems.push(noMaster(nodes))
   for (const { name, unreachable } of nodes)
     if (unreachable) problems.push({ severity: 'warning', path: name, message: `${name}: ${unreachable}` })
   return problems
+}
+
+function noMaster(nodes: readonly HostNode[]): Problem {
+  const silent = nodes.filter(({ member }) => member).map(({ name, address }) => `${name} (${address})`)
+  const problem = { severity: 'error', path: 'cluster' } as const
+  if (silent.length === 0)
+    return {
+      ...problem,
+      message: 'no node has the address of a member of etcd, so none would be recorded as a master',
+      remedy: "Start kubelet on the master, with `--node-ip` set to the address in etcd's manifest.",
+    }
+  return {
+    ...problem,
+    message: `SSH reaches no master at its node's address: ${silent.join(', ')}`,
+    remedy:
+      'Holdfast logs in to each node at its InternalIP, so settings for an alias in ~/.ssh/config do not apply. Pass --user, --port and --identity. If this computer has no route there, also pass the master as --jump.',
+  }
 }
 
 /** What workers use for the API, if it was chosen from another computer. */
@@ -70,7 +92,8 @@ export function declarationOf(
 ): ClusterSpec {
   const { podSubnet, serviceSubnet, dnsDomain } = configuration.networking ?? {}
   const hosts = nodes.map((node): HostSpec => {
-    const role = isMaster(node) ? 'master' : 'node'
+    // Nothing is known about the manifests of a silent master.
+    const role = isMaster(node) || (node.member === 'voter' && node.unreachable) ? 'master' : 'node'
     return { name: node.name, ...connect(node.name, node.address), role }
   })
   return clusterWithDefaults({

@@ -1,7 +1,7 @@
 import { ports } from '../../common/constants.ts'
 import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
 import { sharedAddress } from '../../plan/api-route.ts'
-import { conversionProblems } from '../../plan/convert.ts'
+import type { ConvertStep } from '../../plan/convert.ts'
 import { versionProblems } from '../../plan/versions.ts'
 import { hostsZone } from '../../spec/defaults.ts'
 import { hostGroups, mastersAmong } from '../../spec/master-groups.ts'
@@ -21,6 +21,7 @@ import { kubectl, type SeenCluster } from './look.ts'
 import { withOperatorLock } from './operator-lock.ts'
 import { openOwnEtcd } from './own-etcd.ts'
 import { planHosts } from './plan.ts'
+import { refusals } from './refusals.ts'
 import { silentHosts } from './silent-hosts.ts'
 import { unsupported, upgradePlan } from './upgrade.ts'
 import type { Work } from './work.ts'
@@ -90,6 +91,14 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
     return [...(isAsked ? versionProblems(wanted, [seen.version]) : []), ...problems]
   }
 
+  async function stepsTo(cluster: ClusterSpec): Promise<ConvertStep[]> {
+    const { seen, facts } = await lookOnce(cluster)
+    const { kubernetesVersion, hosts = [] } = cluster.spec
+    const access = openAccess(cluster.metadata.name, hosts, options)
+    const upgrade = seen ? await upgradePlan(access, seen, kubernetesVersion) : { steps: [] }
+    return [...upgrade.steps, ...planHosts(cluster, seen, facts)]
+  }
+
   async function connect(machineId: string) {
     for (const cluster of await clusters()) {
       const hosts = await hostsIn(cluster)
@@ -147,19 +156,17 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
       const problems = [...unreachable].map(
         ([name, reason]): Problem => ({ severity: 'warning', path: name, message: reason }),
       )
-      const wanted = mastersAmong(hosts).map(({ name }) => name)
       const isBare = [...look.facts.values()].some(({ hasKubeadm }) => !hasKubeadm)
       const found = [
         ...(await examineNew(cluster, look)),
         ...(isBare || !seen ? unsupported(cluster.spec.kubernetesVersion) : []),
       ]
-      found.push(
-        ...(await balancerProblems(openAccess(cluster.metadata.name, hosts, options), cluster, seen)),
-      )
+      const access = openAccess(cluster.metadata.name, hosts, options)
+      found.push(...(await balancerProblems(access, cluster, seen)))
       if (!seen) return [...errorsIn(problems), ...found]
       return [
         ...problems,
-        ...conversionProblems(seen, wanted, cluster.spec.balancer),
+        ...(await refusals(access, cluster, seen, await stepsTo(cluster))),
         ...(await upgradeProblems(cluster, seen)),
         ...found,
       ]
@@ -177,13 +184,7 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
     },
     // Its machines run no agent.
     agentSha256: async () => '',
-    async ownSteps(_, _steps, { cluster }) {
-      const { seen, facts } = await lookOnce(cluster)
-      const { kubernetesVersion, hosts = [] } = cluster.spec
-      const access = openAccess(cluster.metadata.name, hosts, options)
-      const upgrade = seen ? await upgradePlan(access, seen, kubernetesVersion) : { steps: [] }
-      return [...upgrade.steps, ...planHosts(cluster, seen, facts)]
-    },
+    ownSteps: (_, _steps, { cluster }) => stepsTo(cluster),
     async ownDeletion(cluster) {
       if ((await hostsIn(cluster)).length === 0) return []
       throw new HoldfastError(

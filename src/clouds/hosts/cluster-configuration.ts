@@ -6,6 +6,18 @@ interface Argument {
   value: string
 }
 
+export interface ExtraVolume {
+  name: string
+  hostPath: string
+  mountPath: string
+  pathType?: string
+}
+
+interface ComponentSettings {
+  extraArgs?: Argument[]
+  extraVolumes?: ExtraVolume[]
+}
+
 /** The parts of kubeadm's ClusterConfiguration (v1beta4) that Holdfast reads or changes. The rest stays as it is. */
 export interface ClusterConfiguration {
   apiVersion: string
@@ -13,17 +25,38 @@ export interface ClusterConfiguration {
   kubernetesVersion: string
   clusterName?: string
   controlPlaneEndpoint?: string
-  apiServer?: {
-    certSANs?: string[]
-    extraArgs?: Argument[]
-    extraVolumes?: { name: string; hostPath: string }[]
-  }
+  apiServer?: ComponentSettings & { certSANs?: string[] }
+  controllerManager?: ComponentSettings
+  scheduler?: ComponentSettings
   etcd?: {
     local?: { dataDir?: string; imageTag?: string; extraArgs?: Argument[] }
     external?: object
   }
   networking?: { podSubnet?: string; serviceSubnet?: string; dnsDomain?: string }
 }
+
+/** Where the configuration has the settings of each static pod. */
+export const sections = {
+  etcd: 'etcd.local',
+  'kube-apiserver': 'apiServer',
+  'kube-controller-manager': 'controllerManager',
+  'kube-scheduler': 'scheduler',
+} as const
+
+export type Component = keyof typeof sections
+
+export function settingsOf(
+  configuration: ClusterConfiguration,
+  component: Component,
+): Required<ComponentSettings> {
+  const section = sections[component]
+  const settings: ComponentSettings | undefined =
+    section === 'etcd.local' ? configuration.etcd?.local : configuration[section]
+  return { extraArgs: settings?.extraArgs ?? [], extraVolumes: settings?.extraVolumes ?? [] }
+}
+
+/** How an administrator changes the configuration, for remedies. */
+export const editCommand = '`kubectl -n kube-system edit configmap kubeadm-config`'
 
 /** @throws HoldfastError `cluster-not-supported` for older formats. */
 export function parseClusterConfiguration(text: string): ClusterConfiguration {

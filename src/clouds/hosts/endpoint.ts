@@ -2,8 +2,8 @@ import { componentVersions } from '../../assets/versions.ts'
 import type { Host } from '../../hosts/host.ts'
 import {
   apiRoute,
-  certificateNames,
   isOnItsWay,
+  namesToCertify,
   ownApiserver,
   sharedAddress,
   turnOf,
@@ -19,11 +19,24 @@ import { startGateway, stopGateway } from './gateway.ts'
 import { kubectl, type SeenCluster } from './look.ts'
 import { type At, at, nodesNamed, type Work, workingMaster } from './work.ts'
 
+/** Prints a hosts file without one name. Other names on its line stay. */
+export const withoutName = `
+without_name() {
+  awk -v name="$1" '{
+    found = others = 0
+    if ($1 !~ /^#/) for (i = 2; i <= NF && $i !~ /^#/; i++)
+      if ($i == name) { found = 1; $i = "" } else others = 1
+    if (others || !found) print
+  }' "$2"
+}
+`
+
 /** Written in place, because other programs may have the file mounted. */
 const nameScript = `
 set -e
+${withoutName}
 next=$(mktemp)
-awk -v name="$2" '{ for (i = 2; i <= NF; i++) if ($i == name) next; print }' /etc/hosts >"$next"
+without_name "$2" /etc/hosts >"$next"
 printf '%s %s\\n' "$1" "$2" >>"$next"
 cat "$next" >/etc/hosts
 rm "$next"`
@@ -116,7 +129,7 @@ export async function useEndpoint(work: Work): Promise<void> {
   const changed = withMasters(
     configuration,
     endpoint,
-    certificateNames(seen, work.wanted, work.cluster.spec.balancer),
+    namesToCertify(seen, work.wanted, work.cluster.spec.balancer),
   )
   await patchConfigMap(master, 'kube-system', 'kubeadm-config', {
     ClusterConfiguration: writeClusterConfiguration(changed),
@@ -130,7 +143,8 @@ export async function useEndpoint(work: Work): Promise<void> {
     await kubectl(master, status, { timeoutMs: rolloutTimeoutMs + 5_000 })
   }
   for (const node of seen.nodes) {
-    if (node.unreachable || isMaster(node)) continue
+    // A master may keep its own address, but not a former endpoint.
+    if (node.unreachable || (isMaster(node) && !seen.usingOldAddress.includes(node.name))) continue
     work.progress(`kubelet on ${node.name}`)
     await pointKubelet(at(work, node).host, server)
   }

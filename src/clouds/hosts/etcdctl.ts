@@ -33,20 +33,19 @@ export async function withEtcdctl(
   return stdout
 }
 
-interface MemberList {
-  members: { ID: string | number; name?: string; peerURLs: string[]; isLearner?: boolean }[]
-}
+/** With hexadecimal IDs, the JSON of etcdctl 3.6 does not say which members are learners. */
+export const etcdMembers = async (host: Host): Promise<Member[]> =>
+  parseMemberList(await withEtcdctl(host, 'etcdctl member list'))
 
-export async function etcdMembers(host: Host): Promise<Member[]> {
-  const text = await withEtcdctl(host, 'etcdctl member list --hex -w json')
-  const { members } = JSON.parse(text) as MemberList
-  return members.map(({ ID, name = '', peerURLs, isLearner = false }) => ({
-    id: String(ID),
-    name,
-    isLearner,
-    peerUrls: peerURLs,
-  }))
-}
+/** Each line has the ID, status, name, peer URLs, client URLs, and whether the member is a learner. */
+export const parseMemberList = (text: string): Member[] =>
+  text
+    .split('\n')
+    .filter(Boolean)
+    .map((line) => {
+      const [id = '', , name = '', peerUrls = '', , isLearner] = line.split(', ')
+      return { id, name, isLearner: isLearner === 'true', peerUrls: peerUrls.split(',') }
+    })
 
 export const memberAt = (members: readonly Member[], address: string): Member | undefined =>
   members.find(({ peerUrls }) => peerUrls.some((url) => new URL(url).hostname === address))

@@ -18,11 +18,14 @@ export interface HostFacts {
   /** Servers in the kubeconfigs of kubelet and administrators. */
   kubeletServer?: string
   adminServer?: string
+  hostname: string
   hostsFile: string
   /** IPv4 addresses of its network devices. */
   addresses: string[]
   /** Names and addresses in the apiserver's certificate. */
   certificateNames: string[]
+  /** Who issued the apiserver's certificate, if the cluster's CA did not. */
+  foreignIssuer?: string
   /** The configuration of Holdfast's balancer, if it runs. */
   balancer?: string
   /** The configuration of keepalived or nginx, if it runs for other nodes. */
@@ -54,6 +57,7 @@ text adminServer "$(server $k/admin.conf)"
   since=$(stat -c %Y "$4" /var/lib/holdfast/etcd-backups/*.json 2>/dev/null; sed -n 's/^btime //p' /proc/stat)
   text backupAge "$(($(date +%s) - $(echo "$since" | sort -n | tail -n 1)))"
 }
+text hostname "$(uname -n)"
 file hostsFile /etc/hosts
 text addresses "$(ip -o -4 address | awk '{ sub("/.*", "", $4); print $4 }')"
 for crt in $k/pki/*.crt $k/pki/etcd/*.crt; do file "crt:${'$'}{crt#$k/pki/}" "$crt"; done
@@ -104,6 +108,8 @@ export function parseHostFacts(output: string): HostFacts {
     name.startsWith('crt:') ? [{ file: name.slice(4), certificate: new X509Certificate(text) }] : [],
   )
   const served = certificates.find(({ file }) => file === 'apiserver.crt')
+  const ca = certificates.find(({ file }) => file === 'ca.crt')
+  const isForeign = served && ca && !served.certificate.verify(ca.certificate.publicKey)
   const soon = Number(facts.get('clock')) + soonMs
   return {
     manifests: [...lines('manifests'), ...aside].flatMap((name) => /([^/]+)\.yaml$/.exec(name)?.[1] ?? []),
@@ -111,9 +117,11 @@ export function parseHostFacts(output: string): HostFacts {
     versions: lines('images').flatMap((image) => /:v(\d+\.\d+\.\d+)$/.exec(image)?.[1] ?? []),
     files,
     hasKubeadm: facts.has('kubeadm'),
+    hostname: facts.get('hostname') ?? '',
     hostsFile: facts.get('hostsFile') ?? '',
     addresses: lines('addresses'),
     certificateNames: served ? namesIn(served.certificate) : [],
+    ...(isForeign ? { foreignIssuer: served.certificate.issuer.replaceAll('\n', ', ') } : {}),
     isGuarded: facts.has('guard'),
     ...(facts.has('backupAge') ? { backupAgeMs: Number(facts.get('backupAge')) * 1000 } : {}),
     expiring: certificates.flatMap(({ file, certificate }) =>
@@ -132,10 +140,12 @@ const namesIn = ({ subjectAltName = '' }: X509Certificate): string[] =>
   subjectAltName.split(', ').map((entry) => entry.replace(/^(DNS|IP Address):/, ''))
 
 /** The address that a hosts file gives for a name. The first entry counts, as in the C library. */
-export function addressIn(hostsFile: string, name: string): string | undefined {
-  for (const line of hostsFile.split('\n')) {
+export const addressIn = (hostsFile: string, name: string): string | undefined =>
+  entriesFor(hostsFile, name)[0]?.address
+
+/** The lines of a hosts file that have this name. */
+export const entriesFor = (hostsFile: string, name: string): { address: string; names: string[] }[] =>
+  hostsFile.split('\n').flatMap((line) => {
     const [address, ...names] = line.replace(/#.*/, '').trim().split(/\s+/)
-    if (address && names.includes(name)) return address
-  }
-  return undefined
-}
+    return address && names.includes(name) ? [{ address, names }] : []
+  })

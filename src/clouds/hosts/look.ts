@@ -7,7 +7,7 @@ import {
   isForMasters,
   parseClusterConfiguration,
 } from './cluster-configuration.ts'
-import { etcdMembers, memberAt } from './etcdctl.ts'
+import { etcdMembers, type Member, memberAt } from './etcdctl.ts'
 import { gatewayIn } from './gateway.ts'
 import { addressIn, type HostFacts, readHostFacts } from './host-facts.ts'
 import { endpointName } from './plan.ts'
@@ -19,6 +19,9 @@ export interface SeenCluster extends HostsCluster {
   configuration: ClusterConfiguration
   /** `https://10.0.0.1:6443`: what the masters' administrators use now. */
   server: string
+  /** Where the apiservers listen. The endpoint may have another port. */
+  apiserverPort: number
+  members: readonly Member[]
   facts: ReadonlyMap<string, HostFacts>
 }
 
@@ -37,7 +40,7 @@ interface KubeList<T> {
 export interface NodeObject {
   kind: 'Node'
   metadata: { name: string; uid: string; labels?: Record<string, string> }
-  spec: { podCIDR?: string; taints?: { key: string }[] }
+  spec: { podCIDR?: string; unschedulable?: boolean; taints?: { key: string; effect: string }[] }
   status: {
     addresses: { type: string; address: string }[]
     nodeInfo: { kubeletVersion: string }
@@ -104,7 +107,7 @@ export async function lookAtCluster({ via, hostOf, cluster }: Lookout): Promise<
   const port = apiserverPort([...facts.values()])
   const endpoint = endpointOf(configuration, cluster, port)
   const nodesSeen = nodes.map((node): HostNode => {
-    const { name, labels = {} } = node.metadata
+    const { name } = node.metadata
     const address = addresses.get(name) ?? ''
     const own = facts.get(name)
     const member = memberAt(members, address)
@@ -118,7 +121,7 @@ export async function lookAtCluster({ via, hostOf, cluster }: Lookout): Promise<
       manifests: own?.manifests ?? [],
       stopped: own?.stopped ?? [],
       versions: [node.status.nodeInfo.kubeletVersion.replace(/^v/, ''), ...(own?.versions ?? [])],
-      isMarked: masterLabel in labels && !!node.spec.taints?.some(({ key }) => key === masterLabel),
+      ...marksOf(node, member !== undefined),
       certificateNames: own?.certificateNames ?? [],
       targets: balancerTargets(own?.balancer),
       isGuarded: own?.isGuarded ?? false,
@@ -151,10 +154,31 @@ export async function lookAtCluster({ via, hostOf, cluster }: Lookout): Promise<
     configuration,
     version: configuration.kubernetesVersion.replace(/^v/, ''),
     server: first ?? url,
+    apiserverPort: port,
+    members,
     facts,
     endpoint,
     usingOldAddress,
     nodes: nodesSeen,
+  }
+}
+
+/** A node that has just joined has this taint until its network works. */
+const notReadyTaint = 'node.kubernetes.io/not-ready'
+
+/** What a node's label and taints say. */
+export function marksOf(
+  { metadata, spec }: Pick<NodeObject, 'metadata' | 'spec'>,
+  isMember: boolean,
+): Pick<HostNode, 'isMarked' | 'isTainted' | 'isReserved'> {
+  const taints = (spec.taints ?? [])
+    .filter(({ effect }) => effect !== 'PreferNoSchedule')
+    .map(({ key }) => key)
+  const isTainted = taints.includes(masterLabel)
+  return {
+    isMarked: masterLabel in (metadata.labels ?? {}) && (isTainted || isMember),
+    isTainted,
+    isReserved: !!spec.unschedulable || taints.some((key) => key !== masterLabel && key !== notReadyTaint),
   }
 }
 

@@ -1,15 +1,14 @@
+import { messageOf } from '../../common/errors.ts'
 import type { Host } from '../../hosts/host.ts'
 import { apiRoute } from '../../plan/api-route.ts'
-import { asMaster } from '../../plan/host-node.ts'
+import { asMaster, hasControlPlane, taintsNewMasters } from '../../plan/host-node.ts'
 import { restartKubelet, restartKubeProxy, setWay } from './endpoint.ts'
 import { kubectl, masterLabel, type SeenCluster } from './look.ts'
 import { writeConfiguration } from './members.ts'
+import { clusterKeys, copiedVolumes } from './needed-files.ts'
 import { type At, kubeadmFile, nodesNamed, retry, type Work, workingMaster } from './work.ts'
 
 const prepareTimeoutMs = 5 * 60_000
-
-const authorities = ['ca', 'front-proxy-ca', 'etcd/ca'].flatMap((name) => [`${name}.crt`, `${name}.key`])
-const keys = [...authorities, 'sa.key', 'sa.pub'].map((name) => `etc/kubernetes/pki/${name}`)
 
 /** Everything that kubeadm's own files need except etcd's data, which `add-members` copies. */
 const prepareScript = `
@@ -24,21 +23,28 @@ for image in $(kubeadm config images list --config "$1"); do
   echo "$there" | grep -qxF "$image" || { kubeadm config images pull --config "$1" >/dev/null; break; }
 done`
 
+/** What a host has already stays as it is. */
+const unpackNew = 'base64 -d | tar -xf - -C / --skip-old-files'
+
+async function pack(host: Host, paths: readonly string[]): Promise<string> {
+  const script = 'tar -C / -cf - "$@" | base64 -w0'
+  const { stdout } = await host.run(['sh', '-c', script, 'sh', ...paths.map((path) => path.slice(1))])
+  return stdout
+}
+
 /** Gives future masters the cluster's keys, and makes their own certificates and kubeconfigs. Starts nothing. */
 export async function prepareMasters(work: Work, names: readonly string[]): Promise<void> {
   const seen = await work.look()
   const { host: master } = workingMaster(work, seen)
+  const keys = await pack(master, clusterKeys)
   // Encryption and audit settings, for example. Without them, an apiserver cannot read Secrets or does not start.
-  const more = (seen.configuration.apiServer?.extraVolumes ?? [])
-    .map(({ hostPath }) => hostPath)
-    .filter((path) => path.startsWith('/etc/'))
-    .map((path) => path.slice(1))
-  const pack = 'tar -C / -cf - "$@" | base64 -w0'
-  const { stdout } = await master.run(['sh', '-c', pack, 'sh', ...keys, ...more])
+  const paths = copiedVolumes(seen.configuration)
+  const volumes = paths.length > 0 ? await pack(master, paths) : undefined
   await Promise.all(
     nodesNamed(work, seen, names).map(async ({ node, host }) => {
       await writeConfiguration(work, seen, { node, host })
-      const options = { input: stdout, timeoutMs: prepareTimeoutMs }
+      if (volumes) await host.run(['sh', '-c', unpackNew], { input: volumes })
+      const options = { input: keys, timeoutMs: prepareTimeoutMs }
       await host.run(['sh', '-c', prepareScript, 'sh', kubeadmFile], options)
     }),
   )
@@ -97,30 +103,46 @@ const controlPlane = (component: string): string[] => [
 
 async function startMaster(work: Work, seen: SeenCluster, { node, host }: At): Promise<void> {
   const run = ([program = '', ...words]: readonly string[]) => host.run([program, ...words])
-  const { host: master } = workingMaster(work, seen, node.name)
+  // One that only lacks its label keeps its manifests, and may be the only master.
+  const isRunning = hasControlPlane(node)
+  const { host: master } = workingMaster(work, seen, isRunning ? undefined : node.name)
   await writeConfiguration(work, seen, { node, host })
-  await run(controlPlane('apiserver'))
+  if (!isRunning) await run(controlPlane('apiserver'))
   await untilReady(host, seen)
   const nodes = seen.nodes.map((other) => (other.name === node.name ? asMaster(other) : other))
   await setWay(work, { node, host }, seen, apiRoute(asMaster(node), nodes, work.wanted))
   await restartKubelet(host)
-  await run(controlPlane('controller-manager'))
-  await run(controlPlane('scheduler'))
-  await kubectl(master, ['label', 'node', node.name, '--overwrite', ...labels.map((label) => `${label}=`)])
-  await kubectl(master, ['taint', 'node', node.name, '--overwrite', taint])
+  if (!isRunning) await run(controlPlane('controller-manager'))
+  if (!isRunning) await run(controlPlane('scheduler'))
+  await mark(master, node.name, taintsNewMasters(seen.nodes, work.wanted))
   await restartKubeProxy(master, node.name)
   const ready = ['wait', '--for=condition=Ready', `node/${node.name}`, '--timeout=60s']
   await kubectl(master, ready, { timeoutMs: 65_000 })
 }
 
-const labels = [masterLabel, 'node.kubernetes.io/exclude-from-external-load-balancers']
+const excludedLabel = 'node.kubernetes.io/exclude-from-external-load-balancers'
+const labels = [masterLabel, excludedLabel]
 const taint = `${masterLabel}:NoSchedule`
+
+/** The label comes last, because it says that the master is complete. One that runs pods stays behind load balancers. */
+async function mark(master: Host, node: string, isTainted: boolean): Promise<void> {
+  if (isTainted) await kubectl(master, ['taint', 'node', node, '--overwrite', taint])
+  const own = isTainted ? labels : [masterLabel]
+  await kubectl(master, ['label', 'node', node, '--overwrite', ...own.map((label) => `${label}=`)])
+}
 
 /** Takes the marks of a master from a node. */
 export async function unmark(master: Host, node: string): Promise<void> {
-  await kubectl(master, ['label', 'node', node, ...labels.map((label) => `${label}-`)])
-  // A missing taint is fine.
-  await kubectl(master, ['taint', 'node', node, `${masterLabel}-`]).catch(() => {})
+  await untaint(master, node)
+  await kubectl(master, ['label', 'node', node, `${masterLabel}-`])
+}
+
+/** Lets a master run ordinary pods, and take their traffic from load balancers. */
+export async function untaint(master: Host, node: string): Promise<void> {
+  await kubectl(master, ['label', 'node', node, `${excludedLabel}-`])
+  await kubectl(master, ['taint', 'node', node, `${masterLabel}-`]).catch((error: unknown) => {
+    if (!/taint .* not found/.test(messageOf(error))) throw error
+  })
 }
 
 /** The apiserver and etcd load new certificates. The others read theirs only when they start. */

@@ -1,4 +1,4 @@
-import { certificateNames } from '../../plan/api-route.ts'
+import { namesToCertify } from '../../plan/api-route.ts'
 import { installBackups } from './backups.ts'
 import { nodeConfiguration, withMasters } from './cluster-configuration.ts'
 import { etcdMembers, type Member, withEtcdctl } from './etcdctl.ts'
@@ -85,7 +85,7 @@ export async function writeConfiguration(
   { node, host }: At,
   initialCluster?: string,
 ): Promise<void> {
-  const names = certificateNames(seen, work.wanted, work.cluster.spec.balancer)
+  const names = namesToCertify(seen, work.wanted, work.cluster.spec.balancer)
   const { name, address } = node
   const identity = { name, address, port: seen.endpoint.port, ...(initialCluster ? { initialCluster } : {}) }
   const text = nodeConfiguration(withMasters(seen.configuration, seen.endpoint, names), identity)

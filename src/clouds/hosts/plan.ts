@@ -59,6 +59,7 @@ function founded(cluster: string, { api, balancer }: ClusterSpec['spec'], first:
     isPrepared: true,
     manifests: masterManifests,
     isMarked: true,
+    isTainted: true,
     endpointAddress: '127.0.0.1',
   }
   const alone = { endpoint, usingOldAddress: ['kubeadm'], nodes: [master] }

@@ -1,8 +1,11 @@
 import { podBridge } from '../../network/cni.ts'
 import { vxlan } from '../../network/pod-network.ts'
+import { mastersToUntaint } from '../../plan/host-node.ts'
 import { stopBalancer } from './balancer.ts'
 import { drain } from './drain.ts'
+import { withoutName } from './endpoint.ts'
 import { stopGateway } from './gateway.ts'
+import { untaint } from './masters.ts'
 import { connectPods } from './pod-network.ts'
 import { hostsNamed, retry, type Work, workingMaster } from './work.ts'
 
@@ -14,6 +17,10 @@ export async function removeHosts(work: Work, names: readonly string[]): Promise
   for (const { name, host } of hostsNamed(work, names)) {
     const { host: master } = workingMaster(work, seen, name)
     const node = seen.nodes.find((one) => one.name === name)
+    for (const last of mastersToUntaint(seen.nodes, names)) {
+      work.progress(`no worker remains, so ${last.name} runs pods from now on`)
+      await untaint(master, last.name)
+    }
     if (node && !node.unreachable) await drain(work, master, name)
     if (!node?.unreachable) {
       work.progress('kubeadm resets it')
@@ -46,7 +53,8 @@ if [ -f /etc/systemd/system/holdfast-pod-network.service ]; then
   ip route delete "$2" 2>/dev/null || :
 fi
 for table in 'ip holdfast' 'ip kube-proxy' 'ip6 kube-proxy'; do nft delete table $table 2>/dev/null || :; done
-hosts=$(awk -v name="$1" '{ for (i = 2; i <= NF; i++) if ($i == name) next; print }' /etc/hosts)
+${withoutName}
+hosts=$(without_name "$1" /etc/hosts)
 printf '%s\\n' "$hosts" >/etc/hosts
 rm -rf /etc/kubernetes/holdfast-*
 rm -f /etc/systemd/system/kubelet.service.d/20-holdfast-etcd.conf /etc/systemd/system/*.service.d/30-holdfast-stopped.conf`

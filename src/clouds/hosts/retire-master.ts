@@ -42,8 +42,9 @@ async function retireMaster(work: Work, name: string): Promise<void> {
   work.progress('its member leaves etcd')
   // A member that stops before it has left counts as lost.
   if (id) await withEtcdctl(staying.host, removeScript, [id], endTimeoutMs)
-  await host.run(['sh', '-c', forgetScript, 'sh', dataFolder(seen)], { timeoutMs: endTimeoutMs })
+  // While its manifest of etcd exists, an interrupted command finds it again.
   await unmark(staying.host, name)
+  await host.run(['sh', '-c', forgetScript, 'sh', dataFolder(seen)], { timeoutMs: endTimeoutMs })
   await becomeWorker(work, leaving, seen)
   await restartKubeProxy(staying.host, name)
 }

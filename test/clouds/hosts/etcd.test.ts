@@ -3,6 +3,7 @@ import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import { backupScript } from '../../../src/clouds/hosts/backup-script.ts'
 import { parseMembers } from '../../../src/clouds/hosts/etcd-members.ts'
+import { parseMemberList } from '../../../src/clouds/hosts/etcdctl.ts'
 import * as scripts from '../../../src/clouds/hosts/rebuild-scripts.ts'
 import { rivalsAmong } from '../../../src/clouds/hosts/surviving-data.ts'
 
@@ -37,6 +38,22 @@ test('reads what members say, whose IDs do not fit in a number', () => {
     ' silent',
   ])
   expect(members[1]).toMatchObject({ id: 'e224ac06c35e88d9', sizeBytes: 2000, errors: ['NOSPACE'] })
+})
+
+test('tells learners from voters, also before they have a name', () => {
+  const output = `e224ac06c35e88d8, started, a, https://10.0.0.1:2380,https://a:2380, https://10.0.0.1:2379, false
+e224ac06c35e88db, unstarted, , https://10.0.0.4:2380, , true
+`
+
+  expect(parseMemberList(output)).toEqual([
+    {
+      id: 'e224ac06c35e88d8',
+      name: 'a',
+      isLearner: false,
+      peerUrls: ['https://10.0.0.1:2380', 'https://a:2380'],
+    },
+    { id: 'e224ac06c35e88db', name: '', isLearner: true, peerUrls: ['https://10.0.0.4:2380'] },
+  ])
 })
 
 test('silent masters are a danger only if they could go on without the others', () => {

@@ -36,6 +36,17 @@ test('reads what a host says about itself', async () => {
   expect(facts.hasKubeadm).toBe(false)
 })
 
+test("notices an apiserver's certificate from another CA", async () => {
+  const [own, other] = [await createAuthority('kubernetes'), await createAuthority('Corp')]
+  const issuerOf = async (authority: typeof own) => {
+    const { certPem } = await issueCertificate(authority, { commonName: 'kube-apiserver', usages: 'server' })
+    return parseHostFacts(`${line('crt:ca.crt', own.certPem)}\n${line('crt:apiserver.crt', certPem)}`)
+      .foreignIssuer
+  }
+
+  expect([await issuerOf(own), await issuerOf(other)]).toEqual([undefined, 'CN=Corp'])
+})
+
 test('a name in a hosts file has the first address', () => {
   const text =
     '127.0.0.1 localhost\n# 10.0.0.9 api.shop.internal\n10.0.0.1 a api.shop.internal\n10.0.0.2 api.shop.internal\n'

@@ -16,22 +16,23 @@ const phaseTimeoutMs = 240_000
 const adminConfig = '/etc/kubernetes/admin.conf'
 
 /**
- * Makes a cluster as kubeadm's documentation describes it: `kubeadm init` on the first host, without a
- * `controlPlaneEndpoint`, `kubeadm join` on the others, then a pod network. Waits until all nodes are ready.
+ * Makes a cluster as kubeadm's documentation describes it: `kubeadm init` on the first host, `kubeadm join`
+ * on the others, then a pod network. Waits until all nodes are ready.
  *
+ * @param endpoint the host of `controlPlaneEndpoint`; by default there is none
  * @returns the administrator's kubeconfig
  */
-export async function kubeadmCluster(hosts: readonly TestHost[]): Promise<string> {
+export async function kubeadmCluster(hosts: readonly TestHost[], endpoint?: string): Promise<string> {
   const [master, ...workers] = hosts
   if (!master) throw new Error('no host for the master')
   const facts: KubeadmFacts = {
     kubernetesVersion: kubernetes.defaultVersion,
     etcdVersion: componentVersions(kubernetes.defaultVersion).etcd,
-    controlPlane: master.address,
+    controlPlane: endpoint ?? master.address,
     cgroupDriver: cgroupVersion() === 2 ? 'systemd' : 'cgroupfs',
     token: `${randomBytes(3).toString('hex')}.${randomBytes(8).toString('hex')}`,
     certificateKey: randomBytes(32).toString('hex'),
-    withoutEndpoint: true,
+    ...(endpoint ? {} : { withoutEndpoint: true }),
   }
   await kubeadm(master, 'init', initConfiguration(facts, master.name, master.address))
   await Promise.all(

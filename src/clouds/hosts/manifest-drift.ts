@@ -1,0 +1,172 @@
+import type { Problem } from '../../common/errors.ts'
+import { isMaster, masterManifests } from '../../plan/host-node.ts'
+import {
+  type ClusterConfiguration,
+  type Component,
+  editCommand,
+  sections,
+  settingsOf,
+} from './cluster-configuration.ts'
+import type { SeenCluster } from './look.ts'
+import { podSettings, type SettingKind } from './pod-settings.ts'
+import type { ManifestPair } from './read-manifests.ts'
+
+export interface ComparedMaster {
+  name: string
+  address: string
+  manifests: readonly ManifestPair[]
+  configuration: ClusterConfiguration
+  /** Then a lost master must be replaced without restarting the others. */
+  isHighlyAvailable: boolean
+  /** Its images are about to change anyway. */
+  isUpgraded: boolean
+}
+
+/** One setting that differs. Undefined on the side that lacks it. */
+interface Difference {
+  kind: SettingKind
+  name: string
+  live: string | undefined
+  rendered: string | undefined
+}
+
+/**
+ * New masters get what kubeadm renders from its configuration. Edits and patches of a master's manifests would not
+ * reach them: without the flag for encryption, for example, an apiserver cannot read Secrets. Pure.
+ */
+export function driftProblems(master: ComparedMaster): Problem[] {
+  return master.manifests.flatMap((pair) => {
+    const found = differences(pair).filter((one) => !isHarmless(one, pair.component, master))
+    if (found.length === 0) return []
+    const isTuning = found.every(({ kind, name }) => kind === 'field' && /^resources$|Probe$/.test(name))
+    return {
+      severity: isTuning && master.isHighlyAvailable ? 'warning' : 'error',
+      path: `nodes.${master.name}`,
+      message: `/etc/kubernetes/manifests/${pair.component}.yaml on ${master.name} differs from kubeadm-config, from which ${master.isUpgraded ? 'the upgrade writes it again' : 'new masters get theirs'}: ${found.map(describe).join('; ')}`,
+      remedy: remedyFor(found, pair.component, master.address),
+    }
+  })
+}
+
+function differences({ component, ...texts }: ManifestPair): Difference[] {
+  const [live, rendered] = [podSettings(texts.live, component), podSettings(texts.rendered, component)]
+  return (Object.keys(live) as SettingKind[]).flatMap((kind) =>
+    [...new Set([...live[kind].keys(), ...rendered[kind].keys()])]
+      .map((name) => ({ kind, name, live: live[kind].get(name), rendered: rendered[kind].get(name) }))
+      .filter((one) => one.live !== one.rendered),
+  )
+}
+
+/** etcd reads these only at a member's first start. */
+const bootstrapFlags = ['name', 'initial-cluster', 'initial-cluster-state', 'initial-cluster-token']
+
+/** kubeadm mounts those that the host has at the time, and only its older versions mount the first. */
+const optionalMounts = [
+  '/usr/libexec/kubernetes/kubelet-plugins/volume/exec',
+  '/etc/pki/ca-trust',
+  '/etc/pki/tls/certs',
+  '/etc/ca-certificates',
+  '/usr/share/ca-certificates',
+  '/usr/local/share/ca-certificates',
+]
+
+function isHarmless(
+  { kind, name, live, rendered }: Difference,
+  component: Component,
+  { configuration: { etcd }, isUpgraded }: ComparedMaster,
+): boolean {
+  if (kind === 'image' && isUpgraded) return true
+  if (kind === 'volume') return optionalMounts.includes(name) && (!live || !rendered)
+  if (component !== 'etcd') return false
+  if (kind === 'flag') return bootstrapFlags.includes(name)
+  // A newer patch of kubeadm names a newer patch of etcd, and they work together.
+  const minor = (image = '') => image.replace(/(:\d+\.\d+)\.\d+-\d+$/, '$1')
+  return kind === 'image' && !etcd?.local?.imageTag && minor(live) === minor(rendered)
+}
+
+/** Never shows the value of a variable, which may have a proxy's password. */
+function describe({ kind, name, live, rendered }: Difference): string {
+  const shown = (value = ''): string => {
+    if (kind === 'flag') return value.replaceAll(/^/gm, `--${name}=`).replaceAll('\n', ' ')
+    if (kind === 'volume') return `the volume ${name} (${value})`
+    if (kind === 'image') return `the image ${value}`
+    return kind === 'variable' ? `the variable ${name}` : `\`${name}\``
+  }
+  if (rendered === undefined) return `it has ${shown(live)}`
+  if (live === undefined) return `it lacks ${shown(rendered)}`
+  if (kind === 'variable' || kind === 'field') return `it has another value for ${shown()}`
+  return `it has ${shown(live)} instead of ${shown(rendered)}`
+}
+
+/** The field of kubeadm's configuration that would give every master this setting, if there is one. */
+function fieldFor(
+  { kind, name, live, rendered }: Difference,
+  component: Component,
+  address: string,
+): string | undefined {
+  const section = sections[component]
+  const isEtcd = component === 'etcd'
+  if (live === undefined || kind === 'field') return undefined
+  if (isEtcd && (name === 'data-dir' || (kind === 'volume' && rendered !== undefined)))
+    return `${section}.dataDir`
+  if (kind === 'flag') return isForOneHost(name, live, [address]) ? undefined : `${section}.extraArgs`
+  if (kind === 'variable') return `${section}.extraEnvs`
+  if (kind === 'volume') return isEtcd || !/^from [^{]*$/.test(live) ? undefined : `${section}.extraVolumes`
+  const [tag, renderedTag] = [live, rendered].map((image) => image?.split('/').at(-1))
+  if (tag === renderedTag) return isEtcd ? `${section}.imageRepository` : 'imageRepository'
+  return isEtcd ? `${section}.imageTag` : undefined
+}
+
+function remedyFor(found: readonly Difference[], component: Component, address: string): string {
+  const fields = found.map((one) => fieldFor(one, component, address))
+  const settable = [...new Set(fields.flatMap((field) => (field ? `\`${field}\`` : [])))]
+  const rest = found.filter((_, at) => !fields[at])
+  const names = (some: readonly Difference[]) =>
+    some.map(({ kind, name }) => (kind === 'flag' ? `--${name}` : name)).join(', ')
+  const lacking = rest.filter(({ live }) => live === undefined)
+  const edited = rest.filter(({ live }) => live !== undefined)
+  return [
+    settable.length > 0 &&
+      `Put the same into ${settable.join(' and ')} with ${editCommand}, or undo it in the manifest.`,
+    lacking.length > 0 &&
+      `Add ${names(lacking)} to the manifest, or remove it from kubeadm-config if it is set there.`,
+    edited.length > 0 &&
+      `kubeadm-config cannot set ${names(edited)} like this for all masters: undo the edit or patch in the manifest, and repeat it on each master afterwards if you need it.`,
+  ]
+    .filter(Boolean)
+    .join(' ')
+}
+
+const addressFlags = /^((advertise|bind)-address|etcd-servers|(listen|advertise|initial-advertise)-.*-urls)$/
+
+const isForOneHost = (flag: string, value: string, addresses: readonly string[]): boolean =>
+  flag === 'force-new-cluster' ||
+  (addressFlags.test(flag) && value.split(/[^\d.]+/).some((word) => addresses.includes(word)))
+
+/** Flags in kubeadm's configuration that suit only the present master, although every master would get them. Pure. */
+export function hostSpecificProblems({
+  configuration,
+  nodes,
+  facts,
+}: Pick<SeenCluster, 'configuration' | 'nodes' | 'facts'>): Problem[] {
+  const addresses = nodes
+    .filter(isMaster)
+    .flatMap(({ name, address }) => [address, ...(facts.get(name)?.addresses ?? [])])
+    .filter((address) => !address.startsWith('127.'))
+  return masterManifests.flatMap((component) =>
+    settingsOf(configuration, component)
+      .extraArgs.filter(
+        ({ name, value }) =>
+          isForOneHost(name, value, addresses) ||
+          (component === 'etcd' && ['name', 'initial-cluster'].includes(name)),
+      )
+      .map(
+        ({ name, value }): Problem => ({
+          severity: 'error',
+          path: 'kubeadm-config',
+          message: `\`${sections[component]}.extraArgs\` has --${name}=${value}, which suits one master, but all would get it`,
+          remedy: `Remove it with ${editCommand}${/^(bind|listen)-/.test(name) ? ', or use 0.0.0.0' : ''}. The next plan shows whether the manifest has to change too.`,
+        }),
+      ),
+  )
+}
