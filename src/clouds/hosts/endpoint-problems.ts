@@ -6,7 +6,10 @@ import { editCommand, settingsOf } from './cluster-configuration.ts'
 import { entriesFor } from './host-facts.ts'
 import type { SeenCluster } from './look.ts'
 
-type Seen = Pick<SeenCluster, 'configuration' | 'endpoint' | 'apiserverPort' | 'nodes' | 'facts'>
+type Seen = Pick<
+  SeenCluster,
+  'configuration' | 'endpoint' | 'apiserverPort' | 'nodes' | 'facts' | 'usingOldAddress'
+>
 
 const error = (path: string, message: string, remedy: string): Problem => ({
   severity: 'error',
@@ -48,6 +51,18 @@ export function endpointNameProblems({ endpoint, nodes, facts }: Seen): Problem[
     )
   })
 }
+
+/** kube-proxy restarts with the endpoint's name on every node, so every node that works must learn it first. Pure. */
+export const unreachedProblems = ({ endpoint, nodes, usingOldAddress }: Seen): Problem[] =>
+  nodes
+    .filter(({ unreachable, notReady }) => unreachable && !notReady && usingOldAddress.includes('kube-proxy'))
+    .map(({ name, address }) =>
+      error(
+        `nodes.${name}`,
+        `${name} is ready, but SSH does not reach it, so its kube-proxy could not resolve ${endpoint.name}`,
+        `Let SSH reach it. If it needs another address than ${address}, set that with \`holdfast edit cluster\`.`,
+      ),
+    )
 
 /** `master` and `master.example.com` are the same host. */
 function isSameHost(one: string, other: string): boolean {

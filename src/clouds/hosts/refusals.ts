@@ -6,7 +6,12 @@ import { mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { addressProblems } from './address-problems.ts'
 import { isForMasters } from './cluster-configuration.ts'
-import { certificateProblems, endpointNameProblems, endpointPortProblems } from './endpoint-problems.ts'
+import {
+  certificateProblems,
+  endpointNameProblems,
+  endpointPortProblems,
+  unreachedProblems,
+} from './endpoint-problems.ts'
 import { listFiles, listFilesWithReferences } from './list-files.ts'
 import type { SeenCluster } from './look.ts'
 import { driftProblems, hostSpecificProblems } from './manifest-drift.ts'
@@ -83,6 +88,7 @@ export async function refusals(
     ...conversionProblems(seen, wanted, spec.balancer),
     ...(scope.takesEndpoint ? endpointNameProblems(seen) : []),
     ...(scope.takesEndpoint || grows ? endpointPortProblems(seen) : []),
+    ...unreachedProblems(seen),
     ...certificateProblems(seen, scope.certified),
     ...(grows ? hostSpecificProblems(seen) : []),
     ...drift,

@@ -8,6 +8,7 @@ import {
   certificateProblems,
   endpointNameProblems,
   endpointPortProblems,
+  unreachedProblems,
 } from '../../../src/clouds/hosts/endpoint-problems.ts'
 import { marksOf, masterLabel } from '../../../src/clouds/hosts/look.ts'
 import { refusals, scopeOf } from '../../../src/clouds/hosts/refusals.ts'
@@ -51,6 +52,15 @@ describe('the endpoint', () => {
     ["Holdfast's name and a host called api", { facts: { a: { hostname: 'api' } } }],
   ])('is accepted with %s', (_, shape) => {
     expect(found(shape)).toBe('')
+  })
+
+  test('must be named on every node that works before kube-proxy uses it', () => {
+    const nodes = { c: { unreachable: 'refused' }, d: { unreachable: 'no route', notReady: 'off' } }
+
+    const before = unreachedProblems(seenWith({ nodes, usingOldAddress: ['kube-proxy'] }))
+
+    expect(before.map(({ path }) => path)).toEqual(['nodes.c'])
+    expect(unreachedProblems(seenWith({ nodes, usingOldAddress: [] }))).toEqual([])
   })
 
   test('only its own name leaves a hosts file', () => {
