@@ -84,7 +84,6 @@ async function expectRefusal(expected: RegExp[], words = convert): Promise<void>
   expect(await errorsOf(words)).toEqual(expected.map((one) => expect.stringMatching(one)))
   const { code, said } = await start([...words, '--yes'])
 
-  console.log(said)
   expect(code, said).toBe(2)
   expect(await state()).toEqual(before)
 }
@@ -153,8 +152,13 @@ test('manifests that were edited by hand or patched by kubeadm', async () => {
     spec: { containers: [{ name: 'kube-controller-manager', resources: { limits: { memory: '1Gi' } } }] },
   }
   await a.host.writeFile('/root/patches/kube-controller-manager.json', JSON.stringify(patch))
-  const render = 'kubeadm init phase control-plane controller-manager --config /root/kubeadm.yaml "$@"'
-  await sh(a, render, '--patches=/root/patches')
+  const render = 'kubeadm init phase control-plane controller-manager --config "$1"'
+  const original = await a.host.readFile('/root/kubeadm.yaml')
+  await a.host.writeFile(
+    '/root/patched.yaml',
+    original.replace('{', '{"patches":{"directory":"/root/patches"},'),
+  )
+  await sh(a, render, '/root/patched.yaml')
   await editManifest(a, 'kube-scheduler', ({ containers: [main] }) => {
     main.env = [{ name: 'GOGC', value: '50' }]
   })
@@ -176,7 +180,7 @@ test('manifests that were edited by hand or patched by kubeadm', async () => {
     /kube-scheduler\.yaml.*GOGC.*scheduler\.extraEnvs/,
   ])
 
-  await sh(a, render)
+  await sh(a, render, '/root/kubeadm.yaml')
   await editConfiguration(a, (configuration) => ({
     ...configuration,
     etcd: { local: { ...configuration.etcd?.local, extraArgs: [metrics] } },
