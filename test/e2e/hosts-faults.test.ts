@@ -9,7 +9,7 @@ import { apiserverPort, loadBalancer } from '../aws/load-balancer.ts'
 import { type Target, targetIn } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'
 import { kubeadmCluster } from './support/kubeadm-cluster.ts'
-import { type OnLine, runAt } from './support/operator.ts'
+import { followAt, type OnLine, runAt } from './support/operator.ts'
 import { allowOnBridge, restartHost, startHosts, stopHosts, type TestHost } from './support/ssh-hosts.ts'
 import { defined, eventually } from './support/wait.ts'
 import { startWriter } from './support/writer.ts'
@@ -130,7 +130,7 @@ test.each(['per-node', 'vip', 'nginx', 'external'] as const)(
 test('three masters become five, although a new one dies halfway, and three again', async () => {
   const writer = await startWriter(old)
   let dying: Promise<unknown> | undefined
-  const broken = await start(convert('abcde'), (line) => {
+  const broken = await followAt(computer, convert('abcde'), (line) => {
     if (line.includes('host-d copies the data')) dying ??= killMachine(home, host('d').machine)
   })
   await dying

@@ -20,7 +20,7 @@ import {
 import { checksumOfKeys, createObjects, everyObject } from './support/every-object.ts'
 import { kubeadmCluster } from './support/kubeadm-cluster.ts'
 import { makeOlder, olderVersion } from './support/older-version.ts'
-import { type OnLine, runAt, type Said } from './support/operator.ts'
+import { followAt, type OnLine, runAt, type Said } from './support/operator.ts'
 import { isSoak } from './support/place.ts'
 import { restartHost, startHosts, stopHosts, type TestHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
@@ -139,7 +139,7 @@ test('one master becomes three, although the command is killed, and clients of t
   const pods = await webPods()
   const writer = await startWriter(old)
   const words = ['convert', 'shop', '--masters', 'host-a,host-b,host-c', '--yes']
-  const killed = await start(words, (line, kill) => {
+  const killed = await followAt(mine, words, (line, kill) => {
     if (/host-c copies the data/.test(line)) kill()
   })
   expect(killed.code, killed.said).toBeNull()

@@ -14,6 +14,10 @@ export interface Said {
 
 export type OnLine = (line: string, kill: () => void) => void
 
+/** The same with a line for every event. Text for people leaves out most of a step's progress. */
+export const followAt = (computer: string, words: readonly string[], onLine: OnLine): Promise<Said> =>
+  runAt(computer, words, { onLine, env: { HOLDFAST_PROGRESS: 'json' } })
+
 /** The command as a user would run it, on a computer whose home is this folder. `onLine` gets its progress. */
 export function runAt(
   computer: string,

@@ -6,7 +6,7 @@ import type { Problem } from '../../../src/common/errors.ts'
 import { type Home, resolveHome } from '../../../src/system/home.ts'
 import { get, type Target, targetIn } from '../../e2e/support/client.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
-import { type OnLine, runAt } from '../../e2e/support/operator.ts'
+import { followAt, runAt } from '../../e2e/support/operator.ts'
 import { startHosts, stopHosts, type TestHost } from '../../e2e/support/ssh-hosts.ts'
 import { defined, eventually } from '../../e2e/support/wait.ts'
 import {
@@ -51,7 +51,7 @@ afterAll(async () => {
   for (const folder of [home?.dir, computer]) if (folder) await rm(folder, { recursive: true, force: true })
 })
 
-const start = (words: string[], onLine?: OnLine) => runAt(computer, words, { onLine })
+const start = (words: string[]) => runAt(computer, words)
 const convert = ['convert', 'shop', '--masters', 'host-a,host-b,host-c']
 const adopt = (address: string, ...more: string[]) =>
   start([
@@ -230,7 +230,7 @@ const tainted = async () =>
     .filter(Boolean).length
 
 test('all three nodes become masters although the command is killed; old names, Secrets and pods work', async () => {
-  const killed = await start([...convert, '--yes'], (line, kill) => {
+  const killed = await followAt(computer, [...convert, '--yes'], (line, kill) => {
     if (line.includes('host-c copies the data')) kill()
   })
   expect(killed.code, killed.said).toBeNull()
