@@ -28,4 +28,6 @@ try {
   rmSync(scratch, { recursive: true })
 }
 
+// esbuild follows the nearest tsconfig.json. It must not find the project's, which an installed package lacks.
+writeFileSync(join(lib, 'tsconfig.json'), '{}\n')
 node('scripts/pack-cdk.ts', join(lib, 'cdk'), join(lib, `${awsAgent}.js`))

@@ -34,3 +34,11 @@ test.each([
   const components = JSON.parse((await holdfast('component status kubelet -o json')).stdout)
   expect(components).toMatchObject(Array(4).fill({ state: 'ready' }))
 })
+
+test('a global installation from a git URL, which npm would break, says what to do instead', async () => {
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+
+  const installing = installGlobally(join(folder, 'global'), await gitUrl(folder))
+
+  await expect(installing).rejects.toThrow('npm pack --silent GIT_URL')
+})
