@@ -1,5 +1,6 @@
 import { chmodSync, closeSync, constants, openSync, rmSync } from 'node:fs'
 import { createServer, type IncomingMessage } from 'node:http'
+import type { Server, Socket } from 'node:net'
 import { join } from 'node:path'
 import { HoldfastError } from '../../common/errors.ts'
 import { encodeError } from './api-wire.ts'
@@ -22,14 +23,8 @@ export interface ApiSocket {
 
 const maxBodyBytes = 64 * 1024 * 1024
 
-/**
- * Serves `handler` on the unix socket `directory/name` with mode 0600, replacing a leftover socket. Paths of unix
- * sockets may have 107 bytes, which a home and long names exceed. So the socket is bound through the folder's
- * descriptor, which stays open because Node removes the socket by the same path.
- */
-export async function serveSocket(directory: string, name: string, handler: ApiHandler): Promise<ApiSocket> {
-  const folder = openSync(directory, constants.O_RDONLY | constants.O_DIRECTORY)
-  const path = `/proc/self/fd/${folder}/${name}`
+/** Serves `handler` on the unix socket `directory/name`. */
+export function serveSocket(directory: string, name: string, handler: ApiHandler): Promise<ApiSocket> {
   const server = createServer((request, response) => {
     // Clients may be killed at any moment. A broken connection is not an error.
     request.on('error', () => {})
@@ -45,6 +40,22 @@ export async function serveSocket(directory: string, name: string, handler: ApiH
   })
   // Agents ask several times a second.
   server.keepAliveTimeout = 30_000
+  return listenIn(directory, name, server)
+}
+
+/**
+ * Listens on the unix socket `directory/name` with mode 0600, replacing a leftover socket. Paths of unix sockets may
+ * have 107 bytes, which a home and long names exceed. So the socket is bound through the folder's descriptor, which
+ * stays open because Node removes the socket by the same path. Closing it ends all connections.
+ */
+export async function listenIn(directory: string, name: string, server: Server): Promise<ApiSocket> {
+  const folder = openSync(directory, constants.O_RDONLY | constants.O_DIRECTORY)
+  const path = `/proc/self/fd/${folder}/${name}`
+  const connections = new Set<Socket>()
+  server.on('connection', (socket) => {
+    connections.add(socket)
+    socket.once('close', () => connections.delete(socket))
+  })
   try {
     rmSync(join(directory, name), { force: true })
     await new Promise<void>((resolve, reject) => {
@@ -64,7 +75,7 @@ export async function serveSocket(directory: string, name: string, handler: ApiH
           closeSync(folder)
           resolve()
         })
-        server.closeAllConnections()
+        for (const socket of connections) socket.destroy()
       })
       return closing
     },

@@ -89,6 +89,7 @@ export function openLocalCloud({ home, storeUrl, assets, probes = {} }: LocalClo
       const body: StepRequest = { step, context: { storeUrl, ...(used ? { assets: used } : {}) } }
       try {
         await client.ask('POST', at('clusters', cluster, 'steps'), body)
+        if (step.action === 'create-network') await shareOutside(home, cluster)
       } finally {
         // If the network could not be created or was the last one, there is nothing left to look after.
         const mayBeLast = deletes || step.action === 'create-network'
@@ -98,6 +99,7 @@ export function openLocalCloud({ home, storeUrl, assets, probes = {} }: LocalClo
     async refreshNetwork(cluster) {
       if (!existsSync(localPaths(home).cluster(cluster))) return
       await recordHome(home, cluster, storeUrl)
+      await shareOutside(home, cluster)
       await client.ask('POST', at('clusters', cluster, 'refresh-network'), { storeUrl })
     },
     async host(machineId): Promise<Host> {
@@ -154,6 +156,14 @@ export function openLocalCloud({ home, storeUrl, assets, probes = {} }: LocalClo
     status: client.status,
     stopProcess: () => client.stop(),
   }
+}
+
+/** Lets machines with egress use this command's proxy and CAs. */
+async function shareOutside(home: Home, cluster: string): Promise<void> {
+  const record = await readClusterRecord(home, cluster).catch(() => undefined)
+  if (record?.network?.egress !== 'nat') return
+  const { recordOutside } = await import('./outside.ts')
+  await recordOutside(home, process.env)
 }
 
 /** @throws HoldfastError `other-home`, `other-store` if this cluster's machines belong to another home or store. */

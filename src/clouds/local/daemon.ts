@@ -22,6 +22,7 @@ import {
 } from './daemon-state.ts'
 import { carryOut, type StepContext } from './daemon-steps.ts'
 import { attach, createVolumeFor, observedVolumes } from './daemon-volumes.ts'
+import { relayToProxy } from './outside.ts'
 import { localPaths } from './records.ts'
 import { suffixFrom } from './records-names.ts'
 import type { LocalMachine } from './types.ts'
@@ -121,8 +122,12 @@ export function createDaemon(options: DaemonOptions): Daemon {
       store: () => storeOf(held, machineId),
       backups: backupCalls(runtime, held, machineId, () => openStore(held)),
     })
-    const socket = await serveSocket(paths.machineSocketDir(held.name, machineId), paths.socketName, handler)
-    held.sockets.set(machineId, socket)
+    const folder = paths.machineSocketDir(held.name, machineId)
+    const sockets = [await serveSocket(folder, paths.socketName, handler)]
+    held.sockets.set(machineId, {
+      close: async () => void (await Promise.all(sockets.map((socket) => socket.close()))),
+    })
+    if (held.cluster.network?.egress === 'nat') sockets.push(await relayToProxy(home, folder))
   }
 
   /** With the rights of this process: no machine gets it. */

@@ -6,6 +6,7 @@ import {
   kubeletUnit,
 } from '../machine-services.ts'
 import { bootScript, bootUnit, rebootScript, rebootTarget, rebootUnit } from './machine-boot.ts'
+import { type Outside, proxyFiles } from './machine-proxy.ts'
 import { anyRecordFormat } from './records-formats.ts'
 import type { LocalMachine } from './types.ts'
 
@@ -23,6 +24,8 @@ export interface MachineFilesInput {
   cgroupVersion: 1 | 2
   /** The host's name servers, for machines with egress. */
   nameservers: readonly string[]
+  /** The host's proxy and CAs, for machines with egress. */
+  outside: Outside
   /** 32 hexadecimal digits. Without it, every boot of a machine would be its "first boot". */
   systemdMachineId: string
 }
@@ -105,6 +108,7 @@ export function machineFiles(input: MachineFilesInput): MachineFile[] {
     { path: '/etc/systemd/system/reboot.target', content: rebootTarget },
     { path: '/etc/systemd/system/holdfast-reboot.service', content: rebootUnit },
     { path: '/etc/systemd/system/default.target', linkTo: '/usr/lib/systemd/system/multi-user.target' },
+    ...proxyFiles(network.egress === 'nat' ? input.outside : undefined, network.cidr),
     ...enabled.map(([unit, target]) => ({
       path: `/etc/systemd/system/${target}.wants/${unit}`,
       linkTo: `/etc/systemd/system/${unit}`,

@@ -8,6 +8,7 @@ import type { Home } from '../../system/home.ts'
 import { cgroupVersion } from './machine-cgroup.ts'
 import { placeContainerd } from './machine-containerd.ts'
 import { machineFiles } from './machine-files.ts'
+import { readOutside } from './outside.ts'
 import { localPaths } from './records.ts'
 import type { LocalCluster, LocalMachine } from './types.ts'
 
@@ -74,6 +75,7 @@ export async function prepareMachineFolder(
     network,
     cgroupVersion: cgroupVersion(),
     nameservers: await hostNameservers(),
+    outside: await readOutside(home),
     systemdMachineId: createHash('sha256').update(`${folders.dir}`).digest('hex').slice(0, 32),
   })
   for (const file of files) {
@@ -87,7 +89,7 @@ export async function prepareMachineFolder(
     if ('linkTo' in file) {
       await symlink(file.linkTo, temporary)
     } else {
-      await writeFile(temporary, file.content)
+      await writeFile(temporary, file.content, { mode: 0o600 })
       await chmod(temporary, file.mode ?? 0o644)
     }
     await rename(temporary, path)

@@ -11,6 +11,7 @@ import { serveSocket } from './api-server.ts'
 import { createDaemon } from './daemon.ts'
 import { hostActions } from './daemon-host.ts'
 import { templateCopies } from './machine-containerd.ts'
+import { outsideFolder } from './outside.ts'
 import { localPaths } from './records.ts'
 
 /**
@@ -88,7 +89,8 @@ async function main(home: Home): Promise<void> {
 /** Removes what this process created outside of the clusters' folders. Other files stay. */
 function leaveNothing(home: Home): void {
   const paths = localPaths(home)
-  rmSync(templateCopies(home), { recursive: true, force: true })
+  for (const folder of [templateCopies(home), outsideFolder(home)])
+    rmSync(folder, { recursive: true, force: true })
   for (const file of [paths.log, `${paths.log}.1`]) rmSync(file, { force: true })
   for (const folder of [paths.clusters, paths.root]) {
     try {

@@ -15,6 +15,11 @@ const input: MachineFilesInput = {
   network: { cidr: '10.213.0.0/24', gateway: '10.213.0.1', egress: 'none' },
   cgroupVersion: 1,
   nameservers: ['9.9.9.9'],
+  outside: {
+    proxy: new URL('http://me:secret@localhost:8080'),
+    noProxy: 'a.test, b.test',
+    certificates: 'PEM',
+  },
   systemdMachineId: '0'.repeat(32),
 }
 
@@ -38,6 +43,28 @@ describe("a machine's files", () => {
     expect(contentOf({ network }, '/etc/holdfast/boot.sh')).toContain(
       'ip route replace default via 10.213.0.1',
     )
+  })
+
+  test('only with egress, containerd gets the host’s proxy and CAs, and only root can read the password', () => {
+    const network = { ...input.network, egress: 'nat' as const }
+    const [settings, certificates] = ['/etc/holdfast/proxy.env', '/etc/ssl/certs/holdfast-host.pem']
+
+    const secret = machineFiles({ ...input, network }).filter((file) =>
+      JSON.stringify(file).includes('secret'),
+    )
+
+    expect(secret).toMatchObject([{ path: settings, mode: 0o600 }])
+    expect(contentOf({ network }, settings)).toContain('HTTPS_PROXY="http://me:secret@127.0.0.1:13128/"')
+    expect(contentOf({ network }, settings)).toMatch(/^NO_PROXY="a\.test,b\.test,.*10\.0\.0\.0\/8/m)
+    expect(contentOf({ network }, certificates)).toBe('PEM')
+    expect(contentOf({}, settings) + contentOf({}, certificates)).toBe('')
+  })
+
+  test('a proxy behind TLS keeps its name', () => {
+    const network = { ...input.network, egress: 'nat' as const }
+    const outside = { ...input.outside, proxy: new URL('https://proxy.test') }
+
+    expect(contentOf({ network, outside }, '/etc/holdfast/proxy.env')).toContain('="https://proxy.test/"')
   })
 
   test('the cgroup driver follows the host', () => {
