@@ -22,6 +22,8 @@ import { runWorker } from './worker.ts'
 /** The agent is the only process below the command line that prints. Its output goes to the journal. */
 const print = (line: string): void => void process.stdout.write(`${line}\n`)
 
+const tooNewPauseMs = 5_000
+
 const waiting: Record<string, string> = {}
 let seat: string | undefined
 
@@ -33,8 +35,9 @@ function say(part: string, reason: string | undefined): void {
 }
 
 async function start(open: () => Promise<Surroundings>, extras: Extras): Promise<void> {
-  const cloud = await open()
-  const identity = await cloud.identify()
+  const cloud = await whenUnderstood('user data', open)
+  const identity = await whenUnderstood('user data', cloud.identify)
+  say('user data', undefined)
   const surroundings = { ...cloud, machines: provenMachines(cloud.machines, identity.machineId) }
   print(
     `agent of ${identity.machineId} (${identity.role} of ${identity.cluster}, ${identity.zone}, ${identity.address})`,
@@ -47,7 +50,10 @@ async function start(open: () => Promise<Surroundings>, extras: Extras): Promise
     () => waiting,
     () => seat,
   )
-  const cluster = asCreated(await waitForDeclaration(store, identity.cluster, resting.wake), identity)
+  const declared = await whenUnderstood('cluster', () =>
+    waitForDeclaration(store, identity.cluster, resting.wake),
+  )
+  say('cluster', undefined)
   const context: AgentContext = {
     extras,
     identity,
@@ -55,7 +61,7 @@ async function start(open: () => Promise<Surroundings>, extras: Extras): Promise
     glance: cloud.machines,
     store,
     wake: resting.wake,
-    cluster,
+    cluster: asCreated(declared, identity),
     say(part, reason) {
       if (reason !== undefined) resting.wake()
       say(part, reason)
@@ -72,22 +78,29 @@ async function start(open: () => Promise<Surroundings>, extras: Extras): Promise
   } else await runWorker(context)
 }
 
+/** Waits while what `read` needs comes from a newer release. */
+async function whenUnderstood<T>(part: string, read: () => Promise<T>): Promise<T> {
+  for (;;) {
+    try {
+      return await read()
+    } catch (error) {
+      if (!isTooNew(error)) throw error
+      say(part, error.message)
+    }
+    await sleep(tooNewPauseMs)
+  }
+}
+
 async function waitForDeclaration(
   store: RememberingStore,
   cluster: string,
   wake: () => void,
 ): Promise<ClusterSpec> {
   for (;;) {
-    try {
-      const { key, stored } = await store.recall(keys.clusterSpec(cluster))
-      const declared = stored && parseStoredCluster(stored.value, key)
-      say('cluster', declared ? undefined : 'the state store does not answer, or has no such cluster')
-      if (declared) return declared
-      wake()
-    } catch (error) {
-      if (!isTooNew(error)) throw error
-      say('cluster', error.message)
-    }
+    const { key, stored } = await store.recall(keys.clusterSpec(cluster))
+    if (stored) return parseStoredCluster(stored.value, key)
+    say('cluster', 'the state store does not answer, or has no such cluster')
+    wake()
     await sleep(500)
   }
 }
