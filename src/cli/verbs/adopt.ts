@@ -76,10 +76,11 @@ function adoptedText(cluster: string, seen: SeenCluster): string {
     member ? 'master' : 'worker',
     unreachable ?? 'yes',
   ])
-  const masters = nodes.filter(({ member }) => member).length
-  const names = nodes.slice(0, 3).map(({ name }) => name)
+  const masters = nodes.filter(({ member }) => member)
+  const workers = nodes.filter(({ member, unreachable }) => !member && !unreachable)
+  const names = [...masters, ...workers].slice(0, 3).map(({ name }) => name)
   const next =
-    masters === 1 && names.length === 3
+    masters.length === 1 && names.length === 3
       ? `It has one master. See how to make it highly available:\n  holdfast convert ${cluster} --masters ${names.join(',')}\n`
       : `Check it with \`holdfast validate cluster ${cluster}\`.\n`
   return `Kubernetes ${configuration.kubernetesVersion} at ${server}, made by kubeadm:\n${renderTable(['node', 'address', 'role', 'reached'], rows)}\nHoldfast now manages it as ${cluster}. Nothing on its hosts was changed.\n${next}`

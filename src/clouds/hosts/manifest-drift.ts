@@ -137,11 +137,12 @@ function remedyFor(found: readonly Difference[], component: Component, address: 
     .join(' ')
 }
 
-const addressFlags = /^((advertise|bind)-address|etcd-servers|(listen|advertise|initial-advertise)-.*-urls)$/
-
-const isForOneHost = (flag: string, value: string, addresses: readonly string[]): boolean =>
-  flag === 'force-new-cluster' ||
-  (addressFlags.test(flag) && value.split(/[^\d.]+/).some((word) => addresses.includes(word)))
+/** Whether a flag says who one master is, or names one of these addresses as the place to listen or to find etcd. */
+function isForOneHost(flag: string, value: string, addresses: readonly string[]): boolean {
+  if (/^(force-new-cluster|(initial-)?advertise-(address|.*-urls))$/.test(flag)) return value !== '0.0.0.0'
+  const isAddress = /^(bind-address|etcd-servers|listen-.*-urls)$/.test(flag)
+  return isAddress && value.split(/[^\w.-]+/).some((word) => addresses.includes(word))
+}
 
 /** Flags in kubeadm's configuration that suit only the present master, although every master would get them. Pure. */
 export function hostSpecificProblems({
@@ -151,7 +152,7 @@ export function hostSpecificProblems({
 }: Pick<SeenCluster, 'configuration' | 'nodes' | 'facts'>): Problem[] {
   const addresses = nodes
     .filter(isMaster)
-    .flatMap(({ name, address }) => [address, ...(facts.get(name)?.addresses ?? [])])
+    .flatMap(({ name, address }) => [name, address, ...(facts.get(name)?.addresses ?? [])])
     .filter((address) => !address.startsWith('127.'))
   return masterManifests.flatMap((component) =>
     settingsOf(configuration, component)

@@ -115,12 +115,13 @@ export function fileProblems(
   const [lacking, conflicting]: [string[], string[]] = [[], []]
   for (const [path, file] of master.files) {
     if ([...clusterKeys, ...hostFiles, ...systemFiles].includes(path)) continue
-    if (logs.some((log) => isLog(path, log.path))) continue
     const there = next.files.get(path)
+    const isAnyLog = logs.some((log) => isLog(path, log.path))
+    if (isAnyLog && (there || !mustExist(path, file, configuration))) continue
     if (there?.kind === file.kind && there.digest === file.digest) continue
     if (willBeCopied(path, file, copied, master.files)) {
       if (there) conflicting.push(path)
-    } else if (file.kind !== 'folder' || mustExist(path, configuration)) lacking.push(path)
+    } else if (file.kind !== 'folder' || mustExist(path, file, configuration)) lacking.push(path)
   }
   const problem = (paths: readonly string[], message: string, remedy: string): Problem[] =>
     paths.length === 0
@@ -153,11 +154,13 @@ function willBeCopied(path: string, { kind }: ListedFile, copied: readonly strin
   return kind !== 'socket' && copied.some(reaches)
 }
 
-/** kubelet creates a missing folder, unless the volume's type forbids it. */
-const mustExist = (path: string, configuration: ClusterConfiguration): boolean =>
-  volumesOf(configuration).some(
-    ({ hostPath, pathType }) => normalPath(hostPath) === path && pathType === 'Directory',
+/** Whether it is a volume that would not be created. One without a type becomes a folder. */
+function mustExist(path: string, { kind }: ListedFile, configuration: ClusterConfiguration): boolean {
+  const created = kind === 'folder' ? ['', 'DirectoryOrCreate'] : ['FileOrCreate']
+  return volumesOf(configuration).some(
+    ({ hostPath, pathType = '' }) => normalPath(hostPath) === path && !created.includes(pathType),
   )
+}
 
 const shownPaths = 8
 

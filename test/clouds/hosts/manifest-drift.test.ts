@@ -172,6 +172,8 @@ test('values of variables are never shown', () => {
 
 test.each<[string, string, boolean]>([
   ['listen-client-urls', 'https://127.0.0.1:2379,https://10.0.0.1:2379', true],
+  ['listen-peer-urls', 'https://a:2380', true],
+  ['advertise-client-urls', 'https://192.0.2.1:2379', true],
   ['name', 'first', true],
   ['initial-cluster', 'a=https://a:2380', true],
   ['force-new-cluster', 'true', true],

@@ -97,6 +97,17 @@ describe('a file that is not copied must be there', () => {
     )
   })
 
+  test('a log that is a volume of its own, unless kubelet creates it', () => {
+    const log = (type: string) => ({
+      apiServer: settings({ 'audit-log-path': '/log' }, `/var/log/audit:/log:${type}`),
+    })
+    const first = { '/var/log/audit': 'lines' }
+
+    expect(check(log('File'), first)).toMatch(/b: \/var\/log\/audit/)
+    expect(check(log('File'), first, { '/var/log/audit': '' })).toBe('')
+    expect(check(log('FileOrCreate'), first)).toBe('')
+  })
+
   test('a host that was prepared earlier gets no more copies', () => {
     expect(check({ apiServer: settings({}, '/etc/x') }, { '/etc/x/f': 'x' }, {}, false)).toMatch(
       /\/etc\/x\/f/,
