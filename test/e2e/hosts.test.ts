@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { initPid, killMachine } from '../../src/clouds/local/machine.ts'
 import { kubernetes } from '../../src/common/constants.ts'
+import type { Problem } from '../../src/common/errors.ts'
 import type { DrillReport } from '../../src/drills/index.ts'
 import { hasHealed } from '../../src/drills/verdict.ts'
 import { type Home, resolveHome } from '../../src/system/home.ts'
@@ -267,6 +268,13 @@ soak('a host leaves the cluster, and the others are upgraded', async () => {
   await run(['upgrade', 'cluster', 'shop', '--yes'])
 
   expect(await versions()).toEqual([`v${kubernetes.defaultVersion}`, `v${kubernetes.defaultVersion}`])
+  // What `kubeadm upgrade` wrote is no obstacle to new masters. Only their number is wrong here.
+  const plan = await start(['convert', 'shop', '--masters', 'host-b,host-c', '--output', 'json'])
+  const problems: Problem[] = JSON.parse(plan.out).problems
+  expect(problems.filter(({ severity }) => severity === 'error').map(({ path }) => path)).not.toContain(
+    'nodes.host-b',
+  )
+  expect(plan.out).toContain('prepare-masters')
 })
 
 test('bad input changes nothing', async () => {
