@@ -1,8 +1,9 @@
-/** What the end-to-end tests use of this host besides what Holdfast itself needs. */
+/** What the tests use of this host besides what Holdfast itself needs. */
 import { installMissing } from '../src/assets/host-packages.ts'
 
 const wanted = [
   { tool: 'iptables', package: 'iptables', reason: 'stands for a host whose rules drop bridged packets' },
+  { tool: 'xz', package: 'xz-utils', reason: 'packs a stand-in for Debian’s archive' },
 ]
 
 await installMissing({

@@ -4,7 +4,6 @@ import { dirname, join, resolve } from 'node:path'
 import { build } from 'esbuild'
 import packageJson from '../package.json' with { type: 'json' }
 import { bundleAgent } from '../src/assets/agent-bundle.ts'
-import { sha256OfFile } from '../src/assets/manifest.ts'
 
 /**
  * Makes the package for CDK apps in `dist/cdk`, or in the folder that is named: one file of JavaScript with its types,
@@ -17,7 +16,6 @@ mkdirSync(target, { recursive: true })
 
 const agent = await bundleAgent(process.argv[3] ?? join(root, 'src/clouds/aws/agent/main.ts'), target)
 rmSync(dirname(agent.path), { recursive: true })
-const programs = { nodeSha256: await sha256OfFile(process.execPath), agentSha256: agent.sha256 }
 await build({
   entryPoints: [join(root, 'src/clouds/aws/cdk.ts')],
   outfile: join(target, 'cdk.cjs'),
@@ -26,7 +24,7 @@ await build({
   // Both kinds of apps can load it.
   format: 'cjs',
   external: ['aws-cdk-lib', 'constructs'],
-  define: { HOLDFAST_PROGRAMS: JSON.stringify(programs) },
+  define: { HOLDFAST_AGENT_SHA256: JSON.stringify(agent.sha256) },
 })
 
 const settings = join(target, 'tsconfig.json')

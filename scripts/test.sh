@@ -24,12 +24,12 @@ tests() {
 printf 'Node %s\n' "$(node --version)"
 # Many tests run the real things; on a new machine these are built first, which takes its time.
 ./holdfast assets fetch || exit 1
+node scripts/install-for-tests.ts || exit 1
 check lint biome check .
 check types tsc --noEmit
 tests unit
 tests integration
 if [ "${HOLDFAST_TEST_E2E:-1}" = 1 ]; then
-  node scripts/install-for-tests.ts || exit 1
   tests e2e
   tests cluster
 fi

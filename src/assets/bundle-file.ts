@@ -9,8 +9,10 @@ import { pipeline } from 'node:stream/promises'
 import { constants, createZstdCompress, createZstdDecompress } from 'node:zlib'
 import { z } from 'zod'
 import { HoldfastError, isErrno, messageOf } from '../common/errors.ts'
+import { refuseNewer, rethrowTooNew } from '../common/format.ts'
+import { type Architecture, architecture, nodeArch } from './architecture.ts'
 import type { Asset, AssetId } from './cache.ts'
-import { runCommand } from './command.ts'
+import { syncFileSystem } from './command.ts'
 import { describeTree, formatManifest, sha256OfFile, sha256OfText } from './manifest.ts'
 import { fileEntry, textEntry, writeTar } from './tar.ts'
 import { readTarIndex, type TarPlace } from './tar-index.ts'
@@ -57,6 +59,7 @@ export async function writeBundle(
   kubernetesVersion: string,
   assets: readonly Asset[],
   progress: (detail: string) => void,
+  arch: Architecture = architecture(),
 ): Promise<Bundle> {
   const work = await mkdtemp(join(dirname(file), '.holdfast-bundle-'))
   try {
@@ -68,7 +71,7 @@ export async function writeBundle(
       const { name, version, key, sha256 } = asset
       bundled.push({ name, version, key, sha256, archiveSha256: await sha256OfFile(archive) })
     }
-    const contents = { format: 1, arch: process.arch, kubernetesVersion, assets: bundled }
+    const contents = { format: 1, arch: nodeArch(arch), kubernetesVersion, assets: bundled }
     const members = [textEntry(contentsName, `${JSON.stringify(contents, undefined, 1)}\n`)]
     for (const asset of bundled) {
       members.push(await fileEntry(archiveName(asset), join(work, archiveName(asset))))
@@ -77,18 +80,18 @@ export async function writeBundle(
     const whole = join(work, 'bundle')
     await pipeline(Readable.from(writeTar(members), { objectMode: false }), createWriteStream(whole))
     progress('reading it back')
-    await (await openBundle(whole)).verify()
-    await runCommand('sync', ['-f', whole], { timeoutMs: 300_000 })
+    await (await openBundle(whole, arch)).verify()
+    await syncFileSystem(whole)
     await rename(whole, file)
   } finally {
     await rm(work, { recursive: true, force: true })
   }
-  return openBundle(file)
+  return openBundle(file, arch)
 }
 
-/** Opens a bundle. Throws `bundle-unreadable` if the file is not a bundle for this processor. */
-export async function openBundle(file: string): Promise<Bundle> {
-  const remedy = 'Name a file made by `holdfast assets bundle` on a machine with the same processor.'
+/** Opens a bundle. Throws `bundle-unreadable` if the file is not a bundle for that processor, or `format-too-new`. */
+export async function openBundle(file: string, arch: Architecture = architecture()): Promise<Bundle> {
+  const remedy = 'Name a file made by `holdfast assets bundle` with the same --architecture.'
   const refuse = (reason: string, cause?: unknown) =>
     new HoldfastError('bundle-unreadable', `${file} cannot be used as a bundle: ${reason}`, {
       remedy,
@@ -102,11 +105,14 @@ export async function openBundle(file: string): Promise<Bundle> {
   if (!place) throw refuse(`it contains no ${contentsName}`)
   let contents: z.infer<typeof contentsSchema>
   try {
-    contents = contentsSchema.parse(JSON.parse(await readPlace(file, place)))
+    const found = JSON.parse(await readPlace(file, place)) as { format?: unknown }
+    refuseNewer(file, found.format)
+    contents = contentsSchema.parse(found)
   } catch (error) {
+    rethrowTooNew(error)
     throw refuse(`its ${contentsName} is invalid`, error)
   }
-  if (contents.arch !== process.arch) throw refuse(`it is for ${contents.arch}, this host is ${process.arch}`)
+  if (contents.arch !== nodeArch(arch)) throw refuse(`it is for ${contents.arch}, not for ${nodeArch(arch)}`)
 
   const streamOf = (asset: BundledAsset): Readable => {
     const found = index.get(archiveName(asset))
@@ -154,8 +160,12 @@ const readPlace = async (file: string, { offset, size }: TarPlace): Promise<stri
 }
 
 async function pack(dir: string, archive: string): Promise<void> {
-  const args = ['--sort=name', '--numeric-owner', '--xattrs', '-C', dir, '-cf', '-', '.']
-  const tar = spawn('tar', args, { stdio: ['ignore', 'pipe', 'pipe'] })
+  const args = ['--numeric-owner', '--xattrs', '-C', dir, '-cf', '-', '.']
+  const tar = spawn('tar', args, {
+    stdio: ['ignore', 'pipe', 'pipe'],
+    // macOS's tar would add a file of its own next to each one.
+    env: { ...process.env, COPYFILE_DISABLE: '1' },
+  })
   const ended = endOf(tar)
   const compress = createZstdCompress({ params: { [constants.ZSTD_c_compressionLevel]: 3 } })
   await Promise.all([pipeline(tar.stdout, compress, createWriteStream(archive, { mode: 0o600 })), ended])
@@ -168,7 +178,7 @@ async function sha256Of(source: Readable): Promise<string> {
 }
 
 async function unpack(source: Readable, dir: string): Promise<void> {
-  const args = ['--numeric-owner', '--same-owner', '-p', '--xattrs', '-C', dir, '-xf', '-']
+  const args = ['--numeric-owner', '-p', '--xattrs', '-C', dir, '-xf', '-']
   const tar = spawn('tar', args, { stdio: ['pipe', 'ignore', 'pipe'] })
   const ended = endOf(tar)
   const feeding = pipeline(source, createZstdDecompress(), tar.stdin).catch((error: unknown) => ({ error }))

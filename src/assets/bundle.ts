@@ -1,8 +1,19 @@
 import { basename } from 'node:path'
 import { asStep } from '../common/events.ts'
+import { isNative } from './architecture.ts'
 import { type Bundle, writeBundle } from './bundle-file.ts'
+import { kubectlRecipe } from './catalog.ts'
+import { machineRootRecipe } from './machine-root.ts'
 import { sha256OfFile } from './manifest.ts'
-import { type AssetOptions, assetContext, obtainLeaves, obtainMetricsServer, obtainProbe } from './resolve.ts'
+import { obtain } from './recipe.ts'
+import {
+  type AssetOptions,
+  assetContext,
+  canMakeLocalAssets,
+  obtainLeaves,
+  obtainMetricsServer,
+  obtainProbe,
+} from './resolve.ts'
 import { componentVersions } from './versions.ts'
 
 /**
@@ -13,14 +24,22 @@ import { componentVersions } from './versions.ts'
 export async function bundleAssets(
   options: AssetOptions & { file: string },
 ): Promise<{ bundle: Bundle; sha256: string }> {
-  const versions = componentVersions(options.kubernetesVersion)
+  const versions = componentVersions(options.kubernetesVersion, options.architecture)
+  const arch = versions.architecture
   const context = await assetContext({ ...options, verify: true })
+  const root = canMakeLocalAssets(arch) ? [await obtain(machineRootRecipe, context)] : []
   const leaves = await obtainLeaves(versions, context)
   const metricsServer = await obtainMetricsServer(versions, context)
-  const probe = await obtainProbe(context)
+  const kubectl = isNative(arch) ? [] : [await obtain(kubectlRecipe(versions.kubernetes), context)]
+  const probe = await obtainProbe(context, arch)
   return asStep(options.report, 'assets-bundle', `Bundle ${basename(options.file)}`, async (progress) => {
-    const assets = [...Object.values({ ...leaves, ...metricsServer }), ...(probe ? [probe] : [])]
-    const bundle = await writeBundle(options.file, versions.kubernetes, assets, progress)
+    const assets = [
+      ...root,
+      ...kubectl,
+      ...Object.values({ ...leaves, ...metricsServer }),
+      ...(probe ? [probe] : []),
+    ]
+    const bundle = await writeBundle(options.file, versions.kubernetes, assets, progress, arch)
     return { bundle, sha256: await sha256OfFile(options.file) }
   })
 }

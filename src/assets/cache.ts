@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isErrno } from '../common/errors.ts'
-import { runCommand } from './command.ts'
+import { syncFileSystem } from './command.ts'
 import { describeTree, formatManifest, sha256OfText } from './manifest.ts'
 
 /** Where an asset came from when it was added to the cache. */
@@ -71,10 +71,10 @@ export async function publishAsset(
     }
     await writeFile(join(building, 'manifest'), manifest)
     await writeFile(join(building, 'stamp.json'), `${JSON.stringify(asset, undefined, 1)}\n`)
-    await runCommand('sync', ['-f', building], { timeoutMs: 300_000 })
+    await syncFileSystem(building)
     await setAside(cache, wanted, aside)
     await rename(building, home)
-    await runCommand('sync', ['-f', parent], { timeoutMs: 300_000 })
+    await syncFileSystem(parent)
     return { ...asset, dir: join(home, 'files') }
   } catch (error) {
     await rm(building, { recursive: true, force: true })

@@ -1,38 +1,31 @@
-import { createHash } from 'node:crypto'
-import { readFileSync } from 'node:fs'
-import { link, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Asset } from './cache.ts'
-import { runCommand } from './command.ts'
-import { prepareTemplate } from './containerd-template.ts'
-import { type GoBuild, goBuild, goIngredients, modulesDir } from './go-build.ts'
-import { imageReferences, layerOf, writeImages } from './images.ts'
+import { kubernetes } from '../common/constants.ts'
+import { minorOf } from '../spec/kubernetes-version.ts'
+import { type Architecture, architecture } from './architecture.ts'
+import { type GoBuild, goBuild, goIngredients } from './go-build.ts'
+import { layerOf } from './images.ts'
 import { writeImage } from './oci-image.ts'
-import { githubRelease, kubernetesRelease, type Release } from './official.ts'
+import { githubRelease, kubernetesRelease } from './official.ts'
 import type { Recipe } from './recipe.ts'
 import { type ComponentVersions, metricsServerReference } from './versions.ts'
 
-/** Assets that other assets are made from, by name. */
-export type Made = Readonly<Record<string, Asset>>
+type About = Pick<Recipe, 'name' | 'version' | 'title' | 'release' | 'cost'>
+/** Without a module, the asset can only be downloaded. */
+type Source = Omit<GoBuild, 'module' | 'target'> & { module: string | undefined; os?: string }
 
-/** Builds the module `NAME-VERSION`. */
-function goRecipe(
-  name: string,
-  title: string,
-  version: string,
-  from: Omit<GoBuild, 'module'>,
-  release: Release,
-): Recipe {
-  const build = { ...from, module: `${name}-${version}` }
-  return {
-    name,
-    version,
-    title: `${title} ${version}`,
-    ingredients: goIngredients(build),
-    release,
-    build: (dir, making) => goBuild(build, dir, making),
-  }
+function goRecipe(about: About, arch: Architecture, { module, os = 'linux', ...source }: Source): Recipe {
+  const recipe = { ...about, title: `${about.title} ${about.version}`, architecture: arch }
+  if (module === undefined) return { ...recipe, ingredients: source.packages }
+  const build: GoBuild = { ...source, module, target: { os, arch } }
+  return { ...recipe, ingredients: goIngredients(build), build: (dir, making) => goBuild(build, dir, making) }
 }
+
+const moduleOf = (pinned: string | undefined): string | undefined => pinned && `kubernetes-${pinned}`
+const ownModule = (versions: ComponentVersions): string | undefined =>
+  moduleOf(kubernetes.supportedVersions.find((pinned) => pinned === versions.kubernetes))
+const moduleOfMinor = (versions: ComponentVersions): string | undefined =>
+  moduleOf(kubernetes.supportedVersions.find((pinned) => minorOf(pinned) === minorOf(versions.kubernetes)))
 
 /** kubeadm compares versions with these values. Without them it believes it is v0.0.0. */
 function kubernetesVariables(version: string): Record<string, string> {
@@ -63,211 +56,152 @@ const kubernetesBinaries = [
 
 export const kubernetesRecipe = (versions: ComponentVersions): Recipe =>
   goRecipe(
-    'kubernetes',
-    'Kubernetes',
-    versions.kubernetes,
     {
+      name: 'kubernetes',
+      title: 'Kubernetes',
+      version: versions.kubernetes,
+      release: kubernetesRelease(versions.kubernetes, `linux/${versions.architecture}`, kubernetesBinaries),
+      cost: { processorSeconds: 800, packages: 2900 },
+    },
+    versions.architecture,
+    {
+      module: ownModule(versions),
       packages: kubernetesBinaries.map((name) => `k8s.io/kubernetes/cmd/${name}`),
       variables: kubernetesVariables(versions.kubernetes),
     },
-    kubernetesRelease(versions.kubernetes, kubernetesBinaries),
   )
 
-const etcdBinaries = ['etcd', 'etcdctl', 'etcdutl'] as const
-
-export const etcdRecipe = ({ etcd: version }: ComponentVersions): Recipe =>
+/** kubectl alone, for the operator's own system and processor. Any released version can be downloaded. */
+export const kubectlRecipe = (version: string): Recipe =>
   goRecipe(
-    'etcd',
-    'etcd',
-    version,
     {
+      name: `kubectl-${process.platform}`,
+      title: 'kubectl',
+      version,
+      release: kubernetesRelease(version, `${process.platform}/${architecture()}`, ['kubectl']),
+      cost: { processorSeconds: 200, packages: 900 },
+    },
+    architecture(),
+    {
+      module: moduleOf(kubernetes.supportedVersions.find((pinned) => pinned === version)),
+      os: process.platform,
+      packages: ['k8s.io/kubernetes/cmd/kubectl'],
+      variables: kubernetesVariables(version),
+    },
+  )
+
+export const etcdBinaries = ['etcd', 'etcdctl', 'etcdutl'] as const
+
+export function etcdRecipe({ etcd: version, architecture: arch }: ComponentVersions): Recipe {
+  const archive = `etcd-v${version}-linux-ARCH.tar.gz`
+  const release = githubRelease('etcd-io/etcd', version, arch, archive, 'SHA256SUMS', etcdBinaries)
+  return goRecipe(
+    { name: 'etcd', title: 'etcd', version, release, cost: { processorSeconds: 60, packages: 330 } },
+    arch,
+    {
+      module: `etcd-${version}`,
       packages: ['server', 'etcdctl', 'etcdutl'].map((name) => `go.etcd.io/etcd/${name}/v3`),
       renames: { server: 'etcd' },
     },
-    githubRelease('etcd-io/etcd', version, `etcd-v${version}-linux-ARCH.tar.gz`, 'SHA256SUMS', etcdBinaries),
   )
+}
 
-const containerdBinaries = ['containerd', 'containerd-shim-runc-v2', 'ctr'] as const
+export const containerdBinaries = ['containerd', 'containerd-shim-runc-v2', 'ctr'] as const
 
-export const containerdRecipe = ({ containerd: version }: ComponentVersions): Recipe => {
+export function containerdRecipe({ containerd: version, architecture: arch }: ComponentVersions): Recipe {
   const path = 'github.com/containerd/containerd/v2'
   const archive = `containerd-static-${version}-linux-ARCH.tar.gz`
-  return goRecipe(
-    'containerd',
-    'containerd',
+  const release = githubRelease(
+    'containerd/containerd',
     version,
-    {
-      packages: containerdBinaries.map((name) => `${path}/cmd/${name}`),
-      tags: ['no_btrfs', 'no_devmapper', 'no_zfs'],
-      variables: { [`${path}/version.Version`]: `v${version}`, [`${path}/version.Revision`]: '' },
-    },
-    githubRelease('containerd/containerd', version, archive, `${archive}.sha256sum`, containerdBinaries),
+    arch,
+    archive,
+    `${archive}.sha256sum`,
+    containerdBinaries,
   )
+  const cost = { processorSeconds: 130, packages: 780 }
+  return goRecipe({ name: 'containerd', title: 'containerd', version, release, cost }, arch, {
+    module: `containerd-${version}`,
+    packages: containerdBinaries.map((name) => `${path}/cmd/${name}`),
+    tags: ['no_btrfs', 'no_devmapper', 'no_zfs'],
+    variables: { [`${path}/version.Version`]: `v${version}`, [`${path}/version.Revision`]: '' },
+  })
 }
 
-/** containerd uses it to run containers. */
-export const runcRecipe = ({ runc: version }: ComponentVersions): Recipe =>
-  goRecipe(
-    'runc',
-    'runc',
-    version,
-    {
-      packages: ['github.com/opencontainers/runc'],
-      // The same tags as in the Makefile of its releases.
-      tags: ['seccomp', 'urfave_cli_no_docs', 'netgo', 'osusergo'],
-      cgo: true,
-    },
-    githubRelease('opencontainers/runc', version, 'runc.ARCH', 'runc.sha256sum', ['runc']),
-  )
-
-export const corednsRecipe = ({ coredns: version }: ComponentVersions): Recipe => {
+export function corednsRecipe(versions: ComponentVersions): Recipe {
+  const { coredns: version, architecture: arch } = versions
   const archive = `coredns_${version}_linux_ARCH.tgz`
-  return goRecipe(
-    'coredns',
-    'CoreDNS',
-    version,
-    {
-      packages: ['github.com/coredns/coredns'],
-      variables: { 'github.com/coredns/coredns/coremain.GitCommit': '' },
-    },
-    githubRelease('coredns/coredns', version, archive, `${archive}.sha256`, ['coredns']),
-  )
+  const release = githubRelease('coredns/coredns', version, arch, archive, `${archive}.sha256`, ['coredns'])
+  const cost = { processorSeconds: 40, packages: 270 }
+  return goRecipe({ name: 'coredns', title: 'CoreDNS', version, release, cost }, arch, {
+    module: moduleOfMinor(versions),
+    packages: ['./coredns'],
+    ownFiles: ['coredns/main.go'],
+    variables: { 'github.com/coredns/coredns/coremain.GitCommit': '' },
+  })
 }
 
-export const cniRecipe = ({ cni: version }: ComponentVersions): Recipe => {
+export function cniRecipe({ cni: version, architecture: arch }: ComponentVersions): Recipe {
   const path = 'github.com/containernetworking/plugins'
   const plugins = ['ipam/host-local', 'main/bridge', 'main/loopback', 'main/ptp', 'meta/portmap']
   const names = plugins.map((plugin) => plugin.split('/')[1] ?? '')
   const archive = `cni-plugins-linux-ARCH-v${version}.tgz`
-  return goRecipe(
-    'cni',
-    'CNI plugins',
+  const release = githubRelease(
+    'containernetworking/plugins',
     version,
-    {
-      packages: plugins.map((name) => `${path}/plugins/${name}`),
-      variables: { [`${path}/pkg/utils/buildversion.BuildVersion`]: `v${version}` },
-    },
-    githubRelease('containernetworking/plugins', version, archive, `${archive}.sha256`, names),
+    arch,
+    archive,
+    `${archive}.sha256`,
+    names,
   )
-}
-
-/** Kubernetes' own pause.c, built as in its build/pause/linux. */
-export const pauseRecipe = (versions: ComponentVersions): Recipe => {
-  const source = join(modulesDir, 'pause', 'pause.c')
-  const flags = ['-Os', '-Wall', '-Werror', '-static', `-DVERSION=v${versions.pause}`]
-  return {
-    name: 'pause',
-    version: versions.pause,
-    title: `pause ${versions.pause}`,
-    ingredients: [...flags, createHash('sha256').update(readFileSync(source)).digest('hex')],
-    build: async (dir, { stop }) => {
-      const out = join(dir, 'pause')
-      await runCommand('gcc', [...flags, '-o', out, source], {
-        timeoutMs: 60_000,
-        stop,
-        remedy: 'Install gcc and libc6-dev.',
-      })
-      await runCommand('strip', [out], { timeoutMs: 60_000, stop, remedy: 'Install binutils.' })
-    },
-  }
+  const cost = { processorSeconds: 10, packages: 40 }
+  return goRecipe({ name: 'cni', title: 'CNI plugins', version, release, cost }, arch, {
+    module: `cni-${version}`,
+    packages: plugins.map((name) => `${path}/plugins/${name}`),
+    variables: { [`${path}/pkg/utils/buildversion.BuildVersion`]: `v${version}` },
+  })
 }
 
 /** An image with a single Go program, as an archive. */
 const imageRecipe = (
-  { name, version, title }: Pick<Recipe, 'name' | 'version' | 'title'>,
-  build: GoBuild,
+  about: About,
+  arch: Architecture,
+  source: Omit<GoBuild, 'target'>,
   reference: string,
-  ownFiles: readonly string[] = [],
 ): Recipe => ({
-  name,
-  version,
-  title,
-  ingredients: [...goIngredients(build, ownFiles), reference],
+  ...about,
+  architecture: arch,
+  ingredients: [...goIngredients(source), reference],
   build: async (dir, making) => {
-    await goBuild(build, dir, making)
+    const { name } = about
+    await goBuild({ ...source, target: { os: 'linux', arch } }, dir, making)
     const binary = join(dir, name)
-    const image = { reference, layer: await layerOf([[name, binary]]) }
+    const image = { reference, architecture: arch, layer: await layerOf([[name, binary]]) }
     await writeImage({ ...image, entrypoint: [`/${name}`] }, join(dir, `${name}.tar`))
     await rm(binary)
   },
 })
 
-const probeReference = 'holdfast.dev/probe:1'
-
 /** Our own program that tests and drills deploy, as an archive for `load image`. */
-export const probeRecipe = (): Recipe =>
+export const probeRecipe = (arch: Architecture = architecture()): Recipe =>
   imageRecipe(
     { name: 'probe', version: '1', title: 'Probe image' },
-    { module: 'probe', packages: ['.'] },
-    probeReference,
-    ['main.go'],
+    arch,
+    { module: 'probe', packages: ['.'], ownFiles: ['main.go'] },
+    'holdfast.dev/probe:1',
   )
 
-/**
- * metrics-server has no official binaries. Its go.mod uses the same library versions as the default Kubernetes, so
- * that most packages are already compiled.
- */
-export const metricsServerRecipe = ({ metricsServer: version }: ComponentVersions): Recipe =>
-  imageRecipe(
-    { name: 'metrics-server', version, title: `metrics-server ${version}` },
-    { module: `metrics-server-${version}`, packages: ['sigs.k8s.io/metrics-server/cmd/metrics-server'] },
+/** metrics-server has no official binaries. */
+export function metricsServerRecipe(versions: ComponentVersions): Recipe {
+  const { metricsServer: version } = versions
+  const cost = { processorSeconds: 20, packages: 30 }
+  return imageRecipe(
+    { name: 'metrics-server', version, title: `metrics-server ${version}`, cost },
+    versions.architecture,
+    {
+      module: moduleOfMinor(versions) ?? `kubernetes-${kubernetes.defaultVersion}`,
+      packages: ['sigs.k8s.io/metrics-server/cmd/metrics-server'],
+    },
     metricsServerReference(version),
   )
-
-const inputs = (...made: readonly (Asset | undefined)[]): string[] =>
-  made.map((asset) => `${asset?.name} ${asset?.sha256}`)
-
-/** The image archives. `made` has the assets from the recipes above. */
-export const imagesRecipe = (versions: ComponentVersions, made: Made): Recipe => {
-  const sources = ['kubernetes', 'etcd', 'coredns', 'pause', 'machine-root'] as const
-  const dirs = sources.map((name) => made[name]?.dir ?? '')
-  const [kubernetes = '', etcd = '', coredns = '', pause = '', machineRoot = ''] = dirs
-  // Optional, because it needs Go.
-  const added = made['metrics-server'] ? [made['metrics-server']] : []
-  return {
-    name: 'images',
-    version: versions.kubernetes,
-    title: 'Images',
-    derived: true,
-    ingredients: [
-      'layout 1',
-      JSON.stringify(imageReferences(versions)),
-      ...inputs(...sources.map((name) => made[name]), ...added),
-    ],
-    build: async (dir) => {
-      await writeImages(versions, { kubernetes, etcd, coredns, pause, machineRoot }, dir)
-      for (const { name, dir: from } of added) await link(join(from, `${name}.tar`), join(dir, `${name}.tar`))
-    },
-  }
 }
-
-/** Every program that a machine runs outside containers, in one folder. */
-export const binRecipe = (versions: ComponentVersions, made: Made): Recipe => ({
-  name: 'bin',
-  version: versions.kubernetes,
-  title: 'Programs for the machines',
-  derived: true,
-  ingredients: inputs(made.kubernetes, made.containerd, made.runc, made.etcd),
-  build: async (dir) => {
-    const programs: Record<string, readonly string[]> = {
-      kubernetes: ['kubelet', 'kubeadm', 'kubectl'],
-      containerd: containerdBinaries,
-      runc: ['runc'],
-      etcd: etcdBinaries,
-    }
-    for (const [name, files] of Object.entries(programs)) {
-      for (const file of files) await link(join(made[name]?.dir ?? '', file), join(dir, file))
-    }
-  },
-})
-
-/** /var/lib/containerd with every image imported. */
-export const templateRecipe = (versions: ComponentVersions, images: Asset, bin: Asset): Recipe => ({
-  name: 'containerd-template',
-  version: versions.kubernetes,
-  title: 'Images imported',
-  derived: true,
-  linked: true,
-  ingredients: ['template 2', ...inputs(images), `containerd ${versions.containerd}`],
-  build: (dir, making) => prepareTemplate({ binDir: bin.dir, imagesDir: images.dir }, dir, making),
-})

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import type { Result } from 'execa'
 import { HoldfastError } from '../common/errors.ts'
 
@@ -22,6 +23,7 @@ export interface CommandOptions {
 }
 
 const outputLimitChars = 2000
+const setpriv = '/usr/bin/setpriv'
 
 /** Process groups to end when this process ends. */
 const groups = new Set<number>()
@@ -122,10 +124,16 @@ function signalGroup(group: number, signal: 'SIGTERM' | 'SIGKILL'): void {
 
 /**
  * As root, a separate PID and mount namespace also ends grandchildren and removes mounts, which a signal would leave
- * behind.
+ * behind. Other systems than Linux have neither; there, programs outlive this process only if it gets SIGKILL.
  */
 function boundToParent(): string[] {
-  const signal = ['setpriv', '--pdeathsig', 'KILL']
+  if (!existsSync(setpriv)) return []
+  const signal = [setpriv, '--pdeathsig', 'KILL']
   if (process.getuid?.() !== 0) return signal
   return [...signal, 'unshare', '--pid', '--fork', '--kill-child', '--mount-proc', '--mount']
+}
+
+/** Writes everything on the file system of `path` to its disk. */
+export async function syncFileSystem(path: string): Promise<void> {
+  await runCommand('sync', process.platform === 'linux' ? ['-f', path] : [], { timeoutMs: 300_000 })
 }

@@ -1,18 +1,22 @@
+import { createHash } from 'node:crypto'
 import { createWriteStream } from 'node:fs'
 import { rename, rm, stat } from 'node:fs/promises'
 import http, { type IncomingMessage } from 'node:http'
 import https from 'node:https'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, messageOf } from '../common/errors.ts'
-import { readText, sendRequest } from '../system/http.ts'
+import { getCACertificates } from 'node:tls'
+import { HoldfastError, isErrno, messageOf } from '../common/errors.ts'
+import { sendRequest } from '../system/http.ts'
+import { proxySettings } from '../system/proxy.ts'
 import { sha256OfFile } from './manifest.ts'
-import { takeBundle } from './remedies.ts'
+import { connectionRemedy, takeBundle } from './remedies.ts'
 
 export interface DownloadOptions {
   /** HTTP_PROXY, HTTPS_PROXY and NO_PROXY are used, in upper or lower case. */
   env: NodeJS.ProcessEnv
   progress?: (detail: string) => void
+  /** Default: 3. */
   attempts?: number
   /** Stops the download; the part already received is kept. */
   stop?: AbortSignal | undefined
@@ -21,26 +25,64 @@ export interface DownloadOptions {
 const redirectLimit = 5
 const idleTimeoutMs = 30_000
 const textLimitBytes = 1 << 20
+const memoryLimitBytes = 64 << 20
 const fileTimeoutMs = 1_800_000
 
-/** Returns whether the server responds in time. An HTTP 5xx response counts as no response. */
-export async function answers(url: string, env: NodeJS.ProcessEnv, timeoutMs: number): Promise<boolean> {
-  try {
-    const response = await open(url, { env }, {}, AbortSignal.timeout(timeoutMs))
+/** Returns why the server does not respond, or undefined if it does. An HTTP 5xx response counts as no response. */
+export async function whyUnreachable(
+  url: string,
+  options: DownloadOptions,
+  timeoutMs: number,
+): Promise<string | undefined> {
+  const ask = async () => {
+    const response = await open(url, options, {}, limited(options, timeoutMs))
     response.destroy()
-    return (response.statusCode ?? 500) < 500
-  } catch {
-    return false
+    if ((response.statusCode ?? 500) >= 500) throw new Error(`the server answered ${response.statusCode}`)
   }
+  return withAttempts(url, options, ask).then(
+    () => undefined,
+    (error: Error) => reasonOf(error.cause),
+  )
 }
 
+const limited = ({ stop }: DownloadOptions, timeoutMs: number): AbortSignal =>
+  AbortSignal.any([AbortSignal.timeout(timeoutMs), ...(stop ? [stop] : [])])
+
 /** Downloads a small text such as a checksum file. Throws `download-failed`. */
-export const downloadText = (url: string, options: DownloadOptions): Promise<string> =>
+export const downloadText = async (url: string, options: DownloadOptions): Promise<string> =>
+  (await intoMemory(url, options, textLimitBytes)).toString('utf8')
+
+/** Downloads into memory and checks the SHA-256. Throws `checksum-mismatch` or `download-failed`. */
+export async function downloadBytes(url: string, sha256: string, options: DownloadOptions): Promise<Buffer> {
+  const bytes = await intoMemory(url, options, memoryLimitBytes)
+  const received = createHash('sha256').update(bytes).digest('hex')
+  if (received !== sha256) throw mismatch(url, received, sha256)
+  return bytes
+}
+
+const intoMemory = (url: string, options: DownloadOptions, limitBytes: number): Promise<Buffer> =>
   withAttempts(url, options, async () => {
-    const response = await open(url, options, {}, AbortSignal.timeout(idleTimeoutMs))
-    expectStatus(url, response, [200])
-    return readText(response, textLimitBytes)
+    const response = await open(url, options, {}, limited(options, fileTimeoutMs))
+    expectStatus(response, [200])
+    const chunks: Buffer[] = []
+    let bytes = 0
+    for await (const chunk of response as AsyncIterable<Buffer>) {
+      bytes += chunk.length
+      if (bytes > limitBytes) throw new Error(`the response is larger than ${limitBytes} bytes`)
+      chunks.push(chunk)
+    }
+    return Buffer.concat(chunks)
   })
+
+const mismatch = (url: string, received: string, published: string): HoldfastError =>
+  new HoldfastError(
+    'checksum-mismatch',
+    `${withoutPasswords(url)} has the SHA-256 ${received}, but ${published} was published. It was not used.`,
+    {
+      remedy:
+        'Run the command again; if it fails again, something between you and that site is changing files.',
+    },
+  )
 
 /**
  * Downloads to `file` and checks its SHA-256. An interrupted download is kept as `.part` and continued the next time.
@@ -58,14 +100,7 @@ export async function downloadFile(
   const received = await sha256OfFile(part)
   if (received !== sha256) {
     await rm(part, { force: true })
-    throw new HoldfastError(
-      'checksum-mismatch',
-      `${url} has the SHA-256 ${received}, but ${sha256} was published. It was not used.`,
-      {
-        remedy:
-          'Run the command again; if it fails again, something between you and that site is changing files.',
-      },
-    )
+    throw mismatch(url, received, sha256)
   }
   await rename(part, file)
 }
@@ -73,15 +108,14 @@ export async function downloadFile(
 async function receive(url: string, part: string, options: DownloadOptions): Promise<void> {
   const have = await sizeOf(part)
   const headers: Record<string, string> = have > 0 ? { range: `bytes=${have}-` } : {}
-  const late = AbortSignal.timeout(fileTimeoutMs)
-  const signal = options.stop ? AbortSignal.any([options.stop, late]) : late
+  const signal = limited(options, fileTimeoutMs)
   const response = await open(url, options, headers, signal)
   // 416: the part already is the complete file.
   if (response.statusCode === 416 && have > 0) {
     response.destroy()
     return
   }
-  expectStatus(url, response, [200, 206])
+  expectStatus(response, [200, 206])
   const continued = response.statusCode === 206
   const start = continued ? have : 0
   const total = start + Number(response.headers['content-length'] ?? 0)
@@ -105,7 +139,7 @@ async function open(
 ): Promise<IncomingMessage> {
   let address = new URL(url)
   for (let hops = 0; hops <= redirectLimit; hops++) {
-    const agent = new (address.protocol === 'https:' ? https : http).Agent({ proxyEnv: options.env })
+    const agent = agentFor(address, options.env)
     const response = await sendRequest(address, { agent, headers, signal, idleTimeoutMs })
     const { location } = response.headers
     const status = response.statusCode ?? 0
@@ -120,10 +154,27 @@ async function open(
   throw new Error(`${url} redirects more than ${redirectLimit} times`)
 }
 
-function expectStatus(url: string, response: IncomingMessage, wanted: number[]): void {
+let trusted: string[] | undefined
+
+/** Proxies that inspect TLS have a CA that only the system knows, and Node does not trust the system's by default. */
+function agentFor({ protocol }: URL, env: NodeJS.ProcessEnv): http.Agent {
+  const proxyEnv = { ...proxySettings(env) }
+  try {
+    if (protocol !== 'https:') return new http.Agent({ proxyEnv })
+    trusted ??= [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
+    return new https.Agent({ proxyEnv, ca: trusted })
+  } catch (error) {
+    // Node's message has the whole URL, which may contain a password.
+    if (isErrno(error, 'ERR_PROXY_INVALID_CONFIG', 'ERR_INVALID_URL'))
+      throw new Error('the proxy setting is not a URL')
+    throw error
+  }
+}
+
+function expectStatus(response: IncomingMessage, wanted: number[]): void {
   if (wanted.includes(response.statusCode ?? 0)) return
   response.destroy()
-  throw new HoldfastError('download-refused', `${url} answered ${response.statusCode}.`)
+  throw new HoldfastError('download-refused', `the server answered ${response.statusCode}`)
 }
 
 async function withAttempts<T>(url: string, options: DownloadOptions, action: () => Promise<T>): Promise<T> {
@@ -134,14 +185,29 @@ async function withAttempts<T>(url: string, options: DownloadOptions, action: ()
     } catch (error) {
       const final = error instanceof HoldfastError && error.code === 'download-refused'
       if (final || attempt >= attempts || options.stop?.aborted) {
-        throw new HoldfastError('download-failed', `${url} could not be downloaded: ${messageOf(error)}`, {
-          remedy: `Check the connection and HTTPS_PROXY. ${takeBundle}`,
-          cause: error,
-        })
+        const reason = reasonOf(error)
+        throw new HoldfastError(
+          'download-failed',
+          `${withoutPasswords(url)} could not be downloaded: ${reason}.`,
+          {
+            remedy: `${connectionRemedy(reason, options.env)} ${takeBundle}`,
+            cause: error,
+          },
+        )
       }
       await sleep(500 * attempt)
     }
   }
+}
+
+/** The addresses of proxies and mirrors may contain credentials. */
+export const withoutPasswords = (text: string): string => text.replaceAll(/(?<=:\/\/)[^\s/]*@/g, '')
+
+function reasonOf(error: unknown): string {
+  const cause = error instanceof Error ? error.cause : undefined
+  // A name with several addresses fails with one error for each, and without a message.
+  const text = cause instanceof AggregateError ? messageOf(cause.errors[0]) : messageOf(error)
+  return withoutPasswords(text).replace(/[.\s]+$/, '')
 }
 
 const sizeOf = (file: string): Promise<number> =>

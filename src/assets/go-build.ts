@@ -1,16 +1,19 @@
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { rename } from 'node:fs/promises'
+import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { isUnderSudo } from '../system/permission.ts'
+import { proxySettings, proxyVariables } from '../system/proxy.ts'
+import { type Architecture, architecture } from './architecture.ts'
 import { runCommand } from './command.ts'
 import type { Making } from './recipe.ts'
 import { installGo, takeBundle } from './remedies.ts'
-import { architecture } from './versions.ts'
 
 /**
- * Our own Go modules, one for each version of a component. Their go.sum files have the checksums of everything that
+ * Our own Go modules, one for each version of a component. CoreDNS and metrics-server are in Kubernetes'
+ * module, so that the packages they share compile once. Their go.sum files have the checksums of everything that
  * is built.
  */
 export const modulesDir = fileURLToPath(new URL('../../assets/modules', import.meta.url))
@@ -19,6 +22,10 @@ export interface GoBuild {
   /** The module's folder, relative to `modulesDir`. */
   readonly module: string
   readonly packages: readonly string[]
+  /** Default: Linux on this computer's processor. */
+  readonly target?: { os: string; arch: Architecture }
+  /** Our own sources in the module. */
+  readonly ownFiles?: readonly string[]
   readonly tags?: readonly string[]
   /** Values set by the linker with `-X NAME=VALUE`. */
   readonly variables?: Readonly<Record<string, string>>
@@ -44,8 +51,8 @@ export function goArguments(build: GoBuild): string[] {
 }
 
 /** What a build depends on: flags, packages and the module's own files. */
-export function goIngredients(build: GoBuild, ownFiles: readonly string[] = []): string[] {
-  const contents = ['go.mod', 'go.sum', ...ownFiles].map((name) => {
+export function goIngredients(build: GoBuild): string[] {
+  const contents = ['go.mod', 'go.sum', ...(build.ownFiles ?? [])].map((name) => {
     const hash = createHash('sha256')
     try {
       hash.update(readFileSync(join(moduleDir(build), name)))
@@ -60,18 +67,44 @@ export function goIngredients(build: GoBuild, ownFiles: readonly string[] = []):
 const moduleDir = (build: GoBuild): string =>
   build.module.startsWith('/') ? build.module : join(modulesDir, build.module)
 
+const compilerMemoryBytes = 1500 * 2 ** 20
+
+/**
+ * Settings that save about a fifth of the compiler's time and leave the code as it is: no debug information, which the
+ * linker would drop anyway, and less garbage collection. With few processors, packages alone keep all of them busy,
+ * and threads inside the compiler only cost time. Pure.
+ */
+export function compilerSettings(host: { processors: number; memoryBytes: number }): {
+  flag: string
+  env: Record<string, string>
+} {
+  const isRoomy = host.memoryBytes >= 2 * compilerMemoryBytes * host.processors
+  return {
+    flag: `-gcflags=all=-dwarf=false${host.processors <= 4 ? ' -c=1' : ''}`,
+    env: { GOGC: isRoomy ? 'off' : '200', GOMEMLIMIT: String(compilerMemoryBytes) },
+  }
+}
+
 /** Builds static binaries into `dir`. If it is killed, Go's cache keeps what was already compiled. */
 export async function goBuild(build: GoBuild, dir: string, making: Making): Promise<void> {
   let compiled = 0
   let downloaded = 0
   making.progress('checking the build cache')
-  await runCommand('go', ['build', '-v', ...goArguments(build), '-o', `${dir}/`, ...build.packages], {
+  const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity)
+  const { flag, env } = compilerSettings({ processors: availableParallelism(), memoryBytes })
+  const { os, arch } = build.target ?? { os: 'linux', arch: architecture() }
+  await runCommand('go', ['build', '-v', flag, ...goArguments(build), '-o', `${dir}/`, ...build.packages], {
     cwd: moduleDir(build),
     env: {
+      ...env,
       ...making.env,
+      ...proxyVariables(proxySettings(making.env)),
       CGO_ENABLED: build.cgo ? '1' : '0',
-      GOOS: 'linux',
-      GOARCH: architecture(),
+      GOOS: os,
+      GOARCH: arch,
+      // The user's settings for this computer's own processor must not reach the machines.
+      GOAMD64: 'v1',
+      GOARM64: 'v8.0',
       // Ignore a go.work in a parent folder.
       GOWORK: 'off',
     },
@@ -83,7 +116,8 @@ export async function goBuild(build: GoBuild, dir: string, making: Making): Prom
       else if (/^[\w.~-]+(\/[\w.~-]+)*$/.test(line)) compiled++
       else return
       const modules = downloaded > 0 ? `downloaded ${downloaded} modules, ` : ''
-      making.progress(`${modules}compiled ${compiled} packages`)
+      const left = making.timeLeft ? `, ${making.timeLeft(compiled)}` : ''
+      making.progress(`${modules}compiled ${compiled} packages${left}`)
     },
     remedy: (message) => goRemedy(message, making.env),
   })
@@ -98,8 +132,7 @@ function goRemedy(message: string, env: NodeJS.ProcessEnv): string {
   if (/is not installed|requires go >=|invalid go version|golang\.org\/toolchain/.test(message))
     return installGo(isUnderSudo(env))
   const again = 'run the command again: what was compiled is kept.'
-  if (/pkg-config|C compiler|fatal error: \S+\.h|cannot find -l/.test(message))
-    return `Install Debian's packages gcc libc6-dev libseccomp-dev pkg-config or your distribution's equivalents, and ${again} ${takeBundle}`
+  if (/C compiler/.test(message)) return `Install gcc, and ${again} ${takeBundle}`
   if (/SIGKILL|signal: killed|cannot allocate memory/.test(message))
     return `It was killed, most likely because memory ran out: close other programs, and ${again}`
   if (/GOPROXY|dial tcp|proxyconnect|TLS handshake|i\/o timeout|connection reset/.test(message))

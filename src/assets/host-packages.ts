@@ -5,6 +5,7 @@ import { HoldfastError } from '../common/errors.ts'
 import { asStep, type Report } from '../common/events.ts'
 import { hostLockFile, withHostLock } from '../system/host-lock.ts'
 import { runCommand } from './command.ts'
+import { debianEnvironment } from './debian/sources.ts'
 
 /** A file or program that Holdfast needs on the host, and the Debian package that has it. */
 export interface HostPackage {
@@ -12,7 +13,7 @@ export interface HostPackage {
   readonly tool: string
   readonly package: string
   readonly reason: string
-  /** Only needed to make assets. Not needed with a full cache or a bundle. */
+  /** Only needed to make the machine root. Not needed with a full cache or a bundle. */
   readonly makesAssets?: boolean
 }
 
@@ -23,22 +24,6 @@ export interface HostPackage {
 export const hostPackages: readonly HostPackage[] = [
   { tool: 'systemd-nspawn', package: 'systemd-container', reason: 'runs the machines' },
   { tool: 'mmdebstrap', package: 'mmdebstrap', reason: 'builds the machine root', makesAssets: true },
-  {
-    tool: '/usr/share/keyrings/debian-archive-keyring.gpg',
-    package: 'debian-archive-keyring',
-    reason: 'checks the packages of the machine root',
-    makesAssets: true,
-  },
-  { tool: 'gcc', package: 'gcc', reason: 'compiles pause and runc', makesAssets: true },
-  { tool: 'strip', package: 'binutils', reason: 'compiles pause', makesAssets: true },
-  {
-    tool: '/usr/include/stdlib.h',
-    package: 'libc6-dev',
-    reason: 'compiles pause and runc',
-    makesAssets: true,
-  },
-  { tool: '/usr/include/seccomp.h', package: 'libseccomp-dev', reason: 'compiles runc', makesAssets: true },
-  { tool: 'pkg-config', package: 'pkg-config', reason: 'compiles runc', makesAssets: true },
   { tool: 'ip', package: 'iproute2', reason: 'creates bridges and addresses' },
   { tool: 'nft', package: 'nftables', reason: 'lets the bridge through the host’s firewall' },
   { tool: 'mkfs.ext4', package: 'e2fsprogs', reason: 'formats volumes' },
@@ -54,7 +39,7 @@ export const hostPackages: readonly HostPackage[] = [
   },
 ]
 
-/** The packages this host needs. `makesAssets` tells whether it makes any asset itself. */
+/** The packages that the local cloud needs. `makesAssets` tells whether it makes the machine root itself. */
 export const packagesFor = ({ makesAssets }: { makesAssets: boolean }): readonly HostPackage[] =>
   hostPackages.filter((entry) => makesAssets || !entry.makesAssets)
 
@@ -140,7 +125,7 @@ async function installWithApt(
   env: NodeJS.ProcessEnv,
   progress: (detail: string) => void,
 ): Promise<void> {
-  const quiet = { ...env, DEBIAN_FRONTEND: 'noninteractive' }
+  const quiet = { ...debianEnvironment(env), DEBIAN_FRONTEND: 'noninteractive' }
   const patience = ['-o', 'DPkg::Lock::Timeout=300']
   progress('reading the package lists')
   // Another repository's broken list must not prevent the installation of packages that are available.

@@ -1,7 +1,9 @@
-import { join } from 'node:path'
-import { runCommand } from './command.ts'
+import { basename, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { programRoot } from './debian/programs.ts'
+import { listTree } from './manifest.ts'
 import { type ImageContent, writeImage } from './oci-image.ts'
-import { fileEntry, type TarEntry } from './tar.ts'
+import { fileEntry, type TarEntry, textEntry, withFolders } from './tar.ts'
 import type { ComponentVersions } from './versions.ts'
 
 const registry = 'registry.k8s.io'
@@ -17,14 +19,15 @@ export const imageReferences = (versions: ComponentVersions): Record<string, str
   pause: `${registry}/pause:${versions.pause}`,
 })
 
-/** Folders with the binaries for the images. */
-export interface ImageSources {
-  readonly kubernetes: string
-  readonly etcd: string
-  readonly coredns: string
-  readonly pause: string
-  readonly machineRoot: string
-}
+/** The assets that the images are made from. */
+export const imageSources = ['kubernetes', 'etcd', 'coredns', 'pause', 'proxy-tools', 'nft'] as const
+
+/** Their folders. */
+export type ImageSources = Readonly<Record<(typeof imageSources)[number], string>>
+
+export const nftScript = fileURLToPath(new URL('../../assets/nft.sh', import.meta.url))
+
+type LayerFile = readonly [path: string, source: string]
 
 /** Writes one OCI archive per image into `dir`, as `NAME.tar`. */
 export async function writeImages(
@@ -32,85 +35,61 @@ export async function writeImages(
   sources: ImageSources,
   dir: string,
 ): Promise<void> {
+  const { architecture } = versions
   for (const [name, reference] of Object.entries(imageReferences(versions))) {
-    await writeImage(await imageContent(name, reference, sources), join(dir, `${name}.tar`))
+    await writeImage(
+      { reference, architecture, ...(await imageContent(name, sources)) },
+      join(dir, `${name}.tar`),
+    )
   }
 }
 
-async function imageContent(name: string, reference: string, sources: ImageSources): Promise<ImageContent> {
+async function imageContent(
+  name: string,
+  sources: ImageSources,
+): Promise<Omit<ImageContent, 'reference' | 'architecture'>> {
   switch (name) {
     case 'etcd': {
       const names = ['etcd', 'etcdctl', 'etcdutl']
-      const binaries = names.map((binary) => [`usr/local/bin/${binary}`, join(sources.etcd, binary)] as const)
-      return { reference, layer: await layerOf(binaries) }
+      return {
+        layer: await layerOf(names.map((binary) => [`usr/local/bin/${binary}`, join(sources.etcd, binary)])),
+      }
     }
     case 'coredns':
       return {
-        reference,
         layer: await layerOf([['coredns', join(sources.coredns, 'coredns')]]),
         entrypoint: ['/coredns'],
       }
-    case 'pause':
-      return {
-        reference,
-        layer: await layerOf([['pause', join(sources.pause, 'pause')]]),
-        entrypoint: ['/pause'],
-        user: '65535:65535',
-      }
-    case 'kube-proxy': {
-      const tools = await withLibraries(sources.machineRoot, ['/usr/sbin/nft', '/usr/sbin/conntrack'])
-      const binary = ['usr/local/bin/kube-proxy', join(sources.kubernetes, 'kube-proxy')] as const
-      return {
-        reference,
-        layer: await layerOf([...tools, binary]),
-        entrypoint: ['/usr/local/bin/kube-proxy'],
-      }
+    case 'pause': {
+      const layer = await layerOf([['catatonit', join(programRoot(sources.pause), 'usr/bin/catatonit')]])
+      // People also name /pause as a container's command.
+      const pause = textEntry('pause', '#!/catatonit -P\n', 0o755)
+      return { layer: [...layer, pause], entrypoint: ['/pause'], user: '65535:65535' }
     }
-    default:
-      return {
-        reference,
-        layer: await layerOf([[`usr/local/bin/${name}`, join(sources.kubernetes, name)]]),
-        entrypoint: [`/usr/local/bin/${name}`],
-      }
+    default: {
+      const binary: LayerFile = [`usr/local/bin/${name}`, join(sources.kubernetes, name)]
+      const tools = name === 'kube-proxy' ? proxyTools(sources) : []
+      return { layer: await layerOf([...tools, binary]), entrypoint: [`/usr/local/bin/${name}`] }
+    }
   }
+}
+
+/** The layout that assets/nft.sh expects. */
+function proxyTools(sources: ImageSources): LayerFile[] {
+  const filesOf = (dir: string, place: (path: string) => string): LayerFile[] =>
+    listTree(programRoot(dir)).map(({ path }) => [place(path), join(programRoot(dir), path)])
+  return [
+    ...filesOf(sources['proxy-tools'], (path) => (path === 'usr/sbin/nft' ? `${path}.old` : path)),
+    ...filesOf(sources.nft, (path) => `opt/nft/${basename(path).replace(/^ld-linux.*/, 'ld.so')}`),
+    ['usr/sbin/nft', nftScript],
+  ]
 }
 
 /**
  * A layer with executables at their paths, their parent folders and an empty /tmp. It has no root certificates:
  * components connect only to their own cluster.
  */
-export async function layerOf(
-  files: readonly (readonly [path: string, source: string])[],
-): Promise<TarEntry[]> {
-  const directories = new Set<string>(['etc', 'tmp', 'var', 'var/lib'])
-  for (const [path] of files) {
-    const parts = path.split('/').slice(0, -1)
-    for (let depth = 1; depth <= parts.length; depth++) directories.add(parts.slice(0, depth).join('/'))
-  }
-  const entries: TarEntry[] = [...directories].sort().map((path) => ({
-    kind: 'directory',
-    path,
-    mode: path === 'tmp' ? 0o1777 : 0o755,
-  }))
-  for (const [path, source] of files) entries.push(await fileEntry(path, source, 0o755))
-  return entries
-}
-
-/** Programs from the machine root with every library that its loader finds for them. */
-async function withLibraries(root: string, programs: readonly string[]): Promise<[string, string][]> {
-  const found = new Map<string, string>()
-  for (const program of programs) {
-    found.set(program.slice(1), await inside(root, program))
-    const listing = await runCommand('chroot', [root, 'ldd', program], { timeoutMs: 10_000 })
-    for (const [, library = ''] of listing.matchAll(/(\/\S+) \(0x/g)) {
-      found.set(library.slice(1), await inside(root, library))
-    }
-  }
-  return [...found].sort(([a], [b]) => (a < b ? -1 : 1))
-}
-
-/** Resolves a path inside the root, because some of its links are absolute. */
-async function inside(root: string, path: string): Promise<string> {
-  const real = await runCommand('chroot', [root, 'readlink', '-f', path], { timeoutMs: 10_000 })
-  return join(root, real.trim())
+export async function layerOf(files: readonly LayerFile[]): Promise<TarEntry[]> {
+  const entries = await Promise.all(files.map(([path, source]) => fileEntry(path, source, 0o755)))
+  return withFolders(entries, ['etc', 'tmp', 'var', 'var/lib'])
 }

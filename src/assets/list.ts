@@ -1,14 +1,10 @@
 import { isErrno, messageOf } from '../common/errors.ts'
+import { isNative } from './architecture.ts'
 import { type Asset, type AssetSource, assetHome, readAsset } from './cache.ts'
-import {
-  binRecipe,
-  imagesRecipe,
-  type Made,
-  metricsServerRecipe,
-  probeRecipe,
-  templateRecipe,
-} from './catalog.ts'
+import { metricsServerRecipe, probeRecipe } from './catalog.ts'
 import { findDamage, type LookOptions } from './damage.ts'
+import { binRecipe, imagesRecipe, type Made, templateRecipe } from './derived.ts'
+import { machineRootRecipe } from './machine-root.ts'
 import type { OfficialSites } from './official.ts'
 import { assetId, type Recipe } from './recipe.ts'
 import { type AssetOptions, leafRecipes } from './resolve.ts'
@@ -35,7 +31,7 @@ export interface ListedAsset {
  * records which files it checked, as every command does. The first call on a new cache reads every file.
  */
 export async function listAssets(
-  options: Pick<AssetOptions, 'kubernetesVersion' | 'cache' | 'verify'>,
+  options: Pick<AssetOptions, 'kubernetesVersion' | 'architecture' | 'cache' | 'verify'>,
 ): Promise<ListedAsset[]> {
   const { cache, verify: all = false } = options
   const listed: ListedAsset[] = []
@@ -76,9 +72,11 @@ interface SeenAsset {
 
 async function lookAtAssets({
   kubernetesVersion,
+  architecture,
   cache,
-}: Pick<AssetOptions, 'kubernetesVersion' | 'cache'>): Promise<SeenAsset[]> {
-  const versions = componentVersions(kubernetesVersion)
+}: Pick<AssetOptions, 'kubernetesVersion' | 'architecture' | 'cache'>): Promise<SeenAsset[]> {
+  const versions = componentVersions(kubernetesVersion, architecture)
+  const isLocal = isNative(versions.architecture)
   const seen: SeenAsset[] = []
   const look = async (recipe: Recipe): Promise<Asset | undefined> => {
     const id = assetId(recipe)
@@ -88,6 +86,7 @@ async function lookAtAssets({
   }
   const absent = (name: string): undefined => void seen.push({ name, version: versions.kubernetes })
 
+  if (isLocal) await look(machineRootRecipe)
   const made: Record<string, Asset> = {}
   const recipes = Object.values(leafRecipes(versions))
   for (const recipe of recipes) {
@@ -97,9 +96,10 @@ async function lookAtAssets({
   const complete = recipes.every((recipe) => made[recipe.name])
   const metricsServer = await look(metricsServerRecipe(versions))
   if (metricsServer) made[metricsServer.name] = metricsServer
-  await look(probeRecipe())
+  await look(probeRecipe(versions.architecture))
   const images = complete ? await look(imagesRecipe(versions, made as Made)) : absent('images')
   const bin = complete ? await look(binRecipe(versions, made as Made)) : absent('bin')
+  if (!isLocal) return seen
   if (images && bin) await look(templateRecipe(versions, images, bin))
   else absent('containerd-template')
   return seen

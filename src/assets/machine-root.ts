@@ -1,8 +1,10 @@
-import { mkdir, readdir, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { runCommand } from './command.ts'
+import { outdatedDays } from './debian/programs.ts'
+import { archiveKeys, archiveRemedy, debianEnvironment, debianSources } from './debian/sources.ts'
+import { withoutPasswords } from './download.ts'
 import type { Recipe } from './recipe.ts'
-import { takeBundle } from './remedies.ts'
 
 const suite = 'bookworm'
 
@@ -73,34 +75,26 @@ const files: Record<string, string> = {
 const removed = ['etc/hostname', 'var/log/apt', 'var/log/dpkg.log', 'var/log/bootstrap.log']
 
 const bootstrapTimeoutMs = 1_200_000
-const maxAgeDays = 30
 
-/**
- * Returns how many days ago the root's packages were installed if it is long enough to lack security updates,
- * otherwise undefined. dpkg updates its list with each package.
- */
-export async function outdatedDays(root: string): Promise<number | undefined> {
-  const installed = await stat(join(root, 'var/lib/dpkg/status')).catch(() => undefined)
-  const days = installed ? Math.floor((Date.now() - installed.mtimeMs) / 86_400_000) : 0
-  return days > maxAgeDays ? days : undefined
+/** How many days old the root's packages are, if they lack security updates. dpkg updates its list with each one. */
+export const rootOutdatedDays = (root: string): Promise<number | undefined> =>
+  outdatedDays(join(root, 'var/lib/dpkg/status'))
+
+const sourceLines = (env: NodeJS.ProcessEnv): string[] =>
+  debianSources(suite, env).map(({ base, distribution }) => `deb ${base} ${distribution} main`)
+
+/** Runs `action` with a folder of Debian's keys. apt reads them as a user of its own, so it is in /tmp itself. */
+async function withKeyring(action: (folder: string) => Promise<unknown>): Promise<void> {
+  const folder = await mkdtemp('/tmp/holdfast-keys-')
+  try {
+    const file = join(folder, 'debian.asc')
+    await writeFile(file, await archiveKeys())
+    await Promise.all([chmod(folder, 0o755), chmod(file, 0o644)])
+    await action(folder)
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
 }
-
-/**
- * apt's source lines for a mirror chosen by the user. Most mirrors have security updates next to the packages, at
- * `debian-security` instead of `debian`. If a mirror has them elsewhere, `security` gives the address. Pure.
- */
-export function debianSources(mirror: string, security = securityBeside(mirror)): string[] {
-  return [
-    `deb ${mirror} ${suite} main`,
-    `deb ${mirror} ${suite}-updates main`,
-    `deb ${security} ${suite}-security main`,
-  ]
-}
-
-const securityBeside = (mirror: string): string =>
-  /\/debian(?=\/|$)/.test(mirror)
-    ? mirror.replace(/\/debian(?=\/|$)/, '/debian-security')
-    : 'http://deb.debian.org/debian-security'
 
 /**
  * A read-only root file system for machines: a small Debian with systemd. Needs root, mmdebstrap and Debian's
@@ -112,35 +106,38 @@ export const debianRootRecipe = (name: string, title: string, packages: readonly
   version: suite,
   title: `${title} (Debian ${suite})`,
   ingredients: [JSON.stringify({ packages, excluded, masked, directories, files, removed })],
-  isOutdated: async (dir) => (await outdatedDays(dir)) !== undefined,
+  isOutdated: async (dir) => (await rootOutdatedDays(dir)) !== undefined,
   build: async (dir, { env, progress, stop }) => {
-    const mirror = env.HOLDFAST_DEBIAN_MIRROR
     let unpacked = 0
     progress('downloading packages')
-    await runCommand(
-      'mmdebstrap',
-      [
-        '--verbose',
-        '--variant=minbase',
-        '--format=directory',
-        `--include=${packages.join(',')}`,
-        ...excluded.map((name) => `--dpkgopt=path-exclude=/usr/share/${name}/*`),
-        suite,
-        dir,
-        ...(mirror ? debianSources(mirror, env.HOLDFAST_DEBIAN_SECURITY_MIRROR || undefined) : []),
-      ],
-      {
-        env,
-        timeoutMs: bootstrapTimeoutMs,
-        dieWithParent: true,
-        stop,
-        onLine: (line) => {
-          if (line.startsWith('Setting up ')) progress(`${++unpacked} packages set up`)
+    await withKeyring((keys) =>
+      runCommand(
+        'mmdebstrap',
+        [
+          '--verbose',
+          '--variant=minbase',
+          '--format=directory',
+          `--keyring=${keys}`,
+          `--include=${packages.join(',')}`,
+          ...excluded.map((name) => `--dpkgopt=path-exclude=/usr/share/${name}/*`),
+          suite,
+          dir,
+          ...sourceLines(env),
+        ],
+        {
+          env: debianEnvironment(env),
+          timeoutMs: bootstrapTimeoutMs,
+          dieWithParent: true,
+          stop,
+          onLine: (line) => {
+            if (line.startsWith('Setting up ')) progress(`${++unpacked} packages set up`)
+          },
+          remedy: archiveRemedy,
         },
-        remedy: `Check that Debian’s archive can be reached, or set HOLDFAST_DEBIAN_MIRROR and HOLDFAST_DEBIAN_SECURITY_MIRROR. ${takeBundle}`,
-      },
+      ),
     )
     await prepare(dir)
+    await writeFile(join(dir, 'etc/apt/sources.list'), withoutPasswords(`${sourceLines(env).join('\n')}\n`))
   },
 })
 

@@ -2,14 +2,15 @@ import { createHash } from 'node:crypto'
 import { createWriteStream } from 'node:fs'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import type { Architecture } from './architecture.ts'
 import { sha256OfText } from './manifest.ts'
 import { type TarEntry, tarSize, textEntry, writeTar } from './tar.ts'
-import { architecture } from './versions.ts'
 
 /** An image with one layer. */
 export interface ImageContent {
   /** Full name with tag: `registry.k8s.io/pause:3.10.2`. */
   readonly reference: string
+  readonly architecture: Architecture
   /** Entries of the layer, parents first. */
   readonly layer: readonly TarEntry[]
   readonly entrypoint?: readonly string[]
@@ -28,7 +29,7 @@ export async function writeImage(image: ImageContent, file: string): Promise<voi
   const layerSize = tarSize(image.layer)
   const config = JSON.stringify({
     created: '1970-01-01T00:00:00Z',
-    architecture: architecture(),
+    architecture: image.architecture,
     os: 'linux',
     config: {
       Env: [`PATH=${imagePath}`],
@@ -57,7 +58,7 @@ export async function writeImage(image: ImageContent, file: string): Promise<voi
     manifests: [
       {
         ...descriptor('application/vnd.oci.image.manifest.v1+json', manifest),
-        platform: { architecture: architecture(), os: 'linux' },
+        platform: { architecture: image.architecture, os: 'linux' },
         annotations: {
           'io.containerd.image.name': image.reference,
           'org.opencontainers.image.ref.name': image.reference.split(':').at(-1),

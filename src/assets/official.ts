@@ -1,9 +1,9 @@
 import { chmod, copyFile, mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError } from '../common/errors.ts'
+import type { Architecture } from './architecture.ts'
 import { runCommand } from './command.ts'
-import { answers, type DownloadOptions, downloadFile, downloadText } from './download.ts'
-import { architecture } from './versions.ts'
+import { type DownloadOptions, downloadFile, downloadText, whyUnreachable } from './download.ts'
 
 /** Base URLs of the official release sites. A mirror must use the same paths below them. */
 export interface OfficialSites {
@@ -15,21 +15,27 @@ export interface OfficialSites {
 
 export const officialSites: OfficialSites = { kubernetes: 'https://dl.k8s.io', github: 'https://github.com' }
 
-const probeTimeoutMs = 3000
+/** For each of three attempts. A proxy's first answer can take several seconds. */
+const probeTimeoutMs = 10_000
 
-/** Returns the sites that respond in time (default: three seconds). Both are tried at once. */
-export async function reachableSites(
+/** A site's base URL if it responds, otherwise the reason why it does not. */
+export type SiteState = { base: string; reason?: never } | { base?: never; reason: string }
+
+/** Tries both sites at once. */
+export async function probeSites(
   sites: OfficialSites,
-  env: NodeJS.ProcessEnv,
+  options: DownloadOptions,
   timeoutMs = probeTimeoutMs,
-): Promise<Partial<OfficialSites>> {
-  const [kubernetes, github] = await Promise.all(
-    [`${sites.kubernetes}/release/stable.txt`, sites.github].map((url) => answers(url, env, timeoutMs)),
-  )
-  return {
-    ...(kubernetes ? { kubernetes: sites.kubernetes } : {}),
-    ...(github ? { github: sites.github } : {}),
+): Promise<Record<keyof OfficialSites, SiteState>> {
+  const probe = async (base: string, path: string): Promise<SiteState> => {
+    const reason = await whyUnreachable(`${base}${path}`, options, timeoutMs)
+    return reason === undefined ? { base } : { reason: `${new URL(base).host} cannot be reached: ${reason}.` }
   }
+  const [kubernetes, github] = await Promise.all([
+    probe(sites.kubernetes, '/release/stable.txt'),
+    probe(sites.github, ''),
+  ])
+  return { kubernetes, github }
 }
 
 /** An official release: its files and the programs in them. */
@@ -50,10 +56,15 @@ export interface ReleaseFile {
   readonly programs?: readonly string[]
 }
 
-export const kubernetesRelease = (version: string, programs: readonly string[]): Release => ({
+/** @param platform for example `linux/amd64`. */
+export const kubernetesRelease = (
+  version: string,
+  platform: string,
+  programs: readonly string[],
+): Release => ({
   site: 'kubernetes',
   files: programs.map((name) => {
-    const path = `release/v${version}/bin/linux/${architecture()}/${name}`
+    const path = `release/v${version}/bin/${platform}/${name}`
     return { path, checksumPath: `${path}.sha256` }
   }),
 })
@@ -62,15 +73,16 @@ export const kubernetesRelease = (version: string, programs: readonly string[]):
 export const githubRelease = (
   repository: string,
   version: string,
+  arch: Architecture,
   file: string,
   checksum: string,
   programs: readonly string[],
 ): Release => {
   const base = `${repository}/releases/download/v${version}/`
-  const path = `${base}${file}`.replace('ARCH', architecture())
+  const path = `${base}${file}`.replace('ARCH', arch)
   return {
     site: 'github',
-    files: [{ path, checksumPath: `${base}${checksum}`.replace('ARCH', architecture()), programs }],
+    files: [{ path, checksumPath: `${base}${checksum}`.replace('ARCH', arch), programs }],
   }
 }
 

@@ -1,13 +1,18 @@
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { kubernetes } from '../common/constants.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep, type Report } from '../common/events.ts'
 import { withHostLock } from '../system/host-lock.ts'
+import { type Architecture, architecture, nodeArch } from './architecture.ts'
+import type { BuildCost, BuildEstimate } from './build-estimate.ts'
 import type { Bundle } from './bundle-file.ts'
 import { type Asset, type AssetId, type AssetSource, publishAsset, readAsset } from './cache.ts'
 import { findDamage, rememberVerified } from './damage.ts'
+import { type HostPackage, installMissing } from './host-packages.ts'
 import { sha256OfText } from './manifest.ts'
-import { fetchRelease, type OfficialSites, type Release } from './official.ts'
+import { fetchRelease, type OfficialSites, type Release, type SiteState } from './official.ts'
+import { connectionRemedy, takeBundle } from './remedies.ts'
 
 /** Another process may be building Kubernetes first. */
 const longestMakingMs = 3_600_000
@@ -18,6 +23,8 @@ export interface Recipe {
   readonly version: string
   /** For progress: `Kubernetes 1.36.3`. */
   readonly title: string
+  /** The processor that it is for. Default: this computer's. */
+  readonly architecture?: Architecture
   /** Everything that affects the result, including the checksums of its inputs. */
   readonly ingredients: readonly string[]
   /** Made only from other assets, so bundles leave it out. */
@@ -30,13 +37,19 @@ export interface Recipe {
    * Returns whether the asset in `dir` is too old. An old asset still works; a command with `verify` makes it again.
    */
   readonly isOutdated?: (dir: string) => Promise<boolean>
-  readonly build: (dir: string, making: Making) => Promise<void>
+  /** What `build` needs on this host, installed just before it. */
+  readonly tools?: readonly HostPackage[]
+  readonly cost?: BuildCost
+  /** Missing if the asset can only be downloaded. */
+  readonly build?: (dir: string, making: Making) => Promise<void>
 }
 
 /** What a recipe can use while it runs. */
 export interface Making {
   readonly env: NodeJS.ProcessEnv
   readonly progress: (detail: string) => void
+  /** The time that all builds still need once this one has compiled so many packages, in words. */
+  readonly timeLeft?: (packages: number) => string
   /** Stops long operations. */
   readonly stop?: AbortSignal | undefined
 }
@@ -52,15 +65,21 @@ export interface AssetContext {
    * Check every file in the cache, not only those that changed since the last check, and make outdated assets again.
    */
   readonly verify?: boolean
-  /** The official sites that respond. Checked at most once. */
-  readonly sites: () => Promise<Partial<OfficialSites>>
+  /** Whether the official sites respond. Checked at most once. Sites that are missing are not to be used. */
+  readonly sites: () => Promise<Partial<Record<keyof OfficialSites, SiteState>>>
+  readonly estimate?: BuildEstimate
 }
 
 /** Name, version and key. A changed recipe or another processor makes a different asset. */
-export const assetId = ({ name, version, ingredients }: Recipe): AssetId => ({
+export const assetId = ({
   name,
   version,
-  key: sha256OfText(JSON.stringify([name, version, process.arch, ...ingredients])).slice(0, 12),
+  ingredients,
+  architecture: arch = architecture(),
+}: Recipe): AssetId => ({
+  name,
+  version,
+  key: sha256OfText(JSON.stringify([name, version, nodeArch(arch), ...ingredients])).slice(0, 12),
 })
 
 /**
@@ -151,33 +170,63 @@ async function make(
   if (context.bundle && !recipe.derived) {
     progress('reading the bundle')
     if (await context.bundle.extract(id, dir)) return 'bundle'
+    const message = `${context.bundle.file} does not have ${recipe.title} as this release needs it. Make bundles with the release and the Kubernetes version that will use them.`
+    context.report({ type: 'warning', message })
   }
-  if (recipe.release && (await downloaded(recipe.release, recipe, dir, context, progress))) return 'official'
-  await recipe.build(dir, { env: context.env, progress, stop: context.stop })
+  const { env, report, stop, estimate } = context
+  const failure = await download(recipe, dir, context, progress)
+  if (failure === undefined) return 'official'
+  if (!recipe.build) throw notBuildable(recipe, failure)
+  if (failure.message) {
+    const message = [failure.message, 'Building from source instead.', failure.remedy]
+      .filter(Boolean)
+      .join(' ')
+    report({ type: 'warning', message })
+  }
+  if (recipe.tools) await installMissing({ report, stop, env, wanted: recipe.tools })
+  await recipe.build(dir, { env, progress, stop, ...(estimate ? { timeLeft: estimate(recipe) } : {}) })
   return 'built'
 }
 
-/** Returns false if the site is unavailable. A wrong checksum is always an error. */
-async function downloaded(
-  release: Release,
-  recipe: Recipe,
+/** Why an asset was not downloaded. Empty if there was nothing to try. */
+interface Failure {
+  message?: string
+  remedy?: string
+}
+
+/** Returns undefined if the official release is in `dir` now. A wrong checksum is always an error. */
+async function download(
+  { release }: Recipe,
   dir: string,
-  context: AssetContext,
+  { env, stop, cache, sites }: AssetContext,
   progress: (detail: string) => void,
-): Promise<boolean> {
-  const base = (await context.sites())[release.site]
-  if (!base) return false
+): Promise<Failure | undefined> {
+  if (!release) return {}
+  progress('connecting')
+  const site = (await sites())[release.site]
+  stop?.throwIfAborted()
+  if (!site) return {}
+  if (site.base === undefined) return { message: site.reason, remedy: connectionRemedy(site.reason, env) }
   try {
-    const downloads = join(context.cache, 'downloads')
-    await fetchRelease(release, base, dir, { downloads, env: context.env, progress, stop: context.stop })
-    return true
+    await fetchRelease(release, site.base, dir, { downloads: join(cache, 'downloads'), env, progress, stop })
+    return undefined
   } catch (error) {
     if (!(error instanceof HoldfastError) || error.code !== 'download-failed') throw error
-    context.stop?.throwIfAborted()
+    stop?.throwIfAborted()
     for (const name of await readdir(dir)) await rm(join(dir, name), { recursive: true })
-    context.report({ type: 'warning', message: `${error.message} Building ${recipe.title} instead.` })
-    return false
+    const { message } = error
+    return message.includes('answered 404')
+      ? { message }
+      : { message, remedy: connectionRemedy(message, env) }
   }
+}
+
+function notBuildable({ title }: Recipe, { message, remedy }: Failure): HoldfastError {
+  const pinned = kubernetes.supportedVersions.join(' and ')
+  const why = `${title} cannot be built instead: Holdfast builds only what belongs to Kubernetes ${pinned}.`
+  return new HoldfastError('download-failed', message ? `${message} ${why}` : why, {
+    remedy: remedy ? `${remedy} ${takeBundle}` : 'Check that this version has been released.',
+  })
 }
 
 const leastIntervalMs = 500

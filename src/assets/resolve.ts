@@ -1,32 +1,34 @@
 import { join } from 'node:path'
 import { HoldfastError, messageOf } from '../common/errors.ts'
-import type { Report } from '../common/events.ts'
+import { type Report, withoutRepeats } from '../common/events.ts'
+import { type Architecture, architecture, isNative } from './architecture.ts'
+import { buildEstimate } from './build-estimate.ts'
 import { type Asset, readAsset } from './cache.ts'
 import {
-  binRecipe,
   cniRecipe,
   containerdRecipe,
   corednsRecipe,
   etcdRecipe,
-  imagesRecipe,
   kubernetesRecipe,
-  type Made,
   metricsServerRecipe,
-  pauseRecipe,
   probeRecipe,
-  runcRecipe,
-  templateRecipe,
 } from './catalog.ts'
+import { haproxyRecipe, newerNftRecipe, pauseRecipe, proxyToolsRecipe } from './debian/catalog.ts'
+import { binRecipe, imagesRecipe, type Made, templateRecipe } from './derived.ts'
 import { imageReferences } from './images.ts'
-import type { MachineAssets } from './machine-assets.ts'
-import { machineRootRecipe, outdatedDays } from './machine-root.ts'
-import { type OfficialSites, officialSites, reachableSites } from './official.ts'
+import type { MachineAssets, PortableAssets } from './machine-assets.ts'
+import { machineRootRecipe, rootOutdatedDays } from './machine-root.ts'
+import { nodeRecipe } from './node.ts'
+import { type OfficialSites, officialSites, probeSites } from './official.ts'
 import { type AssetContext, assetId, obtain, type Recipe } from './recipe.ts'
+import { runcRecipe } from './runc.ts'
 import { type ComponentVersions, componentVersions } from './versions.ts'
 
 export interface AssetOptions {
   /** With or without a leading `v`. */
   kubernetesVersion: string
+  /** The machines' processor. Default: this computer's. */
+  architecture?: Architecture
   /** `Home.cache`. */
   cache: string
   report: Report
@@ -50,108 +52,149 @@ export interface ResolvedAssets extends Omit<MachineAssets, 'agentBundle' | 'age
   images: { reference: string; archive: string }[]
 }
 
-/** The major Node version that the agent needs. */
-const leastNodeMajor = 24
+/** Whether this process can make the assets that only the local cloud needs. */
+export const canMakeLocalAssets = (arch: Architecture): boolean => isNative(arch) && process.getuid?.() === 0
 
 /**
- * Returns everything a machine with this Kubernetes version needs, from the cache or newly made; `obtain` describes
- * the order of sources. With a full cache it takes about 60 ms, mostly to check the times of the machine root's 7,000
- * files. Needs root if the machine root or the images are missing.
+ * Returns everything a machine of the local cloud needs, from the cache or newly made; `obtain` describes the order of
+ * sources. With a full cache it takes about 60 ms, mostly to check the times of the machine root's 7,000 files. Needs
+ * root if the machine root or the images are missing.
  */
-export async function resolveAssets(options: AssetOptions): Promise<ResolvedAssets> {
+export async function resolveAssets(options: Omit<AssetOptions, 'architecture'>): Promise<ResolvedAssets> {
   const versions = componentVersions(options.kubernetesVersion)
-  const nodeBinary = checkedNode()
   const context = await assetContext(options)
-  const leaves = await obtainLeaves(versions, context)
-  const made = { ...leaves, ...(await obtainMetricsServer(versions, context, leaves.kubernetes)) }
-  const images = await obtain(imagesRecipe(versions, made), context)
-  const bin = await obtain(binRecipe(versions, made), context)
-  const template = await obtain(templateRecipe(versions, images, bin), context)
-  const days = await outdatedDays(made['machine-root'].dir)
+  const [root, made] = await together(context, [
+    (own) => obtain(machineRootRecipe, own),
+    (own) => obtainPortable(versions, own),
+  ])
+  const template = await obtain(templateRecipe(versions, made.images, made.bin), context)
+  const days = await rootOutdatedDays(root.dir)
   if (days !== undefined) {
     const message = `The Debian packages of the machines are ${days} days old and lack security updates. Run \`holdfast assets fetch\`: machines created after that get the updates.`
     options.report({ type: 'warning', message })
   }
   return {
+    ...foldersOf(made),
     versions,
-    machineRoot: made['machine-root'].dir,
-    binDir: bin.dir,
-    cniDir: made.cni.dir,
+    machineRoot: root.dir,
     containerdTemplate: template.dir,
-    imagesDir: images.dir,
-    nodeBinary,
-    kubectl: join(bin.dir, 'kubectl'),
+    kubectl: join(made.bin.dir, 'kubectl'),
     images: Object.entries(imageReferences(versions)).map(([name, reference]) => ({
       reference,
-      archive: join(images.dir, `${name}.tar`),
+      archive: join(made.images.dir, `${name}.tar`),
     })),
   }
 }
 
-export async function assetContext(options: AssetOptions): Promise<AssetContext> {
-  const env = options.env ?? process.env
-  const sites = options.sites ?? officialSites
-  let reachable: Promise<Partial<OfficialSites>> | undefined
+/** The same for machines elsewhere. */
+export async function resolvePortableAssets(options: AssetOptions): Promise<PortableAssets> {
+  const versions = componentVersions(options.kubernetesVersion, options.architecture)
+  return foldersOf(await obtainPortable(versions, await assetContext(options)))
+}
+
+async function obtainPortable(
+  versions: ComponentVersions,
+  context: AssetContext,
+): Promise<Leaves & Record<'images' | 'bin', Asset>> {
+  const estimate = buildEstimate(
+    await missing([...Object.values(leafRecipes(versions)), metricsServerRecipe(versions)], context),
+  )
+  const timed = { ...context, estimate }
+  const leaves = await obtainLeaves(versions, timed)
+  const made = { ...leaves, ...(await obtainMetricsServer(versions, timed, leaves.kubernetes)) }
+  const images = await obtain(imagesRecipe(versions, made), context)
+  return { ...made, images, bin: await obtain(binRecipe(versions, made), context) }
+}
+
+const foldersOf = (made: Record<'images' | 'bin' | 'cni' | 'node', Asset>): PortableAssets => ({
+  binDir: made.bin.dir,
+  cniDir: made.cni.dir,
+  imagesDir: made.images.dir,
+  nodeBinary: join(made.node.dir, 'node'),
+})
+
+async function missing(recipes: readonly Recipe[], { cache }: AssetContext): Promise<Recipe[]> {
+  const cached = await Promise.all(recipes.map((recipe) => readAsset(cache, assetId(recipe))))
+  return recipes.filter((_, at) => !cached[at])
+}
+
+type Task<T> = (context: AssetContext) => Promise<T>
+
+/** Runs two tasks side by side. If one fails, the other is stopped, so that the error shows at once. */
+async function together<A, B>(context: AssetContext, tasks: readonly [Task<A>, Task<B>]): Promise<[A, B]> {
+  const failure = new AbortController()
+  const own = { ...context, stop: AbortSignal.any([failure.signal, ...(context.stop ? [context.stop] : [])]) }
+  const running = [tasks[0](own), tasks[1](own)] as const
+  try {
+    return await Promise.all(running)
+  } catch (error) {
+    failure.abort()
+    await Promise.allSettled(running)
+    throw error
+  }
+}
+
+export async function assetContext(
+  options: Omit<AssetOptions, 'kubernetesVersion'> & Partial<AssetOptions>,
+): Promise<AssetContext> {
+  const { cache, stop, env = process.env, sites = officialSites, verify = false } = options
+  let states: ReturnType<AssetContext['sites']> | undefined
   // Few commands use a bundle, so its reader is loaded only when needed.
   const bundle = options.bundle
-    ? await (await import('./bundle-file.ts')).openBundle(options.bundle)
+    ? await (await import('./bundle-file.ts')).openBundle(options.bundle, options.architecture)
     : undefined
   return {
-    cache: options.cache,
-    report: options.report,
-    stop: options.stop,
+    cache,
+    // Every asset of a site that cannot be reached has the same warning.
+    report: withoutRepeats(options.report, () => 0),
+    stop,
     env,
-    verify: options.verify ?? false,
+    verify,
     ...(bundle ? { bundle } : {}),
     sites: () => {
-      reachable ??= sites === false ? Promise.resolve({}) : reachableSites(sites, env)
-      return reachable
+      states ??= sites === false ? Promise.resolve({}) : probeSites(sites, { env, stop })
+      return states
     },
   }
 }
 
-/** Recipes that need no other asset. */
+/**
+ * Recipes that need no other asset, in the order in which they are made. What is quick and may fail comes before the
+ * long build of Kubernetes.
+ */
 export const leafRecipes = (versions: ComponentVersions) => ({
-  'machine-root': machineRootRecipe,
-  pause: pauseRecipe(versions),
+  node: nodeRecipe(versions.architecture),
+  pause: pauseRecipe(versions.architecture),
+  haproxy: haproxyRecipe(versions.architecture),
+  'proxy-tools': proxyToolsRecipe(versions.architecture),
+  nft: newerNftRecipe(versions.architecture),
+  runc: runcRecipe(versions),
   kubernetes: kubernetesRecipe(versions),
+  coredns: corednsRecipe(versions),
   etcd: etcdRecipe(versions),
   containerd: containerdRecipe(versions),
-  runc: runcRecipe(versions),
-  coredns: corednsRecipe(versions),
   cni: cniRecipe(versions),
 })
 
 export type Leaves = Record<keyof ReturnType<typeof leafRecipes>, Asset> & Made
 
+/** One after another, because each compiler uses every processor. What cannot be built comes first. */
 export async function obtainLeaves(versions: ComponentVersions, context: AssetContext): Promise<Leaves> {
-  const recipes = leafRecipes(versions)
-  const get = (recipe: Recipe) => obtain(recipe, context)
-  // Packages are downloaded while Go compiles. Compilers run one after another, because each of them uses every
-  // processor.
-  const root = get(recipes['machine-root'])
-  const compiled = (async () => ({
-    pause: await get(recipes.pause),
-    kubernetes: await get(recipes.kubernetes),
-    etcd: await get(recipes.etcd),
-    containerd: await get(recipes.containerd),
-    runc: await get(recipes.runc),
-    coredns: await get(recipes.coredns),
-    cni: await get(recipes.cni),
-  }))()
-  // Wait for both before reporting an error, so that nothing keeps running in the background.
-  const [first, second] = await Promise.allSettled([root, compiled])
-  if (first.status === 'rejected') throw first.reason
-  if (second.status === 'rejected') throw second.reason
-  return { ...second.value, 'machine-root': first.value }
+  const recipes = Object.values(leafRecipes(versions))
+  const made: Record<string, Asset> = {}
+  for (const recipe of recipes.toSorted((one, other) => Number(!!one.build) - Number(!!other.build)))
+    made[recipe.name] = await obtain(recipe, context)
+  return made as Leaves
 }
 
 /**
  * The image that tests and drills deploy. Returns undefined, with a warning, if it cannot be built. Clusters do not
  * need it, so creating a cluster does not build it.
  */
-export const obtainProbe = (context: AssetContext): Promise<Asset | undefined> =>
-  obtainIfBuilt(probeRecipe(), context, 'There is no probe image')
+export const obtainProbe = (
+  context: AssetContext,
+  arch: Architecture = architecture(),
+): Promise<Asset | undefined> => obtainIfBuilt(probeRecipe(arch), context, 'There is no probe image')
 
 /**
  * For a cluster's metrics. If it cannot be built, the machines pull it.
@@ -184,11 +227,4 @@ async function obtainIfBuilt(
     context.report({ type: 'warning', message: `${otherwise}: ${messageOf(error)}` })
     return undefined
   }
-}
-
-function checkedNode(): string {
-  if (Number.parseInt(process.versions.node, 10) >= leastNodeMajor) return process.execPath
-  throw new HoldfastError('node-too-old', `This is Node ${process.versions.node} at ${process.execPath}.`, {
-    remedy: `Start Holdfast with the \`holdfast\` script, which installs Node ${leastNodeMajor}.`,
-  })
 }

@@ -1,5 +1,9 @@
-import { createReadStream } from 'node:fs'
-import { stat } from 'node:fs/promises'
+import { randomBytes } from 'node:crypto'
+import { createReadStream, createWriteStream } from 'node:fs'
+import { mkdir, rename, rm, stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { createGzip } from 'node:zlib'
 
 /** One entry of a tar. Its content can be read more than once and is always the same. */
 export type TarEntry =
@@ -56,6 +60,32 @@ export async function* writeTar(entries: readonly TarEntry[]): AsyncGenerator<Ui
     yield Buffer.alloc(padding(written))
   }
   yield Buffer.alloc(2 * blockBytes)
+}
+
+/** Writes the archive with gzip. The file appears only once it is complete. */
+export async function writeTarball(entries: readonly TarEntry[], file: string): Promise<void> {
+  await mkdir(dirname(file), { recursive: true })
+  const draft = `${file}.${randomBytes(4).toString('hex')}`
+  try {
+    await pipeline(
+      writeTar(entries),
+      createGzip({ level: 1, chunkSize: 1 << 20 }),
+      createWriteStream(draft, { flush: true }),
+    )
+    await rename(draft, file)
+  } finally {
+    await rm(draft, { force: true })
+  }
+}
+
+/** Puts entries for their parent folders, and for these empty ones, before the files. */
+export function withFolders(files: readonly TarEntry[], empty: readonly string[]): TarEntry[] {
+  const folders = new Set(empty)
+  for (const { path } of files) for (let up = dirname(path); up !== '.'; up = dirname(up)) folders.add(up)
+  const entries = [...folders]
+    .sort()
+    .map((path): TarEntry => ({ kind: 'directory', path, mode: path === 'tmp' ? 0o1777 : 0o755 }))
+  return [...entries, ...files]
 }
 
 /** Size in bytes of the whole archive. */

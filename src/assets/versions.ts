@@ -1,7 +1,10 @@
 import { HoldfastError } from '../common/errors.ts'
+import { minorOf, versionFault, withoutV } from '../spec/kubernetes-version.ts'
+import { type Architecture, architecture } from './architecture.ts'
 
-/** The version of every component for one Kubernetes version, without a leading `v`. */
+/** The version of every component of a machine, without a leading `v`, and the processor that they are for. */
 export interface ComponentVersions {
+  readonly architecture: Architecture
   readonly kubernetes: string
   readonly etcd: string
   readonly containerd: string
@@ -13,7 +16,7 @@ export interface ComponentVersions {
 }
 
 const common = {
-  containerd: '2.2.0',
+  containerd: '2.3.8',
   runc: '1.4.4',
   cni: '1.9.1',
   pause: '3.10.2',
@@ -21,41 +24,41 @@ const common = {
 } as const
 
 /**
- * The versions listed by `kubeadm config images list`, the containerd 2.x that kubelet requires and the runc of the
- * same time. For etcd we use the newest patch of the minor version that kubeadm lists: before 3.6.9 a linearizable
- * read could return old data after a change of leader (etcd-io/etcd#20418).
+ * By minor version of Kubernetes. CoreDNS is the one that `kubeadm config images list` names. For etcd we use a newer
+ * patch of the minor version that it names: before 3.6.9 a linearizable read could return old data after a change of
+ * leader (etcd-io/etcd#20418).
  */
-const known: readonly ComponentVersions[] = [
-  { kubernetes: '1.36.3', etcd: '3.6.16', coredns: '1.14.2', ...common },
-  { kubernetes: '1.37.3', etcd: '3.7.4', coredns: '1.14.6', ...common },
-]
+const byMinor: Record<string, Pick<ComponentVersions, 'etcd' | 'coredns'>> = {
+  '1.35': { etcd: '3.6.16', coredns: '1.13.1' },
+  '1.36': { etcd: '3.6.16', coredns: '1.14.2' },
+  '1.37': { etcd: '3.7.4', coredns: '1.14.6' },
+}
+
+/** The Node of the agent: the npm packages in package.json, and the checksums of their binaries. */
+export const machineNode = {
+  version: '24.21.0',
+  sha256: {
+    amd64: '7fde7b8afa198da66257f42ee2001d874c7355631e6d1579a5fb5ef1f246df4c',
+    arm64: '0f8949d1028f6d61506b2d5bc57e7e6fe893d7b1997509b7847294fc9c616584',
+  },
+} as const
 
 /** The image's upstream name for that version. */
 export const metricsServerReference = (version: string): string =>
   `registry.k8s.io/metrics-server/metrics-server:v${version}`
 
 /** Returns the components for a Kubernetes version. Throws `kubernetes-version-unsupported`. */
-export function componentVersions(kubernetesVersion: string): ComponentVersions {
-  const wanted = kubernetesVersion.replace(/^v/, '')
-  const found = known.find((versions) => versions.kubernetes === wanted)
-  if (found) return found
-  const supported = known.map((versions) => versions.kubernetes).join(', ')
+export function componentVersions(
+  kubernetesVersion: string,
+  arch: Architecture = architecture(),
+): ComponentVersions {
+  const kubernetes = withoutV(kubernetesVersion)
+  const found = byMinor[minorOf(kubernetes)]
+  const fault = versionFault(kubernetesVersion)
+  if (found && !fault) return { architecture: arch, kubernetes, ...found, ...common }
   throw new HoldfastError(
     'kubernetes-version-unsupported',
     `There are no assets for Kubernetes ${kubernetesVersion}.`,
-    { remedy: `Choose one of: ${supported}.`, exitCode: 2 },
-  )
-}
-
-/** This processor's name in Go and in the official releases. Throws `architecture-unsupported`. */
-export function architecture(arch: string = process.arch): 'amd64' | 'arm64' {
-  if (arch === 'x64') return 'amd64'
-  if (arch === 'arm64') return 'arm64'
-  throw new HoldfastError(
-    'architecture-unsupported',
-    `Machines cannot be created for the architecture ${arch}.`,
-    {
-      remedy: 'Use an amd64 or arm64 host.',
-    },
+    { ...(fault ? { remedy: fault.remedy } : {}), exitCode: 2 },
   )
 }

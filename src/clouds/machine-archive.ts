@@ -1,53 +1,72 @@
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { chmod, mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import { runCommand } from '../assets/command.ts'
-import type { MachineAssets } from '../assets/machine-assets.ts'
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { PortableAssets } from '../assets/machine-assets.ts'
+import { fileEntry, type TarEntry, textEntry, writeTarball } from '../assets/tar.ts'
 import { realMachineFiles } from './real-machine.ts'
 
-type Sources = Pick<MachineAssets, 'binDir' | 'cniDir' | 'containerdTemplate'>
+type Sources = Pick<PortableAssets, 'binDir' | 'cniDir' | 'imagesDir'>
 
-const timeoutMs = 600_000
+const imagesFolder = 'opt/holdfast/images'
+
+/** It has imported the images once it is active. */
+export const imagesService = 'holdfast-images.service'
+
+/** kubelet never removes a pinned image. These may be impossible to pull again. */
+export const importImageCommand = [
+  'ctr',
+  '--namespace=k8s.io',
+  'images',
+  'import',
+  '--snapshotter=overlayfs',
+  '--label=io.cri-containerd.image=managed',
+  '--label=io.cri-containerd.pinned=pinned',
+] as const
+
+/** The machine imports the images itself, because the operator's computer may be unable to run containerd. */
+const importFiles = (images: readonly string[]): Record<string, string> => ({
+  'etc/systemd/system/containerd.service.d/10-images.conf': `[Unit]\nWants=${imagesService}\n`,
+  [`etc/systemd/system/${imagesService}`]: `[Unit]
+Description=Import the images of Kubernetes
+After=containerd.service
+Before=kubelet.service
+ConditionPathExists=/${imagesFolder}
+
+[Service]
+Type=oneshot
+Restart=on-failure
+RestartSec=5
+TimeoutStartSec=10min
+${images.map((name) => `ExecStart=/opt/holdfast/bin/${importImageCommand.join(' ')} /${imagesFolder}/${name}`).join('\n')}
+ExecStart=/bin/mv /${imagesFolder} /${imagesFolder}.imported
+ExecStart=/bin/rm -r /${imagesFolder}.imported
+`,
+})
 
 /**
  * Everything that turns a bare Debian or Ubuntu into a machine for Kubernetes, to be unpacked at `/`: programs, images
  * and services. Made once for the same contents, and kept in the cache. Returns its path.
  */
-export async function machineArchive(sources: Sources, cache: string): Promise<string> {
-  const { binDir, cniDir, containerdTemplate } = sources
-  const folders = {
-    'opt/holdfast/bin': binDir,
-    'opt/cni/bin': cniDir,
-    'var/lib/containerd': containerdTemplate,
-  }
+export async function machineArchive({ binDir, cniDir, imagesDir }: Sources, cache: string): Promise<string> {
+  const folders = { [imagesFolder]: imagesDir, 'opt/cni/bin': cniDir, 'opt/holdfast/bin': binDir }
+  const settings = { ...realMachineFiles, ...importFiles((await readdir(imagesDir)).sort()) }
   const id = createHash('sha256')
-    .update(JSON.stringify([folders, realMachineFiles]))
+    .update(JSON.stringify([folders, settings]))
     .digest('hex')
     .slice(0, 12)
   const path = join(cache, 'machines', `machine-${id}.tar.gz`)
   if (existsSync(path)) return path
-  await mkdir(dirname(path), { recursive: true })
-  const draft = await mkdtemp(`${path}.`)
-  try {
-    const root = join(draft, 'root')
-    for (const [name, text] of Object.entries(realMachineFiles)) {
-      await mkdir(dirname(join(root, name)), { recursive: true, mode: 0o755 })
-      await writeFile(join(root, name), text, { mode: name.includes('kubelet.service') ? 0o600 : 0o644 })
-    }
-    for (const [name, source] of Object.entries(folders)) {
-      await mkdir(dirname(join(root, name)), { recursive: true, mode: 0o755 })
-      await runCommand('cp', ['--archive', '--link', '--', source, join(root, name)], { timeoutMs })
-    }
-    await chmod(root, 0o755)
-    const packed = join(draft, 'packed')
-    const words = ['--create', '--use-compress-program=gzip -1', '--owner=0', '--group=0', `--file=${packed}`]
-    // tar ends with 1 if files got another link meanwhile: a machine of the local cloud was made from them.
-    const tolerant = 'tar "$@" || [ $? = 1 ]'
-    await runCommand('sh', ['-c', tolerant, 'sh', ...words, `--directory=${root}`, '.'], { timeoutMs })
-    await rename(packed, path)
-  } finally {
-    await rm(draft, { recursive: true, force: true })
+  const files: TarEntry[] = Object.entries(settings).map(([name, text]) =>
+    textEntry(`./${name}`, text, name.includes('kubelet.service') ? 0o600 : 0o644),
+  )
+  for (const [folder, source] of Object.entries(folders)) {
+    for (const name of (await readdir(source)).sort())
+      files.push(
+        await fileEntry(`./${folder}/${name}`, join(source, name), folder === imagesFolder ? 0o644 : 0o755),
+      )
   }
+  // No entries for folders: tar creates those that are missing, and leaves existing ones and links to them alone.
+  await writeTarball(files, path)
   return path
 }

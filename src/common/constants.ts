@@ -15,10 +15,13 @@ export const cipherSuites = [
 ] as const
 
 /** The Go version that the modules in assets/modules require. */
-export const leastGo = '1.26'
+export const leastGo = '1.26.4'
 
 export const kubernetes = {
   defaultVersion: '1.37.3',
+  /** Any patch of these can be downloaded. Oldest first. */
+  minorVersions: ['1.35', '1.36', '1.37'],
+  /** These have a module in assets/modules, so they can also be built from source. */
   supportedVersions: ['1.36.3', '1.37.3'],
 } as const
 

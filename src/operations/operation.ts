@@ -24,7 +24,7 @@ export interface Operation {
   /** The agent's bundle. Created once. */
   agent(): Promise<{ path: string; sha256: string }>
   /**
-   * The assets of machines. Missing host packages are installed first, and missing assets are downloaded or built,
+   * The assets of local machines. Missing host packages are installed first, and missing assets are downloaded or built,
    * once.
    */
   assets(kubernetesVersion: string): Promise<MachineAssets>
@@ -85,7 +85,7 @@ export function openOperation(options: OperationOptions): Operation {
       import('../assets/host-packages.ts'),
     ])
     const { names } = await missingAssets({ kubernetesVersion, cache: home.cache })
-    const wanted = packagesFor({ makesAssets: names.length > 0 })
+    const wanted = packagesFor({ makesAssets: names.includes('machine-root') })
     await installMissing({ report, stop: options.stop, wanted })
     const [resolved, bundle] = await Promise.all([
       resolveAssets({ kubernetesVersion, cache: home.cache, report, stop: options.stop }),
@@ -111,33 +111,29 @@ export function openOperation(options: OperationOptions): Operation {
       },
     }
   })
-  /** Turns a bare machine into one for Kubernetes. */
-  const archive = async (kubernetesVersion: string) => {
-    const [{ machineArchive }, { sha256OfFile }] = await Promise.all([
-      import('../clouds/machine-archive.ts'),
-      import('../assets/manifest.ts'),
-    ])
-    const path = await machineArchive(await assets(kubernetesVersion), home.cache)
-    return { path, sha256: await sha256OfFile(path) }
-  }
+  const software = once(async () => {
+    const { remoteSoftware } = await import('./software.ts')
+    return remoteSoftware({ cache: home.cache, report, stop: options.stop })
+  })
   const awsCloud = once(async (): Promise<Cloud> => {
-    const [{ openAwsCloud }, { operatorAws }, { bundleAgent }, { sha256OfFile }] = await Promise.all([
+    const [{ openAwsCloud }, { operatorAws }, { bundleAgent }, { machineNode }] = await Promise.all([
       import('../clouds/aws/cloud.ts'),
       import('../aws/operator.ts'),
       import('../assets/agent-bundle.ts'),
-      import('../assets/manifest.ts'),
+      import('../assets/versions.ts'),
     ])
+    const { node, programs } = await software()
     const cloud = openAwsCloud({
       ...operatorAws(),
       home,
       storeUrl: store.location,
       stop: options.stop,
       declared: async (cluster) => (await tryReadDeclared(store, cluster))?.declaration,
-      programs: once(async () => ({
-        node: { path: process.execPath, sha256: await sha256OfFile(process.execPath) },
-        agent: await (probes.agent?.() ?? bundleAgent(awsAgentEntry, home.cache)),
-      })),
-      archive,
+      programs: {
+        agent: once(() => probes.agent?.() ?? bundleAgent(awsAgentEntry, home.cache)),
+        node: (arch) => ({ sha256: machineNode.sha256[arch], path: () => node(arch) }),
+        archive: (version, arch) => programs(arch, version),
+      },
     })
     return {
       ...cloud,
@@ -158,12 +154,7 @@ export function openOperation(options: OperationOptions): Operation {
       acceptNewHostKeys,
       declared: async (cluster) => (await tryReadDeclared(store, cluster))?.declaration,
       clusters: () => declaredClusters(store),
-      programs: archive,
-      assets,
-      gateway: once(async () => {
-        const { gatewayArchive } = await import('../clouds/hosts/gateway-archive.ts')
-        return gatewayArchive({ home, report, stop: options.stop })
-      }),
+      software: await software(),
     })
   })
   const clouds = { local: localCloud, aws: awsCloud, hosts: hostsCloud }

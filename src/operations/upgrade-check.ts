@@ -1,3 +1,4 @@
+import { checkReleased } from '../assets/released.ts'
 import { componentVersions } from '../assets/versions.ts'
 import type { Machine } from '../clouds/cloud.ts'
 import { ports } from '../common/constants.ts'
@@ -49,6 +50,8 @@ export async function refuseUnsafeUpgrade(
   // On existing hosts, an administrator may have installed any version.
   const fault = declaration.cluster.spec.hosts ? undefined : versionFault(version)
   if (fault) throw new InvalidInputError(fault.message, [], fault.remedy)
+  if (!declaration.cluster.spec.hosts)
+    await checkReleased({ kubernetesVersion: version, cache: operation.home.cache, stop: operation.stop })
   const cloud = await operation.cloud(declaration.cluster.spec.cloud)
   const { machines } = await cloud.observe(cluster)
   const masters = machines.filter(({ role, state }) => role === 'master' && state === 'running')

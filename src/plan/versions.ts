@@ -1,21 +1,8 @@
 import type { Inventory } from '../clouds/cloud.ts'
 import type { Problem } from '../common/errors.ts'
+import { compareVersions, versionNumbers } from '../spec/kubernetes-version.ts'
 
-type Version = readonly [major: number, minor: number, patch: number]
-
-const parse = (version: string): Version => {
-  const [major = 0, minor = 0, patch = 0] = version.replace(/^v/, '').split('.').map(Number)
-  return [major, minor, patch]
-}
-
-/** `1.37.3` → `1.37`. */
-export const minorOf = (version: string): string => parse(version).slice(0, 2).join('.')
-
-/** Negative when `one` is older. Takes `1.36.3` and `v1.36.3`. */
-export function compareVersions(one: string, other: string): number {
-  const [left, right] = [parse(one), parse(other)]
-  return left[0] - right[0] || left[1] - right[1] || left[2] - right[2]
-}
+export { compareVersions, minorOf } from '../spec/kubernetes-version.ts'
 
 /** The oldest Kubernetes that a master's machine was created with; undefined while there is none. */
 export const oldestMaster = ({ machines }: Pick<Inventory, 'machines'>): string | undefined =>
@@ -49,8 +36,8 @@ export function versionProblems(wanted: string, running: readonly string[]): Pro
     const message = `Kubernetes cannot go back from ${newest} to ${wanted}`
     return [{ severity: 'error', path, message, remedy: `Use ${newest} or a newer version.` }]
   }
-  const [major, minor] = parse(oldest)
-  if (parse(wanted)[1] <= minor + 1) return []
+  const [major, minor] = versionNumbers(oldest)
+  if (versionNumbers(wanted)[1] <= minor + 1) return []
   const message = `Kubernetes cannot go from ${oldest} to ${wanted} at once`
   return [{ severity: 'error', path, message, remedy: `Upgrade to ${major}.${minor + 1} first.` }]
 }
@@ -60,7 +47,7 @@ const leastBefore36 = '3.5.26'
 
 /** Why members of version `from` cannot become `to`; undefined when they can. */
 export function etcdUpgradeFault(from: string, to: string): string | undefined {
-  const [before, after] = [parse(from), parse(to)]
+  const [before, after] = [versionNumbers(from), versionNumbers(to)]
   if (after[1] > before[1] + 1) return `etcd ${from} has to become ${before[0]}.${before[1] + 1} first`
   if (after[1] < before[1]) return `etcd cannot go back from ${from} to ${to}`
   if (before[1] === 5 && after[1] === 6 && compareVersions(from, leastBefore36) < 0)

@@ -63,7 +63,7 @@ test.for([
   ['a tar of something else', ['other', '{}'], undefined],
   ['another processor’s', ['holdfast-bundle.json', contents({ arch: 'riscv64' })], undefined],
   ['a later format', ['holdfast-bundle.json', contents({ format: 2 })], undefined],
-] as const)('%s is not taken for a bundle', async ([, member, text]) => {
+] as const)('%s is not taken for a bundle', async ([what, member, text]) => {
   const file = join(await scratch(), 'bundle.tar')
   const [name, content] = member
   const chunks: Uint8Array[] = []
@@ -72,7 +72,7 @@ test.for([
   await writeFile(file, text ?? Buffer.concat(chunks))
 
   await expect(openBundle(file)).rejects.toMatchObject({
-    code: 'bundle-unreadable',
+    code: what === 'a later format' ? 'format-too-new' : 'bundle-unreadable',
     message: expect.stringContaining(file),
   })
 })

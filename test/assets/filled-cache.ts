@@ -1,13 +1,8 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Asset, publishAsset } from '../../src/assets/cache.ts'
-import {
-  binRecipe,
-  imagesRecipe,
-  type Made,
-  metricsServerRecipe,
-  templateRecipe,
-} from '../../src/assets/catalog.ts'
+import { metricsServerRecipe } from '../../src/assets/catalog.ts'
+import { binRecipe, imagesRecipe, type Made, templateRecipe } from '../../src/assets/derived.ts'
 import { machineRootRecipe } from '../../src/assets/machine-root.ts'
 import { assetId, type Recipe } from '../../src/assets/recipe.ts'
 import { leafRecipes } from '../../src/assets/resolve.ts'
@@ -29,7 +24,11 @@ const publish = (cache: string, recipe: Recipe): Promise<Asset> =>
 /** Puts into the cache what the recipes of one asset each make, with a small file in place of the content. */
 export async function fillLeaves(cache: string, without: readonly string[] = []): Promise<Made> {
   const made: Record<string, Asset> = {}
-  for (const recipe of [...Object.values(leafRecipes(versions)), metricsServerRecipe(versions)]) {
+  for (const recipe of [
+    machineRootRecipe,
+    ...Object.values(leafRecipes(versions)),
+    metricsServerRecipe(versions),
+  ]) {
     if (!without.includes(recipe.name)) made[recipe.name] = await publish(cache, recipe)
   }
   return made

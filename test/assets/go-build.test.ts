@@ -3,7 +3,13 @@ import { readFileSync } from 'node:fs'
 import { appendFile, readdir, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { goArguments, goBuild, goIngredients, modulesDir } from '../../src/assets/go-build.ts'
+import {
+  compilerSettings,
+  goArguments,
+  goBuild,
+  goIngredients,
+  modulesDir,
+} from '../../src/assets/go-build.ts'
 import { takeBundle } from '../../src/assets/remedies.ts'
 import { componentVersions } from '../../src/assets/versions.ts'
 import { kubernetes } from '../../src/common/constants.ts'
@@ -42,14 +48,27 @@ test('the flags are those that the build cache was filled with', () => {
   ])
 })
 
+test('compilers skip garbage collection only where each of them has the memory for it', () => {
+  const gib = 2 ** 30
+
+  expect(compilerSettings({ processors: 2, memoryBytes: 8 * gib })).toMatchObject({
+    flag: '-gcflags=all=-dwarf=false -c=1',
+    env: { GOGC: 'off' },
+  })
+  expect(compilerSettings({ processors: 16, memoryBytes: 16 * gib })).toMatchObject({
+    flag: '-gcflags=all=-dwarf=false',
+    env: { GOGC: '200' },
+  })
+})
+
 test('a changed module or flag changes the recipe', async () => {
   const module = await moduleOf('package main\nfunc main() {}\n')
-  const build = { module, packages: ['.'] }
-  const before = goIngredients(build, ['main.go'])
+  const build = { module, packages: ['.'], ownFiles: ['main.go'] }
+  const before = goIngredients(build)
 
   await writeFile(join(module, 'main.go'), 'package main\nfunc main() { panic(1) }\n')
 
-  expect(goIngredients(build, ['main.go'])).not.toEqual(before)
+  expect(goIngredients(build)).not.toEqual(before)
   expect(goIngredients(build)).toEqual(goIngredients({ ...build }))
   expect(goIngredients({ ...build, tags: ['t'] })).not.toEqual(goIngredients(build))
 })
@@ -57,12 +76,15 @@ test('a changed module or flag changes the recipe', async () => {
 test.each(kubernetes.supportedVersions)(
   'what belongs to Kubernetes %s is built from the modules of that version',
   (version) => {
-    const { pause: _compiled, metricsServer, ...others } = componentVersions(version)
+    const { architecture: _, pause: _fromDebian, metricsServer, ...others } = componentVersions(version)
     const versions = { ...others, 'metrics-server': metricsServer }
 
     for (const [name, wanted] of Object.entries(versions)) {
-      const required = readFileSync(join(modulesDir, `${name}-${wanted}`, 'go.mod'), 'utf8')
-      expect(required).toContain(`${mainModules[name]} v${wanted} `)
+      const module = ['coredns', 'metrics-server'].includes(name)
+        ? `kubernetes-${version}`
+        : `${name}-${wanted}`
+      const required = readFileSync(join(modulesDir, module, 'go.mod'), 'utf8')
+      expect(required).toMatch(new RegExp(`${mainModules[name]} v${wanted}\\s`))
     }
   },
 )
@@ -118,7 +140,7 @@ describe('a build that fails says what to do about it', () => {
   test('without Go', async () => {
     expect(await failure({ PATH: await pathWithoutGo() })).toMatchObject({
       code: 'asset-command-missing',
-      remedy: `Install Go 1.26 or newer. ${takeBundle}`,
+      remedy: `Install Go 1.26.4 or newer. ${takeBundle}`,
     })
   })
 
@@ -137,7 +159,7 @@ describe('a build that fails says what to do about it', () => {
 
     const { remedy } = await failure({ ...process.env, GOTOOLCHAIN: 'local' }, newer)
 
-    expect(remedy).toMatch(/^Install Go 1.26 or newer\. Or /)
+    expect(remedy).toMatch(/^Install Go 1.26.4 or newer\. Or /)
   })
 
   test.skipIf(!hasGo)('without the modules', async () => {

@@ -158,15 +158,13 @@ await installMissing({ report: () => {}, wanted, env: { PATH: '${env.PATH}' }, l
   await vi.waitUntil(() => existsSync(tool), { timeout: 5_000 })
 })
 
-test('compilers are only installed where assets are made', () => {
+test('mmdebstrap is only installed where the machine root is made, and no compiler in advance', () => {
   const packages = (makesAssets: boolean) => packagesFor({ makesAssets }).map((entry) => entry.package)
 
-  expect(packages(true)).toEqual(
-    expect.arrayContaining(['gcc', 'libseccomp-dev', 'pkg-config', 'mmdebstrap']),
-  )
+  expect(packages(true)).toContain('mmdebstrap')
+  expect(packages(true)).not.toContain('gcc')
   expect(packages(false)).toContain('systemd-container')
-  for (const name of ['gcc', 'libseccomp-dev', 'pkg-config', 'mmdebstrap'])
-    expect(packages(false)).not.toContain(name)
+  expect(packages(false)).not.toContain('mmdebstrap')
 })
 
 test('HAProxy is never installed on the host', () => {

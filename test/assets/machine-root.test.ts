@@ -2,7 +2,8 @@ import { utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { assetHome } from '../../src/assets/cache.ts'
-import { debianSources, machineRootRecipe } from '../../src/assets/machine-root.ts'
+import { debianEnvironment, debianSources } from '../../src/assets/debian/sources.ts'
+import { machineRootRecipe } from '../../src/assets/machine-root.ts'
 import { assetId } from '../../src/assets/recipe.ts'
 import { resolveAssets } from '../../src/assets/resolve.ts'
 import { kubernetes } from '../../src/common/constants.ts'
@@ -19,12 +20,25 @@ test.each([
   ],
   ['http://debian.example.com/packages', 'http://deb.debian.org/debian-security'],
 ])('with the mirror %s security updates come from %s', (mirror, security) => {
-  expect(debianSources(mirror)).toEqual([
-    `deb ${mirror} bookworm main`,
-    `deb ${mirror} bookworm-updates main`,
-    `deb ${security} bookworm-security main`,
+  const env = { HOLDFAST_DEBIAN_MIRROR: mirror }
+
+  expect(debianSources('bookworm', env)).toEqual([
+    { base: mirror, distribution: 'bookworm' },
+    { base: mirror, distribution: 'bookworm-updates' },
+    { base: security, distribution: 'bookworm-security' },
   ])
-  expect(debianSources(mirror, 'http://other')[2]).toBe('deb http://other bookworm-security main')
+  expect(
+    debianSources('bookworm', { ...env, HOLDFAST_DEBIAN_SECURITY_MIRROR: 'http://other' })[2]?.base,
+  ).toBe('http://other')
+})
+
+test.each([
+  [{ HTTPS_PROXY: 'proxy:3128' }, 'http://proxy:3128'],
+  [{ HTTPS_PROXY: 'proxy:3128', HTTP_PROXY: 'plain:80' }, 'http://plain:80'],
+  [{ HTTPS_PROXY: 'proxy:3128', HOLDFAST_DEBIAN_MIRROR: 'http://inside/debian' }, undefined],
+  [{ HTTPS_PROXY: '' }, undefined],
+])('with %o apt gets the proxy %s', (env, proxy) => {
+  expect(debianEnvironment(env).http_proxy).toBe(proxy)
 })
 
 test('a machine root whose packages are older than 30 days is used, with a warning', async () => {

@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { readFile, stat, utimes, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { architecture } from '../../src/assets/architecture.ts'
 import { layerOf } from '../../src/assets/images.ts'
 import { writeImage } from '../../src/assets/oci-image.ts'
 import { scratch } from './scratch.ts'
@@ -15,7 +16,12 @@ async function imageOf(dir: string) {
   const layer = await layerOf([['usr/local/bin/program', program]])
   const file = join(dir, 'image.tar')
   await writeImage(
-    { reference: 'registry.example/some/program:v1', layer, entrypoint: ['/usr/local/bin/program'] },
+    {
+      reference: 'registry.example/some/program:v1',
+      architecture: architecture(),
+      layer,
+      entrypoint: ['/usr/local/bin/program'],
+    },
     file,
   )
   return { program, file }
@@ -90,6 +96,7 @@ test('the same program gives the same bytes, whatever its times', async () => {
   await writeImage(
     {
       reference: 'registry.example/some/program:v1',
+      architecture: architecture(),
       layer: await layerOf([['usr/local/bin/program', second.program]]),
       entrypoint: ['/usr/local/bin/program'],
     },

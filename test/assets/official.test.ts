@@ -3,16 +3,16 @@ import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { architecture } from '../../src/assets/architecture.ts'
 import { downloadFile } from '../../src/assets/download.ts'
 import {
   fetchRelease,
   findChecksum,
   githubRelease,
   kubernetesRelease,
-  reachableSites,
+  probeSites,
 } from '../../src/assets/official.ts'
 import { obtain } from '../../src/assets/recipe.ts'
-import { architecture } from '../../src/assets/versions.ts'
 import type { ProgressEvent } from '../../src/common/events.ts'
 import { scratch } from './scratch.ts'
 import { files, serve, sha256 } from './site.ts'
@@ -25,7 +25,10 @@ test('Kubernetes’ programs are taken from where they are published, executable
   const base = await serve(files({ [kubelet]: 'the kubelet', [`${kubelet}.sha256`]: sha256('the kubelet') }))
   const [dir, downloads] = [await scratch(), await scratch()]
 
-  await fetchRelease(kubernetesRelease('1.36.3', ['kubelet']), base, dir, { env, downloads })
+  await fetchRelease(kubernetesRelease('1.36.3', `linux/${architecture()}`, ['kubelet']), base, dir, {
+    env,
+    downloads,
+  })
 
   expect(await readFile(join(dir, 'kubelet'), 'utf8')).toBe('the kubelet')
   execFileSync('test', ['-x', join(dir, 'kubelet')])
@@ -45,12 +48,12 @@ test('a program that is not what was published is refused, never kept and never 
       version: '1.36.3',
       title: 'Kubernetes',
       ingredients: [],
-      release: kubernetesRelease('1.36.3', ['kubelet']),
+      release: kubernetesRelease('1.36.3', `linux/${architecture()}`, ['kubelet']),
       build: async () => {
         built = true
       },
     },
-    { cache, env, report: () => {}, sites: async () => ({ kubernetes: base }) },
+    { cache, env, report: () => {}, sites: async () => ({ kubernetes: { base } }) },
   )
 
   await expect(obtaining).rejects.toMatchObject({
@@ -65,10 +68,15 @@ test('a program that is not what was published is refused, never kept and never 
 test('a file without its published checksum is refused', async () => {
   const base = await serve(files({ [kubelet]: 'the kubelet', [`${kubelet}.sha256`]: '<html>sign in</html>' }))
 
-  const fetching = fetchRelease(kubernetesRelease('1.36.3', ['kubelet']), base, await scratch(), {
-    env,
-    downloads: await scratch(),
-  })
+  const fetching = fetchRelease(
+    kubernetesRelease('1.36.3', `linux/${architecture()}`, ['kubelet']),
+    base,
+    await scratch(),
+    {
+      env,
+      downloads: await scratch(),
+    },
+  )
 
   await expect(fetching).rejects.toMatchObject({ code: 'checksum-mismatch' })
 })
@@ -89,10 +97,14 @@ test('a release archive of GitHub is found behind its redirect, and only the wan
   })
   const out = await scratch()
 
-  const release = githubRelease('etcd-io/etcd', '3.6.8', 'etcd-v3.6.8-linux-ARCH.tar.gz', 'SHA256SUMS', [
-    'etcd',
-    'etcdctl',
-  ])
+  const release = githubRelease(
+    'etcd-io/etcd',
+    '3.6.8',
+    architecture(),
+    'etcd-v3.6.8-linux-ARCH.tar.gz',
+    'SHA256SUMS',
+    ['etcd', 'etcdctl'],
+  )
   await fetchRelease(release, base, out, { env, downloads: await scratch() })
 
   expect((await readdir(out)).sort()).toEqual(['etcd', 'etcdctl'])
@@ -127,14 +139,14 @@ test('what cannot be downloaded is built instead, and the user is told', async (
       version: '1.36.3',
       title: 'Kubernetes 1.36.3',
       ingredients: [],
-      release: kubernetesRelease('1.36.3', ['kubelet']),
+      release: kubernetesRelease('1.36.3', `linux/${architecture()}`, ['kubelet']),
       build: (dir) => writeFile(join(dir, 'kubelet'), 'built here'),
     },
     {
       cache: await scratch(),
       env,
       report: (event) => events.push(event),
-      sites: async () => ({ kubernetes: base }),
+      sites: async () => ({ kubernetes: { base } }),
     },
   )
 
@@ -145,12 +157,25 @@ test('what cannot be downloaded is built instead, and the user is told', async (
 test('a site that does not answer in time is passed over; one that answers is used', async () => {
   const silent = await serve(() => {})
   const alive = await serve((_, response) => response.writeHead(200).end())
-  const started = Date.now()
 
-  const sites = await reachableSites({ kubernetes: silent, github: alive }, env, 200)
+  const sites = await probeSites({ kubernetes: silent, github: alive }, { env, attempts: 1 }, 1000)
 
-  expect(sites).toEqual({ github: alive })
-  expect(Date.now() - started).toBeLessThan(2000)
+  expect(sites).toEqual({
+    kubernetes: { reason: expect.stringMatching(/^127\.0\.0\.1:\d+ cannot be reached: .*timeout/) },
+    github: { base: alive },
+  })
+})
+
+test('a site that fails once is asked again', async () => {
+  let asked = 0
+  const base = await serve((request, response) =>
+    response.writeHead(request.url !== '/' && ++asked < 2 ? 503 : 200).end(),
+  )
+
+  expect(await probeSites({ kubernetes: base, github: base }, { env })).toEqual({
+    kubernetes: { base },
+    github: { base },
+  })
 })
 
 test('a proxy is used unless the host is excepted', async () => {
@@ -159,9 +184,9 @@ test('a proxy is used unless the host is excepted', async () => {
   const direct = await serve((_, response) => response.writeHead(200).end())
   const sites = { kubernetes: 'http://release.example', github: direct }
 
-  const reached = await reachableSites(sites, { HTTP_PROXY: proxy, NO_PROXY: '127.0.0.1' }, 2000)
+  const reached = await probeSites(sites, { env: { HTTP_PROXY: proxy, NO_PROXY: '127.0.0.1' } })
 
-  expect(reached).toEqual(sites)
+  expect(reached).toEqual({ kubernetes: { base: sites.kubernetes }, github: { base: direct } })
   expect(seen).toEqual(['http://release.example/release/stable.txt'])
 })
 

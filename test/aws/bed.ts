@@ -21,7 +21,8 @@ import { type AwsClient, awsClient } from '../../src/aws/client.ts'
 import { formEncode } from '../../src/aws/sign.ts'
 import { elementsAt, parseXml, textAt, type Xml } from '../../src/aws/xml.ts'
 import { bucketFiles } from '../../src/clouds/aws/bucket.ts'
-import { archiveName, readUserData } from '../../src/clouds/aws/user-data.ts'
+import { archiveName } from '../../src/clouds/aws/programs.ts'
+import { readUserData } from '../../src/clouds/aws/user-data.ts'
 import { initPid, killMachine, removeMachine, startMachine } from '../../src/clouds/local/machine.ts'
 import { machineFolders } from '../../src/clouds/local/machine-folder.ts'
 import { deleteNetwork, ensureNetwork } from '../../src/clouds/local/network.ts'
@@ -171,7 +172,7 @@ export async function startBed(): Promise<Bed> {
   }
   for (const program of [assets.nodeBinary, agent.path]) await upload(program)
   const archive = bare ? await upload(await machineArchive(assets, cache)) : 'f'.repeat(64)
-  await files.nameArchive(archiveName(kubernetesVersion), archive)
+  await files.nameArchive(archiveName(kubernetesVersion, resolved.versions.architecture), archive)
 
   async function boot(instance: Xml): Promise<void> {
     const id = textAt(instance, 'instanceId')

@@ -86,12 +86,16 @@ describe.runIf(isPossible)('a host with an air gap', () => {
       'containerd',
       'coredns',
       'etcd',
+      'haproxy',
       'images',
       'kubernetes',
       'machine-root',
       'metrics-server',
+      'nft',
+      'node',
       'pause',
       'probe',
+      'proxy-tools',
       'runc',
     ])
     const there = await manifests(origin)

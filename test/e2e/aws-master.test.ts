@@ -1,9 +1,11 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { architecture } from '../../src/assets/architecture.ts'
 import { sha256OfFile } from '../../src/assets/manifest.ts'
 import { textAt } from '../../src/aws/xml.ts'
 import { backupPublicKey } from '../../src/backups/operator-key.ts'
 import { machineAccess } from '../../src/clouds/aws/machine-access.ts'
+import { archiveName } from '../../src/clouds/aws/programs.ts'
 import { tags } from '../../src/clouds/aws/tags.ts'
 import { userDataScript } from '../../src/clouds/aws/user-data.ts'
 import { kubernetes } from '../../src/common/constants.ts'
@@ -80,6 +82,7 @@ describe.skipIf(why)(`a master on AWS${why ? ` (${why})` : ''}`, () => {
       ...place,
       userData: { ...userData, agentSha256: agent.sha256, settings: { nodeLabels: {}, taints: [] } },
       nodeSha256,
+      archive: archiveName(kubernetesVersion, architecture()),
       agentSha256: agent.sha256,
     })
     await createGroup(bed, script)

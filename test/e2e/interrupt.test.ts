@@ -6,16 +6,19 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { missingPackages } from '../../src/assets/host-packages.ts'
+import { fillLeaves } from '../assets/filled-cache.ts'
 
 const root = join(import.meta.dirname, '..', '..')
 const isPossible = existsSync('/usr/bin/script') && (await missingPackages()).length === 0
 
 /** A host on which everything takes minutes: compilers and mmdebstrap note that they run, and sleep. */
 let base: string
-beforeEach(() => {
+const slow = ['kubernetes', 'machine-root']
+beforeEach(async () => {
   base = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
   mkdirSync(join(base, 'bin'))
-  for (const name of ['go', 'gcc', 'mmdebstrap']) {
+  await fillLeaves(join(base, 'cache'), slow)
+  for (const name of ['go', 'mmdebstrap']) {
     const script = `#!/bin/sh\necho >>${base}/begun\nwhile :; do sleep 0.1; echo >>${base}/alive; done\n`
     writeFileSync(join(base, 'bin', name), script, { mode: 0o755 })
   }
@@ -63,9 +66,7 @@ describe.runIf(isPossible)('Ctrl-C while assets are built', () => {
     )
     expect(screen()).not.toMatch(/failed/)
     await expectNothingRuns()
-    const folders = readdirSync(join(base, 'cache', 'assets')).map((name) =>
-      join(base, 'cache', 'assets', name),
-    )
+    const folders = slow.map((name) => join(base, 'cache', 'assets', name))
     expect(folders.flatMap((folder) => readdirSync(folder))).toEqual([])
   })
 

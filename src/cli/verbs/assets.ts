@@ -1,5 +1,6 @@
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
+import { type Architecture, architecture, architectures, isNative } from '../../assets/architecture.ts'
 import type { ListedAsset } from '../../assets/list.ts'
 import { kubernetes } from '../../common/constants.ts'
 import type { Cli, CommonOptions } from '../context.ts'
@@ -9,6 +10,7 @@ import { printData, renderTable } from '../print.ts'
 
 interface AssetOptions extends CommonOptions {
   kubernetesVersion: string
+  architecture?: Architecture
   bundle?: string
   verify?: boolean
 }
@@ -29,11 +31,13 @@ Examples:
   holdfast assets fetch --bundle holdfast-assets.tar`,
     )
   const withVersion = (command: Command) =>
-    withCommonOptions(command).option(
-      '--kubernetes-version <version>',
-      'version of Kubernetes',
-      kubernetes.defaultVersion,
-    )
+    withCommonOptions(command)
+      .option('--kubernetes-version <version>', 'version of Kubernetes', kubernetes.defaultVersion)
+      .addOption(
+        new Option('--architecture <name>', 'processor of the machines (default: this computer’s)').choices(
+          architectures,
+        ),
+      )
 
   withOutput(
     withVersion(
@@ -45,9 +49,9 @@ Examples:
   )
     .option('--verify', 'verify every file, not only changed ones')
     .action(async (_: unknown, self: Command) => {
-      const { kubernetesVersion, output, verify = false } = optionsOf<AssetOptions>(self)
+      const { output, verify = false, ...options } = optionsOf<AssetOptions>(self)
       const { listAssets } = await import('../../assets/list.ts')
-      const items = await listAssets({ kubernetesVersion, cache: cli.home().cache, verify })
+      const items = await listAssets({ ...wantedBy(options), cache: cli.home().cache, verify })
       if (items.some(({ damage }) => damage)) cli.exitCode = exitCodes.notReady
       if (output === 'json' || output === 'yaml') return printData(cli, items, output)
       cli.io.out(
@@ -79,19 +83,21 @@ Examples:
       const options = optionsOf<AssetOptions>(self)
       const bundle = options.bundle && resolve(cli.io.cwd, options.bundle)
       // Check the bundle before anything is installed.
-      if (bundle) await (await import('../../assets/bundle-file.ts')).openBundle(bundle)
-      await cli.operate(options, async (operation) => {
-        const [{ assetContext, obtainProbe, resolveAssets }, { installMissing, packagesFor }] =
-          await Promise.all([import('../../assets/resolve.ts'), import('../../assets/host-packages.ts')])
-        const { report, stop, home } = operation
-        const { kubernetesVersion } = options
-        await installMissing({ report, stop, wanted: packagesFor({ makesAssets: !bundle }) })
-        const wanted = { kubernetesVersion, cache: home.cache, report, stop, verify: true }
-        const from = { ...wanted, ...(bundle ? { bundle } : {}) }
-        await resolveAssets(from)
-        await obtainProbe(await assetContext(from))
-      })
-      cli.io.out(`Everything for Kubernetes ${options.kubernetesVersion} is in ${cli.home().cache}.\n`)
+      const wanted = { ...wantedBy(options), ...(bundle ? { bundle } : {}) }
+      if (bundle) await (await import('../../assets/bundle-file.ts')).openBundle(bundle, wanted.architecture)
+      const { fetchAssets } = await import('../../assets/fetch.ts')
+      const { isComplete } = await cli.operate(options, ({ report, stop, home }) =>
+        fetchAssets({ ...wanted, cache: home.cache, report, stop }),
+      )
+      const { cache } = cli.home()
+      if (isComplete)
+        return cli.io.out(`Everything for Kubernetes ${wanted.kubernetesVersion} is in ${cache}.\n`)
+      const rest = isNative(wanted.architecture)
+        ? ' The local cloud needs more: run this command with sudo.'
+        : ''
+      cli.io.out(
+        `Kubernetes ${wanted.kubernetesVersion} for ${wanted.architecture} machines on AWS and on hosts is in ${cache}.${rest}\n`,
+      )
     })
 
   withVersion(
@@ -105,7 +111,7 @@ Examples:
     await cli.operate(options, async (operation) => {
       const { bundleAssets } = await import('../../assets/bundle.ts')
       await bundleAssets({
-        kubernetesVersion: options.kubernetesVersion,
+        ...wantedBy(options),
         cache: operation.home.cache,
         report: operation.report,
         stop: operation.stop,
@@ -115,6 +121,13 @@ Examples:
     cli.io.out(`Written: ${target}\n`)
   })
 }
+
+const wantedBy = (
+  options: Pick<AssetOptions, 'kubernetesVersion' | 'architecture'>,
+): Required<typeof options> => ({
+  kubernetesVersion: options.kubernetesVersion,
+  architecture: options.architecture ?? architecture(),
+})
 
 /** Explains the words in the table that require action. */
 function explained(items: readonly ListedAsset[]): string[][] {

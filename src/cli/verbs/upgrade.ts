@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { kubernetes } from '../../common/constants.ts'
+import { supportedRange } from '../../spec/kubernetes-version.ts'
 import type { Cli } from '../context.ts'
 import { optionsOf } from '../options.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
@@ -10,7 +11,7 @@ Upgrades the masters one at a time, then the workers, then CoreDNS and kube-prox
 Examples:
   holdfast upgrade cluster try                               Show what the newest version changes
   holdfast upgrade cluster try --yes
-  holdfast upgrade cluster try --kubernetes-version ${kubernetes.supportedVersions.at(-1)} --yes`
+  holdfast upgrade cluster try --kubernetes-version ${kubernetes.defaultVersion} --yes`
 
 export function registerUpgrade(program: Command, cli: Cli): void {
   const upgrade = program
@@ -20,11 +21,7 @@ export function registerUpgrade(program: Command, cli: Cli): void {
   const cluster = upgrade
     .command('cluster [NAME]')
     .description('Show the plan. With --yes, carry it out.')
-    .option(
-      '--kubernetes-version <version>',
-      `one of ${kubernetes.supportedVersions.join(', ')}`,
-      kubernetes.supportedVersions.at(-1),
-    )
+    .option('--kubernetes-version <version>', supportedRange, kubernetes.defaultVersion)
     .option('--force', 'upgrade even if clients use APIs that the new version removes')
     .addHelpText('after', examples)
   withChangeOptions(cluster).action(async (argument: string | undefined, _: unknown, self: Command) => {

@@ -8,8 +8,8 @@ import type { Declaration } from '../../spec/types.ts'
 import { writeDeclaration } from '../../spec/write.ts'
 import { Infrastructure } from './stack/infrastructure.ts'
 
-/** Checksums of what machines download at their first boot; `scripts/pack-cdk.ts` fills them in. */
-declare const HOLDFAST_PROGRAMS: { nodeSha256: string; agentSha256: string }
+/** Checksum of the agent that machines download; `scripts/pack-cdk.ts` fills it in. */
+declare const HOLDFAST_AGENT_SHA256: string
 
 export interface HoldfastClusterProps {
   /** Name of the cluster, which may be a DNS name such as `k8s.example.com`. */
@@ -104,11 +104,10 @@ export class HoldfastCluster extends Construct {
       publicSubnets: vpc.publicSubnets,
       privateSubnets: [...vpc.privateSubnets, ...vpc.isolatedSubnets],
     }
-    const programs = HOLDFAST_PROGRAMS
     const made = new Infrastructure(this, 'Cluster', {
       declaration,
       store: { bucket, prefix },
-      programs,
+      agentSha256: HOLDFAST_AGENT_SHA256,
       existing,
     })
     this.endpoint = made.endpoint

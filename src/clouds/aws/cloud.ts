@@ -10,7 +10,7 @@ import type { Home } from '../../system/home.ts'
 import type { Cloud, Inventory, PlanStep } from '../cloud.ts'
 import { type AwsApi, AwsRefusedError, awsApi, numbered } from './api.ts'
 import { deleteBalancer, drainTarget, targetsOf } from './balancers.ts'
-import { type BucketFiles, bucketFiles, type Program } from './bucket.ts'
+import { type BucketFiles, bucketFiles } from './bucket.ts'
 import { changesBetween } from './changes.ts'
 import { clusterProxy } from './cluster-proxy.ts'
 import { endInGroup, resizeGroup, untilEnded } from './group-size.ts'
@@ -18,13 +18,13 @@ import { deleteSecurityGroupsOfServices, untilFree } from './leftovers.ts'
 import { lookUp } from './look-up.ts'
 import { machineAccess } from './machine-access.ts'
 import { observeCluster } from './observe.ts'
+import { type MachinePrograms, missingUploads } from './programs.ts'
 import { sshEntrance } from './ssh-entrance.ts'
 import type { StorePlace } from './stack/roles.ts'
 import type { Template } from './stack/template.ts'
 import { deleteStack, deployedTemplate, deployStack, type StackWork, stackStatus } from './stack-api.ts'
 import { foldDeletion, foldSteps, stackName } from './steps.ts'
 import { tags } from './tags.ts'
-import { archiveName } from './user-data.ts'
 
 export interface AwsCloudOptions {
   home: Pick<Home, 'dir'>
@@ -35,10 +35,7 @@ export interface AwsCloudOptions {
   /** An AWS-compatible endpoint. Default: AWS itself. */
   endpoint?: string | undefined
   declared(cluster: string): Promise<Declaration | undefined>
-  /** What machines download at their first boot. */
-  programs(): Promise<{ node: Program; agent: Program }>
-  /** Everything else that a bare machine lacks. Made when it is first asked for, which takes a while. */
-  archive(kubernetesVersion: string): Promise<Program>
+  programs: MachinePrograms
   stop: AbortSignal
 }
 
@@ -50,7 +47,7 @@ const uploadTimeoutMs = 15 * 60_000
 
 /** The operator's side of AWS. A cluster is one stack of CloudFormation, and the volumes of etcd. */
 export function openAwsCloud(options: AwsCloudOptions): Cloud {
-  const { credentials, endpoint, declared, programs, archive } = options
+  const { credentials, endpoint, declared, programs } = options
   const store = parseBucketUrl(options.storeUrl)
   /** Regions by machine: a machine's ID does not tell. */
   const homes = new Map<string, AwsApi>()
@@ -72,20 +69,19 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
     bucketFiles(client(region, uploadTimeoutMs), region, place)
 
   async function template(api: AwsApi, place: StorePlace, declaration: Declaration): Promise<Template> {
-    const [{ clusterTemplate }, { images, vpc }, { node, agent }] = await Promise.all([
+    const [{ clusterTemplate }, { images, vpc }, agent] = await Promise.all([
       import('./stack/template.ts'),
       lookUp(api, declaration),
-      programs(),
+      programs.agent(),
     ])
-    const sums = { nodeSha256: node.sha256, agentSha256: agent.sha256 }
-    return clusterTemplate({ declaration, store: place, programs: sums, images, vpc })
+    return clusterTemplate({ declaration, store: place, agentSha256: agent.sha256, images, vpc })
   }
 
   async function applySteps(steps: readonly PlanStep[], declaration: Declaration): Promise<PlanStep[]> {
     const { cluster } = declaration
     const api = apiOf(declaration)
     const own: PlanStep[] = []
-    if (!store || !(await hasPrograms(api, store, archiveName(cluster.spec.kubernetesVersion)))) {
+    if (!store || (await missingUploads(filesOf(api, store), programs, declaration)).length > 0) {
       const where = `programs of machines${store ? ` in s3://${store.bucket}` : ''}`
       own.push({
         where,
@@ -98,13 +94,6 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
     const changes = before && changesBetween(before, await template(api, store, declaration))
     const observed = inventories.get(cluster.metadata.name)?.groups
     return [...own, ...foldSteps(declaration, steps, api.region, changes, observed)]
-  }
-
-  async function hasPrograms(api: AwsApi, place: StorePlace, archived: string): Promise<boolean> {
-    const files = filesOf(api, place)
-    const names = [...Object.values(await programs()).map(({ sha256 }) => sha256), archived]
-    const found = await Promise.all(names.map((name) => files.has(name)))
-    return found.every(Boolean)
   }
 
   async function known(
@@ -142,7 +131,7 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
       const hasStack = (await stackStatus(api, stackName(cluster))) !== undefined
       return foldDeletion(declaration.cluster, steps, hasStack)
     },
-    agentSha256: async () => (await programs()).agent.sha256,
+    agentSha256: async () => (await programs.agent()).sha256,
     async carryOut(cluster, step, report) {
       const { api, place, declaration } = await known(cluster)
       const id = `${step.action} ${step.where}`
@@ -150,17 +139,10 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
       const work: StackWork = { onProgress, stop: options.stop }
       const name = stackName(cluster)
       switch (step.action) {
-        case 'upload-programs': {
-          const files = filesOf(api, place)
-          for (const program of Object.values(await programs()))
-            if (!(await files.has(program.sha256))) await files.upload(program)
-          const { kubernetesVersion } = declaration.cluster.spec
-          if (await files.has(archiveName(kubernetesVersion))) return
-          onProgress(`programs and images of Kubernetes ${kubernetesVersion}`)
-          const made = await archive(kubernetesVersion)
-          await files.upload(made)
-          return files.nameArchive(archiveName(kubernetesVersion), made.sha256)
-        }
+        case 'upload-programs':
+          for (const upload of await missingUploads(filesOf(api, place), programs, declaration))
+            await upload(onProgress)
+          return
         case 'apply-stack': {
           const text = JSON.stringify(await template(api, place, declaration))
           const url = await filesOf(api, place).uploadTemplate(cluster, text)

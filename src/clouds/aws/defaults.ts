@@ -1,3 +1,5 @@
+import type { Architecture } from '../../assets/architecture.ts'
+
 /** The default network for machines. */
 export const defaultNetwork = '10.0.0.0/16'
 export const defaultMachineType = 't3.medium'
@@ -16,4 +18,9 @@ export const imageById = (id: string): MachineImage => ({
 })
 
 /** Debian 13, as Debian publishes it. */
-export const defaultImage = imageById('ssm:/aws/service/debian/release/13/latest/amd64')
+export const defaultImage = (arch: Architecture): MachineImage =>
+  imageById(`ssm:/aws/service/debian/release/13/latest/${arch}`)
+
+/** Graviton types have a `g` right after their generation, as in t4g and c7gn. a1 is older than that rule. */
+export const architectureOf = (machineType: string = defaultMachineType): Architecture =>
+  /^(a1\.|[a-z]+\d+g|p\d+e-gb)/.test(machineType) ? 'arm64' : 'amd64'

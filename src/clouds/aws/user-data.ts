@@ -17,6 +17,8 @@ export interface UserDataOptions extends Omit<AgentSettings, keyof UserData> {
   userData: UserData & Pick<Identity, 'settings'>
   nodeSha256: string
   agentSha256: string
+  /** See `archiveName`. */
+  archive: string
 }
 
 export const agentSettingsFormat: Format<AgentSettings> = jsonFormat(
@@ -44,15 +46,18 @@ export const kubeletFlags = {
 export const assetKey = (prefix: string, sha256: string): string =>
   `${prefix ? `${prefix}/` : ''}.holdfast/assets/${sha256}`
 
-/** In place of a SHA-256: the object with that of the archive for a Kubernetes version (`machine-archive.ts`). */
-export const archiveName = (kubernetesVersion: string): string => `kubernetes-${kubernetesVersion}`
-
 /**
  * What an instance runs at its first boot. Before each start of the agent, its service checks Node and the agent, and
  * downloads what is missing or damaged, so a store that is away only delays it. Credentials reach curl through a
  * pipe, because everybody on a machine can read arguments.
  */
-export function userDataScript({ userData, nodeSha256, agentSha256, ...place }: UserDataOptions): string {
+export function userDataScript({
+  userData,
+  nodeSha256,
+  agentSha256,
+  archive,
+  ...place
+}: UserDataOptions): string {
   const { region, bucket, prefix, endpoint } = place
   const settings: AgentSettings = { ...userData, region, bucket, prefix, endpoint }
   return `#!/bin/sh
@@ -126,7 +131,7 @@ download ${agentSha256} /opt/holdfast/agent.cjs
 # Images that bring Kubernetes' programs need no archive. One that is still there was not unpacked to the end.
 archive=/opt/holdfast/machine.tar.gz
 if [ ! -e /opt/holdfast/bin/kubelet ] || [ -e $archive ]; then
-  get "${assetKey(prefix, archiveName(userData.kubernetesVersion))}" /opt/holdfast/machine.sha256
+  get "${assetKey(prefix, archive)}" /opt/holdfast/machine.sha256
   download "$(cat /opt/holdfast/machine.sha256)" $archive
   command -v nft >/dev/null || { apt-get -q update && apt-get -qy -o DPkg::Lock::Timeout=120 install --no-install-recommends nftables; }
   tar --extract --gzip --file=$archive --directory=/ --no-overwrite-dir

@@ -1,3 +1,4 @@
+import type { Architecture } from '../../assets/architecture.ts'
 import { ports } from '../../common/constants.ts'
 import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
 import { sharedAddress } from '../../plan/api-route.ts'
@@ -14,7 +15,6 @@ import { balancerProblems } from './check-balancer.ts'
 import { checkHosts } from './checks.ts'
 import { componentsOnHosts } from './components.ts'
 import { examineHost, hostProblems } from './examine.ts'
-import { haproxyArchive } from './gateway-archive.ts'
 import { foundingMark, type HostFacts, readHostFacts } from './host-facts.ts'
 import { administratorIn, limitedPair, throughAddress } from './kubeconfig.ts'
 import { kubectl, type SeenCluster } from './look.ts'
@@ -23,6 +23,7 @@ import { openOwnEtcd } from './own-etcd.ts'
 import { planHosts } from './plan.ts'
 import { refusals } from './refusals.ts'
 import { silentHosts } from './silent-hosts.ts'
+import { type Software, softwareOfHosts } from './software.ts'
 import { unsupported, upgradePlan } from './upgrade.ts'
 import type { Work } from './work.ts'
 
@@ -30,10 +31,7 @@ export interface HostsCloudOptions extends AccessOptions {
   home: Home
   declared(cluster: string): Promise<Declaration | undefined>
   clusters(): Promise<string[]>
-  /** An archive that turns a bare host into a machine for Kubernetes. */
-  programs(kubernetesVersion: string): Promise<{ path: string; sha256: string }>
-  assets: Work['assets']
-  gateway: Work['gateway']
+  software: Software<Architecture>
 }
 
 /** What is known about the hosts of one cluster. `seen` is undefined until it has been founded. */
@@ -46,15 +44,9 @@ interface Look {
 /** Clusters on existing hosts, where kubeadm keeps the configuration. Holdfast never deletes these machines. */
 export function openHostsCloud(given: HostsCloudOptions): Cloud {
   const options = { ...given, silent: silentHosts() }
-  const { home, declared, clusters, programs, assets, gateway } = options
+  const { declared, clusters, software } = options
   const hostsIn = async (cluster: string): Promise<readonly HostSpec[]> =>
     (await declared(cluster))?.cluster.spec.hosts ?? []
-  let archive: Promise<string> | undefined
-  /** Several hosts ask for it at the same time. */
-  const haproxy = () => {
-    archive ??= haproxyArchive(home)
-    return archive
-  }
   /** A plan needs the same look several times. */
   const looks = new Map<string, Promise<Look>>()
 
@@ -128,10 +120,7 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
       ...openAccess(cluster, hosts, options),
       cluster: declaration.cluster,
       wanted: mastersAmong(hosts).map(({ name }) => name),
-      haproxy,
-      gateway,
-      programs: () => programs(spec.kubernetesVersion),
-      assets,
+      ...softwareOfHosts(software),
       progress,
     }
   }

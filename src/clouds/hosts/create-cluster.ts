@@ -6,6 +6,7 @@ import type { Host } from '../../hosts/host.ts'
 import { createSecretsKey } from '../../pki/secrets-keys.ts'
 import { certificateNames } from '../../plan/api-route.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
+import { imagesService } from '../machine-archive.ts'
 import { containerdConfig, kubeletUnit } from '../machine-services.ts'
 import { nameEndpoint } from './endpoint.ts'
 import { foundingMark } from './host-facts.ts'
@@ -39,23 +40,24 @@ systemctl daemon-reload
 systemctl enable --quiet holdfast-boot containerd kubelet
 systemctl start holdfast-boot
 systemctl restart containerd
+systemctl start ${imagesService}
 mv /opt/holdfast/bin/.kubeadm /opt/holdfast/bin/kubeadm`
 
 /** Copies Kubernetes to bare hosts, which need no internet access. */
 export async function installPrograms(work: Work, names: readonly string[]): Promise<void> {
-  const { path, sha256 } = await work.programs()
+  const { kubernetesVersion } = work.cluster.spec
   const archive = '/var/lib/holdfast/machine.tar.gz'
   for (const { name, host } of hostsNamed(work, names)) {
+    const { path, sha256 } = await work.programs(host, kubernetesVersion)
     work.progress(`copying to ${name}`)
     await host.upload(path, archive)
-    const { kubernetesVersion } = work.cluster.spec
     const words = [archive, sha256, kubernetesVersion]
     await host.run(['sh', '-c', installScript, 'sh', ...words], { timeoutMs: installTimeoutMs })
     await host.writeFile('/etc/containerd/config.toml', containerdConfig(await cgroupVersion(host)))
     // Unlike on other clouds, no agent starts it.
     const unit = `${kubeletUnit}\n[Install]\nWantedBy=multi-user.target\n`
     await host.writeFile('/etc/systemd/system/kubelet.service', unit, { mode: 0o644 })
-    await host.run(['sh', '-c', startScript], { timeoutMs: 60_000 })
+    await host.run(['sh', '-c', startScript], { timeoutMs: installTimeoutMs })
   }
 }
 

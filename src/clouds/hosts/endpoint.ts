@@ -111,8 +111,8 @@ export async function setWay(
     shared: gateway?.address,
   }
   const place = { port, targets, ...(targets.includes(ownApiserver) ? { master } : {}) }
-  if (targets.length > 0) await startBalancer(host, haproxy, place)
-  if (gateway) await startGateway(host, archive, gateway, { own: node.address, port })
+  if (targets.length > 0) await startBalancer(host, () => haproxy(host), place)
+  if (gateway) await startGateway(host, () => archive(host), gateway, { own: node.address, port })
   await nameEndpoint(host, endpoint.name, address)
   if (targets.length === 0) await stopBalancer(host)
   if (!gateway) await stopGateway(host)

@@ -8,6 +8,7 @@ import { isMaster } from '../../plan/host-node.ts'
 import { planUpgrade, upgradeHostsProblems } from '../../plan/upgrade-hosts.ts'
 import { compareVersions, minorOf } from '../../plan/versions.ts'
 import { versionFault } from '../../spec/kubernetes-version.ts'
+import { importImageCommand } from '../machine-archive.ts'
 import type { Access } from './access.ts'
 import { drain } from './drain.ts'
 import { useEtcdImage } from './endpoint.ts'
@@ -81,21 +82,15 @@ async function copyPrograms(
   version: string,
   names: readonly string[],
 ): Promise<void> {
-  const { binDir } = await work.assets(version)
+  const { binDir } = await work.assets(host, version)
   for (const name of names) {
     work.progress(`copying ${name}`)
     await host.upload(join(binDir, name), join(ownFolder, name), { mode: 0o755 })
   }
 }
 
-const importScript = `
-set -e
-ctr --namespace k8s.io images import --snapshotter overlayfs "$1" >/dev/null
-rm "$1"
-ctr --namespace k8s.io images label "$2" io.cri-containerd.image=managed io.cri-containerd.pinned=pinned >/dev/null`
-
 async function copyImages(work: Work, host: Host, version: string): Promise<void> {
-  const { imagesDir } = await work.assets(version)
+  const { imagesDir } = await work.assets(host, version)
   const { stdout } = await host.run(['ctr', '--namespace', 'k8s.io', 'images', 'list', '--quiet'])
   const present = stdout.split('\n')
   for (const [name, reference] of Object.entries(imageReferences(componentVersions(version)))) {
@@ -103,7 +98,8 @@ async function copyImages(work: Work, host: Host, version: string): Promise<void
     work.progress(`copying the image of ${name}`)
     const archive = `/var/lib/holdfast/${name}.tar`
     await host.upload(join(imagesDir, `${name}.tar`), archive)
-    await host.run(['sh', '-c', importScript, 'sh', archive, reference], { timeoutMs: upgradeTimeoutMs })
+    await host.run([...importImageCommand, archive], { timeoutMs: upgradeTimeoutMs })
+    await host.run(['rm', archive])
   }
 }
 

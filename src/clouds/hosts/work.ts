@@ -4,20 +4,13 @@ import { type HostNode, isMaster } from '../../plan/host-node.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import type { Access } from './access.ts'
 import type { SeenCluster } from './look.ts'
+import type { Software } from './software.ts'
 
 /** What the steps work with. Each looks again and decides by what exists. */
-export interface Work extends Pick<Access, 'look' | 'hostOf'> {
+export interface Work extends Pick<Access, 'look' | 'hostOf'>, Software<Host> {
   cluster: ClusterSpec
   /** The masters that the cluster will have. */
   wanted: readonly string[]
-  /** A tar with HAProxy and its libraries. */
-  haproxy(): Promise<string>
-  /** The same with keepalived and nginx. */
-  gateway(): Promise<string>
-  /** An archive with Kubernetes for a bare host. */
-  programs(): Promise<{ path: string; sha256: string }>
-  /** Folders with the programs and images of a version of Kubernetes. */
-  assets(kubernetesVersion: string): Promise<{ binDir: string; imagesDir: string }>
   progress(detail: string): void
 }
 

@@ -2,6 +2,7 @@ import type { HostPackage } from '../../assets/host-packages.ts'
 import { installGo } from '../../assets/remedies.ts'
 import { leastGo } from '../../common/constants.ts'
 import type { Problem } from '../../common/errors.ts'
+import { compareVersions } from '../../spec/kubernetes-version.ts'
 import { type Declaration, ETCD_NAMES } from '../../spec/types.ts'
 import type { Inventory } from '../cloud.ts'
 import { hostError as error, gib, size, hostWarning as warning } from './host-problem.ts'
@@ -142,10 +143,12 @@ function goTrouble(go: HostFacts['go']): string | undefined {
   const found = minorOf(go.version)
   const downloads = go.toolchain === 'auto' || go.toolchain.endsWith('+auto')
   // An unusual version is someone's own build, and they know better.
-  if (found === undefined || found >= (minorOf(leastGo) ?? 0) || (found >= 21 && downloads)) return undefined
+  if (found === undefined || !isOlder(go.version) || (found >= 21 && downloads)) return undefined
   const kept = found >= 21 ? ` and GOTOOLCHAIN=${go.toolchain} keeps it from downloading a newer one` : ''
   return `${go.version} is older than ${leastGo}${kept}`
 }
+
+const isOlder = (version: string): boolean => compareVersions(/[\d.]+/.exec(version)?.[0] ?? '', leastGo) < 0
 
 const minorOf = (version: string): number | undefined => {
   const minor = /^(?:go)?1\.(\d+)/.exec(version)?.[1]

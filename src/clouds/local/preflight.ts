@@ -5,7 +5,8 @@ import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { missingPackages } from '../../assets/host-packages.ts'
 import { missingAssets } from '../../assets/list.ts'
-import { type OfficialSites, officialSites, reachableSites } from '../../assets/official.ts'
+import { type OfficialSites, officialSites, probeSites } from '../../assets/official.ts'
+import { connectionRemedy } from '../../assets/remedies.ts'
 import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
 import { HostCommandError } from '../../hosts/host.ts'
 import { localHost } from '../../hosts/local.ts'
@@ -26,7 +27,7 @@ export interface HostProbes {
  * Finds everything that keeps this host from running a cluster. Leaves nothing behind: file systems and network
  * devices are tested in namespaces that end with the test. Packages that apt can install are not a problem. Go builds
  * what no official site has. Whether those sites can be reached is only checked if it matters, because that may take
- * three seconds.
+ * half a minute.
  */
 export async function preflight(
   home: Home,
@@ -43,8 +44,11 @@ export async function preflight(
   const unbuilt = problems(false)
   const built = problems(true)
   if (missing.sites.length === 0 || isDeepStrictEqual(built, unbuilt)) return unbuilt
-  const reachable = await reachableSites(probes.sites ?? officialSites, process.env)
-  return missing.sites.every((site) => reachable[site]) ? unbuilt : built
+  const states = await probeSites(probes.sites ?? officialSites, { env: process.env })
+  const [reason] = missing.sites.flatMap((site) => states[site].reason ?? [])
+  if (reason === undefined) return unbuilt
+  const advice = `Downloads would need no Go, but ${reason} ${connectionRemedy(reason, process.env)}`
+  return built.map((one) => (one.path === 'host.go' ? { ...one, remedy: `${one.remedy} ${advice}` } : one))
 }
 
 /** An unsupported version is a problem of the declaration, which is reported there. */

@@ -24,33 +24,38 @@ const podsOf = (manifests: readonly Manifest[]): Record<string, Pod> =>
     }),
   )
 
-describe.each(kubernetes.supportedVersions)('add-ons for Kubernetes %s', (kubernetesVersion) => {
-  const spec = { ...cluster.spec, kubernetesVersion }
-  const manifests = [storage, loadBalancer].flatMap((addon) => addon.manifests({ ...cluster, spec }))
-  const pods = podsOf(manifests)
+describe.each(kubernetes.minorVersions.map((minor) => `${minor}.1`))(
+  'add-ons for Kubernetes %s',
+  (kubernetesVersion) => {
+    const spec = { ...cluster.spec, kubernetesVersion }
+    const manifests = [storage, loadBalancer].flatMap((addon) => addon.manifests({ ...cluster, spec }))
+    const pods = podsOf(manifests)
 
-  test('use images of exact versions', () => {
-    const images = Object.values(pods).flatMap(({ containers }) => containers.map(({ image }) => image))
+    test('use images of exact versions', () => {
+      const images = Object.values(pods).flatMap(({ containers }) => containers.map(({ image }) => image))
 
-    expect(images.length).toBeGreaterThanOrEqual(7)
-    expect(images.filter((image) => !/^registry\.k8s\.io\/[a-z/-]+:v\d+\.\d+\.\d+$/.test(image))).toEqual([])
-  })
+      expect(images.length).toBeGreaterThanOrEqual(7)
+      expect(images.filter((image) => !/^registry\.k8s\.io\/[a-z/-]+:v\d+\.\d+\.\d+$/.test(image))).toEqual(
+        [],
+      )
+    })
 
-  test('reach the metadata service, and use AWS’s rights only on masters', () => {
-    const accounts = manifests
-      .filter(({ kind }) => kind === 'ServiceAccount')
-      .map(({ metadata }) => metadata.name)
+    test('reach the metadata service, and use AWS’s rights only on masters', () => {
+      const accounts = manifests
+        .filter(({ kind }) => kind === 'ServiceAccount')
+        .map(({ metadata }) => metadata.name)
 
-    expect(Object.values(pods).map(({ hostNetwork }) => hostNetwork)).toEqual([true, true, true])
-    expect(accounts).toHaveLength(2)
-    for (const name of accounts)
-      expect(pods[name]).toMatchObject({
-        serviceAccountName: name,
-        nodeSelector: { 'node-role.kubernetes.io/control-plane': '' },
-      })
-    expect(pods['ebs-csi-node']).not.toHaveProperty('serviceAccountName')
-  })
-})
+      expect(Object.values(pods).map(({ hostNetwork }) => hostNetwork)).toEqual([true, true, true])
+      expect(accounts).toHaveLength(2)
+      for (const name of accounts)
+        expect(pods[name]).toMatchObject({
+          serviceAccountName: name,
+          nodeSelector: { 'node-role.kubernetes.io/control-plane': '' },
+        })
+      expect(pods['ebs-csi-node']).not.toHaveProperty('serviceAccountName')
+    })
+  },
+)
 
 test('claims, kubelet and driver name the same provisioner', () => {
   const manifests = storage.manifests(cluster)

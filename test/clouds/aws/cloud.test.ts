@@ -68,8 +68,11 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
       storeUrl: store.location,
       stop: made.stop.signal,
       declared: async (name) => (await tryReadDeclared(store, name))?.declaration,
-      programs: async () => ({ node: program, agent: program }),
-      archive: async () => program,
+      programs: {
+        agent: async () => program,
+        node: () => ({ sha256, path: async () => program.path }),
+        archive: async () => program,
+      },
     })
     operation = { ...made.operation, store, cloud: async () => cloud }
     image = /ami-\w+/.exec(await ec2('RegisterImage', { Name: 'debian' }))?.[0] ?? ''

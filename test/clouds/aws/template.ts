@@ -36,7 +36,7 @@ export const templateOf = (
     {
       declaration,
       store: { bucket: 'state', prefix: 'clusters' },
-      programs: { nodeSha256: 'e'.repeat(64), agentSha256: 'a'.repeat(64) },
+      agentSha256: 'a'.repeat(64),
       ...options,
     },
     addChecks,

@@ -16,6 +16,7 @@ const script = userDataScript({
     settings: { nodeLabels: {}, taints: [] },
     agentSha256: 'a'.repeat(64),
   },
+  archive: 'kubernetes-1.36.3-amd64-0123456789ab',
   nodeSha256: 'b'.repeat(64),
   agentSha256: 'a'.repeat(64),
 })

@@ -10,6 +10,7 @@ import type { Wanted } from '../../../src/clouds/local/preflight-disk.ts'
 import { type HostFacts, preflightProblems, wantedBy } from '../../../src/clouds/local/preflight-rules.ts'
 import { kubernetes, leastGo } from '../../../src/common/constants.ts'
 import { localHost } from '../../../src/hosts/local.ts'
+import { compareVersions } from '../../../src/spec/kubernetes-version.ts'
 import { resolveHome } from '../../../src/system/home.ts'
 import { scratch } from '../../assets/scratch.ts'
 import { declare } from '../../operations/support.ts'
@@ -79,8 +80,8 @@ describe('preflight', () => {
       /^error host.tools: nft is missing/,
     ],
     [
-      'no compiler, without apt, where everything is in the cache',
-      { hasApt: false, missingTools: hostPackages.filter((entry) => entry.tool === 'gcc') },
+      'no mmdebstrap, without apt, where everything is in the cache',
+      { hasApt: false, missingTools: hostPackages.filter((entry) => entry.tool === 'mmdebstrap') },
       { fetch: false, build: false },
       undefined,
     ],
@@ -100,13 +101,13 @@ describe('preflight', () => {
       'a Go that is too old',
       { go: { version: 'go1.19.8', toolchain: '' } },
       {},
-      /^error host.go: go1.19.8 is older than 1.26, and no official release can be reached/,
+      /^error host.go: go1.19.8 is older than 1.26.4, and no official release can be reached/,
     ],
     [
       'an old Go that may not download a newer one',
       { go: { version: 'go1.25.1', toolchain: 'local' } },
       {},
-      /^error host.go: go1.25.1 is older than 1.26 and GOTOOLCHAIN=local keeps it/,
+      /^error host.go: go1.25.1 is older than 1.26.4 and GOTOOLCHAIN=local keeps it/,
     ],
     [
       'an old Go that downloads a newer one',
@@ -120,6 +121,7 @@ describe('preflight', () => {
       {},
       undefined,
     ],
+    ['a Go of an older patch', { go: { version: 'go1.26.3', toolchain: 'local' } }, {}, /^error host.go/],
     ['a newer Go', { go: { version: 'go1.30rc1', toolchain: 'local' } }, {}, undefined],
     ['a Go of one’s own', { go: { version: 'devel +abc', toolchain: 'local' } }, {}, undefined],
     ['no Go for a build', { go: undefined }, {}, /^error host.go/],
@@ -211,17 +213,15 @@ describe('preflight', () => {
     expect(wantedBy(declaration, inventory)).toEqual({ machines: 5, running: 2, volumesGib: 19 })
   })
 
-  test('every module that machines need asks for the Go that is said to be needed, and the pages name it', () => {
+  test('no module asks for a newer Go than the one that the pages name', () => {
     const root = join(import.meta.dirname, '..', '..', '..')
     const modules = join(root, 'assets', 'modules')
-    // Metrics are optional, and those of Kubernetes 1.36 ask for a later patch.
     const asked = readdirSync(modules)
-      .filter((name) => !name.startsWith('metrics-server'))
       .map((name) => join(modules, name, 'go.mod'))
       .filter((file) => existsSync(file))
-      .map((file) => /^go (\S+)$/m.exec(readFileSync(file, 'utf8'))?.[1])
+      .map((file) => /^go (\S+)$/m.exec(readFileSync(file, 'utf8'))?.[1] ?? '')
 
-    expect(new Set(asked)).toEqual(new Set([`${leastGo}.0`]))
+    expect(asked.sort(compareVersions).at(-1)).toBe(leastGo)
     for (const page of ['README.md', 'docs/local.md']) {
       expect(readFileSync(join(root, page), 'utf8'), page).toContain(`| Go | ${leastGo} or newer`)
     }

@@ -3,11 +3,13 @@ import { type ISecurityGroup, SecurityGroup } from 'aws-cdk-lib/aws-ec2'
 import { CfnRecordSet } from 'aws-cdk-lib/aws-route53'
 import { Tags, Validations } from 'aws-cdk-lib/core'
 import { Construct } from 'constructs'
+import { machineNode } from '../../../assets/versions.ts'
 import { userDataFor } from '../../../plan/machine-settings.ts'
 import { regionIn } from '../../../spec/aws-zones.ts'
 import { inSeatOrder } from '../../../spec/master-groups.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
-import { imageById, type MachineImage } from '../defaults.ts'
+import { architectureOf, imageById, type MachineImage } from '../defaults.ts'
+import { archiveName } from '../programs.ts'
 import { madeFor, tags } from '../tags.ts'
 import { userDataScript } from '../user-data.ts'
 import { Endpoint } from './endpoint.ts'
@@ -21,7 +23,7 @@ export interface InfrastructureProps {
   declaration: Declaration
   store: StorePlace
   /** SHA-256 of what machines download at their first boot, hexadecimal. */
-  programs: { nodeSha256: string; agentSha256: string }
+  agentSha256: string
   /** Instead of a network of the cluster's own. */
   existing?: ExistingNetwork | undefined
   /** Images by their declared names, where they had to be looked up. */
@@ -97,7 +99,7 @@ export class Infrastructure extends Construct {
   }
 
   #machines(
-    { declaration: { cluster }, store, programs, images = {} }: InfrastructureProps,
+    { declaration: { cluster }, store, agentSha256, images = {} }: InfrastructureProps,
     network: ClusterNetwork,
     instanceGroup: InstanceGroupSpec,
     securityGroup: ISecurityGroup,
@@ -109,6 +111,7 @@ export class Infrastructure extends Construct {
     } = instanceGroup
     const region = regionIn(spec.zones)
     const endpoint = { address: this.endpoint, port: spec.api.port }
+    const arch = architectureOf(group.machineType)
     const given = group.securityGroups.map((sg) =>
       SecurityGroup.fromSecurityGroupId(this, `${name}-${sg}`, sg, { mutable: false }),
     )
@@ -127,10 +130,12 @@ export class Infrastructure extends Construct {
       role: machineRole(this, `${name}Role`, { ...group, cluster: metadata.name, group: name }, store),
       userData: userDataScript({
         ...store,
-        ...programs,
+        agentSha256,
+        nodeSha256: machineNode.sha256[arch],
+        archive: archiveName(spec.kubernetesVersion, arch),
         region,
         endpoint,
-        userData: userDataFor({ cluster }, instanceGroup, programs.agentSha256),
+        userData: userDataFor({ cluster }, instanceGroup, agentSha256),
       }),
       keyName: spec.aws?.sshKeyName,
       hasPublicAddress: spec.topology === 'public',

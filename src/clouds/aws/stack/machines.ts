@@ -15,7 +15,7 @@ import type { IRole } from 'aws-cdk-lib/aws-iam'
 import { Tags } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
 import { rawDiskLetters } from '../../../spec/validate-aws.ts'
-import { defaultImage, defaultMachineType, type MachineImage } from '../defaults.ts'
+import { architectureOf, defaultImage, defaultMachineType, type MachineImage } from '../defaults.ts'
 import { terminationHook } from '../tags.ts'
 
 /** If its agent is dead, a machine is terminated after this time. */
@@ -50,8 +50,8 @@ export interface MachineGroup {
  * lost quorum would end every master. A new launch template applies to new machines; running ones stay.
  */
 export function machineGroup(scope: Construct, id: string, group: MachineGroup): AutoScalingGroup {
-  const { vpc, subnets, machineType, image = defaultImage, securityGroups, role, keyName } = group
-  const { id: imageId, rootDevice } = image
+  const { vpc, subnets, machineType, securityGroups, role, keyName } = group
+  const { id: imageId, rootDevice } = group.image ?? defaultImage(architectureOf(machineType))
   const [first, ...others] = securityGroups
   const launchTemplate = new LaunchTemplate(scope, `${id}Template`, {
     machineImage: imageId.startsWith('ssm:')

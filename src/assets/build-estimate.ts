@@ -1,0 +1,65 @@
+import { availableParallelism } from 'node:os'
+
+/** What a build takes with an empty Go cache, after the builds before it. */
+export interface BuildCost {
+  /** User and system time on the processor that docs/measurements.md names. */
+  readonly processorSeconds: number
+  readonly packages: number
+}
+
+interface Build {
+  readonly name: string
+  readonly cost?: BuildCost
+}
+
+/** Call it when a build starts. It returns a function from the packages compiled so far to a text for people. */
+export type BuildEstimate = (build: Build) => (packages: number) => string
+
+/** The guess from the number of processors counts as much as this many processor seconds of measured work. */
+const guessWeightSeconds = 100
+/** Linking comes after the last package. */
+const linkingShare = 0.1
+
+/** Seconds until all work is done, from the speed so far. Work is in `processorSeconds`. Pure. */
+export function secondsLeft(work: {
+  done: number
+  left: number
+  elapsedSeconds: number
+  processors: number
+}): number {
+  const guessedSeconds = guessWeightSeconds / work.processors
+  return (work.left * (work.elapsedSeconds + guessedSeconds)) / (work.done + guessWeightSeconds)
+}
+
+const inWords = (seconds: number): string =>
+  seconds < 50 ? 'less than a minute left' : `about ${Math.max(1, Math.round(seconds / 60))} min left`
+
+/** @param planned the builds that are still needed, in their order. */
+export function buildEstimate(
+  planned: readonly Build[],
+  { now = () => performance.now(), processors = availableParallelism() } = {},
+): BuildEstimate {
+  const secondsOf = ({ cost }: Build): number => cost?.processorSeconds ?? 0
+  let startedMs: number | undefined
+  let begun = 0
+  return (build) => {
+    const at = planned.findIndex(({ name }) => name === build.name)
+    const later = at < 0 ? 0 : planned.slice(at + 1).reduce((sum, next) => sum + secondsOf(next), 0)
+    const before = begun
+    begun += secondsOf(build)
+    return (packages) => {
+      // The clock starts with the compiler, because downloading modules says nothing about its speed.
+      if (packages > 0) startedMs ??= now()
+      const done = secondsOf(build) * (1 - linkingShare) * Math.min(1, packages / (build.cost?.packages ?? 1))
+      const elapsedSeconds = startedMs === undefined ? 0 : (now() - startedMs) / 1000
+      return inWords(
+        secondsLeft({
+          done: before + done,
+          left: secondsOf(build) - done + later,
+          elapsedSeconds,
+          processors,
+        }),
+      )
+    }
+  }
+}

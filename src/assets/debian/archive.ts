@@ -1,0 +1,125 @@
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import type { Architecture } from '../architecture.ts'
+import { type DownloadOptions, downloadBytes, downloadText, withoutPasswords } from '../download.ts'
+import { unxz } from './deb.ts'
+import { type DebianSource, debianSources, type Suite } from './sources.ts'
+import { compareDebianVersions } from './version.ts'
+
+/** A package in Debian's archive. */
+export interface DebianPackage {
+  readonly name: string
+  readonly version: string
+  readonly url: string
+  readonly sha256: string
+  /** Names of the packages that it needs. Of alternatives, the first. */
+  readonly depends: readonly string[]
+}
+
+/** Finds the newest version of a package. */
+export type PackageIndex = (name: string) => DebianPackage | undefined
+
+export interface ArchiveOptions extends DownloadOptions {
+  /** Armored OpenPGP keys. One of them must have signed each distribution. */
+  keys: string
+}
+
+/**
+ * Reads a suite's lists of packages without apt, so that it works on any system, for any processor and without root.
+ * The chain of trust is apt's: a signed InRelease has the checksum of the list, and the list those of the packages
+ * (https://wiki.debian.org/DebianRepository/Format).
+ * @throws HoldfastError `download-failed`, `checksum-mismatch`.
+ */
+export async function readIndex(
+  suite: Suite,
+  arch: Architecture,
+  options: ArchiveOptions,
+): Promise<PackageIndex> {
+  const lists: { base: string; text: string }[] = []
+  for (const source of debianSources(suite, options.env)) {
+    const base = source.base.replace(/\/+$/, '')
+    lists.push({ base, text: await packageList({ ...source, base }, arch, options) })
+  }
+  return (name) =>
+    lists
+      .flatMap(({ base, text }) => stanzasOf(text, name).map((stanza) => packageIn(stanza, base)))
+      .sort((one, other) => compareDebianVersions(one.version, other.version))
+      .at(-1)
+}
+
+async function packageList(
+  source: DebianSource,
+  arch: Architecture,
+  options: ArchiveOptions,
+): Promise<string> {
+  const folder = `${source.base}/dists/${source.distribution}`
+  const url = `${folder}/InRelease`
+  const refuse = (reason: string) =>
+    new HoldfastError('checksum-mismatch', `${withoutPasswords(url)} was not used: ${reason}.`, {
+      remedy: 'Check this computer’s clock, and that the mirror is a current copy of Debian’s archive.',
+    })
+  const signed = await downloadText(url, options)
+  const release = await verifiedText(signed, options.keys).catch((error: unknown) => {
+    throw refuse(`it has no valid signature of Debian (${messageOf(error)})`)
+  })
+  if (field(release, 'Codename') !== source.distribution) throw refuse('it belongs to another distribution')
+  const validUntil = field(release, 'Valid-Until')
+  if (Date.parse(validUntil) < Date.now()) throw refuse(`it expired on ${validUntil}`)
+  const path = `main/binary-${arch}`
+  const [, sha256] = new RegExp(`^ ([0-9a-f]{64}) +\\d+ ${path}/Packages\\.xz$`, 'm').exec(release) ?? []
+  if (!sha256) throw refuse(`it lists no packages for ${arch}`)
+  // A list under its hash cannot change between the two requests, but some mirrors have none.
+  const packed = await downloadBytes(`${folder}/${path}/by-hash/SHA256/${sha256}`, sha256, options).catch(
+    () => downloadBytes(`${folder}/${path}/Packages.xz`, sha256, options),
+  )
+  return `\n${(await unxz(packed)).toString('latin1')}\n\n`
+}
+
+/** One good signature is enough, as with apt: Debian also signs with keys that are older or newer than ours. */
+async function verifiedText(signed: string, keys: string): Promise<string> {
+  const openpgp = await import('openpgp')
+  const { data, signatures } = await openpgp.verify({
+    message: await openpgp.readCleartextMessage({ cleartextMessage: signed }),
+    verificationKeys: await openpgp.readKeys({ armoredKeys: keys }),
+  })
+  await Promise.any(signatures.map(({ verified }) => verified)).catch((error: AggregateError) => {
+    throw error.errors[0] ?? error
+  })
+  return data
+}
+
+const field = (stanza: string, name: string): string =>
+  new RegExp(`^${name}: (.*)$`, 'm').exec(stanza)?.[1] ?? ''
+
+/** A list has 60,000 packages and we need about fifty, so it is searched, not parsed. */
+function stanzasOf(list: string, name: string): string[] {
+  const start = `\nPackage: ${name}\n`
+  const found: string[] = []
+  for (let at = list.indexOf(start); at >= 0; at = list.indexOf(start, at + 1))
+    found.push(list.slice(at, list.indexOf('\n\n', at + 1)))
+  return found
+}
+
+const packageIn = (stanza: string, base: string): DebianPackage => ({
+  name: field(stanza, 'Package'),
+  version: field(stanza, 'Version'),
+  url: `${base}/${field(stanza, 'Filename')}`,
+  sha256: field(stanza, 'SHA256'),
+  depends: `${field(stanza, 'Pre-Depends')},${field(stanza, 'Depends')}`
+    .split(',')
+    .flatMap((alternatives) => /[a-z0-9][a-z0-9+.-]+/.exec(alternatives) ?? []),
+})
+
+/** These packages and the libraries that they depend on. Virtual packages are left out. Pure. */
+export function withLibraryPackages(index: PackageIndex, names: readonly string[]): DebianPackage[] {
+  const found: DebianPackage[] = []
+  const wanted = new Set(names)
+  for (const name of wanted) {
+    const one = index(name)
+    if (!one && names.includes(name))
+      throw new HoldfastError('download-failed', `Debian’s archive has no package ${name}.`)
+    if (!one) continue
+    found.push(one)
+    for (const needed of one.depends) if (/^z?lib/.test(needed)) wanted.add(needed)
+  }
+  return found
+}

@@ -1,0 +1,50 @@
+import { posix } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+
+/** Files of packages by absolute path: the content, or the target of a symbolic link. */
+export type FileTree = Map<string, Buffer | { link: string }>
+
+export async function unxz(packed: Buffer): Promise<Buffer> {
+  const { XzReadableStream } = (await import('xz-decompress')).default
+  return buffer(new XzReadableStream(new Blob([new Uint8Array(packed)]).stream()))
+}
+
+/** Debian moves /bin, /sbin and /lib* below /usr. Its packages use both names. */
+const mergedPath = (path: string): string =>
+  posix.resolve('/', path).replace(/^\/(?=(s?bin|lib(64)?)(\/|$))/, '/usr/')
+
+/** Adds a package's files, without documentation. No script of the package runs. Format: deb(5). */
+export async function unpackDeb(deb: Buffer, tree: FileTree): Promise<void> {
+  const { entries } = await import('tar/core')
+  for await (const entry of entries(await unxz(arMember(deb, 'data.tar.xz')), { strict: true })) {
+    const path = mergedPath(entry.path)
+    const { type, linkpath = '' } = entry
+    if (path.startsWith('/usr/share/')) continue
+    if (type === 'File') tree.set(path, Buffer.from(await entry.arrayBuffer()))
+    if (type === 'Link') tree.set(path, { link: mergedPath(linkpath) })
+    if (type === 'SymbolicLink')
+      tree.set(path, { link: mergedPath(posix.resolve('/', posix.dirname(entry.path), linkpath)) })
+  }
+}
+
+const arHeaderBytes = 60
+
+function arMember(archive: Buffer, name: string): Buffer {
+  for (let at = '!<arch>\n'.length; at + arHeaderBytes <= archive.length; ) {
+    const start = at + arHeaderBytes
+    const size = Number(archive.toString('latin1', at + 48, at + 58))
+    if (archive.toString('latin1', at, at + 16).replace(/\/? *$/, '') === name)
+      return archive.subarray(start, start + size)
+    at = start + size + (size % 2)
+  }
+  throw new Error(`the package has no ${name}`)
+}
+
+const mostLinks = 8
+
+/** A file's content. Links are followed inside the tree, so they never lead to a file of this computer. */
+export function readFrom(tree: FileTree, path: string): Buffer | undefined {
+  let found = tree.get(mergedPath(path))
+  for (let links = 0; found && 'link' in found && links < mostLinks; links++) found = tree.get(found.link)
+  return found && !('link' in found) ? found : undefined
+}

@@ -1,0 +1,108 @@
+import { mkdir, stat, writeFile } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { HoldfastError } from '../../common/errors.ts'
+import { type Architecture, triplet } from '../architecture.ts'
+import { downloadBytes } from '../download.ts'
+import type { Making, Recipe } from '../recipe.ts'
+import { type PackageIndex, readIndex, withLibraryPackages } from './archive.ts'
+import { type FileTree, readFrom, unpackDeb } from './deb.ts'
+import { elfNeeds } from './elf.ts'
+import { archiveKeys, archiveRemedy, debianEnvironment, debianSources, type Suite } from './sources.ts'
+
+/** Binaries from Debian's packages. */
+export interface DebianPrograms {
+  readonly name: string
+  readonly title: string
+  readonly suite: Suite
+  readonly packages: readonly string[]
+  /** Absolute paths of binaries, and of modules that they load. */
+  readonly programs: readonly string[]
+}
+
+/** Lists the packages that an asset was made from. Its time tells the asset's age. */
+const packageList = 'packages'
+const maxAgeDays = 30
+
+/** How many days ago this file was written if that is long enough to lack security updates, otherwise undefined. */
+export async function outdatedDays(file: string): Promise<number | undefined> {
+  const written = await stat(file).catch(() => undefined)
+  const days = written ? Math.floor((Date.now() - written.mtimeMs) / 86_400_000) : 0
+  return days > maxAgeDays ? days : undefined
+}
+
+/** The folder with the files of an asset that `programsRecipe` made. It works as the root of a process. */
+export const programRoot = (assetDir: string): string => join(assetDir, 'root')
+
+/** The binaries with their loader and libraries, and nothing else. Needs neither root nor Debian on this computer. */
+export const programsRecipe = (wanted: DebianPrograms, architecture: Architecture): Recipe => ({
+  name: wanted.name,
+  version: wanted.suite,
+  title: `${wanted.title} (Debian ${wanted.suite})`,
+  architecture,
+  ingredients: [...wanted.packages, ...wanted.programs],
+  isOutdated: async (dir) => (await outdatedDays(join(dir, packageList))) !== undefined,
+  build: async (dir, making) => {
+    const { tree, versions } = await unpackPackages(wanted, architecture, making)
+    await writeFiles(programRoot(dir), withLibraries(tree, wanted.programs, architecture))
+    await writeFile(join(dir, packageList), versions.join(''))
+  },
+})
+
+/** Several assets come from the same lists, and reading them takes seconds. */
+const indexes = new Map<string, Promise<PackageIndex>>()
+const keepIndexMs = 120_000
+
+/** Downloads these packages and their libraries into memory. */
+export async function unpackPackages(
+  { suite, packages }: Pick<DebianPrograms, 'suite' | 'packages'>,
+  architecture: Architecture,
+  { env, progress, stop }: Making,
+): Promise<{ tree: FileTree; versions: string[] }> {
+  const options = { env: debianEnvironment(env), stop, keys: await archiveKeys() }
+  const key = JSON.stringify([debianSources(suite, env), architecture])
+  try {
+    progress('reading Debian’s lists of packages')
+    const index = indexes.get(key) ?? readIndex(suite, architecture, options)
+    if (!indexes.has(key)) setTimeout(() => indexes.delete(key), keepIndexMs).unref()
+    indexes.set(key, index)
+    const all = withLibraryPackages(await index, packages)
+    const tree: FileTree = new Map()
+    for (const [at, { url, sha256 }] of all.entries()) {
+      progress(`downloading package ${at + 1} of ${all.length}`)
+      await unpackDeb(await downloadBytes(url, sha256, options), tree)
+    }
+    return { tree, versions: all.map(({ name, version }) => `${name} ${version}\n`).sort() }
+  } catch (error) {
+    indexes.delete(key)
+    if (!(error instanceof HoldfastError) || error.code !== 'download-failed') throw error
+    throw new HoldfastError('download-failed', error.message, { remedy: archiveRemedy, cause: error })
+  }
+}
+
+/** The programs with everything that the loader opens for them, at the paths where it looks. Pure. */
+export function withLibraries(
+  tree: FileTree,
+  programs: readonly string[],
+  arch: Architecture,
+): Map<string, Buffer> {
+  const found = new Map<string, Buffer>()
+  const wanted = new Set(programs)
+  for (const path of wanted) {
+    const content = readFrom(tree, path)
+    if (!content) throw new HoldfastError('download-failed', `Debian’s packages do not contain ${path}.`)
+    found.set(path, content)
+    const { interpreter, libraries } = elfNeeds(content)
+    if (interpreter) wanted.add(interpreter)
+    for (const name of libraries) {
+      if (!basename(name).startsWith('ld-linux')) wanted.add(`/usr/lib/${triplet(arch)}/${name}`)
+    }
+  }
+  return found
+}
+
+export async function writeFiles(root: string, files: Iterable<readonly [string, Buffer]>): Promise<void> {
+  for (const [path, content] of files) {
+    await mkdir(dirname(join(root, path)), { recursive: true })
+    await writeFile(join(root, path), content, { mode: 0o755 })
+  }
+}

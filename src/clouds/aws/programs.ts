@@ -1,0 +1,51 @@
+import { createHash } from 'node:crypto'
+import type { Architecture } from '../../assets/architecture.ts'
+import { componentVersions } from '../../assets/versions.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { realMachineFiles } from '../real-machine.ts'
+import type { BucketFiles, Program } from './bucket.ts'
+import { architectureOf } from './defaults.ts'
+
+/** What machines download at their first boot. Files are made when they are first asked for, which takes a while. */
+export interface MachinePrograms {
+  agent(): Promise<Program>
+  node(arch: Architecture): { sha256: string; path(): Promise<string> }
+  /** Everything else that a bare machine lacks. */
+  archive(kubernetesVersion: string, arch: Architecture): Promise<Program>
+}
+
+/**
+ * The name of the object that has the SHA-256 of an archive (`machine-archive.ts`). A CDK app knows it without making
+ * the archive. It changes with the components and settings, so that new machines do not get an older release's.
+ */
+export function archiveName(kubernetesVersion: string, arch: Architecture): string {
+  const contents = JSON.stringify([componentVersions(kubernetesVersion, arch), realMachineFiles])
+  const id = createHash('sha256').update(contents).digest('hex').slice(0, 12)
+  return `kubernetes-${kubernetesVersion}-${arch}-${id}`
+}
+
+export type Upload = (progress: (detail: string) => void) => Promise<void>
+
+/** The uploads that the bucket still needs for the machines of this declaration. */
+export async function missingUploads(
+  files: BucketFiles,
+  programs: MachinePrograms,
+  { cluster, groups }: Declaration,
+): Promise<Upload[]> {
+  const { kubernetesVersion } = cluster.spec
+  const agent = await programs.agent()
+  const uploads = new Map<string, Upload>([[agent.sha256, () => files.upload(agent)]])
+  for (const arch of new Set(groups.map(({ spec }) => architectureOf(spec.machineType)))) {
+    const { sha256, path } = programs.node(arch)
+    uploads.set(sha256, async () => files.upload({ sha256, path: await path() }))
+    const name = archiveName(kubernetesVersion, arch)
+    uploads.set(name, async (progress) => {
+      progress(`programs and images of Kubernetes ${kubernetesVersion} for ${arch}`)
+      const archive = await programs.archive(kubernetesVersion, arch)
+      await files.upload(archive)
+      await files.nameArchive(name, archive.sha256)
+    })
+  }
+  const present = await Promise.all([...uploads.keys()].map((name) => files.has(name)))
+  return [...uploads.values()].filter((_, at) => !present[at])
+}

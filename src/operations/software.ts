@@ -1,0 +1,54 @@
+import { join } from 'node:path'
+import type { Architecture } from '../assets/architecture.ts'
+import { sha256OfFile } from '../assets/manifest.ts'
+import type { AssetContext } from '../assets/recipe.ts'
+import type { AssetOptions } from '../assets/resolve.ts'
+import type { Software } from '../clouds/hosts/software.ts'
+
+type Where = Pick<AssetOptions, 'cache' | 'report' | 'stop' | 'sites'>
+
+export interface RemoteSoftware extends Software<Architecture> {
+  node(arch: Architecture): Promise<string>
+}
+
+/** What machines on AWS and on hosts get from this computer. Each file is made once, when it is first asked for. */
+export function remoteSoftware(where: Where): RemoteSoftware {
+  const context = async (): Promise<AssetContext> =>
+    (await import('../assets/resolve.ts')).assetContext(where)
+  const balancers = () => import('../clouds/hosts/gateway-archive.ts')
+  const assets = remembered(async (architecture: Architecture, kubernetesVersion: string) => {
+    const { resolvePortableAssets } = await import('../assets/resolve.ts')
+    return resolvePortableAssets({ ...where, architecture, kubernetesVersion })
+  })
+  return {
+    assets,
+    haproxy: remembered(async (arch: Architecture) =>
+      (await balancers()).haproxyArchive(arch, await context()),
+    ),
+    gateway: remembered(async (arch: Architecture) =>
+      (await balancers()).gatewayArchive(arch, await context()),
+    ),
+    programs: remembered(async (arch: Architecture, kubernetesVersion: string) => {
+      const { machineArchive } = await import('../clouds/machine-archive.ts')
+      const path = await machineArchive(await assets(arch, kubernetesVersion), where.cache)
+      return { path, sha256: await sha256OfFile(path) }
+    }),
+    async node(arch) {
+      const [{ obtain }, { nodeRecipe }] = await Promise.all([
+        import('../assets/recipe.ts'),
+        import('../assets/node.ts'),
+      ])
+      return join((await obtain(nodeRecipe(arch), await context())).dir, 'node')
+    },
+  }
+}
+
+/** Several hosts ask for the same file at the same time. */
+function remembered<Key extends string[], T>(make: (...key: Key) => Promise<T>): (...key: Key) => Promise<T> {
+  const made = new Map<string, Promise<T>>()
+  return (...key) => {
+    const found = made.get(key.join(' ')) ?? make(...key)
+    made.set(key.join(' '), found)
+    return found
+  }
+}

@@ -1,0 +1,52 @@
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test, vi } from 'vitest'
+import { scratch } from '../assets/scratch.ts'
+import { assets } from './support/kubectl.ts'
+
+/** The files of one of the machines' images. */
+async function rootOf(name: string): Promise<string> {
+  const dir = await scratch()
+  execFileSync('tar', ['-xf', join((await assets()).imagesDir, `${name}.tar`), '-C', dir])
+  const blob = (digest: string) => join(dir, 'blobs', digest.replace(':', '/'))
+  const json = (file: string) => JSON.parse(readFileSync(file, 'utf8'))
+  const { layers } = json(blob(json(join(dir, 'index.json')).manifests[0].digest))
+  const root = join(dir, 'root')
+  mkdirSync(join(root, 'dev'), { recursive: true })
+  execFileSync('tar', ['-xf', blob(layers[0].digest), '-C', root])
+  return root
+}
+
+test('/pause waits, and ends well when it is asked to', async () => {
+  const child = spawn('chroot', ['--userspec=65535:65535', await rootOf('pause'), '/pause'])
+  const hasBlockedSignals = () =>
+    /^Name:\s+pause$[\s\S]*^SigBlk:\s+0*[1-9a-f]/m.test(readFileSync(`/proc/${child.pid}/status`, 'utf8'))
+  await vi.waitUntil(hasBlockedSignals, { timeout: 10_000 })
+
+  child.kill('SIGTERM')
+
+  expect(await once(child, 'exit')).toEqual([0, null])
+})
+
+/** In a network of its own: the host's nft makes a set, kube-proxy's makes its rules, and the host's lists all of them. */
+async function sharedRules(hostsNft: string): Promise<string> {
+  const root = await rootOf('kube-proxy')
+  const script = `
+    touch "$0/dev/null" && mount --bind /dev/null "$0/dev/null"
+    chroot "$0" ${hostsNft} 'add table ip firewall; add set ip firewall ports { type ifname; }'
+    for round in 1 2; do chroot "$0" /usr/sbin/nft -f - <"$0/rules"; done
+    chroot "$0" ${hostsNft} list ruleset`
+  const rules =
+    'add table ip kube-proxy\nadd set ip kube-proxy ips { type ipv4_addr; }\nadd element ip kube-proxy ips { 10.96.0.1 }\n'
+  execFileSync('tee', [join(root, 'rules')], { input: rules })
+  return execFileSync('unshare', ['--net', '--mount', 'sh', '-ec', script, root], { encoding: 'utf8' })
+}
+
+test.each([
+  ['Debian 12', '/usr/sbin/nft.old'],
+  ['Debian 13', '/opt/nft/ld.so --library-path /opt/nft /opt/nft/nft'],
+])('kube-proxy’s nft and that of %s do not crash each other', async (_, hostsNft) => {
+  expect(await sharedRules(hostsNft)).toMatch(/set ports[\s\S]*10\.96\.0\.1/)
+})
