@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { kubernetes } from '../../common/constants.ts'
 import { version as ownVersion } from '../../common/version.ts'
+import { supportedRange } from '../../spec/kubernetes-version.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printData } from '../print.ts'
@@ -12,10 +13,15 @@ export function registerVersion(program: Command, cli: Cli): void {
     .action((_: unknown, self: Command) => {
       const { output } = optionsOf<CommonOptions>(self)
       const holdfast = ownVersion
-      const versions = { holdfast, kubernetes: kubernetes.supportedVersions, node: process.versions.node }
+      const versions = {
+        holdfast,
+        kubernetes: kubernetes.supportedVersions,
+        kubernetesMinors: kubernetes.minorVersions,
+        node: process.versions.node,
+      }
       if (output === 'json' || output === 'yaml') return printData(cli, versions, output)
       cli.io.out(
-        `holdfast ${holdfast}\nkubernetes ${kubernetes.supportedVersions.join(', ')}\nnode ${process.versions.node}\n`,
+        `holdfast ${holdfast}\nkubernetes ${kubernetes.supportedVersions.join(', ')} (and by download ${supportedRange})\nnode ${process.versions.node}\n`,
       )
     })
 }

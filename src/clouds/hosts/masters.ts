@@ -19,7 +19,8 @@ for phase in "certs all" "kubeconfig admin" "kubeconfig controller-manager" "kub
   kubeadm init phase $phase --config "$1" >/dev/null
 done
 there=$(ctr -n k8s.io images ls -q)
-for image in $(kubeadm config images list --config "$1"); do
+# A node has the sandbox image that its runtime wants, which may not be the one that kubeadm names.
+for image in $(kubeadm config images list --config "$1" | grep -v /pause:); do
   echo "$there" | grep -qxF "$image" || { kubeadm config images pull --config "$1" >/dev/null; break; }
 done`
 
