@@ -73,6 +73,7 @@ export async function doClusterPhases(
   const first = await fromKubeconfig(superAdminConf)
   try {
     await bindGroup(first, 'kubeadm:cluster-admins', 'cluster-admin', 'kubeadm:cluster-admins')
+    await allowReachingKubelets(first)
     const joinable = Promise.all([kubeadmInit(clusterPhases), allowJoining(first)])
     await Promise.all([
       joinable.then(() => Promise.all([onJoinable(first), closeWhatKubeadmOpened(first)])),
@@ -96,6 +97,16 @@ export async function doClusterPhases(
 export async function dropSuperAdmin(): Promise<void> {
   if ((await readIfThere(superAdminConf)) !== undefined) await rm(superAdminConf, { force: true })
 }
+
+/**
+ * Since 1.35.5 and 1.36.1, apiservers need this binding for logs and exec. kubeadm creates it in a phase that an upgrade
+ * from an earlier patch runs last, so the upgrade would wait for it forever.
+ */
+const allowReachingKubelets = (api: KubeApi): Promise<void> =>
+  bind(api, 'kubeadm:apiserver-kubelet-client', 'system:kubelet-api-admin', {
+    kind: 'User',
+    name: 'kube-apiserver-kubelet-client',
+  })
 
 /** A kubelet may read only its own node; the agent on a worker needs the others' pod ranges. */
 const allowReadingNodes = (api: KubeApi): Promise<void> =>
@@ -156,12 +167,20 @@ async function allowGroup(
 }
 
 const bindGroup = (api: KubeApi, name: string, role: string, group: string): Promise<void> =>
+  bind(api, name, role, { kind: 'Group', name: group })
+
+const bind = (
+  api: KubeApi,
+  name: string,
+  role: string,
+  subject: { kind: string; name: string },
+): Promise<void> =>
   createIfMissing(api, `${rbacPath}/clusterrolebindings`, {
     apiVersion: `${rbac}/v1`,
     kind: 'ClusterRoleBinding',
     metadata: { name },
     roleRef: { apiGroup: rbac, kind: 'ClusterRole', name: role },
-    subjects: [{ apiGroup: rbac, kind: 'Group', name: group }],
+    subjects: [{ apiGroup: rbac, ...subject }],
   })
 
 async function createIfMissing(api: KubeApi, path: string, object: unknown): Promise<void> {

@@ -3,17 +3,11 @@ import { asStep } from '../common/events.ts'
 import { isNative } from './architecture.ts'
 import { type Bundle, writeBundle } from './bundle-file.ts'
 import { kubectlRecipe } from './catalog.ts'
+import { canGetLocalAssets } from './fetch.ts'
 import { machineRootRecipe } from './machine-root.ts'
 import { sha256OfFile } from './manifest.ts'
 import { obtain } from './recipe.ts'
-import {
-  type AssetOptions,
-  assetContext,
-  canMakeLocalAssets,
-  obtainLeaves,
-  obtainMetricsServer,
-  obtainProbe,
-} from './resolve.ts'
+import { type AssetOptions, assetContext, obtainLeaves, obtainMetricsServer, obtainProbe } from './resolve.ts'
 import { componentVersions } from './versions.ts'
 
 /**
@@ -27,7 +21,7 @@ export async function bundleAssets(
   const versions = componentVersions(options.kubernetesVersion, options.architecture)
   const arch = versions.architecture
   const context = await assetContext({ ...options, verify: true })
-  const root = canMakeLocalAssets(arch) ? [await obtain(machineRootRecipe, context)] : []
+  const root = (await canGetLocalAssets(arch, context)) ? [await obtain(machineRootRecipe, context)] : []
   const leaves = await obtainLeaves(versions, context)
   const metricsServer = await obtainMetricsServer(versions, context)
   const kubectl = isNative(arch) ? [] : [await obtain(kubectlRecipe(versions.kubernetes), context)]

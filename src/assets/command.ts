@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import type { Result } from 'execa'
 import { HoldfastError } from '../common/errors.ts'
+import { withoutPasswords } from '../system/proxy.ts'
 
 export interface CommandOptions {
   cwd?: string
@@ -73,7 +74,9 @@ function outputOf(
   options: CommandOptions,
 ): string {
   if (!result.failed) return result.stdout
-  const written = (result.all ?? '').trim().slice(-outputLimitChars)
+  const written = withoutPasswords(result.all ?? '')
+    .trim()
+    .slice(-outputLimitChars)
   const missing = result.code === 'ENOENT' || result.exitCode === 127
   const ending = result.timedOut
     ? `did not finish within ${Math.round(options.timeoutMs / 1000)} s`

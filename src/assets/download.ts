@@ -7,8 +7,9 @@ import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { getCACertificates } from 'node:tls'
 import { HoldfastError, isErrno, messageOf } from '../common/errors.ts'
+import { formatIpv4, tryRange } from '../spec/cidr.ts'
 import { sendRequest } from '../system/http.ts'
-import { proxySettings } from '../system/proxy.ts'
+import { proxySettings, withoutPasswords } from '../system/proxy.ts'
 import { sha256OfFile } from './manifest.ts'
 import { connectionRemedy, takeBundle } from './remedies.ts'
 
@@ -158,7 +159,8 @@ let trusted: string[] | undefined
 
 /** Proxies that inspect TLS have a CA that only the system knows, and Node does not trust the system's by default. */
 function agentFor({ protocol }: URL, env: NodeJS.ProcessEnv): http.Agent {
-  const proxyEnv = { ...proxySettings(env) }
+  const settings = proxySettings(env)
+  const proxyEnv = { ...settings, NO_PROXY: exceptionsForNode(settings.NO_PROXY ?? '') }
   try {
     if (protocol !== 'https:') return new http.Agent({ proxyEnv })
     trusted ??= [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
@@ -170,6 +172,18 @@ function agentFor({ protocol }: URL, env: NodeJS.ProcessEnv): http.Agent {
     throw error
   }
 }
+
+/** For curl and Go, a domain includes its subdomains and a range can be a CIDR. Node spells both differently. */
+const exceptionsForNode = (noProxy: string): string =>
+  noProxy
+    .split(/[\s,]+/)
+    .filter(Boolean)
+    .flatMap((entry) => {
+      const range = tryRange(entry)
+      if (range) return `${formatIpv4(range.first)}-${formatIpv4(range.last)}`
+      return /^[a-z\d]/i.test(entry) ? [entry, `.${entry}`] : entry
+    })
+    .join(',')
 
 function expectStatus(response: IncomingMessage, wanted: number[]): void {
   if (wanted.includes(response.statusCode ?? 0)) return
@@ -199,9 +213,6 @@ async function withAttempts<T>(url: string, options: DownloadOptions, action: ()
     }
   }
 }
-
-/** The addresses of proxies and mirrors may contain credentials. */
-export const withoutPasswords = (text: string): string => text.replaceAll(/(?<=:\/\/)[^\s/]*@/g, '')
 
 function reasonOf(error: unknown): string {
   const cause = error instanceof Error ? error.cause : undefined

@@ -1,11 +1,13 @@
-import { isNative } from './architecture.ts'
+import { messageOf } from '../common/errors.ts'
+import { type Architecture, isNative } from './architecture.ts'
+import { readAsset } from './cache.ts'
 import { kubectlRecipe } from './catalog.ts'
-import { installMissing, packagesFor } from './host-packages.ts'
-import { obtain } from './recipe.ts'
+import { installMissing, missingPackages, packagesFor } from './host-packages.ts'
+import { machineRootRecipe } from './machine-root.ts'
+import { type AssetContext, assetId, obtain } from './recipe.ts'
 import {
   type AssetOptions,
   assetContext,
-  canMakeLocalAssets,
   obtainProbe,
   resolveAssets,
   resolvePortableAssets,
@@ -13,21 +15,40 @@ import {
 import { componentVersions } from './versions.ts'
 
 /**
+ * Whether this process can get the assets that only the local cloud needs. That takes root on Linux, and a way to the
+ * machines' root. With a bundle that has none, there may be no network to make it.
+ */
+export async function canGetLocalAssets(
+  arch: Architecture,
+  { cache, bundle, env }: AssetContext,
+): Promise<boolean> {
+  if (!isNative(arch) || process.getuid?.() !== 0) return false
+  const root = assetId(machineRootRecipe)
+  if (await readAsset(cache, root)) return true
+  if (bundle) return bundle.assets.some(({ key }) => key === root.key)
+  const ways = ['mmdebstrap', 'apt-get'].map((tool) => ({ tool, package: tool, reason: '' }))
+  return (await missingPackages(ways, env)).length < ways.length
+}
+
+/**
  * Gets every asset that this process can, and verifies all files.
- * @returns whether that includes the local cloud's, which need Linux and root.
+ * @returns whether that includes the local cloud's.
  */
 export async function fetchAssets(given: AssetOptions): Promise<{ isComplete: boolean }> {
   const options = { ...given, verify: true }
   const { kubernetes, architecture: arch } = componentVersions(given.kubernetesVersion, given.architecture)
-  const isComplete = canMakeLocalAssets(arch)
-  if (isComplete) {
-    const { report, stop, bundle } = options
-    await installMissing({ report, stop, wanted: packagesFor({ makesAssets: !bundle }) })
-  }
-  await (isComplete ? resolveAssets : resolvePortableAssets)(options)
   const context = await assetContext(options)
+  const { report, stop, bundle } = context
+  const isComplete = await canGetLocalAssets(arch, context)
+  if (isComplete) await installMissing({ report, stop, wanted: packagesFor({ makesAssets: !bundle }) })
+  await (isComplete ? resolveAssets : resolvePortableAssets)(options)
   await obtainProbe(context, arch)
-  // The machines' kubectl does not run here.
-  if (!isNative(arch)) await obtain(kubectlRecipe(kubernetes), context)
+  // The machines' kubectl does not run here. A bundle from another system has none that does.
+  if (!isNative(arch)) {
+    await obtain(kubectlRecipe(kubernetes), context).catch((error: unknown) => {
+      if (!bundle || stop?.aborted) throw error
+      report({ type: 'warning', message: `There is no kubectl for this computer: ${messageOf(error)}` })
+    })
+  }
   return { isComplete }
 }

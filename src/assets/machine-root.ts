@@ -1,9 +1,10 @@
 import { chmod, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { withoutPasswords } from '../system/proxy.ts'
 import { runCommand } from './command.ts'
 import { outdatedDays } from './debian/programs.ts'
 import { archiveKeys, archiveRemedy, debianEnvironment, debianSources } from './debian/sources.ts'
-import { withoutPasswords } from './download.ts'
+import { packagesFor } from './host-packages.ts'
 import type { Recipe } from './recipe.ts'
 
 const suite = 'bookworm'
@@ -80,17 +81,27 @@ const bootstrapTimeoutMs = 1_200_000
 export const rootOutdatedDays = (root: string): Promise<number | undefined> =>
   outdatedDays(join(root, 'var/lib/dpkg/status'))
 
-const sourceLines = (env: NodeJS.ProcessEnv): string[] =>
-  debianSources(suite, env).map(({ base, distribution }) => `deb ${base} ${distribution} main`)
+const sourcesList = (env: NodeJS.ProcessEnv): string =>
+  debianSources(suite, env)
+    .map(({ base, distribution }) => `deb ${base} ${distribution} main\n`)
+    .join('')
 
-/** Runs `action` with a folder of Debian's keys. apt reads them as a user of its own, so it is in /tmp itself. */
-async function withKeyring(action: (folder: string) => Promise<unknown>): Promise<void> {
-  const folder = await mkdtemp('/tmp/holdfast-keys-')
+/**
+ * Runs `action` with a folder of Debian's keys and a file of apt's sources, which may contain a password. apt reads the
+ * keys as a user of its own, so they are in /tmp itself.
+ */
+async function withAptFiles(
+  env: NodeJS.ProcessEnv,
+  action: (keys: string, sources: string) => Promise<unknown>,
+): Promise<void> {
+  const folder = await mkdtemp('/tmp/holdfast-apt-')
   try {
-    const file = join(folder, 'debian.asc')
-    await writeFile(file, await archiveKeys())
-    await Promise.all([chmod(folder, 0o755), chmod(file, 0o644)])
-    await action(folder)
+    const [keys, sources] = [join(folder, 'keys'), join(folder, 'sources.list')]
+    await mkdir(keys)
+    await writeFile(join(keys, 'debian.asc'), await archiveKeys())
+    await writeFile(sources, sourcesList(env), { mode: 0o600 })
+    await Promise.all([chmod(folder, 0o755), chmod(keys, 0o755), chmod(join(keys, 'debian.asc'), 0o644)])
+    await action(keys, sources)
   } finally {
     await rm(folder, { recursive: true, force: true })
   }
@@ -106,11 +117,12 @@ export const debianRootRecipe = (name: string, title: string, packages: readonly
   version: suite,
   title: `${title} (Debian ${suite})`,
   ingredients: [JSON.stringify({ packages, excluded, masked, directories, files, removed })],
+  tools: packagesFor({ makesAssets: true }).filter(({ makesAssets }) => makesAssets),
   isOutdated: async (dir) => (await rootOutdatedDays(dir)) !== undefined,
   build: async (dir, { env, progress, stop }) => {
     let unpacked = 0
     progress('downloading packages')
-    await withKeyring((keys) =>
+    await withAptFiles(env, (keys, sources) =>
       runCommand(
         'mmdebstrap',
         [
@@ -122,7 +134,7 @@ export const debianRootRecipe = (name: string, title: string, packages: readonly
           ...excluded.map((name) => `--dpkgopt=path-exclude=/usr/share/${name}/*`),
           suite,
           dir,
-          ...sourceLines(env),
+          sources,
         ],
         {
           env: debianEnvironment(env),
@@ -137,7 +149,7 @@ export const debianRootRecipe = (name: string, title: string, packages: readonly
       ),
     )
     await prepare(dir)
-    await writeFile(join(dir, 'etc/apt/sources.list'), withoutPasswords(`${sourceLines(env).join('\n')}\n`))
+    await writeFile(join(dir, 'etc/apt/sources.list'), withoutPasswords(sourcesList(env)))
   },
 })
 
@@ -146,7 +158,7 @@ export const machineRootRecipe = debianRootRecipe('machine-root', 'Machine root'
 
 async function prepare(dir: string): Promise<void> {
   for (const name of removed) await rm(join(dir, name), { recursive: true, force: true })
-  for (const folder of ['var/cache/apt', 'var/lib/apt/lists']) {
+  for (const folder of ['etc/apt/sources.list.d', 'var/cache/apt', 'var/lib/apt/lists']) {
     for (const name of await readdir(join(dir, folder)).catch(() => [])) {
       await rm(join(dir, folder, name), { recursive: true, force: true })
     }

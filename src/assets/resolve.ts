@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { type Report, withoutRepeats } from '../common/events.ts'
-import { type Architecture, architecture, isNative } from './architecture.ts'
+import { type Architecture, architecture } from './architecture.ts'
 import { buildEstimate } from './build-estimate.ts'
 import { type Asset, readAsset } from './cache.ts'
 import {
@@ -51,9 +51,6 @@ export interface ResolvedAssets extends Omit<MachineAssets, 'agentBundle' | 'age
   /** The images that every machine starts with: reference and OCI archive. */
   images: { reference: string; archive: string }[]
 }
-
-/** Whether this process can make the assets that only the local cloud needs. */
-export const canMakeLocalAssets = (arch: Architecture): boolean => isNative(arch) && process.getuid?.() === 0
 
 /**
  * Returns everything a machine of the local cloud needs, from the cache or newly made; `obtain` describes the order of

@@ -13,12 +13,17 @@ const imagesFolder = 'opt/holdfast/images'
 /** It has imported the images once it is active. */
 export const imagesService = 'holdfast-images.service'
 
-/** kubelet never removes a pinned image. These may be impossible to pull again. */
+/**
+ * These images may be impossible to pull again. So they are pinned, which keeps kubelet from removing them, and written
+ * to the disk before containerd records them. `--sync-fs` is ignored without `--local`.
+ */
 export const importImageCommand = [
   'ctr',
   '--namespace=k8s.io',
   'images',
   'import',
+  '--local',
+  '--sync-fs',
   '--snapshotter=overlayfs',
   '--label=io.cri-containerd.image=managed',
   '--label=io.cri-containerd.pinned=pinned',

@@ -24,3 +24,7 @@ export const proxyVariables = (settings: ProxySettings): Record<string, string> 
       [name.toLowerCase(), value],
     ]),
   )
+
+/** The addresses of proxies and mirrors may contain credentials, even with a slash that should have been escaped. Pure. */
+export const withoutPasswords = (text: string): string =>
+  text.replaceAll(/(?<=:\/\/)(?:[^\s/:@]*:(?!\d+\/)\S*|[^\s/]*)@/g, '')

@@ -14,6 +14,7 @@ import {
 } from '../../src/assets/official.ts'
 import { obtain } from '../../src/assets/recipe.ts'
 import type { ProgressEvent } from '../../src/common/events.ts'
+import { withoutPasswords } from '../../src/system/proxy.ts'
 import { scratch } from './scratch.ts'
 import { files, serve, sha256 } from './site.ts'
 
@@ -188,6 +189,30 @@ test('a proxy is used unless the host is excepted', async () => {
 
   expect(reached).toEqual({ kubernetes: { base: sites.kubernetes }, github: { base: direct } })
   expect(seen).toEqual(['http://release.example/release/stable.txt'])
+})
+
+test.each([
+  ['corp.localhost', 'mirror.corp.localhost'],
+  ['other, 127.0.0.0/8', '127.0.0.1'],
+])('NO_PROXY=%s means for %s what it means to curl', async (exceptions, host) => {
+  const seen: string[] = []
+  const proxy = await serve(files({}, seen))
+  const url = (await serve(files({}))).replace('127.0.0.1', host)
+
+  await probeSites(
+    { kubernetes: url, github: url },
+    { env: { HTTP_PROXY: proxy, NO_PROXY: exceptions }, attempts: 1 },
+  )
+
+  expect(seen).toEqual([])
+})
+
+test.each([
+  ['at http://me:s3c/r@t@mirror:80/debian/x.', 'at http://mirror:80/debian/x.'],
+  ['deb https://token@mirror/debian bookworm', 'deb https://mirror/debian bookworm'],
+  ['https://proxy:8080/k8s.io/api/@v/list', 'https://proxy:8080/k8s.io/api/@v/list'],
+])('%s is shown as %s', (text, shown) => {
+  expect(withoutPasswords(text)).toBe(shown)
 })
 
 test.for([

@@ -1,6 +1,7 @@
 import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { withoutPasswords } from '../../system/proxy.ts'
 import type { Architecture } from '../architecture.ts'
-import { type DownloadOptions, downloadBytes, downloadText, withoutPasswords } from '../download.ts'
+import { type DownloadOptions, downloadBytes, downloadText } from '../download.ts'
 import { unxz } from './deb.ts'
 import { type DebianSource, debianSources, type Suite } from './sources.ts'
 import { compareDebianVersions } from './version.ts'

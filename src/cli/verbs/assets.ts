@@ -93,7 +93,7 @@ Examples:
       if (isComplete)
         return cli.io.out(`Everything for Kubernetes ${wanted.kubernetesVersion} is in ${cache}.\n`)
       const rest = isNative(wanted.architecture)
-        ? ' The local cloud needs more: run this command with sudo.'
+        ? ' The local cloud needs more, which `holdfast up` gets as root.'
         : ''
       cli.io.out(
         `Kubernetes ${wanted.kubernetesVersion} for ${wanted.architecture} machines on AWS and on hosts is in ${cache}.${rest}\n`,

@@ -138,6 +138,7 @@ if [ ! -e /opt/holdfast/bin/kubelet ] || [ -e $archive ]; then
   if [ ! -e /sys/fs/cgroup/cgroup.controllers ]; then
     sed -i 's/SystemdCgroup = true/SystemdCgroup = false/' /etc/containerd/config.toml
   fi
+  sync
   rm $archive
   systemctl daemon-reload
 fi

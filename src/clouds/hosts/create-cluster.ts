@@ -30,6 +30,7 @@ if [ -n "$(ls -A /var/lib/containerd 2>/dev/null)" ] && [ ! -e /opt/holdfast ]; 
 fi
 echo "$2  $1" | sha256sum --check --quiet
 tar -xzf "$1" -C / --transform 's,^\\./opt/holdfast/bin/kubeadm$,./opt/holdfast/bin/.kubeadm,'
+sync -f /opt/holdfast
 rm "$1"
 sed -i /tcp_retries2/d /etc/sysctl.d/90-holdfast.conf
 `

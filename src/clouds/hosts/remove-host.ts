@@ -65,7 +65,8 @@ set -e
 if [ -e /opt/holdfast/bin ]; then
   systemctl disable --now --quiet kubelet containerd holdfast-boot || :
   cd /etc/systemd/system
-  rm -rf kubelet.service kubelet.service.d containerd.service holdfast-boot.service
+  rm -rf kubelet.service kubelet.service.d containerd.service holdfast-boot.service holdfast-images.service
+  rm -f containerd.service.d/10-images.conf
   cd /etc
   rm -rf crictl.yaml profile.d/holdfast.sh sysctl.d/90-holdfast.conf containerd /opt/holdfast /opt/cni
   rm -rf /run/containerd /var/lib/containerd

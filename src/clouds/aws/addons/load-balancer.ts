@@ -6,7 +6,7 @@ import { account, onEveryMaster } from './objects.ts'
 
 const name = 'aws-cloud-controller-manager'
 /** Releases by minor version of Kubernetes. Some releases have no image. */
-const releases: Record<string, string> = { '1.35': '1.35.1', '1.36': '1.36.1', '1.37': '1.37.0' }
+const releases: Record<string, string> = { '1.35': '1.35.2', '1.36': '1.36.1', '1.37': '1.37.0' }
 const port = 10258
 const excluded = 'node.kubernetes.io/exclude-from-external-load-balancers'
 
