@@ -98,9 +98,12 @@ async function withAptFiles(
   try {
     const [keys, sources] = [join(folder, 'keys'), join(folder, 'sources.list')]
     await mkdir(keys)
-    await writeFile(join(keys, 'debian.asc'), await archiveKeys())
+    // Older versions of mmdebstrap cannot read armored keys.
+    const { readKeys } = await import('openpgp')
+    const keyring = (await readKeys({ armoredKeys: await archiveKeys() })).map((key) => key.write())
+    await writeFile(join(keys, 'debian.gpg'), keyring)
     await writeFile(sources, sourcesList(env), { mode: 0o600 })
-    await Promise.all([chmod(folder, 0o755), chmod(keys, 0o755), chmod(join(keys, 'debian.asc'), 0o644)])
+    await Promise.all([chmod(folder, 0o755), chmod(keys, 0o755), chmod(join(keys, 'debian.gpg'), 0o644)])
     await action(keys, sources)
   } finally {
     await rm(folder, { recursive: true, force: true })
