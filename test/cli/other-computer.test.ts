@@ -43,6 +43,14 @@ describe.runIf(process.getuid?.() === 0)('without root, /proc and GNU’s progra
     expect(JSON.parse(await mustRun('get clusters -o json'))).toEqual([])
   })
 
+  test('up says that the local cloud needs Linux, and nothing else', async () => {
+    const { code, out } = await computer.holdfast('up')
+    const declared = await computer.holdfast('create', 'cluster', 'try', '-o', 'json')
+
+    expect([code, out]).toEqual([2, ''])
+    expect(JSON.parse(declared.out).problems).toMatchObject([{ message: expect.stringContaining('Linux') }])
+  })
+
   test('ssh reaches a host, and its failure is explained', async () => {
     let greeting = ''
     const server = createServer((socket) =>

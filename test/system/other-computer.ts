@@ -37,14 +37,23 @@ export interface OtherComputer {
 
 /**
  * As close to an operator's Mac as this kernel gets: a user who is not root, no /proc, no /sys, nothing to write to in
- * /run, and only the programs of `makePortablePath`. Needs root.
+ * /run, only the programs of `makePortablePath`, and a Node that says it runs on macOS. Needs root.
  */
 export function otherComputer(env: Record<string, string> = {}): OtherComputer {
   const folder = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
   makePortablePath(join(folder, 'bin'), '/run/kernel')
   mkdirSync(join(folder, 'tmp'))
   for (const path of [folder, join(folder, 'tmp')]) chownSync(path, nobody, nobody)
-  const variables = { HOME: there.home, PATH: `${there.home}/bin`, TMPDIR: `${there.home}/tmp`, ...env }
+  writeFileSync(join(folder, 'darwin.cjs'), "Object.defineProperty(process, 'platform', { value: 'darwin' })")
+  const variables = {
+    HOME: there.home,
+    PATH: `${there.home}/bin`,
+    TMPDIR: `${there.home}/tmp`,
+    NODE_OPTIONS: `--require ${there.home}/darwin.cjs`,
+    // esbuild would look for its binary for macOS.
+    ESBUILD_BINARY_PATH: `${there.project}/node_modules/@esbuild/linux-${process.arch}/bin/esbuild`,
+    ...env,
+  }
   const settings = Object.entries(variables).map(([name, value]) => `${name}=${value}`)
   const start: OtherComputer['start'] = (command) =>
     spawn('unshare', ['--mount', 'sh', '-c', enter, 'sh', project, folder, ...settings, ...command])

@@ -16,6 +16,7 @@ const portable: Record<string, string> = {
   readlink: 'n',
   rm: 'rf',
   sleep: '',
+  sync: '',
   uname: 'sm',
 }
 /** They are the same everywhere, or their options are not single letters. */
