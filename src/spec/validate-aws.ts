@@ -8,8 +8,6 @@ const networkPrefixes = [16, 22] as const
 /** `/dev/sdf` to `/dev/sdp`, the names that AWS recommends for disks of data. */
 export const rawDiskLetters = 'fghijklmnop'
 const largestDiskGib = 16_384
-/** Machine types with ARM processors: `t4g`, `m7gd`, `im4gn`. */
-const isArm = (machineType: string): boolean => /^[a-z]+\d+[a-z]*g[a-z]*\./.test(machineType)
 
 /** AWS' requirements for networks, machines and access that can be checked without an account. Pure. */
 export const awsFieldProblems = ({ cluster, groups }: Declaration): Problem[] => [
@@ -67,13 +65,9 @@ function accessProblems({ spec: { aws = {} } }: ClusterSpec): Problem[] {
 }
 
 function groupProblems({ metadata, spec }: InstanceGroupSpec, index: number): Problem[] {
-  const { machineType = '', size, maxSize, role } = spec
+  const { size, maxSize, role } = spec
   const path = `groups[${index}].spec`
   const problems: Problem[] = []
-  if (isArm(machineType)) {
-    const message = `machines of type ${machineType} have ARM processors, which Holdfast does not support on AWS yet`
-    problems.push(blocker(`${path}.machineType`, message, 'Use another type, such as t3.medium.'))
-  }
   if (maxSize !== undefined && role === 'master')
     problems.push(error(`${path}.maxSize`, `master group ${metadata.name} cannot grow`, 'Leave it out.'))
   else if (maxSize !== undefined && maxSize < size) {

@@ -9,13 +9,22 @@ export interface MachineImage {
   id: string
   /** For example `/dev/xvda`. */
   rootDevice: string
+  /** Missing if it is not known. */
+  architecture?: Architecture | undefined
 }
 
 /** For images that were not looked up. Ubuntu names its root device differently from Debian and Amazon Linux. */
 export const imageById = (id: string): MachineImage => ({
   id,
   rootDevice: /ubuntu|canonical/.test(id) ? '/dev/sda1' : '/dev/xvda',
+  architecture: architectureIn(id),
 })
+
+/** The processor that EC2 or the name of a public parameter mentions. */
+export function architectureIn(text: string): Architecture | undefined {
+  if (/arm64|aarch64/.test(text)) return 'arm64'
+  return /amd64|x86_64/.test(text) ? 'amd64' : undefined
+}
 
 /** Debian 13, as Debian publishes it. */
 export const defaultImage = (arch: Architecture): MachineImage =>

@@ -3,7 +3,13 @@ import type { Problem } from '../../common/errors.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { type AwsApi, AwsRefusedError, filters, numbered, type Parameters } from './api.ts'
-import { defaultMachineType, imageById, type MachineImage } from './defaults.ts'
+import {
+  architectureIn,
+  architectureOf,
+  defaultMachineType,
+  imageById,
+  type MachineImage,
+} from './defaults.ts'
 import type { ExistingVpc } from './stack/template.ts'
 
 /** What a declaration names and only AWS knows. */
@@ -40,6 +46,7 @@ export async function lookUp(api: AwsApi, declaration: Declaration): Promise<Loo
       ...zones,
       ...types,
       ...images.problems,
+      ...processorProblems(groups, images.found),
       ...(missing
         ? [
             blocker(
@@ -109,6 +116,14 @@ async function imagesOf(
   return { found, problems }
 }
 
+const processorProblems = (groups: readonly InstanceGroupSpec[], images: LookedUp['images']): Problem[] =>
+  groups.flatMap(({ spec: { image = '', machineType = defaultMachineType } }, index) => {
+    const [has, needs] = [images[image]?.architecture, architectureOf(machineType)]
+    if (has === undefined || has === needs) return []
+    const message = `the image ${image} is for ${has}, but machines of type ${machineType} are ${needs}`
+    return [blocker(`groups[${index}].spec.image`, message, `Use an image for ${needs}, or leave it out.`)]
+  })
+
 /** `ami-…`, or `OWNER/NAME`, of which the newest is taken. */
 async function describeImage(api: AwsApi, image: string): Promise<MachineImage | undefined> {
   const [owner = '', ...name] = image.split('/')
@@ -119,7 +134,13 @@ async function describeImage(api: AwsApi, image: string): Promise<MachineImage |
     .all('ec2', 'DescribeImages', 'imagesSet/item', wanted)
     .catch((error: unknown) => orNothing(error, /^InvalidAMIID/))
   const [newest] = all.toSorted((a, b) => textAt(b, 'creationDate').localeCompare(textAt(a, 'creationDate')))
-  return newest && { id: textAt(newest, 'imageId'), rootDevice: textAt(newest, 'rootDeviceName') }
+  return (
+    newest && {
+      id: textAt(newest, 'imageId'),
+      rootDevice: textAt(newest, 'rootDeviceName'),
+      architecture: architectureIn(textAt(newest, 'architecture')),
+    }
+  )
 }
 
 async function existingVpc(api: AwsApi, id: string): Promise<ExistingVpc | undefined> {

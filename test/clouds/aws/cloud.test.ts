@@ -99,6 +99,16 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     ])
   })
 
+  test('Graviton machines are accepted, but not with an image for another processor', async () => {
+    const messagesWith = async (more: object) =>
+      (await cloud.check(declared({ nodeSize: 't4g.medium', ...more }))).map(({ message }) => message)
+
+    expect(await messagesWith({})).toEqual([])
+    expect(await messagesWith({ image: 'ssm:/aws/service/debian/release/12/latest/amd64' })).toEqual([
+      expect.stringMatching(/is for amd64, but machines of type t4g\.medium are arm64/),
+    ])
+  })
+
   test('is created as declared, and then up to date', async () => {
     await createCluster(operation, declared({ nodeCount: 2, image }))
 
