@@ -33,7 +33,7 @@ const printed: Record<string, string> = {
   Defragmented: `${source('clouds/own-etcd.ts')}.Defragmented`,
   DrillReport: `${source('drills/drill.ts')}.DrillReport`,
   Machine: `${source('operations/lists.ts')}.ListedMachine`,
-  Member: `${source('clouds/own-etcd.ts')}.MemberStatus`,
+  Member: `${source('clouds/own-etcd.ts')}.MemberStatus & Partial<${source('clouds/hosts/etcd-members.ts')}.KnownMember>`,
   Problem: `${source('common/errors.ts')}.Problem`,
   ProgressEvent: `${source('common/events.ts')}.ProgressEvent`,
   Quorum: `${source('plan/quorum-line.ts')}.QuorumLine`,
