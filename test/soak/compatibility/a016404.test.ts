@@ -4,7 +4,7 @@ import { type Target, targetOf } from '../../e2e/support/client.ts'
 import { nothingLost } from '../../e2e/support/expectations.ts'
 import { holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { machinesOf } from '../../e2e/support/machines.ts'
-import { clusterName } from '../../e2e/support/place.ts'
+import { clusterName, smallName } from '../../e2e/support/place.ts'
 import { mustBeWell } from '../../e2e/support/state.ts'
 import { defined } from '../../e2e/support/wait.ts'
 import { startWriter } from '../../e2e/support/writer.ts'
@@ -14,6 +14,7 @@ import {
   install,
   installMs,
   killOne,
+  runOld,
   uninstall,
   upOld,
   writeSecret,
@@ -91,4 +92,33 @@ describe('a cluster that a016404 created', () => {
     await mustRun(['etcd', 'backup', 'now', clusterName])
     await expectSecret(target, 'first')
   })
+})
+
+test('a cluster of a016404 comes back from its volumes with today’s agent', {
+  timeout: installMs,
+}, async () => {
+  const release = await install('a016404')
+  await runOld(
+    release,
+    'up',
+    smallName,
+    '--masters',
+    '1',
+    '--workers',
+    '0',
+    '--zones',
+    'a',
+    '--egress',
+    'none',
+  )
+  await writeSecret(targetOf(smallName), 'first')
+
+  await mustRun(['delete', 'cluster', smallName, '--keep-volumes', '--yes'])
+  await mustRun(['update', 'cluster', smallName, '--yes'])
+
+  await mustBeWell(smallName)
+  await mustRun(['export', 'kubeconfig', smallName])
+  await expectSecret(targetOf(smallName), 'first')
+  await mustRun(['etcd', 'backup', 'now', smallName])
+  await mustRun(['delete', 'cluster', smallName, '--yes'])
 })
