@@ -66,9 +66,9 @@ describe('a cluster that a016404 created', () => {
     ]
 
     for (const words of commands) {
-      const { out } = await holdfast([...words, '--output', 'json'])
+      const { code, err } = await holdfast(words)
 
-      expect(JSON.parse(out).error?.code, words.join(' ')).toBe('agent-too-old')
+      expect({ words, code, err }).toEqual({ words, code: 1, err: expect.stringContaining('is too old') })
     }
   })
 
