@@ -72,7 +72,10 @@ describe.each(pages)('$path', ({ path, text }) => {
       [...code.matchAll(/(?<![\w/-])(?:\.\/)?holdfast (?! )([^\n|;&#)`]+)/g)].map((match) => match[1] ?? ''),
     )
 
-    expect(shown.filter((words) => !isCommand(words.trim().split(/\s+/)))).toEqual([])
+    // A command may be the quoted argument of another one.
+    const wordsOf = (command: string) => command.trim().replace(/'$/, '').split(/\s+/)
+
+    expect(shown.filter((command) => !isCommand(wordsOf(command)))).toEqual([])
   })
 })
 
