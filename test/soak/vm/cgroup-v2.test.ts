@@ -15,17 +15,21 @@ const dir = kept ?? join(base, 'vm')
 const runMs = 22 * 60_000
 const holdfastHome = `${userHome}/.local/share/holdfast`
 
-/** The emulated processor is too slow for more than etcd. kubelet runs by then, because etcd's members are its pods. */
+/**
+ * The emulated processor is too slow for more than etcd. Its members are founded without kubelet and become pods
+ * afterwards. Only then is it certain that kubelet has tried to change the kernel's settings.
+ */
 const script = `
 { ${printSettings}; } >/share/before
 { stat --file-system --format=%T /sys/fs/cgroup; cat /sys/module/apparmor/parameters/enabled; } >/share/system
 sudo ./holdfast up try --masters 1 --workers 0 --wait 30m &
 up=$!
 formed() { sudo sh -c 'grep -l formed ${holdfastHome}/store/try/etcd/*/genesis.json' 2>/dev/null; }
-until [ "$(formed | wc -l)" = 2 ] || [ ! -e /proc/$up ]; do sleep 5; done
+pods() { for pid in $(pgrep -x etcd); do grep -s kubepods /proc/$pid/cgroup || :; done; }
+until [ "$(pods | wc -l)" = 2 ] || [ ! -e /proc/$up ]; do sleep 5; done
 formed >/share/formed || sudo cat ${holdfastHome}/local/cloud.log
 { ${printSettings}; } >/share/after
-for pid in $(pgrep -x etcd); do cat /proc/$pid/cgroup; done >/share/groups
+pods >/share/groups
 sudo dmesg | grep 'apparmor="DENIED"' >/share/denied || :
 echo "done after $(cut -d. -f1 /proc/uptime) s"`
 
@@ -62,6 +66,7 @@ test('up changes only the kernel settings that the documentation lists', async (
   const before = await read('before')
   const { listed, unlisted } = changedSettings(before, await read('after'))
 
+  expect(await read('groups'), 'kubelet has started pods').not.toBe('')
   expect(before).toContain('kernel.panic_on_oops = 0')
   expect(listed).toContain('net.ipv4.ip_forward: 0 → 1')
   expect(unlisted).toEqual([])
