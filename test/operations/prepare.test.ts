@@ -16,6 +16,7 @@ const memory: Problem = {
   remedy: 'Close other programs, or use fewer machines.',
 }
 const fuse: Problem = { severity: 'warning', path: 'host.fuse', message: '/dev/fuse is missing' }
+const loop: Problem = { severity: 'error', path: 'host.loop', message: 'No loop devices', remedy: 'Load it.' }
 const user: Problem = { severity: 'error', path: 'host.user', message: 'It takes root', remedy: 'Use sudo.' }
 
 /** What the check of this machine ends with when it finds this. */
@@ -34,7 +35,15 @@ test('warnings alone are reported, each with what to do', async () => {
 })
 
 test('with an error they are in its list, and nowhere else', async () => {
-  expect(await check([memory, user])).toMatchObject({ code: 'invalid-input', problems: [memory, user] })
+  expect(await check([memory, loop])).toMatchObject({ code: 'invalid-input', problems: [memory, loop] })
 
   expect(setup.events).toEqual([])
+})
+
+test('without root, that is the only problem, and the error itself says it', async () => {
+  expect(await check([memory, user])).toMatchObject({
+    code: 'invalid-input',
+    message: 'It takes root. Use sudo.',
+    problems: [user],
+  })
 })
