@@ -8,7 +8,8 @@ import { realMachineFiles } from './real-machine.ts'
 
 type Sources = Pick<PortableAssets, 'binDir' | 'cniDir' | 'imagesDir'>
 
-const imagesFolder = 'opt/holdfast/images'
+/** Not the agent's folder for users' images, which it would import without pinning them. */
+const imagesFolder = 'opt/holdfast/first-images'
 
 /** It has imported the images once it is active. */
 export const imagesService = 'holdfast-images.service'
@@ -49,13 +50,19 @@ ExecStart=/bin/rm -r /${imagesFolder}.imported
 `,
 })
 
+/** The text files of an archive with these images. */
+export const archiveSettings = (images: readonly string[]): Record<string, string> => ({
+  ...realMachineFiles,
+  ...importFiles(images),
+})
+
 /**
  * Everything that turns a bare Debian or Ubuntu into a machine for Kubernetes, to be unpacked at `/`: programs, images
  * and services. Made once for the same contents, and kept in the cache. Returns its path.
  */
 export async function machineArchive({ binDir, cniDir, imagesDir }: Sources, cache: string): Promise<string> {
   const folders = { [imagesFolder]: imagesDir, 'opt/cni/bin': cniDir, 'opt/holdfast/bin': binDir }
-  const settings = { ...realMachineFiles, ...importFiles((await readdir(imagesDir)).sort()) }
+  const settings = archiveSettings((await readdir(imagesDir)).sort())
   const id = createHash('sha256')
     .update(JSON.stringify([folders, settings]))
     .digest('hex')

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import {
   copyFileSync,
   cpSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -96,6 +97,20 @@ describe('the start script', () => {
     const asRoot = process.getuid?.() === 0
     expect(called('./holdfast', { SUDO_USER: 'me' })).toBe(asRoot ? 'sudo ./holdfast' : './holdfast')
   })
+
+  test.runIf(process.getuid?.() === 0)(
+    'under sudo, leaves nothing of root’s where npm has to remove it',
+    () => {
+      writeFileSync(join(base, 'node'), '#!/bin/sh\nprintf "%s" "$NODE_COMPILE_CACHE"\n', { mode: 0o755 })
+      mkdirSync(join(project, 'node_modules/.cache/compile'), { recursive: true })
+      const env = { ...environment(), SUDO_USER: 'me', SUDO_UID: '4000001' }
+
+      const cache = execFileSync(join(project, 'holdfast'), ['up'], { encoding: 'utf8', env, stdio: 'pipe' })
+
+      expect(cache).toBe('/var/run/holdfast-compiled')
+      expect(existsSync(join(project, 'node_modules/.cache'))).toBe(false)
+    },
+  )
 
   test('installs nothing on a TAB', () => {
     expect(start(['__complete', ''])).toBe('')

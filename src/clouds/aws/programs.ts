@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import type { Architecture } from '../../assets/architecture.ts'
 import { componentVersions } from '../../assets/versions.ts'
 import type { Declaration } from '../../spec/types.ts'
-import { realMachineFiles } from '../real-machine.ts'
+import { archiveSettings } from '../machine-archive.ts'
 import type { BucketFiles, Program } from './bucket.ts'
 import { architectureOf } from './defaults.ts'
 
@@ -19,7 +19,7 @@ export interface MachinePrograms {
  * the archive. It changes with the components and settings, so that new machines do not get an older release's.
  */
 export function archiveName(kubernetesVersion: string, arch: Architecture): string {
-  const contents = JSON.stringify([componentVersions(kubernetesVersion, arch), realMachineFiles])
+  const contents = JSON.stringify([componentVersions(kubernetesVersion, arch), archiveSettings(['NAME.tar'])])
   const id = createHash('sha256').update(contents).digest('hex').slice(0, 12)
   return `kubernetes-${kubernetesVersion}-${arch}-${id}`
 }

@@ -123,13 +123,16 @@ function remedyFor(found: readonly Difference[], component: Component, address: 
   const rest = found.filter((_, at) => !fields[at])
   const names = (some: readonly Difference[]) =>
     some.map(({ kind, name }) => (kind === 'flag' ? `--${name}` : name)).join(', ')
-  const lacking = rest.filter(({ live }) => live === undefined)
+  const isProxy = ({ kind, name }: Difference): boolean => kind === 'variable' && /_proxy$/i.test(name)
+  const lacking = rest.filter((one) => one.live === undefined && !isProxy(one))
   const edited = rest.filter(({ live }) => live !== undefined)
   return [
     settable.length > 0 &&
       `Put the same into ${settable.join(' and ')} with ${editCommand}, or undo it in the manifest.`,
     lacking.length > 0 &&
       `Add ${names(lacking)} to the manifest, or remove it from kubeadm-config if it is set there.`,
+    found.some(isProxy) &&
+      'kubeadm copies proxy variables from the login environment, usually /etc/environment. Remove those that the control plane should not have from there, on all masters.',
     edited.length > 0 &&
       `kubeadm-config cannot set ${names(edited)} like this for all masters: undo the edit or patch in the manifest, and repeat it on each master afterwards if you need it.`,
   ]

@@ -14,11 +14,12 @@ const prepareTimeoutMs = 5 * 60_000
 const prepareScript = `
 set -e
 umask 077
+# First, so that a host without containerd gets no keys.
+there=$(ctr -n k8s.io images ls -q </dev/null)
 base64 -d | tar -xf - -C /
 for phase in "certs all" "kubeconfig admin" "kubeconfig controller-manager" "kubeconfig scheduler"; do
   kubeadm init phase $phase --config "$1" >/dev/null
 done
-there=$(ctr -n k8s.io images ls -q)
 # A node has the sandbox image that its runtime wants, which may not be the one that kubeadm names.
 for image in $(kubeadm config images list --config "$1" | grep -v /pause:); do
   echo "$there" | grep -qxF "$image" || { kubeadm config images pull --config "$1" >/dev/null; break; }

@@ -160,6 +160,15 @@ test('tuning does not prevent the replacement of a master, but flags do', () => 
   expect(drift('etcd', [limits, flag('--log-level=warn')], { isHighlyAvailable: true })).toMatch(/^error/)
 })
 
+test('a proxy that only the login environment has is not to be added to the manifest', () => {
+  const rendered = edited('kube-apiserver', inContainer('env: [{name: https_proxy, value: "proxy:3128"}]'))
+
+  const said = compare('kube-apiserver', manifest('kube-apiserver'), rendered)
+
+  expect(said).toContain('/etc/environment')
+  expect(said).not.toContain('Add https_proxy')
+})
+
 test('values of variables are never shown', () => {
   const proxy = (password: string) =>
     edited('kube-apiserver', inContainer(`env: [{name: HTTPS_PROXY, value: "me:${password}@proxy"}]`))
