@@ -4,7 +4,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { parseAllDocuments, stringify } from 'yaml'
 import { nodes, type Target, targetOf } from './support/client.ts'
 import { nothingLost, nothingStale, slack, votersOf } from './support/expectations.ts'
-import { holdfast, mustRun, startHoldfast } from './support/holdfast.ts'
+import { followHoldfast, holdfast, mustRun } from './support/holdfast.ts'
 import { inventory, machinesOf } from './support/machines.ts'
 import { base, clusterName, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
@@ -47,7 +47,7 @@ describe('a rolling update of the masters, while a client writes', () => {
     expect(stopped.err).toMatch(/run the same command again to continue/)
     expect(afterFirst.filter((id) => !before.includes(id))).toHaveLength(1)
 
-    const killed = startHoldfast(rolling)
+    const killed = followHoldfast(rolling)
     killed.onLine((line) => {
       if (line.includes('its machine shuts down')) killed.child.kill('SIGKILL')
     })

@@ -5,7 +5,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { linksOf, loopsOf, processesOf } from '../../scripts/leftovers.ts'
 import { isReady, nodes, targetOf } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'
-import { mustRun, startHoldfast } from './support/holdfast.ts'
+import { followHoldfast, mustRun, startHoldfast } from './support/holdfast.ts'
 import { cloud, inside, inventory } from './support/machines.ts'
 import { base, clusterName, home, homeFolder, isSoak, smallName } from './support/place.ts'
 import { deployProbe, servicesWork } from './support/probe.ts'
@@ -161,10 +161,10 @@ describe('two clusters side by side', () => {
 const waitsForChecks = 'Wait for the cluster'
 
 test('Ctrl-C while up waits for the checks: what was made is kept, and it says how to go on', async () => {
-  const up = startHoldfast(upOneMaster)
+  const up = followHoldfast(upOneMaster)
   up.onLine((line) => {
-    // This line also says which condition it waits for.
-    if (!up.child.killed && line.includes(`${waitsForChecks}: `)) up.child.kill('SIGINT')
+    // This event says which condition it waits for.
+    if (!up.child.killed && line.includes('"step-progress","id":"checks"')) up.child.kill('SIGINT')
   })
 
   const { code, err } = await up.done

@@ -74,6 +74,10 @@ export function startHoldfast(
   return { child, said: () => err, onLine: (listener) => void listeners.push(listener), done }
 }
 
+/** The same with a line for every event. Text for people leaves out most of a step's progress. */
+export const followHoldfast = (words: readonly string[]): Running =>
+  startHoldfast(words, undefined, { HOLDFAST_PROGRESS: 'json' })
+
 export const holdfast = (words: readonly string[], timeoutMs?: number): Promise<Ran> =>
   startHoldfast(words, timeoutMs).done
 

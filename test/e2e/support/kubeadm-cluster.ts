@@ -69,8 +69,10 @@ async function addPodNetwork(master: TestHost, hosts: readonly TestHost[]): Prom
   const columns = 'custom-columns=:metadata.name,:spec.podCIDR'
   const lines = await eventually('every node has a range', 60_000, async () => {
     const text = (await kubectl(master, ['get', 'nodes', '--no-headers', '-o', columns])).trim()
-    if (text.includes('<none>')) throw new Error(text)
-    return text.split('\n')
+    const nodes = text.split('\n')
+    // A host that has just joined may not have registered its node yet.
+    if (text.includes('<none>') || nodes.length < hosts.length) throw new Error(text)
+    return nodes
   })
   const ranges = new Map(lines.map((line) => line.split(/\s+/) as [string, string]))
   await Promise.all(
