@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import { rename } from 'node:fs/promises'
+import { mkdir, rename, rm } from 'node:fs/promises'
 import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -93,10 +93,14 @@ export async function goBuild(build: GoBuild, dir: string, making: Making): Prom
   const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity)
   const { flag, env } = compilerSettings({ processors: availableParallelism(), memoryBytes })
   const { os, arch } = build.target ?? { os: 'linux', arch: architecture() }
+  // Go's temporary files take gigabytes, and /tmp is in memory on Debian 13 and Fedora.
+  const work = join(dir, '.work')
+  await mkdir(work)
   await runCommand('go', ['build', '-v', flag, ...goArguments(build), '-o', `${dir}/`, ...build.packages], {
     cwd: moduleDir(build),
     env: {
       ...env,
+      GOTMPDIR: work,
       ...making.env,
       ...proxyVariables(proxySettings(making.env)),
       CGO_ENABLED: build.cgo ? '1' : '0',
@@ -121,6 +125,7 @@ export async function goBuild(build: GoBuild, dir: string, making: Making): Prom
     },
     remedy: (message) => goRemedy(message, making.env),
   })
+  await rm(work, { recursive: true })
   for (const [from, to] of Object.entries(build.renames ?? {})) await rename(join(dir, from), join(dir, to))
 }
 

@@ -107,6 +107,21 @@ test.skipIf(!hasGo)(
   },
 )
 
+test.skipIf(!hasGo)(
+  'a build needs no room in the folder for temporary files',
+  { timeout: 60_000 },
+  async () => {
+    const [module, out] = [await moduleOf('package main\nfunc main() {}\n'), await scratch()]
+
+    await goBuild({ module, packages: ['.'] }, out, {
+      ...making,
+      env: { ...process.env, TMPDIR: '/dev/full' },
+    })
+
+    expect(await readdir(out)).toEqual(['tiny'])
+  },
+)
+
 test.skipIf(!hasGo)('a compiler’s complaint is passed on', { timeout: 60_000 }, async () => {
   const module = await moduleOf('package main\nfunc main() { nonsense() }\n')
 
