@@ -6,6 +6,8 @@ import { object, string } from '../common/shape.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import { keys } from '../store/keys.ts'
 import { type AgentContext, folders } from './context.ts'
+import { forEach } from './controller.ts'
+import type { Look } from './duty.ts'
 
 /** `CLUSTER/join/MACHINE.json`: what one machine needs to join. Other workers cannot read it. */
 export interface WorkerJoin {
@@ -33,6 +35,10 @@ const secrets = '/api/v1/namespaces/kube-system/secrets'
 export const isUsable = (join: WorkerJoin | undefined, nowMs: number): join is WorkerJoin =>
   join !== undefined && Date.parse(join.expires) - nowMs > 60_000
 
+/** Machines of workers that are not nodes. */
+export const joiningMachines = ({ nodes, machines }: Look): string[] =>
+  machines.flatMap(({ id, role }) => (role === 'node' && nodes && !nodes.has(id) ? [id] : []))
+
 /**
  * Gives each joining machine its own token, and removes it once the machine is a node or gone. A token is replaced
  * when less than half of its two hours is left, or when the API does not know it. Costs nothing while no machine
@@ -57,24 +63,28 @@ export function joinTokens(
     ])
     const known = new Set(made.items.map(({ metadata }) => metadata?.name))
     const good = new Map<string, string>()
+    const steps: (() => Promise<void>)[] = []
     for (const { key, value } of records) {
       const machine = joining.find((id) => key === keys.join(cluster, id))
-      const join = joinFormat.parse(value, key)
-      const lasts = Date.parse(join.expires) - Date.now() > renewBeforeMs
+      const join = joinFormat.tryParse(value, key)
+      const lasts = join !== undefined && Date.parse(join.expires) - Date.now() > renewBeforeMs
       if (machine && lasts && join.server === server && known.has(secretName(join.token))) {
         good.set(machine, secretName(join.token))
-      } else if (!machine) await store.delete(key)
+      } else if (!machine) steps.push(() => store.delete(key))
     }
     for (const machine of joining.filter((id) => !good.has(id))) {
-      const expires = new Date(Date.now() + lifetimeMs).toISOString()
-      const join = { token: newToken(), expires, server, caPem: await readCa() }
-      await api.create(secrets, tokenSecret(machine, join))
-      await store.put(keys.join(cluster, machine), joinFormat.write(join))
+      steps.push(async () => {
+        const expires = new Date(Date.now() + lifetimeMs).toISOString()
+        const join = { token: newToken(), expires, server, caPem: await readCa() }
+        await api.create(secrets, tokenSecret(machine, join))
+        await store.put(keys.join(cluster, machine), joinFormat.write(join))
+      })
     }
     const kept = new Set(good.values())
     for (const { metadata } of made.items) {
-      if (!kept.has(metadata?.name ?? '')) await api.delete(`${secrets}/${metadata?.name}`)
+      if (!kept.has(metadata?.name ?? '')) steps.push(() => api.delete(`${secrets}/${metadata?.name}`))
     }
+    await forEach(steps, (step) => step())
     tidy = joining.length === 0
   }
 }

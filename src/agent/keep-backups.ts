@@ -4,6 +4,7 @@ import { messageOf } from '../common/errors.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 import { command } from './command.ts'
 import type { AgentContext } from './context.ts'
+import { forEach } from './controller.ts'
 import { parseTaskAnswer } from './task-protocol.ts'
 
 /** A starting cluster needs its CPUs for other things. */
@@ -19,7 +20,8 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
   while (!signal.aborted) {
     try {
       const taken = await backups.list()
-      for (const etcd of ETCD_NAMES) if (isDue(taken, etcd, Date.now())) await backUp(etcd)
+      const due = ETCD_NAMES.filter((etcd) => isDue(taken, etcd, Date.now()))
+      await forEach(due, backUp)
       context.say('backups', undefined)
     } catch (error) {
       context.say('backups', messageOf(error))

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Machine } from '../clouds/cloud.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import { isKubeletRequest } from '../pki/kubelet-request.ts'
+import { forEach } from './controller.ts'
 import { joinGroupOf } from './join-tokens.ts'
 
 /** A CertificateSigningRequest. The API server fills in who asks, so that cannot be forged. */
@@ -55,11 +56,11 @@ export async function approveKubeletRequests(
 ): Promise<string[]> {
   const { items } = await api.list<SigningRequest>(path)
   const refused: string[] = []
-  for (const request of items.filter(isOurs)) {
+  await forEach(items.filter(isOurs), async (request) => {
     const why = refusalOf(request.spec, machines, await joined(request.spec.groups ?? []))
     if (why) {
       refused.push(`${request.metadata?.name}: ${why}`)
-      continue
+      return
     }
     const approved = {
       type: 'Approved',
@@ -71,7 +72,7 @@ export async function approveKubeletRequests(
       ...request,
       status: { conditions: [approved] },
     })
-  }
+  })
   return refused
 
   /** Read from the API, because a watch may lag behind. */

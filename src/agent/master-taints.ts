@@ -2,6 +2,7 @@ import type { Machine } from '../clouds/cloud.ts'
 import type { KubeApi } from '../controlplane/api.ts'
 import { controlPlaneTaint, mastersKeepPodsAway } from '../controlplane/master-taint.ts'
 import type { AgentContext } from './context.ts'
+import { forEach } from './controller.ts'
 import { declaredWorkers } from './facts.ts'
 import { isReady, type Node } from './node-watch.ts'
 
@@ -22,9 +23,8 @@ export async function keepMasterTaints(
   const declared = workers.length || (await declaredWorkers(context))
   const wanted = mastersKeepPodsAway({ declared, ready })
   if (wanted === undefined) return
-  for (const node of masters.filter((one) => isTainted(one) !== wanted)) {
-    await setTaint(api, node.metadata?.name ?? '', wanted)
-  }
+  const wrong = masters.filter((node) => isTainted(node) !== wanted)
+  await forEach(wrong, (node) => setTaint(api, node.metadata?.name ?? '', wanted))
 }
 
 const isTainted = (node: Node): boolean =>
