@@ -1,10 +1,8 @@
 import { withKubeadmCluster } from './kubeadm.ts'
 import { type Measurement, median } from './measurement.ts'
-import { processorSeconds } from './processor.ts'
-import { quietDisk } from './quiet-disk.ts'
+import { timeUp, warmUp } from './time-up.ts'
 
-const seconds = 20
-const share = 0.5
+const shareOfKubeadm = 0.4
 
 /** Compares `up` with plain kubeadm. The two alternate, so that both see the same noise. */
 export const bringUp: Measurement = {
@@ -15,27 +13,16 @@ export const bringUp: Measurement = {
     const theirs: number[] = []
     const work: number[] = []
     await bench.deleteCluster()
-    // Not counted: fetches whatever is missing, and warms the page cache for both sides.
-    await bench.ensureCluster()
-    await bench.deleteCluster()
+    await warmUp(bench)
     for (let round = 1; round <= bench.rounds; round += 1) {
-      await quietDisk()
-      const before = processorSeconds()
-      const up = await bench.holdfast(upArguments(bench.cluster))
+      const up = await timeUp(bench)
       ours.push(up.seconds)
-      work.push(processorSeconds() - before)
-      await bench.deleteCluster()
+      work.push(up.processorSeconds)
       theirs.push(await withKubeadmCluster(bench.folder, bench.say))
       bench.say(`round ${round}: up ${up.seconds.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`)
     }
     return [
-      {
-        name: '`holdfast up` until everything validates',
-        unit: 's',
-        values: ours,
-        judged: 'median',
-        atMost: seconds,
-      },
+      { name: '`holdfast up` until everything validates', unit: 's', values: ours, judged: 'median' },
       {
         name: 'CPU time on the host meanwhile; higher if the host is slow',
         unit: 's',
@@ -48,25 +35,8 @@ export const bringUp: Measurement = {
         unit: 'times',
         values: [median(ours) / median(theirs)],
         judged: 'median',
-        atMost: share,
+        atMost: shareOfKubeadm,
       },
     ]
   },
 }
-
-export const upArguments = (cluster: string): string[] => [
-  ...[
-    'up',
-    cluster,
-    '--masters',
-    '3',
-    '--workers',
-    '1',
-    '--zones',
-    'a,b,c',
-    '--egress',
-    'none',
-    '--wait',
-    '5m',
-  ],
-]

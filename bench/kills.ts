@@ -1,6 +1,10 @@
 import { z } from 'zod'
 import type { DrillReport } from '../src/drills/index.ts'
-import type { Bench, Figure, Measurement } from './measurement.ts'
+import { type Bench, type Figure, type Measurement, median } from './measurement.ts'
+import { ensureUpTimed } from './time-up.ts'
+
+/** Full strength after a kill, as a share of the time that `up` takes. Without its volumes, a member has to join again. */
+const shareOfUp = { volumesKept: 0.6, volumesLost: 0.8 }
 
 /** Kills of a follower and of the leader in turn, seen by the drills' independent client. */
 export const kills: Measurement = {
@@ -16,6 +20,7 @@ export const killsWithVolumes: Measurement = {
 }
 
 async function killsInTurn(bench: Bench, loseVolumes: boolean): Promise<Figure[]> {
+  await ensureUpTimed(bench)
   await bench.ensureCluster()
   const reports: Record<'follower' | 'leader', DrillReport[]> = { follower: [], leader: [] }
   for (let round = 1; round <= bench.rounds; round += 1) {
@@ -31,12 +36,13 @@ async function killsInTurn(bench: Bench, loseVolumes: boolean): Promise<Figure[]
       for (const one of report.missing ?? []) bench.say(`  still missing: ${one}`)
     }
   }
-  return figuresOf(reports, loseVolumes)
+  return figuresOf(reports, loseVolumes, median(bench.upSeconds))
 }
 
 export function figuresOf(
   { follower, leader }: Record<'follower' | 'leader', DrillReport[]>,
   loseVolumes: boolean,
+  upSeconds: number,
 ): Figure[] {
   const all = [...follower, ...leader]
   const gaps = (reports: readonly DrillReport[]): number[] =>
@@ -79,11 +85,19 @@ export function figuresOf(
       atMost: 0,
     },
     {
-      name: 'full strength again',
-      unit: 's',
-      values: strength,
+      name: 'clusters that did not reach full strength',
+      unit: '',
+      values: [strength.filter((seconds) => !Number.isFinite(seconds)).length],
       judged: 'worst',
-      atMost: loseVolumes ? 40 : 30,
+      atMost: 0,
+    },
+    { name: 'full strength again', unit: 's', values: strength, judged: 'median' },
+    {
+      name: 'ratio of the medians, full strength to `up`',
+      unit: 'times',
+      values: [median(strength) / upSeconds],
+      judged: 'median',
+      atMost: loseVolumes ? shareOfUp.volumesLost : shareOfUp.volumesKept,
     },
   ]
 }

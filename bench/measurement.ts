@@ -24,6 +24,8 @@ export interface Bench {
   cluster: string
   /** For how long the agent is watched; seconds. */
   idleSeconds: number
+  /** How long each timed `up` of this run took. */
+  upSeconds: number[]
   say(text: string): void
   /** Runs the product by its start script, under the bench's own home. */
   holdfast(args: readonly string[], options?: { timeoutMs?: number; mayFail?: boolean }): Promise<CommandRun>

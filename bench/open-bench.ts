@@ -2,8 +2,8 @@ import { spawn } from 'node:child_process'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { upArguments } from './bring-up.ts'
 import type { Bench, CommandRun } from './measurement.ts'
+import { upArguments } from './time-up.ts'
 
 const startScript = fileURLToPath(new URL('../holdfast', import.meta.url))
 
@@ -35,6 +35,7 @@ export async function openBench(options: {
   return {
     rounds: options.rounds,
     idleSeconds: options.idleSeconds,
+    upSeconds: [],
     folder,
     cluster,
     holdfast,

@@ -118,13 +118,21 @@ describe('kills', () => {
   it('judges the leader by the median and by the worst, and a cluster that never came back as endless', () => {
     const leader = [report(1000, 9000), report(1500, 9000), report(2900)]
 
-    const figures = figuresOf({ follower: [report(60, 8000)], leader }, false)
+    const figures = figuresOf({ follower: [report(60, 8000)], leader }, false, 20)
 
     const by = (name: string) => figures.find((candidate) => candidate.name.startsWith(name))
     expect(judgedValue(by('leader: longest') ?? figure([], 'worst'))).toBe(1.5)
     expect(judgedValue(by('leader: the same') ?? figure([], 'worst'))).toBe(2.9)
     expect(figures.filter((candidate) => !holds(candidate)).map((candidate) => candidate.name)).toEqual([
-      'full strength again',
+      'clusters that did not reach full strength',
     ])
+  })
+
+  it('judges healing by how long up took in the same run', () => {
+    const reports = { follower: [report(60, 12_000)], leader: [report(1000, 12_000)] }
+
+    const holdsWith = (upSeconds: number) => figuresOf(reports, false, upSeconds).every(holds)
+
+    expect([holdsWith(21), holdsWith(19)]).toEqual([true, false])
   })
 })
