@@ -27,7 +27,7 @@ interface Memory {
   [key: string]: Stored
 }
 
-/** Keys of the store contain a slash, so none is called `version`. */
+/** Every key of the store contains a slash, so no key can clash with `version`. */
 const memoryFormat = jsonFormat<Memory>(mapOf(object<Stored>({ value: string, revision: number })))
 
 export function rememberingStore(store: StateStore, folder: string): RememberingStore {

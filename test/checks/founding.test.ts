@@ -20,7 +20,7 @@ function withoutQuorum(revision: number): Seen {
 const reasons = async (context: CheckContext): Promise<string> =>
   (await runChecks(clusterChecks, context)).map(({ reason }) => reason).join('\n')
 
-test('a cluster with data that has lost its quorum is told to recover', async () => {
+test('suggests recover when a cluster with data has lost its quorum', async () => {
   expect(await reasons(contextOf(withoutQuorum(500)))).toContain('holdfast recover')
 })
 

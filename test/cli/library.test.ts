@@ -45,7 +45,7 @@ test('bad options name their problems and change nothing', async () => {
   expect(cli.snapshot()).toEqual(before)
 })
 
-test('no name stands for another cluster, and none is read as a flag', async () => {
+test('a name never selects another cluster and is never read as a flag', async () => {
   expect(() => openCluster('', settings)).toThrow(InvalidInputError)
   await expect(openCluster('--help', settings).delete()).rejects.toMatchObject({ exitCode: 2 })
 

@@ -44,7 +44,7 @@ const readProxy = async (home: Pick<Home, 'dir'>): Promise<URL | undefined> =>
 
 const connectTimeoutMs = 30_000
 
-/** Connects whoever uses the socket in a machine's `directory` to the recorded proxy, and to nothing else. */
+/** Forwards connections from the socket in a machine's `directory` to the recorded proxy, and nowhere else. */
 export async function relayToProxy(home: Pick<Home, 'dir'>, directory: string): Promise<ApiSocket> {
   const server = createServer({ allowHalfOpen: true }, (machine) => {
     machine.on('error', () => {})

@@ -57,7 +57,7 @@ afterAll(async () => {
   await onHost('rm', '-rf', '--one-file-system', dir)
 })
 
-test('a user without sudo is told so in one line', async () => {
+test('without sudo, one line says that root is needed', async () => {
   const said = await run(
     'HOLDFAST_HOME=~/plain HOLDFAST_CACHE=~/plain ./holdfast up try 2>&1 || echo "exit $?"',
   )
