@@ -182,12 +182,12 @@ const imageRecipe = (
   },
 })
 
-/** Our own program that tests and drills deploy, as an archive for `load image`. */
+/** Our own program that tests deploy, as an archive for `load image`. */
 export const probeRecipe = (arch: Architecture = architecture()): Recipe =>
   imageRecipe(
     { name: 'probe', version: '1', title: 'Probe image' },
     arch,
-    { module: 'probe', packages: ['.'], ownFiles: ['main.go'] },
+    { module: 'probe', packages: ['.'], ownFiles: ['main.go', 'store.go', 'webhook.go'] },
     'holdfast.dev/probe:1',
   )
 

@@ -1,8 +1,10 @@
-// Probe is what tests and drills deploy: it answers with its own name, and it asks others.
+// Probe is what tests deploy: a server, a client, a small database and an admission webhook.
 //
-//	probe [serve [ADDRESS]]      answers every request with its host name (default :8080)
-//	probe get URL [TIMEOUT]      prints the answer's body
-//	probe resolve NAME [TIMEOUT] prints the addresses of a name, one a line
+//	probe [serve [ADDRESS]]        answers every request with its host name (default :8080)
+//	probe get URL [TIMEOUT]        prints the answer's body
+//	probe resolve NAME [TIMEOUT]   prints the addresses of a name, one a line
+//	probe store FOLDER [ADDRESS]   keeps what is PUT to /KEY in the folder, and returns it for GET
+//	probe webhook FOLDER [ADDRESS] /validate refuses objects with a certain label, /mutate annotates all
 package main
 
 import (
@@ -30,6 +32,10 @@ func run(args []string) error {
 	switch args[0] {
 	case "", "serve":
 		return serve(args[1])
+	case "store":
+		return store(args[1], args[2])
+	case "webhook":
+		return webhook(args[1], args[2])
 	case "get", "resolve":
 		timeout := defaultTimeout
 		if args[2] != "" {
@@ -45,24 +51,28 @@ func run(args []string) error {
 		}
 		return resolve(ctx, args[1])
 	}
-	return fmt.Errorf("unknown mode %q: use serve, get or resolve", args[0])
+	return fmt.Errorf("unknown mode %q: use serve, get, resolve, store or webhook", args[0])
 }
 
 func serve(address string) error {
-	if address == "" {
-		address = ":8080"
-	}
 	name, err := os.Hostname()
 	if err != nil {
 		return err
 	}
-	server := &http.Server{Addr: address, ReadHeaderTimeout: defaultTimeout}
-	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, name) })
+	handler := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, name) })
+	return untilStopped(address, handler, (*http.Server).ListenAndServe)
+}
+
+func untilStopped(address string, handler http.Handler, listen func(*http.Server) error) error {
+	if address == "" {
+		address = ":8080"
+	}
+	server := &http.Server{Addr: address, Handler: handler, ReadHeaderTimeout: defaultTimeout}
 	// The first process of a container ignores signals that it does not ask for.
 	stop, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer cancel()
 	context.AfterFunc(stop, func() { server.Close() })
-	if err := server.ListenAndServe(); err != http.ErrServerClosed {
+	if err := listen(server); err != http.ErrServerClosed {
 		return err
 	}
 	return nil

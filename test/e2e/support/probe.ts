@@ -10,15 +10,20 @@ import { machinesOf } from './machines.ts'
 import { clusterName, home } from './place.ts'
 import { defined, eventually } from './wait.ts'
 
-const image = 'holdfast.dev/probe:1'
+export const probeImage = 'holdfast.dev/probe:1'
 const label = 'node-role.kubernetes.io/control-plane'
+
+/** Builds the image of assets/modules/probe, and loads it into present and later machines. */
+export async function loadProbe(cluster = clusterName): Promise<void> {
+  const from = { kubernetesVersion: kubernetes.defaultVersion, cache: home().cache, report: silent }
+  const probe = defined(await obtainProbe(await assetContext(from)), 'probe image (it needs Go)')
+  await mustRun(['load', 'image', join(probe.dir, 'probe.tar'), '--name', cluster])
+}
 
 /** A program that answers with its pod's name, in two Deployments: on the workers, and on the masters. */
 export async function deployProbe(cluster = clusterName): Promise<void> {
   const target = targetOf(cluster)
-  const from = { kubernetesVersion: kubernetes.defaultVersion, cache: home().cache, report: silent }
-  const probe = defined(await obtainProbe(await assetContext(from)), 'probe image (it needs Go)')
-  await mustRun(['load', 'image', join(probe.dir, 'probe.tar'), '--name', cluster])
+  await loadProbe(cluster)
   const tolerations = [{ key: label, operator: 'Exists', effect: 'NoSchedule' }]
   await deploy(target, 'on-workers', 1, {})
   await deploy(target, 'on-masters', (await machinesOf('master', cluster)).length, {
@@ -44,7 +49,7 @@ async function deploy(target: Target, name: string, replicas: number, where: obj
     tolerationSeconds: 5,
   }))
   const { tolerations = [], ...rest } = where as { tolerations?: object[] }
-  const container = { name: 'probe', image, imagePullPolicy: 'Never' }
+  const container = { name: 'probe', image: probeImage, imagePullPolicy: 'Never' }
   const ready = { readinessProbe: { httpGet: { path: '/', port: 8080 }, periodSeconds: 1 } }
   await ensure(target, '/apis/apps/v1/namespaces/default/deployments', {
     apiVersion: 'apps/v1',
