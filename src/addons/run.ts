@@ -1,12 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { AgentContext } from '../agent/context.ts'
 import { type Duty, forEach } from '../agent/controller.ts'
+import type { WorkloadsContext } from '../agent/workloads/context.ts'
 import { messageOf } from '../common/errors.ts'
-import { rethrowTooNew } from '../common/format.ts'
 import type { KubeApi } from '../controlplane/api.ts'
-import type { ClusterSpec } from '../spec/types.ts'
-import { parseStoredCluster } from '../store/declarations.ts'
-import { keys } from '../store/keys.ts'
 import type { Addon } from './addon.ts'
 import { keepInstalled, keepRemoved } from './objects.ts'
 
@@ -21,7 +17,7 @@ const comingUpMs = 12_000
  */
 export async function runAddons(
   addons: readonly Addon[],
-  context: AgentContext,
+  context: WorkloadsContext,
   api: () => Promise<KubeApi>,
   signal: AbortSignal,
 ): Promise<void> {
@@ -32,7 +28,7 @@ export async function runAddons(
     const isYoung = performance.now() - start < comingUpMs
     let pauseMs = isYoung ? comingUpMs : everyMs
     try {
-      cluster = (await declared(context).catch(rethrowTooNew)) ?? cluster
+      cluster = context.declared()
       await forEach(addons, async (addon) => {
         if (!addon.runsPods || !isYoung) await keep(addon)
       })
@@ -44,6 +40,7 @@ export async function runAddons(
     await sleep(pauseMs, undefined, { signal }).catch(() => {})
   }
   for (const controller of serving.values()) controller.abort()
+  context.say('add-ons', undefined)
 
   async function keep(addon: Addon): Promise<void> {
     const { name } = addon
@@ -62,11 +59,4 @@ export async function runAddons(
       await keepRemoved(client, addon.manifests(cluster))
     }
   }
-}
-
-/** Read the declaration again, because add-ons may have been enabled or disabled since the agent started. */
-async function declared({ store, identity, cluster }: AgentContext): Promise<ClusterSpec> {
-  const key = keys.clusterSpec(identity.cluster)
-  const stored = await store.get(key)
-  return stored ? parseStoredCluster(stored.value, key) : cluster
 }

@@ -1,27 +1,19 @@
 import type { Identity, Surroundings } from '../clouds/surroundings.ts'
-import type { KubeApi } from '../controlplane/api.ts'
 import type { ClusterSpec } from '../spec/types.ts'
-import type { Node } from './node-watch.ts'
-import type { Objects } from './object-watch.ts'
 import type { RememberingStore } from './remembering-store.ts'
+import type { WorkloadsExtras } from './workloads/context.ts'
+import type { Workloads } from './workloads/supervise.ts'
 
 /** What a cloud's agents do besides, such as its add-ons. */
-export interface Extras {
+export interface Extras extends WorkloadsExtras {
   /** Answers kubelet's question for the credentials of the cloud's image registry. */
   registryCredentials?(question: string): Promise<string>
-  /** Keeps the add-ons in the declared state until `signal` is aborted. One master does this. */
-  runAddons(context: AgentContext, api: () => Promise<KubeApi>, signal: AbortSignal): Promise<void>
-  /** Gives this node the addresses of Services that it should have. Missing where load balancers of the cloud have them. */
-  carryAddresses?(
-    context: AgentContext,
-    api: () => Promise<KubeApi>,
-    nodes: () => Objects<Node>,
-  ): Promise<void>
 }
 
 /** What every part of the agent works with. */
 export interface AgentContext {
-  extras: Extras
+  /** The second process, which does everything that reads users' objects. The agent itself reads none. */
+  workloads: Workloads
   identity: Identity
   surroundings: Surroundings
   /** One answer of the cloud. It costs less than `surroundings.machines`, but a machine that it lacks may be alive. */

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../common/errors.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
-import type { AgentContext } from './context.ts'
 import { watchObjects } from './object-watch.ts'
+import type { WorkloadsContext } from './workloads/context.ts'
 
 /** What work for the whole cluster gets. */
 export interface Duty {
-  context: AgentContext
+  context: WorkloadsContext
   api: () => Promise<KubeApi>
   /** Reports what each part of its work is waiting for. */
   say: (part: string, reason: string | undefined) => void

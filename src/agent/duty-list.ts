@@ -8,6 +8,7 @@ import { keepBackups } from './keep-backups.ts'
 import { approveKubeletRequests } from './kubelet-requests.ts'
 import { forgetDeadMachines } from './machine-records.ts'
 import { keepMasterTaints } from './master-taints.ts'
+import { coordinateWorkloads } from './workloads/coordinate.ts'
 
 /** What the coordinating master does besides the cluster-wide phases. The order does not matter. */
 export const duties: readonly ClusterDuty[] = [
@@ -32,10 +33,10 @@ export const duties: readonly ClusterDuty[] = [
   },
   {
     name: 'dead nodes',
-    start:
-      ({ context, api }) =>
-      async (look) =>
-        removeDeadNodes(context.surroundings, await api(), await look()),
+    start({ context, api }) {
+      const remove = removeDeadNodes(context)
+      return async (look) => remove(await api(), await look())
+    },
   },
   {
     name: 'endpoints of apiservers',
@@ -62,7 +63,7 @@ export const duties: readonly ClusterDuty[] = [
       return async (look) => forget((await look()).machines)
     },
   },
-  { name: 'add-ons', serve: ({ context, api, signal }) => context.extras.runAddons(context, api, signal) },
+  { name: 'add-ons', serve: ({ context, signal }) => coordinateWorkloads(context, signal) },
   { name: 'backups', serve: ({ context, signal }) => keepBackups(context, signal) },
   { name: 'space of etcd', serve: ({ context, signal }) => keepSpace(context, signal) },
   { name: 'data of etcd', serve: ({ context, signal }) => keepComparing(context, signal) },

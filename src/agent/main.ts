@@ -18,6 +18,7 @@ import { provenMachines } from './proven-machines.ts'
 import { type RememberingStore, rememberingStore } from './remembering-store.ts'
 import { keepStopped } from './stopped.ts'
 import { runWorker } from './worker.ts'
+import { superviseWorkloads } from './workloads/supervise.ts'
 
 /** The agent is the only process below the command line that prints. Its output goes to the journal. */
 const print = (line: string): void => void process.stdout.write(`${line}\n`)
@@ -34,7 +35,7 @@ function say(part: string, reason: string | undefined): void {
   print(reason === undefined ? `${part}: done` : `${part}: ${reason}`)
 }
 
-async function start(open: () => Promise<Surroundings>, extras: Extras): Promise<void> {
+async function start(open: () => Promise<Surroundings>): Promise<void> {
   const cloud = await whenUnderstood('user data', open)
   const identity = await whenUnderstood('user data', cloud.identify)
   say('user data', undefined)
@@ -54,14 +55,15 @@ async function start(open: () => Promise<Surroundings>, extras: Extras): Promise
     waitForDeclaration(store, identity.cluster, resting.wake),
   )
   say('cluster', undefined)
+  const cluster = asCreated(declared, identity)
   const context: AgentContext = {
-    extras,
+    workloads: superviseWorkloads({ identity, cluster, say }),
     identity,
     surroundings,
     glance: cloud.machines,
     store,
     wake: resting.wake,
-    cluster: asCreated(declared, identity),
+    cluster,
     say(part, reason) {
       if (reason !== undefined) resting.wake()
       say(part, reason)
@@ -105,13 +107,17 @@ async function waitForDeclaration(
   }
 }
 
-/** Without a task, this is the agent itself. Otherwise it answers one question and ends. */
+/** Without a task, this is the agent itself. Any task but `workloads` answers one question and ends. */
 async function work(
   task: string | undefined,
   open: () => Promise<Surroundings>,
   extras: Extras,
 ): Promise<unknown> {
-  if (task === undefined) return start(open, extras)
+  if (task === undefined) return start(open)
+  if (task === 'workloads') {
+    collectGarbage()
+    return (await import('./workloads/run.ts')).runWorkloads(open, extras, print)
+  }
   if (task === 'certificates') return answerCertificates()
   if (task === 'registry' && extras.registryCredentials)
     return process.stdout.write(await extras.registryCredentials(await text(process.stdin)))

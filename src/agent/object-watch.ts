@@ -1,27 +1,34 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
 import { messageOf } from '../common/errors.ts'
-import type { KubeApi, KubeObject } from '../controlplane/api.ts'
+import { type KubeApi, KubeApiError, type KubeObject, type WatchEvent } from '../controlplane/api.ts'
 
 /** Objects by name, or `namespace/name`. */
 export type Objects<T> = ReadonlyMap<string, T>
 
 interface WatchOptions<T> {
-  /** Picks the fields to keep. Whole objects take kilobytes, most of it the history of changes. */
-  essence: (object: T) => T
-  /** Called after the first list, and whenever something has changed. */
+  /** Picks the fields to keep, or none of this object. A whole object can take megabytes. */
+  essence: (object: T) => T | undefined
+  /** Called after each list, and whenever the essence of an object has changed. */
   onChange: () => void
-  /** Reports why nothing is known at the moment. */
+  /** Reports why what is known may be outdated. */
   say: (reason: string | undefined) => void
   /** Ends the watch. */
   signal?: AbortSignal
 }
 
-const retryMs = 1_000
-/** Thousands of whole objects would not fit into the agent's memory. */
-const pageSize = 100
+const firstPauseMs = 200
+const longestPauseMs = 1_000
+/**
+ * A connection that is open but dead looks like a quiet resource. So the server is asked to end each watch after this
+ * time or up to twice as much, and one that does not end is given up. Continuing costs one small request.
+ */
+const watchSeconds = 25
+const gone = 410
 
 /**
- * Keeps the objects at `path` up to date with a watch, without polling.
+ * Keeps the objects at `path` up to date. It lists them once and then follows their changes, through any apiserver. It
+ * lists again only if the changes since its last version are no longer available.
  * @returns what is known now; undefined before the first list.
  */
 export function watchObjects<T extends KubeObject>(
@@ -30,47 +37,67 @@ export function watchObjects<T extends KubeObject>(
   { essence, onChange, say, signal }: WatchOptions<T>,
 ): () => Objects<T> | undefined {
   let known: Map<string, T> | undefined
-  const loop = async (): Promise<void> => {
-    while (!signal?.aborted) {
+  let version: string | undefined
+  const ending = signal ? { signal } : {}
+
+  async function list(client: KubeApi): Promise<string> {
+    const fresh = new Map<string, T>()
+    const keep = (object: T): void => {
+      const kept = essence(object)
+      if (kept) fresh.set(keyOf(object), kept)
+    }
+    const listed = await client.each<T>(path, keep, ending)
+    known = fresh
+    onChange()
+    return listed
+  }
+
+  function onEvent({ type, object }: WatchEvent<T>): void {
+    version = object.metadata?.resourceVersion ?? version
+    if (type === 'BOOKMARK') return
+    const key = keyOf(object)
+    const kept = type === 'DELETED' ? undefined : essence(object)
+    if (isDeepStrictEqual(kept, known?.get(key))) return
+    if (kept) known?.set(key, kept)
+    else known?.delete(key)
+    onChange()
+  }
+
+  async function loop(): Promise<void> {
+    for (let failures = 0; !signal?.aborted; ) {
+      const sinceMs = performance.now()
       try {
         const client = await api()
-        const fresh = new Map<string, T>()
-        const resourceVersion = await listPages<T>(client, path, (object) =>
-          fresh.set(keyOf(object), essence(object)),
-        )
-        known = fresh
+        if (failures > 0 && version && (await isAhead(client, path, version))) version = undefined
+        version ??= await list(client)
         say(undefined)
-        onChange()
-        await client.watch<T>(
-          path,
-          ({ type, object }) => {
-            if (type === 'BOOKMARK') return
-            if (type === 'DELETED') fresh.delete(keyOf(object))
-            else fresh.set(keyOf(object), essence(object))
-            onChange()
-          },
-          { resourceVersion, timeoutSeconds: 300, ...(signal ? { signal } : {}) },
-        )
+        const timeoutSeconds = Math.round(watchSeconds * (1 + Math.random()))
+        await client.watch<T>(path, onEvent, { resourceVersion: version, timeoutSeconds, ...ending })
+        failures = 0
       } catch (error) {
-        say(messageOf(error))
-        await sleep(retryMs)
+        if (signal?.aborted) break
+        failures += 1
+        if (error instanceof KubeApiError && error.status === gone) version = undefined
+        else say(messageOf(error))
       }
+      // Also after a watch that ended at once, as those of an apiserver that shuts down do.
+      const pauseMs = Math.min(firstPauseMs * Math.max(1, failures), longestPauseMs)
+      if (failures > 0 || performance.now() - sinceMs < pauseMs) await sleep(pauseMs)
     }
     say(undefined)
   }
+
   void loop()
   return () => known
 }
 
-/** @returns where to continue with a watch. */
-async function listPages<T>(client: KubeApi, path: string, onObject: (object: T) => void): Promise<string> {
-  const query = new URLSearchParams({ limit: String(pageSize) })
-  for (;;) {
-    const { items, resourceVersion, next } = await client.list<T>(`${path}?${query}`)
-    for (const object of items) onObject(object)
-    if (!next) return resourceVersion
-    query.set('continue', next)
-  }
+/**
+ * Holdfast's restores move etcd's revision forward, which expires every watch. After a restore by other means it can be
+ * lower than ours, and a watch from ours would stay silent until etcd has caught up.
+ */
+async function isAhead(client: KubeApi, path: string, version: string): Promise<boolean> {
+  const current = await client.each(path, () => {}, { most: 1 })
+  return /^\d+$/.test(current) && /^\d+$/.test(version) && BigInt(version) > BigInt(current)
 }
 
 const keyOf = ({ metadata }: KubeObject): string =>

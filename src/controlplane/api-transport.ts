@@ -22,6 +22,8 @@ export interface Exchange {
   contentType?: string
   accept?: string
   timeoutMs?: number
+  /** Limit for any silence. */
+  idleTimeoutMs?: number
   signal?: AbortSignal
 }
 
@@ -33,6 +35,8 @@ export interface Transport {
    * @throws KubeApiError
    */
   lines(exchange: Exchange, onLine: (line: string) => Promise<void> | void): Promise<void>
+  /** The same for each piece of the response, as it arrives. */
+  pieces(exchange: Exchange, onPiece: (text: string) => void): Promise<void>
   close(): void
 }
 
@@ -55,6 +59,7 @@ export function openTransport(connection: KubeConnection): Transport {
       },
       ...(connection.serverName ? { servername: connection.serverName } : {}),
       body: exchange.body,
+      ...(exchange.idleTimeoutMs ? { idleTimeoutMs: exchange.idleTimeoutMs } : {}),
       signal,
     })
 
@@ -88,28 +93,35 @@ export function openTransport(connection: KubeConnection): Transport {
     throw kubeApiError(status, await readText(response), where)
   }
 
+  const stream = async (
+    exchange: Exchange,
+    read: (response: IncomingMessage) => AsyncIterable<string>,
+    onText: (text: string) => Promise<void> | void,
+  ): Promise<void> => {
+    let failed: { error: unknown } | undefined
+    await send(exchange, async (response) => {
+      await refuse(response, exchange)
+      for await (const text of read(response)) {
+        try {
+          await onText(text)
+        } catch (error) {
+          // An error in the callback is not an error of the connection.
+          failed = { error }
+          return
+        }
+      }
+    })
+    if (failed) throw failed.error
+  }
+
   return {
     text: (exchange) =>
       send(exchange, async (response) => {
         await refuse(response, exchange)
         return readText(response)
       }),
-    lines: async (exchange, onLine) => {
-      let failed: { error: unknown } | undefined
-      await send(exchange, async (response) => {
-        await refuse(response, exchange)
-        for await (const line of readLines(response)) {
-          try {
-            await onLine(line)
-          } catch (error) {
-            // An error in the callback is not an error of the connection.
-            failed = { error }
-            return
-          }
-        }
-      })
-      if (failed) throw failed.error
-    },
+    lines: (exchange, onLine) => stream(exchange, readLines, onLine),
+    pieces: (exchange, onPiece) => stream(exchange, (response) => response.setEncoding('utf8'), onPiece),
     close: agents.close,
   }
 }

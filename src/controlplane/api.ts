@@ -1,6 +1,7 @@
 import { readKubeconfig } from '../pki/kubeconfig.ts'
 import { KubeApiError, kubeApiError } from './api-error.ts'
 import { type KubeConnection, openTransport } from './api-transport.ts'
+import { listReader } from './list-reader.ts'
 
 export { isKubeReason, KubeApiError } from './api-error.ts'
 export type { KubeConnection } from './api-transport.ts'
@@ -48,13 +49,25 @@ export interface WatchOptions {
   signal?: AbortSignal
 }
 
+export interface EachOptions {
+  /** Ends after this many objects. */
+  most?: number
+  signal?: AbortSignal
+}
+
 /** Paths begin with `/api` or `/apis` and can have a query. Every error is a KubeApiError. */
 export interface KubeApi {
   readonly server: string
   get<T = KubeObject>(path: string): Promise<T>
   /** Returns undefined if the object does not exist. */
   tryGet<T = KubeObject>(path: string): Promise<T | undefined>
+  /** Has the whole list in memory. Use `each` for whatever users can make large. */
   list<T = KubeObject>(path: string): Promise<KubeList<T>>
+  /**
+   * Lists with only one object in memory at a time.
+   * @returns where to continue with a watch
+   */
+  each<T = KubeObject>(path: string, onObject: (object: T) => void, options?: EachOptions): Promise<string>
   create<T = KubeObject>(path: string, body: unknown): Promise<T>
   /** @throws KubeApiError `Conflict` if the object has changed since its resourceVersion */
   replace<T = KubeObject>(path: string, body: unknown): Promise<T>
@@ -81,6 +94,9 @@ const contentTypes: Record<NonNullable<PatchOptions['type']>, string> = {
   json: 'application/json-patch+json',
   apply: 'application/apply-patch+yaml',
 }
+
+/** The apiserver gives up a request after a minute, so long lists come in pages. */
+const page = { objects: 500, timeoutMs: 65_000, idleTimeoutMs: 10_000 }
 
 /** A thin client for the Kubernetes API: JSON over HTTPS, without a cache, every request with a time limit. */
 export function kubeApi(connection: KubeConnection): KubeApi {
@@ -112,6 +128,23 @@ export function kubeApi(connection: KubeConnection): KubeApi {
       }>(path)
       const { resourceVersion = '', continue: next } = answer.metadata ?? {}
       return { items: answer.items ?? [], resourceVersion, ...(next ? { next } : {}) }
+    },
+    async each<T>(path: string, onObject: (object: T) => void, { most, signal }: EachOptions = {}) {
+      const { objects, ...limits } = page
+      const query = new URLSearchParams({ limit: String(most ?? objects) })
+      for (;;) {
+        const reader = listReader((item) => onObject(item as T))
+        const request = {
+          method: 'GET',
+          path: withQuery(path, query),
+          ...limits,
+          ...(signal ? { signal } : {}),
+        }
+        await transport.pieces(request, reader.push)
+        const { metadata } = reader.end() as { metadata?: { resourceVersion?: string; continue?: string } }
+        if (most !== undefined || !metadata?.continue) return metadata?.resourceVersion ?? ''
+        query.set('continue', metadata.continue)
+      }
     },
     create: (path, body) => exchange('POST', path, body),
     replace: (path, body) => exchange('PUT', path, body),

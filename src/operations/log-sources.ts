@@ -1,6 +1,7 @@
 /** systemd units on a machine, by the names that users type. */
 export const units: Record<string, string> = {
   agent: 'holdfast-agent',
+  workloads: 'holdfast-workloads',
   kubelet: 'kubelet',
   containerd: 'containerd',
 }

@@ -4,6 +4,7 @@ import { type CheckContext, createCheckContext } from '../checks/context.ts'
 import { roomOnDisks, sameData } from '../checks/etcd-data.ts'
 import { clusterChecks } from '../checks/list.ts'
 import { runChecks, waitForChecks, waitForResults } from '../checks/run.ts'
+import { workloadsRun } from '../checks/workloads.ts'
 import type { CheckResult } from '../clouds/check-result.ts'
 import type { Cloud } from '../clouds/cloud.ts'
 import { rethrowTooNew } from '../common/format.ts'
@@ -47,7 +48,14 @@ export async function validateCluster(
   const withAddons = options.withAddons && !(await lacksAddons(operation, cloud, cluster))
   const context = await openCheckContext(operation, cluster)
   const checks = withAddons
-    ? [...clusterChecks, sameData, roomOnDisks, recentBackups, ...addonChecks(context.declaration)]
+    ? [
+        ...clusterChecks,
+        sameData,
+        roomOnDisks,
+        workloadsRun,
+        recentBackups,
+        ...addonChecks(context.declaration),
+      ]
     : clusterChecks
   const pace = cloud.returnsWithinMs ? { pauseMs: slowPauseMs } : {}
   try {

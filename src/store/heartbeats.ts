@@ -29,6 +29,12 @@ export const dataPart = (etcd: EtcdName): string => `data of etcd ${etcd}`
 /** The part of `waiting` that says that the disk of an etcd member is nearly full. */
 export const diskPart = (etcd: EtcdName): string => `disk of etcd ${etcd}`
 
+/** The part of `waiting` that says why the workloads process does not work. Its own parts are `workloads: PART`. */
+export const workloadsPart = 'workloads'
+
+/** The parts of the workloads process that enforce NetworkPolicies begin with this. */
+export const policiesPart = 'network policies'
+
 const longestReason = 160
 
 /** A machine's last heartbeat; undefined if there is none, or if it is unreadable. */

@@ -90,10 +90,12 @@ export async function readText(response: IncomingMessage, limitBytes = Infinity)
 }
 
 /** The body's lines as they arrive, without empty ones. The last one needs no newline. */
-export async function* readLines(response: IncomingMessage): AsyncGenerator<string> {
+export async function* readLines(body: Readable): AsyncGenerator<string> {
   let rest = ''
-  for await (const chunk of response.setEncoding('utf8')) {
-    const lines = (rest + chunk).split('\n')
+  for await (const chunk of body.setEncoding('utf8') as AsyncIterable<string>) {
+    // Only the new text is searched, because one line can take megabytes.
+    const [first = '', ...others] = chunk.split('\n')
+    const lines = [rest + first, ...others]
     rest = lines.pop() ?? ''
     yield* lines.filter((line) => line !== '')
   }

@@ -1,10 +1,11 @@
 import { networkInterfaces } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../agent/command.ts'
-import type { AgentContext } from '../../agent/context.ts'
-import { isReady, type Node } from '../../agent/node-watch.ts'
+import { isReady, type Node, watchNodes } from '../../agent/node-watch.ts'
 import { type Objects, watchObjects } from '../../agent/object-watch.ts'
 import { ownNetwork } from '../../agent/own-network.ts'
+import type { WorkloadsContext } from '../../agent/workloads/context.ts'
+import type { Machine } from '../../clouds/cloud.ts'
 import { messageOf } from '../../common/errors.ts'
 import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
 import { addressCommands, addressOf, type Carrier, carrierOf, type Service } from './addresses.ts'
@@ -19,12 +20,8 @@ interface EndpointSlice extends KubeObject {
 const serviceLabel = 'kubernetes.io/service-name'
 
 /** Keeps the addresses that this machine should carry on its device. Runs on every machine and never returns. */
-export async function carryAddresses(
-  context: AgentContext,
-  api: () => Promise<KubeApi>,
-  nodes: () => Objects<Node>,
-): Promise<never> {
-  const { identity, surroundings } = context
+export async function carryAddresses(context: WorkloadsContext, api: () => Promise<KubeApi>): Promise<never> {
+  const { identity } = context
   const say = (reason: string | undefined) => context.say('load balancer', reason)
   const watch = <T extends KubeObject>(path: string, essence: (object: T) => T) =>
     watchObjects<T>(api, path, {
@@ -35,7 +32,8 @@ export async function carryAddresses(
   const services = watch('/api/v1/services', essenceOfService)
   /** Watched only once a Service needs them. */
   let slices: (() => Objects<EndpointSlice> | undefined) | undefined
-  let machines = await surroundings.machines().catch(() => [])
+  let nodes: (() => Objects<Node> | undefined) | undefined
+  let machines: Machine[] | undefined
   /** This machine has no addresses of Services. */
   let hasNone = false
 
@@ -44,10 +42,19 @@ export async function carryAddresses(
     if (!known) return
     const given = [...known.values()].filter((service) => addressOf(service) !== undefined)
     if (hasNone && given.length === 0) return
-    // Without the local cloud's process we cannot tell which machines are dead.
-    if (given.length > 0) machines = await surroundings.machines().catch(() => machines)
-    const carriers = machines.flatMap(({ id, state }): Carrier[] =>
-      state === 'running' ? [{ name: id, readySince: readySince(nodes().get(id)) }] : [],
+    if (given.length > 0) {
+      nodes ??= watchNodes(
+        api,
+        () => {},
+        (reason) => context.say('load balancer: nodes', reason),
+      )
+      // Without the local cloud's process we cannot tell which machines are dead.
+      machines = await context.machines().catch(() => machines)
+      // A process that has just started leaves the addresses as they are.
+      if (!machines || !nodes()) return
+    }
+    const carriers = (machines ?? []).flatMap(({ id, state }): Carrier[] =>
+      state === 'running' ? [{ name: id, readySince: readySince(nodes?.()?.get(id)) }] : [],
     )
     const wanted = given.flatMap((service) => {
       const address = addressOf(service) ?? ''

@@ -43,10 +43,10 @@ export const loadBalancer: Addon = {
 }
 
 function serve(duty: Duty): void {
-  const { identity, surroundings } = duty.context
+  const { identity } = duty.context
   const warn = warningEvents(duty, 'NoAddress')
   runController<Service>(duty, 'services', async (services) => {
-    const machines = (await surroundings.machines()).map(({ address }) => address)
+    const machines = (await duty.context.machines()).map(({ address }) => address)
     const pool = poolOf(ownNetwork(identity.address).cidr)
     await forEach(assignments(services, pool, machines), async ({ service, address }) => {
       if (address !== undefined) return await setAddress(await duty.api(), service, address)

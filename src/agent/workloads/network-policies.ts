@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { KubeApi, KubeObject } from '../controlplane/api.ts'
-import { isolate } from '../network/policies/isolation.ts'
+import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
+import { isolate } from '../../network/policies/isolation.ts'
 import {
   essenceOfNamespace,
   essenceOfPod,
@@ -9,13 +9,12 @@ import {
   type NetworkPolicy,
   type Pod,
   typesOf,
-} from '../network/policies/objects.ts'
-import { removePolicies, renderPolicies } from '../network/policies/table.ts'
-import { command } from './command.ts'
-import type { AgentContext } from './context.ts'
-import { nudged } from './controller.ts'
-import type { Node } from './node-watch.ts'
-import { type Objects, watchObjects } from './object-watch.ts'
+} from '../../network/policies/objects.ts'
+import { removePolicies, renderPolicies } from '../../network/policies/table.ts'
+import { command } from '../command.ts'
+import { nudged } from '../controller.ts'
+import { type Objects, watchObjects } from '../object-watch.ts'
+import type { WorkloadsContext } from './context.ts'
 import { watchSandboxes } from './sandbox-addresses.ts'
 
 /** Other programs may change the rules, so they are written again from time to time. */
@@ -31,9 +30,9 @@ const bridgeFilter = '/proc/sys/net/bridge/bridge-nf-call-iptables'
  * Call `nudge` when the nodes may have changed.
  */
 export function enforceNetworkPolicies(
-  context: AgentContext,
+  context: WorkloadsContext,
   api: () => Promise<KubeApi>,
-  nodes: () => ReadonlyMap<string, Node>,
+  ownRange: () => string | undefined,
 ): { nudge(): void } {
   if (context.cluster.spec.networking.kind === 'cni') return { nudge: () => {} }
   const watch = <T extends KubeObject>(path: string, essence: (object: T) => T, signal?: AbortSignal) =>
@@ -73,7 +72,7 @@ export function enforceNetworkPolicies(
     others ??= watchOthers()
     const [pods, namespaces] = [others.pods(), others.namespaces()]
     const { machineId } = context.identity
-    const podCidr = nodes().get(machineId)?.spec?.podCIDR
+    const podCidr = ownRange()
     if (!pods || !namespaces || !podCidr) return undefined
     const addresses = new Map([...others.sandboxes].map(([address, uid]) => [uid, address]))
     const objects = {

@@ -1,0 +1,26 @@
+import type { Identity, Surroundings } from '../../clouds/surroundings.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
+
+/** What every part of the workloads process works with. It has no state store: the agent passes on what it needs. */
+export interface WorkloadsContext {
+  identity: Identity
+  /** The declaration as it was when this machine was created. */
+  cluster: ClusterSpec
+  /**
+   * The declaration as it is now, on the coordinating master.
+   * @throws Error if the agent cannot read it, because it comes from a newer release
+   */
+  declared(): ClusterSpec
+  machines: Surroundings['machines']
+  /** Why each part waits, for `validate` and for `logs`: part → last reason; undefined when it is done. */
+  say(part: string, reason: string | undefined): void
+}
+
+/** What a cloud adds to the workloads process. */
+export interface WorkloadsExtras {
+  /** Keeps the add-ons in the declared state until `signal` is aborted. The coordinating master does this. */
+  runAddons(context: WorkloadsContext, api: () => Promise<KubeApi>, signal: AbortSignal): Promise<void>
+  /** Gives this node the addresses of Services that it should have. Missing where load balancers of the cloud have them. */
+  carryAddresses?(context: WorkloadsContext, api: () => Promise<KubeApi>): Promise<void>
+}

@@ -1,0 +1,34 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { isTooNew } from '../../common/format.ts'
+import { parseStoredCluster } from '../../store/declarations.ts'
+import { keys } from '../../store/keys.ts'
+import type { AgentContext } from '../context.ts'
+
+const everyMs = 10_000
+
+/**
+ * Lets the workloads process of this master work for the whole cluster until `signal` is aborted. The declaration is
+ * read again and again, because add-ons may be turned on or off. While the store is unavailable, the last one counts.
+ */
+export async function coordinateWorkloads(
+  { store, identity, cluster, workloads }: Pick<AgentContext, 'store' | 'identity' | 'cluster' | 'workloads'>,
+  signal: AbortSignal,
+): Promise<void> {
+  const key = keys.clusterSpec(identity.cluster)
+  let declared: typeof cluster | undefined = cluster
+  let text: string | undefined
+  signal.addEventListener('abort', () => workloads.assign({ coordinates: false }), { once: true })
+  while (!signal.aborted) {
+    try {
+      const stored = await store.get(key)
+      if (stored && stored.value !== text) {
+        declared = parseStoredCluster(stored.value, key)
+        text = stored.value
+      }
+    } catch (error) {
+      if (isTooNew(error)) [declared, text] = [undefined, undefined]
+    }
+    if (!signal.aborted) workloads.assign({ coordinates: true, declared })
+    await sleep(everyMs, undefined, { signal }).catch(() => {})
+  }
+}

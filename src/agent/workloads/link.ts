@@ -1,0 +1,72 @@
+import { connect, type Socket } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { readLines } from '../../system/http.ts'
+import { bounded, lineOf, type Orders, reportEveryMs, workloadsSocket } from './protocol.ts'
+
+export interface LinkOptions {
+  onOrders(orders: Orders): void
+  /** The agent ended or is silent. It may have lost the lock of the coordinating master. */
+  onSilence(): void
+  print(line: string): void
+  socketPath?: string
+  everyMs?: number
+}
+
+/** Unanswered reports after which the agent counts as silent. */
+const mostUnanswered = 3
+
+/**
+ * The workloads process's side of the socket. It connects again whenever the agent restarts.
+ * @returns how parts say why they wait. Reasons that pass within one report, as in a failover, reach only the journal.
+ */
+export function linkToAgent({
+  onOrders,
+  onSilence,
+  print,
+  socketPath = workloadsSocket,
+  everyMs = reportEveryMs,
+}: LinkOptions): (part: string, reason: string | undefined) => void {
+  const waiting = new Map<string, { reason: string; sinceMs: number }>()
+  let socket: Socket | undefined
+  let unanswered = 0
+
+  const lasts = (sinceMs: number): boolean => performance.now() - sinceMs >= everyMs
+
+  function report(): void {
+    unanswered += 1
+    if (unanswered > mostUnanswered) onSilence()
+    const lasting = [...waiting].flatMap(([part, { reason, sinceMs }]) =>
+      lasts(sinceMs) ? [[part, reason] as const] : [],
+    )
+    if (socket?.writable && !socket.writableNeedDrain) socket.write(lineOf({ waiting: bounded(lasting) }))
+  }
+
+  async function listen(): Promise<never> {
+    for (;;) {
+      socket = connect(socketPath)
+      report()
+      try {
+        for await (const line of readLines(socket)) {
+          unanswered = 0
+          onOrders(JSON.parse(line) as Orders)
+        }
+      } catch (error) {
+        // Anything but a broken connection is a bug, which must show as a crash.
+        if (!(error instanceof Error && 'code' in error)) throw error
+      }
+      onSilence()
+      await sleep(everyMs / 4)
+    }
+  }
+
+  void listen()
+  setInterval(report, everyMs).unref()
+  return (part, reason) => {
+    const before = waiting.get(part)
+    if (before?.reason === reason) return
+    print(`${part}: ${reason ?? 'done'}`)
+    if (reason === undefined) waiting.delete(part)
+    else waiting.set(part, { reason, sinceMs: before?.sinceMs ?? performance.now() })
+    if (reason === undefined && before && lasts(before.sinceMs)) report()
+  }
+}

@@ -1,0 +1,45 @@
+import type { Identity } from '../../clouds/surroundings.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
+
+/**
+ * How the agent and the workloads process talk: lines of JSON over a socket on which the agent listens. The process
+ * reports regularly, and the agent answers each report with its orders. Both run the same file, so there is no version.
+ */
+
+export const workloadsSocket = '/run/holdfast-workloads.sock'
+export const reportEveryMs = 4_000
+
+/** The part of the orders that changes. */
+export interface Assignment {
+  /** The range of this node's pods. */
+  podCidr?: string
+  /** Whether this is the coordinating master. */
+  coordinates?: boolean
+  /** The current declaration, while it coordinates and can read it. */
+  declared?: ClusterSpec | undefined
+  /** Nodes whose machines died lately. Their pods and volumes are to be released. */
+  deadNodes?: readonly string[]
+}
+
+export interface Orders extends Assignment {
+  identity: Identity
+  cluster: ClusterSpec
+}
+
+export interface Report {
+  /** Why each part waits. */
+  waiting: Record<string, string>
+}
+
+const mostParts = 12
+const longestReason = 400
+
+/** Reasons can quote users' objects, and the agent keeps them in its memory. */
+export const bounded = (waiting: Iterable<readonly [string, string]>): Record<string, string> =>
+  Object.fromEntries(
+    [...waiting]
+      .slice(0, mostParts)
+      .map(([part, why]) => [part, why.length > longestReason ? `${why.slice(0, longestReason)}…` : why]),
+  )
+
+export const lineOf = (message: Orders | Report): string => `${JSON.stringify(message)}\n`

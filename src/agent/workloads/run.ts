@@ -1,0 +1,86 @@
+import type { Surroundings } from '../../clouds/surroundings.ts'
+import { messageOf } from '../../common/errors.ts'
+import { adminConf, kubeletConf } from '../kubernetes.ts'
+import { ownApi } from '../own-api.ts'
+import { provenMachines } from '../proven-machines.ts'
+import type { WorkloadsContext, WorkloadsExtras } from './context.ts'
+import { releaseDeadNodes } from './dead-nodes.ts'
+import { linkToAgent } from './link.ts'
+import { enforceNetworkPolicies } from './network-policies.ts'
+import type { Orders } from './protocol.ts'
+
+/**
+ * Runs the workloads process: everything on a machine that reads users' objects. Its memory grows with the cluster, so
+ * it is kept apart from the agent, and healing never waits for it. It keeps enforcing policies while the agent is away.
+ */
+export function runWorkloads(
+  open: () => Promise<Surroundings>,
+  extras: WorkloadsExtras,
+  print: (line: string) => void,
+): void {
+  let parts: ReturnType<typeof startParts> | undefined
+  const say = linkToAgent({
+    print,
+    onOrders(orders) {
+      parts ??= startParts(orders)
+      parts.follow(orders)
+    },
+    onSilence: () => parts?.stopCoordinating(),
+  })
+
+  function startParts(first: Orders): { follow(orders: Orders): void; stopCoordinating(): void } {
+    const { identity, cluster } = first
+    print(`workloads process of ${identity.machineId}`)
+    let orders = first
+    let podCidr: string | undefined
+    let term: AbortController | undefined
+    const context: WorkloadsContext = {
+      identity,
+      cluster,
+      say,
+      machines: provenMachines(machinesOf(open), identity.machineId),
+      declared() {
+        if (!orders.declared) throw new Error('the agent cannot read the declaration')
+        return orders.declared
+      },
+    }
+    const api = ownApi(identity.role === 'master' ? adminConf : kubeletConf)
+    const policies = enforceNetworkPolicies(context, api, () => podCidr)
+    const release = releaseDeadNodes(api, (reason) => say('pods of dead nodes', reason))
+    void extras.carryAddresses?.(context, api)
+
+    function stopCoordinating(): void {
+      term?.abort()
+      term = undefined
+    }
+
+    return {
+      stopCoordinating,
+      follow(next) {
+        orders = next
+        // An agent that has just restarted may not know the range yet.
+        if (next.podCidr && next.podCidr !== podCidr) {
+          podCidr = next.podCidr
+          policies.nudge()
+        }
+        release(next.deadNodes ?? [])
+        if (!next.coordinates) return stopCoordinating()
+        if (term) return
+        term = new AbortController()
+        extras.runAddons(context, api, term.signal).catch((error: unknown) => {
+          say('add-ons', messageOf(error))
+          stopCoordinating()
+        })
+      },
+    }
+  }
+}
+
+/** The cloud is opened only if a part asks it. */
+function machinesOf(open: () => Promise<Surroundings>): Surroundings['machines'] {
+  let cloud: Surroundings | undefined
+  return async () => {
+    cloud ??= await open()
+    return cloud.machines()
+  }
+}

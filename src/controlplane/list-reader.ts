@@ -1,0 +1,65 @@
+/**
+ * Takes the items out of a list such as `{"metadata":{…},"items":[{…},{…}]}` while its text arrives. Only one item is in
+ * memory at a time, however long the list is.
+ */
+export interface ListReader {
+  push(text: string): void
+  /** The list without its items. @throws SyntaxError if it is incomplete */
+  end(): unknown
+}
+
+/** An item is an object directly in the list's array. A Kubernetes list has no other array at this depth. */
+const itemsAt = '{['
+
+export function listReader(onItem: (item: unknown) => void): ListReader {
+  const outside = /["{}[\]]/g
+  const inside = /["\\]/g
+  /** The brackets that are open, up to the depth of items. */
+  let open = ''
+  /** How many brackets of the current item are open. */
+  let depth = 0
+  let isInString = false
+  /** A backslash ended the last piece. */
+  let isEscaped = false
+  let item: string[] = []
+  let frame = ''
+
+  /** Commas between items would leave an array of holes. */
+  const keep = (text: string): void => {
+    frame += open === itemsAt && !isInString ? text.replace(/[\s,]+$/, '') : text
+  }
+
+  return {
+    push(text) {
+      let from = 0
+      let at = isEscaped && text !== '' ? 1 : 0
+      if (text !== '') isEscaped = false
+      for (;;) {
+        const pattern = isInString ? inside : outside
+        pattern.lastIndex = at
+        if (!pattern.test(text)) break
+        at = pattern.lastIndex
+        const sign = text[at - 1]
+        if (sign === '\\') {
+          isEscaped = at === text.length
+          at += 1
+        } else if (sign === '"') isInString = !isInString
+        else if (depth > 0) {
+          depth += sign === '{' || sign === '[' ? 1 : -1
+          if (depth > 0) continue
+          const whole = [...item, text.slice(from, at)].join('')
+          item = []
+          from = at
+          onItem(JSON.parse(whole))
+        } else if (sign === '{' && open === itemsAt) {
+          keep(text.slice(from, at - 1))
+          from = at - 1
+          depth = 1
+        } else open = sign === '{' || sign === '[' ? open + sign : open.slice(0, -1)
+      }
+      if (depth > 0) item.push(text.slice(from))
+      else keep(text.slice(from))
+    },
+    end: () => JSON.parse(frame),
+  }
+}

@@ -1,0 +1,111 @@
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { connect, createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, expect, test } from 'vitest'
+import type { WorkloadsContext } from '../../../src/agent/workloads/context.ts'
+import { judge, type Signs } from '../../../src/agent/workloads/health.ts'
+import { linkToAgent } from '../../../src/agent/workloads/link.ts'
+import { lineOf, type Orders } from '../../../src/agent/workloads/protocol.ts'
+import { superviseWorkloads } from '../../../src/agent/workloads/supervise.ts'
+
+const folder = mkdtempSync(join(tmpdir(), 'hf-workloads-'))
+afterAll(() => rmSync(folder, { recursive: true }))
+const until = <T>(look: () => T) => expect.poll(look, { timeout: 20_000, interval: 10 })
+
+function agent(name: string, start = async (): Promise<void> => {}) {
+  const said = new Map<string, string>()
+  const done: string[] = []
+  const clock = { ms: 0 }
+  const socketPath = join(folder, name)
+  const context = {
+    identity: { machineId: 'here' },
+    say: (part: string, reason: string | undefined) => (reason ? said.set(part, reason) : said.delete(part)),
+  } as unknown as WorkloadsContext
+  const control = {
+    start: () => start().finally(() => done.push('start')),
+    kill: async () => void done.push('kill'),
+  }
+  const workloads = superviseWorkloads(context, { control, socketPath, lookEveryMs: 10, now: () => clock.ms })
+  return { workloads, said, done, clock, socketPath }
+}
+
+test.each<[string, Partial<Signs>, string | undefined, boolean]>([
+  ['it reported a moment ago', {}, undefined, false],
+  ['it is starting', { isConnected: false }, undefined, false],
+  ['it never reported', { isConnected: false, heardMs: 80_000 }, 'the process is not running', false],
+  ['it is silent', { heardMs: 80_000 }, 'the process hangs', false],
+  ['it has been silent for over a minute', { heardMs: 30_000 }, 'the process hangs', true],
+  ['it ended', { isConnected: false, endedMs: [99_500] }, 'the process has ended', false],
+  ['it ended once and is back', { endedMs: [95_000] }, undefined, false],
+  ['it ended twice and is back', { endedMs: [80_000, 95_000] }, 'the process keeps crashing', false],
+  ['it has run for a minute since', { endedMs: [20_000, 30_000] }, undefined, false],
+])('the verdict if %s', (_, signs, trouble, restart) => {
+  const verdict = judge({ heardMs: 99_000, isConnected: true, endedMs: [], ...signs }, 100_000)
+
+  expect([verdict.trouble, verdict.restart]).toEqual([trouble, restart])
+})
+
+test('the process gets its orders, and the agent passes its reasons on within bounds', async () => {
+  const { workloads, said, done, socketPath } = agent('orders')
+  let orders: Orders | undefined
+  const onOrders = (next: Orders): void => {
+    orders = next
+  }
+  expect(done).toEqual([])
+
+  workloads.assign({ podCidr: '10.1.1.0/24' })
+  const say = linkToAgent({ socketPath, everyMs: 20, print: () => {}, onSilence: () => {}, onOrders })
+  workloads.assign({ coordinates: true })
+  say('claims', 'x'.repeat(1_000_000))
+
+  await until(() => orders).toEqual({
+    identity: { machineId: 'here' },
+    podCidr: '10.1.1.0/24',
+    coordinates: true,
+  })
+  await until(() => said.get('workloads: claims')?.length).toBeLessThan(500)
+  say('claims', undefined)
+  await until(() => said.size).toBe(0)
+  expect(done).toEqual(['start'])
+})
+
+test('a process that hangs is named and then restarted, and one that ends is named at once', async () => {
+  const { workloads, said, done, clock, socketPath } = agent('hangs')
+  workloads.assign({})
+  const process = connect(socketPath)
+  process.write(lineOf({ waiting: {} }))
+  await once(process, 'data')
+
+  clock.ms = 20_000
+  await until(() => said.get('workloads')).toBe('the process hangs')
+  clock.ms = 61_000
+  await until(() => done).toEqual(['start', 'kill', 'start'])
+  process.write(lineOf({ waiting: {} }))
+  await until(() => said.size).toBe(0)
+  process.destroy()
+
+  await until(() => said.get('workloads')).toBe('the process has ended')
+})
+
+test('a process that cannot be started is named and tried again', async () => {
+  const { workloads, said, done } = agent('masked', () => Promise.reject(new Error('the unit is masked')))
+
+  workloads.assign({})
+
+  await until(() => said.get('workloads')).toContain('the unit is masked')
+  await until(() => done.length).toBeGreaterThan(1)
+})
+
+test('the process notices an agent that no longer answers', async () => {
+  const socketPath = join(folder, 'silent')
+  const silent = createServer((socket) => socket.resume()).listen(socketPath)
+  await once(silent, 'listening')
+  let silences = 0
+
+  linkToAgent({ socketPath, everyMs: 20, print: () => {}, onOrders: () => {}, onSilence: () => silences++ })
+
+  await until(() => silences).toBeGreaterThan(0)
+  silent.close()
+})
