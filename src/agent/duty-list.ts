@@ -3,21 +3,24 @@ import type { ClusterDuty } from './duty.ts'
 import { pruneEndpoints } from './endpoints.ts'
 import { keepComparing } from './etcd-data.ts'
 import { keepSpace } from './etcd-space.ts'
-import { joiningMachines, joinTokens } from './join-tokens.ts'
+import { joinTokens, needingTokens } from './join-tokens.ts'
 import { keepBackups } from './keep-backups.ts'
-import { approveKubeletRequests } from './kubelet-requests.ts'
+import { approveKubeletRequests, isItself } from './kubelet-requests.ts'
 import { forgetDeadMachines } from './machine-records.ts'
 import { keepMasterTaints } from './master-taints.ts'
 import { coordinateWorkloads } from './workloads/coordinate.ts'
+
+/** Unless other machines need them. A worker may be silent for days, and each look costs requests to the store. */
+const tokensEveryMs = 10_000
 
 /** What the coordinating master does besides the cluster-wide phases. The order does not matter. */
 export const duties: readonly ClusterDuty[] = [
   {
     name: 'certificates of kubelets',
     start:
-      ({ api }) =>
+      ({ context, api }) =>
       async (look) => {
-        const refused = await approveKubeletRequests(await api(), (await look()).machines)
+        const refused = await approveKubeletRequests(await api(), (await look()).machines, isItself(context))
         return refused.length > 0 ? `not approved: ${refused.join('; ')}` : undefined
       },
   },
@@ -25,9 +28,14 @@ export const duties: readonly ClusterDuty[] = [
     name: 'join tokens',
     start({ context, api }) {
       const keepTokens = joinTokens(context)
+      let last: { machines: string; atMs: number } | undefined
       return async (look) => {
         const seen = await look()
-        if (seen.nodes) await keepTokens(await api(), joiningMachines(seen))
+        const machines = needingTokens(seen)
+        const now = { machines: machines.sort().join(), atMs: performance.now() }
+        if (!seen.nodes || (now.machines === last?.machines && now.atMs - last.atMs < tokensEveryMs)) return
+        await keepTokens(await api(), machines)
+        last = now
       }
     },
   },

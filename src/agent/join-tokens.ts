@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
+import { HoldfastError } from '../common/errors.ts'
 import { type Format, jsonFormat } from '../common/format.ts'
 import { object, string } from '../common/shape.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
@@ -8,6 +9,7 @@ import { keys } from '../store/keys.ts'
 import { type AgentContext, folders } from './context.ts'
 import { forEach } from './controller.ts'
 import type { Look } from './duty.ts'
+import { isSilent } from './node-watch.ts'
 
 /** `CLUSTER/join/MACHINE.json`: what one machine needs to join. Other workers cannot read it. */
 export interface WorkerJoin {
@@ -38,6 +40,24 @@ export const isUsable = (join: WorkerJoin | undefined, nowMs: number): join is W
 /** Machines of workers that are not nodes. */
 export const joiningMachines = ({ nodes, machines }: Look): string[] =>
   machines.flatMap(({ id, role }) => (role === 'node' && nodes && !nodes.has(id) ? [id] : []))
+
+/** Those, and workers whose kubelets are silent: their certificates may have expired. */
+export const needingTokens = (look: Look): string[] => [
+  ...joiningMachines(look),
+  ...look.machines.flatMap(({ id, role }) => (role === 'node' && isSilent(look.nodes?.get(id)) ? [id] : [])),
+]
+
+/** @throws HoldfastError `join-token-missing` */
+export async function ownToken({ store, identity }: AgentContext): Promise<WorkerJoin> {
+  const key = keys.join(identity.cluster, identity.machineId)
+  const stored = await store.get(key)
+  const token = stored && joinFormat.parse(stored.value, key)
+  if (isUsable(token, Date.now())) return token
+  throw new HoldfastError(
+    'join-token-missing',
+    'the masters have not created a join token for this machine yet, or it has expired',
+  )
+}
 
 /**
  * Gives each joining machine its own token, and removes it once the machine is a node or gone. A token is replaced

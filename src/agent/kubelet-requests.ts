@@ -1,9 +1,13 @@
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Machine } from '../clouds/cloud.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
-import { isKubeletRequest } from '../pki/kubelet-request.ts'
+import { isKubeletRequest, requestsPath as path, provesFormerKey } from '../pki/kubelet-request.ts'
+import { type AgentContext, folders } from './context.ts'
 import { forEach } from './controller.ts'
 import { joinGroupOf } from './join-tokens.ts'
+import { isSilent, type Node } from './node-watch.ts'
 
 /** A CertificateSigningRequest. The API server fills in who asks, so that cannot be forged. */
 export interface SigningRequest extends KubeObject {
@@ -13,7 +17,6 @@ export interface SigningRequest extends KubeObject {
 
 type KnownMachine = Pick<Machine, 'id' | 'role' | 'address'>
 
-const path = '/apis/certificates.k8s.io/v1/certificatesigningrequests'
 const retryMs = 1_000
 
 /**
@@ -23,7 +26,7 @@ const retryMs = 1_000
  * - For joining: the machine must use its own join token and ask for its own name, and must not have joined yet.
  *
  * @param machines the living ones
- * @param nodes names of existing nodes
+ * @param nodes names of existing nodes, except those that may join again
  */
 export function refusalOf(
   { signerName, username, groups = [], usages, request }: SigningRequest['spec'],
@@ -46,18 +49,32 @@ export function refusalOf(
   return fits ? undefined : `it asks for the usages ${usages.join(', ')}`
 }
 
+/** Whether a request with this machine's token really comes from it. */
+type Proof = (request: SigningRequest, machine: string) => Promise<boolean>
+
+/** Where workers can read each other's tokens, a request also needs the key of the node's former certificate. */
+export const isItself =
+  (
+    { surroundings }: Pick<AgentContext, 'surroundings'>,
+    readAuthorities = () => readFile(join(folders.pki, 'ca.crt'), 'utf8'),
+  ): Proof =>
+  async (request, machine) =>
+    surroundings.keepsTokensApart === true || provesFormerKey(request, machine, await readAuthorities())
+
 /**
  * Approves certificates that kubelets may have. Other requests stay open, in case the machine is listed later or an
  * operator decides. Returns the reasons. Kubernetes itself approves the renewal of a node's client certificate.
+ * @param isProven a node that exists may join again if this holds and its kubelet is silent.
  */
 export async function approveKubeletRequests(
   api: Pick<KubeApi, 'list' | 'replace' | 'tryGet'>,
   machines: readonly KnownMachine[],
+  isProven: Proof = async () => false,
 ): Promise<string[]> {
   const { items } = await api.list<SigningRequest>(path)
   const refused: string[] = []
   await forEach(items.filter(isOurs), async (request) => {
-    const why = refusalOf(request.spec, machines, await joined(request.spec.groups ?? []))
+    const why = refusalOf(request.spec, machines, await joined(request))
     if (why) {
       refused.push(`${request.metadata?.name}: ${why}`)
       return
@@ -76,10 +93,13 @@ export async function approveKubeletRequests(
   return refused
 
   /** Read from the API, because a watch may lag behind. */
-  async function joined(groups: readonly string[]): Promise<ReadonlySet<string>> {
-    const asking = machines.filter(({ id }) => groups.includes(joinGroupOf(id)))
-    const nodes = await Promise.all(asking.map(({ id }) => api.tryGet(`/api/v1/nodes/${id}`)))
-    return new Set(nodes.flatMap((node) => node?.metadata?.name ?? []))
+  async function joined(request: SigningRequest): Promise<ReadonlySet<string>> {
+    const taken = new Set<string>()
+    for (const { id } of machines.filter((one) => request.spec.groups?.includes(joinGroupOf(one.id)))) {
+      const node = await api.tryGet<Node>(`/api/v1/nodes/${id}`)
+      if (node && !(isSilent(node) && (await isProven(request, id)))) taken.add(id)
+    }
+    return taken
   }
 }
 

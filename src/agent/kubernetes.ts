@@ -90,8 +90,15 @@ export async function writeApiserverFiles(cluster: ClusterSpec, secretsKeys: Sec
   await Promise.all(files.map(([name, text]) => writeIfChanged(join(apiserverFolder, name), text)))
 }
 
-/** Creates this master's certificates, kubeconfigs and kubelet configuration, and starts kubelet. */
-export async function startKubelet(facts: MasterFacts, progress: (reason: string) => void): Promise<void> {
+/**
+ * Creates this master's certificates, kubeconfigs and kubelet configuration, and starts kubelet.
+ * @param beforeStart called when the kubeconfigs are there, unless all this was done since the boot.
+ */
+export async function startKubelet(
+  facts: MasterFacts,
+  progress: (reason: string) => void,
+  beforeStart: () => Promise<void>,
+): Promise<void> {
   await forgetOldAddress(facts.address)
   const config = renderInitConfiguration(facts, folders.patches)
   const patches = controlPlanePatches()
@@ -107,6 +114,7 @@ export async function startKubelet(facts: MasterFacts, progress: (reason: string
   }
   await Promise.all([folders.manifests, rendered].map((folder) => mkdir(folder, { recursive: true })))
   await makeCertificates()
+  await beforeStart()
   await kubeadmInit(new Set(['kubelet-start']))
   await closeKubeletConfig()
   await renderManifests()

@@ -17,6 +17,7 @@ import { ensureEtcdPki } from './etcd-pki.ts'
 import { whyNoFirstApiserver } from './etcd-seat.ts'
 import { watchDisks } from './etcd-space.ts'
 import { nodeFacts } from './facts.ts'
+import { borrowOtherApiservers, isBorrowing, returnToOwnApiserver, waitForNetwork } from './first-contact.ts'
 import { writeHosts } from './hosts-file.ts'
 import {
   adminConf,
@@ -28,9 +29,11 @@ import {
   writeApiserverFiles,
 } from './kubernetes.ts'
 import { leaveInTime } from './leave.ts'
-import { isReady } from './node-watch.ts'
+import { isReady, type Node } from './node-watch.ts'
 import { keepOwnNode } from './own-node.ts'
+import { keepRegistered } from './registration.ts'
 import { hurryKubelet } from './renew-kubelet.ts'
+import { seedNodeIfStuck } from './seed-node.ts'
 import { waitForTurn } from './standby.ts'
 import { isMissing, isStopped } from './stopped.ts'
 import { tick } from './tick.ts'
@@ -75,9 +78,14 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   void watchDisks(context)
 
   const prepare = async () =>
-    startKubelet(await nodeFacts(context), (reason) => context.say('kubelet', reason))
+    startKubelet(
+      await nodeFacts(context),
+      (reason) => context.say('kubelet', reason),
+      () => borrowOtherApiservers(context),
+    )
   await until(context, 'kubelet', prepare, longestPauseMs)
   const kubeletSince = performance.now()
+  const early = (await isBorrowing(context)) ? keepOwnNode(context, adminConf) : undefined
   void keepCertificates(context)
   void keepSecretsKeys(context)
   const votes = (): void => {
@@ -95,16 +103,22 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
       if (isStopped('kube-apiserver')) return
       await startApiserver(context.identity.address, votes, (reason) => context.say('control plane', reason))
     })
+  if (early) await waitForNetwork(context, early.api, () => early.nodes()?.get(context.identity.machineId))
   await apiserver()
   void keepApiserver(main, apiserver)
   void until(context, 'kubelet', () => hurryKubelet(kubeletSince), longestPauseMs)
 
-  const { api, nodes } = keepOwnNode(context, adminConf)
-  void waitForTurn(context, () => isReady(nodes()?.get(context.identity.machineId)))
+  const { api, nodes } = early ?? keepOwnNode(context, adminConf)
+  const ownNode = () => nodes()?.get(context.identity.machineId)
+  if (early)
+    void until(context, 'apiserver of kubelet', () => returnToOwnApiserver(context, ownNode), longestPauseMs)
+  void seedNodeIfStuck(context, ownNode)
+  void keepRegistered(context, nodes)
+  void keepLabel(context, api, ownNode)
+  void waitForTurn(context, () => isReady(ownNode()))
     .then(() => until(context, 'controllers', startControllers))
     .then(() => keepControllers(context))
   void runDuties(context, api, nodes)
-  await until(context, 'node', () => labelMaster(context, api))
   await until(context, 'administrators', async () => {
     if (!(await clusterPhasesDone(await api(), context)))
       throw new Error('the cluster-wide phases have not run yet; during an upgrade they run last')
@@ -192,11 +206,20 @@ function rememberedStore(context: AgentContext) {
   }
 }
 
-/** kubelet may not label itself as a control plane. The node is tainted at registration and labelled right after. */
-async function labelMaster(context: AgentContext, api: () => Promise<KubeApi>): Promise<void> {
-  await (await api()).patch(`/api/v1/nodes/${context.identity.machineId}`, {
-    metadata: { labels: { 'node-role.kubernetes.io/control-plane': '' } },
-  })
+/** kubelet may not label itself as a control plane. Each Node that it registers is labelled right after. Never returns. */
+async function keepLabel(
+  context: AgentContext,
+  api: () => Promise<KubeApi>,
+  ownNode: () => Node | undefined,
+): Promise<never> {
+  const patch = { metadata: { labels: { 'node-role.kubernetes.io/control-plane': '' } } }
+  const label = async () => (await api()).patch(`/api/v1/nodes/${context.identity.machineId}`, patch)
+  for (let labelled: string | undefined; ; await tick()) {
+    const uid = ownNode()?.metadata?.uid
+    if (uid === undefined || uid === labelled) continue
+    await until(context, 'label', label, calmPauseMs)
+    labelled = uid
+  }
 }
 
 /**

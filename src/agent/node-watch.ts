@@ -45,6 +45,10 @@ export const essence = ({ metadata, spec, status }: Node): Node => ({
 export const isReady = (node: Node | undefined): boolean =>
   node?.status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ?? false
 
+/** Its kubelet has not reported for a while. */
+export const isSilent = (node: Node | undefined): boolean =>
+  node?.status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'Unknown') ?? false
+
 export function networkOf(node: Node): NodeNetwork {
   const internal = node.status?.addresses?.find(({ type }) => type === 'InternalIP')
   return {

@@ -1,4 +1,5 @@
 import { stat } from 'node:fs/promises'
+import { admissionTimeoutMs } from '../controlplane/admission.ts'
 import { fromKubeconfig, type KubeApi } from '../controlplane/api.ts'
 
 /** A client with this machine's rights. It reads the certificate when it is created, so a renewed one gets a new client. */
@@ -7,7 +8,10 @@ export function ownApi(kubeconfig: string): () => Promise<KubeApi> {
   return async () => {
     const { mtimeMs } = await stat(kubeconfig)
     if (made?.mtimeMs !== mtimeMs) {
-      made = { client: await fromKubeconfig(kubeconfig, { timeoutMs: 5_000 }), mtimeMs }
+      made = {
+        client: await fromKubeconfig(kubeconfig, { timeoutMs: 5_000, writeTimeoutMs: admissionTimeoutMs }),
+        mtimeMs,
+      }
     }
     return made.client
   }

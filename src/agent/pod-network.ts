@@ -3,15 +3,18 @@ import { messageOf } from '../common/errors.ts'
 import { cniConfigFile, masqueradeRule, renderCniConfig, renderMasquerade } from '../network/cni.ts'
 import {
   type Kernel,
+  type KnownNetwork,
   type PodRoutes,
   podNetworkCommands,
   routeProtocol,
   type Uplink,
   wantedRoutes,
+  withDeparted,
 } from '../network/pod-network.ts'
 import { command } from './command.ts'
 import type { AgentContext } from './context.ts'
 import { writeIfChanged } from './files.ts'
+import { leaveFormerRange } from './former-range.ts'
 import { type Node, networkOf } from './node-watch.ts'
 import { ownNetwork } from './own-network.ts'
 
@@ -32,24 +35,34 @@ export function keepPodNetwork(
   const kind = declared === 'routed' ? 'routed' : 'vxlan'
   /** The state that was last written to the kernel; undefined if the kernel has to be read again. */
   let settled: string | undefined
+  let known: KnownNetwork[] = []
+  /** No pod here has an address outside of it. */
+  let onlyRange: string | undefined
   let pauseMs = retryMs
   let wanted = false
   let running = false
 
   async function sync(): Promise<void> {
     const all = [...nodes().values()].map(networkOf)
+    known = withDeparted(known, all, performance.now())
     const self = all.find((node) => node.name === context.identity.machineId)
     if (!self?.podCidr) {
       context.say('pod network', 'this node has no pod range yet')
       return
     }
-    const next = wantedRoutes(kind, { ...self, address: context.identity.address }, all)
+    const next = wantedRoutes(
+      kind,
+      { ...self, address: context.identity.address },
+      known.filter(({ name }) => name !== self.name),
+    )
     const text = JSON.stringify(next)
     if (text === settled) return
     const { device: name } = ownNetwork(context.identity.address)
     const mtu = Number((await readFile(`/sys/class/net/${name}/mtu`, 'utf8')).trim())
     await bringInStep(next, { name, mtu })
     await writeIfChanged(cniConfigFile, renderCniConfig(kind, self.podCidr, mtu))
+    if (onlyRange !== self.podCidr) await leaveFormerRange(self.podCidr)
+    onlyRange = self.podCidr
     // This does not depend on the nodes.
     if (settled === undefined) await masquerade(podCidr)
     settled = text

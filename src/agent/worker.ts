@@ -8,9 +8,11 @@ import { command } from './command.ts'
 import { type AgentContext, folders } from './context.ts'
 import { nodeFacts } from './facts.ts'
 import { readIfThere, writeIfChanged } from './files.ts'
-import { isUsable, joinFormat, type WorkerJoin } from './join-tokens.ts'
+import { ownToken, type WorkerJoin } from './join-tokens.ts'
 import { closeKubeletConfig, kubeadm, kubeletConf, kubeletPem } from './kubernetes.ts'
 import { keepOwnNode } from './own-node.ts'
+import { keepRegistered } from './registration.ts'
+import { rejoinWhenExpired } from './rejoin.ts'
 
 const joinConfig = '/etc/holdfast/kubeadm-join.yaml'
 const discoveryFile = '/etc/holdfast/discovery.conf'
@@ -20,7 +22,7 @@ const longestPauseMs = 10_000
 /** By then, kubelet has tried to register its node five times. */
 const patienceMs = 4_000
 
-/** Runs a worker from boot on: joins with its token, then keeps its pod network up to date. */
+/** Runs a worker from boot on: joins with its token, then stays a node with a pod network. */
 export async function runWorker(context: AgentContext): Promise<void> {
   for (let pauseMs = retryMs; ; ) {
     try {
@@ -35,7 +37,9 @@ export async function runWorker(context: AgentContext): Promise<void> {
       await sleep(pauseMs)
     }
   }
-  keepOwnNode(context, kubeletConf)
+  const { nodes } = keepOwnNode(context, kubeletConf)
+  void keepRegistered(context, nodes)
+  void rejoinWhenExpired(context)
 }
 
 async function joinCluster(context: AgentContext): Promise<void> {
@@ -51,15 +55,7 @@ async function joinCluster(context: AgentContext): Promise<void> {
     await command('systemctl', ['start', 'kubelet'])
     return
   }
-  const key = keys.join(context.identity.cluster, context.identity.machineId)
-  const stored = await context.store.get(key)
-  const token = stored && joinFormat.parse(stored.value, key)
-  if (!isUsable(token, Date.now())) {
-    throw new HoldfastError(
-      'join-token-missing',
-      'the masters have not created a join token for this machine yet, or it has expired',
-    )
-  }
+  const token = await ownToken(context)
   const facts = await nodeFacts(context)
   await writeIfChanged(discoveryFile, discoveryKubeconfig(context.identity.cluster, token))
   await writeIfChanged(

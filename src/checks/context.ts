@@ -13,6 +13,8 @@ import type { Deployment, Node, Pod } from './kube-shapes.ts'
 /** Limit for any answer. After that it counts as missing. */
 const directTimeoutMs = 2_000
 const proxiedTimeoutMs = 10_000
+/** By default, an apiserver gives up on a webhook after ten seconds. */
+const dryRunTimeoutMs = 12_000
 
 export interface CheckSubject {
   cloud: Cloud
@@ -57,6 +59,11 @@ export interface CheckContext {
   installedVersion(): Promise<string | undefined>
   /** Every object of a resource, such as `/api/v1/services`. */
   objects<T extends KubeObject>(path: string): Promise<T[]>
+  /**
+   * Sends a write through admission, but stores nothing.
+   * @throws KubeApiError
+   */
+  dryRun(method: 'POST' | 'PATCH', path: string, body: object): Promise<void>
   etcd(name: EtcdName): Promise<EtcdView>
   /** The balancer's view of each master; undefined if the cloud cannot report it. */
   endpointTargets(): Promise<EndpointTarget[] | undefined>
@@ -107,6 +114,7 @@ export function createCheckContext({
       key: admin.keyPem,
       proxy,
       timeoutMs: answerTimeoutMs,
+      writeTimeoutMs: dryRunTimeoutMs,
     })
     apis.set(server, made)
     return made
@@ -176,7 +184,11 @@ export function createCheckContext({
       ),
     objects: items,
     nodes: () => items<Node>('/api/v1/nodes'),
-    kubeletHealth: async (node) => (await api()).rawGet(`/api/v1/nodes/${node}/proxy/healthz`),
+    kubeletHealth: (node) =>
+      once(`kubelet of ${node}`, async () => (await api()).rawGet(`/api/v1/nodes/${node}/proxy/healthz`)),
+    async dryRun(method, path, body) {
+      await (await api())[method === 'POST' ? 'create' : 'patch'](`${path}?dryRun=All`, body)
+    },
     systemPods: () => items<Pod>('/api/v1/namespaces/kube-system/pods'),
     coredns: () =>
       once('coredns', async () =>

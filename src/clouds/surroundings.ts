@@ -35,6 +35,8 @@ export interface Surroundings {
   ending?(): Promise<() => Promise<void>>
   /** The state store with this machine's rights. */
   store(): StateStore
+  /** Whether the store lets a worker read only its own join token. */
+  readonly keepsTokensApart?: boolean
   /** Where requests to the store cost money: the pause between them while nothing happens. */
   readonly restMs?: number
   backups: Backups

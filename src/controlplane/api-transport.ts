@@ -9,6 +9,8 @@ export interface KubeConnection extends KubeCredentials {
   server: string
   /** Limit for the whole request. Default 10,000. */
   timeoutMs?: number
+  /** The same for everything but reading, which waits for no webhook. Default: `timeoutMs`. */
+  writeTimeoutMs?: number
   /** The name in the server's certificate, if it is not the host in `server`. */
   serverName?: string
   /** URL of an HTTPS proxy. */
@@ -64,7 +66,10 @@ export function openTransport(connection: KubeConnection): Transport {
     })
 
   const send = async <T>(exchange: Exchange, use: (response: IncomingMessage) => Promise<T>): Promise<T> => {
-    const timeoutMs = exchange.timeoutMs ?? defaultTimeoutMs
+    const timeoutMs =
+      exchange.timeoutMs ??
+      (exchange.method === 'GET' ? undefined : connection.writeTimeoutMs) ??
+      defaultTimeoutMs
     const limit = AbortSignal.timeout(timeoutMs)
     const signal = exchange.signal ? AbortSignal.any([limit, exchange.signal]) : limit
     const where = `${exchange.method} ${connection.server}${exchange.path.split('?')[0]}`

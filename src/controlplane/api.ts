@@ -216,5 +216,7 @@ async function absentAs<T, U>(answer: Promise<T>, absent: U): Promise<T | U> {
  * A client for the current context of a kubeconfig.
  * @throws HoldfastError `kubeconfig-unusable`
  */
-export const fromKubeconfig = async (file: string, options: { timeoutMs?: number } = {}): Promise<KubeApi> =>
-  kubeApi({ ...(await readKubeconfig(file)), ...options })
+export const fromKubeconfig = async (
+  file: string,
+  options: Pick<KubeConnection, 'timeoutMs' | 'writeTimeoutMs'> = {},
+): Promise<KubeApi> => kubeApi({ ...(await readKubeconfig(file)), ...options })

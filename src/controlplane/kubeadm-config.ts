@@ -165,6 +165,9 @@ function clusterConfiguration(facts: MasterFacts) {
         // By default the apiserver does not verify kubelets' certificates and trusts whatever answers at a node's
         // address. Ours have the node's InternalIP, which kubeadm makes the apiserver prefer.
         'kubelet-certificate-authority': '/etc/kubernetes/pki/ca.crt',
+        // Calls webhooks and aggregated APIs at their pods' addresses. Their Services would need kube-proxy, and
+        // kube-proxy's pod may need a webhook.
+        'enable-aggregator-routing': 'true',
         'etcd-servers-overrides': `/events#https://127.0.0.1:${ports.etcd.events.client}`,
         // Longer than the balancer needs to notice, so that no request reaches a closed port.
         'shutdown-delay-duration': '3s',

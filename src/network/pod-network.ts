@@ -52,6 +52,31 @@ export function macOf(uid: string): string {
 
 const firstAddress = (cidr: string): string => cidr.split('/')[0] ?? cidr
 
+/** A node's network, and since when no Node has it. */
+export interface KnownNetwork extends NodeNetwork {
+  goneMs?: number
+}
+
+/** Long enough for a deleted Node to register again. */
+const lingerMs = 30_000
+
+/**
+ * The networks of the nodes, and for a while those of deleted ones whose range no one else has. The Node may have been
+ * deleted by mistake, and the webhook that must admit it again may run there, or be called from there.
+ */
+export function withDeparted(
+  before: readonly KnownNetwork[],
+  nodes: readonly NodeNetwork[],
+  nowMs: number,
+): KnownNetwork[] {
+  const present = nodes.filter(({ podCidr, address }) => podCidr && address)
+  const taken = new Set(present.flatMap(({ name, podCidr }) => [name, podCidr]))
+  const departed = before
+    .filter(({ name, podCidr }) => !taken.has(name) && !taken.has(podCidr))
+    .map((node) => ({ ...node, goneMs: node.goneMs ?? nowMs }))
+  return [...present, ...departed.filter(({ goneMs }) => nowMs - goneMs < lingerMs)]
+}
+
 /**
  * Nodes that have no pod range or address yet are left out. If two nodes claim the same range, neither gets a route.
  */

@@ -1,4 +1,5 @@
 import { addonChecks } from '../addons/checks.ts'
+import { nothingBlocks } from '../checks/admission.ts'
 import { recentBackups } from '../checks/backups.ts'
 import { type CheckContext, createCheckContext } from '../checks/context.ts'
 import { roomOnDisks, sameData } from '../checks/etcd-data.ts'
@@ -53,6 +54,7 @@ export async function validateCluster(
         sameData,
         roomOnDisks,
         workloadsRun,
+        nothingBlocks,
         recentBackups,
         ...addonChecks(context.declaration),
       ]

@@ -1,3 +1,73 @@
+import { createPrivateKey, generateKeyPairSync, sign, verify, X509Certificate } from 'node:crypto'
+import { certificateInfo, certificatesIn, firstCertificate, isIssuedBy } from './certificates.ts'
+
+export const requestsPath = '/apis/certificates.k8s.io/v1/certificatesigningrequests'
+
+/** Annotations of a request: the node's former certificate, and its key's signature of the request. */
+const formerCertificate = 'holdfast.dev/former-certificate'
+const formerSignature = 'holdfast.dev/former-signature'
+
+interface RequestObject {
+  metadata?: { generateName?: string; annotations?: Record<string, string> }
+  spec: { request: string }
+}
+
+/**
+ * The CertificateSigningRequest for the client certificate of `node`, with a new key.
+ * @param formerPem the certificate and key that it had before, to prove who asks.
+ */
+export function newKubeletRequest(
+  node: string,
+  formerPem?: string,
+): { object: RequestObject; keyPem: string } {
+  const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' })
+  const key = publicKey.export({ type: 'spki', format: 'der' })
+  const info = der(sequence, der(0x02, Buffer.of(0)), subjectOf(node), key, der(0xa0))
+  const ecdsaWithSha256 = der(sequence, der(0x06, Buffer.from('2a8648ce3d040302', 'hex')))
+  const whole = der(
+    sequence,
+    info,
+    ecdsaWithSha256,
+    der(0x03, Buffer.of(0), sign('sha256', info, privateKey)),
+  )
+  const lines = whole.toString('base64').replaceAll(/.{1,64}/g, '$&\n')
+  const pem = Buffer.from(`-----BEGIN CERTIFICATE REQUEST-----\n${lines}-----END CERTIFICATE REQUEST-----\n`)
+  const annotations: Record<string, string> = formerPem
+    ? {
+        [formerCertificate]: firstCertificate(formerPem),
+        [formerSignature]: sign('sha256', pem, createPrivateKey(formerPem)).toString('base64'),
+      }
+    : {}
+  const spec = {
+    signerName: 'kubernetes.io/kube-apiserver-client-kubelet',
+    usages: ['digital signature', 'client auth'],
+    request: pem.toString('base64'),
+  }
+  return {
+    object: { metadata: { generateName: 'rejoin-', annotations }, spec },
+    keyPem: String(privateKey.export({ type: 'sec1', format: 'pem' })),
+  }
+}
+
+/** Whether the request is signed with the key of a certificate that one of the authorities once gave to `node`. */
+export function provesFormerKey(
+  { metadata, spec }: RequestObject,
+  node: string,
+  authoritiesPem: string,
+): boolean {
+  const { [formerCertificate]: certPem = '', [formerSignature]: signature = '' } = metadata?.annotations ?? {}
+  try {
+    const { publicKey } = new X509Certificate(certPem)
+    return (
+      certificateInfo(certPem).commonName === `system:node:${node}` &&
+      certificatesIn(authoritiesPem).some((authority) => isIssuedBy(certPem, authority)) &&
+      verify('sha256', Buffer.from(spec.request, 'base64'), publicKey, Buffer.from(signature, 'base64'))
+    )
+  } catch {
+    return false
+  }
+}
+
 /**
  * Whether a PEM text is, byte for byte, the certificate request that the kubelet of `node` would make with any key:
  * for its client certificate, or with `address` for its serving certificate with its own name and this IPv4 address.

@@ -149,6 +149,7 @@ export const contextOf = (seen: Seen): CheckContext => ({
   coredns: async () => seen.coredns,
   installedVersion: async () => seen.installedVersion,
   objects: async <T>(path: string) => (seen.objects[path] ?? []) as T[],
+  dryRun: async () => {},
   etcd: async (name) => seen[name],
   endpointTargets: async () => seen.targets,
   nextRound: () => {},

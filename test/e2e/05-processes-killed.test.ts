@@ -55,7 +55,12 @@ test('the agent is killed on a master and on the worker: systemd starts it again
   for (const machine of [defined(master, 'master'), defined(worker, 'worker')]) {
     const pid = (await property(machine, 'MainPID')).trim()
     const restarts = Number(await property(machine, 'NRestarts'))
-    const network = await left(machine)
+    // Routes to the nodes of machines that earlier tests killed stay for up to a minute.
+    const network = await eventually('only routes to the three other nodes', 90_000, async () => {
+      const found = await left(machine)
+      expect(found.match(/ dev hf-vxlan /g)).toHaveLength(3)
+      return found
+    })
     expect(network).toMatch(/^\d+\n.* dev hf-vxlan /)
     expect(Number(pid)).toBeGreaterThan(1)
     await inside(machine, `kill -9 ${pid}`)

@@ -58,7 +58,8 @@ test('a second worker joins by itself, and after that no join token is left', as
 })
 
 test('a join token that has expired is made again', async () => {
-  // It is to join once more.
+  // It is to join once more. A kubelet that runs would register again at once.
+  await inside(second, 'systemctl stop kubelet')
   await remove(target, `/api/v1/nodes/${second.id}`)
   const before = await eventually('a token', 20_000, () => joinOf(second))
   await remove(target, `${secrets}/bootstrap-token-${before.token.split('.')[0]}`)

@@ -56,6 +56,7 @@ export function localSurroundings(options: LocalSurroundingsOptions = {}): Surro
     attach: (volumeId) => ask<{ device: string }>('POST', `/volumes/${encodeURIComponent(volumeId)}/attach`),
     createVolume: (seat, etcd) => ask<Volume>('POST', '/volumes', { seat, etcd }),
     store: () => store,
+    keepsTokensApart: true,
     backups: remoteBackups(ask),
   }
 }

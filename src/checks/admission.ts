@@ -1,0 +1,166 @@
+import type { Machine } from '../clouds/cloud.ts'
+import { messageOf } from '../common/errors.ts'
+import { type Blocker, blockerIn } from '../controlplane/admission.ts'
+import type { KubeObject } from '../controlplane/api.ts'
+import { newKubeletRequest, requestsPath } from '../pki/kubelet-request.ts'
+import { type Check, outcome } from './check.ts'
+import type { CheckContext } from './context.ts'
+import { type Condition, isTrue, type Node } from './kube-shapes.ts'
+import { reporting, stoppedMachines } from './stopped.ts'
+
+/** What was refused, and the apiserver's message. */
+type Refusal = readonly [what: string, message: string]
+
+interface Workload extends KubeObject {
+  spec?: { replicas?: number; template?: { metadata?: object; spec?: object } }
+  status?: {
+    replicas?: number
+    desiredNumberScheduled?: number
+    currentNumberScheduled?: number
+    conditions?: Condition[]
+  }
+}
+
+interface Event extends KubeObject {
+  involvedObject?: { uid?: string }
+  reason?: string
+  message?: string
+}
+
+const longestDetail = 200
+/** What blocks some machines usually blocks all. */
+const mostMachines = 3
+
+/**
+ * Names what refuses Holdfast's writes. Agents report their own. For kubelets and controllers, it repeats their
+ * requests as dry runs, and only where something is missing: a whole cluster gets no write at all.
+ */
+export const nothingBlocks: Check = {
+  name: 'admission',
+  title: 'No webhook, policy or quota blocks Holdfast',
+  async run(context) {
+    const refusals = await Promise.all([ofAgents(context), ofKubelets(context), ofPods(context)])
+    return outcome(describe(refusals.flat()), 'nothing is refused')
+  },
+}
+
+function describe(refusals: readonly Refusal[]): string[] {
+  const found = new Map<string, { blocker: Blocker; blocked: Set<string> }>()
+  for (const [what, message] of refusals) {
+    const blocker = blockerIn(message)
+    if (!blocker) continue
+    const entry = found.get(blocker.name) ?? { blocker, blocked: new Set<string>() }
+    entry.blocked.add(what)
+    found.set(blocker.name, entry)
+  }
+  return [...found.values()].map(({ blocker: { name, detail, remedy }, blocked }) => {
+    const shown = detail.length > longestDetail ? `${detail.slice(0, longestDetail)}…` : detail
+    return `${name} blocks ${[...blocked].join(', ')} (${shown}). ${remedy}`
+  })
+}
+
+async function ofAgents(context: CheckContext): Promise<Refusal[]> {
+  const { machines } = await context.inventory()
+  const reports = await Promise.all(machines.map(({ id }) => context.heartbeat(id)))
+  return reports.flatMap((report) =>
+    Object.entries(report?.waiting ?? {}).map(
+      ([part, why]): Refusal => [`${part} on ${report?.machine}`, why],
+    ),
+  )
+}
+
+async function ofKubelets(context: CheckContext): Promise<Refusal[]> {
+  const [{ machines }, nodes] = await Promise.all([context.inventory(), context.nodes()])
+  const stopped = await stoppedMachines(context, reporting)
+  const asked = machines
+    .filter(({ id, state }) => state === 'running' && !stopped.has(id))
+    .map(async (machine) => {
+      const node = nodes.find(({ metadata }) => metadata?.name === machine.id)
+      const isWell = isTrue(node, 'Ready') && (await context.kubeletHealth(machine.id).catch(() => '')) !== ''
+      return isWell ? [] : [{ machine, node }]
+    })
+  const unwell = (await Promise.all(asked)).flat().slice(0, mostMachines)
+  return (await Promise.all(unwell.map(({ machine, node }) => ofKubelet(context, machine, node)))).flat()
+}
+
+async function ofKubelet(
+  context: CheckContext,
+  machine: Machine,
+  node: Node | undefined,
+): Promise<Refusal[]> {
+  const { id, group, zone } = machine
+  const declared = context.declaration.groups.find(({ metadata }) => metadata.name === group)?.spec.nodeLabels
+  const labels = node?.metadata?.labels ?? {
+    'kubernetes.io/hostname': id,
+    'kubernetes.io/os': 'linux',
+    'topology.kubernetes.io/zone': zone,
+    'holdfast.dev/group': group,
+    ...declared,
+  }
+  const leases = '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases'
+  const tried = [
+    refusal(context, `certificates for ${id}`, 'POST', requestsPath, newKubeletRequest(id).object),
+  ]
+  if (!isTrue(node, 'Ready')) {
+    tried.push(
+      refusal(context, `the registration of ${id}`, 'POST', '/api/v1/nodes', {
+        metadata: { name: id, labels },
+      }),
+      refusal(context, `the Lease of ${id}`, 'POST', leases, { metadata: { name: id } }),
+      refusal(context, `the Lease of ${id}`, 'PATCH', `${leases}/${id}`, {}),
+      refusal(context, `changes to the Node ${id}`, 'PATCH', `/api/v1/nodes/${id}`, {}),
+      refusal(context, `the status of ${id}`, 'PATCH', `/api/v1/nodes/${id}/status`, {}),
+    )
+  }
+  return (await Promise.all(tried)).flat()
+}
+
+async function ofPods(context: CheckContext): Promise<Refusal[]> {
+  const lists = await Promise.all(
+    ['daemonsets', 'deployments'].map((kind) =>
+      context.objects<Workload>(`/apis/apps/v1/namespaces/kube-system/${kind}`),
+    ),
+  )
+  const lacking = lists.flat().filter((workload) => isOurs(workload) && lacksPods(workload))
+  return (await Promise.all(lacking.map((workload) => ofWorkload(context, workload)))).flat()
+}
+
+const isOurs = ({ metadata }: Workload): boolean =>
+  ['kube-proxy', 'coredns'].includes(metadata?.name ?? '') ||
+  Object.keys({ ...metadata?.annotations, ...metadata?.labels }).some((key) =>
+    key.startsWith('holdfast.dev/'),
+  )
+
+const lacksPods = ({ spec, status }: Workload): boolean =>
+  (status?.currentNumberScheduled ?? 0) < (status?.desiredNumberScheduled ?? 0) ||
+  (status?.replicas ?? 0) < (spec?.replicas ?? 0) ||
+  isTrue({ status: status ?? {} }, 'ReplicaFailure')
+
+/** A rule may apply only to the controller's requests, and a controller waits longer after each refusal. */
+async function ofWorkload(context: CheckContext, { metadata, spec, status }: Workload): Promise<Refusal[]> {
+  const what = `the pods of ${metadata?.name}`
+  const pod = {
+    ...spec?.template,
+    metadata: { ...spec?.template?.metadata, generateName: `${metadata?.name}-` },
+  }
+  const now = await refusal(context, what, 'POST', '/api/v1/namespaces/kube-system/pods', pod)
+  if (now.length > 0) return now
+  // They are in another etcd, which may be down.
+  const events = await context.objects<Event>('/api/v1/namespaces/kube-system/events').catch(() => [])
+  const last = events.findLast(
+    ({ involvedObject, reason }) => reason === 'FailedCreate' && involvedObject?.uid === metadata?.uid,
+  )
+  return [last, ...(status?.conditions ?? [])].map((said) => [
+    `${what}, when their controller last tried`,
+    said?.message ?? '',
+  ])
+}
+
+async function refusal(
+  context: CheckContext,
+  what: string,
+  ...request: Parameters<CheckContext['dryRun']>
+): Promise<Refusal[]> {
+  const message = await context.dryRun(...request).then(() => '', messageOf)
+  return blockerIn(message) ? [[what, message]] : []
+}

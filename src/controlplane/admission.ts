@@ -1,0 +1,65 @@
+/** An apiserver gives a write 34 s, of which one webhook may take 30. Only then does its answer name the webhook. */
+export const admissionTimeoutMs = 35_000
+
+/** Something that users put into the cluster, and that refuses a write. */
+export interface Blocker {
+  /** Such as `webhook "policy.example.com"`. */
+  name: string
+  /** The apiserver's words about it. */
+  detail: string
+  remedy: string
+}
+
+const unreachable = /failed calling webhook "([^"]+)"[:;] (.*)/
+const configurations = '`holdfast kubectl get mutatingwebhookconfigurations,validatingwebhookconfigurations`'
+const exempt = 'Exempt Nodes and kube-system from it'
+
+/** The messages of the admission plugins in k8s.io/apiserver, pod-security-admission and Kubernetes' LimitRanger. */
+const kinds: readonly { pattern: RegExp; kind: string; remedy: string }[] = [
+  {
+    pattern: unreachable,
+    kind: 'webhook',
+    remedy: `Repair its server, or remove it until the cluster is whole; ${configurations} lists them`,
+  },
+  {
+    pattern: /admission webhook "([^"]+)" denied the request:? (.*)/,
+    kind: 'webhook',
+    remedy: `${exempt}; ${configurations} lists them`,
+  },
+  {
+    pattern: /ValidatingAdmissionPolicy '([^']+)' (?:with binding '[^']+' )?denied request: (.*)/,
+    kind: 'ValidatingAdmissionPolicy',
+    remedy: `${exempt}, or delete its binding`,
+  },
+  {
+    pattern: /policy ['"]([^'"]+)['"] (?:with binding '[^']+' )?denied request: (.*)/,
+    kind: 'MutatingAdmissionPolicy',
+    remedy: `${exempt}, or delete its binding`,
+  },
+  {
+    pattern: /(?:exceeded|failed|status unknown for) quota: ([^\s,:]+)[,:] (.*)/,
+    kind: 'quota',
+    remedy: 'Raise or delete it; `holdfast kubectl get resourcequotas -A` lists them',
+  },
+  {
+    pattern: /violates PodSecurity "([^"]+)": (.*)/,
+    kind: 'Pod Security level',
+    remedy: 'Label the namespace with pod-security.kubernetes.io/enforce=privileged',
+  },
+  {
+    pattern: /forbidden: \[?()((?:minimum|maximum) \S+ usage per .*|\S+ max limit to request ratio .*)/,
+    kind: 'a LimitRange',
+    remedy: 'Widen or delete it; `holdfast kubectl get limitranges -A` lists them',
+  },
+]
+
+/** Who refused, according to an apiserver's message; undefined if it is another kind of error. Pure. */
+export function blockerIn(message: string): Blocker | undefined {
+  for (const { pattern, kind, remedy } of kinds) {
+    const [, name, detail] = pattern.exec(message) ?? []
+    if (detail !== undefined) return { name: name ? `${kind} "${name}"` : kind, detail, remedy }
+  }
+  return undefined
+}
+
+export const isWebhookUnreachable = (message: string): boolean => unreachable.test(message)
