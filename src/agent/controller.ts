@@ -16,21 +16,29 @@ export interface Duty {
 
 const retryMs = 1_000
 const longestPauseMs = 5_000
+const againEveryMs = 300_000
 
-/** Calls `work` with the objects of a resource such as `services`, initially and whenever one of them changes. */
+/**
+ * Calls `work` with the objects of a resource such as `services`: initially, whenever one of them changes, and every few
+ * minutes, because the result may depend on other things too.
+ * @param essence what to keep of an object, if anything
+ */
 export function runController<T extends KubeObject>(
   { api, say, signal }: Duty,
   resource: string,
   work: (objects: readonly T[]) => Promise<void>,
+  essence: (object: T) => T | undefined = withoutHistory,
 ): void {
   const sayWhy = (reason: string | undefined) => say(resource, reason)
   const onChange = nudged(() => work([...(objects()?.values() ?? [])]), sayWhy, signal)
   const objects = watchObjects<T>(api, `/api/v1/${resource}`, {
-    essence: withoutHistory,
+    essence,
     onChange,
-    say: sayWhy,
+    say: (reason) => say(`watching ${resource}`, reason),
     signal,
   })
+  const timer = setInterval(() => objects() && onChange(), againEveryMs)
+  signal.addEventListener('abort', () => clearInterval(timer), { once: true })
 }
 
 const withoutHistory = <T extends KubeObject>(object: T): T => {
@@ -61,6 +69,7 @@ export function nudged(
         pauseMs = Math.min(2 * pauseMs, longestPauseMs)
       }
     }
+    if (signal?.aborted) say(undefined)
     running = false
   }
   return () => {

@@ -8,6 +8,7 @@ import { parseStoredCluster } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
 import { cachingStore } from './caching-store.ts'
 import { answerCertificates } from './certificate-process.ts'
+import { closePodNetwork } from './close-pod-network.ts'
 import { type AgentContext, type Extras, folders } from './context.ts'
 import { asCreated } from './facts.ts'
 import { runHeartbeat } from './heartbeat.ts'
@@ -73,6 +74,7 @@ async function start(open: () => Promise<Surroundings>): Promise<void> {
   void routeServices(context)
   void keepStopped(context)
   collectGarbage()
+  await closePodNetwork(context)
   if (identity.role === 'master') {
     await runMaster(context, (own) => {
       seat = own

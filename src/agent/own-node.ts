@@ -20,10 +20,9 @@ export function keepOwnNode(
     () => {
       network.nudge()
       const own = nodes()?.get(context.identity.machineId)
-      const podCidr = own?.spec?.podCIDR
-      if (podCidr) context.workloads.assign({ podCidr })
       // A pod network of the user's own may not need ranges.
-      else if (own && context.cluster.spec.networking.kind === 'cni') context.workloads.assign({})
+      if (own?.spec?.podCIDR || (own && context.cluster.spec.networking.kind === 'cni'))
+        context.workloads.assign({})
     },
     (reason) => context.say('nodes', reason),
   )

@@ -7,6 +7,11 @@ const network = 'holdfast'
 const ipamFolder = '/run/cni-ipam'
 /** The plugin for addresses keeps a file here for each address of a pod. It begins with the ID of the pod's sandbox. */
 export const addressFolder = `${ipamFolder}/${network}`
+/** Where containerd keeps what the plugins answered for a sandbox. Source: `cacheAdd` in libcni. */
+export const cniResultFile = (sandbox: string, device: string): string =>
+  `/var/lib/cni/results/${network}-${sandbox}-${device}`
+/** Without this setting, the kernel passes packets between pods of the same node on without filtering them. */
+export const bridgeFilter = '/proc/sys/net/bridge/bridge-nf-call-iptables'
 
 /** The standard plugins: a bridge with addresses from the node's own range, and host ports. */
 export function renderCniConfig(kind: 'vxlan' | 'routed', podCidr: string, uplinkMtu: number): string {

@@ -3,10 +3,12 @@ import { describe, expect, test } from 'vitest'
 import {
   addressAnnotation,
   addressCommands,
+  addressCondition,
   addressOf,
   assignments,
   type Carrier,
   carrierOf,
+  essenceOfService,
   poolOf,
   type Service,
 } from '../../src/addons/load-balancer/addresses.ts'
@@ -21,7 +23,12 @@ function service(name: string, second: number, address?: string, more: Service['
       ...(address ? { annotations: { [addressAnnotation]: address } } : {}),
     },
     spec: { type: 'LoadBalancer', ...more },
-    status: { loadBalancer: address ? { ingress: [{ ip: address }] } : {} },
+    status: address
+      ? {
+          loadBalancer: { ingress: [{ ip: address }] },
+          conditions: [{ type: addressCondition, message: address }],
+        }
+      : {},
   }
 }
 
@@ -39,6 +46,13 @@ describe('addresses are given', () => {
 
   const metallb = service('theirs', 0)
   metallb.status = { loadBalancer: { ingress: [{ ip: '10.0.0.5' }] } }
+  const replaced = service('a', 1, '10.0.0.6')
+  replaced.metadata = { ...replaced.metadata, annotations: {} }
+  const ofOlderAgent = service('a', 1, '10.0.0.6')
+  ofOlderAgent.status = { loadBalancer: { ingress: [{ ip: '10.0.0.6' }] } }
+  const leaving = service('a', 1, '10.0.0.5')
+  leaving.metadata = { ...leaving.metadata, deletionTimestamp: '2026-01-01T00:01:00Z' }
+  const external = service('x', 0, undefined, { type: 'ClusterIP', externalIPs: ['10.0.0.5'] })
   const cases: [string, Service[], string[], [string, string | undefined][]][] = [
     [
       'to the oldest first',
@@ -67,6 +81,13 @@ describe('addresses are given', () => {
       [['b', '10.0.0.6']],
     ],
     ['anew when a machine has it', [service('a', 1, '10.0.0.5')], ['10.0.0.5'], [['a', '10.0.0.6']]],
+    ['again after `kubectl replace` dropped the annotation', [replaced], [], [['a', '10.0.0.6']]],
+    ['again if an older agent gave it', [ofOlderAgent], [], [['a', '10.0.0.6']]],
+    ['not while another load balancer’s Service has it', [metallb, service('b', 2)], [], [['b', '10.0.0.6']]],
+    ['anew when such a Service got it too', [metallb, service('b', 2, '10.0.0.5')], [], [['b', '10.0.0.6']]],
+    ['not while a Service that is being deleted has it', [leaving, service('b', 2)], [], [['b', '10.0.0.6']]],
+    ['not while a Service lists it as external', [external, service('b', 2)], [], [['b', '10.0.0.6']]],
+    ['for good, even if a Service lists it later', [external, service('b', 2, '10.0.0.5')], [], []],
     ['as asked for', [service('a', 1, undefined, { loadBalancerIP: '10.0.0.6' })], [], [['a', '10.0.0.6']]],
     [
       'not in place of the one asked for',
@@ -85,6 +106,16 @@ describe('addresses are given', () => {
   test.each(cases)('%s', (_, services, taken, expected) => {
     expect(given(services, taken)).toEqual(expected)
   })
+})
+
+test('a Service keeps its address without its annotations, and large ones are not kept in memory', () => {
+  const replaced = service('a', 1, '10.0.0.5')
+  replaced.metadata = { ...replaced.metadata, annotations: { large: 'x'.repeat(250_000) } }
+
+  const kept = essenceOfService(replaced) ?? {}
+
+  expect(addressOf(kept)).toBe('10.0.0.5')
+  expect(JSON.stringify(kept).length).toBeLessThan(1_000)
 })
 
 test('an address that another load balancer gave is not ours to carry', () => {

@@ -90,10 +90,28 @@ describe('what policies allow', () => {
 
 test('the same objects in another order give the same rules', () => {
   const policies = [policyOf('{namespace: shop, podSelector: {}, ingress: [{from: [{podSelector: {}}]}]}')]
-  const render = (some: Pod[]) =>
-    renderPolicies('10.1.1.0/24', isolate('here', { policies, namespaces, pods: some }), true)
+  const render = (some: Pod[]) => renderPolicies(isolate('here', { policies, namespaces, pods: some }), true)
 
   expect(render([...pods].reverse())).toBe(render(pods))
+})
+
+test('a set of addresses is written once, however many ports, rules and pods use it', () => {
+  const many = Array.from({ length: 2_500 }, (_, index) => index)
+  const from = many.map((index) => ({ ipBlock: { cidr: `${formatIpv4(2 ** 31 + 2 * index)}/32` } }))
+  const ports = many.map((index) => ({ port: 1 + 2 * index }))
+  const ingress = [
+    { from, ports },
+    { from, ports: [{ port: 'serve' }, { protocol: 'UDP' }] },
+  ]
+  const policies = ['shop', 'team-a'].map((namespace) => ({
+    metadata: { namespace },
+    spec: { ingress, egress: [{ to: from.toReversed(), ports }] },
+  }))
+
+  const rules = renderPolicies(isolate('here', { policies, namespaces, pods }), true)
+
+  expect(rules.match(/128\.0\.0\.2\b/g)).toHaveLength(1)
+  expect(rules.length).toBeLessThan(100_000)
 })
 
 test('ranges behave like sets of numbers', () => {

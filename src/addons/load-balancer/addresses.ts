@@ -4,24 +4,55 @@ import { formatIpv4, loadBalancerRange, tryRange } from '../../spec/cidr.ts'
 
 /** Decides which Service gets which address and which machine carries it. Pure. */
 
-/** Marks Services whose address comes from this add-on, because other load balancers may use the same range. */
+/**
+ * Marks Services whose address comes from this add-on, because other load balancers may use the same range. It is a
+ * condition with the address as its message: the status survives `kubectl replace`, and a Service's owner cannot write it.
+ */
+export const addressCondition = 'holdfast.dev/LoadBalancerAddress'
+/** The same mark as older agents read and write it. */
 export const addressAnnotation = 'holdfast.dev/load-balancer-address'
+
+export const loadBalancersPath = '/api/v1/services?fieldSelector=spec.type%3DLoadBalancer'
 
 export interface Service extends KubeObject {
   spec?: {
-    type?: string
-    externalTrafficPolicy?: string
-    loadBalancerClass?: string
-    loadBalancerIP?: string
+    type?: string | undefined
+    externalTrafficPolicy?: string | undefined
+    loadBalancerClass?: string | undefined
+    loadBalancerIP?: string | undefined
+    externalIPs?: string[] | undefined
   }
-  status?: { loadBalancer?: { ingress?: { ip?: string }[] } }
+  status?: {
+    loadBalancer?: { ingress?: { ip?: string }[] }
+    conditions?: { type: string; message?: string }[]
+  }
 }
 
+/** The fields of a Service that are used; undefined if it cannot have an address outside of the cluster. */
+export function essenceOfService({ metadata = {}, spec = {}, status = {} }: Service): Service | undefined {
+  const { type, externalTrafficPolicy, loadBalancerClass, loadBalancerIP, externalIPs } = spec
+  if (type !== 'LoadBalancer' && !externalIPs?.length) return undefined
+  const { labels: _, managedFields: __, annotations, ...identity } = { managedFields: undefined, ...metadata }
+  const given = annotations?.[addressAnnotation]
+  return {
+    metadata: { ...identity, annotations: given ? { [addressAnnotation]: given } : {} },
+    spec: { type, externalTrafficPolicy, loadBalancerClass, loadBalancerIP, externalIPs },
+    status,
+  }
+}
+
+const marksOf = ({ metadata, status }: Service): (string | undefined)[] => [
+  status?.conditions?.find(({ type }) => type === addressCondition)?.message,
+  metadata?.annotations?.[addressAnnotation],
+]
+
+const shownBy = ({ status }: Service): string[] =>
+  (status?.loadBalancer?.ingress ?? []).flatMap(({ ip }) => ip ?? [])
+
 /** The address this add-on assigned to a Service; undefined if there is none or another load balancer assigned it. */
-export function addressOf({ metadata, spec, status }: Service): string | undefined {
-  if (spec?.type !== 'LoadBalancer') return undefined
-  const given = metadata?.annotations?.[addressAnnotation]
-  return status?.loadBalancer?.ingress?.some(({ ip }) => ip === given) ? given : undefined
+export function addressOf(service: Service): string | undefined {
+  if (service.spec?.type !== 'LoadBalancer' || service.spec.loadBalancerClass !== undefined) return undefined
+  return marksOf(service).find((mark) => mark !== undefined && shownBy(service).includes(mark))
 }
 
 /** All addresses for Services in a network such as 10.213.0.0/24, except the broadcast address. */
@@ -39,8 +70,9 @@ export interface Assignment {
 }
 
 /**
- * Assigns addresses to waiting Services, the oldest first. If two have the same address, the younger one gets a new
- * one.
+ * Assigns addresses to waiting Services, the oldest first. An address that any Service shows or lists as external is not
+ * free. If two show the same one, it stays with another load balancer's Service, or else with the older one. A Service
+ * that lost a mark gets its own address again.
  * @param taken addresses of machines
  */
 export function assignments(
@@ -48,19 +80,26 @@ export function assignments(
   pool: readonly string[],
   taken: readonly string[],
 ): Assignment[] {
-  const used = new Set(taken)
+  const used = new Set([...taken, ...services.filter((service) => !isOurs(service)).flatMap(shownBy)])
   const waiting: Service[] = []
+  const unmarked: Assignment[] = []
   for (const service of services.filter(isOurs).sort(byAge)) {
     const address = addressOf(service)
-    if (address !== undefined && pool.includes(address) && !used.has(address)) used.add(address)
-    else waiting.push(service)
+    if (address !== undefined && pool.includes(address) && !used.has(address)) {
+      used.add(address)
+      if (marksOf(service).some((mark) => mark !== address)) unmarked.push({ service, address })
+    } else waiting.push(service)
   }
-  return waiting.map((service) => {
-    const wanted = service.spec?.loadBalancerIP
-    const address = pool.find((one) => !used.has(one) && (!wanted || one === wanted))
+  // Owners can write any external address, so it keeps new Services away but takes nothing from an existing one.
+  const external = new Set(services.flatMap(({ spec }) => spec?.externalIPs ?? []))
+  const fresh = waiting.map((service) => {
+    const { loadBalancerIP: wanted, externalIPs: own = [] } = service.spec ?? {}
+    const isFree = (one: string): boolean => !used.has(one) && (!external.has(one) || own.includes(one))
+    const address = pool.find((one) => isFree(one) && (!wanted || one === wanted))
     if (address !== undefined) used.add(address)
     return { service, address }
   })
+  return [...unmarked, ...fresh]
 }
 
 /**

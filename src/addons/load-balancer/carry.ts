@@ -8,7 +8,15 @@ import type { WorkloadsContext } from '../../agent/workloads/context.ts'
 import type { Machine } from '../../clouds/cloud.ts'
 import { messageOf } from '../../common/errors.ts'
 import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
-import { addressCommands, addressOf, type Carrier, carrierOf, type Service } from './addresses.ts'
+import {
+  addressCommands,
+  addressOf,
+  type Carrier,
+  carrierOf,
+  essenceOfService,
+  loadBalancersPath,
+  type Service,
+} from './addresses.ts'
 
 /** The cloud detects a dead machine within half a second; its addresses move at most this much later. */
 const lookEveryMs = 1_000
@@ -23,13 +31,13 @@ const serviceLabel = 'kubernetes.io/service-name'
 export async function carryAddresses(context: WorkloadsContext, api: () => Promise<KubeApi>): Promise<never> {
   const { identity } = context
   const say = (reason: string | undefined) => context.say('load balancer', reason)
-  const watch = <T extends KubeObject>(path: string, essence: (object: T) => T) =>
+  const watch = <T extends KubeObject>(path: string, essence: (object: T) => T | undefined) =>
     watchObjects<T>(api, path, {
       essence,
       onChange: () => {},
-      say: (reason) => context.say(`load balancer: ${path}`, reason),
+      say: (reason) => context.say(`load balancer: ${path.split('?')[0]}`, reason),
     })
-  const services = watch('/api/v1/services', essenceOfService)
+  const services = watch(loadBalancersPath, essenceOfService)
   /** Watched only once a Service needs them. */
   let slices: (() => Objects<EndpointSlice> | undefined) | undefined
   let nodes: (() => Objects<Node> | undefined) | undefined
@@ -53,20 +61,22 @@ export async function carryAddresses(context: WorkloadsContext, api: () => Promi
       // A process that has just started leaves the addresses as they are.
       if (!machines || !nodes()) return
     }
+    if (given.some(isLocal)) {
+      slices ??= watch('/apis/discovery.k8s.io/v1/endpointslices', essenceOfSlice)
+    }
     const carriers = (machines ?? []).flatMap(({ id, state }): Carrier[] =>
       state === 'running' ? [{ name: id, readySince: readySince(nodes?.()?.get(id)) }] : [],
     )
-    const wanted = given.flatMap((service) => {
-      const address = addressOf(service) ?? ''
-      const isLocal = service.spec?.externalTrafficPolicy === 'Local'
-      if (isLocal) slices ??= watch('/apis/discovery.k8s.io/v1/endpointslices', essenceOfSlice)
-      const where = isLocal ? nodesWithEndpoints(service, slices?.()) : undefined
-      return carrierOf(address, carriers, Date.now(), where) === identity.machineId ? [address] : []
-    })
     const { device, mac } = ownNetwork(identity.address)
     // The kernel lists labelled addresses as if they were on a device with that name.
     const label = `${device}:lb`
     const present = (networkInterfaces()[label] ?? []).map(({ address }) => address)
+    const wanted = given.flatMap((service) => {
+      const address = addressOf(service) ?? ''
+      if (isLocal(service) && !slices?.()) return present.includes(address) ? [address] : []
+      const where = isLocal(service) ? nodesWithEndpoints(service, slices?.()) : undefined
+      return carrierOf(address, carriers, Date.now(), where) === identity.machineId ? [address] : []
+    })
     const lines = addressCommands({ device, label, mac }, present, wanted)
     if (lines.length > 0) await command('ip', ['-force', '-batch', '-'], { input: `${lines.join('\n')}\n` })
     hasNone = present.length === 0 && wanted.length === 0
@@ -80,6 +90,8 @@ export async function carryAddresses(context: WorkloadsContext, api: () => Promi
     await sleep(lookEveryMs)
   }
 }
+
+const isLocal = ({ spec }: Service): boolean => spec?.externalTrafficPolicy === 'Local'
 
 function readySince(node: Node | undefined): number | undefined {
   const ready = isReady(node) && node?.status?.conditions?.find(({ type }) => type === 'Ready')
@@ -100,18 +112,6 @@ function nodesWithEndpoints(
   )
   return new Set(ready.flatMap(({ nodeName }) => nodeName ?? []))
 }
-
-const essenceOfService = ({ metadata, spec, status }: Service): Service => ({
-  metadata: {
-    name: metadata?.name ?? '',
-    namespace: metadata?.namespace ?? '',
-    annotations: metadata?.annotations ?? {},
-  },
-  ...(spec
-    ? { spec: { type: spec.type ?? '', externalTrafficPolicy: spec.externalTrafficPolicy ?? '' } }
-    : {}),
-  ...(status ? { status } : {}),
-})
 
 const essenceOfSlice = ({ metadata, endpoints }: EndpointSlice): EndpointSlice => ({
   metadata: {

@@ -1,9 +1,19 @@
 import { type Duty, forEach, runController } from '../../agent/controller.ts'
 import { ownNetwork } from '../../agent/own-network.ts'
-import type { KubeApi } from '../../controlplane/api.ts'
+import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
 import type { Addon, Manifest } from '../addon.ts'
 import { warningEvents } from '../warning-events.ts'
-import { addressAnnotation, addressOf, assignments, poolOf, type Service } from './addresses.ts'
+import {
+  type Assignment,
+  addressAnnotation,
+  addressCondition,
+  addressOf,
+  assignments,
+  essenceOfService,
+  loadBalancersPath,
+  poolOf,
+  type Service,
+} from './addresses.ts'
 
 const group = 'rbac.authorization.k8s.io'
 const role = { apiGroup: group, kind: 'ClusterRole', name: 'holdfast:load-balancer' }
@@ -35,21 +45,29 @@ export const loadBalancer: Addon = {
   manifests: () => manifests,
   serve,
   async withdraw(api) {
-    const { items } = await api.list<Service>('/api/v1/services')
-    await forEach(items, async (service) => {
-      if (addressOf(service) !== undefined) await setAddress(api, service, null)
+    await forEach(await listServices(api, loadBalancersPath), async (service) => {
+      if (addressOf(service) !== undefined) await setAddress(api, service, undefined)
     })
   },
 }
 
 function serve(duty: Duty): void {
-  const { identity } = duty.context
+  const { identity, machines } = duty.context
   const warn = warningEvents(duty, 'NoAddress')
-  runController<Service>(duty, 'services', async (services) => {
-    const machines = (await duty.context.machines()).map(({ address }) => address)
+  const changes = ({ service, address }: Assignment): boolean => (address ?? addressOf(service)) !== undefined
+
+  async function assign(watched: readonly Service[]): Promise<void> {
+    const api = await duty.api()
+    const taken = (await machines()).map(({ address }) => address)
     const pool = poolOf(ownNetwork(identity.address).cidr)
-    await forEach(assignments(services, pool, machines), async ({ service, address }) => {
-      if (address !== undefined) return await setAddress(await duty.api(), service, address)
+    let planned = assignments(watched, pool, taken)
+    // The watch may not show the address that was given a moment ago.
+    if (planned.some(changes)) planned = assignments(await listServices(api, '/api/v1/services'), pool, taken)
+    await forEach(planned, async (assignment) => {
+      if (duty.signal.aborted) return
+      const { service, address } = assignment
+      if (changes(assignment)) await setAddress(api, service, address)
+      if (address !== undefined) return
       const range = `${pool[0]} to ${pool.at(-1)}`
       const wanted = service.spec?.loadBalancerIP
       await warn(
@@ -58,13 +76,38 @@ function serve(duty: Duty): void {
         `${wanted ? `${wanted} is not free among` : 'all are taken of'} ${range}`,
       )
     })
-  })
+  }
+
+  runController<Service>(duty, 'services', assign, essenceOfService)
 }
 
-async function setAddress(api: KubeApi, { metadata }: Service, address: string | null): Promise<void> {
-  const ingress = address === null ? null : [{ ip: address, ipMode: 'VIP' }]
-  await api.patch(`/api/v1/namespaces/${metadata?.namespace}/services/${metadata?.name}/status`, {
-    metadata: { annotations: { [addressAnnotation]: address } },
-    status: { loadBalancer: { ingress } },
+async function listServices(api: KubeApi, path: string): Promise<Service[]> {
+  const services: Service[] = []
+  await api.each<Service>(path, (whole) => {
+    const service = essenceOfService(whole)
+    if (service) services.push(service)
+  })
+  return services
+}
+
+/** Does nothing if the Service has changed since it was read. That change causes another round. */
+async function setAddress(api: KubeApi, { metadata }: Service, address: string | undefined): Promise<void> {
+  const lastTransitionTime = new Date().toISOString().replace(/\.\d+Z$/, 'Z')
+  const condition = address
+    ? { status: 'True', reason: 'Assigned', message: address, lastTransitionTime }
+    : { $patch: 'delete' }
+  const patch = {
+    metadata: {
+      resourceVersion: metadata?.resourceVersion,
+      annotations: { [addressAnnotation]: address ?? null },
+    },
+    status: {
+      loadBalancer: { ingress: address ? [{ ip: address, ipMode: 'VIP' }] : null },
+      conditions: [{ type: addressCondition, ...condition }],
+    },
+  }
+  const path = `/api/v1/namespaces/${metadata?.namespace}/services/${metadata?.name}/status`
+  await api.patch(path, patch, { type: 'strategic' }).catch((error: unknown) => {
+    if (!isKubeReason(error, 'Conflict', 'NotFound')) throw error
   })
 }

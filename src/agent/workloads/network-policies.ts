@@ -1,111 +1,127 @@
 import { writeFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
+import { bridgeFilter } from '../../network/cni.ts'
 import { isolate } from '../../network/policies/isolation.ts'
 import {
   essenceOfNamespace,
   essenceOfPod,
   essenceOfPolicy,
-  type NetworkPolicy,
   type Pod,
   typesOf,
 } from '../../network/policies/objects.ts'
-import { removePolicies, renderPolicies } from '../../network/policies/table.ts'
-import { command } from '../command.ts'
+import { renderSources, sourceTable } from '../../network/policies/sources.ts'
+import { openTable, policyTable, renderPolicies } from '../../network/policies/table.ts'
+import { policiesPart } from '../../store/heartbeats.ts'
 import { nudged } from '../controller.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
 import type { WorkloadsContext } from './context.ts'
-import { watchSandboxes } from './sandbox-addresses.ts'
+import { keptTable } from './kept-table.ts'
+import { type Sandbox, watchSandboxes } from './sandboxes.ts'
 
-/** Other programs may change the rules, so they are written again from time to time. */
-const renewEveryMs = 30_000
+/** Other programs may change the tables. */
+const checkEveryMs = 30_000
 /** Changes often come in groups. The pause grows with the time that rules take, to a sixth of a core at most. */
-const settleMs = 20
+const settleMs = 10
 const pausePerWork = 5
-/** Without this, the kernel passes packets between pods of the same node on without asking. */
-const bridgeFilter = '/proc/sys/net/bridge/bridge-nf-call-iptables'
 
-/**
- * Enforces NetworkPolicies for the pods of this node. Pods and namespaces are watched only while there are policies.
- * Call `nudge` when the nodes may have changed.
- */
+/** Enforces NetworkPolicies for the pods of this node. Pods and namespaces are watched only while there are policies. */
 export function enforceNetworkPolicies(
-  context: WorkloadsContext,
+  { cluster, identity, say }: Pick<WorkloadsContext, 'cluster' | 'identity' | 'say'>,
   api: () => Promise<KubeApi>,
-  ownRange: () => string | undefined,
-): { nudge(): void } {
-  if (context.cluster.spec.networking.kind === 'cni') return { nudge: () => {} }
-  const watch = <T extends KubeObject>(path: string, essence: (object: T) => T, signal?: AbortSignal) =>
+): void {
+  if (cluster.spec.networking.kind === 'cni') return
+  const tables = { policies: keptTable(policyTable), sources: keptTable(sourceTable) }
+  let others: ReturnType<typeof watchOthers> | undefined
+  let rules: { policies: string; sources: string } | undefined
+  let [hasChanged, mustCheck, workedMs] = [false, false, 0]
+
+  function onChange(): void {
+    hasChanged = true
+    nudge()
+  }
+
+  const watch = <T extends KubeObject>(
+    path: string,
+    essence: (object: T) => T | undefined,
+    signal?: AbortSignal,
+  ) =>
     watchObjects<T>(api, path, {
       essence,
-      onChange: nudge,
-      say: (reason) => context.say(`network policies: ${path}`, reason),
+      onChange,
+      say: (reason) => say(`${policiesPart}: ${path.split('/').at(-1)}`, reason),
       ...(signal ? { signal } : {}),
     })
-  let applied: string | undefined
-  let workedMs = 0
-  let others: ReturnType<typeof watchOthers> | undefined
 
   function watchOthers() {
     const ending = new AbortController()
     const { signal } = ending
     return {
-      sandboxes: watchSandboxes({
-        onChange: nudge,
-        say: (reason) => context.say('pod addresses', reason),
-        signal,
-      }),
-      pods: watch('/api/v1/pods', essenceOfPod, signal),
+      sandboxes: watchSandboxes({ onChange, say: (why) => say(`${policiesPart}: sandboxes`, why), signal }),
+      pods: watch<Pod>('/api/v1/pods', (pod) => (pod.spec?.nodeName ? essenceOfPod(pod) : undefined), signal),
       namespaces: watch('/api/v1/namespaces', essenceOfNamespace, signal),
       end: () => ending.abort(),
     }
   }
 
-  /** undefined while something is not known yet. */
-  function wantedRules(known: Objects<NetworkPolicy> | undefined): string | undefined {
-    if (known?.size === 0) {
+  /** undefined while something is not known yet. The tables then stay as they are: closed, after a boot. */
+  function wantedRules(): typeof rules {
+    const known = policies()
+    if (!known) return undefined
+    if (known.size === 0) {
       others?.end()
       others = undefined
-      return removePolicies
+      return { policies: openTable, sources: renderSources([]) }
     }
-    if (!known) return undefined
     others ??= watchOthers()
-    const [pods, namespaces] = [others.pods(), others.namespaces()]
-    const { machineId } = context.identity
-    const podCidr = ownRange()
-    if (!pods || !namespaces || !podCidr) return undefined
-    const addresses = new Map([...others.sandboxes].map(([address, uid]) => [uid, address]))
+    const [pods, namespaces, sandboxes] = [others.pods(), others.namespaces(), others.sandboxes()]
+    if (!pods || !namespaces || !sandboxes) return undefined
     const objects = {
       policies: [...known.values()],
       namespaces: [...namespaces.values()],
-      pods: [...pods.values()].map((pod) => withAddress(pod, addresses.get(pod.metadata?.uid ?? ''))),
+      pods: withOwnAddresses(identity.machineId, pods, sandboxes),
     }
     const limitsEgress = objects.policies.some((policy) => typesOf(policy).includes('Egress'))
-    return renderPolicies(podCidr, isolate(machineId, objects), limitsEgress)
+    return {
+      policies: renderPolicies(isolate(identity.machineId, objects), limitsEgress),
+      sources: renderSources(sandboxes),
+    }
   }
 
-  const nudge = nudged(
-    async () => {
-      await sleep(Math.max(settleMs, pausePerWork * workedMs))
-      const started = performance.now()
-      const rules = wantedRules(policies())
-      workedMs = performance.now() - started
-      if (rules === undefined || rules === applied) return
-      applied = undefined
-      await command('nft', ['-f', '-'], { input: rules })
-      if (rules !== removePolicies) await writeFile(bridgeFilter, '1\n')
-      applied = rules
-    },
-    (reason) => context.say('network policies', reason),
-  )
+  async function enforce(): Promise<void> {
+    await sleep(Math.max(settleMs, pausePerWork * workedMs))
+    const startedMs = performance.now()
+    if (hasChanged) rules = wantedRules()
+    hasChanged = false
+    workedMs = performance.now() - startedMs
+    const wanted = rules
+    if (!wanted) return
+    const checks = mustCheck
+    mustCheck = false
+    // Each by itself: a kernel that cannot filter a bridge's ports still enforces the policies.
+    const loads = await Promise.allSettled(
+      (['policies', 'sources'] as const).map(async (name) => {
+        if (checks) await tables[name].check()
+        await tables[name].load(wanted[name])
+      }),
+    )
+    for (const load of loads) if (load.status === 'rejected') throw load.reason
+    if (wanted.policies !== openTable) await writeFile(bridgeFilter, '1\n')
+  }
+
+  const nudge = nudged(enforce, (reason) => say(policiesPart, reason))
   const policies = watch('/apis/networking.k8s.io/v1/networkpolicies', essenceOfPolicy)
   setInterval(() => {
-    if (applied === removePolicies) return
-    applied = undefined
+    mustCheck = true
     nudge()
-  }, renewEveryMs)
-  return { nudge }
+  }, checkEveryMs)
 }
 
-const withAddress = (pod: Pod, podIP: string | undefined): Pod =>
-  podIP ? { ...pod, status: { ...pod.status, podIP } } : pod
+/** The pods of other nodes as Kubernetes shows them, and those of this node with the addresses of their sandboxes. */
+function withOwnAddresses(node: string, pods: Objects<Pod>, sandboxes: readonly Sandbox[]): Pod[] {
+  const own = sandboxes.flatMap(({ pod: key, uid, address }) => {
+    const pod = pods.get(key)
+    return pod?.metadata?.uid === uid ? [{ ...pod, status: { ...pod.status, podIP: address } }] : []
+  })
+  return [...pods.values()].filter(({ spec }) => spec?.nodeName !== node).concat(own)
+}

@@ -11,8 +11,6 @@ export const reportEveryMs = 4_000
 
 /** The part of the orders that changes. */
 export interface Assignment {
-  /** The range of this node's pods. */
-  podCidr?: string
   /** Whether this is the coordinating master. */
   coordinates?: boolean
   /** The current declaration, while it coordinates and can read it. */

@@ -32,7 +32,6 @@ export function runWorkloads(
     const { identity, cluster } = first
     print(`workloads process of ${identity.machineId}`)
     let orders = first
-    let podCidr: string | undefined
     let term: AbortController | undefined
     const context: WorkloadsContext = {
       identity,
@@ -45,7 +44,7 @@ export function runWorkloads(
       },
     }
     const api = ownApi(identity.role === 'master' ? adminConf : kubeletConf)
-    const policies = enforceNetworkPolicies(context, api, () => podCidr)
+    enforceNetworkPolicies(context, api)
     const release = releaseDeadNodes(api, (reason) => say('pods of dead nodes', reason))
     void extras.carryAddresses?.(context, api)
 
@@ -58,11 +57,6 @@ export function runWorkloads(
       stopCoordinating,
       follow(next) {
         orders = next
-        // An agent that has just restarted may not know the range yet.
-        if (next.podCidr && next.podCidr !== podCidr) {
-          podCidr = next.podCidr
-          policies.nudge()
-        }
         release(next.deadNodes ?? [])
         if (!next.coordinates) return stopCoordinating()
         if (term) return

@@ -47,8 +47,11 @@ export function isolate(node: string, { policies, namespaces, pods }: PolicyObje
     .filter(({ pod }) => pod.spec?.nodeName === node)
     .sort((one, other) => one.address - other.address)
     .map((place) => ({ ...place, result: { address: place.pod.status?.podIP ?? '' } as LocalPod }))
+  const byNamespace = Map.groupBy(places, ({ pod }) => pod.metadata?.namespace)
   // Many policies name the same peers, and a large cluster has thousands of addresses.
-  const addressesOf = once((peers: Peers, namespace: string) => lookUp(peers, namespace, namespaces, places))
+  const addressesOf = once((peers: Peers, namespace: string) =>
+    lookUp(peers, namespace, namespaces, byNamespace),
+  )
   const egressTo = once((peers: Peers, namespace: string, ports: Ports) =>
     fromPod(addressesOf(peers, namespace), ports, places),
   )
@@ -64,18 +67,23 @@ export function isolate(node: string, { policies, namespaces, pods }: PolicyObje
       for (const { result } of selected) result.ingress ??= []
       for (const { from, ports } of spec.ingress ?? []) {
         const addresses = addressesOf(from, scopeOf(from, namespace))
-        for (const place of selected) place.result.ingress?.push(...toPod(place, addresses, ports))
+        for (const place of selected) append(place.result.ingress, toPod(place, addresses, ports))
       }
     }
     if (types.includes('Egress')) {
       for (const { result } of selected) result.egress ??= []
       for (const { to, ports } of spec.egress ?? []) {
         const allowances = egressTo(to, scopeOf(to, namespace), ports)
-        for (const { result } of selected) result.egress?.push(...allowances)
+        for (const { result } of selected) append(result.egress, allowances)
       }
     }
   }
   return local.map(({ result }) => result)
+}
+
+/** A policy can have more ports than a call can have arguments. */
+function append(list: Allowance[] | undefined, more: readonly Allowance[]): void {
+  for (const allowance of more) list?.push(allowance)
 }
 
 /** Calls `make` only once for equal arguments. */
@@ -98,7 +106,7 @@ function lookUp(
   peers: Peers,
   namespace: string,
   namespaces: readonly KubeObject[],
-  places: readonly Place[],
+  places: ReadonlyMap<string | undefined, readonly Place[]>,
 ): Ranges {
   if (!peers?.length) return allAddresses
   const ranges = peers.flatMap(({ ipBlock, podSelector, namespaceSelector }) => {
@@ -106,9 +114,9 @@ function lookUp(
     const among = namespaceSelector
       ? namespaces.filter((one) => matches(namespaceSelector, one)).map(({ metadata }) => metadata?.name)
       : [namespace]
-    const names = new Set(among)
-    return places
-      .filter(({ pod }) => names.has(pod.metadata?.namespace) && matches(podSelector ?? {}, pod))
+    return among
+      .flatMap((name) => places.get(name) ?? [])
+      .filter(({ pod }) => matches(podSelector ?? {}, pod))
       .map(({ address }) => [address, address] as const)
   })
   return union(ranges)

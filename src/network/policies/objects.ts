@@ -54,7 +54,8 @@ export const essenceOfPod = ({ metadata, spec, status }: Pod): Pod => {
   return {
     metadata: {
       namespace: metadata?.namespace ?? '',
-      uid: metadata?.uid ?? '',
+      // kubelet runs a static pod under another UID than that of its mirror in the API.
+      uid: metadata?.annotations?.['kubernetes.io/config.mirror'] ?? metadata?.uid ?? '',
       labels: metadata?.labels ?? {},
     },
     spec: {

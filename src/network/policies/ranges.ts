@@ -15,18 +15,20 @@ export function union(ranges: Ranges): Ranges {
   return merged
 }
 
-export const subtract = (ranges: Ranges, exceptions: Ranges): Ranges =>
-  exceptions.reduce<Ranges>(
-    (left, [from, to]) =>
-      left.flatMap(([first, last]): Range[] => {
-        if (to < first || from > last) return [[first, last]]
-        return [
-          ...(first < from ? [[first, from - 1] as const] : []),
-          ...(last > to ? [[to + 1, last] as const] : []),
-        ]
-      }),
-    ranges,
-  )
+/** In one pass, because a block of addresses can have thousands of exceptions. */
+export function subtract(ranges: Ranges, exceptions: Ranges): Ranges {
+  const holes = union(exceptions)
+  return ranges.flatMap(([first, last]) => {
+    const left: Range[] = []
+    let next = first
+    for (const [from, to] of holes) {
+      if (to < next || from > last) continue
+      if (from > next) left.push([next, from - 1])
+      next = to + 1
+    }
+    return next <= last ? [...left, [next, last] as const] : left
+  })
+}
 
 /** A binary search, because a large cluster has thousands of ranges. */
 export function contains(ranges: Ranges, value: number): boolean {

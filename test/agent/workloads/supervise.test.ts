@@ -55,14 +55,14 @@ test('the process gets its orders, and the agent passes its reasons on within bo
   }
   expect(done).toEqual([])
 
-  workloads.assign({ podCidr: '10.1.1.0/24' })
+  workloads.assign({ deadNodes: ['gone'] })
   const say = linkToAgent({ socketPath, everyMs: 20, print: () => {}, onSilence: () => {}, onOrders })
   workloads.assign({ coordinates: true })
   say('claims', 'x'.repeat(1_000_000))
 
   await until(() => orders).toEqual({
     identity: { machineId: 'here' },
-    podCidr: '10.1.1.0/24',
+    deadNodes: ['gone'],
     coordinates: true,
   })
   await until(() => said.get('workloads: claims')?.length).toBeLessThan(500)

@@ -3,19 +3,25 @@
  * on its bridge, and `far` on another node. Prints which connections work after each change of the policies.
  */
 import { execFile, execFileSync, spawn } from 'node:child_process'
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
+import { closePodNetwork } from '../../../src/agent/close-pod-network.ts'
 import type { AgentContext } from '../../../src/agent/context.ts'
 import { enforceNetworkPolicies } from '../../../src/agent/workloads/network-policies.ts'
-import type { KubeApi, KubeObject, WatchOptions } from '../../../src/controlplane/api.ts'
-import { addressFolder } from '../../../src/network/cni.ts'
+import {
+  type KubeApi,
+  KubeApiError,
+  type KubeObject,
+  type WatchOptions,
+} from '../../../src/controlplane/api.ts'
+import { addressFolder, bridgeFilter, cniResultFile } from '../../../src/network/cni.ts'
 import type { NetworkPolicy } from '../../../src/network/policies/objects.ts'
 
 const pods = { web: '10.1.1.1', db: '10.1.1.2', far: '10.1.2.1' }
 const gateway = '10.1.1.254'
-const bridgeFilter = '/proc/sys/net/bridge/bridge-nf-call-iptables'
+const macOf = (name: string): string => `02:00:00:00:00:0${Object.keys(pods).indexOf(name)}`
 const run = (line: string): string => {
   const [file = '', ...args] = line.split(' ')
   return execFileSync(file, args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'] })
@@ -32,10 +38,13 @@ for (const [name, address] of Object.entries(pods)) {
   run(`ip link set v-${name} ${name === 'far' ? '' : 'master cni0 '}up`)
   run(`ip -n ${name} address add ${address}/24 dev eth0`)
   run(`ip -n ${name} address add fe80::${address.at(-1)}/64 dev eth0 nodad`)
-  run(`ip -n ${name} link set eth0 up`)
+  run(`ip -n ${name} link set eth0 address ${macOf(name)} up`)
   run(`ip -n ${name} route add default via ${name === 'far' ? '10.1.2.254' : gateway}`)
 }
 run('ip address add 10.1.2.254/24 dev v-far')
+// `db` also takes an address that is not its own.
+const borrowed = '10.1.1.7'
+run(`ip -n db address add ${borrowed}/32 dev eth0`)
 // A Service of `web`, as kube-proxy and the CNI plugin set it up.
 run('bridge link set dev v-web hairpin on')
 const service = '10.96.0.1'
@@ -46,7 +55,8 @@ const proxy = `table ip proxy {
 execFileSync('nft', ['-f', '-'], { input: proxy })
 
 const server = `for (const port of [80, 81]) require('net').createServer((s) => s.end('yes')).listen(port, '::');
-  console.log('up')`
+  const udp = require('dgram').createSocket('udp4').on('message', (_, from) => udp.send('yes', from.port, from.address));
+  udp.bind(4789, () => console.log('up'))`
 const inside = (name: string, ...words: string[]) => ['netns', 'exec', name, process.execPath, '-e', ...words]
 const servers = [
   ...Object.keys(pods).map((name) =>
@@ -57,11 +67,11 @@ const servers = [
 await Promise.all(servers.map((one) => new Promise((resolve) => one.stdout?.once('data', resolve))))
 
 const client = `
-  const [port, host] = process.argv[1].split(' ')
-  let answered = false
-  const s = require('net').connect({ port, host })
-  s.setTimeout(500, () => s.destroy())
-  s.on('data', () => { answered = true }).on('error', () => {}).on('close', () => console.log(answered))`
+  const [port, host, more] = process.argv[1].split(' ')
+  const end = (answered) => { console.log(answered); process.exit() }
+  setTimeout(end, 700, false)
+  if (port === '4789') require('dgram').createSocket('udp4').on('message', () => end(true)).send(Buffer.from(more, 'hex'), port, host)
+  else require('net').connect({ port, host, localAddress: more }).on('data', () => end(true)).on('error', () => end(false))`
 
 const targets = {
   'db → web:80': ['db', `80 ${pods.web}`],
@@ -73,6 +83,10 @@ const targets = {
   'db → Service of web': ['db', `80 ${service}`],
   'web → its own Service': ['web', `80 ${service}`],
   'web → its node': ['web', `80 ${gateway}`],
+  'db with another address → its node': ['db', `80 ${gateway} ${borrowed}`],
+  'db → tunnel of its node': ['db', `4789 ${gateway} 0800000000100100`],
+  'db → tunnel of another node': ['db', `4789 ${pods.far} 0800000000100100`],
+  'db → a VXLAN of its own': ['db', `4789 ${pods.far} 0800000000000100`],
   'node → web': ['', `80 ${pods.web}`],
 } as const
 
@@ -103,13 +117,16 @@ const objects: Record<string, KubeObject[]> = {
   '/api/v1/namespaces': [{ metadata: { name: 'shop' } }],
 }
 const policies = '/apis/networking.k8s.io/v1/networkpolicies'
-/** A watch ends at each change, and the agent lists again. */
+/** At each change a watch expires, so that the objects are listed again. */
 const watches = new Map<string, () => void>()
 const api = {
-  list: async (path: string) => ({ items: objects[path.split('?')[0] ?? ''] ?? [], resourceVersion: '1' }),
+  async each(path: string, onObject: (object: KubeObject) => void) {
+    for (const object of objects[path] ?? []) onObject(object)
+    return '1'
+  },
   watch: (path: string, _: unknown, { signal }: WatchOptions) =>
-    new Promise<void>((resolve) => {
-      watches.set(path, resolve)
+    new Promise<void>((resolve, reject) => {
+      watches.set(path, () => reject(new KubeApiError(410, 'Expired', 'too old')))
       signal?.addEventListener('abort', () => resolve())
     }),
 } as unknown as KubeApi
@@ -119,13 +136,28 @@ const context = {
   cluster: { spec: { networking: { kind: 'vxlan' } } },
   say: (_: string, reason: string | undefined) => reason && reasons.push(reason),
 } as unknown as AgentContext
-const nodes = new Map([['here', { spec: { podCIDR: '10.1.1.0/24' } }]])
+
+/** What the CNI plugins and containerd leave on the disk for a pod. */
+function createSandbox(name: 'web' | 'db'): void {
+  const file = cniResultFile(`sandbox-${name}`, 'eth0')
+  for (const folder of [addressFolder, dirname(file)]) mkdirSync(folder, { recursive: true })
+  writeFileSync(join(addressFolder, pods[name]), `sandbox-${name}\r\neth0`)
+  const cniArgs = Object.entries({
+    K8S_POD_NAMESPACE: 'shop',
+    K8S_POD_NAME: name,
+    K8S_POD_UID: `uid-${name}`,
+  })
+  const interfaces = [{ name: 'cni0' }, { name: `v-${name}` }, { name: 'eth0', mac: macOf(name) }]
+  writeFileSync(file, JSON.stringify({ cniArgs, result: { interfaces } }))
+}
+
+const policyRules = (): string => run('nft list ruleset inet')
 
 /** Changes something and looks once the rules have changed. */
 async function after(change: () => void): Promise<string[]> {
-  const before = run('nft list ruleset')
+  const before = policyRules()
   const until = performance.now() + 5_000
-  const isDone = () => run('nft list ruleset') !== before && readFileSync(bridgeFilter, 'utf8') === '1\n'
+  const isDone = () => policyRules() !== before && readFileSync(bridgeFilter, 'utf8') === '1\n'
   change()
   while (!isDone() && performance.now() < until) await sleep(50)
   return look()
@@ -144,13 +176,18 @@ const policy = (spec: NetworkPolicy['spec']): NetworkPolicy => ({
 writeFileSync(bridgeFilter, '1\n')
 const seen: Record<string, string[]> = { before: await look() }
 writeFileSync(bridgeFilter, '0\n')
-enforceNetworkPolicies(
-  context,
-  async () => api,
-  () => nodes,
-)
-seen['default deny'] = await change(policies, [policy({ policyTypes: ['Ingress', 'Egress'] })])
-const ports = [{ port: 'http' }]
+createSandbox('web')
+createSandbox('db')
+seen['after a boot'] = await after(() => void closePodNetwork(context))
+objects[policies] = [policy({ policyTypes: ['Ingress', 'Egress'] })]
+seen['default deny'] = await after(() => enforceNetworkPolicies(context, async () => api))
+const handles = (): string => run('nft --handle list ruleset')
+const loaded = handles()
+await closePodNetwork(context)
+watches.get('/api/v1/pods')?.()
+await sleep(1_000)
+const isUntouched = handles() === loaded
+const ports = [{ port: 'http' }, { port: 90 }]
 seen['from db to http'] = await change(policies, [
   policy({ ingress: [{ from: [{ podSelector: { matchLabels: { name: 'db' } } }], ports }] }),
 ])
@@ -160,16 +197,12 @@ seen['to all but db'] = await change(policies, [
     egress: [{ to: [{ ipBlock: { cidr: '10.1.0.0/16', except: ['10.1.1.2/32'] } }] }],
   }),
 ])
-const [first = {}, ...others] = objects['/api/v1/pods'] ?? []
-seen['web is unknown'] = await change('/api/v1/pods', [{ ...first, status: {} } as KubeObject, ...others])
-seen['its sandbox is known'] = await after(() => {
-  const bundle = '/run/containerd/io.containerd.runtime.v2.task/k8s.io/sandbox-of-web'
-  mkdirSync(bundle, { recursive: true })
-  writeFileSync(join(addressFolder, pods.web), 'sandbox-of-web\r\neth0')
-  const annotations = { 'io.kubernetes.cri.sandbox-uid': 'uid-web' }
-  writeFileSync(join(bundle, 'config.json'), JSON.stringify({ annotations }))
-})
+// The API still shows its address, as it does after a reboot.
+seen['web has no sandbox'] = await after(() => rmSync(join(addressFolder, pods.web)))
+seen['its sandbox is known'] = await after(() => createSandbox('web'))
 seen.after = await change(policies, [])
 for (const one of servers) one.kill('SIGKILL')
-process.stdout.write(JSON.stringify({ ...seen, reasons, tables: run('nft list tables').trim().split('\n') }))
+process.stdout.write(
+  JSON.stringify({ ...seen, isUntouched, reasons, tables: run('nft list tables').trim().split('\n') }),
+)
 process.exit()
