@@ -50,20 +50,21 @@ const those = (some: readonly SourceFile[], is: (file: SourceFile) => boolean): 
   some.filter(is).map(({ path }) => path)
 
 describe('the core is pure', () => {
-  test('quorum and plan import nothing of Node and no package', () => {
-    expect(those(below('quorum', 'plan'), ({ packages }) => packages.length > 0)).toEqual([])
+  test('quorum, plan and repair import nothing of Node and no package', () => {
+    expect(those(below('quorum', 'plan', 'repair'), ({ packages }) => packages.length > 0)).toEqual([])
   })
 
-  test('quorum and plan look at no clock and throw no dice', () => {
+  test('quorum, plan and repair look at no clock and throw no dice', () => {
     const impure = /\bDate\b|\bperformance\b|Math\.random|\bcrypto\b|\bsetTimeout\b|\bprocess\b/
-    expect(those(below('quorum', 'plan'), ({ text }) => impure.test(code(text)))).toEqual([])
+    expect(those(below('quorum', 'plan', 'repair'), ({ text }) => impure.test(code(text)))).toEqual([])
   })
 
-  test('quorum and plan import only what is pure too', () => {
-    const pure = /^src\/(quorum|plan|spec)\/|^src\/common\/(errors|constants)\.ts$|^src\/clouds\/cloud\.ts$/
-    expect(those(below('quorum', 'plan'), ({ imports }) => imports.some((path) => !pure.test(path)))).toEqual(
-      [],
-    )
+  test('quorum, plan and repair import only what is pure too', () => {
+    const pure =
+      /^src\/(quorum|plan|repair|spec)\/|^src\/common\/(errors|constants)\.ts$|^src\/clouds\/cloud\.ts$/
+    expect(
+      those(below('quorum', 'plan', 'repair'), ({ imports }) => imports.some((path) => !pure.test(path))),
+    ).toEqual([])
   })
 })
 

@@ -41,6 +41,8 @@ export async function runDuties(
   let held: HeldLock | undefined
   let term: { runRound(): void; end(): void } | undefined
   let rounds = 0
+  /** Until then this master leaves the lock to others. */
+  let asideUntilMs = 0
   let asked = new AbortController()
   void watchRequests(api, () => {
     if (held) asked.abort()
@@ -69,7 +71,7 @@ export async function runDuties(
   function beginTerm(): { runRound(): void; end(): void } {
     const ended = new AbortController()
     setMaxListeners(0, ended.signal)
-    const given = { context, api, signal: ended.signal }
+    const given = { context, api, signal: ended.signal, stepDown }
     const sinceMs = performance.now()
     let others: ((round: Round) => void)[] | undefined
     const startOthers = (): void => {
@@ -87,6 +89,12 @@ export async function runDuties(
       },
       end: () => ended.abort(),
     }
+  }
+
+  function stepDown(): void {
+    // The others may read an old answer about the lock for one more rest.
+    asideUntilMs = performance.now() + termMs + restMs
+    asked.abort()
   }
 
   function newRound(): Round {
@@ -113,6 +121,11 @@ export async function runDuties(
   }
 
   async function hold(present: HeldLock | undefined): Promise<HeldLock | undefined> {
+    if (performance.now() < asideUntilMs) {
+      // If this fails, the lock expires.
+      await present?.release().catch(() => {})
+      return undefined
+    }
     if (present && performance.now() - renewedMs < restMs) return present
     const askedMs = performance.now()
     if (await present?.renew()) {

@@ -12,6 +12,8 @@ export interface Term {
   api: () => Promise<KubeApi>
   /** Aborted when another master takes over. */
   signal: AbortSignal
+  /** Ends the term and lets another master go first. */
+  stepDown(): void
 }
 
 export interface Look {

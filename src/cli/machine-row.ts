@@ -14,16 +14,17 @@ export const machineRow = (machine: ListedMachine, nowMs: number): string[] => [
 ]
 
 /**
- * Lines below the table: what machines are waiting for, and how they differ from their groups. Too long for a column.
+ * Lines below the table: what machines are waiting for, their repairs, and how they differ from their groups. Too long for a column.
  */
 export const notesOnMachines = (machines: readonly ListedMachine[], nowMs: number): string =>
   machines
-    .flatMap(({ id, heartbeat, differences }) => {
+    .flatMap(({ id, heartbeat, differences, repair }) => {
       const words = describeWaiting(heartbeat, nowMs)
       const stopped = stoppedOnPurpose(heartbeat)
       return [
         ...(stopped.length > 0 ? [`Stopped on purpose on ${id}: ${stopped.join(', ')}\n`] : []),
         ...(words ? [`${id} is waiting for ${words}\n`] : []),
+        ...(repair ? [`Repair of ${id}: ${repair}\n`] : []),
         ...(differences ? [`${id} differs from its group: ${differences.join(', ')}\n`] : []),
       ]
     })

@@ -4,7 +4,7 @@ import type { Cloud, Machine } from '../clouds/cloud.ts'
 import type { ComponentFacts, Probed, ProbeRequest } from '../clouds/components.ts'
 import { ports, stoppedFolder } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
-import { healthExclusions } from '../controlplane/kubeadm-config.ts'
+import { healthUrls } from '../controlplane/health-urls.ts'
 import { type ComponentName, componentNames, stoppedBy, unitNames } from '../quorum/components.ts'
 import type { MasterSeen } from '../quorum/may-stop.ts'
 
@@ -16,7 +16,7 @@ const pki = '/etc/kubernetes/pki'
 const etcd = (name: 'main' | 'events') => ({
   program: 'etcd',
   having: `:${ports.etcd[name].client}`,
-  health: `http://127.0.0.1:${ports.etcd[name].metrics}/readyz`,
+  health: healthUrls[`etcd-${name}`],
   metrics: `http://127.0.0.1:${ports.etcd[name].metrics}/metrics`,
   certificate: `${pki}/etcd/server.crt`,
 })
@@ -34,19 +34,19 @@ const facts: Record<ComponentName, Omit<ComponentFacts, 'name' | 'isUnit'>> = {
   'kube-apiserver': {
     program: 'kube-apiserver',
     having: '',
-    health: `https://127.0.0.1:${ports.apiserver}/readyz?${healthExclusions}`,
+    health: healthUrls['kube-apiserver'],
     certificate: `${pki}/apiserver.crt`,
   },
   'kube-controller-manager': {
     program: 'kube-controller-manager',
     having: '',
-    health: 'https://127.0.0.1:10257/healthz',
+    health: healthUrls['kube-controller-manager'],
     certificate: '/etc/kubernetes/controller-manager.conf',
   },
   'kube-scheduler': {
     program: 'kube-scheduler',
     having: '',
-    health: 'https://127.0.0.1:10259/readyz',
+    health: healthUrls['kube-scheduler'],
     certificate: '/etc/kubernetes/scheduler.conf',
   },
 }

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Machine } from '../clouds/cloud.ts'
 import { HoldfastError } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
-import type { ComponentName } from '../quorum/components.ts'
+import { type ComponentName, planChange } from '../quorum/components.ts'
 import { mayStop } from '../quorum/may-stop.ts'
 import { type ChangedComponent, type ComponentAction, changeMachine } from './component-change.ts'
 import { componentsOf, lookAtComponents, mastersSeen } from './component-look.ts'
@@ -11,6 +11,7 @@ import { withEtcdMembers } from './etcd-members.ts'
 import { withOperationLock } from './lock.ts'
 import { refuseLegacyAgents } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
+import { noteStopped } from './stopped-note.ts'
 
 export interface ChangeOptions {
   /** If empty: everything that was stopped on purpose. */
@@ -75,7 +76,7 @@ async function handOver(
 /** Changes all of these machines at the same time. */
 async function changeRound(
   operation: Operation,
-  { cloud, masters }: Place,
+  { cloud, cluster, masters }: Place,
   machines: readonly Machine[],
   action: ComponentAction,
   { names, force }: ChangeOptions,
@@ -100,9 +101,17 @@ async function changeRound(
     changes.map((change) => {
       const verb = { stop: 'Stop', start: 'Start', restart: 'Restart' }[action]
       const title = `${verb} ${change.wanted.join(', ')} on ${change.machine}`
-      return asStep(operation.report, `${action} ${change.machine}`, title, () =>
-        changeMachine(cloud, action, change),
-      )
+      const { machine, stopped, wanted } = change
+      const { unmark } = planChange(action, wanted, stopped)
+      const after =
+        action === 'stop' ? [...stopped, ...wanted] : stopped.filter((one) => !unmark.includes(one))
+      const note = (): Promise<void> => noteStopped(operation.store, cluster, machine, after)
+      return asStep(operation.report, `${action} ${machine}`, title, async () => {
+        // In doubt, a component counts as stopped: from before its stop until after its start.
+        const [done] = await Promise.all([changeMachine(cloud, action, change), action === 'stop' && note()])
+        if (unmark.length > 0) await note()
+        return done
+      })
     }),
   )
   return changed.flat()

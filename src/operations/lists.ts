@@ -3,7 +3,7 @@ import { HoldfastError, InvalidInputError, type Problem } from '../common/errors
 import { isTooNew } from '../common/format.ts'
 import { outdatedMachines } from '../plan/machine-settings.ts'
 import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
-import { type Heartbeat, readHeartbeat } from '../store/heartbeats.ts'
+import { type Heartbeat, readHeartbeat, repairsIn } from '../store/heartbeats.ts'
 import type { StateStore } from '../store/store.ts'
 import { declaredClusters, readDeclared } from './declared.ts'
 import { currentAgent, type Operation, openDeclared } from './operation.ts'
@@ -63,6 +63,8 @@ export interface ListedMachine extends Machine {
   heartbeat?: Heartbeat
   /** How it differs from its group; see `differences` in `src/plan/machine-settings.ts`. */
   differences?: string[]
+  /** For a broken machine: when it will be restarted or replaced, or why not. */
+  repair?: string
 }
 
 export async function listMachines(operation: Operation, cluster: string): Promise<ListedMachine[]> {
@@ -71,11 +73,16 @@ export async function listMachines(operation: Operation, cluster: string): Promi
   const outdated = new Map(
     outdatedMachines(declaration, inventory, agentSha256).map((one) => [one.machine.id, one.differences]),
   )
-  return Promise.all(
+  const listed: ListedMachine[] = await Promise.all(
     inventory.machines.map(async (machine) => {
       const heartbeat = await readHeartbeat(operation.store, cluster, machine.id)
       const differences = outdated.get(machine.id)
       return { ...machine, ...(heartbeat ? { heartbeat } : {}), ...(differences ? { differences } : {}) }
     }),
   )
+  const repairs = repairsIn(listed.map(({ role, heartbeat }) => (role === 'master' ? heartbeat : undefined)))
+  return listed.map((machine) => {
+    const repair = repairs.get(machine.id)
+    return repair ? { ...machine, repair } : machine
+  })
 }

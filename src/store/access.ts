@@ -22,8 +22,8 @@ type Grant = readonly [key: string, ...allowed: StoreOperation[]]
 
 /**
  * Everything a machine may do in the store. Anything else is denied. The rules only depend on keys, so that policies
- * of an object store can express them. Declarations, operators' locks and journals, and the mark of a deletion are
- * missing, because only operators write them.
+ * of an object store can express them. Only operators write declarations, their own locks and journals, and the
+ * mark of a deletion.
  */
 export function grantsTo({ role, seat, machineId }: StoreIdentity): Grant[] {
   const machine: Grant[] = [
@@ -45,7 +45,12 @@ export function grantsTo({ role, seat, machineId }: StoreIdentity): Grant[] {
     ['agent-locks/', 'read', 'write', 'delete'],
     // The master with the duties writes these for everyone.
     ['join/', 'read', 'list', 'write', 'delete'],
-    ['machines/', 'list', 'delete'],
+    ['machines/', 'read', 'list', 'delete'],
+    ['repairs.json', 'read', 'write'],
+    // No machine is repaired while an operator is at work.
+    ['locks/operation.json', 'read'],
+    ['deletion.json', 'read'],
+    ['restoring.json', 'read'],
   ]
 }
 

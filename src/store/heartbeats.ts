@@ -35,6 +35,26 @@ export const workloadsPart = 'workloads'
 /** The parts of the workloads process that enforce NetworkPolicies begin with this. */
 export const policiesPart = 'network policies'
 
+/** The part of `waiting` that says why the coordinating master cannot decide about repairs. */
+export const repairDuty = 'repairs'
+
+const repairPrefix = 'repair of '
+/** The part of the coordinating master's `waiting` that says what happens to a broken machine. */
+export const repairPart = (machine: string): string => `${repairPrefix}${machine}`
+
+/** What these masters say about broken machines, by machine. A frozen master's last words give way to newer ones. */
+export function repairsIn(heartbeats: readonly (Heartbeat | undefined)[]): Map<string, string> {
+  const parts = heartbeats
+    .flatMap((heartbeat) => heartbeat ?? [])
+    .sort((one, other) => one.at.localeCompare(other.at))
+    .flatMap(({ waiting }) => Object.entries(waiting))
+  return new Map(
+    parts.flatMap(([part, words]) =>
+      part.startsWith(repairPrefix) ? [[part.slice(repairPrefix.length), words]] : [],
+    ),
+  )
+}
+
 const longestReason = 160
 
 /** A machine's last heartbeat; undefined if there is none, or if it is unreadable. */
@@ -73,7 +93,7 @@ const printable = (text: string): string => text.replaceAll(/\p{Cc}+/gu, ' ')
 /** What a machine is waiting for and when it said so, in one line; undefined if it is not waiting. */
 export function describeWaiting(heartbeat: Heartbeat | undefined, nowMs: number): string | undefined {
   const reasons = Object.entries(heartbeat?.waiting ?? {}).flatMap(([part, why]) =>
-    part === stoppedPart ? [] : [`${part}: ${why}`],
+    part === stoppedPart || part.startsWith(repairPrefix) ? [] : [`${part}: ${why}`],
   )
   if (!heartbeat || reasons.length === 0) return undefined
   const text = reasons.join('; ')

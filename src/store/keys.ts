@@ -33,6 +33,8 @@ export const keys = {
   agentLock: (cluster: string, name: string) => `${cluster}/agent-locks/${name}.json`,
   join: (cluster: string, machine: string) => `${cluster}/join/${machine}.json`,
   joins: (cluster: string) => `${cluster}/join/`,
+  /** What the coordinating master has tried on broken machines. */
+  repairs: (cluster: string) => `${cluster}/repairs.json`,
   /** Exists while the cluster's data is being deleted. */
   deletion: (cluster: string) => `${cluster}/deletion.json`,
   /** Exists until a restored cluster works. */

@@ -13,6 +13,8 @@ export interface MachineCalls {
   createVolume(seat: string, etcd: EtcdName): Promise<Volume>
   /** Reboots this machine. The answer comes first. */
   reboot(): Promise<void>
+  /** Masters only: restarts or terminates a machine of this cluster. */
+  repair(machineId: string, action: 'restart' | 'terminate'): Promise<void>
   /** The state store with this machine's rights. */
   store(): Promise<StateStore>
   backups: ReturnType<typeof backupCalls>
@@ -22,10 +24,14 @@ export interface MachineCalls {
 export function machineApi(calls: MachineCalls): ApiHandler {
   return async (request) => {
     const { method, parts, query, body } = request
-    const route = `${method} /${parts.map((part, index) => (index === 1 && parts[0] === 'volumes' ? ':id' : part)).join('/')}`
+    const route = `${method} /${parts.map((part, index) => (index === 1 && ['volumes', 'machines'].includes(parts[0] ?? '') ? ':id' : part)).join('/')}`
     switch (route) {
       case 'GET /machines':
         return await calls.machines()
+      case 'POST /machines/:id/restart':
+        return await calls.repair(required(parts[1], 'machine'), 'restart')
+      case 'POST /machines/:id/terminate':
+        return await calls.repair(required(parts[1], 'machine'), 'terminate')
       case 'GET /volumes':
         return await calls.volumes(required(query.get('seat'), 'seat'))
       case 'POST /volumes':

@@ -12,6 +12,7 @@ import { inventoryOf, listedMachines } from './daemon-inventory.ts'
 import { recordLegacySeats, withLegacyKeys } from './daemon-legacy.ts'
 import { pass } from './daemon-pass.ts'
 import { type PowerOptions, power, rebootItself, releaseVolumes } from './daemon-power.ts'
+import { repairMachine } from './daemon-repair.ts'
 import {
   type DaemonOptions,
   type HeldCluster,
@@ -119,6 +120,7 @@ export function createDaemon(options: DaemonOptions): Daemon {
       attach: (volumeId) => attach(runtime, held, machineId, volumeId),
       createVolume: (seat, etcd) => createVolumeFor(runtime, held, machineId, seat, etcd),
       reboot: () => rebootItself(runtime, held, machineId),
+      repair: (id, action) => repairMachine(runtime, held, machineId, id, action),
       store: () => storeOf(held, machineId),
       backups: backupCalls(runtime, held, machineId, () => openStore(held)),
     })

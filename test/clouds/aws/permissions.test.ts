@@ -36,15 +36,17 @@ describe('permissions', () => {
       ...['machines/*.json', 'seats/b.json', 'etcd/main/genesis.json', 'etcd/events/genesis.json'].map(
         (key) => `${cluster}/${key}`,
       ),
-      ...['agent-locks/*', 'join/*', 'machines/*'].map((key) => `${cluster}/${key}`),
+      ...['agent-locks/*', 'join/*', 'machines/*', 'repairs.json'].map((key) => `${cluster}/${key}`),
     ])
     expect(create).toBe(`s3:PutObject\n  ${cluster}/pki/*\n  {"Null":{"s3:if-none-match":"false"}}`)
     expect(list).toMatch(
       /^s3:ListBucket\n {2}s3:::state\n {2}\{"StringLikeIfExists":\{"s3:prefix":\["clusters\/try\.example\.com\/groups\/\*"/,
     )
     const backups = 'clusters/.holdfast/backups/try.example.com/*'
+    const ofCluster =
+      '{"StringEquals":{"aws:ResourceTag/holdfast/cluster":"try.example.com","aws:ResourceTag/holdfast/role":["master","node"]}}'
     // The rest is for add-ons.
-    expect(others.slice(0, 10)).toEqual([
+    expect(others.slice(0, 12)).toEqual([
       ...images,
       'ec2:DescribeInstances ec2:DescribeVolumes\n  *',
       `ec2:AttachVolume\n  ${volumes}\n  ec2:<Region>:<AccountId>:instance/*\n  {"StringEquals":{${own('ResourceTag')}}}`,
@@ -54,6 +56,8 @@ describe('permissions', () => {
       `s3:PutObject\n  s3:::state/${backups}\n  {"Null":{"s3:if-none-match":"false"}}`,
       `s3:ListBucket\n  s3:::state\n  {"StringLike":{"s3:prefix":"${backups}"}}`,
       `autoscaling:CompleteLifecycleAction\n  autoscaling:<Region>:<AccountId>:autoScalingGroup:*\n  {"StringEquals":{${own('ResourceTag')}}}`,
+      `ec2:RebootInstances\n  ec2:<Region>:<AccountId>:instance/*\n  ${ofCluster}`,
+      `autoscaling:TerminateInstanceInAutoScalingGroup\n  autoscaling:<Region>:<AccountId>:autoScalingGroup:*\n  ${ofCluster}`,
     ])
   })
 

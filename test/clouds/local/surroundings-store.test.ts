@@ -19,6 +19,7 @@ storeConformance('through a machine’s socket', async () => {
     attach: notAsked,
     createVolume: notAsked,
     reboot: notAsked,
+    repair: notAsked,
     store: async () => behind,
     backups: { list: notAsked, receive: notAsked, add: notAsked },
   })

@@ -1,8 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type AwsClient, awsError } from '../../../aws/client.ts'
-import { formEncode } from '../../../aws/sign.ts'
-import { HoldfastError } from '../../../common/errors.ts'
+import type { AwsClient } from '../../../aws/client.ts'
 import { terminationHook } from '../tags.ts'
+import { callAutoScaling } from './auto-scaling.ts'
 import type { Metadata } from './metadata.ts'
 
 const lookEveryMs = 5_000
@@ -19,26 +18,11 @@ export async function groupEndsInstance(
 ): Promise<() => Promise<void>> {
   const target = () => metadata.read('meta-data/autoscaling/target-lifecycle-state').catch(() => '')
   while ((await target()) !== 'Terminated') await sleep(lookEveryMs)
-  return async () => {
-    const { status, text } = await client({
-      service: 'autoscaling',
-      method: 'POST',
-      path: '/',
-      headers: { 'content-type': 'application/x-www-form-urlencoded; charset=utf-8' },
-      body: formEncode({
-        Action: 'CompleteLifecycleAction',
-        Version: '2011-01-01',
-        AutoScalingGroupName: await instance.group(),
-        InstanceId: instance.id,
-        LifecycleHookName: terminationHook,
-        LifecycleActionResult: 'CONTINUE',
-      }),
+  return async () =>
+    callAutoScaling(client, 'CompleteLifecycleAction', {
+      AutoScalingGroupName: await instance.group(),
+      InstanceId: instance.id,
+      LifecycleHookName: terminationHook,
+      LifecycleActionResult: 'CONTINUE',
     })
-    if (status === 200) return
-    const { code, message } = awsError(text)
-    throw new HoldfastError(
-      'aws-refused',
-      `AWS refused CompleteLifecycleAction: ${code || status} ${message}`,
-    )
-  }
 }

@@ -15,7 +15,7 @@ export interface StorePlace {
 
 /**
  * The role of one group's machines. In the store they may do what `grantsTo` says. Masters also find, attach and create
- * the volumes of their own seat, add backups, and run the add-ons.
+ * the volumes of their own seat, add backups, repair machines, and run the add-ons.
  */
 export function machineRole(
   scope: Construct,
@@ -33,6 +33,7 @@ export function machineRole(
         ...volumeStatements(cluster, seat),
         ...backupStatements(cluster, store),
         leaveStatement(cluster, seat),
+        ...repairStatements(cluster),
         ...addonStatements(cluster),
       ]
     : []
@@ -94,6 +95,25 @@ const leaveStatement = (cluster: string, seat: string): PolicyStatement =>
       StringEquals: { [`aws:ResourceTag/${tags.cluster}`]: cluster, [`aws:ResourceTag/${tags.seat}`]: seat },
     },
   )
+
+/** The bastion has the cluster's tag, but no role. */
+function repairStatements(cluster: string): PolicyStatement[] {
+  const place = `${Aws.REGION}:${Aws.ACCOUNT_ID}`
+  const ofCluster = {
+    StringEquals: {
+      [`aws:ResourceTag/${tags.cluster}`]: cluster,
+      [`aws:ResourceTag/${tags.role}`]: ['master', 'node'],
+    },
+  }
+  return [
+    allow(['ec2:RebootInstances'], [`${arn('ec2')}:${place}:instance/*`], ofCluster),
+    allow(
+      ['autoscaling:TerminateInstanceInAutoScalingGroup'],
+      [`${arn('autoscaling')}:${place}:autoScalingGroup:*`],
+      ofCluster,
+    ),
+  ]
+}
 
 function volumeStatements(cluster: string, seat: string): PolicyStatement[] {
   const own = (kind: string) => ({
