@@ -9,6 +9,7 @@ import { answers } from './answers.ts'
 import { bringUp } from './bring-up.ts'
 import { changes, components } from './changes.ts'
 import { kills, killsWithVolumes } from './kills.ts'
+import { largeCluster } from './large-cluster.ts'
 import type { Measurement } from './measurement.ts'
 import { openBench } from './open-bench.ts'
 import { recovery } from './recovery.ts'
@@ -32,6 +33,7 @@ const measurements: readonly Measurement[] = [
   kills,
   killsWithVolumes,
   recovery,
+  largeCluster,
 ]
 
 const usage = `Measures Holdfast and asserts the bounds: exit code 1 when one does not hold.

@@ -7,10 +7,10 @@ import { command } from './command.ts'
 import type { AgentContext } from './context.ts'
 
 const retryMs = 5_000
-let isGuarded = false
+let hasFailed = false
 
-/** Whether pods may be given a network: it is closed, or the workloads process has set its rules. */
-export const mayConnectPods = (): boolean => isGuarded
+/** False while pods would get a network without any rules. */
+export const mayConnectPods = (): boolean => !hasFailed
 
 /**
  * After a boot, no policy is in force yet. So pods get a closed network, which the workloads process opens as far as the
@@ -33,9 +33,10 @@ export async function closePodNetwork({
     )
     // Where the kernel lacks it, the workloads process says so as soon as there is a policy.
     await writeFile(bridgeFilter, '1\n').catch(() => {})
-    isGuarded = true
+    hasFailed = false
     say(part, undefined)
   } catch (error) {
+    hasFailed = true
     say(part, messageOf(error))
     await rm(cniConfigFile, { force: true }).catch(() => {})
     void sleep(retryMs).then(() => closePodNetwork({ cluster, say }))

@@ -1,6 +1,5 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Machine } from '../clouds/cloud.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import { isKubeletRequest, requestsPath as path, provesFormerKey } from '../pki/kubelet-request.ts'
@@ -8,6 +7,7 @@ import { type AgentContext, folders } from './context.ts'
 import { forEach } from './controller.ts'
 import { joinGroupOf } from './join-tokens.ts'
 import { isSilent, type Node } from './node-watch.ts'
+import { watchObjects } from './object-watch.ts'
 
 /** A CertificateSigningRequest. The API server fills in who asks, so that cannot be forged. */
 export interface SigningRequest extends KubeObject {
@@ -17,7 +17,11 @@ export interface SigningRequest extends KubeObject {
 
 type KnownMachine = Pick<Machine, 'id' | 'role' | 'address'>
 
-const retryMs = 1_000
+/** Requests to other signers belong to users' programs, so the agent does not read them. */
+const kubeletPaths = ['kubelet-serving', 'kube-apiserver-client-kubelet'].map(
+  (signer) => `${path}?fieldSelector=${encodeURIComponent(`spec.signerName=kubernetes.io/${signer}`)}`,
+)
+const mostReasons = 10
 
 /**
  * Why a kubelet does not get the certificate it asks for; undefined if it may have it. Pure.
@@ -67,18 +71,25 @@ export const isItself =
  * @param isProven a node that exists may join again if this holds and its kubelet is silent.
  */
 export async function approveKubeletRequests(
-  api: Pick<KubeApi, 'list' | 'replace' | 'tryGet'>,
+  api: Pick<KubeApi, 'each' | 'replace' | 'tryGet'>,
   machines: readonly KnownMachine[],
   isProven: Proof = async () => false,
 ): Promise<string[]> {
-  const { items } = await api.list<SigningRequest>(path)
   const refused: string[] = []
-  await forEach(items.filter(isOurs), async (request) => {
-    const why = refusalOf(request.spec, machines, await joined(request))
-    if (why) {
-      refused.push(`${request.metadata?.name}: ${why}`)
-      return
-    }
+  const refuses = ({ metadata, spec }: SigningRequest, nodes: ReadonlySet<string>): boolean => {
+    const why = refusalOf(spec, machines, nodes)
+    if (why && refused.length < mostReasons) refused.push(`${metadata?.name}: ${why}`.slice(0, 300))
+    return why !== undefined
+  }
+  // Only what machines ask for themselves stays in memory.
+  const open: SigningRequest[] = []
+  for (const one of kubeletPaths) {
+    await api.each<SigningRequest>(one, (request) => {
+      if (isOurs(request) && !refuses(request, new Set())) open.push(request)
+    })
+  }
+  await forEach(open, async (request) => {
+    if (refuses(request, await joined(request))) return
     const approved = {
       type: 'Approved',
       status: 'True',
@@ -110,16 +121,10 @@ function isOurs({ spec, status }: SigningRequest): boolean {
   return spec.signerName === 'kubernetes.io/kube-apiserver-client-kubelet' && !isRenewal
 }
 
-/** Calls `onRequest` as soon as a certificate is requested. Never returns. */
-export async function watchRequests(api: () => Promise<KubeApi>, onRequest: () => void): Promise<never> {
-  for (;;) {
-    try {
-      await (await api()).watch(path, ({ type }) => {
-        if (type === 'ADDED') onRequest()
-      })
-    } catch {
-      // Requests are also checked every few seconds, and errors are reported there.
-    }
-    await sleep(retryMs)
+/** Calls `onRequest` as soon as a kubelet's certificate is requested. Errors are reported where requests are approved. */
+export function watchRequests(api: () => Promise<KubeApi>, onRequest: () => void): void {
+  const essence = (request: SigningRequest): undefined => {
+    if (isOurs(request)) onRequest()
   }
+  for (const one of kubeletPaths) watchObjects(api, one, { essence, onChange: () => {}, say: () => {} })
 }

@@ -116,10 +116,7 @@ async function work(
   extras: Extras,
 ): Promise<unknown> {
   if (task === undefined) return start(open)
-  if (task === 'workloads') {
-    collectGarbage()
-    return (await import('./workloads/run.ts')).runWorkloads(open, extras, print)
-  }
+  if (task === 'workloads') return (await import('./workloads/run.ts')).runWorkloads(open, extras, print)
   if (task === 'certificates') return answerCertificates()
   if (task === 'registry' && extras.registryCredentials)
     return process.stdout.write(await extras.registryCredentials(await text(process.stdin)))

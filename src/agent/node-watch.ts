@@ -1,6 +1,8 @@
 import type { Machine } from '../clouds/cloud.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
+import { controlPlaneTaint } from '../controlplane/master-taint.ts'
 import type { NodeNetwork } from '../network/pod-network.ts'
+import { parseIpv4 } from '../spec/cidr.ts'
 import { type Objects, watchObjects } from './object-watch.ts'
 
 /** Label of every node that Holdfast created; its value is the instance group. */
@@ -28,16 +30,21 @@ export function watchNodes(
   })
 }
 
-/** The fields of a node that are used. */
+/** The fields of a node that are used. Each is bounded, because a Node can be as large as any object. */
 export const essence = ({ metadata, spec, status }: Node): Node => ({
   metadata: {
     labels: { [groupLabel]: metadata?.labels?.[groupLabel] ?? '' },
     name: metadata?.name ?? '',
     uid: metadata?.uid ?? '',
   },
-  spec: { podCIDR: spec?.podCIDR ?? '', taints: spec?.taints ?? [] },
+  spec: {
+    podCIDR: spec?.podCIDR ?? '',
+    taints: (spec?.taints ?? []).filter(({ key }) => key === controlPlaneTaint.key).slice(0, 1),
+  },
   status: {
-    addresses: status?.addresses ?? [],
+    addresses: (status?.addresses ?? [])
+      .filter(({ type, address }) => type === 'InternalIP' && parseIpv4(address) !== undefined)
+      .slice(0, 1),
     conditions: (status?.conditions ?? []).filter(({ type }) => type === 'Ready'),
   },
 })

@@ -11,6 +11,7 @@ import {
   wantedRoutes,
   withDeparted,
 } from '../network/pod-network.ts'
+import { mayConnectPods } from './close-pod-network.ts'
 import { command } from './command.ts'
 import type { AgentContext } from './context.ts'
 import { writeIfChanged } from './files.ts'
@@ -59,12 +60,16 @@ export function keepPodNetwork(
     if (text === settled) return
     const { device: name } = ownNetwork(context.identity.address)
     const mtu = Number((await readFile(`/sys/class/net/${name}/mtu`, 'utf8')).trim())
-    await bringInStep(next, { name, mtu })
+    // Anyone who may create a Node can give it an address that the kernel refuses. Pods start here all the same.
+    const refused = await bringInStep(next, { name, mtu }).catch((error: unknown) => error)
+    if (refused && next.device) await command('ip', ['link', 'show', next.device.name])
+    if (!mayConnectPods()) throw new Error('it cannot be closed until the policies are in force')
     await writeIfChanged(cniConfigFile, renderCniConfig(kind, self.podCidr, mtu))
     if (onlyRange !== self.podCidr) await leaveFormerRange(self.podCidr)
     onlyRange = self.podCidr
     // This does not depend on the nodes.
     if (settled === undefined) await masquerade(podCidr)
+    if (refused) throw refused
     settled = text
     pauseMs = retryMs
     context.say('pod network', undefined)

@@ -1,7 +1,7 @@
 import { readKubeconfig } from '../pki/kubeconfig.ts'
 import { KubeApiError, kubeApiError } from './api-error.ts'
 import { type KubeConnection, openTransport } from './api-transport.ts'
-import { listReader } from './list-reader.ts'
+import { listReader, parseObject } from './list-reader.ts'
 
 export { isKubeReason, KubeApiError } from './api-error.ts'
 export type { KubeConnection } from './api-transport.ts'
@@ -182,7 +182,7 @@ export function kubeApi(connection: KubeConnection): KubeApi {
             ...(options.signal ? { signal: options.signal } : {}),
           },
           (line) => {
-            const event = JSON.parse(line) as { type: string; object: T & { code?: number } }
+            const event = parseObject(line) as { type: string; object: T & { code?: number } }
             if (event.type === 'ERROR') {
               throw kubeApiError(event.object.code ?? 500, JSON.stringify(event.object), `watch ${path}`)
             }

@@ -8,6 +8,23 @@ export interface ListReader {
   end(): unknown
 }
 
+const largeChars = 64_000
+const collectAfterChars = 1_000_000
+let largeCharsSince = 0
+
+/**
+ * Parses one object of a list or watch. The remains of large ones outlive V8's young generation and would pile up to the
+ * heap's limit, so a process that must stay small, and therefore has `gc`, collects them early.
+ */
+export function parseObject(text: string): unknown {
+  if (text.length > largeChars) largeCharsSince += text.length
+  if (largeCharsSince > collectAfterChars) {
+    largeCharsSince = 0
+    globalThis.gc?.()
+  }
+  return JSON.parse(text)
+}
+
 /** An item is an object directly in the list's array. A Kubernetes list has no other array at this depth. */
 const itemsAt = '{['
 
@@ -50,7 +67,7 @@ export function listReader(onItem: (item: unknown) => void): ListReader {
           const whole = [...item, text.slice(from, at)].join('')
           item = []
           from = at
-          onItem(JSON.parse(whole))
+          onItem(parseObject(whole))
         } else if (sign === '{' && open === itemsAt) {
           keep(text.slice(from, at - 1))
           from = at - 1

@@ -95,7 +95,7 @@ export function wantedRoutes(
       gateway: firstAddress(node.podCidr),
       mac: macOf(node.uid),
     }))
-    .sort((one, other) => one.podCidr.localeCompare(other.podCidr))
+    .sort((one, other) => (one.podCidr < other.podCidr ? -1 : 1))
   if (kind === 'routed') return { peers }
   const device = {
     name: vxlan.device,

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { deadNodes, essence, type Node } from '../../src/agent/node-watch.ts'
+import { deadNodes, essence, type Node, networkOf } from '../../src/agent/node-watch.ts'
 
 /** As the agent keeps them. */
 const node = (name: string, labels: Record<string, string> = { 'holdfast.dev/group': 'nodes' }) =>
@@ -17,6 +17,20 @@ test('a machine that the cloud does not list is dead', () => {
 
 test('one that is listed lives, however long its node has not been ready', () => {
   expect(dead([node('master-a-1')], ['master-a-1'])).toEqual([])
+})
+
+test('what is kept of a node does not grow with its taints, addresses and annotations', () => {
+  const many = Array.from({ length: 2_000 }, (_, index) => `example.com/${index}`)
+  const large: Node = {
+    metadata: { name: 'large', annotations: { text: many.join() } },
+    spec: { taints: many.map((key) => ({ key, effect: 'NoSchedule' })) },
+    status: { addresses: [...many, '10.0.0.1'].map((address) => ({ type: 'InternalIP', address })) },
+  }
+
+  const kept = essence(large)
+
+  expect(JSON.stringify(kept).length).toBeLessThan(500)
+  expect(networkOf(kept).address).toBe('10.0.0.1')
 })
 
 test('a node that somebody else joined is theirs', () => {

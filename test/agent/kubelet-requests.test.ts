@@ -161,7 +161,10 @@ describe('requests in the cluster', () => {
     const items = Object.entries(specs).map(([name, spec]): SigningRequest => ({ metadata: { name }, spec }))
     const approved: string[] = []
     const api = {
-      list: async () => ({ items, resourceVersion: '' }),
+      async each(path: string, onObject: (request: SigningRequest) => void) {
+        for (const item of items)
+          if (decodeURIComponent(path).endsWith(`=${item.spec.signerName}`)) onObject(item)
+      },
       tryGet: async (path: string) => {
         const name = path.split('/').at(-1) ?? ''
         return nodes.includes(name) ? { metadata: { name } } : undefined

@@ -30,7 +30,6 @@ async function isApproved(
   const request = { ...object, spec: { ...object.spec, username: 'token', groups: [joinGroupOf('w-1')] } }
   let approved = false
   const api = {
-    list: async () => ({ items: [request] }),
     each: async (_: string, onObject: (object: object) => void) => onObject(request),
     tryGet: async () => node(ready),
     replace: async () => {
