@@ -73,7 +73,7 @@ export async function waitForChecks(
 /** The same for checks that are made all at once. */
 export async function waitForResults(
   look: () => Promise<CheckResult[]>,
-  { timeoutMs, report, mustPass, between }: WaitOptions,
+  { timeoutMs, pauseMs = pollMs, report, mustPass, between }: WaitOptions,
 ): Promise<CheckResult[]> {
   const deadline = performance.now() + timeoutMs
   return asWait(report, async (progress) => {
@@ -88,7 +88,7 @@ export async function waitForResults(
         if (mustPass) throw notPassed(left, timeoutMs)
         return results
       }
-      await sleep(pollMs)
+      await sleep(pauseMs)
     }
   })
 }

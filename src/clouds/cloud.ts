@@ -32,7 +32,7 @@ export interface Cloud {
   /** The agent that its machines start, if it is not the local cloud's. */
   agentSha256?(): Promise<string>
   /** Carries out one step. Does nothing if the step is already done. */
-  carryOut(cluster: string, step: CloudStep, report: Report): Promise<void>
+  carryOut(cluster: string, step: CloudStep, report: Report, drain?: DrainSettings): Promise<void>
   /**
    * Restores network rules that other programs may have removed. Does nothing if the network does not exist yet. Only
    * clouds that share a host need this.
@@ -78,6 +78,15 @@ export interface Cloud {
   readonly returnsWithinMs?: number
   /** Each master's health according to the load balancer, if it reports that. */
   endpointTargets?(cluster: string): Promise<EndpointTarget[]>
+}
+
+/** How a command drains nodes. */
+export interface DrainSettings {
+  /** Ends machines without draining them, and without waiting for Kubernetes. */
+  cloudOnly?: boolean | undefined
+  /** For each node. */
+  timeoutMs?: number | undefined
+  stop?: AbortSignal | undefined
 }
 
 export interface Administrator {
@@ -174,8 +183,8 @@ export type CloudStep = StepWords &
     | CreateNetwork
     | { action: 'create-endpoint'; port: number }
     | { action: 'create-volume'; volume: { seat: string; etcd: EtcdName; zone: string; sizeGib: number } }
-    /** Creates the group or changes its size; the cloud keeps that many machines alive from then on. */
-    | { action: 'set-group'; group: ObservedGroup; userData: UserData }
+    /** Creates the group or changes its size; the cloud keeps that many machines alive. `removes`: workers that go. */
+    | { action: 'set-group'; group: ObservedGroup; userData: UserData; removes?: readonly string[] }
     /** Stops sending requests to a master that is about to be removed. */
     | { action: 'drain-endpoint'; machine: string }
     /** Its group creates another one, or with `shrink` has one machine less from then on. */
@@ -210,6 +219,7 @@ export interface ChangeHosts {
     | 'renew-certificates'
     | 'upgrade-node'
     | 'remove-host'
+    | 'uncordon-hosts'
     | 'check-balancer'
     | 'compare-members'
   nodes: readonly string[]
@@ -220,7 +230,7 @@ export interface ChangeHosts {
 }
 
 /** One step of a plan. Steps run one after the other, except those marked `beside`. */
-export type PlanStep = CloudStep | NodeStep | EtcdStep
+export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep
 
 /** Moves pods and leadership away, and terminates the machine. */
 export type NodeStep = StepWords & {
@@ -242,8 +252,11 @@ export type EtcdStep = StepWords & {
   voters: number
 }
 
+/** Lifts a cordon that Holdfast made. */
+export type UncordonStep = StepWords & { action: 'uncordon-node'; node: string }
+
 export const isCloudStep = (step: PlanStep): step is CloudStep =>
-  step.action !== 'replace-machine' && step.action !== 'remove-member'
+  !['replace-machine', 'remove-member', 'uncordon-node'].includes(step.action)
 
 /** A machine's settings at boot. They contain no secrets. */
 export interface UserData {

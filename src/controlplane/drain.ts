@@ -1,104 +1,212 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, messageOf } from '../common/errors.ts'
-import { isKubeReason, type KubeApi, KubeApiError, type KubeObject } from './api.ts'
+import { HoldfastError } from '../common/errors.ts'
+import { isKubeReason, KubeApiError } from './api.ts'
+import { cordon } from './cordon.ts'
+import { describeBudgets, isAboutBudget } from './drain-budgets.ts'
+import {
+  type DrainApi,
+  type DrainedNode,
+  hasLeft,
+  type LeavingPod,
+  listLeavingPods,
+  nameOf,
+  pathOf,
+  readiness,
+} from './drain-pods.ts'
+import { findHolds, findServedWebhooks, type ServedWebhook, serves } from './drain-webhooks.ts'
 
-interface Node extends KubeObject {
-  spec?: { unschedulable?: boolean }
-  status?: { conditions?: { type: string; status: string }[] }
+export interface DrainOptions {
+  /** Default: 15 minutes, as in kops. */
+  timeoutMs?: number | undefined
+  /** Ends the drain early. */
+  stop?: AbortSignal | undefined
+  progress: (detail: string) => void
+  /** For tests. */
+  clock?: { nowMs(): number; sleep(ms: number): Promise<unknown> }
 }
 
-interface Pod extends KubeObject {
-  metadata?: KubeObject['metadata'] & { ownerReferences?: { kind: string }[] }
-  status?: { phase?: string }
-}
-
+const defaultTimeoutMs = 15 * 60_000
 const pollMs = 500
-const mirror = 'kubernetes.io/config.mirror'
+const refusedPauseMs = 2_000
+/** A kubelet that restarts reports "not ready" for a moment. */
+const notReadyPatienceMs = 15_000
+/** A pod that is still there this long after its grace period is stuck. */
+const stuckAfterMs = 30_000
+/** How long a webhook's last pod waits for another node or pod, unless the webhook depends on that pod's successor. */
+const webhookPatienceMs = 60_000
+const evictionsAtOnce = 8
+
+/** What a drain knows so far. */
+interface Drain {
+  api: DrainApi
+  node: string
+  nowMs(): number
+  /** Listed once, because a pod that tolerates the cordon comes back as often as it is evicted. */
+  pods?: { staying: LeavingPod[]; webhooks: ServedWebhook[] }
+  /** Pods that are terminating, and when they count as stuck. */
+  terminating: Map<LeavingPod, number>
+  readyAtMs?: number
+  heldSinceMs?: number | undefined
+}
+
+interface Waiting {
+  reason: string
+  pauseMs?: number
+  /** More time would not help. */
+  isFinal?: boolean
+}
 
 /**
- * Evicts all pods from a node, as `kubectl drain` does. Pods of DaemonSets and static pods stay, and
- * PodDisruptionBudgets are respected. Does nothing if no other node can take the pods.
- * @throws HoldfastError `drain-not-finished`, with what it was waiting for
+ * Cordons a node and evicts the pods that are on it, as `kubectl drain` does. PodDisruptionBudgets are respected, and
+ * pods that serve webhooks go last. It does not wait for a node that is not ready, or for pods that are stuck.
+ *
+ * It never deletes a pod by force: its containers may still run, and a StatefulSet would start a second copy. Such pods
+ * disappear with their node, once the machine is gone.
+ * @throws HoldfastError `drain-not-finished`, with what it was waiting for; `interrupted`. The node stays cordoned.
  */
-export async function drainNode(
-  api: Pick<KubeApi, 'list' | 'patch' | 'create'>,
-  name: string,
-  options: { timeoutMs: number; progress: (detail: string) => void },
-): Promise<void> {
-  let isCordoned = false
-  const attempt = async () => {
-    isCordoned ||= await cordon(api, name)
-    return isCordoned ? evictAll(api, name) : undefined
-  }
-  const deadline = performance.now() + options.timeoutMs
+export async function drainNode(api: DrainApi, node: string, options: DrainOptions): Promise<void> {
+  const { timeoutMs = defaultTimeoutMs, stop, progress } = options
+  const clock = options.clock ?? { nowMs: () => performance.now(), sleep }
+  const drain: Drain = { api, node, nowMs: clock.nowMs, terminating: new Map() }
+  const deadline = clock.nowMs() + timeoutMs
   for (;;) {
-    const waiting = await attempt().catch((error: unknown) => {
-      // For example, an apiserver that has just stopped.
-      if (error instanceof KubeApiError) return error.message
+    const waiting = await advance(drain).catch((error: unknown): Waiting => {
+      // For example, an apiserver that has just stopped, or a webhook that refuses the cordon.
+      if (error instanceof KubeApiError) return { reason: error.message }
       throw error
     })
-    if (waiting === undefined) return
-    options.progress(waiting)
-    if (performance.now() > deadline) throw notFinished(name, waiting)
-    await sleep(pollMs)
+    if (!waiting) return
+    progress(waiting.reason)
+    if (stop?.aborted) throw interrupted(node, waiting.reason)
+    if (waiting.isFinal || clock.nowMs() >= deadline) throw notFinished(node, waiting.reason)
+    await clock.sleep(waiting.pauseMs ?? pollMs)
   }
 }
 
-/** Returns false if there is no such node, or no other one for its pods. */
-async function cordon(api: Pick<KubeApi, 'list' | 'patch'>, name: string): Promise<boolean> {
-  const { items: nodes } = await api.list<Node>('/api/v1/nodes')
-  if (!nodes.some(({ metadata }) => metadata?.name === name)) return false
-  if (!nodes.some((node) => node.metadata?.name !== name && takesPods(node))) return false
-  await api.patch(`/api/v1/nodes/${name}`, { spec: { unschedulable: true } })
-  return true
+/** One round. Returns nothing when the drain is over. */
+async function advance(drain: Drain): Promise<Waiting | undefined> {
+  const { api } = drain
+  const node = await api.tryGet<DrainedNode>(`/api/v1/nodes/${drain.node}`)
+  if (!node) return undefined
+  if (isLost(drain, node)) return abandon(drain, node)
+  if (!drain.pods) {
+    await cordon(api, node)
+    const staying = await listLeavingPods(api, drain.node)
+    drain.pods = { staying, webhooks: await findServedWebhooks(api, staying) }
+  }
+  const { staying, webhooks } = drain.pods
+  const ordinary = staying.filter((pod) => !webhooks.some((webhook) => serves(pod, webhook)))
+  const holds = await findHolds(api, staying, webhooks)
+  const hopeless = [...holds.values()].find(({ kind }) => kind === 'hopeless')
+  if (hopeless) return { reason: hopeless.reason, pauseMs: refusedPauseMs, isFinal: isPatienceOver(drain) }
+
+  // The successors of the other pods need the webhooks.
+  const refused = await evictAll(drain, ordinary)
+  const waiting = refused ?? (await stillTerminating(drain))
+  if (waiting) {
+    drain.heldSinceMs = undefined
+    return waiting
+  }
+  const isFree = (pod: LeavingPod): boolean =>
+    !holds.has(pod) || (holds.get(pod)?.kind === 'courtesy' && isPatienceOver(drain))
+  const free = drain.pods.staying.filter(isFree)
+  const [hold] = holds.values()
+  if (hold && free.length === 0) return { reason: hold.reason }
+  return (await evictAll(drain, free)) ?? (await stillTerminating(drain)) ?? hold
 }
 
-/** Returns what it is still waiting for. */
-async function evictAll(api: Pick<KubeApi, 'list' | 'create'>, node: string): Promise<string | undefined> {
-  const left = await evictable(api, node)
-  if (left.length === 0) return undefined
-  const refused = (await Promise.all(left.map((pod) => evict(api, pod)))).flatMap((why) => why ?? [])
-  const names = left.map(({ metadata }) => `${metadata?.namespace}/${metadata?.name}`)
-  return refused[0] ?? `pods are terminating: ${names.join(', ')}`
+function isPatienceOver(drain: Drain): boolean {
+  drain.heldSinceMs ??= drain.nowMs()
+  return drain.nowMs() - drain.heldSinceMs >= webhookPatienceMs
 }
 
-const takesPods = ({ spec, status }: Node): boolean =>
-  !spec?.unschedulable &&
-  (status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True') ?? false)
-
-async function evictable(api: Pick<KubeApi, 'list'>, node: string): Promise<Pod[]> {
-  const selector = encodeURIComponent(`spec.nodeName=${node}`)
-  const { items } = await api.list<Pod>(`/api/v1/pods?fieldSelector=${selector}`)
-  return items.filter(
-    ({ metadata, status }) =>
-      !(mirror in (metadata?.annotations ?? {})) &&
-      !metadata?.ownerReferences?.some(({ kind }) => kind === 'DaemonSet') &&
-      !['Succeeded', 'Failed'].includes(status?.phase ?? ''),
-  )
+/** Whether its kubelet cannot be expected to stop pods. */
+function isLost(drain: Drain, node: DrainedNode): boolean {
+  const ready = readiness(node)
+  if (ready === 'True') drain.readyAtMs = drain.nowMs()
+  const wasReadyJustNow = drain.nowMs() - (drain.readyAtMs ?? -Infinity) < notReadyPatienceMs
+  return ready === 'Unknown' || !wasReadyJustNow
 }
 
-/** Returns why the pod cannot be evicted yet. */
-async function evict(api: Pick<KubeApi, 'create'>, { metadata }: Pod): Promise<string | undefined> {
-  if (metadata?.deletionTimestamp) return undefined
-  const { name, namespace } = metadata ?? {}
+/**
+ * Kubernetes has taken the pods of this node out of their Services, so a budget has nothing left to protect. Evictions
+ * only let their successors start earlier, and nothing depends on them.
+ */
+async function abandon(drain: Drain, node: DrainedNode): Promise<undefined> {
+  const ignore = (error: unknown): void => {
+    if (!(error instanceof KubeApiError)) throw error
+  }
+  await cordon(drain.api, node).catch(ignore)
+  const pods = drain.pods?.staying ?? (await listLeavingPods(drain.api, drain.node).catch(ignore)) ?? []
+  await evictAll(drain, pods).catch(ignore)
+  return undefined
+}
+
+/** Returns why one of them could not be evicted. */
+async function evictAll(drain: Drain, pods: readonly LeavingPod[]): Promise<Waiting | undefined> {
+  const refused = new Map<LeavingPod, string>()
+  for (let from = 0; from < pods.length; from += evictionsAtOnce) {
+    const some = pods.slice(from, from + evictionsAtOnce)
+    await Promise.all(
+      some.map(async (pod) => {
+        const why = await evict(drain.api, pod)
+        if (why !== undefined) return refused.set(pod, why)
+        if (drain.pods) drain.pods.staying = drain.pods.staying.filter((other) => other !== pod)
+        return drain.terminating.set(pod, drain.nowMs() + pod.graceMs + stuckAfterMs)
+      }),
+    )
+    // A webhook that is down makes each request take many seconds.
+    if (some.every((pod) => refused.has(pod) && !isAboutBudget(refused.get(pod) ?? ''))) break
+  }
+  const pod = pods.find((one) => refused.has(one))
+  if (!pod) return undefined
+  const why = refused.get(pod) ?? ''
+  const reason = isAboutBudget(why) ? await describeBudgets(drain.api, pod) : `${nameOf(pod)}: ${why}`
+  return { reason: `${reason}${andMore(refused.size - 1)}`, pauseMs: refusedPauseMs }
+}
+
+/** Returns the apiserver's reason if it refuses. */
+async function evict(api: DrainApi, pod: LeavingPod): Promise<string | undefined> {
+  const { name, namespace, uid, isTerminating } = pod
+  if (isTerminating) return undefined
   try {
-    await api.create(`/api/v1/namespaces/${namespace}/pods/${name}/eviction`, {
+    await api.create(`${pathOf(pod)}/eviction`, {
       apiVersion: 'policy/v1',
       kind: 'Eviction',
       metadata: { name, namespace },
+      // A StatefulSet's next pod has the same name, on another node.
+      deleteOptions: { preconditions: { uid } },
     })
     return undefined
   } catch (error) {
-    if (isKubeReason(error, 'NotFound')) return undefined
     if (!(error instanceof KubeApiError)) throw error
-    // The deadline ends any other problem, too.
-    return error.status === 429
-      ? `a PodDisruptionBudget protects ${namespace}/${name}`
-      : `${namespace}/${name}: ${messageOf(error)}`
+    // The apiserver asks the budget before it compares the UID.
+    const isGone = isKubeReason(error, 'NotFound') || (await hasLeft(api, pod).catch(() => false))
+    return isGone ? undefined : error.message
   }
 }
 
-const notFinished = (node: string, reason: string) =>
+/** Asks for one pod after the other until one is still there, so that large pods are not read again and again. */
+async function stillTerminating({ api, terminating, nowMs }: Drain): Promise<Waiting | undefined> {
+  for (const [pod, stuckAtMs] of terminating) {
+    if (nowMs() < stuckAtMs && !(await hasLeft(api, pod)))
+      return { reason: `pods are terminating: ${nameOf(pod)}${andMore(terminating.size - 1)}` }
+    terminating.delete(pod)
+  }
+  return undefined
+}
+
+const andMore = (count: number): string => (count > 0 ? ` (and ${count} more)` : '')
+
+const takeBack = '`holdfast update cluster` uncordons a node that is meant to stay.'
+
+const notFinished = (node: string, reason: string): HoldfastError =>
   new HoldfastError('drain-not-finished', `Pods are still on ${node}: ${reason}`, {
-    remedy: 'Check their PodDisruptionBudgets, or delete the pods. Then run the same command again.',
+    remedy: `Fix that and run the same command again. --drain-timeout allows more time, and --cloudonly skips the drain. ${takeBack}`,
+  })
+
+const interrupted = (node: string, reason: string): HoldfastError =>
+  new HoldfastError('interrupted', `Stopped while draining ${node}: ${reason}`, {
+    remedy: `Run the same command again to continue. ${takeBack}`,
+    exitCode: 130,
   })

@@ -22,6 +22,16 @@ export interface UpOptions extends CallOptions {
   waitMs?: number
 }
 
+/** The flags of `holdfast scale cluster`. */
+export interface ScaleOptions extends CallOptions {
+  masters?: number
+  workers?: number
+  /** How long to wait for the pods of each machine that goes. Default: 15 minutes. */
+  drainTimeoutMs?: number
+  /** Removes machines without draining them, and does not wait until the cluster works. */
+  cloudOnly?: boolean
+}
+
 /** One cluster. Every method rejects with a `HoldfastError`, whose `code` is listed in docs/errors.md. */
 export interface Cluster {
   readonly name: string
@@ -46,7 +56,7 @@ export interface Cluster {
   /** Brings the running cluster back to a backup. Later writes are lost. */
   restore(backupId: string, options?: CallOptions): Promise<void>
   /** Changes the number of masters, workers or both, and waits until the cluster works. */
-  scale(options: CallOptions & { masters?: number; workers?: number }): Promise<void>
+  scale(options: ScaleOptions): Promise<void>
   /** Deletes it with its data. Backups stay. */
   delete(options?: CallOptions): Promise<void>
 }
@@ -92,8 +102,9 @@ export function openCluster(name: string, settings: Settings = {}): Cluster {
     async restore(backupId, call = {}) {
       await runCommand([...words('etcd restore', { yes: true }), '--', backupId], settings, call)
     },
-    async scale({ masters, workers, ...call }) {
-      await runCommand(words('scale cluster', { masters, workers, yes: true }), settings, call)
+    async scale({ masters, workers, drainTimeoutMs, cloudOnly, ...call }) {
+      const drain = { drainTimeout: duration(drainTimeoutMs), cloudonly: cloudOnly }
+      await runCommand(words('scale cluster', { masters, workers, ...drain, yes: true }), settings, call)
     },
     async delete(call = {}) {
       await runCommand(words('delete cluster', { yes: true }), settings, call)

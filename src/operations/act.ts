@@ -1,5 +1,8 @@
-import { type Cloud, isCloudStep, type ObservedGroup, type PlanStep } from '../clouds/cloud.ts'
+import { type Cloud, type DrainSettings, isCloudStep, type NodeStep, type PlanStep } from '../clouds/cloud.ts'
+import { uncordon } from '../controlplane/cordon.ts'
 import { drainNode } from '../controlplane/drain.ts'
+import type { Health } from '../plan/health.ts'
+import { whyNoDrain } from '../plan/roll.ts'
 import { surplusWorkers } from '../plan/surplus.ts'
 import { type SeatRecord, unusedMember } from '../quorum/records.ts'
 import { seatFormat } from '../store/etcd-records.ts'
@@ -7,6 +10,7 @@ import { keys } from '../store/keys.ts'
 import { StoreConflictError } from '../store/store.ts'
 import { withAdminApi } from './admin-entry.ts'
 import { withEtcdMembers } from './etcd-members.ts'
+import { untilSpare } from './health.ts'
 import type { Operation } from './operation.ts'
 
 /** What steps change. */
@@ -14,34 +18,33 @@ export interface Subject {
   operation: Operation
   cloud: Cloud
   cluster: string
+  drain?: DrainSettings | undefined
+  /** The cluster's health when the step was allowed to begin. */
+  seen?: () => Health | undefined
 }
 
-const drainTimeoutMs = 5 * 60_000
+type Progress = (detail: string) => void
+
+/** A webhook may take 30 s, and only the apiserver's answer names it. */
+const drainRequestTimeoutMs = 35_000
+const quorumWaitMs = 60_000
 
 /** Carries out one step of a plan. A step that is already true does nothing. */
-export async function actOn(
-  at: Subject,
-  step: PlanStep,
-  progress: (detail: string) => void = () => {},
-): Promise<void> {
+export async function actOn(at: Subject, step: PlanStep, progress: Progress = () => {}): Promise<void> {
   const { operation, cloud, cluster } = at
-  if (step.action === 'set-group') await removeSurplus(at, step.group, progress)
-  if (isCloudStep(step)) return cloud.carryOut(cluster, step, operation.report)
+  if (step.action === 'set-group') await removeSurplus(at, step, progress)
+  if (isCloudStep(step)) return cloud.carryOut(cluster, step, operation.report, at.drain)
   switch (step.action) {
-    case 'replace-machine': {
-      const { machines } = await cloud.observe(cluster)
-      if (!machines.some(({ id }) => id === step.machine)) return
-      await drain(at, step.machine, progress)
-      if (step.role === 'master') await withEtcdMembers(at, (etcd) => etcd.moveLeaders(step.machine))
-      progress('its machine shuts down')
-      const { role: _role, group: _group, ...words } = step
-      return cloud.carryOut(cluster, { ...words, action: 'terminate-machine' }, operation.report)
-    }
+    case 'uncordon-node':
+      return withAdminApi(operation, cluster, (api) => uncordon(api, step.node))
+    case 'replace-machine':
+      return replaceMachine(at, step, progress)
     case 'remove-member': {
       const { where, reason, machine, seat, voters } = step
+      // The drain comes first, because it can take long and is easy to take back.
+      if (machine !== undefined) await drain(at, machine, progress)
       await changeSeat(at, seat, (record) => ({ ...record, leaving: true }))
       if (machine !== undefined) {
-        await drain(at, machine, progress)
         await cloud.carryOut(cluster, { where, reason, action: 'drain-endpoint', machine }, operation.report)
         await withEtcdMembers(at, (etcd) => etcd.moveLeaders(machine))
       }
@@ -54,33 +57,58 @@ export async function actOn(
   }
 }
 
+async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): Promise<void> {
+  const { operation, cloud, cluster } = at
+  const { role, group: _group, ...words } = step
+  const { machines } = await cloud.observe(cluster)
+  if (!machines.some(({ id }) => id === step.machine)) return
+  const health = at.seen?.()
+  const { fault, isDown } = health?.machines.find(({ id }) => id === step.machine) ?? {}
+  const obstacle = health && whyNoDrain(health)
+  if (obstacle === undefined) await drain(at, step.machine, progress)
+  else if (!at.drain?.cloudOnly)
+    operation.report({ type: 'warning', message: `${step.machine} is not drained, because ${obstacle}` })
+  if (role === 'master') {
+    // A drain can take minutes, and other masters may have failed meanwhile.
+    await untilSpare(operation, cluster, step.machine, { timeoutMs: quorumWaitMs, progress })
+    if (!isDown)
+      await withEtcdMembers(at, (etcd) => etcd.moveLeaders(step.machine)).catch((error: unknown) => {
+        // If a broken leader cannot hand over, the others elect a new one.
+        if (fault === undefined) throw error
+      })
+  }
+  progress('its machine shuts down')
+  return cloud.carryOut(cluster, { ...words, action: 'terminate-machine' }, operation.report)
+}
+
 /** A group of workers gets smaller after the pods have left the machines that go. */
 async function removeSurplus(
   at: Subject,
-  group: ObservedGroup,
-  progress: (detail: string) => void,
+  { group, removes }: PlanStep & { action: 'set-group' },
+  progress: Progress,
 ): Promise<void> {
   const { operation, cloud, cluster } = at
   const { machines } = await cloud.observe(cluster)
-  await Promise.all(
-    surplusWorkers(group, machines).map(async ({ id }) => {
+  const results = await Promise.allSettled(
+    surplusWorkers(group, machines, removes).map(async ({ id }) => {
       await drain(at, id, progress)
       const words = { where: `machine ${id}`, reason: `group ${group.name} gets smaller` }
       const step = { ...words, action: 'terminate-machine', machine: id, shrink: true } as const
       await cloud.carryOut(cluster, step, operation.report)
     }),
   )
+  for (const result of results) if (result.status === 'rejected') throw result.reason
 }
 
-async function drain(
-  { operation, cloud, cluster }: Subject,
-  machine: string,
-  progress: (detail: string) => void,
-): Promise<void> {
-  if (!(await cloud.observe(cluster)).endpoint) return
-  await withAdminApi(operation, cluster, (api) =>
-    drainNode(api, machine, { timeoutMs: drainTimeoutMs, progress }),
-  )
+async function drain(at: Subject, machine: string, progress: Progress): Promise<void> {
+  const { operation, cloud, cluster, drain: settings } = at
+  if (settings?.cloudOnly) return
+  const { endpoint, machines } = await cloud.observe(cluster)
+  // The pods of a cluster's only machine have nowhere to go.
+  if (!endpoint || machines.length < 2) return
+  await withAdminApi(operation, cluster, (api) => drainNode(api, machine, { ...settings, progress }), {
+    timeoutMs: drainRequestTimeoutMs,
+  })
 }
 
 const attempts = 10

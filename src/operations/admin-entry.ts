@@ -51,11 +51,16 @@ export const withAdminApi = async <T>(
   operation: Operation,
   cluster: string,
   action: (api: KubeApi) => Promise<T>,
-): Promise<T> => withApi(await adminEntry(operation, cluster), action)
+  limit: { timeoutMs?: number } = {},
+): Promise<T> => withApi(await adminEntry(operation, cluster), action, limit)
 
-async function withApi<T>(entry: AdminEntry, action: (api: KubeApi) => Promise<T>): Promise<T> {
+async function withApi<T>(
+  entry: AdminEntry,
+  action: (api: KubeApi) => Promise<T>,
+  limit: { timeoutMs?: number } = {},
+): Promise<T> {
   const { kubeApi } = await import('../controlplane/api.ts')
-  const api = kubeApi({ server: entry.server, ...identityOf(entry), proxy: entry.proxy })
+  const api = kubeApi({ server: entry.server, ...identityOf(entry), proxy: entry.proxy, ...limit })
   try {
     return await action(api)
   } finally {

@@ -10,6 +10,7 @@ import { pruneBackups } from './backup-store.ts'
 import { carryOutSteps } from './carry-out.ts'
 import { throwOnProblems } from './create.ts'
 import type { Declared } from './declared.ts'
+import { openGate } from './health.ts'
 import { openJournal } from './journal.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'
@@ -20,17 +21,22 @@ import { validateCluster } from './validate.ts'
 /** After this many changes during one run, the command gives up. */
 const planAttempts = 5
 
-export interface ApplyOptions extends Pick<PlanOptions, 'replace'> {
+export interface ApplyOptions extends Pick<PlanOptions, 'replace' | 'drain'> {
   /** Called with the plan before its first step. */
   show?: (plan: Plan) => void
-  /** Ends once every check passes. A plan that replaces machines always does. */
+  /** Ends once every check passes. A plan that replaces machines always waits for them. */
   wait?: boolean
   /** How long a new machine may take until every check passes again. Default 10 minutes. */
   completeWithinMs?: number | undefined
 }
 
+export interface Applied extends Plan {
+  /** Set if checks that failed before still fail, or if they were not asked. */
+  mayBeIncomplete?: boolean
+}
+
 const completeWithinMs = 10 * 60_000
-/** A rolling update does not begin while something is missing, but waits this long for it to return. */
+/** How long a plan waits for what is in the way of its first replacement, unless it has started workers. */
 const completeAtStartMs = 60_000
 
 /**
@@ -42,19 +48,19 @@ export async function applyCluster(
   operation: Operation,
   cluster: string,
   options: ApplyOptions = {},
-): Promise<Plan> {
+): Promise<Applied> {
   return withOperationLock(operation, cluster, async (lock) => {
     for (let attempt = 1; ; attempt++) {
-      const plan = await planCluster(operation, cluster, { replace: options.replace })
+      const plan = await planCluster(operation, cluster, { replace: options.replace, drain: options.drain })
       throwOnProblems(plan.problems, `The declaration of ${cluster} has errors`)
       options.show?.(plan)
       try {
-        await carryOut(operation, plan, lock, options)
+        const mayBeIncomplete = await carryOut(operation, plan, lock, options)
         // Otherwise masters with an older agent could not read Secrets any more.
         if (!plan.outdated.some(({ machine }) => machine.role === 'master')) {
           await startEncrypting(operation.store, cluster)
         }
-        return plan
+        return { ...plan, mayBeIncomplete }
       } catch (error) {
         if (!(error instanceof StoreConflictError) || attempt === planAttempts) throw error
         operation.report({ type: 'note', message: `${cluster} was changed in the meantime: planning again` })
@@ -63,12 +69,13 @@ export async function applyCluster(
   })
 }
 
+/** Returns whether checks may still fail. */
 async function carryOut(
   operation: Operation,
   plan: Plan,
   lock: HeldLock,
   options: ApplyOptions,
-): Promise<void> {
+): Promise<boolean> {
   const { store } = operation
   const { cluster, declared } = plan
   const cloud = await operation.cloud(declared.declaration.cluster.spec.cloud)
@@ -79,32 +86,39 @@ async function carryOut(
     await pruneBackups(operation, cluster)
   }
   await cloud.refreshNetwork?.(cluster)
-  if (plan.steps.length === 0) return
+  if (plan.steps.length === 0) return false
   await fetchAssets(operation, declared.declaration.cluster)
   const journal = await openJournal(store, cluster, 'update')
   try {
     await journal.planned(plan.steps)
     const timeoutMs = options.completeWithinMs ?? completeWithinMs
+    const gate = openGate(operation, cloud, cluster, plan.roll)
+    const drain = { ...options.drain, stop: operation.stop }
     let begun = false
+    let hasGrown = false
     await carryOutSteps(
       operation,
       cluster,
       plan.steps,
-      (step, progress) => actOn({ operation, cloud, cluster }, step, progress),
+      (step, progress) => actOn({ operation, cloud, cluster, drain, seen: gate.seen }, step, progress),
       {
         journal,
         before: async (batch) => {
           await refuseLostLock(lock, cluster)
           await throwIfChanged(store, declared)
-          // A machine is only removed while all others work. Nothing else changes until it has been replaced.
-          if (!begun && !batch.some(({ action }) => action === 'replace-machine')) return
-          await untilComplete(operation, cluster, begun ? timeoutMs : Math.min(timeoutMs, completeAtStartMs))
-          begun = true
+          const limitMs = begun || hasGrown ? timeoutMs : Math.min(timeoutMs, completeAtStartMs)
+          hasGrown ||= batch.some((step) => step.action === 'set-group' && step.group.role === 'node')
+          // Once a machine has been removed, nothing else changes until its successor works.
+          begun ||= batch.some(({ action }) => action === 'replace-machine')
+          if (begun) await untilComplete(cluster, gate.pass(batch, limitMs))
         },
       },
     )
-    if (begun || options.wait) await untilComplete(operation, cluster, timeoutMs)
+    if (begun && !drain.cloudOnly) await untilComplete(cluster, gate.pass('end', timeoutMs))
+    else if (options.wait && !drain.cloudOnly)
+      await untilComplete(cluster, validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true }))
     await journal.end()
+    return drain.cloudOnly === true || (gate.seen()?.failing.length ?? 0) > 0
   } catch (error) {
     await journal.end(error).catch(() => {})
     throw error
@@ -136,16 +150,16 @@ async function throwIfChanged(store: StateStore, declared: Declared): Promise<vo
 }
 
 /** @throws HoldfastError `cluster-incomplete`, with what is missing. */
-async function untilComplete(operation: Operation, cluster: string, waitMs: number): Promise<void> {
+async function untilComplete(cluster: string, waiting: Promise<unknown>): Promise<void> {
   try {
-    await validateCluster(operation, cluster, { waitMs, mustPass: true })
+    await waiting
   } catch (error) {
     if (!(error instanceof HoldfastError) || error.code !== 'checks-not-passed') throw error
     throw new HoldfastError(
       'cluster-incomplete',
       `${cluster} is not complete, so nothing more is changed. ${messageOf(error)}`,
       {
-        remedy: `See \`holdfast get machines ${cluster}\`. Once the cluster is complete, run the same command again to continue.`,
+        remedy: `See \`holdfast get machines ${cluster}\`. \`holdfast delete instance\` replaces a broken one. Once that is fixed, run the same command again to continue.`,
         exitCode: 3,
         cause: error,
       },

@@ -1,9 +1,9 @@
 import type { Declaration } from '../spec/types.ts'
-import { type ApplyOptions, applyCluster } from './apply.ts'
+import { type Applied, type ApplyOptions, applyCluster } from './apply.ts'
 import { throwOnProblems } from './create.ts'
 import { withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'
-import { type Plan, planCluster } from './plan.ts'
+import { planCluster } from './plan.ts'
 import { writeDeclared } from './replace.ts'
 
 export interface ChangeOptions extends ApplyOptions {
@@ -21,11 +21,11 @@ export async function changeCluster(
   cluster: string,
   change: (declaration: Declaration) => Declaration,
   { carryOut, ...options }: ChangeOptions,
-): Promise<Plan> {
-  const plan = () => planCluster(operation, cluster, { change, replace: options.replace })
-  if (!carryOut) return plan()
+): Promise<Applied> {
+  const asked = { change, replace: options.replace }
+  if (!carryOut) return planCluster(operation, cluster, asked)
   await withOperationLock(operation, cluster, async () => {
-    const { problems, declared } = await plan()
+    const { problems, declared } = await planCluster(operation, cluster, { ...asked, errorsOnly: true })
     throwOnProblems(problems, `${cluster} cannot be changed like this`)
     await writeDeclared(operation, declared, change(declared.declaration))
   })

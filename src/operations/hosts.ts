@@ -1,4 +1,4 @@
-import type { ChangeHosts, StepWords } from '../clouds/cloud.ts'
+import type { ChangeHosts, DrainSettings, StepWords } from '../clouds/cloud.ts'
 import { type Access, openAccess } from '../clouds/hosts/access.ts'
 import { examineHosts } from '../clouds/hosts/check-hosts.ts'
 import { HoldfastError, messageOf, type Problem } from '../common/errors.ts'
@@ -37,6 +37,7 @@ export interface RemoveOptions {
   successor?: string | undefined
   /** Otherwise the removal is only planned. */
   carryOut: boolean
+  drain?: DrainSettings | undefined
 }
 
 /**
@@ -46,7 +47,7 @@ export interface RemoveOptions {
 export async function removeHost(
   operation: Operation,
   name: string,
-  { cluster: given, isGone, successor, carryOut }: RemoveOptions,
+  { cluster: given, isGone, successor, carryOut, drain }: RemoveOptions,
 ): Promise<Pick<Plan, 'cluster' | 'steps' | 'quorum' | 'problems'>> {
   const { cluster, hosts, balancer } = await clusterWith(operation, name, given)
   if (balancer?.host === name)
@@ -82,6 +83,7 @@ export async function removeHost(
     masters &&
     (await changeCluster(operation, cluster, (declaration) => withHostMasters(declaration, masters), {
       carryOut,
+      drain,
     }))
   const step: StepWords & ChangeHosts = {
     action: 'remove-host',
@@ -93,7 +95,8 @@ export async function removeHost(
   if (carryOut)
     await withOperationLock(operation, cluster, async () => {
       const cloud = await operation.cloud('hosts')
-      await carryOutSteps(operation, cluster, [step], (one) => actOn({ operation, cloud, cluster }, one), {})
+      const at = { operation, cloud, cluster, drain: { ...drain, stop: operation.stop } }
+      await carryOutSteps(operation, cluster, [step], (one) => actOn(at, one), {})
       const declared = await readDeclared(operation.store, cluster)
       await writeDeclared(operation, declared, withoutHost(declared.declaration, name))
     })

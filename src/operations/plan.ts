@@ -1,15 +1,19 @@
-import type { PlanStep } from '../clouds/cloud.ts'
+import type { DrainSettings, PlanStep } from '../clouds/cloud.ts'
 import type { Problem } from '../common/errors.ts'
 import { applyProblems } from '../plan/apply-problems.ts'
+import { brokenMachines } from '../plan/health.ts'
 import { legacyProblems } from '../plan/legacy-machines.ts'
 import { type OutdatedMachine, outdatedMachines } from '../plan/machine-settings.ts'
 import { type QuorumLine, quorumProblems, simulateQuorum } from '../plan/quorum-line.ts'
 import { volumeProblems } from '../plan/recorded-volumes.ts'
+import { beginRoll, healthProblems, type Roll } from '../plan/roll.ts'
 import { planSteps, type Replacements } from '../plan/rolling-update.ts'
+import { endedBy } from '../plan/take-back.ts'
 import type { Declaration } from '../spec/types.ts'
 import { validateDeclaration } from '../spec/validate.ts'
 import { readSeatRecords } from '../store/etcd-records.ts'
 import { type Declared, readDeclared, refuseUnfinishedDeletion } from './declared.ts'
+import { lookInside } from './health.ts'
 import { currentAgent, type Operation } from './operation.ts'
 
 /** The steps of a change, and problems that prevent it. */
@@ -23,6 +27,8 @@ export interface Plan {
   problems: readonly Problem[]
   /** Machines that will still have old settings after this plan. */
   outdated: readonly OutdatedMachine[]
+  /** What was wrong before its first step. */
+  roll: Roll
 }
 
 export interface PlanOptions {
@@ -30,13 +36,16 @@ export interface PlanOptions {
   replace?: Replacements | undefined
   /** Plans for a declaration that is not stored yet. */
   change?: ((declaration: Declaration) => Declaration) | undefined
+  drain?: DrainSettings | undefined
+  /** Does not look into the running cluster. Its state changes the steps, but causes no error. */
+  errorsOnly?: boolean
 }
 
 /** Compares the declaration with what exists. Changes nothing. */
 export async function planCluster(
   operation: Operation,
   cluster: string,
-  { replace, change = (same) => same }: PlanOptions = {},
+  { replace, change = (same) => same, drain, errorsOnly }: PlanOptions = {},
 ): Promise<Plan> {
   const declared = await readDeclared(operation.store, cluster)
   await refuseUnfinishedDeletion(operation.store, cluster)
@@ -48,10 +57,18 @@ export async function planCluster(
     cloud.check(declaration),
     currentAgent(operation, cloud),
   ])
-  const general = planSteps(declaration, inventory, { agentSha256, seats }, replace)
+  const plain = planSteps(declaration, inventory, { agentSha256, seats }, replace)
+  // Only masters with agents have seats.
+  const runs = seats.length > 0 && inventory.machines.some(({ role }) => role === 'master')
+  const withHealth = endedBy(plain, inventory).length > 0
+  const { cordoned = [], health = undefined } =
+    runs && !errorsOnly ? await lookInside(operation, cluster, { withHealth }) : {}
+  const facts = { agentSha256, seats, cordoned, broken: brokenMachines(health) }
+  const general = planSteps(declaration, inventory, facts, replace)
   const steps = (await cloud.ownSteps?.(cluster, general, declaration)) ?? general
   const quorum = simulateQuorum(steps, inventory)
   const replaced = new Set(steps.flatMap((step) => ('machine' in step ? [step.machine] : [])))
+  const outdated = outdatedMachines(declaration, inventory, agentSha256)
   return {
     cluster,
     declared,
@@ -64,9 +81,12 @@ export async function planCluster(
       ...quorumProblems(steps, quorum),
       ...volumeProblems(seats, inventory.volumes),
       ...found,
+      ...healthProblems(steps, health),
     ],
-    outdated: outdatedMachines(declaration, inventory, agentSha256).filter(
-      ({ machine }) => !replaced.has(machine.id),
-    ),
+    outdated: outdated.filter(({ machine }) => !replaced.has(machine.id)),
+    roll: beginRoll(steps, inventory, health, {
+      outdated: replace && !replace.machines ? outdated.map(({ machine }) => machine.id) : [],
+      cloudOnly: drain?.cloudOnly ?? false,
+    }),
   }
 }

@@ -107,7 +107,7 @@ const stopsMaster = (step: CloudStep, observed: ReadonlyMap<string, ObservedGrou
   step.group.size < (observed.get(step.group.name)?.size ?? 0)
 
 /** A kubelet must not be newer than an apiserver: new workers get the old version until every master has the new one. */
-function heldVersion({ cluster }: Declaration, inventory: Inventory): string | undefined {
+export function heldVersion({ cluster }: Declaration, inventory: Inventory): string | undefined {
   const oldest = oldestMaster(inventory)
   return oldest !== undefined && compareVersions(oldest, cluster.spec.kubernetesVersion) < 0
     ? oldest

@@ -38,6 +38,8 @@ export interface HostNode {
   isTainted?: boolean
   /** Is cordoned, or has another taint that keeps ordinary pods away. */
   isReserved?: boolean
+  /** Holdfast has cordoned it. */
+  isDrained?: true
   /** Names and addresses in the certificate of its apiserver. */
   certificateNames: readonly string[]
   /** Where its hosts file sends the endpoint's name. */

@@ -15,11 +15,21 @@ interface Leaving {
 }
 
 /**
- * Masters that are no longer declared, the last seat first, and masters that are declared in another zone. Pure.
+ * Masters that are no longer declared, broken ones and then the last seat first, and masters that are declared in another zone. Pure.
  * One after the other: its members leave both etcd clusters while they still run, then its machine and its volumes go.
  */
-export function planRemovals(declaration: Declaration, inventory: Inventory, facts: ApplyFacts): PlanStep[] {
-  const leaving = findLeaving(declaration, inventory, facts.seats)
+export function planRemovals(
+  declaration: Declaration,
+  inventory: Inventory,
+  facts: ApplyFacts,
+  broken: readonly string[],
+): PlanStep[] {
+  const works = ({ group }: Leaving): number =>
+    Number(!inventory.machines.some((one) => one.group === group && broken.includes(one.id)))
+  // A member can only leave while all others answer.
+  const leaving = findLeaving(declaration, inventory, facts.seats).sort(
+    (one, other) => works(one) - works(other),
+  )
   const declared = declaration.groups.filter(({ spec }) => spec.role === 'master').length
   let voters = declared + leaving.filter(({ moves }) => !moves).length
   return leaving.flatMap(({ seat, group, moves }): PlanStep[] => {

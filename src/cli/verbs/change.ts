@@ -3,17 +3,18 @@ import { InvalidInputError } from '../../common/errors.ts'
 import type { ChangeOptions } from '../../operations/change.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
 import { durationMs, optionsOf, wholeNumber, withCommonOptions, withOutput } from '../options.ts'
 import { showPlan } from '../show-plan.ts'
 
 /** Options of every command that changes a running cluster. */
-export interface ChangeFlags extends CommonOptions {
+export interface ChangeFlags extends CommonOptions, DrainFlags {
   yes?: boolean
   validationTimeout?: number
 }
 
 export const withChangeOptions = (command: Command): Command =>
-  withOutput(withCommonOptions(command))
+  withDrainOptions(withOutput(withCommonOptions(command)))
     .option('-y, --yes', 'carry out the plan')
     .option(
       '--validation-timeout <duration>',
@@ -34,9 +35,15 @@ export async function planOrChange(
   const carryOut = options.yes ?? false
   const completeWithinMs = options.validationTimeout
   const plan = await cli.operate(options, (operation) =>
-    changeCluster(operation, cluster, change, { carryOut, replace, completeWithinMs }),
+    changeCluster(operation, cluster, change, {
+      carryOut,
+      replace,
+      completeWithinMs,
+      drain: drainSettings(options),
+    }),
   )
-  showPlan(cli, { ...plan, command: `${command} --yes` }, options, carryOut ? 'complete' : 'planned')
+  const state = !carryOut ? 'planned' : plan.mayBeIncomplete ? 'done' : 'complete'
+  showPlan(cli, { ...plan, command: `${command}${drainWords(options)} --yes` }, options, state)
 }
 
 interface Change extends Pick<ChangeOptions, 'replace'> {

@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import type { Cli, CommonOptions } from '../context.ts'
 import { declareFromFile } from '../declare.ts'
+import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { formatProblem } from '../format-error.ts'
 import { optionsOf, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
@@ -59,19 +60,26 @@ const isGone = { reset: false, gone: true, replace: undefined }
 function registerRemoval(host: Command, cli: Cli, verb: keyof typeof isGone, description: string): void {
   const command = host.command(`${verb} <HOST>`).description(description).addHelpText('after', examples)
   if (verb === 'replace') command.argument('<SUCCESSOR>')
+  if (verb !== 'gone') withDrainOptions(command)
   withOutput(withCommonOptions(command))
     .option('-y, --yes', 'carry out the plan')
     .action(async (name: string) => {
-      const options = optionsOf<CommonOptions & { yes?: boolean }>(command)
+      const options = optionsOf<CommonOptions & DrainFlags & { yes?: boolean }>(command)
       const { yes: carryOut = false } = options
       const { removeHost } = await import('../../operations/hosts.ts')
       const cluster = cli.givenName(undefined, options)
       const plan = await cli.operate(options, (operation) =>
-        removeHost(operation, name, { cluster, isGone: isGone[verb], successor: command.args[1], carryOut }),
+        removeHost(operation, name, {
+          cluster,
+          isGone: isGone[verb],
+          successor: command.args[1],
+          carryOut,
+          drain: drainSettings(options),
+        }),
       )
       showPlan(
         cli,
-        { ...plan, command: `host ${verb} ${command.args.join(' ')} --yes` },
+        { ...plan, command: `host ${verb} ${command.args.join(' ')}${drainWords(options)} --yes` },
         options,
         carryOut ? 'done' : 'planned',
       )

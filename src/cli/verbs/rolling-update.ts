@@ -5,8 +5,8 @@ import { optionsOf } from '../options.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
 
 const examples = `
-Masters are replaced one at a time, and only while all others work. Their volumes stay. If a machine does not come
-back, the update stops; run the same command again to continue.
+Broken machines go first. Masters are replaced one at a time, and only if etcd keeps its quorum. Their volumes stay.
+If a new machine does not work, the update stops; run the same command again to continue.
 
 Examples:
   holdfast rolling-update cluster try                        Show which machines differ from their group

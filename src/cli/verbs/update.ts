@@ -1,9 +1,10 @@
 import type { Command } from 'commander'
 import type { Cli, CommonOptions } from '../context.ts'
+import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
 import { optionsOf, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
 import { showPlan } from '../show-plan.ts'
 
-interface UpdateOptions extends CommonOptions {
+interface UpdateOptions extends CommonOptions, DrainFlags {
   yes?: boolean
 }
 
@@ -21,7 +22,7 @@ export function registerUpdate(program: Command, cli: Cli): void {
     .command('cluster [NAME]')
     .description('Show the plan. With --yes, carry it out.')
     .addHelpText('after', examples)
-  withHostKeys(withOutput(withCommonOptions(cluster)))
+  withDrainOptions(withHostKeys(withOutput(withCommonOptions(cluster))))
     .option('-y, --yes', 'carry out the plan')
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<UpdateOptions>(self)
@@ -29,11 +30,18 @@ export function registerUpdate(program: Command, cli: Cli): void {
       if (!options.yes) {
         const { planCluster } = await import('../../operations/plan.ts')
         const plan = await cli.operate(options, (operation) => planCluster(operation, name))
-        showPlan(cli, plan, options, 'planned')
+        showPlan(
+          cli,
+          { ...plan, command: `update cluster ${name}${drainWords(options)} --yes` },
+          options,
+          'planned',
+        )
         return
       }
       const { applyCluster } = await import('../../operations/apply.ts')
-      const applied = await cli.operate(options, (operation) => applyCluster(operation, name))
+      const applied = await cli.operate(options, (operation) =>
+        applyCluster(operation, name, { drain: drainSettings(options) }),
+      )
       showPlan(cli, applied, options, 'done')
     })
 }

@@ -68,8 +68,10 @@ export function foldSteps(
       step.action === 'replace-machine' && !declared.has(step.group) ? withoutSurge(step) : step,
     )
   const leaving = others.filter(({ action }) => action === 'remove-member')
-  const rest = others.filter(({ action }) => action !== 'remove-member')
-  return [...leaving, ...shrinking, ...(told.length > 0 ? [stack] : []), ...rest]
+  // Pods of the machines that go may need these nodes.
+  const opened = others.filter(({ action }) => action === 'uncordon-node')
+  const rest = others.filter((step) => !leaving.includes(step) && !opened.includes(step))
+  return [...opened, ...leaving, ...shrinking, ...(told.length > 0 ? [stack] : []), ...rest]
 }
 
 /** If a group keeps its size during a rolling update, each machine's successor starts after its end. */

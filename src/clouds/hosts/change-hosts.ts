@@ -1,6 +1,7 @@
 import type { ChangeHosts } from '../cloud.ts'
 import { checkBalancers } from './check-balancer.ts'
 import { foundCluster, installPrograms, joinHosts } from './create-cluster.ts'
+import { uncordonHosts } from './drain.ts'
 import { nameEndpoints, useEndpoint } from './endpoint.ts'
 import { certifyMasters, prepareMasters, renewCertificates, startMasters } from './masters.ts'
 import { addMembers, compareMembers, guardEtcd } from './members.ts'
@@ -27,6 +28,7 @@ const steps: Record<ChangeHosts['action'], (work: Work, nodes: readonly string[]
   'compare-members': compareMembers,
   'upgrade-node': upgradeNodes,
   'remove-host': removeHosts,
+  'uncordon-hosts': uncordonHosts,
 }
 
 export const changeHosts = (work: Work, { action, nodes }: ChangeHosts): Promise<void> =>

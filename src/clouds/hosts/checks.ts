@@ -48,9 +48,17 @@ export async function checkHosts(access: Access, balancer?: BalancerSpec): Promi
         ]
       : []),
     ...(stopped.length > 0 ? [asWarning(result('stopped', 'Every component runs', stopped, ''))] : []),
+    ...unfinished(nodes),
     backups(seen),
     result('certificates', 'Certificates are valid for 30 more days', expiring(nodes), 'none expires soon'),
   ]
+}
+
+function unfinished(nodes: readonly HostNode[]): CheckResult[] {
+  const names = nodes.flatMap(({ name, isDrained }) => (isDrained ? [name] : []))
+  if (names.length === 0) return []
+  const fault = `Holdfast cordoned ${names.join(', ')}. If no command is at work, repeat the last one, or run \`holdfast update cluster\``
+  return [asWarning(result('unfinished', 'No change is left unfinished', [fault], ''))]
 }
 
 const ifLost = (host: string): string =>

@@ -3,6 +3,7 @@ import { ports } from '../../common/constants.ts'
 import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
 import { sharedAddress } from '../../plan/api-route.ts'
 import type { ConvertStep } from '../../plan/convert.ts'
+import { planUncordonHosts } from '../../plan/take-back.ts'
 import { versionProblems } from '../../plan/versions.ts'
 import { hostsZone } from '../../spec/defaults.ts'
 import { hostGroups, mastersAmong } from '../../spec/master-groups.ts'
@@ -88,7 +89,11 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
     const { kubernetesVersion, hosts = [] } = cluster.spec
     const access = openAccess(cluster.metadata.name, hosts, options)
     const upgrade = seen ? await upgradePlan(access, seen, kubernetesVersion) : { steps: [] }
-    return [...upgrade.steps, ...planHosts(cluster, seen, facts)]
+    return [
+      ...planUncordonHosts(seen?.nodes ?? [], upgrade.steps),
+      ...upgrade.steps,
+      ...planHosts(cluster, seen, facts),
+    ]
   }
 
   async function connect(machineId: string) {
@@ -111,7 +116,11 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
     }
   }
 
-  async function workOn(cluster: string, progress: Work['progress']): Promise<Work & Access> {
+  async function workOn(
+    cluster: string,
+    progress: Work['progress'],
+    drain: Work['drain'] = {},
+  ): Promise<Work & Access> {
     const declaration = await declared(cluster)
     if (!declaration) throw new HoldfastError('cluster-not-found', `There is no cluster ${cluster}`)
     const { spec } = declaration.cluster
@@ -121,6 +130,7 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
       cluster: declaration.cluster,
       wanted: mastersAmong(hosts).map(({ name }) => name),
       ...softwareOfHosts(software),
+      drain,
       progress,
     }
   }
@@ -186,12 +196,12 @@ export function openHostsCloud(given: HostsCloudOptions): Cloud {
       const { hosts = [], balancer } = (await declared(cluster))?.cluster.spec ?? {}
       return checkHosts(openAccess(cluster, hosts, options), balancer)
     },
-    async carryOut(cluster, step, report) {
+    async carryOut(cluster, step, report, drain) {
       looks.delete(cluster)
       if (!('votersAfter' in step)) throw notHere()
       const id = `${step.action} ${step.where}`
       const progress = (detail: string) => report({ type: 'step-progress', id, detail })
-      await changeHosts(await workOn(cluster, progress), step)
+      await changeHosts(await workOn(cluster, progress, drain), step)
     },
     async withOperatorLock(cluster, action) {
       const hosts = await hostsIn(cluster)

@@ -1,5 +1,6 @@
 import { ports } from '../../common/constants.ts'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { isCordonedByHoldfast } from '../../controlplane/cordon.ts'
 import type { Host } from '../../hosts/host.ts'
 import type { HostNode, HostsCluster } from '../../plan/host-node.ts'
 import {
@@ -74,7 +75,12 @@ const read = async <T>(host: Host, ...words: string[]): Promise<T> =>
 export async function lookAtCluster({ via, hostOf, cluster }: Lookout): Promise<SeenCluster> {
   // Each kubectl takes a quarter of a second on a processor that a small master needs for its clients.
   const [objects, info, members] = await Promise.all([
-    read<KubeList<NodeObject | ConfigMap>>(via, 'nodes,configmaps', '--namespace=kube-system'),
+    read<KubeList<NodeObject | ConfigMap>>(
+      via,
+      'nodes,configmaps',
+      '--namespace=kube-system',
+      '--show-managed-fields',
+    ),
     read<ConfigMap>(via, 'configmap', 'cluster-info', '--namespace=kube-public', '--ignore-not-found').catch(
       () => undefined,
     ),
@@ -128,6 +134,7 @@ export async function lookAtCluster({ via, hostOf, cluster }: Lookout): Promise<
       ...(gateway ? { gateway } : {}),
       expiring: own?.expiring ?? [],
       ...whyNotReady(node),
+      ...(isCordonedByHoldfast(node) ? { isDrained: true } : {}),
       ...(why === undefined ? {} : { unreachable: why }),
       ...(member
         ? { member: member.name === '' ? 'unstarted' : member.isLearner ? 'learner' : 'voter' }

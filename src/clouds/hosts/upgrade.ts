@@ -10,7 +10,7 @@ import { compareVersions, minorOf } from '../../plan/versions.ts'
 import { versionFault } from '../../spec/kubernetes-version.ts'
 import { importImageCommand } from '../machine-archive.ts'
 import type { Access } from './access.ts'
-import { drain } from './drain.ts'
+import { drain, endDrain } from './drain.ts'
 import { useEtcdImage } from './endpoint.ts'
 import { kubectl, type SeenCluster } from './look.ts'
 import { untilReady } from './masters.ts'
@@ -46,7 +46,7 @@ async function upgradeNode(work: Work, seen: SeenCluster, { node, host }: At): P
   if (node.versions?.some((one) => minorOf(one) !== minorOf(version))) await drain(work, master, node.name)
   work.progress('kubelet restarts')
   if (isOwn) await copyPrograms(work, host, version, ['kubelet'])
-  await kubectl(master, ['uncordon', node.name])
+  await endDrain(master, node.name)
   await host.run(['sh', '-c', 'systemctl daemon-reload && systemctl restart kubelet'])
   await untilBack(master, node.name, version)
 }

@@ -2,6 +2,7 @@ import { HoldfastError } from '../../common/errors.ts'
 import type { Host } from '../../hosts/host.ts'
 import { type HostNode, isMaster } from '../../plan/host-node.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
+import type { DrainSettings } from '../cloud.ts'
 import type { Access } from './access.ts'
 import type { SeenCluster } from './look.ts'
 import type { Software } from './software.ts'
@@ -11,6 +12,7 @@ export interface Work extends Pick<Access, 'look' | 'hostOf'>, Software<Host> {
   cluster: ClusterSpec
   /** The masters that the cluster will have. */
   wanted: readonly string[]
+  drain: DrainSettings
   progress(detail: string): void
 }
 

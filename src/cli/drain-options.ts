@@ -1,0 +1,37 @@
+import { type Command, InvalidArgumentError } from 'commander'
+import type { DrainSettings } from '../clouds/cloud.ts'
+import { durationMs } from './options.ts'
+
+/** Options of every command that may drain a node. They have kops' names. */
+export interface DrainFlags {
+  cloudonly?: boolean
+  drainTimeout?: number
+}
+
+export const withDrainOptions = (command: Command): Command =>
+  command
+    .option(
+      '--drain-timeout <duration>',
+      'how long to wait for the pods of each node (default: 15m)',
+      limitMs,
+    )
+    .option('--cloudonly', 'do not drain nodes or wait for Kubernetes; may cause downtime')
+
+/** In kops, 0 means no limit. Holdfast never waits without one. */
+function limitMs(text: string): number {
+  const ms = durationMs(text)
+  if (ms === 0) throw new InvalidArgumentError('It must be more than 0. To skip the drain, use --cloudonly.')
+  return ms
+}
+
+export const drainSettings = ({ cloudonly, drainTimeout }: DrainFlags): DrainSettings => ({
+  cloudOnly: cloudonly,
+  timeoutMs: drainTimeout,
+})
+
+/** The flags again, for the command that a plan suggests. */
+export const drainWords = ({ cloudonly, drainTimeout }: DrainFlags): string =>
+  [
+    cloudonly ? ' --cloudonly' : '',
+    drainTimeout === undefined ? '' : ` --drain-timeout ${Math.ceil(drainTimeout / 1000)}s`,
+  ].join('')

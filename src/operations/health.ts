@@ -1,0 +1,115 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { CheckContext } from '../checks/context.ts'
+import { lookAtEtcd, lookAtHealth } from '../checks/health.ts'
+import { waitForResults } from '../checks/run.ts'
+import { cordonedNodes } from '../checks/unfinished.ts'
+import type { Cloud, PlanStep } from '../clouds/cloud.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import { rethrowTooNew } from '../common/format.ts'
+import { type Health, whyNeeded } from '../plan/health.ts'
+import { afterLook, obstacles, type Roll, replacements } from '../plan/roll.ts'
+import { refuseDeleted } from './declared.ts'
+import { type Operation, throwIfStopped } from './operation.ts'
+import { openCheckContext } from './validate.ts'
+
+/** Each look runs every check, while new machines need the processors. */
+const pauseMs = 1_000
+const slowPauseMs = 2_000
+
+async function withContext<T>(
+  operation: Operation,
+  cluster: string,
+  action: (context: CheckContext) => Promise<T>,
+): Promise<T> {
+  const context = await openCheckContext(operation, cluster)
+  try {
+    return await action(context)
+  } finally {
+    context.close()
+  }
+}
+
+/**
+ * Waits until etcd keeps its quorum without this master.
+ * @throws HoldfastError `cluster-incomplete`
+ */
+export const untilSpare = (
+  operation: Operation,
+  cluster: string,
+  machine: string,
+  { timeoutMs, progress }: { timeoutMs: number; progress: (detail: string) => void },
+): Promise<void> =>
+  withContext(operation, cluster, async (context) => {
+    const deadline = performance.now() + timeoutMs
+    for (;;) {
+      context.nextRound()
+      const [{ machines }, etcd] = await Promise.all([context.inventory(), lookAtEtcd(context)])
+      const reason = whyNeeded({ machines, etcd }, machine)
+      if (reason === undefined) return
+      progress(reason)
+      throwIfStopped(operation, cluster)
+      if (performance.now() > deadline) {
+        throw new HoldfastError('cluster-incomplete', `${machine} is not replaced: ${reason}`, {
+          remedy: `See \`holdfast etcd status ${cluster}\`, then run the same command again.`,
+          exitCode: 3,
+        })
+      }
+      await sleep(pauseMs)
+    }
+  })
+
+/** What a plan needs from the running cluster. A cluster that does not answer can still be planned. */
+export const lookInside = async (
+  operation: Operation,
+  cluster: string,
+  { withHealth }: { withHealth: boolean },
+): Promise<{ cordoned: string[]; health?: Health }> =>
+  (await withContext(operation, cluster, async (context) => ({
+    ...(withHealth ? { health: await lookAtHealth(context) } : {}),
+    cordoned: await cordonedNodes(context).catch(() => []),
+  })).catch(rethrowTooNew)) ?? { cordoned: [] }
+
+/** Stands between the steps of a plan that replaces machines. */
+export interface Gate {
+  /**
+   * Waits until nothing is in the way of these steps.
+   * @throws HoldfastError `checks-not-passed`, with what is.
+   */
+  pass(next: readonly PlanStep[] | 'end', timeoutMs: number): Promise<void>
+  /** The look that let the last steps begin. */
+  seen(): Health | undefined
+}
+
+export function openGate(operation: Operation, cloud: Cloud, cluster: string, begun: Roll): Gate {
+  let roll = begun
+  let seen: Health | undefined
+  return {
+    seen: () => seen,
+    async pass(next, timeoutMs) {
+      await withContext(operation, cluster, (context) => {
+        const look = async () => {
+          const health = await lookAtHealth(context).catch(messageOf)
+          if (typeof health === 'string') return [{ title: 'The cloud answers', reason: health }]
+          seen = health
+          roll = afterLook(roll, health)
+          return obstacles(roll, health, next)
+        }
+        return waitForResults(
+          async () => (await look()).map((one) => ({ ...one, name: 'roll', ok: false })),
+          {
+            timeoutMs,
+            pauseMs: cloud.returnsWithinMs ? slowPauseMs : pauseMs,
+            report: operation.report,
+            mustPass: true,
+            between: async () => {
+              throwIfStopped(operation, cluster)
+              await refuseDeleted(operation.store, cluster)
+            },
+          },
+        )
+      })
+      if (next !== 'end' && replacements(next).some(({ role }) => role === 'master'))
+        roll = { ...roll, tookMaster: true }
+    },
+  }
+}

@@ -1,0 +1,162 @@
+import type { Inventory, Machine, NodeStep, PlanStep } from '../clouds/cloud.ts'
+import type { Problem } from '../common/errors.ts'
+import { ETCD_NAMES } from '../spec/types.ts'
+import { brokenMachines, type Health, type MachineHealth, whyNeeded } from './health.ts'
+
+/**
+ * What was wrong before a plan began to replace machines. It does not hold up the plan; whatever goes wrong later does,
+ * because the plan may be the cause.
+ */
+export interface Roll {
+  /** Machines that were broken, and those that the plan replaces anyway. */
+  machines: readonly string[]
+  /** Groups that lacked machines, and that the plan has nothing to do with. */
+  groups: readonly string[]
+  /** Checks that have failed ever since. */
+  checks: readonly string[]
+  /** Whether the plan replaces a broken machine, which may be why those checks fail. */
+  repairs: boolean
+  /** Whether a master has been replaced. */
+  tookMaster: boolean
+  /** Kubernetes is not asked. */
+  cloudOnly: boolean
+}
+
+/** Something that the next step has to wait for. */
+export interface Obstacle {
+  title: string
+  reason: string
+}
+
+export const replacements = (steps: readonly PlanStep[]): NodeStep[] =>
+  steps.filter((step) => step.action === 'replace-machine')
+
+/**
+ * @param outdated the machines that this rolling update replaces because of their settings. An earlier run may have
+ * stopped because their new settings do not work, so machines that have those settings already are not excused.
+ */
+export function beginRoll(
+  steps: readonly PlanStep[],
+  { machines }: Pick<Inventory, 'machines'>,
+  health: Health | undefined,
+  { outdated, cloudOnly }: { outdated: readonly string[]; cloudOnly: boolean },
+): Roll {
+  const replaced = replacements(steps)
+  const planned = replaced.map(({ machine }) => machine)
+  const old = machines.filter(({ id }) => outdated.includes(id) && planned.includes(id))
+  const successors = machines.filter((one) => !outdated.includes(one.id) && old.some(precedes(one)))
+  const broken = brokenMachines(health)
+  const rollsMasters = old.some(({ role }) => role === 'master')
+  const isInvolved = (group: string): boolean =>
+    replaced.some((step) => step.group === group) ||
+    steps.some((step) => step.action === 'set-group' && step.group.name === group) ||
+    (rollsMasters && !machines.some((one) => one.group === group))
+  return {
+    machines: [...planned, ...broken.filter((id) => !successors.some((one) => one.id === id))],
+    groups: health?.shortGroups.filter((group) => !isInvolved(group)) ?? [],
+    checks: health?.failing.map(({ name }) => name) ?? [],
+    repairs: planned.some((id) => broken.includes(id)),
+    tookMaster: false,
+    cloudOnly,
+  }
+}
+
+/** Whether the change that an outdated machine is waiting for has reached this one already. */
+const precedes =
+  (current: Machine) =>
+  (old: Machine): boolean =>
+    old.group === current.group ||
+    (old.role === 'master' && current.role === 'master') ||
+    old.userData?.kubernetesVersion !== current.userData?.kubernetesVersion ||
+    old.userData?.agentSha256 !== current.userData?.agentSha256
+
+/** A check that has passed once has to keep passing. */
+export const afterLook = (roll: Roll, { failing }: Health): Roll => ({
+  ...roll,
+  checks: roll.checks.filter((name) => failing.some((check) => check.name === name)),
+})
+
+/**
+ * What has to change before the next steps may begin; with `end`, before the plan is done. Pure. The cases are in
+ * test/plan/roll.cases.txt.
+ */
+export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] | 'end'): Obstacle[] {
+  const taken = health.machines.filter(
+    ({ id }) => next !== 'end' && replacements(next).some(({ machine }) => machine === id),
+  )
+  const takesMaster = taken.some(({ role }) => role === 'master')
+  const quorum = taken.flatMap(({ id }) => titled('etcd keeps its quorum', whyNeeded(health, id)))
+  // From here, masters that are all down look the same as a network that does not lead to them.
+  const isBlind = ETCD_NAMES.every((name) => health.etcd[name].voters === 0)
+  if (takesMaster && isBlind && health.machines.filter(({ role }) => role === 'master').length > 1) {
+    if (roll.tookMaster) return titled('etcd answers', 'no member answers')
+    if (!roll.cloudOnly)
+      return titled('etcd answers', 'no member answers. If all masters are down, add --cloudonly')
+  }
+  if (taken.length > 0 && taken.every(({ isDown }) => isDown)) return quorum
+
+  const watched = health.machines.filter(({ id, isStopped }) => !isStopped && !roll.machines.includes(id))
+  const missing = health.shortGroups
+    .filter((group) => !roll.groups.includes(group))
+    .flatMap((group) => titled('All machines are running', `group ${group} lacks a machine`))
+  const voting = watched.flatMap((machine) => titled('New masters vote', whyNotVoting(health, machine)))
+  if (roll.cloudOnly) return takesMaster ? [...quorum, ...missing, ...voting] : []
+  // An alarm is about all members, and no node can register during it. It may take new settings on every master.
+  const hasAlarm = ETCD_NAMES.some((name) => health.etcd[name].alarm)
+  const hasOldMaster = health.machines.some(({ id, role }) => role === 'master' && roll.machines.includes(id))
+  if (hasAlarm && (takesMaster || (next === 'end' && hasOldMaster))) return [...quorum, ...missing, ...voting]
+
+  const faults = watched.flatMap(({ id, fault }) => titled(`Machine ${id} works`, fault))
+  // One broken machine can make almost any check fail.
+  const isExplained =
+    roll.groups.some((group) => health.shortGroups.includes(group)) ||
+    brokenMachines(health).some((id) => roll.machines.includes(id))
+  const excused = next === 'end' && roll.repairs ? [] : roll.checks
+  const checks = isExplained ? [] : health.failing.filter(({ name }) => !excused.includes(name))
+  const own = [...quorum, ...missing, ...faults, ...withoutApi(health, taken)]
+  return own.length > 0 ? own : checks.map(({ title, reason }) => ({ title, reason }))
+}
+
+const titled = (title: string, reason: string | undefined): Obstacle[] =>
+  reason === undefined ? [] : [{ title, reason }]
+
+function whyNotVoting({ etcd }: Health, { id, role }: MachineHealth): string | undefined {
+  const silent = ETCD_NAMES.find((name) => !etcd[name].working.includes(id))
+  return role === 'master' && silent ? `${id} does not vote in etcd ${silent}` : undefined
+}
+
+/** Only a broken master is replaced without the API, because it may be the reason. */
+function withoutApi(health: Health, taken: readonly MachineHealth[]): Obstacle[] {
+  if (taken.some(({ role, fault }) => role === 'master' && fault !== undefined)) return []
+  if (taken.length === 0) return titled('The API answers', health.apiFault)
+  const why = whyNoDrain(health)
+  return titled('Pods can move', why && `${why}. Repair the masters first, or add --cloudonly`)
+}
+
+/** Why no node can be drained now. */
+export function whyNoDrain({ apiFault, etcd }: Health): string | undefined {
+  if (etcd.main.alarm) return `etcd main refuses writes (${etcd.main.alarm})`
+  return apiFault && `the API does not answer: ${apiFault}`
+}
+
+/** Tells the reader of a plan about broken machines that it keeps, and about a master that cannot go because of them. */
+export function healthProblems(steps: readonly PlanStep[], health: Health | undefined): Problem[] {
+  const replaced = replacements(steps)
+  if (!health || replaced.length === 0) return []
+  const kept = health.machines.filter(
+    ({ id, fault }) => fault !== undefined && !steps.some((step) => 'machine' in step && step.machine === id),
+  )
+  const firstMaster = replaced.find(({ role }) => role === 'master')
+  const needed = firstMaster && whyNeeded(health, firstMaster.machine)
+  return [
+    ...kept.map(
+      ({ id, fault }): Problem => ({
+        severity: 'warning',
+        path: id,
+        message: `this plan keeps ${id}, which does not work: ${fault}`,
+        remedy: `If that lasts, replace it with \`holdfast delete instance ${id}\`.`,
+      }),
+    ),
+    ...(needed ? [{ severity: 'warning', path: firstMaster.machine, message: needed } as const] : []),
+  ]
+}
