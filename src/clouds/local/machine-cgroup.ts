@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { readdir, rmdir } from 'node:fs/promises'
+import { readdir, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isErrno } from '../../common/errors.ts'
 import { readIfThere, waitFor } from '../../hosts/process.ts'
@@ -80,6 +80,14 @@ export async function processesInGroup(group: string): Promise<number[]> {
   }
   pids.delete(0)
   return [...pids]
+}
+
+/** Under version 1, a frozen process does not end when it is killed. Groups below may have been frozen by themselves. */
+export async function thawGroup(group: string): Promise<void> {
+  for (const folder of await tree(join(mountpoint, 'freezer', group))) {
+    // Version 2 has no such file, and a group may disappear at any time.
+    await writeFile(join(folder, 'freezer.state'), 'THAWED', { flag: 'r+' }).catch(() => {})
+  }
 }
 
 /**

@@ -19,7 +19,7 @@ import {
 } from '../../hosts/process.ts'
 import type { Home } from '../../system/home.ts'
 import { withHostLock } from '../../system/host-lock.ts'
-import { groupInside, processesInGroup, removeGroup } from './machine-cgroup.ts'
+import { groupInside, processesInGroup, removeGroup, thawGroup } from './machine-cgroup.ts'
 import { machineFolders, prepareMachineFolder } from './machine-folder.ts'
 import { machineCommand, machineName, machineOfCommand } from './machine-nspawn.ts'
 import { readClusterRecord } from './records.ts'
@@ -168,6 +168,7 @@ async function end(
       .run(['ip', 'link', 'set', machine.device, 'down'])
       .catch(() => {})
   }
+  for (const group of groups) await thawGroup(group)
   for (const each of processes) await pullPlug(each)
   let left: string | undefined
   const ended = await waitFor(async () => {

@@ -1,0 +1,56 @@
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { expect } from 'vitest'
+import type { Machine } from '../../../src/clouds/cloud.ts'
+import { groupInside } from '../../../src/clouds/local/machine-cgroup.ts'
+import { machineName } from '../../../src/clouds/local/machine-nspawn.ts'
+import { get, isReady, type Node, type Target } from '../../e2e/support/client.ts'
+import { askJson, followHoldfast, type Ran } from '../../e2e/support/holdfast.ts'
+import { machinesOf, pidOf } from '../../e2e/support/machines.ts'
+import { clusterName, home } from '../../e2e/support/place.ts'
+import { defined, eventually } from '../../e2e/support/wait.ts'
+
+export const idsOf = async (role: 'master' | 'node', cluster = clusterName): Promise<string[]> =>
+  (await machinesOf(role, cluster)).map(({ id }) => id)
+
+export const nodeOf = (target: Target, name: string) =>
+  get<Node & { spec: { unschedulable?: boolean } }>(target, `/api/v1/nodes/${name}`)
+
+export const untilNotReady = (target: Target, name: string): Promise<void> =>
+  eventually(`${name} is not ready`, 90_000, async () =>
+    expect(isReady(await nodeOf(target, name))).toBe(false),
+  )
+
+/** Suspends every process of one machine. The cloud still lists it as running. */
+export async function freeze(machine: Machine): Promise<void> {
+  const groups = readFileSync(`/proc/${await pidOf(machine)}/cgroup`, 'utf8')
+  const isVersion2 = existsSync('/sys/fs/cgroup/cgroup.controllers')
+  const line = groups.split('\n').find((one) => isVersion2 || one.includes(':freezer:')) ?? ''
+  const group = defined(groupInside(line, machineName(home(), machine.id)), `control group of ${machine.id}`)
+  if (isVersion2) writeFileSync(`/sys/fs/cgroup/${group}/cgroup.freeze`, '1')
+  else writeFileSync(`/sys/fs/cgroup/freezer/${group}/freezer.state`, 'FROZEN')
+}
+
+/** Starts a command, and sends it a signal as soon as its progress says this. */
+export function abandon(words: readonly string[], at: RegExp, signal: NodeJS.Signals): Promise<Ran> {
+  const running = followHoldfast(words)
+  running.onLine((line) => {
+    if (at.test(line) && !running.child.killed) running.child.kill(signal)
+  })
+  return running.done
+}
+
+/** What `validate` says about unfinished changes. */
+export async function unfinished(): Promise<{ reason: string; note?: string }> {
+  type Check = { name: string; reason: string; note?: string }
+  const { checks } = await askJson<{ checks: Check[] }>(['validate', 'cluster', clusterName, '--wait', '1m'])
+  return defined(
+    checks.find(({ name }) => name === 'unfinished'),
+    'check for unfinished changes',
+  )
+}
+
+/** `ACTION WHERE` for each step of a command's plan. */
+export async function stepsOf(words: readonly string[]): Promise<string[]> {
+  const { steps } = await askJson<{ steps: { action: string; where: string }[] }>(words)
+  return steps.map(({ action, where }) => `${action} ${where}`)
+}
