@@ -8,7 +8,7 @@ import { isReady, type Node } from './node-watch.ts'
 
 /**
  * Adds or removes the masters' taint after the number of declared workers changed. The declaration is only read while
- * masters are tainted and no worker takes pods, so a settled cluster costs nothing.
+ * masters are tainted and all workers are gone or cordoned, so a settled cluster costs nothing.
  */
 export async function keepMasterTaints(
   context: AgentContext,
@@ -16,12 +16,12 @@ export async function keepMasterTaints(
   nodes: ReadonlyMap<string, Node>,
   machines: readonly Pick<Machine, 'id' | 'role'>[],
 ): Promise<void> {
-  const workers = machines.filter(({ role }) => role === 'node')
   // While the last worker is drained, its pods need the masters.
-  const ready = workers.filter(({ id }) => isReady(nodes.get(id)) && !isCordoned(nodes.get(id))).length
+  const workers = machines.filter(({ id, role }) => role === 'node' && !isCordoned(nodes.get(id)))
+  const ready = workers.filter(({ id }) => isReady(nodes.get(id))).length
   const masters = machines.flatMap(({ id, role }) => (role === 'master' ? (nodes.get(id) ?? []) : []))
   if (masters.every((node) => isTainted(node) === ready > 0)) return
-  const declared = ready || (await declaredWorkers(context))
+  const declared = workers.length || (await declaredWorkers(context))
   const wanted = mastersKeepPodsAway({ declared, ready })
   if (wanted === undefined) return
   const wrong = masters.filter((node) => isTainted(node) !== wanted)

@@ -5,6 +5,7 @@ import { type CheckContext, createCheckContext } from '../checks/context.ts'
 import { roomOnDisks, sameData } from '../checks/etcd-data.ts'
 import { clusterChecks } from '../checks/list.ts'
 import { runChecks, waitForChecks, waitForResults } from '../checks/run.ts'
+import { nothingUnfinished } from '../checks/unfinished.ts'
 import { workloadsRun } from '../checks/workloads.ts'
 import type { CheckResult } from '../clouds/check-result.ts'
 import type { Cloud } from '../clouds/cloud.ts'
@@ -53,6 +54,7 @@ export async function validateCluster(
         ...clusterChecks,
         sameData,
         roomOnDisks,
+        nothingUnfinished,
         workloadsRun,
         nothingBlocks,
         recentBackups,

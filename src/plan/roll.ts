@@ -100,11 +100,11 @@ export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] 
     .filter((group) => !roll.groups.includes(group))
     .flatMap((group) => titled('All machines are running', `group ${group} lacks a machine`))
   const voting = watched.flatMap((machine) => titled('New masters vote', whyNotVoting(health, machine)))
-  if (roll.cloudOnly) return takesMaster ? [...quorum, ...missing, ...voting] : []
+  if (roll.cloudOnly) return takesMaster ? [...missing, ...voting, ...quorum] : []
   // An alarm is about all members, and no node can register during it. It may take new settings on every master.
   const hasAlarm = ETCD_NAMES.some((name) => health.etcd[name].alarm)
   const hasOldMaster = health.machines.some(({ id, role }) => role === 'master' && roll.machines.includes(id))
-  if (hasAlarm && (takesMaster || (next === 'end' && hasOldMaster))) return [...quorum, ...missing, ...voting]
+  if (hasAlarm && (takesMaster || (next === 'end' && hasOldMaster))) return [...missing, ...voting, ...quorum]
 
   const faults = watched.flatMap(({ id, fault }) => titled(`Machine ${id} works`, fault))
   // One broken machine can make almost any check fail.
@@ -113,8 +113,8 @@ export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] 
     brokenMachines(health).some((id) => roll.machines.includes(id))
   const excused = next === 'end' && roll.repairs ? [] : roll.checks
   const checks = isExplained ? [] : health.failing.filter(({ name }) => !excused.includes(name))
-  const own = [...quorum, ...missing, ...faults, ...withoutApi(health, taken)]
-  return own.length > 0 ? own : checks.map(({ title, reason }) => ({ title, reason }))
+  const own = [...missing, ...faults, ...quorum]
+  return [own, withoutApi(health, taken), checks].find((found) => found.length > 0) ?? []
 }
 
 const titled = (title: string, reason: string | undefined): Obstacle[] =>

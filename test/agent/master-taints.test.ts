@@ -81,3 +81,13 @@ test('a settled cluster reads no declaration, nor does one whose worker is still
 
   expect(reads).toBe(0)
 })
+
+test('masters take the pods of the last worker while it is drained, unless it is only being replaced', async () => {
+  node('master-a-1', [controlPlaneTaint])
+  node('nodes-1', [{ key: 'node.kubernetes.io/unschedulable', effect: 'NoSchedule' }])
+  declared = 1
+  expect(await taintsAfter(master, worker)).toEqual([controlPlaneTaint.key])
+
+  declared = 0
+  expect(await taintsAfter(master, worker)).toEqual([])
+})
