@@ -101,7 +101,7 @@ export async function approveKubeletRequests(
       status: { conditions: [approved] },
     })
   })
-  return refused
+  return refused.sort()
 
   /** Read from the API, because a watch may lag behind. */
   async function joined(request: SigningRequest): Promise<ReadonlySet<string>> {
