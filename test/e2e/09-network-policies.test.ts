@@ -10,7 +10,8 @@ import { defined, eventually, throughout } from './support/wait.ts'
 const namespace = 'guarded'
 const pods = `/api/v1/namespaces/${namespace}/pods`
 const policies = `/apis/networking.k8s.io/v1/namespaces/${namespace}/networkpolicies`
-const byPolicies = 'nft list table inet holdfast-policies'
+/** Without policies, the table only guards the tunnel. */
+const byPolicies = 'nft list table inet holdfast-policies | grep established'
 
 let target: Target
 /** Addresses of the pods: `near` runs beside `server`, `far` on another machine. */
