@@ -2,6 +2,7 @@ import { basename } from 'node:path'
 import { asStep } from '../common/events.ts'
 import { isNative } from './architecture.ts'
 import { type Bundle, writeBundle } from './bundle-file.ts'
+import { obtainBusybox } from './busybox.ts'
 import { kubectlRecipe } from './catalog.ts'
 import { canGetLocalAssets } from './fetch.ts'
 import { machineRootRecipe } from './machine-root.ts'
@@ -26,12 +27,13 @@ export async function bundleAssets(
   const metricsServer = await obtainMetricsServer(versions, context)
   const kubectl = isNative(arch) ? [] : [await obtain(kubectlRecipe(versions.kubernetes), context)]
   const probe = await obtainProbe(context, arch)
+  const busybox = root.length > 0 ? await obtainBusybox(context) : undefined
   return asStep(options.report, 'assets-bundle', `Bundle ${basename(options.file)}`, async (progress) => {
     const assets = [
       ...root,
       ...kubectl,
       ...Object.values({ ...leaves, ...metricsServer }),
-      ...(probe ? [probe] : []),
+      ...[probe, busybox].filter((asset) => asset !== undefined),
     ]
     const bundle = await writeBundle(options.file, versions.kubernetes, assets, progress, arch)
     return { bundle, sha256: await sha256OfFile(options.file) }

@@ -1,5 +1,6 @@
 import { messageOf } from '../common/errors.ts'
 import { type Architecture, isNative } from './architecture.ts'
+import { obtainBusybox } from './busybox.ts'
 import { readAsset } from './cache.ts'
 import { kubectlRecipe } from './catalog.ts'
 import { installMissing, missingPackages, packagesFor } from './host-packages.ts'
@@ -43,6 +44,7 @@ export async function fetchAssets(given: AssetOptions): Promise<{ isComplete: bo
   if (isComplete) await installMissing({ report, stop, wanted: packagesFor({ makesAssets: !bundle }) })
   await (isComplete ? resolveAssets : resolvePortableAssets)(options)
   await obtainProbe(context, arch)
+  if (isComplete) await obtainBusybox(context)
   // The machines' kubectl does not run here. A bundle from another system has none that does.
   if (!isNative(arch)) {
     await obtain(kubectlRecipe(kubernetes), context).catch((error: unknown) => {

@@ -1,5 +1,6 @@
 import { isErrno, messageOf } from '../common/errors.ts'
 import { isNative } from './architecture.ts'
+import { busyboxRecipe } from './busybox.ts'
 import { type Asset, type AssetSource, assetHome, readAsset } from './cache.ts'
 import { metricsServerRecipe, probeRecipe } from './catalog.ts'
 import { findDamage, type LookOptions } from './damage.ts'
@@ -97,6 +98,7 @@ async function lookAtAssets({
   const metricsServer = await look(metricsServerRecipe(versions))
   if (metricsServer) made[metricsServer.name] = metricsServer
   await look(probeRecipe(versions.architecture))
+  if (isLocal) await look(busyboxRecipe())
   const images = complete ? await look(imagesRecipe(versions, made as Made)) : absent('images')
   const bin = complete ? await look(binRecipe(versions, made as Made)) : absent('bin')
   if (!isLocal) return seen
@@ -113,7 +115,7 @@ export async function missingAssets(
   options: Pick<AssetOptions, 'kubernetesVersion' | 'cache'>,
 ): Promise<{ names: string[]; sites: (keyof OfficialSites)[] }> {
   const names = (await lookAtAssets(options))
-    .filter(({ name, asset }) => !asset && !['probe', 'metrics-server'].includes(name))
+    .filter(({ name, asset }) => !asset && !['probe', 'metrics-server', 'busybox'].includes(name))
     .map(({ name }) => name)
   const sites = Object.values(leafRecipes(componentVersions(options.kubernetesVersion))).flatMap(
     ({ name, release }) => (release && names.includes(name) ? [release.site] : []),

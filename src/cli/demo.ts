@@ -1,9 +1,10 @@
 import { HoldfastError } from '../common/errors.ts'
 import type { DrillReport } from '../drills/index.ts'
+import type { Verdict } from '../drills/verdict.ts'
 import type { Cli, CommonOptions } from './context.ts'
-import { runKillMaster } from './drill-kill-master.ts'
-import { seconds } from './drill-report.ts'
-import { renderTable } from './print.ts'
+import { watchKillMaster } from './drill-kill-master.ts'
+import { drillReportLines, lostText, seconds } from './drill-report.ts'
+import { printData, renderTable } from './print.ts'
 import { bringUp } from './verbs/up.ts'
 
 export interface DemoOptions extends CommonOptions {
@@ -15,27 +16,49 @@ export interface DemoOptions extends CommonOptions {
 
 export const demoName = 'demo'
 
+/** What `demo --output json` prints. Times are in milliseconds. */
+export interface DemoReport {
+  cluster: string
+  passed: boolean
+  upMs: number
+  totalMs: number
+  follower: DrillReport
+  leader: DrillReport
+}
+
 /**
- * Creates the cluster, kills a follower's machine and then the leader's.
+ * Creates the cluster and starts an application, then kills a follower's machine and the leader's.
  * @returns whether everything went well
  */
 export async function runDemo(cli: Cli, name: string, options: DemoOptions): Promise<boolean> {
   const { bold } = cli.colours
+  const { output = 'table' } = options
+  const say = output === 'table' ? cli.io.out : () => {}
   const started = performance.now()
+  const elapsedMs = (): number => Math.round(performance.now() - started)
   const isThere = await mayBeUsed(cli, name, options)
-  cli.io.out(`${bold('1.')} Create three masters in three zones and a worker\n`)
+  say(`${bold('1.')} Create three masters in three zones and a worker\n`)
   // In an existing cluster, the number of workers is up to the user.
   const workers = isThere ? {} : { workers: '1' }
   await bringUp(cli, name, { ...options, masters: '3', zones: 'a,b,c', ...workers })
-  const up = performance.now() - started
-  cli.io.out(`\n${bold('2.')} Kill a master that does not lead etcd\n`)
-  const follower = await runKillMaster(cli, name, { ...options, output: 'table' }, { which: 'follower' })
-  cli.io.out(`\n${bold('3.')} Kill the master that leads etcd\n`)
-  const leader = await runKillMaster(cli, name, { ...options, output: 'table' }, { which: 'leader' })
-  cli.io.out(`\n${summary(follower, leader)}`)
-  cli.io.out(`Up in ${seconds(up)}, whole demo ${seconds(performance.now() - started)}.\n`)
-  cli.io.out(`\n${bold(name)} keeps running. Try next:\n${nextSteps(name)}`)
-  return follower.judgement.passed && leader.judgement.passed
+  const upMs = elapsedMs()
+  say(`\n${bold('2.')} Start an application: two replicas behind a load balancer, with data on a claim\n`)
+  const { startGuestbook } = await import('../operations/guestbook.ts')
+  const application = await cli.operate(options, (operation) => startGuestbook(operation, name))
+  const kill = async (which: 'follower' | 'leader'): Promise<DrillReport> => {
+    const report = await watchKillMaster(cli, name, options, { which, application })
+    say(`${drillReportLines(report, cli.colours).join('\n')}\n`)
+    return report
+  }
+  say(`\n${bold('3.')} Kill a master that does not lead etcd\n`)
+  const follower = await kill('follower')
+  say(`\n${bold('4.')} Kill the master that leads etcd\n`)
+  const leader = await kill('leader')
+  const passed = follower.judgement.passed && leader.judgement.passed
+  const report: DemoReport = { cluster: name, passed, upMs, totalMs: elapsedMs(), follower, leader }
+  say(`\n${summary(report)}\n${bold(name)} keeps running. Try next:\n${nextSteps(name, application)}`)
+  if (output !== 'table') printData(cli, report, output)
+  return passed
 }
 
 /**
@@ -58,23 +81,31 @@ async function mayBeUsed(cli: Cli, name: string, options: DemoOptions): Promise<
   return isThere
 }
 
-function summary(follower: DrillReport, leader: DrillReport): string {
-  const row = (killed: string, { verdict, fullStrengthMs }: DrillReport): string[] => [
-    killed,
+function summary({ follower, leader, upMs, totalMs }: DemoReport): string {
+  const kills = Object.entries({ 'a follower': follower, 'the leader': leader })
+  const cells = (verdict: Verdict): string[] => [
     `${verdict.failed} of ${verdict.sent}`,
     seconds(verdict.longestGapMs),
-    `${verdict.lost.length} of ${verdict.acknowledged}`,
-    seconds(fullStrengthMs),
+    lostText(verdict),
   ]
-  return renderTable(
-    ['killed', 'requests failed', 'longest gap', 'writes lost', 'full strength'],
-    [row('a follower', follower), row('the leader', leader)],
+  const headings = ['killed', 'requests failed', 'longest gap', 'writes lost']
+  const ofApi = kills.map(([killed, one]) => [killed, ...cells(one.verdict), seconds(one.fullStrengthMs)])
+  const ofApplication = kills.flatMap(([killed, { application }]) =>
+    application ? [[killed, ...cells(application.verdict)]] : [],
   )
+  return [
+    `Clients of the Kubernetes API:\n${renderTable([...headings, 'full strength'], ofApi)}`,
+    ...(ofApplication.length > 0
+      ? [`Clients of the application:\n${renderTable(headings, ofApplication)}`]
+      : []),
+    `Up in ${seconds(upMs)}, whole demo ${seconds(totalMs)}.\n`,
+  ].join('\n')
 }
 
-const nextSteps = (name: string) =>
+const nextSteps = (name: string, application: string | undefined): string =>
   [
     `  holdfast --name ${name} kubectl get nodes -o wide`,
+    ...(application ? [`  curl --noproxy '*' ${application}`] : []),
     `  holdfast drill kill-master ${name} --leader --lose-volumes`,
     `  holdfast delete cluster ${name} --yes`,
     '',

@@ -1,6 +1,7 @@
 import type { Cloud } from '../clouds/cloud.ts'
 import type { Report } from '../common/events.ts'
 import type { KubeconfigSource } from './api-client.ts'
+import type { ApplicationReport } from './application.ts'
 import type { Observation, Observer } from './observation.ts'
 import type { Bounds, Judgement, Verdict } from './verdict.ts'
 import type { WorkloadSnapshot } from './workload.ts'
@@ -15,6 +16,8 @@ export interface DrillContext {
   observer: Observer
   /** Inject the fault even if the cluster is not at full strength. */
   force?: boolean
+  /** The URL of an application in the cluster. Its clients are measured too. */
+  application?: string | undefined
   bounds?: Bounds
   timing?: Partial<DrillTiming>
   /** Called with each observation, for a live view. Must not throw. */
@@ -68,6 +71,8 @@ export interface DrillMoment {
   missing: string[]
   /** Known after all writes were read back. */
   lost?: number
+  /** The same for the application's clients, if there are any. */
+  application?: { workload: WorkloadSnapshot; lost: number | undefined }
 }
 
 export interface DrillReport {
@@ -90,6 +95,7 @@ export interface DrillReport {
   /** What was still missing when the time was over. */
   missing?: string[]
   verdict: Verdict
+  application?: ApplicationReport
   bounds: Bounds
   judgement: Judgement
 }

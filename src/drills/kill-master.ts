@@ -2,9 +2,10 @@ import { ports } from '../common/constants.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep, type Report } from '../common/events.ts'
 import { apiTarget } from './api-client.ts'
+import { type ApplicationReport, harmTo, startClients, whatClientsNoticed } from './application.ts'
 import { chooseVictim, refuseWhenWeak, type Victim } from './choose-victim.ts'
 import { nowMs } from './clock.ts'
-import { type Drill, type DrillContext, type DrillReport, timingOf } from './drill.ts'
+import { type Drill, type DrillContext, type DrillMoment, type DrillReport, timingOf } from './drill.ts'
 import { waitForStrength } from './heal.ts'
 import { look, lookOn, untilSteady } from './look.ts'
 import { loseVolumes } from './lose-volumes.ts'
@@ -38,6 +39,28 @@ export async function killMaster(
   report: Report,
 ): Promise<DrillReport> {
   await refuseWhenWeak(context)
+  const { application: url } = context
+  if (url === undefined) return killAndMeasure(context, options, report)
+  const clients = startClients(url)
+  let lost: number | undefined
+  const watch = (moment: DrillMoment): void =>
+    context.watch?.({
+      ...moment,
+      application: { workload: clients.snapshot(), lost },
+    })
+  return killAndMeasure({ ...context, watch }, options, report, async (faultMs) => {
+    const noticed = await whatClientsNoticed(url, clients, faultMs)
+    if (noticed.verdict.unread.length === 0) lost = noticed.verdict.lost.length
+    return noticed
+  }).finally(clients.stop)
+}
+
+async function killAndMeasure(
+  context: DrillContext,
+  options: KillMasterOptions,
+  report: Report,
+  readApplication?: (faultMs: number) => Promise<ApplicationReport>,
+): Promise<DrillReport> {
   const { kubeconfig, kubeconfigContext: name } = context
   const target = await apiTarget(kubeconfig, name)
   const { ratePerSecond, afterwardsMs, atLeastMs } = timingOf(context)
@@ -57,7 +80,7 @@ export async function killMaster(
     )
     const rest = Math.max(afterwardsMs, fault.atMs + atLeastMs - nowMs())
     await lookOn(context, workload, { phase: 'whole again', fault }, rest)
-    const result = await workload.stop()
+    const [result, application] = await Promise.all([workload.stop(), readApplication?.(fault.atMs)])
     const read = await asStep(report, 'drill-read-back', 'Read every write back through each master', () =>
       readThroughMasters(context, workload, target),
     )
@@ -69,6 +92,8 @@ export async function killMaster(
     })
     await look(context, workload, { phase: 'done', fault, lost: seen.lost.length }, { replaced })
     const bounds = context.bounds ?? killMasterBounds(options)
+    const { reasons } = judge(seen, bounds, healed.fullStrengthMs)
+    if (application) reasons.push(...harmTo(application.verdict))
     return {
       drill: 'kill-master',
       cluster: context.cluster,
@@ -79,8 +104,9 @@ export async function killMaster(
       faultAt: new Date(fault.atMs).toISOString(),
       ...healed,
       verdict: seen,
+      ...(application ? { application } : {}),
       bounds,
-      judgement: judge(seen, bounds, healed.fullStrengthMs),
+      judgement: { passed: reasons.length === 0, reasons },
     }
   } finally {
     const { namespace } = await workload.stop()

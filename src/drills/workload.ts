@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { HoldfastError, messageOf } from '../common/errors.ts'
-import { type ApiClient, apiClient, apiTarget, type KubeconfigSource } from './api-client.ts'
+import { type ApiClient, apiClient, apiTarget, type HttpAnswer, type KubeconfigSource } from './api-client.ts'
 import { nowMs, sleep } from './clock.ts'
 
 export interface WorkloadOptions {
@@ -26,7 +26,6 @@ export interface WriteRecord {
 }
 
 export interface WorkloadResult {
-  namespace: string
   startedMs: number
   endedMs: number
   /** In the order in which they ended. */
@@ -46,11 +45,15 @@ export interface WorkloadSnapshot {
   records: readonly WriteRecord[]
 }
 
-export interface Workload {
-  readonly namespace: string
+export interface Writer {
   snapshot(): WorkloadSnapshot
   /** Stops sending requests and waits for those in flight. Can be called more than once. */
   stop(): Promise<WorkloadResult>
+}
+
+export interface Workload extends Writer {
+  readonly namespace: string
+  stop(): Promise<WorkloadResult & { namespace: string }>
 }
 
 export const drillNamespacePrefix = 'holdfast-drill-'
@@ -69,17 +72,30 @@ export async function startWorkload(options: WorkloadOptions): Promise<Workload>
   const client = apiClient(await apiTarget(options.kubeconfig, options.context))
   const namespace = `${drillNamespacePrefix}${randomBytes(4).toString('hex')}`
   await createNamespace(client, namespace)
-  return runSchedule(client, namespace, options)
+  const path = `/api/v1/namespaces/${namespace}/configmaps`
+  const create = (name: string): Promise<HttpAnswer> => {
+    const body = {
+      apiVersion: 'v1',
+      kind: 'ConfigMap',
+      metadata: { name },
+      data: { written: String(nowMs()) },
+    }
+    return client.call({ method: 'POST', path, body, timeoutMs: options.timeoutMs ?? 1000 })
+  }
+  const { snapshot, stop } = runSchedule(create, { ...options, prefix: 'w' })
+  return { namespace, snapshot, stop: async () => ({ ...(await stop()), namespace }) }
 }
 
-function runSchedule(client: ApiClient, namespace: string, options: WorkloadOptions): Workload {
+/** Calls `send` at a fixed rate with the names PREFIX-000000, PREFIX-000001 and so on, and records the answers. */
+export function runSchedule(
+  send: (name: string) => Promise<HttpAnswer>,
+  options: Pick<WorkloadOptions, 'ratePerSecond' | 'maxRequests'> & { prefix: string },
+): Writer {
   const intervalMs = 1000 / (options.ratePerSecond ?? 20)
-  const timeoutMs = options.timeoutMs ?? 1000
   const maxRequests = options.maxRequests ?? 12_000
   const startedMs = nowMs()
   const records: WriteRecord[] = []
   const underWay = new Set<Promise<void>>()
-  const path = `/api/v1/namespaces/${namespace}/configmaps`
   let sent = 0
   let acknowledgedCount = 0
   let inARow = 0
@@ -101,16 +117,9 @@ function runSchedule(client: ApiClient, namespace: string, options: WorkloadOpti
   }
 
   const create = async (name: string, scheduledMs: number): Promise<void> => {
-    const began = nowMs()
-    const base = { name, scheduledMs, startedMs: began }
+    const base = { name, scheduledMs, startedMs: nowMs() }
     try {
-      const body = {
-        apiVersion: 'v1',
-        kind: 'ConfigMap',
-        metadata: { name },
-        data: { written: String(began) },
-      }
-      const answer = await client.call({ method: 'POST', path, body, timeoutMs })
+      const answer = await send(name)
       const error =
         answer.status === 201 ? undefined : `status ${answer.status}: ${answer.body.slice(0, 200)}`
       note({ ...base, endedMs: nowMs(), status: answer.status, ...(error ? { error } : {}) })
@@ -129,7 +138,7 @@ function runSchedule(client: ApiClient, namespace: string, options: WorkloadOpti
         timer = setTimeout(tick, waitMs)
         return
       }
-      const write = create(`w-${String(sent).padStart(6, '0')}`, scheduledMs)
+      const write = create(`${options.prefix}-${String(sent).padStart(6, '0')}`, scheduledMs)
       sent += 1
       underWay.add(write)
       void write.finally(() => underWay.delete(write))
@@ -141,10 +150,9 @@ function runSchedule(client: ApiClient, namespace: string, options: WorkloadOpti
     const endedMs = nowMs()
     clearTimeout(timer)
     await Promise.all(underWay)
-    return { namespace, startedMs, endedMs, records }
+    return { startedMs, endedMs, records }
   }
   return {
-    namespace,
     snapshot: () => ({
       sent,
       acknowledged: acknowledgedCount,

@@ -25,6 +25,8 @@ const proxied = { ratePerSecond: 5, steadyWrites: 15 }
 export interface DrillOptions extends KillMasterOptions {
   /** Run the drill even if the cluster is not complete. */
   force?: boolean
+  /** See `DrillContext`. */
+  application?: string | undefined
 }
 
 /** How a drill is shown while it runs. */
@@ -55,7 +57,7 @@ export async function drillKillMaster(
     etcds: own ? ['main'] : ETCD_NAMES,
     etcdIdentity: own ? await own.identity() : await etcdIdentity(operation, cluster),
   })
-  const { force, ...kill } = options
+  const { force, application, ...kill } = options
   const context = { cloud, cluster, kubeconfig, observer, watch: view.watch, signal: operation.stop }
   const { returnsWithinMs } = cloud
   const patience = returnsWithinMs && {
@@ -64,7 +66,7 @@ export async function drillKillMaster(
   }
   // Two drills at once could cost the quorum, and so could a drill during a change.
   return withOperationLock({ ...operation, report: view.report }, cluster, () =>
-    killMaster({ ...context, ...patience, force: force ?? false }, kill, view.report),
+    killMaster({ ...context, ...patience, application, force: force ?? false }, kill, view.report),
   )
 }
 

@@ -27,6 +27,7 @@ test('an empty cache lists everything as absent, and is left empty', async () =>
     'cni',
     'metrics-server',
     'probe',
+    'busybox',
     'images',
     'bin',
     'containerd-template',
@@ -56,6 +57,7 @@ test('machines with another processor have other assets, and none of the local c
   expect(other.filter(({ path = '' }) => paths.includes(path))).toEqual([])
   expect(own.map(({ name }) => name).filter((name) => !other.some((one) => one.name === name))).toEqual([
     'machine-root',
+    'busybox',
     'containerd-template',
   ])
 })

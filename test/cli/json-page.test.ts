@@ -31,6 +31,7 @@ const printed: Record<string, string> = {
   Check: `${source('clouds/check-result.ts')}.CheckResult`,
   Component: `${source('operations/component-look.ts')}.ComponentStatus`,
   Defragmented: `${source('clouds/own-etcd.ts')}.Defragmented`,
+  Demo: `${source('cli/demo.ts')}.DemoReport`,
   DrillReport: `${source('drills/drill.ts')}.DrillReport`,
   Machine: `${source('operations/lists.ts')}.ListedMachine`,
   Member: `${source('clouds/own-etcd.ts')}.MemberStatus & Partial<${source('clouds/hosts/etcd-members.ts')}.KnownMember>`,

@@ -12,7 +12,12 @@ afterAll(async () => {
 
 const volumesOfDemo = async () => (await inventory('demo')).volumes.map(({ id }) => id).sort()
 
-test('the README’s first command creates a cluster and kills two masters without losing a write', async () => {
+async function entriesAt(url: string | undefined): Promise<number> {
+  const answer = await fetch(url ?? '', { signal: AbortSignal.timeout(5_000) })
+  return Number(/ has (\d+) entries/.exec(await answer.text())?.[1])
+}
+
+test('the README’s first command creates a cluster, runs an application, and kills two masters without losing a write', async () => {
   const demo = startHoldfast(['demo'], 280_000)
   const firstDrill = new Promise<void>((resolve) =>
     demo.onLine((line) => {
@@ -36,15 +41,18 @@ test('the README’s first command creates a cluster and kills two masters witho
   )
   // The demo uses the bench's limits, and reports it if a busy host misses them.
   expect(`${ran.code}\n${ran.err}${ran.out}`).toMatch(passed?.length === 2 ? /^0\n/ : /^1\n[\s\S]*✗ /)
-  const [, follower, leader] = /^(a follower .*)\n(the leader .*)$/m.exec(ran.out) ?? []
-  for (const row of [follower, leader]) {
-    const [failed, gap, lost, strength] = (row ?? '').split(/ {2,}/).slice(1)
+  // Two rows for clients of the API, then two for those of the application.
+  const rows = (ran.out.match(/^(a follower|the leader) .*/gm) ?? []).map((row) =>
+    row.split(/ {2,}/).slice(1),
+  )
+  expect(rows).toHaveLength(4)
+  for (const [failed, gap, lost] of rows) {
     expect(failed).toMatch(/^\d+ of [1-9]\d+$/)
     // Three times what the bench asserts.
     expect(Number.parseFloat(gap ?? '')).toBeLessThan(9)
     expect(lost).toMatch(/^0 of [1-9]\d+$/)
-    expect(Number.parseFloat(strength ?? '')).toBeLessThan(90)
   }
+  for (const [, , , strength] of rows.slice(0, 2)) expect(Number.parseFloat(strength ?? '')).toBeLessThan(90)
   // Without a terminal, progress is printed as plain lines.
   expect(ran.err).toMatch(/etcd main \d of 3 voters.*may lose/)
 
@@ -55,8 +63,11 @@ test('the README’s first command creates a cluster and kills two masters witho
 
   // The suggested commands work as printed.
   const next = ran.out.split('Try next:\n')[1]?.trim().split('\n') ?? []
-  expect(next).toHaveLength(3)
+  expect(next).toHaveLength(4)
   const nodes = await mustRun((next[0] ?? '').trim().split(' ').slice(1))
   expect(nodes.match(/ Ready /g)).toHaveLength(4)
+  // The guestbook really has what the demo says it acknowledged.
+  const acknowledged = rows.slice(2).reduce((sum, [, , lost]) => sum + Number(lost?.split(' of ')[1]), 0)
+  expect(await entriesAt(next[1]?.split(' ').at(-1))).toBeGreaterThanOrEqual(acknowledged)
   await mustBeWell('demo')
 })

@@ -82,6 +82,7 @@ describe.runIf(isPossible)('a host with an air gap', () => {
     const here = await manifests(cache)
     expect(Object.keys(here).map((name) => name.split('/')[0])).toEqual([
       'bin',
+      'busybox',
       'cni',
       'containerd',
       'coredns',

@@ -1,5 +1,5 @@
 import type { EtcdName } from '../../spec/types.ts'
-import type { Scene, SceneMaster, Strip } from './scene.ts'
+import type { Counters, Scene, SceneMaster, Strip } from './scene.ts'
 
 export type Style = 'plain' | 'bold' | 'dim' | 'red' | 'green' | 'yellow' | 'cyan'
 export interface Segment {
@@ -13,17 +13,20 @@ const label = (text: string): Segment => seg(`  ${text.padEnd(11)}`, 'dim')
 
 /** Formats the scene as lines. All information is in words and symbols too, so that it works without colour. */
 export function linesOf(scene: Scene): Line[] {
+  const { application } = scene
   return [
     [seg(scene.title, 'bold'), seg(`  ${scene.phase}`, 'cyan'), seg(`  ${clock(scene.elapsedMs)}`, 'dim')],
     [],
-    stripLine(scene.strip),
+    ...(application ? [stripLine('app', application.strip)] : []),
+    stripLine('API', scene.strip),
     faultLine(scene.strip),
     etcdLine(scene),
     quorumLine(scene.mayLose),
     [],
     ...mastersLines(scene.masters),
     [],
-    countersLine(scene.counters),
+    ...(application ? [countersLine('app writes', application.counters)] : []),
+    countersLine(application ? 'API writes' : 'writes', scene.counters),
     scene.missing.length > 0
       ? [label('waits for'), seg(scene.missing.join('; '), 'yellow')]
       : [label('strength'), seg('full', 'green')],
@@ -42,9 +45,9 @@ const age = (ms: number): string => {
     : `${Math.floor(seconds / 60)} m ${String(seconds % 60).padStart(2, '0')} s`
 }
 
-function stripLine(strip: Strip): Line {
+function stripLine(name: string, strip: Strip): Line {
   const known = strip.cells.filter((share) => share !== undefined)
-  const line: Line = [label('API')]
+  const line: Line = [label(name)]
   for (const share of strip.cells) push(line, ...cell(share))
   const span = Math.round((strip.cells.length * strip.cellMs) / 1000)
   const words =
@@ -122,9 +125,9 @@ function mastersLines(masters: readonly SceneMaster[]): Line[] {
   ])
 }
 
-function countersLine({ sent, failed, longestGapMs, lost }: Scene['counters']): Line {
+function countersLine(name: string, { sent, failed, longestGapMs, lost }: Counters): Line {
   return [
-    label('writes'),
+    label(name),
     seg(`${sent} sent`),
     seg(', '),
     seg(`${failed} failed`, failed > 0 ? 'yellow' : 'green'),

@@ -1,6 +1,6 @@
 import type { DrillMoment } from '../../drills/drill.ts'
 import { healthyVoters, mayLoseMore } from '../../drills/strength.ts'
-import { acknowledged, type WriteRecord } from '../../drills/workload.ts'
+import { acknowledged, type WorkloadSnapshot, type WriteRecord } from '../../drills/workload.ts'
 import type { EtcdName } from '../../spec/types.ts'
 
 /** Everything the live view shows at one moment, as plain data. */
@@ -15,8 +15,17 @@ export interface Scene {
   /** undefined while unknown. */
   mayLose: number | undefined
   masters: SceneMaster[]
-  counters: { sent: number; failed: number; longestGapMs: number; lost: number | undefined }
+  counters: Counters
+  /** What the clients of an application notice, if there is one. */
+  application?: { strip: Strip; counters: Counters }
   missing: string[]
+}
+
+export interface Counters {
+  sent: number
+  failed: number
+  longestGapMs: number
+  lost: number | undefined
 }
 
 export interface Strip {
@@ -65,7 +74,7 @@ export function sceneOf(
   nowMs: number,
   { title, cells, cellMs }: SceneOptions,
 ): Scene {
-  const { observation, workload, fault } = moment
+  const { observation, workload, fault, application } = moment
   if (fault && !memory.faultsMs.includes(fault.atMs)) memory.faultsMs.push(fault.atMs)
   const etcd: Scene['etcd'] = {}
   for (const name of observation.etcds) {
@@ -73,17 +82,20 @@ export function sceneOf(
     if (!status) continue
     etcd[name] = { voters: status.members.filter((m) => m.voter).length, healthy: healthyVoters(status) }
   }
-  const { sent, failed, longestGapMs } = workload
+  const clients = ({ records, sent, failed, longestGapMs }: WorkloadSnapshot, lost: number | undefined) => ({
+    strip: stripOf(records, memory.faultsMs, nowMs, cells, cellMs),
+    counters: { sent, failed, longestGapMs, lost },
+  })
   return {
     title,
     phase: moment.phase,
     elapsedMs: nowMs - memory.startedMs,
-    strip: stripOf(workload.records, memory.faultsMs, nowMs, cells, cellMs),
+    ...clients(workload, moment.lost),
+    ...(application ? { application: clients(application.workload, application.lost) } : {}),
     etcds: observation.etcds,
     etcd,
     mayLose: mayLoseMore(observation),
     masters: mastersOf(moment, memory, nowMs),
-    counters: { sent, failed, longestGapMs, lost: moment.lost },
     missing: moment.missing,
   }
 }

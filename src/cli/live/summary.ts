@@ -1,4 +1,4 @@
-import type { Scene } from './scene.ts'
+import type { Counters, Scene } from './scene.ts'
 
 /** A one-line summary of a scene. A new line is worth printing only when `key` changes. */
 export function summaryOf(scene: Scene): { key: string; text: string } {
@@ -12,13 +12,18 @@ export function summaryOf(scene: Scene): { key: string; text: string } {
     .filter((master) => master.state !== 'running')
     .map((master) => `${master.machine} ${master.state}`)
   const facts = [...etcd, quorumWords(scene.mayLose), ...machines]
-  const { sent, failed, longestGapMs, lost } = scene.counters
-  const counted = lost === undefined ? '' : `, ${lost} lost`
-  const gap = `longest gap ${(longestGapMs / 1000).toFixed(2)} s`
+  const application = scene.application ? `; application: ${countersWords(scene.application.counters)}` : ''
   return {
-    key: [scene.phase, ...facts, ...scene.masters.map((master) => master.machine), counted].join('|'),
-    text: `${scene.phase}: ${facts.join(', ')}; ${sent} sent, ${failed} failed, ${gap}${counted}`,
+    key: [scene.phase, ...facts, ...scene.masters.map((master) => master.machine), scene.counters.lost].join(
+      '|',
+    ),
+    text: `${scene.phase}: ${facts.join(', ')}; ${countersWords(scene.counters)}${application}`,
   }
+}
+
+function countersWords({ sent, failed, longestGapMs, lost }: Counters): string {
+  const counted = lost === undefined ? '' : `, ${lost} lost`
+  return `${sent} sent, ${failed} failed, longest gap ${(longestGapMs / 1000).toFixed(2)} s${counted}`
 }
 
 function quorumWords(mayLose: number | undefined): string {

@@ -2,23 +2,23 @@ import type { Command } from 'commander'
 import type { Cli } from '../context.ts'
 import type { DemoOptions } from '../demo.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { optionsOf, waitOption, withCommonOptions } from '../options.ts'
+import { optionsOf, waitOption, withCommonOptions, withOutput } from '../options.ts'
 import { egressOption } from './cluster-flags.ts'
 
 export function registerDemo(program: Command, cli: Cli): void {
   const demo = program
     .command('demo')
-    .description('Create a cluster, kill two masters, and show how they come back.')
+    .description('Run an application, kill two masters, and show what clients notice.')
     .addHelpText(
       'after',
       `
-The cluster is called demo and keeps running, so that you can try it.
+It creates a cluster called demo, which keeps running, so that you can try it.
 
 Examples:
   holdfast demo
   holdfast demo --name try`,
     )
-  withCommonOptions(demo)
+  withOutput(withCommonOptions(demo))
     .addOption(waitOption('how long to wait until the cluster works', 1_200_000, '20m'))
     .addOption(egressOption())
     .option('--yes', 'allow killing masters of an existing cluster')

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { linesOf, toText } from '../../../src/cli/live/lines.ts'
 import { newMemory, sceneOf, stripOf } from '../../../src/cli/live/scene.ts'
+import { summaryOf } from '../../../src/cli/live/summary.ts'
 import { createLiveView } from '../../../src/cli/live/view.ts'
 import { beginMs, momentAt, writes } from './moments.ts'
 
@@ -35,6 +36,19 @@ describe('live view', () => {
     })
 
     await expect(shown.join('\n')).toMatchFileSnapshot('transcripts/stages.txt')
+  })
+
+  it('shows what the application’s clients notice apart from the API’s', async () => {
+    const application = { workload: momentAt('steady', 8000).workload, lost: undefined }
+    const moment = { ...momentAt('replacing', 8000), application }
+    const options = { title: 'holdfast demo', cells: 40, cellMs: 500 }
+
+    const scene = sceneOf(moment, newMemory(beginMs), beginMs + 8000, options)
+
+    const lines = linesOf(scene).map((line) => toText(line, { colour: false, columns: 100 }))
+    await expect([...lines, '', summaryOf(scene).text, ''].join('\n')).toMatchFileSnapshot(
+      'transcripts/application.txt',
+    )
   })
 
   it('says a line when something changed and nothing while only counters do, without a terminal', async () => {

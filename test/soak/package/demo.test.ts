@@ -29,7 +29,15 @@ test.each([
 
   for (const killed of ['a follower', 'the leader'])
     expect(stdout, stderr).toMatch(new RegExp(`^${killed} .* 0 of [1-9]\\d+ +[\\d.]+ s$`, 'm'))
+  expect(stdout.match(/^ {2}application .* lost: 0 of [1-9]\d+$/gm), stderr).toHaveLength(2)
   expect(stderr).not.toContain('recover ')
+
+  // A second run finds the cluster and the application there.
+  const again = JSON.parse((await holdfast('demo --egress none -o json').catch((error) => error)).stdout)
+  for (const { application } of [again.follower, again.leader]) {
+    expect(stdout).toContain(application.url)
+    expect(application.verdict).toMatchObject({ lost: [], unread: [], recovered: true })
+  }
   expect((await holdfast('kubectl get nodes')).stdout.match(/ Ready /g)).toHaveLength(4)
   const components = JSON.parse((await holdfast('component status kubelet -o json')).stdout)
   expect(components).toMatchObject(Array(4).fill({ state: 'ready' }))

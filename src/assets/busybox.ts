@@ -1,0 +1,46 @@
+import { join } from 'node:path'
+import { HoldfastError } from '../common/errors.ts'
+import { type Architecture, architecture } from './architecture.ts'
+import type { Asset } from './cache.ts'
+import { programRoot, programsRecipe } from './debian/programs.ts'
+import { layerOf } from './images.ts'
+import { writeImage } from './oci-image.ts'
+import { type AssetContext, obtain, type Recipe } from './recipe.ts'
+import type { TarEntry } from './tar.ts'
+
+/** assets/guestbook.yaml names this image and runs these programs. */
+const reference = 'holdfast.dev/busybox:1'
+const applets = ['cat', 'hostname', 'httpd', 'sh', 'wc']
+
+/** The image's archive in the asset's folder. */
+export const busyboxArchive = (dir: string): string => join(dir, 'busybox.tar')
+
+/** The image of the demo's application: one Debian package of 1 MB, so it needs neither Go nor a registry. */
+export function busyboxRecipe(arch: Architecture = architecture()): Recipe {
+  const wanted = { packages: ['busybox-static'], programs: ['/bin/busybox'] }
+  const program = programsRecipe({ name: 'busybox', title: 'BusyBox', suite: 'bookworm', ...wanted }, arch)
+  const links = applets.map((name): TarEntry => ({ kind: 'symlink', path: `bin/${name}`, target: 'busybox' }))
+  return {
+    ...program,
+    ingredients: [...program.ingredients, reference, ...applets],
+    build: async (dir, making) => {
+      await program.build?.(dir, making)
+      const layer = await layerOf([['bin/busybox', join(programRoot(dir), 'bin/busybox')]])
+      await writeImage({ reference, architecture: arch, layer: [...layer, ...links] }, busyboxArchive(dir))
+    },
+  }
+}
+
+/** Returns undefined, with a warning, if Debian's archive cannot be reached. Clusters do not need this image. */
+export async function obtainBusybox(context: AssetContext): Promise<Asset | undefined> {
+  try {
+    return await obtain(busyboxRecipe(), context)
+  } catch (error) {
+    if (!(error instanceof HoldfastError) || error.code !== 'download-failed') throw error
+    context.report({
+      type: 'warning',
+      message: `There is no image for the demo's application: ${error.message}`,
+    })
+    return undefined
+  }
+}

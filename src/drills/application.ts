@@ -1,0 +1,81 @@
+import { randomBytes } from 'node:crypto'
+import { messageOf } from '../common/errors.ts'
+import { readText, sendRequest } from '../system/http.ts'
+import type { HttpAnswer } from './api-client.ts'
+import { nowMs, sleep } from './clock.ts'
+import type { MasterReadBack } from './readback.ts'
+import { type Verdict, verdict } from './verdict.ts'
+import { runSchedule, type Writer } from './workload.ts'
+
+/** Clients of an application in the cluster, which speaks like assets/guestbook.yaml. They never use the API. */
+
+export interface ApplicationReport {
+  url: string
+  /** In `lost` and `unread`, the URL stands for the master. */
+  verdict: Verdict
+}
+
+const ratePerSecond = 10
+const writeTimeoutMs = 1000
+const readTimeoutMs = 5000
+const maxBodyBytes = 16 * 1024 * 1024
+
+/** One request on a new connection, so that the load balancer chooses a replica each time. */
+export async function askApplication(
+  url: string,
+  method: 'GET' | 'POST',
+  query = '',
+  timeoutMs = writeTimeoutMs,
+): Promise<HttpAnswer> {
+  const signal = AbortSignal.timeout(timeoutMs)
+  try {
+    const response = await sendRequest(new URL(`/?${query}`, url), { method, agent: false, signal })
+    return { status: response.statusCode ?? 0, body: await readText(response, maxBodyBytes) }
+  } catch (error) {
+    throw new Error(signal.aborted ? `no answer within ${timeoutMs} ms` : messageOf(error), { cause: error })
+  }
+}
+
+/** Adds entries at a fixed rate, and never retries. Their names differ from those of any earlier run. */
+export const startClients = (url: string): Writer =>
+  runSchedule((name) => askApplication(url, 'POST', name), {
+    ratePerSecond,
+    prefix: randomBytes(4).toString('hex'),
+  })
+
+/** Stops the clients, reads every entry back, and compares. */
+export async function whatClientsNoticed(
+  url: string,
+  clients: Writer,
+  faultMs: number,
+  timeoutMs = 30_000,
+): Promise<ApplicationReport> {
+  const { records, endedMs } = await clients.stop()
+  return {
+    url,
+    verdict: verdict({ records, endedMs, faultMs, readBack: [await readEntries(url, timeoutMs)] }),
+  }
+}
+
+async function readEntries(url: string, timeoutMs: number): Promise<MasterReadBack> {
+  const deadline = nowMs() + timeoutMs
+  for (;;) {
+    try {
+      const { status, body } = await askApplication(url, 'GET', 'all', readTimeoutMs)
+      if (status !== 200) throw new Error(`status ${status}`)
+      return { master: url, names: new Set(body.split('\n')) }
+    } catch (error) {
+      if (nowMs() >= deadline) return { master: url, error: messageOf(error) }
+      await sleep(500)
+    }
+  }
+}
+
+/** One sentence for each way in which the application was harmed for good. Failed requests have no limit. Pure. */
+export function harmTo({ lost, unread, recovered }: Verdict): string[] {
+  return [
+    ...(lost.length > 0 ? [`the application lost ${lost.length} acknowledged entries`] : []),
+    ...unread.map(({ error }) => `the application's entries could not be read back: ${error}`),
+    ...(recovered ? [] : ['the application stored nothing after the fault']),
+  ]
+}
