@@ -1,14 +1,9 @@
 import type { Duty } from '../agent/controller.ts'
-import type { KubeApi, KubeObject } from '../controlplane/api.ts'
+import type { Manifest } from '../agent/installed/manifest.ts'
+import type { KubeApi } from '../controlplane/api.ts'
 import type { AddonName, ClusterSpec } from '../spec/types.ts'
 
-/** An object that an add-on installs. */
-export interface Manifest extends KubeObject {
-  apiVersion: string
-  kind: string
-  metadata: { name: string } & NonNullable<KubeObject['metadata']>
-  [field: string]: unknown
-}
+export type { Manifest }
 
 /**
  * A common part of a cluster. The master that holds the duties lock installs its objects, repairs them, and removes

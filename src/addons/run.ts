@@ -1,10 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Duty, forEach } from '../agent/controller.ts'
+import { startKeeper } from '../agent/installed/keeper.ts'
+import { watchObjects } from '../agent/object-watch.ts'
 import type { WorkloadsContext } from '../agent/workloads/context.ts'
 import { messageOf } from '../common/errors.ts'
-import type { KubeApi } from '../controlplane/api.ts'
+import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import type { Addon } from './addon.ts'
-import { keepInstalled, keepRemoved } from './objects.ts'
+import { isDefaultClass, storageClasses, yieldingDefault } from './default-class.ts'
 
 const everyMs = 20_000
 const retryMs = 1_000
@@ -23,15 +25,34 @@ export async function runAddons(
 ): Promise<void> {
   const serving = new Map<string, AbortController>()
   const start = performance.now()
-  let { cluster } = context
+  const isYoung = (): boolean => performance.now() - start < comingUpMs
+  const keeper = startKeeper({ api, signal, say: (reason) => context.say('objects of add-ons', reason) })
+  let keepObjects = (): void => {}
+  const defaultClasses = watchObjects<KubeObject>(api, storageClasses, {
+    essence: (found) => (isDefaultClass(found) ? {} : undefined),
+    onChange: () => keepObjects(),
+    say: (reason) => context.say('default StorageClass', reason),
+    signal,
+  })
   while (!signal.aborted) {
-    const isYoung = performance.now() - start < comingUpMs
-    let pauseMs = isYoung ? comingUpMs : everyMs
+    let pauseMs = isYoung() ? comingUpMs : everyMs
     try {
-      cluster = context.declared()
-      await forEach(addons, async (addon) => {
-        if (!addon.runsPods || !isYoung) await keep(addon)
-      })
+      const cluster = context.declared()
+      const due = addons.filter(({ runsPods }) => !runsPods || !isYoung())
+      const components = due.map(({ name, manifests }) => ({
+        name,
+        isOn: cluster.spec.addons[name],
+        manifests: manifests(cluster),
+      }))
+      keepObjects = () => {
+        const known = defaultClasses()
+        const defaults = known && [...known.keys()]
+        keeper.keep(
+          components.map((one) => ({ ...one, manifests: yieldingDefault(one.manifests, defaults) })),
+        )
+      }
+      keepObjects()
+      await forEach(due, (addon) => keepServing(addon, cluster.spec.addons[addon.name]))
       context.say('add-ons', undefined)
     } catch (error) {
       context.say('add-ons', messageOf(error))
@@ -42,11 +63,9 @@ export async function runAddons(
   for (const controller of serving.values()) controller.abort()
   context.say('add-ons', undefined)
 
-  async function keep(addon: Addon): Promise<void> {
+  async function keepServing(addon: Addon, isOn: boolean): Promise<void> {
     const { name } = addon
-    const client = await api()
-    if (cluster.spec.addons[name]) {
-      await keepInstalled(client, addon.manifests(cluster))
+    if (isOn) {
       if (!addon.serve || serving.has(name)) return
       const controller = new AbortController()
       serving.set(name, controller)
@@ -55,8 +74,7 @@ export async function runAddons(
     } else {
       serving.get(name)?.abort()
       serving.delete(name)
-      await addon.withdraw?.(client)
-      await keepRemoved(client, addon.manifests(cluster))
+      await addon.withdraw?.(await api())
     }
   }
 }

@@ -29,7 +29,7 @@ import { useRotatingCertificate } from './rotating-certificate.ts'
 import { manifestOf } from './static-pod.ts'
 import { isStopped } from './stopped.ts'
 
-export const kubeadmConfig = '/etc/holdfast/kubeadm.yaml'
+const kubeadmConfig = '/etc/holdfast/kubeadm.yaml'
 export const adminConf = '/etc/kubernetes/admin.conf'
 export const superAdminConf = '/etc/kubernetes/super-admin.conf'
 export const kubeletConf = '/etc/kubernetes/kubelet.conf'
@@ -59,8 +59,6 @@ const allPhases = [
   'addon/kube-proxy',
   'show-join-command',
 ]
-/** CoreDNS is installed separately: see `core-dns.ts`. */
-export const clusterPhases = new Set(['upload-config', 'bootstrap-token', 'addon/kube-proxy'])
 
 /**
  * kubeadm ends before collecting garbage would pay off. It also ends with the agent, because the next agent starts

@@ -9,7 +9,7 @@ import type { EtcdName } from '../spec/types.ts'
 import { agentLock } from './agent-lock.ts'
 import { writeAuthorities } from './authorities.ts'
 import { claimSeat, readSeats } from './claim.ts'
-import { clusterPhasesDone, dropSuperAdmin } from './cluster-phases.ts'
+import { dropSuperAdmin, readMarker } from './cluster-phases.ts'
 import type { AgentContext } from './context.ts'
 import { runDuties } from './duties.ts'
 import { type EtcdMemberLoop, runEtcdMember } from './etcd-member.ts'
@@ -120,8 +120,8 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
     .then(() => keepControllers(context))
   void runDuties(context, api, nodes)
   await until(context, 'administrators', async () => {
-    if (!(await clusterPhasesDone(await api(), context)))
-      throw new Error('the cluster-wide phases have not run yet; during an upgrade they run last')
+    // This is refused until admin.conf has its rights.
+    await readMarker(await api())
     await dropSuperAdmin()
   })
 }

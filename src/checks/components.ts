@@ -1,6 +1,7 @@
 import type { CheckOutcome } from '../clouds/check-result.ts'
 import type { Machine } from '../clouds/cloud.ts'
 import { messageOf } from '../common/errors.ts'
+import type { KubeObject } from '../controlplane/api.ts'
 import { type Check, failed, outcome, passed } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { condition, isTrue, type Node, type Pod } from './kube-shapes.ts'
@@ -28,13 +29,42 @@ export const kubeProxyPods: Check = {
   name: 'kube-proxy',
   title: 'kube-proxy is ready on each node',
   async run(context) {
+    if (context.declaration.cluster.spec.addons.kubeProxy === false)
+      return turnedOff((await podsOf(context, 'k8s-app', 'kube-proxy')).length > 0)
     const { machines } = await context.inventory()
     // Pods on these machines keep running, but their readiness is not reported.
     const stopped = await stoppedMachines(context, reporting)
     const others = machines.filter(({ id }) => !stopped.has(id))
-    const seen = onEach(others, await podsOf(context, 'k8s-app', 'kube-proxy'))
-    return withStopped(seen, stopped)
+    const pods = await podsOf(context, 'k8s-app', 'kube-proxy')
+    const having = others.filter(({ id }) => pods.some(({ spec }) => spec?.nodeName === id))
+    if (having.length === others.length || !(await isKeptOffNodes(context)))
+      return withStopped(onEach(others, pods), stopped)
+    const seen = onEach(having, pods)
+    const reason = `${seen.reason}; its edited DaemonSet leaves out ${others.length - having.length} of ${others.length} nodes`
+    return withStopped(seen.ok ? { ok: true, reason, note: 'warning' } : seen, stopped)
   },
+}
+
+interface DaemonSet extends KubeObject {
+  spec?: {
+    template: {
+      spec: { nodeSelector?: object; affinity?: object; tolerations?: { key?: string; effect?: string }[] }
+    }
+  }
+  status?: { desiredNumberScheduled: number; currentNumberScheduled: number }
+}
+
+/** A user has limited kube-proxy to some nodes, and each of those has its pod. */
+async function isKeptOffNodes(context: CheckContext): Promise<boolean> {
+  const path = '/apis/apps/v1/namespaces/kube-system/daemonsets?fieldSelector=metadata.name%3Dkube-proxy'
+  const [{ spec, status } = {}] = await context.objects<DaemonSet>(path)
+  if (!spec || !status || status.currentNumberScheduled < status.desiredNumberScheduled) return false
+  const { nodeSelector = {}, affinity, tolerations = [] } = spec.template.spec
+  return (
+    affinity !== undefined ||
+    Object.keys(nodeSelector).some((label) => label !== 'kubernetes.io/os') ||
+    tolerations.every(({ key, effect }) => key || effect)
+  )
 }
 
 export const corednsAvailable: Check = {
@@ -43,7 +73,9 @@ export const corednsAvailable: Check = {
   async run(context) {
     const machines = context.declaration.groups.reduce((sum, group) => sum + group.spec.size, 0)
     if (machines === 0) return passed('there is no machine to run it')
+    const { addons, networking } = context.declaration.cluster.spec
     const deployment = await context.coredns()
+    if (addons.coreDns === false) return turnedOff(deployment !== undefined)
     if (!deployment) return failed('it is not installed yet')
     const { kubernetesVersion: wanted } = context.declaration.cluster.spec
     const installed = await context.installedVersion()
@@ -56,12 +88,16 @@ export const corednsAvailable: Check = {
         `${deployment.status?.availableReplicas ?? 0} of ${deployment.spec?.replicas ?? 0} available`,
       )
     }
-    if (context.declaration.cluster.spec.networking.kind === 'cni') {
-      return passed('waiting for your pod network')
-    }
+    if (deployment.spec?.replicas === 0) return { ...passed('it was scaled to 0'), note: 'warning' }
+    if (networking.kind === 'cni') return passed('waiting for your pod network')
+    if (addons.kubeProxy === false) return passed('waiting for your replacement of kube-proxy')
     return failed(condition(deployment, 'Available')?.message ?? 'it has not reported yet')
   },
 }
+
+/** What still runs is being removed, belongs to the user, or is kept by agents that do not know the field. */
+const turnedOff = (isThere: boolean): CheckOutcome =>
+  passed(isThere ? 'turned off, but its pods are still there' : 'turned off')
 
 async function podsOf(context: CheckContext, label: string, value: string): Promise<Pod[]> {
   const pods = await context.systemPods()

@@ -85,9 +85,6 @@ export function renderInitConfiguration(facts: MasterFacts, patchesDirectory: st
     {
       apiVersion: 'kubeadm.k8s.io/v1beta4',
       kind: 'InitConfiguration',
-      // The master that holds the duties lock creates the workers' tokens. kubeadm always creates one, so it gets a
-      // description by which we find and delete it immediately (see agent/cluster-phases.ts).
-      bootstrapTokens: [{ description: 'created by kubeadm init and never used', ttl: '10m0s' }],
       localAPIEndpoint: { advertiseAddress: facts.address, bindPort: ports.apiserver },
       nodeRegistration: {
         name: facts.nodeName,
@@ -102,13 +99,7 @@ export function renderInitConfiguration(facts: MasterFacts, patchesDirectory: st
     },
     clusterConfiguration(facts),
     kubeletConfiguration(facts),
-    {
-      apiVersion: 'kubeproxy.config.k8s.io/v1alpha1',
-      kind: 'KubeProxyConfiguration',
-      mode: 'nftables',
-      clusterCIDR: facts.cluster.spec.networking.podCidr,
-      ...(facts.machine.isContainer ? inContainers.kubeProxy : {}),
-    },
+    kubeProxyConfiguration(facts),
   ]
     .map(document)
     .join('\n---\n')
@@ -129,7 +120,15 @@ export function kubeletFlags(facts: MasterFacts): Record<string, string> {
   }
 }
 
-function clusterConfiguration(facts: MasterFacts) {
+export const kubeProxyConfiguration = (facts: MasterFacts): object => ({
+  apiVersion: 'kubeproxy.config.k8s.io/v1alpha1',
+  kind: 'KubeProxyConfiguration',
+  mode: 'nftables',
+  clusterCIDR: facts.cluster.spec.networking.podCidr,
+  ...(facts.machine.isContainer ? inContainers.kubeProxy : {}),
+})
+
+export function clusterConfiguration(facts: MasterFacts): object {
   const { spec, metadata } = facts.cluster
   const { networking, api } = spec
   const etcdPki = '/etc/kubernetes/pki'
@@ -207,7 +206,7 @@ export function apiserverNames(cluster: ClusterSpec): string[] {
   return [...new Set([name, `api.${name}`, `api.${name}.internal`, ...(api.dnsName ? [api.dnsName] : [])])]
 }
 
-function kubeletConfiguration(facts: MasterFacts) {
+export function kubeletConfiguration(facts: MasterFacts): object {
   return {
     apiVersion: 'kubelet.config.k8s.io/v1beta1',
     kind: 'KubeletConfiguration',

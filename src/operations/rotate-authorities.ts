@@ -125,7 +125,9 @@ async function restartMetricsServer(api: KubeApi): Promise<void> {
   const path = '/apis/apps/v1/namespaces/kube-system/deployments/metrics-server'
   if (!(await api.tryGet(path))) return
   const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
-  await api.patch(path, { spec: { template: { metadata: { annotations } } } })
+  // Under Holdfast's usual name, a Deployment that a user created would look as if agents had installed it.
+  const options = { fieldManager: 'holdfast-rotation' }
+  await api.patch(path, { spec: { template: { metadata: { annotations } } } }, options)
 }
 
 /** Workers and operators read these. */

@@ -19,6 +19,8 @@ const otherWords: Record<string, string> = {
   nonMasqueradeCIDR: 'podCidr',
   serviceClusterIPRange: 'serviceCidr',
   networkCIDR: 'machineCidr',
+  kubeProxy: 'addons',
+  kubeDNS: 'addons',
 }
 
 /** One problem for each mismatch with the schema, with its position in the file. */

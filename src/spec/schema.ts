@@ -134,8 +134,10 @@ export const clusterSchema = z
             storage: addon('A default StorageClass, whose volumes outlive machines.'),
             loadBalancer: addon('Addresses for Services of type LoadBalancer.'),
             metricsServer: addon('Metrics for `kubectl top` and for autoscaling.'),
+            kubeProxy: addon('Makes Services work. Turn it off if your pod network replaces it.'),
+            coreDns: addon('DNS for pods. Turn it off to install your own.'),
           })
-          .meta({ description: 'Ignored on existing hosts, which have no add-ons.' })
+          .meta({ description: 'Existing hosts always have kube-proxy and CoreDNS, and none of the others.' })
           .optional(),
         aws: z
           .strictObject({

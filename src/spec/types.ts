@@ -31,7 +31,7 @@ export interface ClusterSpec {
     dnsZone?: string
     cloudLabels: Record<string, string>
     /** What Holdfast installs in the cluster. false removes it. */
-    addons: Record<AddonName, boolean>
+    addons: Record<AddonName, boolean> & Partial<Record<CoreAddonName, boolean>>
     aws?: AwsSpec
     /** The machines of a cluster with `cloud: hosts`. Their roles take the place of instance groups. */
     hosts?: HostSpec[]
@@ -80,6 +80,10 @@ export interface AwsSpec {
 }
 
 export type AddonName = 'storage' | 'loadBalancer' | 'metricsServer'
+
+/** They are on unless they are declared `false`. Earlier releases refuse these fields, so they get no stored default. */
+export const CORE_ADDON_NAMES = ['kubeProxy', 'coreDns'] as const
+export type CoreAddonName = (typeof CORE_ADDON_NAMES)[number]
 
 export interface EtcdSpec {
   volumeSizeGib: number

@@ -1,15 +1,36 @@
 import type { Problem } from '../common/errors.ts'
 import { awsZoneFault, regionOf } from './aws-zones.ts'
 import { andList } from './nearest.ts'
-import type { Declaration, InstanceGroupSpec } from './types.ts'
+import { type ClusterSpec, CORE_ADDON_NAMES, type Declaration, type InstanceGroupSpec } from './types.ts'
 import { awsFieldProblems } from './validate-aws.ts'
 
 /** Older images have no control groups version 2, which current kubelets require. */
 const oldestImageYear = 2022
 
 /** Checks the requirements of the chosen cloud, and fields that only other clouds use. */
-export const cloudProblems = (declaration: Declaration): Problem[] =>
-  declaration.cluster.spec.cloud === 'aws' ? awsProblems(declaration) : passedOver(declaration)
+export const cloudProblems = (declaration: Declaration): Problem[] => [
+  ...(declaration.cluster.spec.cloud === 'aws' ? awsProblems(declaration) : passedOver(declaration)),
+  ...coreAddonProblems(declaration.cluster.spec),
+]
+
+function coreAddonProblems({ cloud, addons, networking }: ClusterSpec['spec']): Problem[] {
+  if (cloud === 'hosts')
+    return CORE_ADDON_NAMES.filter((name) => addons[name] === false).map((name) => ({
+      severity: 'error',
+      path: `cluster.spec.addons.${name}`,
+      message: `${name} cannot be turned off on existing hosts, where kubeadm installs it`,
+      remedy: 'Remove this field.',
+    }))
+  if (addons.kubeProxy !== false || networking.kind === 'cni') return []
+  return [
+    {
+      severity: 'warning',
+      path: 'cluster.spec.addons.kubeProxy',
+      message: `the pod network ${networking.kind} does not replace kube-proxy, so Services will not work`,
+      remedy: 'Install a replacement, or remove this field.',
+    },
+  ]
+}
 
 function awsProblems({ cluster, groups }: Declaration): Problem[] {
   const { zones, cloudLabels } = cluster.spec

@@ -73,6 +73,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
         storage: addons.storage,
         loadBalancer: addons.loadBalancer,
         metricsServer: addons.metricsServer,
+        ...present({ kubeProxy: addons.kubeProxy, coreDns: addons.coreDns }),
       },
       aws: spec.aws && present(spec.aws),
       hosts: spec.hosts?.map(present),

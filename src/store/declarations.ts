@@ -14,6 +14,14 @@ export function refuseNewerDeclaration(text: string, where: string): void {
 
 const etcd = object<EtcdSpec>({ volumeSizeGib: number, quotaBytes: number })
 
+const addons = object<ClusterSpec['spec']['addons']>({
+  storage: boolean,
+  loadBalancer: boolean,
+  metricsServer: boolean,
+  kubeProxy: optional(boolean),
+  coreDns: optional(boolean),
+})
+
 const cluster = objectWith<ClusterSpec>({
   metadata: objectWith({ name: string }),
   spec: objectWith<ClusterSpec['spec']>({
@@ -22,11 +30,7 @@ const cluster = objectWith<ClusterSpec>({
     api: objectWith<ClusterSpec['spec']['api']>({ port: number }),
     etcd: object({ main: etcd, events: etcd }),
     podSecurity: withDefault(oneOf('warn', 'baseline', 'restricted'), 'warn'),
-    addons: withDefault(object({ storage: boolean, loadBalancer: boolean, metricsServer: boolean }), {
-      storage: true,
-      loadBalancer: true,
-      metricsServer: true,
-    }),
+    addons: withDefault(addons, { storage: true, loadBalancer: true, metricsServer: true }),
   }),
 })
 

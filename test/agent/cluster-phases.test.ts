@@ -1,26 +1,16 @@
 import { expect, test } from 'vitest'
-import { areAllUpgraded, clusterPhasesDone } from '../../src/agent/cluster-phases.ts'
-import type { AgentContext } from '../../src/agent/context.ts'
-import { type KubeApi, KubeApiError } from '../../src/controlplane/api.ts'
-import { declare } from '../operations/support.ts'
-
-const { cluster } = declare({ kubernetesVersion: '1.37.3' })
-const identity = { endpoint: { address: '10.9.0.1', port: 6443 } }
-const context = { cluster, identity } as AgentContext
+import { readMarker, versionToInstall } from '../../src/agent/cluster-phases.ts'
+import type { KubeApi } from '../../src/controlplane/api.ts'
 
 test.each([
-  [undefined, false],
-  ['1.36.3/4', false],
-  ['1.37.3/3', false],
-  ['1.37.3/4', true],
-  // The backup of another cluster was restored into this one.
-  ['1.37.3/4/0123456789abcdef', false],
-  // A master of the former version has the duties for a moment.
-  ['1.38.0/1', true],
-])('phases that ran for %s are enough: %s', async (phases, done) => {
+  [undefined, undefined],
+  ['edited by mistake', undefined],
+  ['1.36.3', { version: '1.36.3', revision: 0, place: '' }],
+  ['1.37.3/4/0123456789abcdef', { version: '1.37.3', revision: 4, place: '0123456789abcdef' }],
+])('the marker %s is read', async (phases, marker) => {
   const api = { tryGet: async () => phases && { data: { phases } } } as unknown as KubeApi
 
-  expect(await clusterPhasesDone(api, context)).toBe(done)
+  expect(await readMarker(api)).toEqual(marker)
 })
 
 const node = (kubeletVersion: string, label = 'nodes') => ({
@@ -29,20 +19,13 @@ const node = (kubeletVersion: string, label = 'nodes') => ({
 })
 
 test.each([
-  [[node('v1.37.3'), node('v1.37.3')], true],
-  [[node('v1.37.3'), node('v1.36.3')], false],
-  // Somebody else's node.
-  [[node('v1.37.3'), node('v1.30.0', '')], true],
-])('all machines are upgraded', async (items, upgraded) => {
-  const api = { list: async () => ({ items }) } as unknown as KubeApi
+  ['a new cluster', undefined, [], '1.37.3'],
+  ['an upgrade whose nodes are all new', '1.36.3', [node('v1.37.3'), node('v1.37.3')], '1.37.3'],
+  ['an upgrade with an old node left', '1.36.3', [node('v1.37.3'), node('v1.36.3')], '1.36.3'],
+  ['an old node that Holdfast did not create', '1.36.3', [node('v1.37.3'), node('v1.30.0', '')], '1.37.3'],
+  ['a master that is older than the cluster', '1.38.0', [node('v1.37.3')], '1.38.0'],
+])('the version to install for %s', async (_, installed, nodes, version) => {
+  const each = async (_path: string, onNode: (node: object) => void) => nodes.forEach(onNode)
 
-  expect(await areAllUpgraded(api, cluster)).toBe(upgraded)
-})
-
-test('in a new cluster nobody may list nodes yet', async () => {
-  const list = (reason: string) =>
-    ({ list: () => Promise.reject(new KubeApiError(403, reason, 'no')) }) as unknown as KubeApi
-
-  expect(await areAllUpgraded(list('Forbidden'), cluster)).toBe(true)
-  await expect(areAllUpgraded(list('Timeout'), cluster)).rejects.toThrow('no')
+  expect(await versionToInstall({ each } as unknown as KubeApi, '1.37.3', installed)).toBe(version)
 })

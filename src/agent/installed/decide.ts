@@ -1,0 +1,115 @@
+import { isDeepStrictEqual } from 'node:util'
+import { deflateRawSync, inflateRawSync } from 'node:zlib'
+import type { Found, ManagedFields, Manifest } from './manifest.ts'
+import { merge, type Setters } from './merge.ts'
+
+/** The rule for every object that Holdfast installs, as docs/addons.md states it. Pure. */
+
+/** A label with the name of the component. */
+export const installedLabel = 'holdfast.dev/installed'
+/** Helm sets this label, and so do users who take an object over. */
+const managedBy = 'app.kubernetes.io/managed-by'
+/**
+ * An annotation with the manifest that was last merged in. It is compressed, so that a search and replace in the
+ * object's YAML does not change it too, which would hide the edit.
+ */
+const lastManifest = 'holdfast.dev/last-manifest'
+/** Earlier releases put this annotation on the objects of add-ons. */
+const madeFrom = 'holdfast.dev/made-from'
+const lastApplied = 'kubectl.kubernetes.io/last-applied-configuration'
+const longestManifestBytes = 256 * 1024
+
+export interface Wanted {
+  manifest: Manifest
+  component: string
+  isOn: boolean
+  /** An earlier release set this cluster up, and left CoreDNS, kube-proxy and access rules without any mark. */
+  adopts: boolean
+}
+
+export type ObjectStep = { do: 'nothing' | 'delete' } | { do: 'create' | 'replace'; object: Found }
+
+export function decideObject(wanted: Wanted, found: Found | undefined): ObjectStep {
+  if (!wanted.isOn) return { do: found && mayDelete(wanted, found) ? 'delete' : 'nothing' }
+  if (!found) return { do: 'create', object: withMarks(wanted, JSON.parse(JSON.stringify(wanted.manifest))) }
+  if (found.metadata?.deletionTimestamp || isTakenOver(found)) return { do: 'nothing' }
+  const setters = settersOf(found)
+  const merged = merge({ before: manifestIn(found), wanted: wanted.manifest, found }, setters) as Found
+  const object = isMarked(wanted, found) ? withMarks(wanted, merged) : merged
+  return isDeepStrictEqual(object, found) ? { do: 'nothing' } : { do: 'replace', object }
+}
+
+/** Not an object that a user has applied a manifest to: that user expects it to exist. */
+export function mayDelete(wanted: Wanted, found: Found): boolean {
+  const isApplied =
+    found.metadata?.annotations?.[lastApplied] !== undefined ||
+    entriesOf(found).some((entry) => !isOwn(entry) && entry.operation === 'Apply' && !entry.subresource)
+  return isMarked(wanted, found) && !isTakenOver(found) && !isApplied
+}
+
+/** Changes whenever the object is another one, or may have another owner. */
+export function fingerprintOf(found: Found | undefined): string {
+  const { uid, labels } = found?.metadata ?? {}
+  return [uid, labels?.[installedLabel], labels?.[managedBy]].join()
+}
+
+/** It says so, or all of its fields were set by others, as in a user's own object of the same name. */
+function isTakenOver(found: Found): boolean {
+  if ((found.metadata?.labels?.[managedBy] ?? 'holdfast') !== 'holdfast') return true
+  const entries = entriesOf(found)
+  return entries.length > 0 ? !entries.some(isOwn) : !hasMark(found)
+}
+
+const hasMark = ({ metadata }: Found): boolean =>
+  metadata?.labels?.[installedLabel] !== undefined ||
+  (metadata?.annotations?.[madeFrom] !== undefined && metadata.annotations[lastManifest] === undefined)
+
+/** An object loses its marks when a user replaces it with a manifest of their own. */
+const isMarked = ({ adopts }: Wanted, found: Found): boolean =>
+  hasMark(found) || (adopts && !entriesOf(found).some(({ manager }) => manager === 'kubectl-replace'))
+
+const entriesOf = ({ metadata }: Found): ManagedFields[] => metadata?.managedFields ?? []
+
+/** Earlier releases let kubeadm create some of the objects. */
+const isOwn = ({ manager }: ManagedFields): boolean => manager === 'holdfast' || manager === 'kubeadm'
+
+function settersOf(found: Found): Setters {
+  const fields = (own: boolean) =>
+    entriesOf(found).flatMap((entry) => (isOwn(entry) === own && entry.fieldsV1 ? [entry.fieldsV1] : []))
+  return { own: fields(true), others: fields(false) }
+}
+
+function withMarks({ manifest, component }: Wanted, object: Found): Found {
+  const { labels, annotations } = object.metadata ?? {}
+  const text = JSON.stringify(manifest)
+  const kept = annotations?.[lastManifest]
+  // Another version of zlib may compress the same text differently.
+  const packed = kept && unpack(kept) === text ? kept : deflateRawSync(text).toString('base64')
+  const metadata = {
+    ...object.metadata,
+    labels: { ...labels, [installedLabel]: component },
+    annotations: { ...annotations, [lastManifest]: packed },
+  }
+  return { ...object, metadata }
+}
+
+/** Undefined if it is missing, or if someone else wrote it: `kubectl rollout undo` brings an old one back. */
+function manifestIn(found: Found): unknown {
+  const isForeign = settersOf(found).others.some((fields) =>
+    JSON.stringify(fields).includes(`"f:${lastManifest}"`),
+  )
+  try {
+    return isForeign ? undefined : JSON.parse(unpack(found.metadata?.annotations?.[lastManifest] ?? ''))
+  } catch {
+    return undefined
+  }
+}
+
+/** Empty if it is damaged. */
+function unpack(packed: string): string {
+  try {
+    return inflateRawSync(Buffer.from(packed, 'base64'), { maxOutputLength: longestManifestBytes }).toString()
+  } catch {
+    return ''
+  }
+}

@@ -1,0 +1,190 @@
+import { setMaxListeners } from 'node:events'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../common/errors.ts'
+import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
+import { type Objects, watchObjects } from '../object-watch.ts'
+import { decideObject, fingerprintOf, installedLabel, mayDelete, type Wanted } from './decide.ts'
+import { type Component, collectionOf, type Found, isWorkload, type Manifest, pathOf } from './manifest.ts'
+
+export interface Keeper {
+  /** Says what components should be like from now on. Returns at once, and costs no request if nothing changed. */
+  keep(components: readonly Component[], options?: { adopts: boolean }): void
+  /** Whether all objects, or those of one component, are as they should be. Waits for that at most `withinMs`. */
+  isSettled(withinMs: number, component?: string): Promise<boolean>
+}
+
+interface KeeperOptions {
+  api: () => Promise<KubeApi>
+  /** Reports the objects that cannot be brought in order, and why. */
+  say: (reason: string | undefined) => void
+  signal: AbortSignal
+}
+
+const usualPace = {
+  /** `kubectl replace --force` and Helm delete an object and create their own. They must win that race. */
+  graceMs: 4_000,
+  /** Watches start after this time, so that they do not slow down a cluster that is starting or healing. */
+  watchAfterMs: 5_000,
+  retryMs: 250,
+  longestPauseMs: 30_000,
+}
+/** Objects are created in order, but one that waits for a webhook delays the next no longer than this. */
+const turnMs = 1_000
+const mostReasons = 3
+
+/** One object. Each has its own attempts and pauses, so one that is refused holds up no other. */
+interface Slot {
+  wanted: Wanted
+  /** Those of its component. */
+  workloads: readonly Manifest[]
+  isDue: boolean
+  isBusy: boolean
+  /** It existed at the last look. */
+  existed: boolean
+  /** The watch that covers it, and what was last seen of it. */
+  watch?: string
+  fingerprint?: string
+  problem?: string | undefined
+}
+
+/**
+ * Carries out `decideObject` for each object: once, whenever its manifest changes, and whenever a watch shows that it
+ * was deleted or has another owner. It watches only objects with Holdfast's label, and single objects by name.
+ */
+export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPace): Keeper {
+  setMaxListeners(0, signal)
+  const slots = new Map<string, Slot>()
+  const watches = new Map<string, () => Objects<Found> | undefined>()
+  const pause = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
+  const mayWatch = pause(pace.watchAfterMs)
+  let said: string | undefined
+  signal.addEventListener('abort', () => say(undefined), { once: true })
+
+  function keep(components: readonly Component[], { adopts } = { adopts: false }): void {
+    for (const { name, isOn, manifests } of components) {
+      const workloads = manifests.filter(isWorkload)
+      let turn = Promise.resolve()
+      for (const manifest of isOn ? manifests : manifests.toReversed()) {
+        const wanted = { manifest, component: name, isOn, adopts }
+        const known = slots.get(pathOf(manifest))
+        const slot = known ?? { wanted, workloads, isDue: false, isBusy: false, existed: false }
+        const isNews = !known || textOf(known.wanted) !== textOf(wanted) || (adopts && !known.wanted.adopts)
+        slots.set(pathOf(manifest), Object.assign(slot, { wanted, workloads }))
+        if (!isNews) continue
+        slot.isDue = true
+        turn = turn.then(() => Promise.race([attempt(slot), sleep(turnMs)]))
+      }
+    }
+  }
+
+  /** Returns after one attempt. Further ones follow by themselves. */
+  async function attempt(slot: Slot, pauseMs = pace.retryMs): Promise<void> {
+    if (slot.isBusy || !slot.isDue || signal.aborted) return
+    Object.assign(slot, { isBusy: true, isDue: false })
+    let waitMs = 0
+    let nextPauseMs = pace.retryMs
+    try {
+      if ((await bringInOrder(slot)) === 'just deleted') [slot.isDue, waitMs] = [true, pace.graceMs]
+      slot.problem = undefined
+    } catch (error) {
+      const { kind, metadata } = slot.wanted.manifest
+      const isRace = isKubeReason(error, 'Conflict', 'AlreadyExists') && pauseMs === pace.retryMs
+      if (!isRace) slot.problem = `${kind} ${metadata.name}: ${messageOf(error)}`
+      ;[slot.isDue, waitMs, nextPauseMs] = [true, pauseMs, Math.min(2 * pauseMs, pace.longestPauseMs)]
+    }
+    report()
+    slot.isBusy = slot.isDue
+    if (!slot.isDue) return
+    void pause(waitMs).then(() => {
+      slot.isBusy = false
+      return attempt(slot, nextPauseMs)
+    })
+  }
+
+  async function bringInOrder(slot: Slot): Promise<'just deleted' | undefined> {
+    const client = await api()
+    const { wanted, existed } = slot
+    const path = pathOf(wanted.manifest)
+    let found = await client.tryGet<Found>(path)
+    slot.existed = found !== undefined
+    const step = decideObject(wanted, found)
+    if (signal.aborted) return
+    if (step.do === 'create' && existed) return 'just deleted'
+    if (step.do === 'create') found = await client.create<Found>(collectionOf(wanted.manifest), step.object)
+    if (step.do === 'replace') found = await client.replace<Found>(path, step.object)
+    if (step.do === 'delete' && !(await isStillUsed(client, slot))) {
+      const preconditions = { resourceVersion: found?.metadata?.resourceVersion }
+      await client.delete(path, { apiVersion: 'v1', kind: 'DeleteOptions', preconditions })
+      found = undefined
+    }
+    slot.existed = found !== undefined
+    if (found) watch(slot, found)
+    return undefined
+  }
+
+  function watch(slot: Slot, found: Found): void {
+    const { manifest } = slot.wanted
+    const query: Record<string, string> = found.metadata?.labels?.[installedLabel]
+      ? { labelSelector: installedLabel }
+      : { fieldSelector: `metadata.name=${manifest.metadata.name}` }
+    const path = `${collectionOf(manifest)}?${new URLSearchParams(query)}`
+    if (slot.watch !== path || !watches.get(path)?.()) slot.fingerprint = fingerprintOf(found)
+    slot.watch = path
+    if (watches.has(path)) return
+    watches.set(path, () => undefined)
+    void mayWatch.then(() => {
+      // A watch that fails starts again by itself, and the other duties report an API that does not answer.
+      const options = { essence, onChange: () => compare(path), say: () => {}, signal }
+      watches.set(path, watchObjects<Found>(api, path, options))
+    })
+  }
+
+  function compare(path: string): void {
+    const objects = [...(watches.get(path)?.()?.values() ?? [])]
+    for (const slot of slots.values()) {
+      if (slot.watch !== path) continue
+      const { name } = slot.wanted.manifest.metadata
+      const fingerprint = fingerprintOf(objects.find(({ metadata }) => metadata?.name === name))
+      if (fingerprint === slot.fingerprint) continue
+      void attempt(Object.assign(slot, { fingerprint, isDue: true }))
+    }
+  }
+
+  function report(): void {
+    const problems = [...slots.values()].flatMap(({ problem }) => problem ?? [])
+    const more = problems.length > mostReasons ? [`and ${problems.length - mostReasons} more`] : []
+    const reason = [...problems.slice(0, mostReasons), ...more].join('; ') || undefined
+    if (reason !== said && !signal.aborted) say(reason)
+    said = reason
+  }
+
+  async function isSettled(withinMs: number, component?: string): Promise<boolean> {
+    const deadline = performance.now() + withinMs
+    const isOpen = ({ wanted, isBusy, isDue }: Slot): boolean =>
+      (component ?? wanted.component) === wanted.component && (isBusy || isDue)
+    while ([...slots.values()].some(isOpen)) {
+      if (signal.aborted || performance.now() >= deadline) return false
+      await pause(25)
+    }
+    return true
+  }
+
+  return { keep, isSettled }
+}
+
+const textOf = ({ manifest, isOn }: Wanted): string => JSON.stringify([isOn, manifest])
+
+function essence({ metadata }: Found): Found {
+  const { annotations: _large, managedFields: _long, ...rest } = metadata ?? {}
+  return { metadata: rest }
+}
+
+/** Pods that a user keeps need their account, their configuration and their Service. */
+async function isStillUsed(client: KubeApi, { wanted, workloads }: Slot): Promise<boolean> {
+  if (isWorkload(wanted.manifest)) return false
+  for (const manifest of workloads) {
+    const found = await client.tryGet<Found>(pathOf(manifest))
+    if (found && !mayDelete({ ...wanted, manifest }, found)) return true
+  }
+  return false
+}

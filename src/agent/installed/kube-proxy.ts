@@ -1,0 +1,78 @@
+import { kubeProxyConfiguration, type MasterFacts } from '../../controlplane/kubeadm-config.ts'
+import { account, allowReading, bind, kubeadmTokens, serviceAccount } from './access.ts'
+import { configMap, type Manifest, systemNamespace, yamlText } from './manifest.ts'
+
+const name = 'kube-proxy'
+const labels = { 'k8s-app': name }
+const folder = '/var/lib/kube-proxy'
+const secrets = '/var/run/secrets/kubernetes.io/serviceaccount'
+
+/** kube-proxy with the names and the pod that kubeadm gives it, because guides and other tools rely on them. Pure. */
+export function kubeProxy(facts: MasterFacts): Manifest[] {
+  const config = {
+    ...kubeProxyConfiguration(facts),
+    bindAddress: '0.0.0.0',
+    clientConnection: { kubeconfig: `${folder}/kubeconfig.conf` },
+    // The default, 127.0.0.1. It is listed because guides for monitoring tell users to edit this line.
+    metricsBindAddress: '',
+  }
+  const data = { 'config.conf': yamlText(config), 'kubeconfig.conf': kubeconfig(facts.endpoint) }
+  return [
+    serviceAccount(name),
+    bind('kubeadm:node-proxier', 'system:node-proxier', account(name)),
+    configMap(name, data, { labels: { app: name } }),
+    daemonSet(facts.cluster.spec.kubernetesVersion),
+    ...allowReading(name, name, [kubeadmTokens]),
+  ]
+}
+
+/** It cannot use the `kubernetes` Service, because it implements that Service. */
+const kubeconfig = ({ address, port }: MasterFacts['endpoint']): string =>
+  yamlText({
+    apiVersion: 'v1',
+    kind: 'Config',
+    clusters: [
+      {
+        cluster: { 'certificate-authority': `${secrets}/ca.crt`, server: `https://${address}:${port}` },
+        name: 'default',
+      },
+    ],
+    contexts: [{ context: { cluster: 'default', namespace: 'default', user: 'default' }, name: 'default' }],
+    'current-context': 'default',
+    users: [{ name: 'default', user: { tokenFile: `${secrets}/token` } }],
+  }).trimEnd()
+
+function daemonSet(version: string): Manifest {
+  const container = {
+    name,
+    image: `registry.k8s.io/${name}:v${version}`,
+    imagePullPolicy: 'IfNotPresent',
+    command: [`/usr/local/bin/${name}`, `--config=${folder}/config.conf`, '--hostname-override=$(NODE_NAME)'],
+    env: [{ name: 'NODE_NAME', valueFrom: { fieldRef: { fieldPath: 'spec.nodeName' } } }],
+    securityContext: { privileged: true },
+    volumeMounts: [
+      { name, mountPath: folder },
+      { name: 'xtables-lock', mountPath: '/run/xtables.lock' },
+      { name: 'lib-modules', mountPath: '/lib/modules', readOnly: true },
+    ],
+  }
+  const pod = {
+    serviceAccountName: name,
+    priorityClassName: 'system-node-critical',
+    hostNetwork: true,
+    nodeSelector: { 'kubernetes.io/os': 'linux' },
+    tolerations: [{ operator: 'Exists' }],
+    containers: [container],
+    volumes: [
+      { name, configMap: { name } },
+      { name: 'xtables-lock', hostPath: { path: '/run/xtables.lock', type: 'FileOrCreate' } },
+      { name: 'lib-modules', hostPath: { path: '/lib/modules' } },
+    ],
+  }
+  return {
+    apiVersion: 'apps/v1',
+    kind: 'DaemonSet',
+    metadata: { name, namespace: systemNamespace, labels },
+    spec: { selector: { matchLabels: labels }, template: { metadata: { labels }, spec: pod } },
+  }
+}

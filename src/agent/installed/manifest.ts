@@ -1,0 +1,65 @@
+import { stringify } from 'yaml'
+import type { KubeObject } from '../../controlplane/api.ts'
+
+/** An object as Holdfast wants it. A field that is `undefined` is one that it must not have. */
+export interface Manifest {
+  apiVersion: string
+  kind: string
+  metadata: {
+    name: string
+    namespace?: string
+    labels?: Record<string, string>
+    annotations?: Record<string, string | undefined>
+  }
+  [field: string]: unknown
+}
+
+/** Objects that work together, such as those of CoreDNS. */
+export interface Component {
+  name: string
+  isOn: boolean
+  /** In the order in which they are created. */
+  manifests: readonly Manifest[]
+}
+
+/** Who set which fields of an object. */
+export interface ManagedFields {
+  manager?: string
+  operation?: string
+  subresource?: string
+  fieldsV1?: Record<string, unknown>
+}
+
+/** An object as the API has it. */
+export interface Found extends KubeObject {
+  metadata?: KubeObject['metadata'] & { managedFields?: ManagedFields[] }
+}
+
+/** Where the API has the objects of this kind and namespace. */
+export function collectionOf({ apiVersion, kind, metadata }: Manifest): string {
+  const plural = `${kind.toLowerCase()}${kind.endsWith('s') ? 'es' : 's'}`
+  const group = apiVersion.includes('/') ? `/apis/${apiVersion}` : `/api/${apiVersion}`
+  const namespace = metadata.namespace === undefined ? '' : `/namespaces/${metadata.namespace}`
+  return `${group}${namespace}/${plural}`
+}
+
+export const pathOf = (manifest: Manifest): string => `${collectionOf(manifest)}/${manifest.metadata.name}`
+
+export const isWorkload = ({ kind }: Manifest): boolean => kind === 'Deployment' || kind === 'DaemonSet'
+
+export const systemNamespace = 'kube-system'
+
+/** Laid out as kubeadm does, so that lines can be found again in texts that it wrote for earlier releases. */
+export const yamlText = (value: object): string =>
+  stringify(value, { indentSeq: false, lineWidth: 0, version: '1.1' })
+
+export const configMap = (
+  name: string,
+  data: Record<string, string>,
+  metadata: Partial<Manifest['metadata']> = {},
+): Manifest => ({
+  apiVersion: 'v1',
+  kind: 'ConfigMap',
+  metadata: { name, namespace: systemNamespace, ...metadata },
+  data,
+})

@@ -1,0 +1,60 @@
+import { expect, test } from 'vitest'
+import { clusterComponents } from '../../../src/agent/installed/components.ts'
+import { decideObject } from '../../../src/agent/installed/decide.ts'
+import { pathOf } from '../../../src/agent/installed/manifest.ts'
+import { imageReferences } from '../../../src/assets/images.ts'
+import { componentVersions } from '../../../src/assets/versions.ts'
+import type { MasterFacts } from '../../../src/controlplane/kubeadm-config.ts'
+import { declare } from '../../operations/support.ts'
+
+function manifestsOf(flags = {}, address = '10.213.0.1') {
+  const { cluster } = declare(flags)
+  const master = { cluster, endpoint: { address, port: 8443 }, machine: { isContainer: true } } as MasterFacts
+  return clusterComponents({ master, zones: 3, caPem: 'ca' }).flatMap(({ manifests }) => manifests)
+}
+
+const find = (manifests, kind: string, name: string) =>
+  manifests.find((one) => one.kind === kind && one.metadata.name === name)
+const containerOf = (workload) => workload.spec.template.spec.containers[0]
+
+test.each(['1.36.3', '1.37.3'])('the images of %s are those that machines have', (kubernetesVersion) => {
+  const manifests = manifestsOf({ kubernetesVersion })
+  const images = imageReferences(componentVersions(kubernetesVersion))
+
+  expect(containerOf(find(manifests, 'Deployment', 'coredns')).image).toBe(images.coredns)
+  expect(containerOf(find(manifests, 'DaemonSet', 'kube-proxy')).image).toBe(images['kube-proxy'])
+})
+
+test('no object belongs to two components', () => {
+  const paths = manifestsOf().map(pathOf)
+
+  expect(new Set(paths).size).toBe(paths.length)
+})
+
+test('DNS has the tenth address of the Services’ range', () => {
+  const service = find(manifestsOf({ serviceCidr: '172.20.0.0/16' }), 'Service', 'kube-dns')
+
+  expect(service.spec.clusterIP).toBe('172.20.0.10')
+})
+
+test('CoreDNS uses the endpoint only if its pods are sure to reach it', () => {
+  const env = (manifests) => containerOf(find(manifests, 'Deployment', 'coredns')).env
+
+  expect(env(manifestsOf()).map(({ value }) => value)).toEqual(['10.213.0.1', '8443'])
+  expect(env(manifestsOf({ networking: 'cni' }))).toBeUndefined()
+  expect(env(manifestsOf({}, 'api.example.com'))).toBeUndefined()
+})
+
+test('after a restore elsewhere no object names the former endpoint, and edits of their texts stay', () => {
+  const wanted = (manifest) => ({ manifest, component: 'x', isOn: true, adopts: false })
+  const restored = manifestsOf().map((manifest) => decideObject(wanted(manifest), undefined).object)
+  for (const { data = {} } of restored) for (const key of Object.keys(data)) data[key] += '\n# mine'
+
+  const merged = manifestsOf({}, '10.99.0.1').map(
+    (manifest, index) => decideObject(wanted(manifest), restored[index]).object ?? restored[index],
+  )
+
+  expect(JSON.stringify(restored)).toContain('10.213.0.1')
+  expect(JSON.stringify(merged)).not.toContain('10.213.0.1')
+  for (const { data = {} } of merged) for (const text of Object.values(data)) expect(text).toMatch(/# mine$/)
+})
