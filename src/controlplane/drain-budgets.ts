@@ -1,6 +1,6 @@
 import type { KubeObject } from './api.ts'
 import { type DrainApi, type DrainedNode, hasPlace, type LeavingPod, nameOf } from './drain-pods.ts'
-import { type LabelSelector, selects } from './label-selector.ts'
+import { type LabelSelector, matches } from './label-selector.ts'
 
 interface Budget extends KubeObject {
   spec?: { selector?: LabelSelector }
@@ -16,7 +16,7 @@ export async function describeBudgets(api: DrainApi, pod: LeavingPod): Promise<s
     api.list<Budget>(`/apis/policy/v1/namespaces/${pod.namespace}/poddisruptionbudgets`),
     api.list<DrainedNode>('/api/v1/nodes'),
   ])
-  const budgets = items.filter(({ spec }) => spec?.selector && selects(spec.selector, pod.labels))
+  const budgets = items.filter(({ spec }) => spec?.selector && matches(spec.selector, { metadata: pod }))
   const names = budgets.map(({ metadata }) => `${pod.namespace}/${metadata?.name}`).join(', ')
   const [only] = budgets
   if (!only) return `a PodDisruptionBudget protects ${nameOf(pod)}`

@@ -1,6 +1,6 @@
 import type { KubeObject } from './api.ts'
 import { type DrainApi, type DrainedNode, hasPlace, isOpen, type LeavingPod, nameOf } from './drain-pods.ts'
-import { type LabelSelector, selects } from './label-selector.ts'
+import { type LabelSelector, matches } from './label-selector.ts'
 
 interface Webhook {
   name: string
@@ -70,8 +70,8 @@ export async function findServedWebhooks(
     const namespace = await api.tryGet<KubeObject>(`/api/v1/namespaces/${service.namespace}`)
     const coversItself =
       covers(webhook, 'pods') &&
-      selects(webhook.namespaceSelector ?? {}, namespace?.metadata?.labels ?? {}) &&
-      selects(webhook.objectSelector ?? {}, own.labels)
+      matches(webhook.namespaceSelector ?? {}, namespace ?? {}) &&
+      matches(webhook.objectSelector ?? {}, { metadata: own })
     found.push({ name: webhook.name, slices, servers, coversNodes: covers(webhook, 'nodes'), coversItself })
   }
   return found

@@ -1,17 +1,20 @@
+import type { KubeObject } from './api.ts'
+
 export interface LabelSelector {
   matchLabels?: Record<string, string>
   matchExpressions?: { key: string; operator: string; values?: string[] }[]
 }
 
-/** An empty selector selects everything. Pure. */
-export function selects(selector: LabelSelector, labels: Readonly<Record<string, string>>): boolean {
-  const { matchLabels = {}, matchExpressions = [] } = selector
-  return (
-    Object.entries(matchLabels).every(([key, value]) => labels[key] === value) &&
-    matchExpressions.every(({ key, operator, values = [] }) => {
-      const exists = Object.hasOwn(labels, key)
-      const isIn = exists && values.includes(labels[key] ?? '')
-      return { In: isIn, NotIn: !isIn, Exists: exists, DoesNotExist: !exists }[operator] ?? false
-    })
-  )
+/** An empty selector matches everything. */
+export function matches({ matchLabels, matchExpressions }: LabelSelector, { metadata }: KubeObject): boolean {
+  const labels = metadata?.labels ?? {}
+  const labelOf = (key: string): string | undefined => (Object.hasOwn(labels, key) ? labels[key] : undefined)
+  for (const key in matchLabels) if (labelOf(key) !== matchLabels[key]) return false
+  return (matchExpressions ?? []).every(({ key, operator, values = [] }) => {
+    const value = labelOf(key)
+    if (operator === 'Exists') return value !== undefined
+    if (operator === 'DoesNotExist') return value === undefined
+    const isListed = value !== undefined && values.includes(value)
+    return operator === 'In' ? isListed : operator === 'NotIn' && !isListed
+  })
 }

@@ -1,4 +1,5 @@
 import { type Cloud, type DrainSettings, isCloudStep, type NodeStep, type PlanStep } from '../clouds/cloud.ts'
+import { KubeApiError } from '../controlplane/api.ts'
 import { uncordon } from '../controlplane/cordon.ts'
 import { drainNode } from '../controlplane/drain.ts'
 import type { Health } from '../plan/health.ts'
@@ -21,6 +22,8 @@ export interface Subject {
   drain?: DrainSettings | undefined
   /** The cluster's health when the step was allowed to begin. */
   seen?: () => Health | undefined
+  /** The plan replaces a broken machine. */
+  repairs?: boolean
 }
 
 type Progress = (detail: string) => void
@@ -36,7 +39,7 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
   if (isCloudStep(step)) return cloud.carryOut(cluster, step, operation.report, at.drain)
   switch (step.action) {
     case 'uncordon-node':
-      return withAdminApi(operation, cluster, (api) => uncordon(api, step.node))
+      return uncordonNode(at, step.node)
     case 'replace-machine':
       return replaceMachine(at, step, progress)
     case 'remove-member': {
@@ -54,6 +57,16 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
         members: { main: unusedMember(), events: unusedMember() },
       }))
     }
+  }
+}
+
+async function uncordonNode({ operation, cluster, repairs }: Subject, node: string): Promise<void> {
+  try {
+    await withAdminApi(operation, cluster, (api) => uncordon(api, node), { timeoutMs: drainRequestTimeoutMs })
+  } catch (error) {
+    // The broken machine may be the reason, for example if it served a webhook.
+    if (!repairs || !(error instanceof KubeApiError)) throw error
+    operation.report({ type: 'warning', message: `${node} stays cordoned: ${error.message}` })
   }
 }
 

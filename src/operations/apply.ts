@@ -94,26 +94,21 @@ async function carryOut(
     const timeoutMs = options.completeWithinMs ?? completeWithinMs
     const gate = openGate(operation, cloud, cluster, plan.roll)
     const drain = { ...options.drain, stop: operation.stop }
+    const at = { operation, cloud, cluster, drain, seen: gate.seen, repairs: plan.roll.repairs }
     let begun = false
     let hasGrown = false
-    await carryOutSteps(
-      operation,
-      cluster,
-      plan.steps,
-      (step, progress) => actOn({ operation, cloud, cluster, drain, seen: gate.seen }, step, progress),
-      {
-        journal,
-        before: async (batch) => {
-          await refuseLostLock(lock, cluster)
-          await throwIfChanged(store, declared)
-          const limitMs = begun || hasGrown ? timeoutMs : Math.min(timeoutMs, completeAtStartMs)
-          hasGrown ||= batch.some((step) => step.action === 'set-group' && step.group.role === 'node')
-          // Once a machine has been removed, nothing else changes until its successor works.
-          begun ||= batch.some(({ action }) => action === 'replace-machine')
-          if (begun) await untilComplete(cluster, gate.pass(batch, limitMs))
-        },
+    await carryOutSteps(operation, cluster, plan.steps, (step, progress) => actOn(at, step, progress), {
+      journal,
+      before: async (batch) => {
+        await refuseLostLock(lock, cluster)
+        await throwIfChanged(store, declared)
+        const limitMs = begun || hasGrown ? timeoutMs : Math.min(timeoutMs, completeAtStartMs)
+        hasGrown ||= batch.some((step) => step.action === 'set-group' && step.group.role === 'node')
+        // Once a machine has been removed, nothing else changes until its successor works.
+        begun ||= batch.some(({ action }) => action === 'replace-machine')
+        if (begun) await untilComplete(cluster, gate.pass(batch, limitMs))
       },
-    )
+    })
     if (begun && !drain.cloudOnly) await untilComplete(cluster, gate.pass('end', timeoutMs))
     else if (options.wait && !drain.cloudOnly)
       await untilComplete(cluster, validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true }))

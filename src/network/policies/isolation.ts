@@ -1,6 +1,7 @@
 import type { KubeObject } from '../../controlplane/api.ts'
+import { matches } from '../../controlplane/label-selector.ts'
 import { parseIpv4 } from '../../spec/cidr.ts'
-import { matches, type NetworkPolicy, type Peer, type Pod, type PolicyPort, typesOf } from './objects.ts'
+import { type NetworkPolicy, type Peer, type Pod, type PolicyPort, typesOf } from './objects.ts'
 import { allAddresses, allPorts, contains, type Ranges, subtract, union } from './ranges.ts'
 
 export interface PolicyObjects {

@@ -1,11 +1,7 @@
 import type { KubeObject } from '../../controlplane/api.ts'
+import type { LabelSelector } from '../../controlplane/label-selector.ts'
 
 /** The fields of Kubernetes objects that decide what a NetworkPolicy allows. */
-
-interface LabelSelector {
-  matchLabels?: Record<string, string>
-  matchExpressions?: { key: string; operator: string; values?: string[] }[]
-}
 
 export interface Peer {
   podSelector?: LabelSelector
@@ -70,17 +66,3 @@ export const essenceOfPod = ({ metadata, spec, status }: Pod): Pod => {
 /** Every policy limits ingress unless it says otherwise. */
 export const typesOf = ({ spec }: NetworkPolicy): readonly string[] =>
   spec?.policyTypes ?? ['Ingress', ...(spec?.egress ? ['Egress'] : [])]
-
-/** An empty selector matches everything. */
-export function matches({ matchLabels, matchExpressions }: LabelSelector, { metadata }: KubeObject): boolean {
-  const labels = metadata?.labels ?? {}
-  const labelOf = (key: string): string | undefined => (Object.hasOwn(labels, key) ? labels[key] : undefined)
-  for (const key in matchLabels) if (labelOf(key) !== matchLabels[key]) return false
-  return (matchExpressions ?? []).every(({ key, operator, values = [] }) => {
-    const value = labelOf(key)
-    if (operator === 'Exists') return value !== undefined
-    if (operator === 'DoesNotExist') return value === undefined
-    const isListed = value !== undefined && values.includes(value)
-    return operator === 'In' ? isListed : operator === 'NotIn' && !isListed
-  })
-}
