@@ -1,3 +1,4 @@
+import { repairDuty } from '../store/heartbeats.ts'
 import { removeDeadNodes } from './dead-nodes.ts'
 import type { ClusterDuty } from './duty.ts'
 import { pruneEndpoints } from './endpoints.ts'
@@ -8,6 +9,7 @@ import { keepBackups } from './keep-backups.ts'
 import { approveKubeletRequests, isItself } from './kubelet-requests.ts'
 import { forgetDeadMachines } from './machine-records.ts'
 import { keepMasterTaints } from './master-taints.ts'
+import { repairMachines } from './repair.ts'
 import { coordinateWorkloads } from './workloads/coordinate.ts'
 
 /** Unless other machines need them. A worker may be silent for days, and each look costs requests to the store. */
@@ -72,6 +74,7 @@ export const duties: readonly ClusterDuty[] = [
     },
   },
   { name: 'add-ons', serve: ({ context, signal }) => coordinateWorkloads(context, signal) },
+  { name: repairDuty, start: repairMachines },
   { name: 'backups', serve: ({ context, signal }) => keepBackups(context, signal) },
   { name: 'space of etcd', serve: ({ context, signal }) => keepSpace(context, signal) },
   { name: 'data of etcd', serve: ({ context, signal }) => keepComparing(context, signal) },

@@ -30,6 +30,7 @@ import {
 } from './kubernetes.ts'
 import { leaveInTime } from './leave.ts'
 import { isReady, type Node } from './node-watch.ts'
+import { reportOwnHealth } from './own-health.ts'
 import { keepOwnNode } from './own-node.ts'
 import { keepRegistered } from './registration.ts'
 import { hurryKubelet } from './renew-kubelet.ts'
@@ -119,6 +120,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
     .then(() => until(context, 'controllers', startControllers))
     .then(() => keepControllers(context))
   void runDuties(context, api, nodes)
+  void reportOwnHealth(context.identity.machineId, api, () => nodes()?.get(context.identity.machineId))
   await until(context, 'administrators', async () => {
     // This is refused until admin.conf has its rights.
     await readMarker(await api())

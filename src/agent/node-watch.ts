@@ -3,6 +3,7 @@ import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import { controlPlaneTaint } from '../controlplane/master-taint.ts'
 import type { NodeNetwork } from '../network/pod-network.ts'
 import { parseIpv4 } from '../spec/cidr.ts'
+import { briefConditions, type NodeCondition } from './node-conditions.ts'
 import { type Objects, watchObjects } from './object-watch.ts'
 
 /** Label of every node that Holdfast created; its value is the instance group. */
@@ -12,7 +13,7 @@ export interface Node extends KubeObject {
   spec?: { podCIDR?: string; taints?: { key: string; effect: string }[] }
   status?: {
     addresses?: { type: string; address: string }[]
-    conditions?: { type: string; status: string; reason?: string; lastTransitionTime?: string }[]
+    conditions?: NodeCondition[]
     nodeInfo?: { kubeletVersion: string }
   }
 }
@@ -45,7 +46,7 @@ export const essence = ({ metadata, spec, status }: Node): Node => ({
     addresses: (status?.addresses ?? [])
       .filter(({ type, address }) => type === 'InternalIP' && parseIpv4(address) !== undefined)
       .slice(0, 1),
-    conditions: (status?.conditions ?? []).filter(({ type }) => type === 'Ready'),
+    conditions: briefConditions(status?.conditions),
   },
 })
 

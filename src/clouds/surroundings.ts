@@ -33,6 +33,12 @@ export interface Surroundings {
    * long. Missing where machines end without notice.
    */
   ending?(): Promise<() => Promise<void>>
+  /** Masters only: reboots a machine of this cluster, even if it hangs. Returns once the cloud has agreed. */
+  restart(machineId: string): Promise<void>
+  /** Masters only: ends a machine of this cluster for good, and its group starts another. Returns as early. */
+  terminate(machineId: string): Promise<void>
+  /** How long a machine may take from its start or its `restart` until it is a ready node. */
+  readonly bootMs: number
   /** The state store with this machine's rights. */
   store(): StateStore
   /** Whether the store lets a worker read only its own join token. */

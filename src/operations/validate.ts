@@ -4,6 +4,7 @@ import { recentBackups } from '../checks/backups.ts'
 import { type CheckContext, createCheckContext } from '../checks/context.ts'
 import { roomOnDisks, sameData } from '../checks/etcd-data.ts'
 import { clusterChecks } from '../checks/list.ts'
+import { noRepairs } from '../checks/repairs.ts'
 import { runChecks, waitForChecks, waitForResults } from '../checks/run.ts'
 import { nothingUnfinished } from '../checks/unfinished.ts'
 import { workloadsRun } from '../checks/workloads.ts'
@@ -52,6 +53,7 @@ export async function validateCluster(
   const checks = withAddons
     ? [
         ...clusterChecks,
+        noRepairs,
         sameData,
         roomOnDisks,
         nothingUnfinished,

@@ -2,6 +2,7 @@ import type { Problem } from '../common/errors.ts'
 import { assignSeats } from './defaults.ts'
 import { hostGroups } from './master-groups.ts'
 import { inOrder, parseDocuments, type SpecDocument } from './parse.ts'
+import { repairProblems } from './repair.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 import { type Circumstances, routesOf, validateDeclaration } from './validate.ts'
 
@@ -65,7 +66,13 @@ export function loadDeclaration(
   }
   const groupIndexes = parsed.documents.flatMap((document, index) => (isGroup(document) ? [index] : []))
   const clusterIndex = parsed.documents.findIndex(isCluster)
-  const found = validateDeclaration(declaration, circumstances).map((problem) => {
+  // Existing hosts take their groups from the list of hosts, so the file's own are not in the declaration.
+  const dropped = declaration.cluster.spec.hosts ? parsed.documents.filter(isGroup) : []
+  const all = [
+    ...validateDeclaration(declaration, circumstances),
+    ...repairProblems(declaration.cluster, dropped),
+  ]
+  const found = all.map((problem) => {
     const [root, ...path] = pathParts(problem.path)
     const index = root === 'groups' ? (groupIndexes[Number(path.shift())] ?? clusterIndex) : clusterIndex
     return { ...problem, file, ...parsed.locate(index, path) }

@@ -3,6 +3,7 @@ import { BALANCER_KINDS } from './balancer.ts'
 import { etcdDefaults, GIB } from './etcd-defaults.ts'
 import { DNS_LABEL, DNS_NAME } from './names.ts'
 import { NETWORKING_KINDS } from './networking.ts'
+import { DURATION, defaultRepairAfter } from './repair.ts'
 import { API_VERSION, type EtcdName } from './types.ts'
 
 /**
@@ -21,6 +22,8 @@ const countOrShare = (description: string, preset: number) => {
   const share = z.string().regex(/^\d+%$/, { error })
   return z.union([z.int().nonnegative(), share], { error }).meta({ description, default: preset })
 }
+
+const durationError = 'Write a duration such as 90s, 5m or 1h.'
 
 const etcd = (name: EtcdName) =>
   z
@@ -251,6 +254,33 @@ export const instanceGroupSchema = z
           ).optional(),
         })
         .meta({ description: 'Workers only: how many machines a rolling update replaces at once.' })
+        .optional(),
+      repair: z
+        .strictObject({
+          enabled: z
+            .boolean()
+            .meta({ description: 'Whether broken machines are repaired.', default: true })
+            .optional(),
+          after: z
+            .string({ error: durationError })
+            .regex(new RegExp(DURATION), { error: durationError })
+            .meta({
+              description: 'How long a machine stays broken before each step; at least 30s.',
+              default: defaultRepairAfter,
+            })
+            .optional(),
+          replace: z
+            .boolean()
+            .meta({
+              description:
+                'Whether a machine is replaced if a restart does not help. Default: true, but false for machines with raw disks.',
+            })
+            .optional(),
+        })
+        .meta({
+          description:
+            'Broken machines are restarted, then replaced. Changes apply to running machines. Not on existing hosts.',
+        })
         .optional(),
     }),
   })

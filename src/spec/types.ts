@@ -116,6 +116,15 @@ export interface InstanceGroupSpec {
       /** Machines that may be missing from the group's size, or a share of it; default 0. */
       maxUnavailable?: number | string | undefined
     }
+    /** Machines that stay broken are restarted, then replaced. */
+    repair?: {
+      /** Default: true. */
+      enabled?: boolean | undefined
+      /** The time before each step, such as `90s`; default `5m`. */
+      after?: string | undefined
+      /** Whether a replacement follows a restart that did not help. Default: true, unless the machine has raw disks. */
+      replace?: boolean | undefined
+    }
   }
 }
 

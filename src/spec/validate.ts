@@ -1,5 +1,6 @@
 import type { Problem } from '../common/errors.ts'
 import { balancerProblems } from './balancer.ts'
+import { repairProblems } from './repair.ts'
 import type { Declaration } from './types.ts'
 import { cloudProblems } from './validate-cloud.ts'
 import { clusterProblems } from './validate-cluster.ts'
@@ -24,6 +25,7 @@ export function validateDeclaration(declaration: Declaration, circumstances: Cir
     ...clusterProblems(declaration),
     ...rangeProblems(declaration, circumstances.hostRoutes ?? []),
     ...groupProblems(declaration),
+    ...repairProblems(declaration.cluster, declaration.groups),
     ...masterProblems(declaration),
     ...cloudProblems(declaration),
     ...balancerProblems(declaration.cluster.spec),

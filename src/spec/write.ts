@@ -99,6 +99,8 @@ function orderedGroup({ apiVersion, kind, metadata, spec }: InstanceGroupSpec): 
       securityGroups: spec.securityGroups,
       nodeLabels: sorted(spec.nodeLabels),
       taints: spec.taints,
+      rollingUpdate: spec.rollingUpdate && present(spec.rollingUpdate),
+      repair: spec.repair && present(spec.repair),
     }),
   }
 }

@@ -21,7 +21,8 @@ export interface ApiFront {
   fault: Fault | undefined
 }
 
-export function apiFront(moto: string): ApiFront {
+/** @param onPassed is called for each request that reaches moto. */
+export function apiFront(moto: string, onPassed: (call: Call) => void): ApiFront {
   const server = createServer(async (request, response) => {
     const { method, url: path = '', headers } = request
     const sent = await buffer(request).catch(() => undefined)
@@ -39,6 +40,7 @@ export function apiFront(moto: string): ApiFront {
     const fault = front.fault?.(call)
     if (fault && 'status' in fault)
       return response.writeHead(fault.status).end(`<Error><Code>${fault.code}</Code></Error>`)
+    onPassed(call)
     const body = fault ? Buffer.from(fault.body) : sent
     const options = { method, path, agent: false, headers: { ...headers, 'content-length': body.length } }
     forward(moto, options, (answer) =>

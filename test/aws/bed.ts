@@ -9,7 +9,6 @@ import {
   truncateSync,
   writeFileSync,
 } from 'node:fs'
-import type { Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -34,6 +33,7 @@ import { kubernetes } from '../../src/common/constants.ts'
 import { silent } from '../../src/common/events.ts'
 import { resolveHome } from '../../src/system/home.ts'
 import { type ApiFront, apiFront } from './api-front.ts'
+import { listen } from './listen.ts'
 import { apiserverPort, loadBalancer } from './load-balancer.ts'
 import { imageLayer, layImage } from './machine-image.ts'
 import { type BootedInstance, metadataServer } from './metadata-server.ts'
@@ -101,6 +101,8 @@ export async function startBed(): Promise<Bed> {
   const booted = new Map<string, Booted>()
   const starting = new Map<string, BootedInstance>()
   const ending = new Set<string>()
+  /** moto does not show a reboot. */
+  const rebooting = new Set<string>()
 
   const entrance = sshEntrance()
   const moto = await startMoto(gateway, {
@@ -109,7 +111,9 @@ export async function startBed(): Promise<Bed> {
   })
   const metadata = metadataServer((address) => starting.get(address))
   const metadataPort = await listen(metadata, gateway)
-  const front = apiFront(moto.endpoint)
+  const front = apiFront(moto.endpoint, ({ action, body }) => {
+    if (action === 'RebootInstances') rebooting.add(new URLSearchParams(body).get('InstanceId.1') ?? '')
+  })
   const frontUrl = `http://${gateway}:${await listen(front.server, gateway)}`
   const machines = () => [...booted.values()].map(({ machine }) => machine)
   const balancer = loadBalancer(() =>
@@ -238,12 +242,20 @@ export async function startBed(): Promise<Bed> {
     await removeMachine(home, machine)
   }
 
+  /** As EC2 resets an instance that does not shut down, but without the minutes before. */
+  async function reboot({ machine, volumes }: Booted): Promise<void> {
+    await killMachine(home, machine)
+    volumes.clear()
+    machine.process = await startMachine(home, machine, {}, assets)
+  }
+
   async function follow(): Promise<void> {
     const described = await call('ec2', 'DescribeInstances')
     const instances = elementsAt(described, 'reservationSet/item/instancesSet/item')
     const running = instances.filter((one) => textAt(one, 'instanceState/name') === 'running')
     for (const one of [...booted.values()])
       if (!running.some((instance) => textAt(instance, 'instanceId') === one.machine.id)) await end(one)
+    for (const one of booted.values()) if (rebooting.delete(one.machine.id)) await reboot(one)
     for (const instance of running) if (!booted.has(textAt(instance, 'instanceId'))) await boot(instance)
     for (const volume of elementsAt(await call('ec2', 'DescribeVolumes'), 'volumeSet/item')) {
       const holder = booted.get(textAt(volume, 'attachmentSet/item/instanceId'))
@@ -327,16 +339,3 @@ export async function startBed(): Promise<Bed> {
 }
 
 const run = (file: string, ...words: string[]): string => execFileSync(file, words, { encoding: 'utf8' })
-
-const listen = (
-  server: Pick<Server, 'listen' | 'address' | 'once'>,
-  host: string,
-  port = 0,
-): Promise<number> =>
-  new Promise((resolve, reject) => {
-    server.once('error', reject)
-    server.listen(port, host, () => {
-      const address = server.address()
-      resolve(typeof address === 'object' && address ? address.port : 0)
-    })
-  })

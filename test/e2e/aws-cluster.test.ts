@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -260,6 +260,30 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     })
 
     expect(ids(await volumes())).toEqual(before)
+  })
+
+  soak('a master restarts a worker whose kubelet has ended', async () => {
+    const { id } = defined(
+      bed.machines().find(({ role }) => role === 'node'),
+      'worker',
+    )
+    const declare = async (after: string) => {
+      const spec = JSON.parse(await holdfast('get', 'ig', 'nodes', '--name', cluster, '-o', 'json'))
+      const [group] = [spec].flat()
+      const file = join(computer, 'nodes.yaml')
+      writeFileSync(file, JSON.stringify({ ...group, spec: { ...group.spec, repair: { after } } }))
+      await holdfast('replace', '-f', file)
+    }
+    const reboots = () => bed.front.calls.filter(({ action }) => action === 'RebootInstances')
+    await declare('30s')
+
+    await holdfast('shell', id, 'systemctl', 'stop', 'kubelet')
+
+    await eventually('a reboot', 180_000, async () => expect(reboots()).toHaveLength(1))
+    await declare('5m')
+    await works()
+    expect(reboots().map(({ body }) => new URLSearchParams(body).get('InstanceId.1'))).toEqual([id])
+    expect(await readyNodes()).toContain(id)
   })
 
   soak('a rolling update replaces every machine', async () => {

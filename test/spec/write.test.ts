@@ -19,6 +19,26 @@ describe('a declaration written as YAML', () => {
     )
   })
 
+  test('keeps a group’s settings for rolling updates and repairs', () => {
+    const settings = {
+      rollingUpdate: { maxSurge: '25%' },
+      repair: { enabled: false, after: '1h', replace: true },
+    }
+    fc.assert(
+      fc.property(wildDeclaration, ({ cluster, groups }) => {
+        const wanted = {
+          cluster,
+          groups: groups.map((one) => ({ ...one, spec: { ...one.spec, ...settings } })),
+        }
+
+        const { documents } = parseDocuments(writeDeclaration(wanted), 'x.yaml')
+
+        expect(joinDocuments(documents).declaration).toEqual(wanted)
+      }),
+      { numRuns: 3 },
+    )
+  })
+
   test('is the same text whatever the order of the fields was', () => {
     fc.assert(
       fc.property(wildDeclaration, (declaration) => {

@@ -3,6 +3,8 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type AwsClient, awsClient } from '../../../src/aws/client.ts'
 import { formEncode } from '../../../src/aws/sign.ts'
+import { ec2 as agentEc2 } from '../../../src/clouds/aws/agent/ec2.ts'
+import { repairCalls } from '../../../src/clouds/aws/agent/surroundings.ts'
 import { openAwsCloud } from '../../../src/clouds/aws/cloud.ts'
 import type { Cloud } from '../../../src/clouds/cloud.ts'
 import { silent } from '../../../src/common/events.ts'
@@ -148,6 +150,21 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     await cloud.power(before, 'kill')
 
     await expect.poll(async () => (await master())?.id, { timeout: 60_000 }).not.toBe(before)
+  })
+
+  test('a worker that an agent terminates gets a successor', async () => {
+    const workers = async () =>
+      (await cloud.observe(cluster)).machines.flatMap(({ id, role }) => (role === 'node' ? [id] : []))
+    const [broken = '', other] = await workers()
+    const { restart, terminate } = repairCalls(client, agentEc2(client))
+
+    await restart(broken)
+    expect(await workers()).toContain(broken)
+    await terminate(broken)
+
+    await expect.poll(workers, { timeout: 60_000 }).not.toContain(broken)
+    expect(await workers()).toHaveLength(2)
+    expect(await workers()).toContain(other)
   })
 
   test('a change of one group changes nothing else, and no running machine', async () => {

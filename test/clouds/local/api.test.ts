@@ -55,6 +55,37 @@ describe('what a machine may ask through its socket', () => {
 
   const volumeOf = async (seat: string) => (await master.volumes(seat))[0]?.id ?? ''
 
+  test('a master restarts and terminates machines, and a worker may do neither', async () => {
+    const find = async () => (await master.machines()).find(({ group: name }) => name === 'w')
+    const before = await find()
+    bench.clock.now += 60_000
+
+    await expect(worker.restart(ids.master)).rejects.toMatchObject({ code: 'repair-denied' })
+    await expect(worker.terminate(ids.master)).rejects.toMatchObject({ code: 'repair-denied' })
+    await master.restart(ids.worker)
+    await until('the restart', async () => {
+      const now = await find()
+      return now?.id === ids.worker && now.state === 'running' && now.bootedAt !== before?.bootedAt
+    })
+    await master.terminate(ids.worker)
+
+    await until('a successor', async () => ![undefined, ids.worker].includes((await find())?.id))
+    await expect(master.terminate(ids.worker)).resolves.toBeUndefined()
+  })
+
+  test('a master cannot touch the machines of another cluster', async () => {
+    for (const one of [network, endpoint, group('x', 'node', ['a'], 1)])
+      await bench.cloud.carryOut('d', one, silent)
+    const others = async () => (await bench.cloud.observe('d')).machines
+    await until('its machine', async () => (await others())[0]?.state === 'running')
+    const before = await others()
+
+    for (const ask of [master.restart, master.terminate])
+      await expect(ask(before[0]?.id ?? '')).rejects.toMatchObject({ code: 'repair-denied' })
+
+    expect(await others()).toEqual(before)
+  })
+
   test('it sees the living machines and the volumes of a seat', async () => {
     const machines = await worker.machines()
     const volumes = await master.volumes('a')

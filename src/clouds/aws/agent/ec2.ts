@@ -3,6 +3,7 @@ import { formEncode } from '../../../aws/sign.ts'
 import { elementsAt, parseXml, textAt, type Xml } from '../../../aws/xml.ts'
 import { HoldfastError } from '../../../common/errors.ts'
 import type { EtcdName, Role } from '../../../spec/types.ts'
+import { rawDiskLetters } from '../../../spec/validate-aws.ts'
 import type { Machine, Volume } from '../../cloud.ts'
 import { tags } from '../tags.ts'
 
@@ -35,6 +36,8 @@ export interface Ec2 {
   instances(filter: { cluster: string } | { id: string }): Promise<Instance[]>
   /** The name of the auto scaling group that an instance belongs to. */
   scalingGroup(instanceId: string): Promise<string>
+  /** Only queues the reboot. If the instance does not shut down, EC2 resets it after a few minutes. */
+  reboot(instanceId: string): Promise<void>
   volumes(filter: { cluster: string; seat: string } | { id: string }): Promise<Volume[]>
   attachment(volumeId: string): Promise<Attachment | undefined>
   attachVolume(volumeId: string, to: Attachment): Promise<void>
@@ -93,6 +96,9 @@ export function ec2(client: AwsClient): Ec2 {
       const tag = found.find((one) => textAt(one, 'key') === 'aws:autoscaling:groupName')
       return tag ? textAt(tag, 'value') : ''
     },
+    async reboot(instanceId) {
+      await call('RebootInstances', { 'InstanceId.1': instanceId })
+    },
     async volumes(filter) {
       return (await describeVolumes('id' in filter ? { 'VolumeId.1': filter.id } : byTags(filter))).map(
         volumeOf,
@@ -139,6 +145,11 @@ const tagOf = (xml: Xml, tag: keyof typeof tags): string => {
   return found ? textAt(found, 'value') : ''
 }
 
+/** Volumes of etcd and of claims outlive their instance. */
+const isRawDisk = (device: Xml): boolean =>
+  textAt(device, 'ebs/deleteOnTermination') === 'true' &&
+  [...rawDiskLetters].some((letter) => textAt(device, 'deviceName') === `/dev/sd${letter}`)
+
 function instanceOf(xml: Xml): Instance {
   const state = textAt(xml, 'instanceState/name')
   return {
@@ -151,6 +162,7 @@ function instanceOf(xml: Xml): Instance {
       address: textAt(xml, 'privateIpAddress'),
       state: state === 'pending' ? 'starting' : state === 'running' ? 'running' : 'stopped',
       bootedAt: textAt(xml, 'launchTime'),
+      hasRawDisks: elementsAt(xml, 'blockDeviceMapping/item').some(isRawDisk),
     },
   }
 }

@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import { awsClient } from '../../../aws/client.ts'
+import { type AwsClient, awsClient } from '../../../aws/client.ts'
 import { HoldfastError } from '../../../common/errors.ts'
 import type { EtcdName } from '../../../spec/types.ts'
 import { parseStoredCluster } from '../../../store/declarations.ts'
@@ -10,6 +10,7 @@ import type { Identity, Surroundings } from '../../surroundings.ts'
 import { tags } from '../tags.ts'
 import { agentSettingsFormat, kubeletFlags, settingsFile } from '../user-data.ts'
 import { attachOwn } from './attach.ts'
+import { callAutoScaling } from './auto-scaling.ts'
 import { withBackOff } from './back-off.ts'
 import { bucketBackups } from './backups.ts'
 import { type Ec2, Ec2Error, ec2 } from './ec2.ts'
@@ -26,6 +27,8 @@ const attachPace = { firstMs: 1_000, longestMs: 10_000 }
  * has ended only if it stays unknown for this long.
  */
 const forgottenMs = 60_000
+/** EC2 waits about four minutes for a hung instance to shut down, and a new one first downloads Kubernetes. */
+const bootMs = 10 * 60_000
 
 /** The agent's side of AWS. It needs the instance's role and metadata service, and `settingsFile`. */
 export async function awsSurroundings(metadata: Metadata): Promise<Surroundings> {
@@ -70,6 +73,8 @@ export async function awsSurroundings(metadata: Metadata): Promise<Surroundings>
         token: `${id}-${etcd}`,
       })
     },
+    ...repairCalls(client, api),
+    bootMs,
     ending: () => groupEndsInstance(metadata, client, { id, group: () => api.scalingGroup(id) }),
     store: () => store,
     restMs: 60_000,
@@ -83,6 +88,19 @@ export async function awsSurroundings(metadata: Metadata): Promise<Surroundings>
     return parseStoredCluster(stored.value, keys.clusterSpec(cluster)).spec.etcd[etcd].volumeSizeGib
   }
 }
+
+/** The group terminates an instance, so that it first takes it out of the load balancer and waits for its agent. */
+export const repairCalls = (
+  client: AwsClient,
+  api: Pick<Ec2, 'reboot'>,
+): Pick<Surroundings, 'restart' | 'terminate'> => ({
+  restart: (machineId) => api.reboot(machineId),
+  terminate: (machineId) =>
+    callAutoScaling(client, 'TerminateInstanceInAutoScalingGroup', {
+      InstanceId: machineId,
+      ShouldDecrementDesiredCapacity: 'false',
+    }),
+})
 
 /**
  * EC2's lists can lag behind. So a machine that was listed once stays until EC2 calls it terminated.

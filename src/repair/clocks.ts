@@ -1,0 +1,56 @@
+import { isBroken, type MachineSeen } from './health.ts'
+import type { RepairHistory } from './history.ts'
+
+/**
+ * How long the coordinating master has watched one machine. It adds up the pauses between its own looks, so neither
+ * another machine's clock nor a time in a Node matters. A new coordinating master starts at zero.
+ */
+export interface Clock {
+  /** Broken for this long, whatever the cause. */
+  brokenMs: number
+  /** The part of it that counts towards the next step. */
+  countedMs: number
+  healthyMs: number
+  /** The count begins again when this changes. */
+  stage: string
+}
+
+export type Clocks = ReadonlyMap<string, Clock>
+
+/** A component that crashes again and again is healthy in between, but not for this long. */
+const recoveredMs = 60_000
+/** After a longer pause the observer itself was suspended, and the others may have been too. */
+const longestPauseMs = 60_000
+
+/** The clocks after another look, `elapsedMs` after the last one. */
+export function advanceClocks(
+  clocks: Clocks,
+  machines: readonly MachineSeen[],
+  history: RepairHistory,
+  elapsedMs: number,
+): Clocks {
+  const known: Clocks = elapsedMs > longestPauseMs ? new Map() : clocks
+  return new Map(
+    machines.map((machine) => {
+      const stage = [machine.state, machine.node === 'missing', history.machines[machine.id]].join()
+      return [machine.id, advance(known.get(machine.id), isBroken(machine), stage, elapsedMs)]
+    }),
+  )
+}
+
+function advance(clock: Clock | undefined, broken: boolean, stage: string, elapsedMs: number): Clock {
+  if (!clock) return { brokenMs: 0, countedMs: 0, healthyMs: 0, stage }
+  const countedMs = clock.stage === stage ? clock.countedMs : 0
+  if (!broken) {
+    const healthyMs = clock.healthyMs + elapsedMs
+    const kept = healthyMs < recoveredMs ? { brokenMs: clock.brokenMs, countedMs } : undefined
+    return { brokenMs: 0, countedMs: 0, ...kept, healthyMs, stage }
+  }
+  // It may have broken just now.
+  const addedMs = clock.healthyMs === 0 && clock.stage === stage ? elapsedMs : 0
+  return { brokenMs: clock.brokenMs + addedMs, countedMs: countedMs + addedMs, healthyMs: 0, stage }
+}
+
+/** These machines get their full time again. */
+export const restartClocks = (clocks: Clocks, machines: readonly string[]): Clocks =>
+  new Map([...clocks].map(([id, clock]) => [id, machines.includes(id) ? { ...clock, countedMs: 0 } : clock]))

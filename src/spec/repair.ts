@@ -1,0 +1,40 @@
+import type { Problem } from '../common/errors.ts'
+import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
+
+/** A duration such as `90s`, `2m30s` or `1h`. */
+export const DURATION = '^(\\d{1,6}[smh])+$'
+export const defaultRepairAfter = '5m'
+/** Kubernetes needs 20 s to notice a silent node, and a component that restarts needs about as long. */
+const shortestMs = 30_000
+const unitsMs: Record<string, number> = { s: 1_000, m: 60_000, h: 3_600_000 }
+
+const durationMs = (text: string): number =>
+  [...text.matchAll(/(\d+)([smh])/g)].reduce(
+    (sum, [, count, unit = '']) => sum + Number(count) * (unitsMs[unit] ?? 0),
+    0,
+  )
+
+/** How long a machine of this group may stay broken before each step of its repair. */
+export const repairAfterMs = ({ repair }: Pick<InstanceGroupSpec['spec'], 'repair'>): number =>
+  Math.max(shortestMs, durationMs(repair?.after ?? defaultRepairAfter))
+
+/** Checks the field `repair` of each group. */
+export function repairProblems(cluster: ClusterSpec, groups: readonly InstanceGroupSpec[]): Problem[] {
+  return groups.flatMap(({ metadata, spec: { repair } }, index): Problem[] => {
+    const path = `groups[${index}].spec.repair`
+    if (!repair) return []
+    if (cluster.spec.cloud === 'hosts') {
+      const message = 'existing hosts are not repaired automatically, because they run no agent'
+      return [{ severity: 'error', path, message, remedy: 'Remove the field.' }]
+    }
+    if (durationMs(repair.after ?? defaultRepairAfter) >= shortestMs) return []
+    return [
+      {
+        severity: 'error',
+        path: `${path}.after`,
+        message: `group ${metadata.name} would restart machines after only ${repair.after}`,
+        remedy: `Use ${shortestMs / 1000}s or more. To turn repairs off, write \`enabled: false\`.`,
+      },
+    ]
+  })
+}

@@ -1,0 +1,261 @@
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import type { AgentContext } from '../../src/agent/context.ts'
+import { essence, type Node } from '../../src/agent/node-watch.ts'
+import { ownHealth } from '../../src/agent/own-health.ts'
+import { rememberingStore } from '../../src/agent/remembering-store.ts'
+import { repairMachines } from '../../src/agent/repair.ts'
+import type { Machine } from '../../src/clouds/cloud.ts'
+import { type KubeApi, KubeApiError } from '../../src/controlplane/api.ts'
+import { noteStopped } from '../../src/operations/stopped-note.ts'
+import { restrictStore } from '../../src/store/access.ts'
+import { heartbeatFormat } from '../../src/store/heartbeats.ts'
+import { keys } from '../../src/store/keys.ts'
+import { openMemoryStore } from '../../src/store/memory.ts'
+import type { StateStore } from '../../src/store/store.ts'
+
+const node = (name: string, status: string, message = ''): Node => ({
+  metadata: { name },
+  status: { conditions: [{ type: 'Ready', status, message }] },
+})
+
+/** Masters a, b and c and the worker w, with a real store, a master's rights in it, and a clock that the test moves. */
+async function cluster(networking = 'vxlan') {
+  const store = openMemoryStore()
+  const folder = mkdtempSync(join(tmpdir(), 'hf-repair-'))
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  const machines = ['a', 'b', 'c', 'w'].map(
+    (id) => ({ id, group: id, role: id === 'w' ? 'node' : 'master', state: 'running' }) as Machine,
+  )
+  for (const { id, role } of machines) {
+    const group = { metadata: { name: id }, spec: { role, size: 1, repair: { after: '1m' } } }
+    await store.put(keys.group('c', id), JSON.stringify(group))
+  }
+  const nodes = new Map(machines.map(({ id }) => [id, node(id, 'True')]))
+  const world = {
+    ...{ store, nodes, watched: nodes, monotonicMs: 0, wallMs: Date.parse('2030-01-01T00:00:00Z') },
+    ...{ apiWorks: true, serving: ['a', 'b', 'c'], alarm: undefined as string | undefined },
+    ...{ webhookRefuses: false, cloudRefuses: false, requests: 0 },
+    done: [] as string[],
+    events: [] as string[],
+    said: new Map<string, string | undefined>(),
+  }
+  const admit = async (): Promise<void> => {
+    if (world.webhookRefuses) throw new KubeApiError(500, 'InternalError', 'failed calling webhook "policy"')
+  }
+  const api = {
+    rawGet: async () => (world.apiWorks ? 'ok' : Promise.reject(new Error('refused'))),
+    tryGet: async (path: string) => nodes.get(path.split('/').at(-1) ?? ''),
+    patch: admit,
+    create: async (path: string, { reason }: { reason: string }) =>
+      path.endsWith('dryRun=All') ? admit() : world.events.push(reason),
+  } as unknown as KubeApi
+  const ask = (what: string) => async (id: string) => {
+    if (world.cloudRefuses) throw new Error('not authorized')
+    world.done.push(`${what} ${id}`)
+  }
+
+  function term(machineId: string): (seconds: number) => Promise<void> {
+    const identity = { cluster: 'c', machineId, role: 'master', group: machineId } as const
+    const counted = new Proxy(restrictStore(store, identity), {
+      get(own, name: keyof StateStore) {
+        world.requests += 1
+        return own[name]
+      },
+    })
+    const context = {
+      identity,
+      cluster: { spec: { networking: { kind: networking } } },
+      store: rememberingStore(counted, join(folder, machineId)),
+      surroundings: { restart: ask('restart'), terminate: ask('terminate'), bootMs: 60_000 },
+      wake: () => {},
+      say: (part: string, reason?: string) => world.said.set(part, reason),
+    } as unknown as AgentContext
+    const ended = new AbortController()
+    const stepDown = (): void => {
+      world.done.push(`${machineId} steps down`)
+      ended.abort()
+    }
+    const work = repairMachines(
+      { context, api: async () => api, signal: ended.signal, stepDown },
+      {
+        monotonicMs: () => world.monotonicMs,
+        wallMs: () => world.wallMs,
+        lookAtEtcd: async () => ({ voters: 3, serving: world.serving, alarm: world.alarm }),
+      },
+    )
+    const look = async () => ({
+      machines,
+      nodes: new Map([...world.watched].map(([name, one]) => [name, essence(one)])),
+    })
+    return async (seconds) => {
+      for (let passed = 0; passed < seconds && !ended.signal.aborted; passed += 5) {
+        world.monotonicMs += 5_000
+        world.wallMs += 5_000
+        world.said.set('repairs', (await work(look)) ?? undefined)
+      }
+    }
+  }
+  return { world, term, pass: term('a') }
+}
+
+test('a healthy cluster costs no request to the state store', async () => {
+  const { world, pass } = await cluster()
+  await pass(5)
+  world.requests = 0
+
+  await pass(600)
+
+  expect(world.requests).toBe(0)
+})
+
+test('a worker is announced, restarted, and replaced by the next coordinating master', async () => {
+  const { world, term, pass } = await cluster()
+  world.nodes.set('w', node('w', 'Unknown'))
+
+  await pass(30)
+  expect(world.said.get('repair of w')).toMatch(/restarted at 2030-01-01T00:01:05Z$/)
+  await pass(40)
+  expect(world.done).toEqual(['restart w'])
+  await term('b')(70)
+
+  expect(world.done).toEqual(['restart w', 'terminate w'])
+  expect(world.events).toEqual(['MachineRestarted', 'MachineReplaced'])
+})
+
+test('two masters that both think they coordinate restart a machine once', async () => {
+  const { world, term, pass } = await cluster()
+  const other = term('b')
+  world.nodes.set('w', node('w', 'Unknown'))
+
+  for (let look = 0; look < 8; look += 1) await Promise.all([pass(5), other(5)])
+
+  expect(world.done).toEqual(['restart w'])
+})
+
+test('a watch that is stuck restarts nothing', async () => {
+  const { world, pass } = await cluster()
+  world.watched = new Map([...world.nodes, ['w', node('w', 'Unknown')]])
+
+  await pass(300)
+
+  expect(world.done).toEqual([])
+})
+
+type World = Awaited<ReturnType<typeof cluster>>['world']
+
+test.each<[string, (world: World) => unknown, RegExp]>([
+  ['the API is down', (world) => Object.assign(world, { apiWorks: false }), /API does not answer/],
+  ['etcd is full', (world) => Object.assign(world, { alarm: 'NOSPACE' }), /NOSPACE/],
+  ['a webhook refuses nodes', (world) => Object.assign(world, { webhookRefuses: true }), /webhook "policy"/],
+  ['it has no join token', ({ nodes }) => nodes.delete('w'), /join token/],
+  ['a restore is unfinished', ({ store }) => store.put(keys.restoring('c'), '{}'), /restore/],
+  ['the cluster is being deleted', ({ store }) => store.put(keys.deletion('c'), '{}'), /deleted/],
+  [
+    'an operator stopped kubelet while its agent was silent',
+    async ({ store }) => {
+      const last = heartbeatFormat.write({ machine: 'w', at: '2030-01-01T00:00:00Z', waiting: {} })
+      await store.put(keys.machine('c', 'w'), last)
+      await noteStopped(store, 'c', 'w', ['kubelet'])
+    },
+    /stopped kubelet/,
+  ],
+])('nothing is repaired while %s', async (_, cause, reason) => {
+  const { world, pass } = await cluster()
+  world.nodes.set('w', node('w', 'Unknown'))
+  await cause(world)
+
+  await pass(300)
+
+  expect(world.done).toEqual([])
+  expect(world.said.get('repair of w')).toMatch(reason)
+})
+
+test.each([
+  ['cni', []],
+  ['vxlan', ['restart w']],
+])('a node without a pod network, with the networking %s', async (networking, done) => {
+  const { world, pass } = await cluster(networking)
+  world.nodes.set('w', node('w', 'False', 'Network plugin returns error: cni plugin not initialized'))
+
+  await pass(90)
+
+  expect(world.done).toEqual(done)
+})
+
+test('a command holds repairs back until it is killed', async () => {
+  const { world, pass } = await cluster()
+  world.nodes.set('w', node('w', 'Unknown'))
+  for (let renewal = 0; renewal < 30; renewal += 1) {
+    await world.store.put(keys.lock('c', 'operation'), '{}')
+    await pass(10)
+  }
+  expect(world.done).toEqual([])
+
+  await pass(120)
+
+  expect(world.done).toEqual(['restart w'])
+})
+
+test('after the host was suspended, a machine gets its full time again', async () => {
+  const { world, pass } = await cluster()
+  world.nodes.set('w', node('w', 'Unknown'))
+  await pass(55)
+
+  world.wallMs += 3_600_000
+  await pass(55)
+
+  expect(world.done).toEqual([])
+  await pass(15)
+  expect(world.done).toEqual(['restart w'])
+})
+
+test('a refusal of the cloud is shown, and the restart is tried again', async () => {
+  const { world, pass } = await cluster()
+  world.nodes.set('w', node('w', 'Unknown'))
+  world.cloudRefuses = true
+
+  await pass(90)
+  expect(world.said.get('repair of w')).toMatch(/will be restarted at .* not authorized$/)
+  world.cloudRefuses = false
+  await pass(60)
+
+  expect([world.done, world.events]).toEqual([['restart w'], ['MachineRestarted']])
+})
+
+test('a coordinating master that is broken or cut off steps down', async () => {
+  const [broken, cut] = [await cluster(), await cluster()]
+  broken.world.nodes.set('a', node('a', 'Unknown'))
+  Object.assign(cut.world, { apiWorks: false, serving: [] })
+
+  await Promise.all([broken.pass(300), cut.pass(300)])
+
+  expect([broken.world.done, cut.world.done]).toEqual([['a steps down'], ['a steps down']])
+})
+
+test('a master reports a component that stays unhealthy, and its recovery, once each', async () => {
+  const own = node('a', 'True')
+  const written: string[] = []
+  const patch = async (_: string, { status }: Node) => {
+    written.push(...(status?.conditions ?? []).map((one) => `${one.status}: ${one.message}`))
+    Object.assign(own, { status })
+  }
+  let isWell = false
+  const api = async () => ({ patch }) as Pick<KubeApi, 'patch'>
+  const look = ownHealth(
+    'a',
+    api,
+    () => essence(own),
+    async (url) => isWell || !url.includes(':10259'),
+  )
+
+  for (let count = 0; count < 2; count += 1) await look()
+  expect(written).toEqual([])
+  for (let count = 0; count < 3; count += 1) await look()
+  isWell = true
+  for (let count = 0; count < 3; count += 1) await look()
+
+  expect(written).toEqual(['True: kube-scheduler', expect.stringMatching(/^False/)])
+})
