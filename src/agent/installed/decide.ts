@@ -3,7 +3,7 @@ import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import type { Found, ManagedFields, Manifest } from './manifest.ts'
 import { merge, type Setters } from './merge.ts'
 
-/** The rule for every object that Holdfast installs, as docs/addons.md states it. Pure. */
+/** The rule for every object that Holdfast installs, as docs/installed.md states it. Pure. */
 
 /** A label with the name of the component. */
 export const installedLabel = 'holdfast.dev/installed'
@@ -47,10 +47,10 @@ export function mayDelete(wanted: Wanted, found: Found): boolean {
   return isMarked(wanted, found) && !isTakenOver(found) && !isApplied
 }
 
-/** Changes whenever the object is another one, or may have another owner. */
+/** Changes whenever the object is another one, may have another owner, or was restored to an earlier manifest. */
 export function fingerprintOf(found: Found | undefined): string {
-  const { uid, labels } = found?.metadata ?? {}
-  return [uid, labels?.[installedLabel], labels?.[managedBy]].join()
+  const { uid, labels, annotations } = found?.metadata ?? {}
+  return [uid, labels?.[installedLabel], labels?.[managedBy], annotations?.[lastManifest]].join()
 }
 
 /** It says so, or all of its fields were set by others, as in a user's own object of the same name. */

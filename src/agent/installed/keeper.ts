@@ -49,12 +49,12 @@ interface Slot {
 
 /**
  * Carries out `decideObject` for each object: once, whenever its manifest changes, and whenever a watch shows that it
- * was deleted or has another owner. It watches only objects with Holdfast's label, and single objects by name.
+ * was deleted, was restored or has another owner. It watches only objects with Holdfast's label, and single objects by name.
  */
 export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPace): Keeper {
   setMaxListeners(0, signal)
   const slots = new Map<string, Slot>()
-  const watches = new Map<string, () => Objects<Found> | undefined>()
+  const watches = new Map<string, () => Objects<Watched> | undefined>()
   const pause = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
   const mayWatch = pause(pace.watchAfterMs)
   let said: string | undefined
@@ -118,15 +118,17 @@ export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPac
       found = undefined
     }
     slot.existed = found !== undefined
-    if (found) watch(slot, found)
+    // One that is turned off is watched too, because a restore can bring it back.
+    watch(slot, found)
     return undefined
   }
 
-  function watch(slot: Slot, found: Found): void {
+  function watch(slot: Slot, found: Found | undefined): void {
     const { manifest } = slot.wanted
-    const query: Record<string, string> = found.metadata?.labels?.[installedLabel]
-      ? { labelSelector: installedLabel }
-      : { fieldSelector: `metadata.name=${manifest.metadata.name}` }
+    const query: Record<string, string> =
+      !found || found.metadata?.labels?.[installedLabel]
+        ? { labelSelector: installedLabel }
+        : { fieldSelector: `metadata.name=${manifest.metadata.name}` }
     const path = `${collectionOf(manifest)}?${new URLSearchParams(query)}`
     if (slot.watch !== path || !watches.get(path)?.()) slot.fingerprint = fingerprintOf(found)
     slot.watch = path
@@ -135,7 +137,7 @@ export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPac
     void mayWatch.then(() => {
       // A watch that fails starts again by itself, and the other duties report an API that does not answer.
       const options = { essence, onChange: () => compare(path), say: () => {}, signal }
-      watches.set(path, watchObjects<Found>(api, path, options))
+      watches.set(path, watchObjects<Watched>(api, path, options))
     })
   }
 
@@ -144,7 +146,8 @@ export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPac
     for (const slot of slots.values()) {
       if (slot.watch !== path) continue
       const { name } = slot.wanted.manifest.metadata
-      const fingerprint = fingerprintOf(objects.find(({ metadata }) => metadata?.name === name))
+      const seen = objects.find(({ metadata }) => metadata?.name === name)
+      const fingerprint = seen?.fingerprint ?? fingerprintOf(undefined)
       if (fingerprint === slot.fingerprint) continue
       void attempt(Object.assign(slot, { fingerprint, isDue: true }))
     }
@@ -174,10 +177,14 @@ export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPac
 
 const textOf = ({ manifest, isOn }: Wanted): string => JSON.stringify([isOn, manifest])
 
-function essence({ metadata }: Found): Found {
-  const { annotations: _large, managedFields: _long, ...rest } = metadata ?? {}
-  return { metadata: rest }
+interface Watched extends Found {
+  fingerprint?: string
 }
+
+const essence = (found: Found): Watched => ({
+  metadata: { name: found.metadata?.name ?? '' },
+  fingerprint: fingerprintOf(found),
+})
 
 /** Pods that a user keeps need their account, their configuration and their Service. */
 async function isStillUsed(client: KubeApi, { wanted, workloads }: Slot): Promise<boolean> {

@@ -143,6 +143,22 @@ test('a component that is turned off goes, and comes back', async () => {
   expect(objects.size).toBe(3)
 })
 
+test('what a restore brings back is upgraded or removed again', async () => {
+  const { keeper, objects, put } = await installed()
+  const backup = new Map(objects)
+  keeper.keep([
+    { name: 'dns', isOn: true, manifests: [configMap('first', { a: '2' })] },
+    { name: 'dns', isOn: false, manifests: [second] },
+  ])
+  await keeper.isSettled(30_000)
+
+  for (const [path, object] of backup) put(path, object)
+
+  await keeper.isSettled(30_000)
+  expect(objects.get(pathOf(first)).data).toEqual({ a: '2' })
+  expect(objects.has(pathOf(second))).toBe(false)
+})
+
 test('pods that a user took over keep what they need', async () => {
   const { keeper, objects } = await installed()
   objects.get(pathOf(pods)).metadata.labels['app.kubernetes.io/managed-by'] = 'me'
