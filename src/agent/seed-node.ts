@@ -123,7 +123,9 @@ function unregistered(facts: MasterFacts): Node {
   const creationTimestamp = new Date().toISOString().replace(/\.\d+/, '')
   // kubelet admits pods, even static ones, only if they fit into its Node. It corrects these numbers later.
   const room = { cpu: String(availableParallelism()), memory: String(facts.machine.memoryBytes), pods: '110' }
-  const status = { addresses: [], capacity: room, allocatable: room }
+  // kubelet asks for its serving certificate with the addresses that it finds here.
+  const addresses = [{ type: 'Hostname', address: facts.nodeName }]
+  const status = { addresses, capacity: room, allocatable: room }
   const notReady = { key: 'node.kubernetes.io/not-ready', effect: 'NoSchedule' }
   return {
     metadata: { ...metadata, uid: randomUUID(), creationTimestamp },

@@ -90,6 +90,10 @@ describe('a master that has to write its own Node', () => {
         ],
       },
     })
+    expect(seeded).toHaveProperty('status.addresses', [
+      { type: 'InternalIP', address: '10.0.0.2' },
+      { type: 'Hostname', address: 'm-1' },
+    ])
     expect(seeded).not.toHaveProperty('status.conditions')
     expect(hasNetwork(contextWith('vxlan'), seeded)).toBe(true)
   })
