@@ -18,6 +18,8 @@ let target: Target
 /** The address of the Service `web`, and the machine that carries it, which will be killed. */
 let address: string
 let carrier: string
+/** Those of the cluster's own application. */
+let otherClaims: unknown
 
 const inDefault = (kind: string) => `/api/v1/namespaces/default/${kind}`
 const labels = { app: 'store' }
@@ -27,6 +29,7 @@ beforeAll(async () => {
   target = targetOf(clusterName)
   await mustBeWell()
   await deployProbe()
+  otherClaims = (await inventory()).claims
 })
 
 /** What the Service answers this host, on a connection of its own. */
@@ -148,7 +151,9 @@ test('what a claim stored is deleted with it', async () => {
   await mustKubectl(['delete', 'service', 'web'])
   await mustKubectl(['delete', 'pvc,pv', 'disk', '--timeout=30s'])
 
-  await eventually('its data is gone', 20_000, async () => expect((await inventory()).claims).toBeUndefined())
+  await eventually('its data is gone', 20_000, async () =>
+    expect((await inventory()).claims).toEqual(otherClaims),
+  )
   expect((await call(target, 'GET', inDefault('persistentvolumeclaims/store'))).status).toBe(404)
 })
 

@@ -1,6 +1,7 @@
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { ensure, get, isReady, type Pod, remove, type Target, targetOf } from './support/client.ts'
 import { kubectl } from './support/kubectl.ts'
+import { applicationPolicies, isolateApplication } from './support/lived-in-application.ts'
 import { inventory, machinesOf, tryInside } from './support/machines.ts'
 import { clusterName } from './support/place.ts'
 import { deployProbe } from './support/probe.ts'
@@ -131,6 +132,8 @@ test('after the last policy, no machine has rules left', async () => {
     ).length
   expect(await withRules()).toBe(machines.length)
 
+  onTestFinished(() => isolateApplication(target))
+  await remove(target, applicationPolicies)
   await remove(target, policies)
 
   await eventually('no rules', 5_000, async () => expect(await withRules()).toBe(0))

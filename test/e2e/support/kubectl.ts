@@ -31,7 +31,7 @@ export async function kubectl(
   const env = { ...process.env, KUBECONFIG: kubeconfigFile }
   const all = ['--context', `holdfast-${cluster}`, ...words]
   return new Promise((resolve) => {
-    execFile(file, all, { env, timeout: timeoutMs }, (error, stdout, stderr) => {
+    execFile(file, all, { env, timeout: timeoutMs, maxBuffer: 64 * 2 ** 20 }, (error, stdout, stderr) => {
       resolve({ code: error ? (typeof error.code === 'number' ? error.code : -1) : 0, stdout, stderr })
     })
   })

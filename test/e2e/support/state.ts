@@ -2,6 +2,8 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { holdfast, type Ran } from './holdfast.ts'
 import type { HostState } from './host-state.ts'
 import { lastWords } from './last-words.ts'
+import { moveIn, stillLivedIn } from './lived-in.ts'
+import type { Stored } from './lived-in-application.ts'
 import { clusterName, stateFile } from './place.ts'
 
 /** What one file of tests leaves for the next. */
@@ -10,6 +12,8 @@ export interface State {
   before: HostState
   /** The first `up`. */
   up?: Ran
+  /** What the application stored before the first fault. */
+  stored?: Stored
 }
 
 export const readState = (): State => JSON.parse(readFileSync(stateFile, 'utf8')) as State
@@ -29,9 +33,11 @@ export const upWords = [
   '5m',
 ]
 
+let isUsedByThisFile = false
+
 /**
- * The cluster that all files share. The first file that needs it creates it, so each file can also run alone. Later
- * files wait until it is healthy.
+ * The cluster that all files share, with what users put into theirs. The first file that needs it creates it, so each
+ * file can also run alone. Later files wait until it is healthy.
  */
 export async function sharedCluster(): Promise<State> {
   if (!existsSync(stateFile)) throw new Error('the global setup did not run')
@@ -40,10 +46,16 @@ export async function sharedCluster(): Promise<State> {
     const up = await holdfast(upWords, 600_000)
     writeState({ ...state, up })
     if (up.code !== 0) throw new Error(`up ended with ${up.code ?? 'a signal'}:\n${up.err}${up.out}`)
-    return { ...state, up }
-  }
-  await mustBeWell()
-  return state
+  } else await mustBeWell()
+  if (!state.stored) writeState({ ...readState(), stored: await moveIn() })
+  isUsedByThisFile = true
+  return readState()
+}
+
+/** Does nothing if this file did not use the shared cluster, or has deleted it. */
+export async function sharedClusterIsStillLivedIn(): Promise<void> {
+  const stored = isUsedByThisFile && readState().stored
+  if (stored) await stillLivedIn(stored)
 }
 
 /** All of Holdfast's own checks pass, now or soon. */
