@@ -42,7 +42,12 @@ export async function hasWebhooks(api: Pick<KubeApi, 'each'>): Promise<boolean> 
 export async function borrowOtherApiservers({ identity }: AgentContext): Promise<void> {
   if (await isListening(identity.address)) return
   const api = await fromKubeconfig(adminConf)
-  const isNeeded = await hasWebhooks(api).catch(() => false)
+  // The endpoint may still send a connection to the master that died. Without any apiserver it fails at once.
+  const ask = (): Promise<boolean> => hasWebhooks(api)
+  const isNeeded = await ask()
+    .catch(ask)
+    .catch(ask)
+    .catch(() => false)
   api.close()
   if (!isNeeded) return
   // After a reboot, kubelet would start them at once.

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../common/errors.ts'
 import { admissionTimeoutMs } from '../controlplane/admission.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../controlplane/api.ts'
-import { certificateInfo, firstCertificate } from '../pki/certificates.ts'
+import { certificateInfo, firstCertificate, verifyPair } from '../pki/certificates.ts'
 import { newKubeletRequest, requestsPath } from '../pki/kubelet-request.ts'
 import { command } from './command.ts'
 import type { AgentContext } from './context.ts'
@@ -13,29 +13,32 @@ import { kubeletPem } from './kubernetes.ts'
 
 const lookEveryMs = 20_000
 const retryMs = 2_000
+/** The file is missing for a moment while the authorities are replaced. */
+const lostMs = 60_000
 const signingMs = 60_000
 
 /**
- * kubelet renews its certificate with the old one, so it is locked out once that has expired. Its Node then falls
+ * kubelet renews its certificate with the old one, so it is locked out once that has expired or is lost. Its Node then falls
  * silent, the masters create a join token for it, and this asks for a new certificate. Never returns.
  */
 export async function rejoinWhenExpired(context: AgentContext): Promise<never> {
-  for (;;) {
+  for (let intactMs = performance.now(); ; ) {
     try {
-      // It is missing for a moment while the authorities are replaced.
-      const pem = await readIfThere(kubeletPem)
-      const expiry = pem && certificateInfo(firstCertificate(pem)).notAfter
-      if (pem && expiry && expiry.getTime() < Date.now()) await rejoin(context, pem)
+      const pem = (await readIfThere(kubeletPem)) ?? ''
+      if (verifyPair(firstCertificate(pem), pem)) {
+        intactMs = performance.now()
+        if (certificateInfo(firstCertificate(pem)).notAfter.getTime() < Date.now()) await rejoin(context, pem)
+      } else if (performance.now() - intactMs > lostMs) await rejoin(context)
       context.say('certificate of kubelet', undefined)
       await sleep(lookEveryMs)
     } catch (error) {
-      context.say('certificate of kubelet', `it has expired or is damaged: ${messageOf(error)}`)
+      context.say('certificate of kubelet', `it has expired or is lost: ${messageOf(error)}`)
       await sleep(retryMs)
     }
   }
 }
 
-async function rejoin(context: AgentContext, formerPem: string): Promise<void> {
+async function rejoin(context: AgentContext, formerPem?: string): Promise<void> {
   const { server, caPem: ca, token } = await ownToken(context)
   const { object, keyPem } = newKubeletRequest(context.identity.machineId, formerPem)
   const api = kubeApi({ server, ca, token, writeTimeoutMs: admissionTimeoutMs })

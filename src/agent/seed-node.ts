@@ -3,12 +3,13 @@ import { availableParallelism } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ports } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
-import { isWebhookUnreachable } from '../controlplane/admission.ts'
+import { blockerIn, isWebhookUnreachable } from '../controlplane/admission.ts'
 import { isKubeReason, type KubeApi, kubeApi } from '../controlplane/api.ts'
 import type { MasterFacts } from '../controlplane/kubeadm-config.ts'
 import { putIfUnchanged } from '../etcd/put-if-unchanged.ts'
 import { readKubeconfig } from '../pki/kubeconfig.ts'
 import { formatIpv4, tryRange } from '../spec/cidr.ts'
+import { command } from './command.ts'
 import type { AgentContext } from './context.ts'
 import { readEtcdClientPki } from './etcd-pki.ts'
 import { nodeFacts } from './facts.ts'
@@ -35,9 +36,12 @@ const rangeSize = 256
  */
 export async function seedNodeIfStuck(context: AgentContext, ownNode: () => Node | undefined): Promise<void> {
   if (context.cluster.spec.networking.kind === 'cni') return
-  for (let looks = 0; ; await sleep(lookEveryMs)) {
-    const isIdle = hasNetwork(context, ownNode()) || isStopped('kubelet') || isStopped('kube-apiserver')
-    looks = isIdle ? 0 : looks + 1
+  let [looks, uid] = [0, ownNode()?.metadata?.uid]
+  for (; ; await sleep(lookEveryMs)) {
+    const own = ownNode()
+    const isIdle = hasNetwork(context, own) || isStopped('kubelet') || isStopped('kube-apiserver')
+    looks = isIdle || own?.metadata?.uid !== uid ? 0 : looks + 1
+    uid = own?.metadata?.uid
     try {
       if (!isIdle) await seedIfStuck(context, looks > patience)
       context.say('own node', undefined)
@@ -50,7 +54,7 @@ export async function seedNodeIfStuck(context: AgentContext, ownNode: () => Node
 async function seedIfStuck(context: AgentContext, isLate: boolean): Promise<void> {
   const { address, machineId } = context.identity
   const server = `https://${address}:${ports.apiserver}`
-  const api = kubeApi({ ...(await readKubeconfig(adminConf)), server })
+  const api = kubeApi({ ...(await readKubeconfig(adminConf)), server, writeTimeoutMs: webhookMs })
   try {
     // A new cluster gives no rights yet, and has no webhooks.
     if (!(await hasWebhooks(api).catch(() => false))) return await sleep(withoutWebhooksMs)
@@ -58,18 +62,21 @@ async function seedIfStuck(context: AgentContext, isLate: boolean): Promise<void
     if (own ? !isLate || hasNetwork(context, own) : !(await cannotReachWebhook(context))) return
     const range = own?.spec?.podCIDR || freeRange(context.cluster.spec.networking.podCidr, ranges)
     if (!range) throw new Error('no pod range is free')
+    if (own) await respectRefusal(api, machineId, range)
     const node = seededNode(await nodeFacts(context), own, range)
     const etcd = {
       endpoints: [`https://127.0.0.1:${ports.etcd.main.client}`],
       ...(await readEtcdClientPki()),
     }
     // If any Node has changed since, its range may be this one. The next look tries again.
-    await putIfUnchanged(etcd, {
+    const isWritten = await putIfUnchanged(etcd, {
       folder: nodesInEtcd,
       name: machineId,
       value: JSON.stringify(node),
       revision,
     })
+    // A kubelet that has registered before would not do so again, and only that sets some of a Node's fields.
+    if (isWritten && !own) await command('systemctl', ['try-restart', 'kubelet'])
   } finally {
     api.close()
   }
@@ -81,6 +88,14 @@ const cannotReachWebhook = (context: AgentContext): Promise<boolean> =>
     () => false,
     (error: unknown) => isKubeReason(error, 'Timeout') || isWebhookUnreachable(messageOf(error)),
   )
+
+/** @throws KubeApiError if a webhook or a policy refuses that the Node gets this range. */
+async function respectRefusal(api: KubeApi, name: string, podCIDR: string): Promise<void> {
+  const patch = { spec: { podCIDR, podCIDRs: [podCIDR] } }
+  await api.patch(`/api/v1/nodes/${name}?dryRun=All`, patch).catch((error: unknown) => {
+    if (blockerIn(messageOf(error)) && !isWebhookUnreachable(messageOf(error))) throw error
+  })
+}
 
 async function readNodes(
   api: KubeApi,

@@ -3,6 +3,7 @@ import { messageOf } from '../common/errors.ts'
 import { type Blocker, blockerIn } from '../controlplane/admission.ts'
 import type { KubeObject } from '../controlplane/api.ts'
 import { newKubeletRequest, requestsPath } from '../pki/kubelet-request.ts'
+import { controllers } from '../quorum/components.ts'
 import { type Check, outcome } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { type Condition, isTrue, type Node } from './kube-shapes.ts'
@@ -27,6 +28,16 @@ interface Event extends KubeObject {
   message?: string
 }
 
+type ServiceReference = { namespace: string; name: string }
+
+/** A configuration of webhooks, or an APIService. */
+interface Caller extends KubeObject {
+  spec?: { service?: ServiceReference }
+  webhooks?: { clientConfig?: { service?: ServiceReference } }[]
+}
+
+/** Leaders renew theirs every second. */
+const leaseMs = 10_000
 const longestDetail = 200
 /** What blocks some machines usually blocks all. */
 const mostMachines = 3
@@ -39,8 +50,17 @@ export const nothingBlocks: Check = {
   name: 'admission',
   title: 'No webhook, policy or quota blocks Holdfast',
   async run(context) {
-    const refusals = await Promise.all([ofAgents(context), ofKubelets(context), ofPods(context)])
-    return outcome(describe(refusals.flat()), 'nothing is refused')
+    const refusals = await Promise.all([
+      ofAgents(context),
+      ofKubelets(context),
+      ofPods(context),
+      ofControllers(context),
+    ])
+    const seen = outcome(describe(refusals.flat()), 'nothing is refused')
+    const external = seen.ok ? await behindExternalNames(context) : []
+    if (external.length === 0) return seen
+    const reason = `new masters cannot call ${external.join(', ')}: a Service of type ExternalName does not work for that. Use a \`url\`, or a Service with an EndpointSlice`
+    return { ok: true, reason, note: 'warning' }
   },
 }
 
@@ -113,6 +133,44 @@ async function ofKubelet(
     )
   }
   return (await Promise.all(tried)).flat()
+}
+
+/** Controllers that cannot lead leave everything as it is, so nothing else looks wrong. */
+async function ofControllers(context: CheckContext): Promise<Refusal[]> {
+  const path = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases'
+  const leases = await context.objects<KubeObject & { spec?: { renewTime?: string } }>(path)
+  const tried = leases.flatMap(({ metadata: { name = '' } = {}, spec }) =>
+    controllers.some((one) => one === name) && Date.now() - Date.parse(spec?.renewTime ?? '') > leaseMs
+      ? [refusal(context, `the Lease of ${name}`, 'PATCH', `${path}/${name}`, {})]
+      : [],
+  )
+  return (await Promise.all(tried)).flat()
+}
+
+/** Webhooks and aggregated APIs that apiservers cannot call at a pod's address. */
+async function behindExternalNames(context: CheckContext): Promise<string[]> {
+  const paths = [
+    '/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations',
+    '/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations',
+    '/apis/apiregistration.k8s.io/v1/apiservices',
+  ]
+  const [services, ...lists] = await Promise.all([
+    context.objects<KubeObject & { spec?: { type?: string } }>('/api/v1/services'),
+    ...paths.map((path) => context.objects<Caller>(path)),
+  ])
+  const isExternal = (wanted: ServiceReference | undefined): boolean =>
+    services.some(
+      ({ metadata, spec }) =>
+        spec?.type === 'ExternalName' &&
+        metadata?.name === wanted?.name &&
+        metadata?.namespace === wanted?.namespace,
+    )
+  return lists
+    .flat()
+    .filter(({ spec, webhooks = [] }) =>
+      [spec, ...webhooks.map((one) => one.clientConfig)].some((one) => isExternal(one?.service)),
+    )
+    .map(({ metadata }) => metadata?.name ?? '')
 }
 
 async function ofPods(context: CheckContext): Promise<Refusal[]> {

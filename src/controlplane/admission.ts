@@ -17,6 +17,11 @@ const exempt = 'Exempt Nodes and kube-system from it'
 /** The messages of the admission plugins in k8s.io/apiserver, pod-security-admission and Kubernetes' LimitRanger. */
 const kinds: readonly { pattern: RegExp; kind: string; remedy: string }[] = [
   {
+    pattern: /failed calling webhook "([^"]+)": .*(unsupported service type "ExternalName")/,
+    kind: 'webhook',
+    remedy: 'Give it a `url` in place of this Service',
+  },
+  {
     pattern: unreachable,
     kind: 'webhook',
     remedy: `Repair its server, or remove it until the cluster is whole; ${configurations} lists them`,

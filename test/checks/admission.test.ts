@@ -87,3 +87,37 @@ test('what refuses an agent is named once, with everything it blocks', async () 
   expect(reason).toContain('blocks join tokens on master-a-1, dead nodes on master-a-1 (')
   expect(reason.match(/policy\.example\.com/g)).toHaveLength(1)
 })
+
+test('a webhook that keeps the controllers from leading is named, although nothing else is missing', async () => {
+  const renewed = (at: Date): Seen => {
+    const lease = { metadata: { name: 'kube-scheduler' }, spec: { renewTime: at.toISOString() } }
+    return {
+      ...healthy(),
+      objects: { '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases': [lease] },
+    }
+  }
+
+  expect(await run(renewed(new Date(Date.now() + 60_000)), /leases/).outcome).toMatchObject({ ok: true })
+  expect((await run(renewed(new Date(0)), /leases/).outcome).reason).toContain(
+    'blocks the Lease of kube-scheduler',
+  )
+})
+
+test('a webhook behind an ExternalName Service gets a warning', async () => {
+  const service = { namespace: 'a', name: 'hook' }
+  const behind = (type: string): Seen => ({
+    ...healthy(),
+    objects: {
+      '/api/v1/services': [{ metadata: service, spec: { type } }],
+      '/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations': [
+        { metadata: { name: 'outside' }, webhooks: [{ clientConfig: { service } }] },
+      ],
+    },
+  })
+
+  expect(await run(behind('ClusterIP')).outcome).not.toHaveProperty('note')
+  expect(await run(behind('ExternalName')).outcome).toMatchObject({
+    note: 'warning',
+    reason: expect.stringContaining('outside'),
+  })
+})
