@@ -17,7 +17,7 @@ export async function keepMasterTaints(
   machines: readonly Pick<Machine, 'id' | 'role'>[],
 ): Promise<void> {
   // While the last worker is drained, its pods need the masters.
-  const workers = machines.filter(({ id, role }) => role === 'node' && !isCordoned(nodes.get(id)))
+  const workers = machines.filter(({ id, role }) => role === 'node' && !nodes.get(id)?.spec?.unschedulable)
   const ready = workers.filter(({ id }) => isReady(nodes.get(id))).length
   const masters = machines.flatMap(({ id, role }) => (role === 'master' ? (nodes.get(id) ?? []) : []))
   if (masters.every((node) => isTainted(node) === ready > 0)) return
@@ -27,9 +27,6 @@ export async function keepMasterTaints(
   const wrong = masters.filter((node) => isTainted(node) !== wanted)
   await forEach(wrong, (node) => setTaint(api, node.metadata?.name ?? '', wanted))
 }
-
-const isCordoned = (node: Node | undefined): boolean =>
-  node?.spec?.taints?.some(({ key }) => key === 'node.kubernetes.io/unschedulable') ?? false
 
 const isTainted = (node: Node): boolean =>
   node.spec?.taints?.some(({ key }) => key === controlPlaneTaint.key) ?? false

@@ -10,7 +10,7 @@ import { type Objects, watchObjects } from './object-watch.ts'
 export const groupLabel = 'holdfast.dev/group'
 
 export interface Node extends KubeObject {
-  spec?: { podCIDR?: string; taints?: { key: string; effect: string }[] }
+  spec?: { podCIDR?: string; unschedulable?: boolean; taints?: { key: string; effect: string }[] }
   status?: {
     addresses?: { type: string; address: string }[]
     conditions?: NodeCondition[]
@@ -40,6 +40,7 @@ export const essence = ({ metadata, spec, status }: Node): Node => ({
   },
   spec: {
     podCIDR: spec?.podCIDR ?? '',
+    ...(spec?.unschedulable ? { unschedulable: true } : {}),
     taints: (spec?.taints ?? []).filter(({ key }) => key === controlPlaneTaint.key).slice(0, 1),
   },
   status: {

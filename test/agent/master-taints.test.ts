@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { keepMasterTaints } from '../../src/agent/master-taints.ts'
-import type { Node } from '../../src/agent/node-watch.ts'
+import { essence, type Node } from '../../src/agent/node-watch.ts'
 import type { Machine } from '../../src/clouds/cloud.ts'
 import type { KubeApi } from '../../src/controlplane/api.ts'
 import { controlPlaneTaint } from '../../src/controlplane/master-taint.ts'
@@ -84,7 +84,8 @@ test('a settled cluster reads no declaration, nor does one whose worker is still
 
 test('masters take the pods of the last worker while it is drained, unless it is only being replaced', async () => {
   node('master-a-1', [controlPlaneTaint])
-  node('nodes-1', [{ key: 'node.kubernetes.io/unschedulable', effect: 'NoSchedule' }])
+  node('nodes-1', [])
+  nodes.set('nodes-1', essence({ ...nodes.get('nodes-1'), spec: { unschedulable: true } }))
   declared = 1
   expect(await taintsAfter(master, worker)).toEqual([controlPlaneTaint.key])
 
