@@ -1,3 +1,5 @@
+import { Agent as PlainAgent } from 'node:http'
+import { Agent as SecureAgent } from 'node:https'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { KubeApi } from '../controlplane/api.ts'
 import { healthUrls } from '../controlplane/health-urls.ts'
@@ -57,10 +59,13 @@ export function ownHealth(
   }
 }
 
+const plain = new PlainAgent({ keepAlive: true })
 /** The controllers' certificates are self-signed, and nothing leaves this machine. */
+const secure = new SecureAgent({ keepAlive: true, rejectUnauthorized: false })
+
 async function isHealthy(url: string): Promise<boolean> {
   try {
-    const options = { rejectUnauthorized: false, signal: AbortSignal.timeout(answerTimeoutMs) }
+    const options = { agent: url.startsWith('https:') ? secure : plain, signal: AbortSignal.timeout(answerTimeoutMs) }
     const response = await sendRequest(new URL(url), options)
     await readText(response)
     return response.statusCode === 200

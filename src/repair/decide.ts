@@ -158,15 +158,21 @@ function limitOf(seen: Situation, role: Role): number {
 function beyondLimit(seen: Situation, role: Role): string[] {
   const { history, groups } = seen
   const rank = (machine: MachineSeen): number => {
-    if (history.machines[machine.id] !== undefined) return 0
+    const step = history.machines[machine.id]
+    if (step !== undefined) return step === 'replacing' ? -1 : 0
     const isJoining = role === 'master' && machine.node === 'missing'
     return isJoining || predecessorsOf(history, machine) > 0 ? 1 : 2
   }
-  const queue = ofRole(seen, role)
-    .filter((machine) => isBroken(machine) && whyNever(seen, machine) === undefined)
-    .filter((machine) => rank(machine) < 2 || whyNotNow(seen, machine) === undefined)
+  const hasPlace = (machine: MachineSeen): boolean => {
+    // It may look healthy until the cloud gets round to it.
+    if (role === 'master' && history.machines[machine.id] === 'replacing') return true
+    if (!isBroken(machine) || whyNever(seen, machine) !== undefined) return false
     // A master that the quorum needs must not keep out the one that it waits for.
-    .filter((machine) => role === 'node' || whyNoQuorum(seen, machine) === undefined)
+    if (role === 'master' && whyNoQuorum(seen, machine) !== undefined) return false
+    return rank(machine) < 2 || whyNotNow(seen, machine) === undefined
+  }
+  const queue = ofRole(seen, role)
+    .filter(hasPlace)
     .map((machine) => ({ id: machine.id, rank: rank(machine), inMs: remainingMs(seen, machine) }))
     .sort((one, other) => one.rank - other.rank || one.inMs - other.inMs || (one.id < other.id ? -1 : 1))
   const missing = [...groups]
