@@ -65,7 +65,10 @@ const secure = new SecureAgent({ keepAlive: true, rejectUnauthorized: false })
 
 async function isHealthy(url: string): Promise<boolean> {
   try {
-    const options = { agent: url.startsWith('https:') ? secure : plain, signal: AbortSignal.timeout(answerTimeoutMs) }
+    const options = {
+      agent: url.startsWith('https:') ? secure : plain,
+      signal: AbortSignal.timeout(answerTimeoutMs),
+    }
     const response = await sendRequest(new URL(url), options)
     await readText(response)
     return response.statusCode === 200

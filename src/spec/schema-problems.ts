@@ -85,6 +85,7 @@ function valueAt(value: unknown, path: Path): unknown {
 }
 
 const expectedWords: Record<string, string> = {
+  boolean: 'true or false',
   string: 'text',
   int: 'a whole number',
   number: 'a whole number',

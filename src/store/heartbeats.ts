@@ -68,7 +68,7 @@ export async function readHeartbeat(
     const stored = await store.get(key)
     return stored && { ...heartbeatFormat.parse(stored.value, key), machine }
   } catch (error) {
-    // Nothing depends on heartbeats, so an unreadable one must not prevent a listing.
+    // An unreadable heartbeat must not prevent a listing.
     if (!isTooNew(error)) return undefined
     return { machine, at: new Date().toISOString(), waiting: { heartbeat: error.message } }
   }
