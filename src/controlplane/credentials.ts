@@ -33,7 +33,8 @@ export function rotatingAgent(
     return new Agent({
       ...tls,
       keepAlive: true,
-      maxSockets: 16,
+      // Each watch keeps one, and so does a write that waits for a webhook.
+      maxSockets: 64,
       ...(proxy ? { proxyEnv: { HTTPS_PROXY: proxy } } : {}),
     })
   }
