@@ -1,5 +1,6 @@
 import type { Manifest } from '../agent/installed/manifest.ts'
-import type { KubeObject } from '../controlplane/api.ts'
+import { watchObjects } from '../agent/object-watch.ts'
+import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 
 export const storageClasses = '/apis/storage.k8s.io/v1/storageclasses'
 const isDefault = 'storageclass.kubernetes.io/is-default-class'
@@ -8,6 +9,35 @@ const isDefaultBeta = 'storageclass.beta.kubernetes.io/is-default-class'
 
 export const isDefaultClass = ({ metadata }: KubeObject): boolean =>
   [isDefault, isDefaultBeta].some((name) => metadata?.annotations?.[name] === 'true')
+
+/** A user who changes the default unmarks one class and then marks another. Claims in between must wait for that one. */
+const lingerMs = 15_000
+
+/** @returns the names of the classes that are the default or were a moment ago; undefined before the first list. */
+export function watchDefaultClasses(
+  api: () => Promise<KubeApi>,
+  {
+    onChange,
+    ...options
+  }: { onChange: () => void; say: (reason: string | undefined) => void; signal: AbortSignal },
+): () => string[] | undefined {
+  let names: Set<string> | undefined
+  let forgetting: NodeJS.Timeout | undefined
+  const update = (lingering: Iterable<string>): void => {
+    names = new Set([...lingering, ...(classes()?.keys() ?? [])])
+    if (!options.signal.aborted) onChange()
+  }
+  const classes = watchObjects<KubeObject>(api, storageClasses, {
+    ...options,
+    essence: (found) => (isDefaultClass(found) ? {} : undefined),
+    onChange() {
+      update(names ?? [])
+      clearTimeout(forgetting)
+      forgetting = setTimeout(() => update([]), lingerMs).unref()
+    },
+  })
+  return () => names && [...names]
+}
 
 /**
  * Of several default classes Kubernetes takes the newest, so an add-on's class is the default only while no other one

@@ -1,12 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Duty, forEach } from '../agent/controller.ts'
 import { startKeeper } from '../agent/installed/keeper.ts'
-import { watchObjects } from '../agent/object-watch.ts'
 import type { WorkloadsContext } from '../agent/workloads/context.ts'
 import { messageOf } from '../common/errors.ts'
-import type { KubeApi, KubeObject } from '../controlplane/api.ts'
+import type { KubeApi } from '../controlplane/api.ts'
 import type { Addon } from './addon.ts'
-import { isDefaultClass, storageClasses, yieldingDefault } from './default-class.ts'
+import { watchDefaultClasses, yieldingDefault } from './default-class.ts'
 
 const everyMs = 20_000
 const retryMs = 1_000
@@ -28,8 +27,7 @@ export async function runAddons(
   const isYoung = (): boolean => performance.now() - start < comingUpMs
   const keeper = startKeeper({ api, signal, say: (reason) => context.say('objects of add-ons', reason) })
   let keepObjects = (): void => {}
-  const defaultClasses = watchObjects<KubeObject>(api, storageClasses, {
-    essence: (found) => (isDefaultClass(found) ? {} : undefined),
+  const defaultClasses = watchDefaultClasses(api, {
     onChange: () => keepObjects(),
     say: (reason) => context.say('default StorageClass', reason),
     signal,
@@ -45,8 +43,7 @@ export async function runAddons(
         manifests: manifests(cluster),
       }))
       keepObjects = () => {
-        const known = defaultClasses()
-        const defaults = known && [...known.keys()]
+        const defaults = defaultClasses()
         keeper.keep(
           components.map((one) => ({ ...one, manifests: yieldingDefault(one.manifests, defaults) })),
         )

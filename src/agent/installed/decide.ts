@@ -39,12 +39,12 @@ export function decideObject(wanted: Wanted, found: Found | undefined): ObjectSt
   return isDeepStrictEqual(object, found) ? { do: 'nothing' } : { do: 'replace', object }
 }
 
-/** Not an object that a user has applied a manifest to: that user expects it to exist. */
+/** Not an object that a user has applied a manifest to, or has created from a copy: that user expects it to exist. */
 export function mayDelete(wanted: Wanted, found: Found): boolean {
   const isApplied =
     found.metadata?.annotations?.[lastApplied] !== undefined ||
     entriesOf(found).some((entry) => !isOwn(entry) && entry.operation === 'Apply' && !entry.subresource)
-  return isMarked(wanted, found) && !isTakenOver(found) && !isApplied
+  return isMarked(wanted, found) && !isTakenOver(found) && !isApplied && !isSetByOthers(found, installedLabel)
 }
 
 /** Changes whenever the object is another one, may have another owner, or was restored to an earlier manifest. */
@@ -53,11 +53,13 @@ export function fingerprintOf(found: Found | undefined): string {
   return [uid, labels?.[installedLabel], labels?.[managedBy], annotations?.[lastManifest]].join()
 }
 
-/** It says so, or all of its fields were set by others, as in a user's own object of the same name. */
-function isTakenOver(found: Found): boolean {
+/**
+ * It says so, or all of its fields were set by others, as in a user's own object of the same name. A copy with
+ * Holdfast's marks, as `kubectl replace --force` or a backup tool makes it, counts as edited.
+ */
+export function isTakenOver(found: Found): boolean {
   if ((found.metadata?.labels?.[managedBy] ?? 'holdfast') !== 'holdfast') return true
-  const entries = entriesOf(found)
-  return entries.length > 0 ? !entries.some(isOwn) : !hasMark(found)
+  return !hasMark(found) && !entriesOf(found).some(isOwn)
 }
 
 const hasMark = ({ metadata }: Found): boolean =>
@@ -79,6 +81,10 @@ function settersOf(found: Found): Setters {
   return { own: fields(true), others: fields(false) }
 }
 
+/** For a label or an annotation. */
+const isSetByOthers = (found: Found, name: string): boolean =>
+  settersOf(found).others.some((fields) => JSON.stringify(fields).includes(`"f:${name}"`))
+
 function withMarks({ manifest, component }: Wanted, object: Found): Found {
   const { labels, annotations } = object.metadata ?? {}
   const text = JSON.stringify(manifest)
@@ -93,11 +99,10 @@ function withMarks({ manifest, component }: Wanted, object: Found): Found {
   return { ...object, metadata }
 }
 
-/** Undefined if it is missing, or if someone else wrote it: `kubectl rollout undo` brings an old one back. */
+/** Undefined if it is missing, or if someone else changed it: `kubectl rollout undo` brings an old one back. */
 function manifestIn(found: Found): unknown {
-  const isForeign = settersOf(found).others.some((fields) =>
-    JSON.stringify(fields).includes(`"f:${lastManifest}"`),
-  )
+  const isCopy = isSetByOthers(found, installedLabel)
+  const isForeign = !isCopy && isSetByOthers(found, lastManifest)
   try {
     return isForeign ? undefined : JSON.parse(unpack(found.metadata?.annotations?.[lastManifest] ?? ''))
   } catch {

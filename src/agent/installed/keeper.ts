@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../common/errors.ts'
 import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
-import { decideObject, fingerprintOf, installedLabel, mayDelete, type Wanted } from './decide.ts'
+import { decideObject, fingerprintOf, installedLabel, isTakenOver, mayDelete, type Wanted } from './decide.ts'
 import { type Component, collectionOf, type Found, isWorkload, type Manifest, pathOf } from './manifest.ts'
 
 export interface Keeper {
@@ -41,6 +41,8 @@ interface Slot {
   isBusy: boolean
   /** It existed at the last look. */
   existed: boolean
+  /** An account that was just created, whose pods have not been restarted yet. */
+  hasStalePods?: boolean
   /** The watch that covers it, and what was last seen of it. */
   watch?: string
   fingerprint?: string
@@ -111,6 +113,7 @@ export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPac
     if (signal.aborted) return
     if (step.do === 'create' && existed) return 'just deleted'
     if (step.do === 'create') found = await client.create<Found>(collectionOf(wanted.manifest), step.object)
+    slot.hasStalePods ||= step.do === 'create' && wanted.manifest.kind === 'ServiceAccount'
     if (step.do === 'replace') found = await client.replace<Found>(path, step.object)
     if (step.do === 'delete' && !(await isStillUsed(client, slot))) {
       const preconditions = { resourceVersion: found?.metadata?.resourceVersion }
@@ -120,6 +123,8 @@ export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPac
     slot.existed = found !== undefined
     // One that is turned off is watched too, because a restore can bring it back.
     watch(slot, found)
+    if (slot.hasStalePods) await restartPods(client, slot)
+    slot.hasStalePods = false
     return undefined
   }
 
@@ -150,6 +155,11 @@ export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPac
       const fingerprint = seen?.fingerprint ?? fingerprintOf(undefined)
       if (fingerprint === slot.fingerprint) continue
       void attempt(Object.assign(slot, { fingerprint, isDue: true }))
+      if (slot.wanted.isOn || !isWorkload(slot.wanted.manifest)) continue
+      // The rest of its component may have been kept for its pods.
+      for (const other of slots.values())
+        if (other.wanted.component === slot.wanted.component && other.existed)
+          void attempt(Object.assign(other, { isDue: true }))
     }
   }
 
@@ -185,6 +195,21 @@ const essence = (found: Found): Watched => ({
   metadata: { name: found.metadata?.name ?? '' },
   fingerprint: fingerprintOf(found),
 })
+
+/** Tokens name their account's UID. Those of a deleted account are refused, and kubelet keeps them for up to an hour. */
+async function restartPods(client: KubeApi, { wanted, workloads }: Slot): Promise<void> {
+  const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
+  for (const path of workloads.map(pathOf)) {
+    const found = await client.tryGet<Workload>(path)
+    const usesIt = found?.spec?.template.spec.serviceAccountName === wanted.manifest.metadata.name
+    if (found && usesIt && !isTakenOver(found))
+      await client.patch(path, { spec: { template: { metadata: { annotations } } } })
+  }
+}
+
+interface Workload extends Found {
+  spec?: { template: { spec: { serviceAccountName?: string } } }
+}
 
 /** Pods that a user keeps need their account, their configuration and their Service. */
 async function isStillUsed(client: KubeApi, { wanted, workloads }: Slot): Promise<boolean> {

@@ -14,6 +14,12 @@ const wanted = (manifest: Manifest, more = {}) => ({
 })
 const [older, newer] = [configMap('x', { image: 'v1' }), configMap('x', { image: 'v2' })]
 const image = { 'f:data': { 'f:image': {} } }
+const marks = {
+  'f:metadata': {
+    'f:labels': { 'f:holdfast.dev/installed': {} },
+    'f:annotations': { 'f:holdfast.dev/last-manifest': {} },
+  },
+}
 const by = (manager: string, fieldsV1 = {}, operation = 'Update') => ({ manager, operation, fieldsV1 })
 
 /** The object after the step, as the API would store it. */
@@ -58,9 +64,9 @@ test.each([
   ['a user’s own of the same name', unmarked(by('kubectl-create', image)), true, 'nothing', 'nothing'],
   [
     'a user’s copy of Holdfast’s',
-    changed({ managedFields: [by('kubectl-create')] }),
+    changed({ managedFields: [by('kubectl-create', { ...image, ...marks })] }),
     false,
-    'nothing',
+    'replace',
     'nothing',
   ],
   ['one without any history', unmarked(), true, 'nothing', 'nothing'],
@@ -100,6 +106,12 @@ test('a rollback that brings back the former annotation stays', () => {
   const found = changed({ managedFields: [by('holdfast'), by('kubectl', undone)] })
 
   expect(after(newer, found).data).toEqual({ image: 'v1' })
+})
+
+test('a copy is upgraded like the original', () => {
+  const copy = changed({ managedFields: [by('kubectl-create', { ...image, ...marks })] })
+
+  expect(after(newer, copy).data).toEqual({ image: 'v2' })
 })
 
 test('a damaged annotation does not stop an upgrade', () => {

@@ -159,12 +159,15 @@ test('what a restore brings back is upgraded or removed again', async () => {
   expect(objects.has(pathOf(second))).toBe(false)
 })
 
-test('pods that a user took over keep what they need', async () => {
-  const { keeper, objects } = await installed()
+test('pods that a user took over keep what they need, until they are deleted', async () => {
+  const { keeper, objects, put } = await installed()
   objects.get(pathOf(pods)).metadata.labels['app.kubernetes.io/managed-by'] = 'me'
 
   keeper.keep(component(false))
 
   expect(await keeper.isSettled(30_000)).toBe(true)
   expect(objects.size).toBe(3)
+
+  put(pathOf(pods))
+  await eventually(() => expect(objects.size).toBe(0))
 })

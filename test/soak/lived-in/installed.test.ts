@@ -84,6 +84,18 @@ test('deleted objects return, also the rights of the agents themselves', async (
   expect(await onMaster('ls /etc/kubernetes')).not.toContain('super-admin.conf')
 })
 
+test('pods get new tokens when their account has returned', async () => {
+  const pods = async () =>
+    (await read(`${core}/pods?labelSelector=k8s-app%3Dkube-dns`)).items.map(({ metadata }) => metadata.uid)
+  const before = await pods()
+
+  await remove(target(), `${core}/serviceaccounts/coredns`)
+
+  await eventually('new pods', 60_000, async () =>
+    expect((await pods()).filter((uid) => !before.includes(uid))).toHaveLength(2),
+  )
+})
+
 test('an object that a policy refuses is reported, and returns later than the others', async () => {
   const rule = { apiGroups: [''], apiVersions: ['v1'], operations: ['CREATE'], resources: ['configmaps'] }
   const metadata = { name: 'no-corefile' }
