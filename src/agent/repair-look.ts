@@ -1,4 +1,4 @@
-import type { Machine } from '../clouds/cloud.ts'
+import type { LivingMachine } from '../clouds/surroundings.ts'
 import { messageOf } from '../common/errors.ts'
 import { isKubeReason, type KubeApi } from '../controlplane/api.ts'
 import { healthExclusions } from '../controlplane/kubeadm-config.ts'
@@ -22,7 +22,7 @@ const abandonedMs = 45_000
 
 export function machineSeen(
   { cluster }: AgentContext,
-  machine: Machine,
+  machine: LivingMachine,
   node: Node | undefined,
 ): MachineSeen {
   const { id, group, role, state, userData } = machine

@@ -149,8 +149,6 @@ export interface Machine {
   trouble?: string
   /** The settings it was created with, if the cloud knows them. */
   userData?: UserData
-  /** For agents on clouds that do not list `userData`. */
-  hasRawDisks?: boolean
 }
 
 export interface Volume {

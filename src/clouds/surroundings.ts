@@ -13,7 +13,7 @@ export interface Surroundings {
    * Every machine of this cluster that is alive. One answer may lack some: to the agent's parts a machine is dead
    * once two answers lacked it (`src/agent/proven-machines.ts`).
    */
-  machines(): Promise<Machine[]>
+  machines(): Promise<LivingMachine[]>
   /**
    * Whether a machine that \`machines\` lacks has ended for good. Clouds whose lists can lag behind by minutes answer for
    * this one machine; where it is missing, the list is proof enough.
@@ -46,6 +46,11 @@ export interface Surroundings {
   /** Where requests to the store cost money: the pause between them while nothing happens. */
   readonly restMs?: number
   backups: Backups
+}
+
+export interface LivingMachine extends Machine {
+  /** On clouds that do not tell agents a machine's `userData`. */
+  hasRawDisks?: boolean
 }
 
 /** Backups as masters see them: nothing changes or deletes one. */

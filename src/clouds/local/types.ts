@@ -46,7 +46,7 @@ export interface Death {
 }
 
 /** `HOME/local/clusters/NAME/machines/ID/machine.json`. */
-export interface LocalMachine extends Omit<Machine, 'hasRawDisks'> {
+export interface LocalMachine extends Machine {
   cluster: string
   /** Name of the veth's end on the host: `PREFIX-…`, at most 15 characters. */
   device: string

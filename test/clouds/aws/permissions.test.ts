@@ -33,7 +33,7 @@ describe('permissions', () => {
     expect(read).toContain(`${cluster}/pki/*`)
     expect(write?.split('\n  ')).toEqual([
       's3:PutObject',
-      ...['machines/*.json', 'seats/b.json', 'etcd/main/genesis.json', 'etcd/events/genesis.json'].map(
+      ...['seats/b.json', 'etcd/main/genesis.json', 'etcd/events/genesis.json'].map(
         (key) => `${cluster}/${key}`,
       ),
       ...['agent-locks/*', 'join/*', 'machines/*', 'repairs.json'].map((key) => `${cluster}/${key}`),
@@ -46,7 +46,7 @@ describe('permissions', () => {
     const ofCluster =
       '{"StringEquals":{"aws:ResourceTag/holdfast/cluster":"try.example.com","aws:ResourceTag/holdfast/role":["master","node"]}}'
     // The rest is for add-ons.
-    expect(others.slice(0, 12)).toEqual([
+    expect(others.slice(0, 10)).toEqual([
       ...images,
       'ec2:DescribeInstances ec2:DescribeVolumes\n  *',
       `ec2:AttachVolume\n  ${volumes}\n  ec2:<Region>:<AccountId>:instance/*\n  {"StringEquals":{${own('ResourceTag')}}}`,
@@ -56,9 +56,10 @@ describe('permissions', () => {
       `s3:PutObject\n  s3:::state/${backups}\n  {"Null":{"s3:if-none-match":"false"}}`,
       `s3:ListBucket\n  s3:::state\n  {"StringLike":{"s3:prefix":"${backups}"}}`,
       `autoscaling:CompleteLifecycleAction\n  autoscaling:<Region>:<AccountId>:autoScalingGroup:*\n  {"StringEquals":{${own('ResourceTag')}}}`,
-      `ec2:RebootInstances\n  ec2:<Region>:<AccountId>:instance/*\n  ${ofCluster}`,
-      `autoscaling:TerminateInstanceInAutoScalingGroup\n  autoscaling:<Region>:<AccountId>:autoScalingGroup:*\n  ${ofCluster}`,
     ])
+    expect(others.at(-1)).toBe(
+      `ec2:RebootInstances autoscaling:TerminateInstanceInAutoScalingGroup\n  ec2:<Region>:<AccountId>:instance/*\n  autoscaling:<Region>:<AccountId>:autoScalingGroup:*\n  ${ofCluster}`,
+    )
   })
 
   test('of workers: what they need to join, and no authority’s key', () => {
@@ -82,6 +83,18 @@ test('the operator’s policy covers every kind of resource', () => {
   expect([...kinds].filter((kind) => !(kind in handlers))).toEqual([])
 })
 
+test('the roles of a cluster with the longest name need no managed policy, which operators may not create', () => {
+  const metadata = { name: `${'n'.repeat(38)}.example.com` }
+  const groups = everything.groups.map((group) => ({
+    ...group,
+    metadata: { ...group.metadata, cluster: metadata.name },
+  }))
+
+  const template = templateOf({ cluster: { ...everything.cluster, metadata }, groups })
+
+  expect(resources(template, 'IAM::ManagedPolicy').map(({ id }) => id)).toEqual([])
+})
+
 describe('what add-ons may do on AWS', () => {
   const template = templateOf(declared({ nodeSecurityGroups: 'sg-12345678' }))
   const owned = madeFor('try.example.com')
@@ -101,7 +114,8 @@ describe('what add-ons may do on AWS', () => {
   })
 
   test('only masters may create and change things, and only with the cluster’s tag', () => {
-    const allowed = resources(template, 'IAM::Policy').map(({ id, properties }) => {
+    const policies = resources(template, 'IAM::Policy').filter(({ id }) => !id.includes('Repairs'))
+    const allowed = policies.map(({ id, properties }) => {
       const statements = plain(properties.PolicyDocument.Statement) as Record<string, unknown>[]
       const free = statements
         .filter(({ Condition }) => !JSON.stringify(Condition ?? {}).includes(`Tag/${owned}":"owned"`))

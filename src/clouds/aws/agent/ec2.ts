@@ -4,7 +4,8 @@ import { elementsAt, parseXml, textAt, type Xml } from '../../../aws/xml.ts'
 import { HoldfastError } from '../../../common/errors.ts'
 import type { EtcdName, Role } from '../../../spec/types.ts'
 import { rawDiskLetters } from '../../../spec/validate-aws.ts'
-import type { Machine, Volume } from '../../cloud.ts'
+import type { Volume } from '../../cloud.ts'
+import type { LivingMachine } from '../../surroundings.ts'
 import { tags } from '../tags.ts'
 
 /** EC2 refused a request. `reason` is its own code, such as `VolumeInUse`. */
@@ -20,7 +21,7 @@ export class Ec2Error extends HoldfastError {
 }
 
 export interface Instance {
-  machine: Machine
+  machine: LivingMachine
   /** EC2's own word: pending, running, shutting-down, terminated, stopping or stopped. */
   state: string
 }

@@ -1,4 +1,4 @@
-import { PolicyStatement, Role, ServicePrincipal } from 'aws-cdk-lib/aws-iam'
+import { Policy, PolicyStatement, Role, ServicePrincipal } from 'aws-cdk-lib/aws-iam'
 import { Aws } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
 import { backupPrefix } from '../../../backups/bucket.ts'
@@ -33,12 +33,13 @@ export function machineRole(
         ...volumeStatements(cluster, seat),
         ...backupStatements(cluster, store),
         leaveStatement(cluster, seat),
-        ...repairStatements(cluster),
         ...addonStatements(cluster),
       ]
     : []
   const statements = [...storeStatements(identity, store), ...registryStatements(), ...ofMaster]
   for (const statement of statements) role.addToPolicy(statement)
+  // The CDK overestimates the default policy, and would move a part to a managed one, which operators may not create.
+  if (seat) role.attachInlinePolicy(new Policy(role, 'Repairs', { statements: [repairStatement(cluster)] }))
   return role
 }
 
@@ -49,10 +50,15 @@ function storeStatements(
   const folder = `${prefix ? `${prefix}/` : ''}${identity.cluster}/`
   // All machines of a group have one role, so it cannot name a single machine.
   const grants = grantsTo({ ...identity, machineId: '*' })
-  const those = (...wanted: StoreOperation[]): string[] =>
-    grants
-      .filter(([, ...allowed]) => allowed.some((operation) => wanted.includes(operation)))
-      .map(([key]) => folder + (key.endsWith('/') ? `${key}*` : key))
+  const those = (...wanted: StoreOperation[]): string[] => {
+    const keys = grants.flatMap(([key, ...allowed]) =>
+      allowed.some((one) => wanted.includes(one)) ? [key] : [],
+    )
+    // A role's policies have 10 KB together, so a key is left out if a prefix covers it.
+    return keys
+      .filter((key) => !keys.some((other) => other !== key && other.endsWith('/') && key.startsWith(other)))
+      .map((key) => folder + (key.endsWith('/') ? `${key}*` : key))
+  }
   const objects = (keys: readonly string[]) => keys.map((key) => `${arn('s3')}:::${bucket}/${key}`)
   const created = those('create')
   return [
@@ -97,23 +103,20 @@ const leaveStatement = (cluster: string, seat: string): PolicyStatement =>
   )
 
 /** The bastion has the cluster's tag, but no role. */
-function repairStatements(cluster: string): PolicyStatement[] {
-  const place = `${Aws.REGION}:${Aws.ACCOUNT_ID}`
-  const ofCluster = {
-    StringEquals: {
-      [`aws:ResourceTag/${tags.cluster}`]: cluster,
-      [`aws:ResourceTag/${tags.role}`]: ['master', 'node'],
+const repairStatement = (cluster: string): PolicyStatement =>
+  allow(
+    ['ec2:RebootInstances', 'autoscaling:TerminateInstanceInAutoScalingGroup'],
+    [
+      `${arn('ec2')}:${Aws.REGION}:${Aws.ACCOUNT_ID}:instance/*`,
+      `${arn('autoscaling')}:${Aws.REGION}:${Aws.ACCOUNT_ID}:autoScalingGroup:*`,
+    ],
+    {
+      StringEquals: {
+        [`aws:ResourceTag/${tags.cluster}`]: cluster,
+        [`aws:ResourceTag/${tags.role}`]: ['master', 'node'],
+      },
     },
-  }
-  return [
-    allow(['ec2:RebootInstances'], [`${arn('ec2')}:${place}:instance/*`], ofCluster),
-    allow(
-      ['autoscaling:TerminateInstanceInAutoScalingGroup'],
-      [`${arn('autoscaling')}:${place}:autoScalingGroup:*`],
-      ofCluster,
-    ),
-  ]
-}
+  )
 
 function volumeStatements(cluster: string, seat: string): PolicyStatement[] {
   const own = (kind: string) => ({
