@@ -82,11 +82,10 @@ const essence = ({ metadata, spec }: Pod): LeavingPod => ({
   isTerminating: metadata?.deletionTimestamp !== undefined,
 })
 
-/** `True`, `False`, or `Unknown` if its kubelet does not report. */
-export const readiness = ({ status }: DrainedNode): string =>
-  status?.conditions?.find(({ type }) => type === 'Ready')?.status ?? 'Unknown'
+export const isReady = ({ status }: DrainedNode): boolean =>
+  status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ?? false
 
-export const isOpen = (node: DrainedNode): boolean => !node.spec?.unschedulable && readiness(node) === 'True'
+export const isOpen = (node: DrainedNode): boolean => !node.spec?.unschedulable && isReady(node)
 
 /** Whether one of these nodes is open to the pod. Only taints are compared; the scheduler may have other objections. */
 export const hasPlace = ({ tolerations }: LeavingPod, nodes: readonly DrainedNode[]): boolean =>

@@ -7,17 +7,19 @@ import {
   type DrainApi,
   type DrainedNode,
   hasLeft,
+  isReady,
   type LeavingPod,
   listLeavingPods,
   nameOf,
   pathOf,
-  readiness,
 } from './drain-pods.ts'
 import { findHolds, findServedWebhooks, type ServedWebhook, serves } from './drain-webhooks.ts'
 
 export interface DrainOptions {
   /** Default: 15 minutes, as in kops. */
   timeoutMs?: number | undefined
+  /** The machine was broken before the drain, so a node that is not ready is given no time to recover. */
+  isBroken?: boolean
   /** Ends the drain early. */
   stop?: AbortSignal | undefined
   progress: (detail: string) => void
@@ -28,8 +30,8 @@ export interface DrainOptions {
 const defaultTimeoutMs = 15 * 60_000
 const pollMs = 500
 const refusedPauseMs = 2_000
-/** A kubelet that restarts reports "not ready" for a moment. */
-const notReadyPatienceMs = 15_000
+/** A node is not ready for a moment when its kubelet or its apiserver restarts. That must not override a budget. */
+const notReadyPatienceMs = 60_000
 /** A pod that is still there this long after its grace period is stuck. */
 const stuckAfterMs = 30_000
 /** How long a webhook's last pod waits for another node or pod, unless the webhook depends on that pod's successor. */
@@ -45,7 +47,8 @@ interface Drain {
   pods?: { staying: LeavingPod[]; webhooks: ServedWebhook[] }
   /** Pods that are terminating, and when they count as stuck. */
   terminating: Map<LeavingPod, number>
-  readyAtMs?: number
+  isBroken: boolean
+  unreadySinceMs?: number | undefined
   heldSinceMs?: number | undefined
 }
 
@@ -58,16 +61,16 @@ interface Waiting {
 
 /**
  * Cordons a node and evicts the pods that are on it, as `kubectl drain` does. PodDisruptionBudgets are respected, and
- * pods that serve webhooks go last. It does not wait for a node that is not ready, or for pods that are stuck.
+ * pods that serve webhooks go last. It does not wait for a node that stays not ready, or for pods that are stuck.
  *
  * It never deletes a pod by force: its containers may still run, and a StatefulSet would start a second copy. Such pods
  * disappear with their node, once the machine is gone.
  * @throws HoldfastError `drain-not-finished`, with what it was waiting for; `interrupted`. The node stays cordoned.
  */
 export async function drainNode(api: DrainApi, node: string, options: DrainOptions): Promise<void> {
-  const { timeoutMs = defaultTimeoutMs, stop, progress } = options
+  const { timeoutMs = defaultTimeoutMs, stop, progress, isBroken = false } = options
   const clock = options.clock ?? { nowMs: () => performance.now(), sleep }
-  const drain: Drain = { api, node, nowMs: clock.nowMs, terminating: new Map() }
+  const drain: Drain = { api, node, isBroken, nowMs: clock.nowMs, terminating: new Map() }
   const deadline = clock.nowMs() + timeoutMs
   for (;;) {
     const waiting = await advance(drain).catch((error: unknown): Waiting => {
@@ -122,10 +125,12 @@ function isPatienceOver(drain: Drain): boolean {
 
 /** Whether its kubelet cannot be expected to stop pods. */
 function isLost(drain: Drain, node: DrainedNode): boolean {
-  const ready = readiness(node)
-  if (ready === 'True') drain.readyAtMs = drain.nowMs()
-  const wasReadyJustNow = drain.nowMs() - (drain.readyAtMs ?? -Infinity) < notReadyPatienceMs
-  return ready === 'Unknown' || !wasReadyJustNow
+  const nowMs = drain.nowMs()
+  drain.unreadySinceMs = isReady(node) ? undefined : (drain.unreadySinceMs ?? nowMs)
+  return (
+    drain.unreadySinceMs !== undefined &&
+    (drain.isBroken || nowMs - drain.unreadySinceMs >= notReadyPatienceMs)
+  )
 }
 
 /**

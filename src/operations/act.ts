@@ -1,4 +1,11 @@
-import { type Cloud, type DrainSettings, isCloudStep, type NodeStep, type PlanStep } from '../clouds/cloud.ts'
+import {
+  type Cloud,
+  type DrainSettings,
+  isCloudStep,
+  type NodeStep,
+  type ObservedGroup,
+  type PlanStep,
+} from '../clouds/cloud.ts'
 import { KubeApiError } from '../controlplane/api.ts'
 import { uncordon } from '../controlplane/cordon.ts'
 import { drainNode } from '../controlplane/drain.ts'
@@ -22,8 +29,10 @@ export interface Subject {
   drain?: DrainSettings | undefined
   /** The cluster's health when the step was allowed to begin. */
   seen?: () => Health | undefined
-  /** The plan replaces a broken machine. */
-  repairs?: boolean
+  /** The machines that were broken when the plan was made. */
+  broken?: readonly string[]
+  /** The whole plan. */
+  steps?: readonly PlanStep[]
 }
 
 type Progress = (detail: string) => void
@@ -60,12 +69,13 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
   }
 }
 
-async function uncordonNode({ operation, cluster, repairs }: Subject, node: string): Promise<void> {
+async function uncordonNode({ operation, cluster, steps = [] }: Subject, node: string): Promise<void> {
   try {
     await withAdminApi(operation, cluster, (api) => uncordon(api, node), { timeoutMs: drainRequestTimeoutMs })
   } catch (error) {
-    // The broken machine may be the reason, for example if it served a webhook.
-    if (!repairs || !(error instanceof KubeApiError)) throw error
+    // The other steps may remove the reason: a full etcd, or a broken machine that served a webhook.
+    if (steps.every(({ action }) => action === 'uncordon-node') || !(error instanceof KubeApiError))
+      throw error
     operation.report({ type: 'warning', message: `${node} stays cordoned: ${error.message}` })
   }
 }
@@ -73,8 +83,13 @@ async function uncordonNode({ operation, cluster, repairs }: Subject, node: stri
 async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): Promise<void> {
   const { operation, cloud, cluster } = at
   const { role, group: _group, ...words } = step
-  const { machines } = await cloud.observe(cluster)
-  if (!machines.some(({ id }) => id === step.machine)) return
+  const { machines, groups } = await cloud.observe(cluster)
+  if (!machines.some(({ id }) => id === step.machine)) {
+    // It ended by itself, and its group has replaced it instead of getting smaller.
+    const group = groups.find(({ name }) => name === step.group)
+    if (step.shrink && group) await removeSurplus(at, { group: { ...group, size: group.size - 1 } }, progress)
+    return
+  }
   const health = at.seen?.()
   const { fault, isDown } = health?.machines.find(({ id }) => id === step.machine) ?? {}
   const obstacle = health && whyNoDrain(health)
@@ -97,7 +112,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
 /** A group of workers gets smaller after the pods have left the machines that go. */
 async function removeSurplus(
   at: Subject,
-  { group, removes }: PlanStep & { action: 'set-group' },
+  { group, removes }: { group: ObservedGroup; removes?: readonly string[] },
   progress: Progress,
 ): Promise<void> {
   const { operation, cloud, cluster } = at
@@ -119,9 +134,15 @@ async function drain(at: Subject, machine: string, progress: Progress): Promise<
   const { endpoint, machines } = await cloud.observe(cluster)
   // The pods of a cluster's only machine have nowhere to go.
   if (!endpoint || machines.length < 2) return
-  await withAdminApi(operation, cluster, (api) => drainNode(api, machine, { ...settings, progress }), {
-    timeoutMs: drainRequestTimeoutMs,
-  })
+  const isBroken = at.broken?.includes(machine) ?? false
+  await withAdminApi(
+    operation,
+    cluster,
+    (api) => drainNode(api, machine, { ...settings, isBroken, progress }),
+    {
+      timeoutMs: drainRequestTimeoutMs,
+    },
+  )
 }
 
 const attempts = 10

@@ -92,9 +92,17 @@ async function carryOut(
   try {
     await journal.planned(plan.steps)
     const timeoutMs = options.completeWithinMs ?? completeWithinMs
-    const gate = openGate(operation, cloud, cluster, plan.roll)
+    const gate = openGate({ operation, cloud, cluster }, plan.roll)
     const drain = { ...options.drain, stop: operation.stop }
-    const at = { operation, cloud, cluster, drain, seen: gate.seen, repairs: plan.roll.repairs }
+    const at = {
+      operation,
+      cloud,
+      cluster,
+      drain,
+      seen: gate.seen,
+      broken: plan.roll.broken,
+      steps: plan.steps,
+    }
     let begun = false
     let hasGrown = false
     await carryOutSteps(operation, cluster, plan.steps, (step, progress) => actOn(at, step, progress), {

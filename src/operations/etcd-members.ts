@@ -14,6 +14,8 @@ const pollMs = 500
 const defragmentTimeoutMs = 10 * 60_000
 /** etcd refuses to remove a member while another one was connected for less than five seconds. */
 const settleTimeoutMs = 60_000
+/** A database that takes more of its quota would soon be full again. */
+const fullShare = 0.9
 
 /** Changes the members of both etcd clusters from outside. */
 export interface EtcdMembers {
@@ -43,6 +45,8 @@ export interface EtcdMembers {
     hostOf: Cloud['host'],
     progress: (detail: string) => void,
   ): Promise<void>
+  /** Ends the alarm `NOSPACE` if every master's quota has room for its database, as after the quota was raised. */
+  disarmIfRoomy(): Promise<void>
   close(): void
 }
 
@@ -194,6 +198,18 @@ export function etcdMembers(
           if (performance.now() > deadline) throw notRemoved(seat, waiting)
           await sleep(pollMs)
         }
+      }
+    },
+    async disarmIfRoomy() {
+      for (const etcd of ETCD_NAMES) {
+        const answers = await ask(etcd)
+        const roomy = answers.filter(
+          ({ machine, status }) =>
+            status.dbSizeBytes < fullShare * (machine.userData?.settings?.etcdQuotaBytes?.[etcd] ?? 0),
+        )
+        const leader = answers.find(leads)?.client
+        if (!leader || roomy.length < (await leader.memberList()).members.length) continue
+        for (const alarm of await leader.alarms()) if (alarm.type === 'NOSPACE') await leader.disarm(alarm)
       }
     },
     close() {

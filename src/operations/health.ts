@@ -3,18 +3,22 @@ import type { CheckContext } from '../checks/context.ts'
 import { lookAtEtcd, lookAtHealth } from '../checks/health.ts'
 import { waitForResults } from '../checks/run.ts'
 import { cordonedNodes } from '../checks/unfinished.ts'
+import type { CheckResult } from '../clouds/check-result.ts'
 import type { Cloud, PlanStep } from '../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { rethrowTooNew } from '../common/format.ts'
 import { type Health, whyNeeded } from '../plan/health.ts'
-import { afterLook, obstacles, type Roll, replacements } from '../plan/roll.ts'
+import { afterLook, afterSteps, mayHeal, type Obstacle, obstacles, type Roll } from '../plan/roll.ts'
 import { refuseDeleted } from './declared.ts'
+import { withEtcdMembers } from './etcd-members.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 import { openCheckContext } from './validate.ts'
 
 /** Each look runs every check, while new machines need the processors. */
 const pauseMs = 1_000
 const slowPauseMs = 2_000
+/** How long checks that failed before may take to pass once the broken machines are gone. They may have another cause. */
+const healWithinMs = 60_000
 
 async function withContext<T>(
   operation: Operation,
@@ -80,36 +84,51 @@ export interface Gate {
   seen(): Health | undefined
 }
 
-export function openGate(operation: Operation, cloud: Cloud, cluster: string, begun: Roll): Gate {
+export function openGate(at: { operation: Operation; cloud: Cloud; cluster: string }, begun: Roll): Gate {
+  const { operation, cloud, cluster } = at
   let roll = begun
   let seen: Health | undefined
+
+  async function look(context: CheckContext, next: readonly PlanStep[] | 'end'): Promise<Obstacle[]> {
+    const health = await lookAtHealth(context).catch(messageOf)
+    if (typeof health === 'string') return [{ title: 'The cloud answers', reason: health }]
+    seen = health
+    roll = afterLook(roll, health)
+    // Agents cannot be relied on for this, because no new master becomes a node during the alarm. If it fails, the
+    // alarm is still there at the next look.
+    if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))
+      await withEtcdMembers(at, (etcd) => etcd.disarmIfRoomy()).catch(() => {})
+    return obstacles(roll, health, next)
+  }
+
   return {
     seen: () => seen,
     async pass(next, timeoutMs) {
+      const deadline = performance.now() + timeoutMs
+      let healedByMs: number | undefined
+      const isHealing = (): boolean => {
+        if (next !== 'end' || !seen || !mayHeal(roll, seen)) return false
+        healedByMs ??= Math.min(performance.now() + healWithinMs, deadline - slowPauseMs)
+        return performance.now() < healedByMs
+      }
       await withContext(operation, cluster, (context) => {
-        const look = async () => {
-          const health = await lookAtHealth(context).catch(messageOf)
-          if (typeof health === 'string') return [{ title: 'The cloud answers', reason: health }]
-          seen = health
-          roll = afterLook(roll, health)
-          return obstacles(roll, health, next)
+        const results = async (): Promise<CheckResult[]> => {
+          const found = await look(context, next)
+          const awaited = found.length === 0 && isHealing() ? (seen?.failing ?? []) : found
+          return awaited.map((one) => ({ name: 'roll', ...one, ok: false }))
         }
-        return waitForResults(
-          async () => (await look()).map((one) => ({ ...one, name: 'roll', ok: false })),
-          {
-            timeoutMs,
-            pauseMs: cloud.returnsWithinMs ? slowPauseMs : pauseMs,
-            report: operation.report,
-            mustPass: true,
-            between: async () => {
-              throwIfStopped(operation, cluster)
-              await refuseDeleted(operation.store, cluster)
-            },
+        return waitForResults(results, {
+          timeoutMs,
+          pauseMs: cloud.returnsWithinMs ? slowPauseMs : pauseMs,
+          report: operation.report,
+          mustPass: true,
+          between: async () => {
+            throwIfStopped(operation, cluster)
+            await refuseDeleted(operation.store, cluster)
           },
-        )
+        })
       })
-      if (next !== 'end' && replacements(next).some(({ role }) => role === 'master'))
-        roll = { ...roll, tookMaster: true }
+      if (next !== 'end') roll = afterSteps(roll, next)
     },
   }
 }

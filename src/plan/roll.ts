@@ -8,16 +8,18 @@ import { brokenMachines, type Health, type MachineHealth, whyNeeded } from './he
  * because the plan may be the cause.
  */
 export interface Roll {
-  /** Machines that were broken, and those that the plan replaces anyway. */
-  machines: readonly string[]
+  /** Machines that were broken. */
+  broken: readonly string[]
+  /** Machines that the plan replaces. */
+  planned: readonly string[]
   /** Groups that lacked machines, and that the plan has nothing to do with. */
   groups: readonly string[]
   /** Checks that have failed ever since. */
   checks: readonly string[]
-  /** Whether the plan replaces a broken machine, which may be why those checks fail. */
-  repairs: boolean
   /** Whether a master has been replaced. */
   tookMaster: boolean
+  /** Whether a worker's successor has to prove that new machines work. */
+  tookWorker: boolean
   /** Kubernetes is not asked. */
   cloudOnly: boolean
 }
@@ -28,7 +30,7 @@ export interface Obstacle {
   reason: string
 }
 
-export const replacements = (steps: readonly PlanStep[]): NodeStep[] =>
+const replacements = (steps: readonly PlanStep[]): NodeStep[] =>
   steps.filter((step) => step.action === 'replace-machine')
 
 /**
@@ -52,11 +54,12 @@ export function beginRoll(
     steps.some((step) => step.action === 'set-group' && step.group.name === group) ||
     (rollsMasters && !machines.some((one) => one.group === group))
   return {
-    machines: [...planned, ...broken.filter((id) => !successors.some((one) => one.id === id))],
+    broken: broken.filter((id) => planned.includes(id) || !successors.some((one) => one.id === id)),
+    planned,
     groups: health?.shortGroups.filter((group) => !isInvolved(group)) ?? [],
     checks: health?.failing.map(({ name }) => name) ?? [],
-    repairs: planned.some((id) => broken.includes(id)),
     tookMaster: false,
+    tookWorker: successors.some(({ id, role }) => role === 'node' && broken.includes(id)),
     cloudOnly,
   }
 }
@@ -69,6 +72,15 @@ const precedes =
     (old.role === 'master' && current.role === 'master') ||
     old.userData?.kubernetesVersion !== current.userData?.kubernetesVersion ||
     old.userData?.agentSha256 !== current.userData?.agentSha256
+
+export function afterSteps(roll: Roll, steps: readonly PlanStep[]): Roll {
+  const roles = replacements(steps).map(({ role }) => role)
+  return {
+    ...roll,
+    tookMaster: roll.tookMaster || roles.includes('master'),
+    tookWorker: roll.tookWorker || roles.includes('node'),
+  }
+}
 
 /** A check that has passed once has to keep passing. */
 export const afterLook = (roll: Roll, { failing }: Health): Roll => ({
@@ -93,9 +105,13 @@ export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] 
     if (!roll.cloudOnly)
       return titled('etcd answers', 'no member answers. If all masters are down, add --cloudonly')
   }
-  if (taken.length > 0 && taken.every(({ isDown }) => isDown)) return quorum
+  // Workers may be down for a common reason that new ones will share, so only the first goes without a wait.
+  const isLost = ({ id, role, isDown }: MachineHealth): boolean =>
+    isDown === true && roll.broken.includes(id) && (role === 'master' || !roll.tookWorker)
+  if (taken.length > 0 && taken.every(isLost)) return quorum
 
-  const watched = health.machines.filter(({ id, isStopped }) => !isStopped && !roll.machines.includes(id))
+  const isOld = ({ id }: MachineHealth): boolean => roll.broken.includes(id) || roll.planned.includes(id)
+  const watched = health.machines.filter((machine) => !machine.isStopped && !isOld(machine))
   const missing = health.shortGroups
     .filter((group) => !roll.groups.includes(group))
     .flatMap((group) => titled('All machines are running', `group ${group} lacks a machine`))
@@ -103,19 +119,26 @@ export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] 
   if (roll.cloudOnly) return takesMaster ? [...missing, ...voting, ...quorum] : []
   // An alarm is about all members, and no node can register during it. It may take new settings on every master.
   const hasAlarm = ETCD_NAMES.some((name) => health.etcd[name].alarm)
-  const hasOldMaster = health.machines.some(({ id, role }) => role === 'master' && roll.machines.includes(id))
+  const hasOldMaster = health.machines.some((machine) => machine.role === 'master' && isOld(machine))
   if (hasAlarm && (takesMaster || (next === 'end' && hasOldMaster))) return [...missing, ...voting, ...quorum]
 
   const faults = watched.flatMap(({ id, fault }) => titled(`Machine ${id} works`, fault))
   // One broken machine can make almost any check fail.
-  const isExplained =
-    roll.groups.some((group) => health.shortGroups.includes(group)) ||
-    brokenMachines(health).some((id) => roll.machines.includes(id))
-  const excused = next === 'end' && roll.repairs ? [] : roll.checks
-  const checks = isExplained ? [] : health.failing.filter(({ name }) => !excused.includes(name))
+  const isExplained = hasOldFault(roll, health) || taken.some(({ fault }) => fault !== undefined)
+  const checks = isExplained ? [] : health.failing.filter(({ name }) => !roll.checks.includes(name))
   const own = [...missing, ...faults, ...quorum]
   return [own, withoutApi(health, taken), checks].find((found) => found.length > 0) ?? []
 }
+
+const hasOldFault = (roll: Roll, health: Health): boolean =>
+  roll.groups.some((group) => health.shortGroups.includes(group)) ||
+  brokenMachines(health).some((id) => roll.broken.includes(id))
+
+/** Whether the checks that still fail are likely to pass soon, because the last broken machine has just been replaced. */
+export const mayHeal = (roll: Roll, health: Health): boolean =>
+  health.failing.length > 0 &&
+  roll.planned.some((id) => roll.broken.includes(id)) &&
+  !hasOldFault(roll, health)
 
 const titled = (title: string, reason: string | undefined): Obstacle[] =>
   reason === undefined ? [] : [{ title, reason }]

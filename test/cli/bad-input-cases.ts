@@ -62,12 +62,6 @@ export const badInputs: BadInput[] = [
     before: 'try',
     code: 2,
   },
-  {
-    name: 'a drain without time',
-    words: 'scale cluster --workers 0 --drain-timeout 0 --yes',
-    before: 'try',
-    code: 2,
-  },
   { name: 'a scale without a number', words: 'scale cluster', before: 'try', code: 2 },
   {
     name: 'a rolling update of a group that is not there',

@@ -77,7 +77,7 @@ describe('a drain ends', () => {
     cluster.onEviction = () => {}
     cluster.setReady('Unknown')
 
-    await drain()
+    await drain({ isBroken: true })
 
     expect([cluster.nowMs, cluster.evicted]).toEqual([0, ['web']])
   })
@@ -87,7 +87,7 @@ describe('a drain ends', () => {
     cluster.setReady('Unknown')
     refuse(/eviction/, 'failed calling webhook')
 
-    await drain()
+    await drain({ isBroken: true })
 
     expect(cluster.podsRead).toBeLessThan(60)
   })
@@ -95,11 +95,11 @@ describe('a drain ends', () => {
   test('if the node stays not ready, but not if that lasts a moment', async () => {
     protect('db')
     cluster.onSleep = () =>
-      cluster.setReady(cluster.nowMs < 10_000 || cluster.nowMs > 60_000 ? 'False' : 'True')
+      cluster.setReady(cluster.nowMs < 10_000 || cluster.nowMs > 60_000 ? 'Unknown' : 'True')
 
     await drain()
 
-    expect(cluster.nowMs).toBe(76_000)
+    expect(cluster.nowMs).toBe(122_000)
   })
 
   test('if there is no node', async () => {

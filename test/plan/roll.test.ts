@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import type { Machine, NodeStep } from '../../src/clouds/cloud.ts'
 import type { Health, MachineHealth } from '../../src/plan/health.ts'
-import { afterLook, beginRoll, obstacles } from '../../src/plan/roll.ts'
+import { afterLook, afterSteps, beginRoll, mayHeal, obstacles } from '../../src/plan/roll.ts'
 
 const text = readFileSync(join(import.meta.dirname, 'roll.cases.txt'), 'utf8')
 const cases = text
@@ -68,11 +68,12 @@ test.each(cases.map(([title = '', ...lines]) => ({ title, lines })))('$title', (
     words('ended').includes(id) ? [] : [words('replaced').includes(id) ? `${id}2` : id],
   )
   const now = healthOf(present, masters.length, faults('now'), words('ended'))
-  const roll = afterLook({ ...begun, tookMaster: !words('replaced').every(isWorker) }, now)
+  const roll = afterLook(afterSteps(begun, words('replaced').map(stepFor)), now)
   const [next = ''] = words('next')
 
   const found = obstacles(roll, now, next === 'end' ? next : [stepFor(next)])
 
+  if (next === 'end') expect(found.length === 0 && mayHeal(roll, now)).toBe(lines.includes('may heal'))
   const expected = lines.flatMap((line) => /^-> (?!go$)(.*)/.exec(line)?.[1] ?? [])
   expect(found.map(({ reason }) => reason)).toEqual(expected.map((part) => expect.stringContaining(part)))
 })

@@ -40,6 +40,18 @@ describe('the steps of a plan on AWS', () => {
     expect(actions(folded)).toEqual(['remove-member', 'apply-stack', 'delete-volume'])
   })
 
+  test('a node is uncordoned before others are drained', () => {
+    const steps: PlanStep[] = [
+      { ...words, action: 'uncordon-node', node: 'i-1' },
+      { ...words, action: 'remove-member', seat: 'b', group: 'master-b', voters: 1 },
+    ]
+
+    expect(actions(foldSteps(declaration, steps, 'us-east-1', []))).toEqual([
+      'uncordon-node',
+      'remove-member',
+    ])
+  })
+
   describe('that replace workers', () => {
     const replace = {
       ...words,
