@@ -1,4 +1,4 @@
-import { repairDuty } from '../store/heartbeats.ts'
+import { joinDuties, notApproved, repairDuty } from '../store/heartbeats.ts'
 import { removeDeadNodes } from './dead-nodes.ts'
 import type { ClusterDuty } from './duty.ts'
 import { pruneEndpoints } from './endpoints.ts'
@@ -18,16 +18,16 @@ const tokensEveryMs = 10_000
 /** What the coordinating master does besides the cluster-wide phases. The order does not matter. */
 export const duties: readonly ClusterDuty[] = [
   {
-    name: 'certificates of kubelets',
+    name: joinDuties.certificates,
     start:
       ({ context, api }) =>
       async (look) => {
         const refused = await approveKubeletRequests(await api(), (await look()).machines, isItself(context))
-        return refused.length > 0 ? `not approved: ${refused.join('; ')}` : undefined
+        return refused.length > 0 ? `${notApproved}${refused.join('; ')}` : undefined
       },
   },
   {
-    name: 'join tokens',
+    name: joinDuties.tokens,
     start({ context, api }) {
       const keepTokens = joinTokens(context)
       let last: { machines: string; atMs: number } | undefined

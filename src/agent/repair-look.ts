@@ -8,7 +8,13 @@ import type { Circumstances } from '../repair/decide.ts'
 import { isBroken, isNodeDown, type MachineSeen } from '../repair/health.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { parseStoredGroup } from '../store/declarations.ts'
-import { heartbeatFormat, stoppedOnPurpose } from '../store/heartbeats.ts'
+import {
+  type Heartbeat,
+  heartbeatFormat,
+  joinDuties,
+  notApproved,
+  stoppedOnPurpose,
+} from '../store/heartbeats.ts'
 import { keys } from '../store/keys.ts'
 import { readSeats } from './claim.ts'
 import type { AgentContext } from './context.ts'
@@ -19,6 +25,7 @@ import { groupLabel, isReady, type Node } from './node-watch.ts'
 
 /** A command renews its lock every 10 s. One that was killed leaves it behind. */
 const abandonedMs = 45_000
+const leases = '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases'
 
 export function machineSeen(
   { cluster }: AgentContext,
@@ -102,10 +109,16 @@ export function circumstancesOf(
     return undefined
   }
 
-  async function stoppedOn(machine: string): Promise<ComponentName[]> {
+  async function heartbeatOf(machine: string): Promise<Heartbeat | undefined> {
     const key = keys.machine(cluster, machine)
     const stored = await store.get(key)
-    return stoppedOnPurpose(stored && heartbeatFormat.tryParse(stored.value, key)).filter(isComponent)
+    return stored && heartbeatFormat.tryParse(stored.value, key)
+  }
+
+  async function joinTrouble(): Promise<string | undefined> {
+    const waiting = (await heartbeatOf(identity.machineId))?.waiting ?? {}
+    const duty = Object.values(joinDuties).find((part) => waiting[part]?.startsWith(notApproved) === false)
+    return duty && `no worker can join, because the masters cannot provide ${duty}`
   }
 
   async function obstaclesOf(broken: readonly MachineSeen[]): Promise<Map<string, string>> {
@@ -136,12 +149,20 @@ export function circumstancesOf(
     for (const { record } of await readSeats(context))
       if (record.leaving) obstacles.set(record.machine, 'an operator has begun to remove it')
     const stopped = new Map<string, ComponentName[]>()
-    for (const { id } of broken) stopped.set(id, await stoppedOn(id))
+    for (const { id } of broken) stopped.set(id, stoppedOnPurpose(await heartbeatOf(id)).filter(isComponent))
     const declared = (await store.entries(keys.groups(cluster))).map(({ key, value }) =>
       parseStoredGroup(value, key),
     )
     const groups = new Map(declared.map(({ metadata, spec }) => [metadata.name, spec]))
-    return { groups, apiTrouble, operation: await operation(), stopped, obstacles, etcd: { main, events } }
+    return {
+      groups,
+      apiTrouble,
+      joinTrouble: await joinTrouble(),
+      operation: await operation(),
+      stopped,
+      obstacles,
+      etcd: { main, events },
+    }
   }
 }
 
@@ -151,10 +172,14 @@ async function whyRefused(client: KubeApi, { id, group, node }: MachineSeen): Pr
   try {
     if (node === 'missing')
       await client.create('/api/v1/nodes?dryRun=All', { apiVersion: 'v1', kind: 'Node', metadata })
-    else await client.patch(`/api/v1/nodes/${id}/status?dryRun=All`, { status: {} })
+    else {
+      await client.patch(`/api/v1/nodes/${id}/status?dryRun=All`, { status: {} })
+      // A webhook for the resources `*` sees leases, but no status.
+      await client.patch(`${leases}/${id}?dryRun=All`, { spec: {} })
+    }
     return undefined
   } catch (error) {
     if (isKubeReason(error, 'AlreadyExists', 'NotFound', 'Conflict')) return undefined
-    return `the API does not accept nodes (${messageOf(error).slice(0, 300)})`
+    return `the API refuses what its kubelet has to write (${messageOf(error).slice(0, 300)})`
   }
 }

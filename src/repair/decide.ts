@@ -11,6 +11,8 @@ export interface Circumstances {
   groups: ReadonlyMap<string, Pick<InstanceGroupSpec['spec'], 'role' | 'size' | 'rawDisks' | 'repair'>>
   /** Why the API cannot tell the truth about nodes at the moment. */
   apiTrouble?: string | undefined
+  /** Why no worker can join at the moment. */
+  joinTrouble?: string | undefined
   /** What an operator is doing to the cluster, or has not finished. */
   operation?: string | undefined
   /** By machine: components that were stopped on purpose. */
@@ -109,8 +111,9 @@ function whyNever(seen: Situation, machine: MachineSeen): string | undefined {
     return `a restart did not help, and group ${machine.group} allows no replacement`
   if (hasRawDisks && !group.repair?.replace)
     return 'a restart did not help, and a replacement would delete its raw disks'
-  if (predecessorsOf(seen.history, machine) < mostRounds) return undefined
-  return `${mostRounds} replacements in a row did not help; find the cause, then run \`holdfast delete instance\``
+  const rounds = replacementsOf(seen.history, machine.group)?.rounds ?? 0
+  if (rounds < mostRounds || seen.history.machines[machine.id] === 'replacing') return undefined
+  return `${mostRounds} replacements in a row did not help its group; find the cause, then run \`holdfast delete instance\``
 }
 
 /** Reasons to think that the machine is not the cause, or that the cluster cannot spare it. */
@@ -121,7 +124,10 @@ function whyNotNow(seen: Situation, machine: MachineSeen): string | undefined {
   const outside = seen.operation ?? seen.apiTrouble ?? seen.obstacles.get(machine.id)
   if (outside !== undefined) return outside
   if (masters.every(isBroken)) return 'no master is healthy, so the control plane is the likely cause'
-  return machine.role === 'master' ? whyNoQuorum(seen, machine) : whySharedCause(seen)
+  if (machine.role === 'master') return whyNoQuorum(seen, machine)
+  // A restart needs no join, and may bring back the webhook that prevents them.
+  const needsJoin = machine.node === 'missing' || nextRepair(seen, machine) === 'replace'
+  return whySharedCause(seen) ?? (needsJoin ? seen.joinTrouble : undefined)
 }
 
 function whyNoQuorum({ etcd }: Situation, { id }: MachineSeen): string | undefined {
@@ -136,7 +142,8 @@ function whySharedCause(seen: Situation): string | undefined {
   const workers = ofRole(seen, 'node').filter(
     (one) => one.state === 'running' && !isOnPurpose(one, seen.stopped.get(one.id) ?? []),
   )
-  const down = workers.filter(isNodeDown).length
+  // Nodes that flap are seldom down in the same look.
+  const down = workers.filter((one) => isNodeDown(one) || seen.clocks.get(one.id)?.brokenMs).length
   if (down < 2 || 3 * down <= 2 * workers.length) return undefined
   return `${down} of ${workers.length} workers are down at once, so the network or the API is the likely cause`
 }
@@ -156,7 +163,7 @@ function limitOf(seen: Situation, role: Role): number {
  * successor is healthy, also while that successor does not exist yet.
  */
 function beyondLimit(seen: Situation, role: Role): string[] {
-  const { history, groups } = seen
+  const { history } = seen
   const rank = (machine: MachineSeen): number => {
     const step = history.machines[machine.id]
     if (step !== undefined) return step === 'replacing' ? -1 : 0
@@ -175,9 +182,17 @@ function beyondLimit(seen: Situation, role: Role): string[] {
     .filter(hasPlace)
     .map((machine) => ({ id: machine.id, rank: rank(machine), inMs: remainingMs(seen, machine) }))
     .sort((one, other) => one.rank - other.rank || one.inMs - other.inMs || (one.id < other.id ? -1 : 1))
-  const missing = [...groups]
-    .filter(([name, group]) => group.role === role && (role === 'master' || replacementsOf(history, name)))
-    .map(([name, { size }]) => size - seen.machines.filter(({ group }) => group === name).length)
-    .reduce((sum, count) => sum + Math.max(0, count), 0)
-  return queue.slice(Math.max(0, limitOf(seen, role) - missing)).map(({ id }) => id)
+  return queue.slice(Math.max(0, limitOf(seen, role) - missingOf(seen, role))).map(({ id }) => id)
+}
+
+/** Machines that are gone, and whose successors the cloud has yet to start. Declarations may not be applied yet. */
+function missingOf(seen: Situation, role: Role): number {
+  if (role === 'master') return Math.max(0, seen.etcd.main.voters - ofRole(seen, role).length)
+  return [...seen.groups]
+    .filter(([, group]) => group.role === role)
+    .map(([name, { size }]) => {
+      const had = Math.min(size, replacementsOf(seen.history, name)?.before.length ?? 0)
+      return Math.max(0, had - seen.machines.filter(({ group }) => group === name).length)
+    })
+    .reduce((sum, count) => sum + count, 0)
 }

@@ -1,4 +1,4 @@
-import type { MachineSeen } from './health.ts'
+import { isBroken, type MachineSeen } from './health.ts'
 
 /**
  * `CLUSTER/repairs.json`: what was tried, so that the next coordinating master continues with the next step. It contains
@@ -55,7 +55,7 @@ export function withStep(
   }
 }
 
-/** Forgets machines that are gone or have stayed healthy, and groups whose successors all have. */
+/** Forgets machines that are gone or have stayed healthy, and groups with such a successor and no broken one. */
 export function withoutSettled(
   history: RepairHistory,
   all: readonly MachineSeen[],
@@ -67,8 +67,8 @@ export function withoutSettled(
   )
   const groups = Object.entries(history.groups).filter(([name, { before }]) => {
     const successors = all.filter(({ id, group }) => group === name && !before.includes(id))
-    // Without a successor nothing is proven: it may be about to start.
-    return successors.length === 0 || !successors.every(isProven)
+    // With an autoscaler, some successor is always young.
+    return !successors.some(isProven) || successors.some(isBroken)
   })
   return { ...history, machines: Object.fromEntries(machines), groups: Object.fromEntries(groups) }
 }

@@ -38,6 +38,11 @@ export const policiesPart = 'network policies'
 /** The part of `waiting` that says why the coordinating master cannot decide about repairs. */
 export const repairDuty = 'repairs'
 
+/** The parts of `waiting` that say why the coordinating master cannot let workers join. */
+export const joinDuties = { tokens: 'join tokens', certificates: 'certificates of kubelets' } as const
+/** The start of a reason that concerns single requests, which anyone can make. */
+export const notApproved = 'not approved: '
+
 const repairPrefix = 'repair of '
 /** The part of the coordinating master's `waiting` that says what happens to a broken machine. */
 export const repairPart = (machine: string): string => `${repairPrefix}${machine}`

@@ -48,7 +48,7 @@ async function cluster(networking = 'vxlan') {
   const api = {
     rawGet: async () => (world.apiWorks ? 'ok' : Promise.reject(new Error('refused'))),
     tryGet: async (path: string) => nodes.get(path.split('/').at(-1) ?? ''),
-    patch: admit,
+    patch: async (path: string) => (path.includes('/leases/') ? admit() : undefined),
     create: async (path: string, { reason }: { reason: string }) =>
       path.endsWith('dryRun=All') ? admit() : world.events.push(reason),
   } as unknown as KubeApi
@@ -149,7 +149,7 @@ type World = Awaited<ReturnType<typeof cluster>>['world']
 test.each<[string, (world: World) => unknown, RegExp]>([
   ['the API is down', (world) => Object.assign(world, { apiWorks: false }), /API does not answer/],
   ['etcd is full', (world) => Object.assign(world, { alarm: 'NOSPACE' }), /NOSPACE/],
-  ['a webhook refuses nodes', (world) => Object.assign(world, { webhookRefuses: true }), /webhook "policy"/],
+  ['a webhook refuses leases', (world) => Object.assign(world, { webhookRefuses: true }), /webhook "policy"/],
   ['it has no join token', ({ nodes }) => nodes.delete('w'), /join token/],
   ['a restore is unfinished', ({ store }) => store.put(keys.restoring('c'), '{}'), /restore/],
   ['the cluster is being deleted', ({ store }) => store.put(keys.deletion('c'), '{}'), /deleted/],
@@ -181,6 +181,20 @@ test.each([
   world.nodes.set('w', node('w', 'False', 'Network plugin returns error: cni plugin not initialized'))
 
   await pass(90)
+
+  expect(world.done).toEqual(done)
+})
+
+test.each([
+  ['join tokens', 'failed calling webhook "policy"', ['restart w']],
+  ['certificates of kubelets', 'not approved: csr-1 of a stranger', ['restart w', 'terminate w']],
+])('a worker is only replaced if its successor can join: %s', async (duty, reason, done) => {
+  const { world, pass } = await cluster()
+  const own = { machine: 'a', at: '2030-01-01T00:00:00Z', waiting: { [duty]: reason } }
+  await world.store.put(keys.machine('c', 'a'), heartbeatFormat.write(own))
+  world.nodes.set('w', node('w', 'Unknown'))
+
+  await pass(150)
 
   expect(world.done).toEqual(done)
 })

@@ -25,6 +25,7 @@ export function play(lines: readonly string[]): string[] {
   let machines: MachineSeen[] = []
   let clocks: Clocks = new Map()
   let history = noHistory
+  let unapplied = 0
   let [self, bootMs, cloudRefuses] = ['a', 60_000, false]
 
   const add = (id: string, group: string, node: MachineSeen['node']): void => {
@@ -33,7 +34,7 @@ export function play(lines: readonly string[]): string[] {
   }
 
   function etcd(name: 'main' | 'events'): Situation['etcd']['main'] {
-    const voters = [...groups.values()].filter(({ role }) => role === 'master').length
+    const voters = [...groups.values()].filter(({ role }) => role === 'master').length - unapplied
     const serves = ({ role, node, failing }: MachineSeen): boolean =>
       role === 'master' && node === 'ready' && !failing.includes(`etcd-${name}`)
     return { voters, serving: machines.filter(serves).map(({ id }) => id) }
@@ -93,6 +94,9 @@ export function play(lines: readonly string[]): string[] {
       const [ids, group] = [second.split(','), rest || 'nodes']
       groups.set(group, { role: 'node', size: ids.length })
       for (const id of ids) add(id, group, 'ready')
+    } else if (first === 'unapplied') {
+      groups.set(second, { role: 'master', size: 1 })
+      unapplied += 1
     } else if (first === 'group') Object.assign(groups.get(second) ?? {}, JSON.parse(rest))
     else if (first === 'new') add(second, rest || 'nodes', 'missing')
     else if (first === 'boot') bootMs = inMs(second)
