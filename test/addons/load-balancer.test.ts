@@ -118,6 +118,19 @@ test('a Service keeps its address without its annotations, and large ones are no
   expect(JSON.stringify(kept).length).toBeLessThan(1_000)
 })
 
+test.each([
+  ['holdfast', '10.0.0.5'],
+  ['metallb', undefined],
+])('a Service without marks whose address was written by %s', (manager, expected) => {
+  const managedFields = [{ manager, fieldsV1: { 'f:status': { 'f:loadBalancer': { 'f:ingress': {} } } } }]
+  const status = { loadBalancer: { ingress: [{ ip: '10.0.0.5' }] } }
+  const found = { metadata: { name: 'a', managedFields }, spec: { type: 'LoadBalancer' }, status }
+
+  const [marked] = assignments([essenceOfService(found) ?? {}], ['10.0.0.4', '10.0.0.5'], [])
+
+  expect(marked?.address).toBe(expected)
+})
+
 test('an address that another load balancer gave is not ours to carry', () => {
   const theirs = service('a', 1, '10.0.0.5')
   theirs.status = { loadBalancer: { ingress: [{ ip: '10.0.0.6' }] } }

@@ -28,12 +28,29 @@ export interface Service extends KubeObject {
   }
 }
 
+interface ManagedFields {
+  manager?: string
+  fieldsV1?: { 'f:status'?: { 'f:loadBalancer'?: { 'f:ingress'?: object } } }
+}
+
+/** Older agents leave only this trace once a Service was replaced. The API server names a writer after its user agent. */
+const wroteIngress = ({ manager, fieldsV1 }: ManagedFields): boolean =>
+  manager === 'holdfast' && fieldsV1?.['f:status']?.['f:loadBalancer']?.['f:ingress'] !== undefined
+
 /** The fields of a Service that are used; undefined if it cannot have an address outside of the cluster. */
 export function essenceOfService({ metadata = {}, spec = {}, status = {} }: Service): Service | undefined {
   const { type, externalTrafficPolicy, loadBalancerClass, loadBalancerIP, externalIPs } = spec
   if (type !== 'LoadBalancer' && !externalIPs?.length) return undefined
-  const { labels: _, managedFields: __, annotations, ...identity } = { managedFields: undefined, ...metadata }
-  const given = annotations?.[addressAnnotation]
+  const {
+    labels: _,
+    managedFields,
+    annotations,
+    ...identity
+  } = { managedFields: [] as ManagedFields[], ...metadata }
+  const isUnmarked = !status.conditions?.some((condition) => condition.type === addressCondition)
+  const traced =
+    isUnmarked && managedFields.some(wroteIngress) ? status.loadBalancer?.ingress?.[0]?.ip : undefined
+  const given = annotations?.[addressAnnotation] ?? traced
   return {
     metadata: { ...identity, annotations: given ? { [addressAnnotation]: given } : {} },
     spec: { type, externalTrafficPolicy, loadBalancerClass, loadBalancerIP, externalIPs },

@@ -3,7 +3,7 @@ import { forEach, nudged } from '../controller.ts'
 
 const attachments = '/apis/storage.k8s.io/v1/volumeattachments'
 
-/** @returns what to call with the nodes whose machines died lately. Each is released once, with retries. */
+/** @returns what to call with the nodes whose machines died lately. Each is released until its Node is gone. */
 export function releaseDeadNodes(
   api: () => Promise<KubeApi>,
   say: (reason: string | undefined) => void,
@@ -15,7 +15,10 @@ export function releaseDeadNodes(
     () =>
       forEach(due(), async (name) => {
         const client = await api()
+        const remains = await client.tryGet(`/api/v1/nodes/${name}`)
         await forEach([deletePodsOf, detachVolumesOf], (step) => step(client, name))
+        // A webhook or a finalizer can keep the Node, and then the scheduler may put pods there again.
+        if (remains) throw new Error(`${name} is dead, but its Node is not deleted yet`)
         released.add(name)
       }),
     say,

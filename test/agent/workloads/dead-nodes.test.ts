@@ -35,3 +35,23 @@ test('the agent deletes a dead node without any list, and the workloads process 
     .poll(() => deleted, { timeout: 20_000 })
     .toEqual(['/api/v1/namespaces/shop/pods/web', '/apis/storage.k8s.io/v1/volumeattachments/to-dead'])
 })
+
+test('pods are released again while the Node remains, and once more after it is gone', async () => {
+  const answers = [{}, undefined]
+  const deleted: string[] = []
+  const reasons: (string | undefined)[] = []
+  const api = {
+    tryGet: async () => answers.shift(),
+    each: async (path: string, onObject: (object: object) => void) => listed[path]?.forEach(onObject),
+    delete: async (path: string) => void deleted.push(path),
+  } as unknown as KubeApi
+  const release = releaseDeadNodes(
+    async () => api,
+    (reason) => reasons.push(reason),
+  )
+
+  release(['dead'])
+
+  await expect.poll(() => reasons, { timeout: 20_000 }).toEqual([expect.stringContaining('dead'), undefined])
+  expect(deleted.filter((path) => path.endsWith('/pods/web'))).toHaveLength(2)
+})
