@@ -52,9 +52,10 @@ test('certificates of kubeadm near their end are made again while their master w
       expect(Date.parse(expires) - Date.now()).toBeGreaterThan(360 * dayMs)
     })
   }
+  // There may be a second round: kubelet creates a controller's kubeconfig, empty, if it is missing when the pod starts.
   const files = await inside(
     master,
-    'ls /etc/kubernetes; journalctl --no-pager -q -b -u holdfast-agent | grep recreated | tail -n 1',
+    'ls /etc/kubernetes; journalctl --no-pager -q -b -u holdfast-agent | grep recreated',
   )
   expect(files).toMatch(
     /recreated: .*pki\/apiserver.crt.*pki\/apiserver-kubelet-client.crt.*admin.conf.*controller-manager.conf.*scheduler.conf/,
