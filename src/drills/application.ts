@@ -15,7 +15,8 @@ export interface ApplicationReport {
   verdict: Verdict
 }
 
-const ratePerSecond = 10
+/** Each request starts a process, and the cluster needs the same processors to heal. */
+const ratePerSecond = 5
 const writeTimeoutMs = 1000
 const readTimeoutMs = 5000
 const maxBodyBytes = 16 * 1024 * 1024
