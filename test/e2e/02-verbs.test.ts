@@ -15,9 +15,11 @@ import {
 } from './support/client.ts'
 import { askJson, holdfast, mustRun, startHoldfast } from './support/holdfast.ts'
 import { inside, machinesOf, masterOf, tryInside } from './support/machines.ts'
-import { base, clusterName } from './support/place.ts'
+import { base, clusterName, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
+
+const soak = test.runIf(isSoak)
 
 beforeAll(async () => {
   await sharedCluster()
@@ -66,7 +68,7 @@ describe('a machine is looked into', () => {
     expect((await holdfast(['shell', '--name', clusterName, id, 'sh', '-c', 'exit 7'])).code).toBe(7)
   })
 
-  test('it is rebooted by `reboot`, and stays the same one', async () => {
+  soak('it is rebooted by `reboot`, and stays the same one', async () => {
     const [worker] = await machinesOf('node')
     const id = worker?.id ?? ''
 
@@ -132,7 +134,7 @@ describe('a running cluster is changed by its declaration', () => {
   })
 })
 
-describe('create and update, with a network of one’s own', () => {
+describe.runIf(isSoak)('create and update, with a network of one’s own', () => {
   const own = 'own-cni'
   afterAll(async () => {
     await holdfast(['delete', 'cluster', own, '--yes'])

@@ -4,14 +4,16 @@ import { parseUsage, usageScript } from '../../bench/agent.ts'
 import { slack } from './support/expectations.ts'
 import { mustRun } from './support/holdfast.ts'
 import { inside, inventory } from './support/machines.ts'
-import { clusterName } from './support/place.ts'
+import { clusterName, isSoak } from './support/place.ts'
 import { sharedCluster } from './support/state.ts'
+
+const soak = test.runIf(isSoak)
 
 beforeAll(async () => {
   await sharedCluster()
 })
 
-test('the agent of each machine stays small, and uses little of a processor', async () => {
+soak('the agent of each machine stays small, and uses little of a processor', async () => {
   const { machines } = await inventory()
   const look = (id: string) => inside({ id }, usageScript).then(parseUsage)
   const seconds = 20

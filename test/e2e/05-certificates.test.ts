@@ -87,7 +87,7 @@ test('certificates of kubeadm near their end are made again while their master w
   }
 })
 
-test('an operator can renew all certificates of the masters at once', async () => {
+soak('an operator can renew all certificates of the masters at once', async () => {
   const issued = async () => {
     const found = await askJson<{ path: string; expires: string }[]>(['certs', 'list', clusterName])
     return found

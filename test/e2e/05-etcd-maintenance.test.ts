@@ -3,10 +3,12 @@ import { type Target, targetOf } from './support/client.ts'
 import { nothingLost, votersOf } from './support/expectations.ts'
 import { askJson, holdfast, mustRun } from './support/holdfast.ts'
 import { etcdctl, follower, inside, leads, machinesOf, masterOf } from './support/machines.ts'
-import { clusterName } from './support/place.ts'
+import { clusterName, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { eventually } from './support/wait.ts'
 import { startWriter } from './support/writer.ts'
+
+const soak = test.runIf(isSoak)
 
 let target: Target
 
@@ -51,7 +53,7 @@ test('a master in another seat leads when asked to', async () => {
   expect(refused).toMatchObject({ code: 2, err: expect.stringContaining('Choose one of: a, b, c.') })
 })
 
-test('a disk of etcd is full: `validate` names it, writes go on, and its member stays', async () => {
+soak('a disk of etcd is full: `validate` names it, writes go on, and its member stays', async () => {
   const voters = await votersOf('main')
   const master = await follower()
   const disk = '/var/lib/holdfast/volumes/main'

@@ -8,10 +8,12 @@ import { targetOf } from './support/client.ts'
 import { nothingLost, slack } from './support/expectations.ts'
 import { askJson, holdfast, mustRun } from './support/holdfast.ts'
 import { cloud, inside, leads, machinesOf, tryInside } from './support/machines.ts'
-import { clusterName, home } from './support/place.ts'
+import { clusterName, home, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually, throughout } from './support/wait.ts'
 import { startWriter } from './support/writer.ts'
+
+const soak = test.runIf(isSoak)
 
 /** A master whose members are followers, so stopping them causes no election. */
 let master: Machine
@@ -124,7 +126,7 @@ test('`start` starts all of it again, each after what it needs', async () => {
   await mustBeWell()
 })
 
-test('a rolling restart of the apiservers fails no request', async () => {
+soak('a rolling restart of the apiservers fails no request', async () => {
   const before = await status('kube-apiserver')
   const writer = await startWriter(targetOf(clusterName))
   await mustRun(component('restart', 'kube-apiserver', '--rolling'))

@@ -23,7 +23,8 @@ export async function loadProbe(cluster = clusterName): Promise<void> {
 /** A program that answers with its pod's name, in two Deployments: on the workers, and on the masters. */
 export async function deployProbe(cluster = clusterName): Promise<void> {
   const target = targetOf(cluster)
-  await loadProbe(cluster)
+  // The shared cluster has had the image since it was created.
+  if (cluster !== clusterName) await loadProbe(cluster)
   const tolerations = [{ key: label, operator: 'Exists', effect: 'NoSchedule' }]
   await deploy(target, 'on-workers', 1, {})
   await deploy(target, 'on-masters', (await machinesOf('master', cluster)).length, {
