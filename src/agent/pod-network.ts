@@ -24,7 +24,7 @@ const retryMs = 1_000
 /**
  * Keeps this machine's kernel in step with the nodes. Call `nudge` when they may have changed. The kernel is read
  * whenever something should change and every `lookEveryMs` (default 30,000), because other programs may change it
- * too. Only differences are written.
+ * too. Only differences are written. The route to a deleted Node stays at least that long.
  */
 export function keepPodNetwork(
   context: AgentContext,
@@ -45,7 +45,7 @@ export function keepPodNetwork(
 
   async function sync(): Promise<void> {
     const all = [...nodes().values()].map(networkOf)
-    known = withDeparted(known, all, performance.now())
+    known = withDeparted(known, all, performance.now(), lookEveryMs)
     const self = all.find((node) => node.name === context.identity.machineId)
     if (!self?.podCidr) {
       context.say('pod network', 'this node has no pod range yet')

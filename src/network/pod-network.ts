@@ -57,17 +57,15 @@ export interface KnownNetwork extends NodeNetwork {
   goneMs?: number
 }
 
-/** Long enough for a deleted Node to register again. */
-const lingerMs = 30_000
-
 /**
- * The networks of the nodes, and for a while those of deleted ones whose range no one else has. The Node may have been
+ * The networks of the nodes, and for `lingerMs` those of deleted ones whose range no one else has. The Node may have been
  * deleted by mistake, and the webhook that must admit it again may run there, or be called from there.
  */
 export function withDeparted(
   before: readonly KnownNetwork[],
   nodes: readonly NodeNetwork[],
   nowMs: number,
+  lingerMs: number,
 ): KnownNetwork[] {
   const present = nodes.filter(({ podCidr, address }) => podCidr && address)
   const taken = new Set(present.flatMap(({ name, podCidr }) => [name, podCidr]))

@@ -119,14 +119,14 @@ test('only addresses of another range belong to former pods', () => {
 
 test('the route to a deleted Node stays for a while, unless its name or range is in use again', () => {
   const old = { name: 'a', uid: '1', address: '10.0.0.2', podCidr: '10.244.1.0/24' }
-  const gone = withDeparted([old], [], 1_000)
+  const gone = withDeparted([old], [], 1_000, 30_000)
   const [again, heir] = [
     { ...old, uid: '2', podCidr: '10.244.5.0/24' },
     { ...old, name: 'b', uid: '3' },
   ]
 
-  expect(withDeparted(gone, [{ ...again, podCidr: '' }], 2_000)).toMatchObject([old])
-  expect(withDeparted(gone, [again], 2_000)).toEqual([again])
-  expect(withDeparted(gone, [heir], 2_000)).toEqual([heir])
-  expect(withDeparted(gone, [], 100_000)).toEqual([])
+  expect(withDeparted(gone, [{ ...again, podCidr: '' }], 2_000, 30_000)).toMatchObject([old])
+  expect(withDeparted(gone, [again], 2_000, 30_000)).toEqual([again])
+  expect(withDeparted(gone, [heir], 2_000, 30_000)).toEqual([heir])
+  expect(withDeparted(gone, [], 100_000, 30_000)).toEqual([])
 })

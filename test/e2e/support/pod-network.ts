@@ -125,7 +125,8 @@ async function main(): Promise<void> {
   seen['node gone while no agent ran'] = look()
 
   agent?.send([1, 4])
-  await settle()
+  // Its route stays for one more look, and timers may fire a little early.
+  for (const _ of [1, 2, 3]) await settle()
   seen['node gone'] = look()
   agent?.kill('SIGKILL')
   process.stdout.write(JSON.stringify(seen))
