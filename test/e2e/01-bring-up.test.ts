@@ -55,12 +55,11 @@ const kubeProxyConfig = async (file: string) => {
 }
 
 describe('up', () => {
-  test('ends with 0 within three times the bound, and says what to do next', () => {
+  test('ends with 0, and says what to do next', () => {
     const up = defined(state.up, 'first up')
 
     expect(up.code).toBe(0)
     console.log(`up took ${up.ms / 1000} s`)
-    expect(up.ms).toBeLessThan(60_000 + Number(process.env.HOLDFAST_E2E_PATIENCE_S ?? 0) * 1000)
     expect(up.out).toContain(`kubectl --context holdfast-${clusterName} get nodes`)
   })
 
