@@ -56,8 +56,9 @@ interface DaemonSet extends KubeObject {
 
 /** A user has limited kube-proxy to some nodes, and each of those has its pod. */
 async function isKeptOffNodes(context: CheckContext): Promise<boolean> {
-  const path = '/apis/apps/v1/namespaces/kube-system/daemonsets?fieldSelector=metadata.name%3Dkube-proxy'
-  const [{ spec, status } = {}] = await context.objects<DaemonSet>(path)
+  const path = '/apis/apps/v1/namespaces/kube-system/daemonsets'
+  const all = await context.objects<DaemonSet>(path)
+  const { spec, status } = all.find(({ metadata }) => metadata?.name === 'kube-proxy') ?? {}
   if (!spec || !status || status.currentNumberScheduled < status.desiredNumberScheduled) return false
   const { nodeSelector = {}, affinity, tolerations = [] } = spec.template.spec
   return (

@@ -57,7 +57,7 @@ export interface CheckContext {
   coredns(): Promise<Deployment | undefined>
   /** The Kubernetes version whose CoreDNS and kube-proxy the agents installed last. */
   installedVersion(): Promise<string | undefined>
-  /** Every object of a resource, such as `/api/v1/services`. */
+  /** Every object of a resource, such as `/api/v1/services`. The path has no query. */
   objects<T extends KubeObject>(path: string): Promise<T[]>
   /**
    * Sends a write through admission, but stores nothing.

@@ -41,8 +41,11 @@ test.each([
   const seen = healthy()
   seen.pods.pop()
   const status = { desiredNumberScheduled: 3, currentNumberScheduled: 3 }
-  const path = '/apis/apps/v1/namespaces/kube-system/daemonsets?fieldSelector=metadata.name%3Dkube-proxy'
-  seen.objects[path] = [{ spec: { template: { spec: pod } }, status }]
+  const path = '/apis/apps/v1/namespaces/kube-system/daemonsets'
+  seen.objects[path] = [
+    { metadata: { name: 'logs' }, spec: { template: { spec: { tolerations: [] } } }, status },
+    { metadata: { name: 'kube-proxy' }, spec: { template: { spec: pod } }, status },
+  ]
 
   expect(await failing(seen)).toEqual(names)
 })
