@@ -10,6 +10,7 @@ import { approveKubeletRequests, isItself } from './kubelet-requests.ts'
 import { forgetDeadMachines } from './machine-records.ts'
 import { keepMasterTaints } from './master-taints.ts'
 import { repairMachines } from './repair.ts'
+import { removeStaleTaints } from './stale-taints.ts'
 import { coordinateWorkloads } from './workloads/coordinate.ts'
 
 /** Unless other machines need them. A worker may be silent for days, and each look costs requests to the store. */
@@ -65,6 +66,13 @@ export const duties: readonly ClusterDuty[] = [
         const { nodes, machines } = await look()
         if (nodes) await keepMasterTaints(context, await api(), nodes, machines)
       },
+  },
+  {
+    name: 'taints of ready nodes',
+    start({ api }) {
+      const remove = removeStaleTaints()
+      return async (look) => remove(await api(), (await look()).nodes ?? new Map())
+    },
   },
   {
     name: 'records of dead machines',

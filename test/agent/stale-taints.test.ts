@@ -1,0 +1,29 @@
+import { expect, test, vi } from 'vitest'
+import type { Node } from '../../src/agent/node-watch.ts'
+import { removeStaleTaints } from '../../src/agent/stale-taints.ts'
+import type { KubeApi } from '../../src/controlplane/api.ts'
+
+const own = { key: 'team', effect: 'NoSchedule' }
+const tainted = (status: string): Node => ({
+  metadata: { resourceVersion: '7' },
+  spec: { taints: [own, { key: 'node.kubernetes.io/not-ready', effect: 'NoSchedule' }] },
+  status: { conditions: [{ type: 'Ready', status }] },
+})
+
+test('only a node that has been Ready for a while loses the taint, and no other taint', async () => {
+  const watched = new Map(Object.entries({ a: tainted('True'), b: tainted('False'), c: tainted('True') }))
+  const patch = vi.fn(async () => ({}))
+  const tryGet = async (path: string) => tainted(path.endsWith('/a') ? 'True' : 'False')
+  const api = { tryGet, patch } as unknown as KubeApi
+  let nowMs = 0
+  const remove = removeStaleTaints(() => nowMs)
+
+  await remove(api, watched)
+  expect(patch).not.toHaveBeenCalled()
+  nowMs = 60_000
+  await remove(api, watched)
+
+  expect(patch.mock.calls).toEqual([
+    ['/api/v1/nodes/a', { metadata: { resourceVersion: '7' }, spec: { taints: [own] } }],
+  ])
+})
