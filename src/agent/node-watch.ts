@@ -41,7 +41,10 @@ export const essence = ({ metadata, spec, status }: Node): Node => ({
   spec: {
     podCIDR: spec?.podCIDR ?? '',
     ...(spec?.unschedulable ? { unschedulable: true } : {}),
-    taints: (spec?.taints ?? []).filter(({ key }) => key === controlPlaneTaint.key).slice(0, 1),
+    taints: [
+      ...(spec?.taints ?? []).filter(({ key }) => key === controlPlaneTaint.key).slice(0, 1),
+      ...(spec?.taints ?? []).filter(isOfCondition).slice(0, 1),
+    ],
   },
   status: {
     addresses: (status?.addresses ?? [])
@@ -50,6 +53,10 @@ export const essence = ({ metadata, spec, status }: Node): Node => ({
     conditions: briefConditions(status?.conditions),
   },
 })
+
+/** Kubernetes sets these taints while a node is not Ready. */
+export const isOfCondition = ({ key, effect }: { key: string; effect: string }): boolean =>
+  effect === 'NoSchedule' && ['node.kubernetes.io/not-ready', 'node.kubernetes.io/unreachable'].includes(key)
 
 export const isReady = (node: Node | undefined): boolean =>
   node?.status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ?? false

@@ -1,13 +1,10 @@
 import type { KubeApi } from '../controlplane/api.ts'
 import { forEach } from './controller.ts'
-import { isReady, type Node } from './node-watch.ts'
+import { isOfCondition, isReady, type Node } from './node-watch.ts'
 import type { Objects } from './object-watch.ts'
 
 /** The controller-manager needs a moment to remove them itself. */
 const patienceMs = 4_000
-
-const isOfCondition = ({ key, effect }: { key: string; effect: string }): boolean =>
-  effect === 'NoSchedule' && ['node.kubernetes.io/not-ready', 'node.kubernetes.io/unreachable'].includes(key)
 
 const isStale = (node: Node): boolean => isReady(node) && (node.spec?.taints ?? []).some(isOfCondition)
 

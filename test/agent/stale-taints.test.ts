@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import type { Node } from '../../src/agent/node-watch.ts'
+import { essence, type Node } from '../../src/agent/node-watch.ts'
 import { removeStaleTaints } from '../../src/agent/stale-taints.ts'
 import type { KubeApi } from '../../src/controlplane/api.ts'
 
@@ -11,7 +11,8 @@ const tainted = (status: string): Node => ({
 })
 
 test('only a node that has been Ready for a while loses the taint, and no other taint', async () => {
-  const watched = new Map(Object.entries({ a: tainted('True'), b: tainted('False'), c: tainted('True') }))
+  const seen = Object.entries({ a: 'True', b: 'False', c: 'True' })
+  const watched = new Map(seen.map(([name, status]) => [name, essence(tainted(status))]))
   const patch = vi.fn(async () => ({}))
   const tryGet = async (path: string) => tainted(path.endsWith('/a') ? 'True' : 'False')
   const api = { tryGet, patch } as unknown as KubeApi
