@@ -1,4 +1,5 @@
 import { readFile } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../common/errors.ts'
 import { cniConfigFile, masqueradeRule, renderCniConfig, renderMasquerade } from '../network/cni.ts'
 import {
@@ -20,6 +21,12 @@ import { type Node, networkOf } from './node-watch.ts'
 import { ownNetwork } from './own-network.ts'
 
 const retryMs = 1_000
+/**
+ * From this size on, each pass leaves megabytes of garbage. It is collected at once, and the changes that arrive during a
+ * pause share the next pass.
+ */
+const manyNodes = 50
+const pausePerNodeMs = 1
 
 /**
  * Keeps this machine's kernel in step with the nodes. Call `nudge` when they may have changed. The kernel is read
@@ -86,6 +93,9 @@ export function keepPodNetwork(
         setTimeout(nudge, pauseMs)
         pauseMs = Math.min(2 * pauseMs, lookEveryMs)
       })
+      if (known.length < manyNodes) continue
+      globalThis.gc?.()
+      await sleep(known.length * pausePerNodeMs)
     }
     running = false
   }

@@ -16,7 +16,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Environment=NODE_ENV=production MALLOC_ARENA_MAX=1 MALLOC_TRIM_THRESHOLD_=65536 UV_THREADPOOL_SIZE=2
-ExecStart=/opt/holdfast/node --max-semi-space-size=2 --max-old-space-size=${Math.max(256, Math.floor(memoryBytes / 2 ** 22))} --v8-pool-size=1 /opt/holdfast/agent.cjs workloads
+ExecStart=/opt/holdfast/node --optimize-for-size --max-old-space-size=${Math.max(256, Math.floor(memoryBytes / 2 ** 22))} --v8-pool-size=1 /opt/holdfast/agent.cjs workloads
 Restart=always
 RestartSec=2
 OOMScoreAdjust=100
