@@ -104,6 +104,7 @@ const needACluster = [
   'etcd defrag',
   'etcd backup now',
   'recover',
+  'demo',
   'adopt',
   'convert',
   'host check',
