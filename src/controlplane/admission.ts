@@ -1,4 +1,4 @@
-/** An apiserver gives a write 34 s, of which one webhook may take 30. Only then does its answer name the webhook. */
+/** An apiserver allows 34 s for a write, and a webhook may take 30 s. A client that gives up sooner never learns its name. */
 export const admissionTimeoutMs = 35_000
 
 /** Something that users put into the cluster, and that refuses a write. */

@@ -25,7 +25,7 @@ interface Versions<T = unknown> {
 
 /**
  * Returns `found` with Holdfast's changes, wherever no user has changed the same field.
- * @param before undefined if it is unknown. Then only fields that Holdfast set last are changed, and none is added.
+ * @param before undefined if it is unknown. Then only fields that Holdfast set last are changed, and no field is added.
  */
 export function merge({ before, wanted, found }: Versions, setters: Setters): unknown {
   return mergeValue({ before: before ?? wanted, wanted, found }, setters, before !== undefined)
