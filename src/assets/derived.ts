@@ -28,7 +28,7 @@ export function imagesRecipe(versions: ComponentVersions, made: Made): Recipe {
     architecture: versions.architecture,
     derived: true,
     ingredients: [
-      'layout 2',
+      'layout 3',
       readFileSync(nftScript, 'utf8'),
       JSON.stringify(imageReferences(versions)),
       ...inputs(...imageSources.map((name) => made[name]), ...added),

@@ -68,11 +68,20 @@ async function imageContent(
     }
     default: {
       const binary: LayerFile = [`usr/local/bin/${name}`, join(sources.kubernetes, name)]
-      const tools = name === 'kube-proxy' ? proxyTools(sources) : []
-      return { layer: await layerOf([...tools, binary]), entrypoint: [`/usr/local/bin/${name}`] }
+      const layer =
+        name === 'kube-proxy'
+          ? [...(await layerOf([...proxyTools(sources), binary])), protocolNames]
+          : await layerOf([binary])
+      return { layer, entrypoint: [`/usr/local/bin/${name}`] }
     }
   }
 }
+
+/**
+ * Without these, nft lists `6` where kube-proxy wrote `tcp`. kube-proxy then takes its own entries for stale ones, and
+ * deletes the rules of all Services when it restarts, and once an hour.
+ */
+const protocolNames = textEntry('etc/protocols', 'tcp 6 TCP\nudp 17 UDP\nsctp 132 SCTP\n')
 
 /** The layout that assets/nft.sh expects. */
 function proxyTools(sources: ImageSources): LayerFile[] {

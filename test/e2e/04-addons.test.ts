@@ -73,6 +73,21 @@ test('a Service of type LoadBalancer gets an address that this host reaches', as
   carrier = carriers[0] ?? ''
 })
 
+test('Services keep working when kube-proxy restarts', async () => {
+  await mustKubectl(['delete', 'pods', '--namespace', 'kube-system', '--selector', 'k8s-app=kube-proxy'])
+  await mustKubectl(['create', 'service', 'clusterip', 'after-the-restart', '--tcp', '80'])
+
+  // Only the new kube-proxy can know this Service, so its name shows that the rules were written again.
+  for (const machine of (await inventory()).machines) {
+    await eventually(`kube-proxy has written its rules on ${machine.id}`, 60_000, async () =>
+      expect(await inside(machine, 'nft list table ip kube-proxy')).toContain('default/after-the-restart'),
+    )
+  }
+
+  expect(await ask(5000)).toMatch(/^on-masters-/)
+  await mustKubectl(['delete', 'service', 'after-the-restart'])
+})
+
 test('a claim gets a volume, which a pod of any user can write to', async () => {
   const claim = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } }
   const metadata = { name: 'store' }

@@ -1,6 +1,6 @@
 import { cpSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
 import type { Backup } from '../../src/backups/backup.ts'
 import { call, ensure, get, type Target, targetOf } from './support/client.ts'
 import { nothingLost, nothingStale, votersOf } from './support/expectations.ts'
@@ -13,7 +13,7 @@ import { unregisterWebhook } from './support/lived-in-webhook.ts'
 import { loseQuorum } from './support/lost-quorum.ts'
 import { inventory } from './support/machines.ts'
 import { base, clusterName, homeFolder, isSoak } from './support/place.ts'
-import { mustBeWell, readState, sharedCluster, skipLivedInCheck, writeState } from './support/state.ts'
+import { mustBeWell, readState, sharedCluster, writeState } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
 
 const soak = test.runIf(isSoak)
@@ -29,17 +29,6 @@ beforeAll(async () => {
   await sharedCluster()
   target = targetOf(clusterName)
   await write('before-the-backup')
-})
-
-// The application does not always answer after these tests: see "Known problems" in docs/features.md. Until that is fixed,
-// only the soak runs the whole check.
-afterAll(async () => {
-  if (isSoak) return
-  skipLivedInCheck()
-  await eventually('objects and Corefile are intact', 120_000, async () => {
-    await objectsAreThere(target)
-    await corefileIsEdited(target)
-  })
 })
 
 test('masters back up etcd by themselves', async () => {

@@ -148,7 +148,8 @@ beforeAll(async () => {
     await writeCertificate(seat)
   }
   for (const seat of ['a', 'b', 'c'] as const) start(seat, 'new', ['a', 'b', 'c'])
-  await eventually(() => connect(['a']).put('ready', 'yes'))
+  // Two members are a quorum, so a write through one of them says nothing about the third.
+  for (const seat of ['a', 'b', 'c'] as const) await eventually(() => connect([seat]).put('ready', 'yes'))
 })
 
 afterAll(async () => {

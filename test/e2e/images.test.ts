@@ -30,6 +30,8 @@ test('/pause waits, and ends well when it is asked to', async () => {
   expect(await once(child, 'exit')).toEqual([0, null])
 })
 
+const elements = ['10.96.0.1 . tcp . 443', '10.96.0.10 . udp . 53', '10.96.0.11 . sctp . 80']
+
 /** In a network of its own: the host's nft makes a set, kube-proxy's makes its rules, and the host's lists all of them. */
 async function sharedRules(hostsNft: string): Promise<string> {
   const root = await rootOf('kube-proxy')
@@ -38,8 +40,10 @@ async function sharedRules(hostsNft: string): Promise<string> {
     chroot "$0" ${hostsNft} 'add table ip firewall; add set ip firewall ports { type ifname; }'
     for round in 1 2; do chroot "$0" /usr/sbin/nft -f - <"$0/rules"; done
     chroot "$0" ${hostsNft} list ruleset`
-  const rules =
-    'add table ip kube-proxy\nadd set ip kube-proxy ips { type ipv4_addr; }\nadd element ip kube-proxy ips { 10.96.0.1 }\n'
+  const rules = `add table ip kube-proxy
+    add set ip kube-proxy ips { type ipv4_addr . inet_proto . inet_service; }
+    add element ip kube-proxy ips { ${elements.join(', ')} }
+  `
   execFileSync('tee', [join(root, 'rules')], { input: rules })
   return execFileSync('unshare', ['--net', '--mount', 'sh', '-ec', script, root], { encoding: 'utf8' })
 }
@@ -47,6 +51,11 @@ async function sharedRules(hostsNft: string): Promise<string> {
 test.each([
   ['Debian 12', '/usr/sbin/nft.old'],
   ['Debian 13', '/opt/nft/ld.so --library-path /opt/nft /opt/nft/nft'],
-])('kube-proxy’s nft and that of %s do not crash each other', async (_, hostsNft) => {
-  expect(await sharedRules(hostsNft)).toMatch(/set ports[\s\S]*10\.96\.0\.1/)
-})
+])(
+  'kube-proxy’s nft and that of %s do not crash each other, and list entries as they were written',
+  async (_, hostsNft) => {
+    const listed = await sharedRules(hostsNft)
+
+    for (const part of ['set ports', ...elements]) expect(listed).toContain(part)
+  },
+)

@@ -27,6 +27,9 @@ export async function killChild(child: ChildProcess | undefined): Promise<void> 
   await once(child, 'exit')
 }
 
+/** They are free until their users start, so they could be drawn again. */
+const givenPorts = new Set<number>()
+
 /**
  * A free port below the ephemeral range. Otherwise a client that connects too early could take the port, or connect
  * to itself.
@@ -34,6 +37,8 @@ export async function killChild(child: ChildProcess | undefined): Promise<void> 
 export async function freePort(): Promise<number> {
   for (let attempt = 0; attempt < 50; attempt += 1) {
     const port = 20_000 + randomInt(10_000)
+    if (givenPorts.has(port)) continue
+    givenPorts.add(port)
     const server = createServer().listen(port, '127.0.0.1')
     const listens = await once(server, 'listening').then(
       () => true,

@@ -52,11 +52,6 @@ export async function sharedCluster(): Promise<State> {
   return readState()
 }
 
-/** Turns off `sharedClusterIsStillLivedIn` for this file. Call it in the file's `afterAll`. */
-export function skipLivedInCheck(): void {
-  isUsedByThisFile = false
-}
-
 /** Does nothing if this file did not use the shared cluster, or has deleted it. */
 export async function sharedClusterIsStillLivedIn(): Promise<void> {
   const stored = isUsedByThisFile && readState().stored
