@@ -1,5 +1,6 @@
 import type { Duty } from '../agent/controller.ts'
 import type { KubeObject } from '../controlplane/api.ts'
+import { createWarningEvent } from '../controlplane/warning-event.ts'
 
 /**
  * Tells users why their objects are waiting. Each reason is reported once as an event, which `kubectl describe`
@@ -13,20 +14,7 @@ export function warningEvents(
   return async (kind, { metadata }, message) => {
     const { namespace, name = '', uid = '' } = metadata ?? {}
     if (said.get(uid) === message) return
-    const now = new Date().toISOString().replace(/\.\d+Z$/, 'Z')
-    await (await api()).create(`/api/v1/namespaces/${namespace}/events`, {
-      apiVersion: 'v1',
-      kind: 'Event',
-      metadata: { generateName: `${name.slice(0, 200)}.`, namespace },
-      involvedObject: { apiVersion: 'v1', kind, namespace, name, uid },
-      type: 'Warning',
-      reason,
-      message,
-      source: { component: 'holdfast' },
-      firstTimestamp: now,
-      lastTimestamp: now,
-      count: 1,
-    })
+    await createWarningEvent(await api(), { about: { kind, namespace, name, uid }, reason, message })
     said.set(uid, message)
   }
 }

@@ -52,14 +52,14 @@ export const whyNoApi = (api: () => Promise<KubeApi>): Promise<string | undefine
       () => 'the API does not answer',
     )
 
-export interface EtcdSeen {
+export interface QuorumSeen {
   voters: number
   /** Machines whose members answer with a quorum. */
   serving: string[]
   alarm: string | undefined
 }
 
-export async function lookAtEtcd(context: AgentContext, etcd: EtcdName): Promise<EtcdSeen> {
+export async function lookAtQuorum(context: AgentContext, etcd: EtcdName): Promise<QuorumSeen> {
   const holders = new Map((await readSeats(context)).map(({ record }) => [record.seat, record.machine]))
   const members = await seatClients(context.identity.cluster, etcd, [...holders.keys()])
   try {
@@ -89,7 +89,7 @@ export async function lookAtEtcd(context: AgentContext, etcd: EtcdName): Promise
 export function circumstancesOf(
   { context, api }: Pick<Term, 'context' | 'api'>,
   now: () => number,
-  etcdSeen: typeof lookAtEtcd,
+  quorumSeen: typeof lookAtQuorum,
 ): (machines: readonly MachineSeen[]) => Promise<Circumstances> {
   const { store, identity, surroundings } = context
   const { cluster } = identity
@@ -140,8 +140,8 @@ export function circumstancesOf(
   return async (machines) => {
     const broken = machines.filter(isBroken)
     const [main, events, noApi] = await Promise.all([
-      etcdSeen(context, 'main'),
-      etcdSeen(context, 'events'),
+      quorumSeen(context, 'main'),
+      quorumSeen(context, 'events'),
       whyNoApi(api),
     ])
     const apiTrouble = noApi ?? (main.alarm && `etcd main has raised the alarm ${main.alarm}`)

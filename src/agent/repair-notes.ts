@@ -1,5 +1,7 @@
 import { messageOf } from '../common/errors.ts'
+import { timestamp } from '../common/timestamp.ts'
 import type { KubeApi } from '../controlplane/api.ts'
+import { createWarningEvent } from '../controlplane/warning-event.ts'
 import type { Repair, Verdict } from '../repair/decide.ts'
 import { repairPart } from '../store/heartbeats.ts'
 import type { AgentContext } from './context.ts'
@@ -27,7 +29,7 @@ export function repairNotes({ say }: Pick<AgentContext, 'say'>, wallMs: () => nu
     const before = said.get(id)
     if (before?.words === words && Math.abs(before.dueMs - dueMs) < toleranceMs) return
     said.set(id, { words, dueMs })
-    const when = dueMs === 0 ? '' : ` at ${new Date(dueMs).toISOString().replace(/\.\d+Z$/, 'Z')}`
+    const when = dueMs === 0 ? '' : ` at ${timestamp(dueMs)}`
     say(repairPart(id), `${words}${when}${refusals.get(id) ?? ''}`)
   }
 
@@ -64,18 +66,10 @@ export async function recordRepair(
   { machine: { id }, problem, do: repair }: Verdict & { do: Repair },
   by: string,
 ): Promise<void> {
-  const now = new Date().toISOString().replace(/\.\d+Z$/, 'Z')
-  await client.create('/api/v1/namespaces/default/events', {
-    apiVersion: 'v1',
-    kind: 'Event',
-    metadata: { generateName: `${id}.`, namespace: 'default' },
-    involvedObject: { apiVersion: 'v1', kind: 'Node', name: id, uid: id },
-    type: 'Warning',
+  await createWarningEvent(client, {
+    about: { kind: 'Node', name: id, uid: id },
     reason: repair === 'restart' ? 'MachineRestarted' : 'MachineReplaced',
     message: `Holdfast ${done[repair]} the machine ${id}: ${problem}`,
-    source: { component: 'holdfast', host: by },
-    firstTimestamp: now,
-    lastTimestamp: now,
-    count: 1,
+    host: by,
   })
 }

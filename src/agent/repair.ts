@@ -6,7 +6,7 @@ import { isBroken, type MachineSeen } from '../repair/health.ts'
 import { noHistory, type RepairHistory, withoutSettled, withStep } from '../repair/history.ts'
 import type { Look, Term, Work } from './duty.ts'
 import type { Node } from './node-watch.ts'
-import { circumstancesOf, lookAtEtcd, machineSeen, whyNoApi } from './repair-look.ts'
+import { circumstancesOf, lookAtQuorum, machineSeen, whyNoApi } from './repair-look.ts'
 import { recordRepair, repairNotes } from './repair-notes.ts'
 import { readRepairs, type StoredHistory, writeRepairs } from './repair-record.ts'
 
@@ -19,10 +19,10 @@ const cutOffMs = 30_000
 export interface RepairSenses {
   monotonicMs(): number
   wallMs(): number
-  lookAtEtcd: typeof lookAtEtcd
+  lookAtQuorum: typeof lookAtQuorum
 }
 
-const real: RepairSenses = { monotonicMs: () => performance.now(), wallMs: () => Date.now(), lookAtEtcd }
+const real: RepairSenses = { monotonicMs: () => performance.now(), wallMs: () => Date.now(), lookAtQuorum }
 
 type Action = Verdict & { do: Repair }
 const isAction = (verdict: Verdict): verdict is Action => verdict.do === 'restart' || verdict.do === 'replace'
@@ -36,7 +36,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
   const { store, surroundings, identity } = context
   const self = identity.machineId
   const notes = repairNotes(context, senses.wallMs)
-  const circumstances = circumstancesOf(term, senses.monotonicMs, senses.lookAtEtcd)
+  const circumstances = circumstancesOf(term, senses.monotonicMs, senses.lookAtQuorum)
   let clocks: Clocks = new Map()
   let stored: StoredHistory | undefined
   let last = { monotonicMs: senses.monotonicMs(), wallMs: senses.wallMs() }
@@ -66,7 +66,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     if (withoutApiMs < cutOffMs || !machines.some(({ id, role }) => role === 'master' && id !== self))
       return false
     // With a quorum it can still take backups, and another master would do no better.
-    return (await senses.lookAtEtcd(context, 'main')).serving.length === 0
+    return (await senses.lookAtQuorum(context, 'main')).serving.length === 0
   }
 
   async function decide(machines: readonly MachineSeen[]): Promise<Verdict[]> {

@@ -3,6 +3,7 @@ import { availableParallelism } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ports } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
+import { timestamp } from '../common/timestamp.ts'
 import { blockerIn, isWebhookUnreachable } from '../controlplane/admission.ts'
 import { isKubeReason, type KubeApi, kubeApi } from '../controlplane/api.ts'
 import type { MasterFacts } from '../controlplane/kubeadm-config.ts'
@@ -135,7 +136,7 @@ export function seededNode(facts: MasterFacts, found: Node | undefined, podCIDR:
 
 function unregistered(facts: MasterFacts): Node {
   const { metadata, spec } = newNode(facts)
-  const creationTimestamp = new Date().toISOString().replace(/\.\d+/, '')
+  const creationTimestamp = timestamp()
   // kubelet admits pods, even static ones, only if they fit into its Node. It corrects these numbers later.
   const room = { cpu: String(availableParallelism()), memory: String(facts.machine.memoryBytes), pods: '110' }
   // kubelet asks for its serving certificate with the addresses that it finds here.

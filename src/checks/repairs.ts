@@ -17,7 +17,7 @@ export const noRepairs: Check = {
         return trouble === undefined ? [] : [`${heartbeat?.machine} cannot repair machines: ${trouble}`]
       }),
     ]
-    if (notes.length === 0) return passed('none is known to be broken')
+    if (notes.length === 0) return passed('no machine is reported as broken')
     return { ...passed(notes.join('; ')), note: 'warning' }
   },
 }

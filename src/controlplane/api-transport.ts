@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { messageOf } from '../common/errors.ts'
-import { ConnectionError, readLines, readText, sendRequest } from '../system/http.ts'
+import { ConnectionError, consume, readLines, readText, sendRequest } from '../system/http.ts'
 import { KubeApiError, kubeApiError } from './api-error.ts'
 import { type KubeCredentials, rotatingAgent } from './credentials.ts'
 
@@ -103,18 +103,9 @@ export function openTransport(connection: KubeConnection): Transport {
     read: (response: IncomingMessage) => AsyncIterable<string>,
     onText: (text: string) => Promise<void> | void,
   ): Promise<void> => {
-    let failed: { error: unknown } | undefined
-    await send(exchange, async (response) => {
+    const failed = await send(exchange, async (response) => {
       await refuse(response, exchange)
-      for await (const text of read(response)) {
-        try {
-          await onText(text)
-        } catch (error) {
-          // An error in the callback is not an error of the connection.
-          failed = { error }
-          return
-        }
-      }
+      return consume(read(response), onText)
     })
     if (failed) throw failed.error
   }

@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import { Agent } from 'node:https'
 import { isIP } from 'node:net'
 import { messageOf } from '../common/errors.ts'
-import { ConnectionError, readLines, readText, sendRequest } from '../system/http.ts'
+import { ConnectionError, consume, readLines, readText, sendRequest } from '../system/http.ts'
 import { EtcdError, etcdErrorKind } from './errors.ts'
 
 /** The authority to trust and the certificate to use, in PEM. */
@@ -129,19 +129,9 @@ export function openGateway(connection: EtcdConnection): Gateway {
         return answer as T
       }),
     stream: async (path, body, onMessage, timeoutMs) => {
-      let failed: { error: unknown } | undefined
-      await send(path, body, timeoutMs, async (response, endpoint) => {
-        for await (const line of readLines(response)) {
-          const message = result(parse(line, endpoint), endpoint, response)
-          try {
-            await onMessage(message)
-          } catch (error) {
-            // An error in the receiver is not an error of etcd.
-            failed = { error }
-            return
-          }
-        }
-      })
+      const failed = await send(path, body, timeoutMs, (response, endpoint) =>
+        consume(messages(response, endpoint), onMessage),
+      )
       if (failed) throw failed.error
     },
     close: () => agent.destroy(),
@@ -158,6 +148,10 @@ function parse(text: string, endpoint: string): object {
     // Reported below, with the text that came instead.
   }
   throw new EtcdError('other', 2, endpoint, `the response is not JSON: ${text.slice(0, 200)}`)
+}
+
+async function* messages(response: IncomingMessage, endpoint: string): AsyncGenerator<object> {
+  for await (const line of readLines(response)) yield result(parse(line, endpoint), endpoint, response)
 }
 
 function result(message: object, endpoint: string, response: IncomingMessage): object {

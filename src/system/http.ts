@@ -101,3 +101,21 @@ export async function* readLines(body: Readable): AsyncGenerator<string> {
   }
   if (rest !== '') yield rest
 }
+
+/**
+ * Passes each item to `use`, and stops at its first error. That error is returned, not thrown, so that callers do not
+ * take it for an error of the connection.
+ */
+export async function consume<T>(
+  items: AsyncIterable<T>,
+  use: (item: T) => Promise<void> | void,
+): Promise<{ error: unknown } | undefined> {
+  for await (const item of items) {
+    try {
+      await use(item)
+    } catch (error) {
+      return { error }
+    }
+  }
+  return undefined
+}

@@ -83,7 +83,7 @@ async function cluster(networking = 'vxlan') {
       {
         monotonicMs: () => world.monotonicMs,
         wallMs: () => world.wallMs,
-        lookAtEtcd: async () => ({ voters: 3, serving: world.serving, alarm: world.alarm }),
+        lookAtQuorum: async () => ({ voters: 3, serving: world.serving, alarm: world.alarm }),
       },
     )
     const look = async () => ({

@@ -1,5 +1,6 @@
 import { type Duty, forEach, runController } from '../../agent/controller.ts'
 import { ownNetwork } from '../../agent/own-network.ts'
+import { timestamp } from '../../common/timestamp.ts'
 import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
 import type { Addon, Manifest } from '../addon.ts'
 import { warningEvents } from '../warning-events.ts'
@@ -92,7 +93,7 @@ async function listServices(api: KubeApi, path: string): Promise<Service[]> {
 
 /** Does nothing if the Service has changed since it was read. That change causes another round. */
 async function setAddress(api: KubeApi, { metadata }: Service, address: string | undefined): Promise<void> {
-  const lastTransitionTime = new Date().toISOString().replace(/\.\d+Z$/, 'Z')
+  const lastTransitionTime = timestamp()
   const condition = address
     ? { status: 'True', reason: 'Assigned', message: address, lastTransitionTime }
     : { $patch: 'delete' }

@@ -2,6 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { hostname, userInfo } from 'node:os'
 import { HoldfastError } from '../../common/errors.ts'
+import { timestamp } from '../../common/timestamp.ts'
 import type { SshHost } from '../../hosts/ssh.ts'
 
 /**
@@ -28,7 +29,7 @@ export async function withOperatorLock<T>(
   masters: readonly SshHost[],
   action: () => Promise<T>,
 ): Promise<T> {
-  const since = new Date().toISOString().replace(/\..*/, 'Z')
+  const since = timestamp()
   const holder = `${userInfo().username} on ${hostname()}, since ${since}`
   const asked = await Promise.all(masters.map((master) => lock(master, holder)))
   const locks = asked.filter((one) => one !== undefined)

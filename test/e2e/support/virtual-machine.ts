@@ -81,7 +81,8 @@ export async function runInVirtualMachine(
   const words = [
     ...[
       '-accel',
-      'tcg,thread=multi,tb-size=1024',
+      // With a thread for each processor, Node has crashed at its start under QEMU 7.2.
+      'tcg,thread=single,tb-size=1024',
       '-machine',
       'q35',
       '-cpu',
