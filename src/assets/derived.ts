@@ -6,7 +6,7 @@ import { containerdBinaries, etcdBinaries } from './catalog.ts'
 import { prepareTemplate } from './containerd-template.ts'
 import { type ImageSources, imageReferences, imageSources, nftScript, writeImages } from './images.ts'
 import type { Recipe } from './recipe.ts'
-import type { ComponentVersions } from './versions.ts'
+import { type ComponentVersions, imageLayout } from './versions.ts'
 
 /** Assets that other assets are made from, by name. */
 export type Made = Readonly<Record<string, Asset>>
@@ -28,7 +28,7 @@ export function imagesRecipe(versions: ComponentVersions, made: Made): Recipe {
     architecture: versions.architecture,
     derived: true,
     ingredients: [
-      'layout 3',
+      `layout ${imageLayout}`,
       readFileSync(nftScript, 'utf8'),
       JSON.stringify(imageReferences(versions)),
       ...inputs(...imageSources.map((name) => made[name]), ...added),

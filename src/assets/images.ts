@@ -1,4 +1,5 @@
 import { basename, join } from 'node:path'
+import { rootCertificates } from 'node:tls'
 import { fileURLToPath } from 'node:url'
 import { programRoot } from './debian/programs.ts'
 import { listTree } from './manifest.ts'
@@ -55,11 +56,15 @@ async function imageContent(
         layer: await layerOf(names.map((binary) => [`usr/local/bin/${binary}`, join(sources.etcd, binary)])),
       }
     }
-    case 'coredns':
+    case 'coredns': {
+      const layer = await layerOf([['coredns', join(sources.coredns, 'coredns')]])
+      // For `forward . tls://…`. These are Mozilla's, which come with Node.
+      const authorities = textEntry('etc/ssl/cert.pem', `${rootCertificates.join('\n')}\n`)
       return {
-        layer: await layerOf([['coredns', join(sources.coredns, 'coredns')]]),
+        layer: [...layer, { kind: 'directory', path: 'etc/ssl' }, authorities],
         entrypoint: ['/coredns'],
       }
+    }
     case 'pause': {
       const layer = await layerOf([['catatonit', join(programRoot(sources.pause), 'usr/bin/catatonit')]])
       // People also name /pause as a container's command.
@@ -94,10 +99,7 @@ function proxyTools(sources: ImageSources): LayerFile[] {
   ]
 }
 
-/**
- * A layer with executables at their paths, their parent folders and an empty /tmp. It has no root certificates:
- * components connect only to their own cluster.
- */
+/** A layer with executables at their paths, their parent folders and an empty /tmp. */
 export async function layerOf(files: readonly LayerFile[]): Promise<TarEntry[]> {
   const entries = await Promise.all(files.map(([path, source]) => fileEntry(path, source, 0o755)))
   return withFolders(entries, ['etc', 'tmp', 'var', 'var/lib'])

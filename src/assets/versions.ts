@@ -34,6 +34,9 @@ const byMinor: Record<string, Pick<ComponentVersions, 'etcd' | 'coredns'>> = {
   '1.37': { etcd: '3.7.4', coredns: '1.14.6' },
 }
 
+/** Raise it when an image gets other files from the same components. Caches and buckets then get the new images. */
+export const imageLayout = 4
+
 /** The Node of the agent: the npm packages in package.json, and the checksums of their binaries. */
 export const machineNode = {
   version: '24.21.0',

@@ -65,6 +65,7 @@ export const containerdUnit = `[Unit]
 Description=containerd
 After=holdfast-boot.service dbus.socket
 Requires=holdfast-boot.service
+StartLimitIntervalSec=0
 ConditionPathExists=!${stoppedFolder}/containerd
 
 [Service]

@@ -1,5 +1,6 @@
 import { containerdConfig, containerdUnit, kubeletDropIn, kubeletUnit } from './machine-services.ts'
 
+/** kube-proxy sets limits of nf_conntrack before it writes the first rule that would load the module. */
 const bootUnit = `[Unit]
 Description=Prepare the kernel for Kubernetes
 After=systemd-modules-load.service systemd-sysctl.service
@@ -7,7 +8,7 @@ After=systemd-modules-load.service systemd-sysctl.service
 [Service]
 Type=oneshot
 RemainAfterExit=yes
-ExecStart=/bin/sh -c 'modprobe -a overlay br_netfilter || :; sysctl --quiet --load=/etc/sysctl.d/90-holdfast.conf || :'
+ExecStart=/bin/sh -c 'modprobe -a overlay br_netfilter nf_conntrack || :; sysctl --quiet --load=/etc/sysctl.d/90-holdfast.conf || :'
 `
 
 /** For `tcp_retries2` see `local/machine-boot.ts`. The system's own protections, such as `rp_filter`, stay. */

@@ -1,4 +1,5 @@
 import { execFileSync, spawn } from 'node:child_process'
+import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -28,6 +29,16 @@ test('/pause waits, and ends well when it is asked to', async () => {
   child.kill('SIGTERM')
 
   expect(await once(child, 'exit')).toEqual([0, null])
+})
+
+test('CoreDNS has root certificates where Go looks for them', async () => {
+  const bundle = readFileSync(join(await rootOf('coredns'), 'etc/ssl/cert.pem'), 'utf8')
+
+  const subjects = bundle
+    .split(/(?<=-----END CERTIFICATE-----)\n/)
+    .flatMap((pem) => (pem ? [new X509Certificate(pem).subject] : []))
+
+  expect(subjects).toContainEqual(expect.stringContaining('ISRG Root X1'))
 })
 
 const elements = ['10.96.0.1 . tcp . 443', '10.96.0.10 . udp . 53', '10.96.0.11 . sctp . 80']

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import type { Architecture } from '../../assets/architecture.ts'
-import { componentVersions } from '../../assets/versions.ts'
+import { componentVersions, imageLayout } from '../../assets/versions.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { archiveSettings } from '../machine-archive.ts'
 import type { BucketFiles, Program } from './bucket.ts'
@@ -16,10 +16,14 @@ export interface MachinePrograms {
 
 /**
  * The name of the object that has the SHA-256 of an archive (`machine-archive.ts`). A CDK app knows it without making
- * the archive. It changes with the components and settings, so that new machines do not get an older release's.
+ * the archive. It changes with the components, images and settings, so that new machines do not get an older release's.
  */
 export function archiveName(kubernetesVersion: string, arch: Architecture): string {
-  const contents = JSON.stringify([componentVersions(kubernetesVersion, arch), archiveSettings(['NAME.tar'])])
+  const contents = JSON.stringify([
+    componentVersions(kubernetesVersion, arch),
+    imageLayout,
+    archiveSettings(['NAME.tar']),
+  ])
   const id = createHash('sha256').update(contents).digest('hex').slice(0, 12)
   return `kubernetes-${kubernetesVersion}-${arch}-${id}`
 }

@@ -17,6 +17,7 @@ const unitFile = `[Unit]
 Description=Load balancer in front of the Kubernetes API
 After=network.target
 Before=kubelet.service
+StartLimitIntervalSec=0
 
 [Service]
 RootDirectory=${balancerFolder}

@@ -22,6 +22,7 @@ const unitFile = (kind: Gateway['kind']): string => `[Unit]
 Description=Way to the Kubernetes API for other hosts
 After=network-online.target
 Wants=network-online.target
+StartLimitIntervalSec=0
 
 [Service]
 RootDirectory=${folder}
