@@ -18,6 +18,7 @@ import { routeServices } from './pod-network.ts'
 import { provenMachines } from './proven-machines.ts'
 import { type RememberingStore, rememberingStore } from './remembering-store.ts'
 import { keepStopped } from './stopped.ts'
+import { feedWatchdog } from './watchdog.ts'
 import { runWorker } from './worker.ts'
 import { superviseWorkloads } from './workloads/supervise.ts'
 
@@ -37,6 +38,7 @@ function say(part: string, reason: string | undefined): void {
 }
 
 async function start(open: () => Promise<Surroundings>): Promise<void> {
+  feedWatchdog()
   const cloud = await whenUnderstood('user data', open)
   const identity = await whenUnderstood('user data', cloud.identify)
   say('user data', undefined)

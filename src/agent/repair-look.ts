@@ -1,11 +1,10 @@
 import type { LivingMachine } from '../clouds/surroundings.ts'
-import { messageOf } from '../common/errors.ts'
-import { isKubeReason, type KubeApi } from '../controlplane/api.ts'
+import type { KubeApi } from '../controlplane/api.ts'
 import { healthExclusions } from '../controlplane/kubeadm-config.ts'
 import { rotationFormat } from '../pki/rotation.ts'
 import { type ComponentName, isComponent } from '../quorum/components.ts'
 import type { Circumstances } from '../repair/decide.ts'
-import { isBroken, isNodeDown, type MachineSeen } from '../repair/health.ts'
+import { isBroken, type MachineSeen } from '../repair/health.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { parseStoredGroup } from '../store/declarations.ts'
 import {
@@ -21,11 +20,11 @@ import type { AgentContext } from './context.ts'
 import type { Term } from './duty.ts'
 import { seatClients } from './etcd-space.ts'
 import { failingIn, lacksNetwork } from './node-conditions.ts'
-import { groupLabel, isReady, type Node } from './node-watch.ts'
+import { isReady, type Node } from './node-watch.ts'
+import { findObstacles } from './repair-obstacles.ts'
 
 /** A command renews its lock every 10 s. One that was killed leaves it behind. */
 const abandonedMs = 45_000
-const leases = '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases'
 
 export function machineSeen(
   { cluster }: AgentContext,
@@ -40,6 +39,7 @@ export function machineSeen(
     node: !node ? 'missing' : isReady(node) ? 'ready' : waitsForUser ? 'lacks-network' : 'not-ready',
     failing: role === 'master' ? failingIn(conditions) : [],
     hasRawDisks: machine.hasRawDisks ?? (userData?.settings?.rawDisks ?? []).length > 0,
+    lacksPodRange: node !== undefined && !node.spec?.podCIDR,
   }
 }
 
@@ -121,22 +121,6 @@ export function circumstancesOf(
     return duty && `no worker can join, because the masters cannot provide ${duty}`
   }
 
-  async function obstaclesOf(broken: readonly MachineSeen[]): Promise<Map<string, string>> {
-    const found = new Map<string, string>()
-    // One question for all machines of a group in the same state: a webhook that is down takes seconds to fail.
-    const refusals = new Map<string, string | undefined>()
-    for (const machine of broken.filter(isNodeDown)) {
-      const { id, group, role, node } = machine
-      const kind = `${group} ${node}`
-      if (!refusals.has(kind)) refusals.set(kind, await whyRefused(await api(), machine))
-      const needsToken = role === 'node' && node === 'missing' && !(await store.get(keys.join(cluster, id)))
-      const why =
-        refusals.get(kind) ?? (needsToken ? 'the masters have not given it a join token' : undefined)
-      if (why) found.set(id, why)
-    }
-    return found
-  }
-
   return async (machines) => {
     const broken = machines.filter(isBroken)
     const [main, events, noApi] = await Promise.all([
@@ -145,9 +129,12 @@ export function circumstancesOf(
       whyNoApi(api),
     ])
     const apiTrouble = noApi ?? (main.alarm && `etcd main has raised the alarm ${main.alarm}`)
-    const obstacles = apiTrouble ? new Map<string, string>() : await obstaclesOf(broken)
+    const { obstacles, silent } = await findObstacles({ context, api }, apiTrouble ? [] : broken)
     for (const { record } of await readSeats(context))
-      if (record.leaving) obstacles.set(record.machine, 'an operator has begun to remove it')
+      if (record.leaving) {
+        obstacles.set(record.machine, 'an operator has begun to remove it')
+        silent.delete(record.machine)
+      }
     const stopped = new Map<string, ComponentName[]>()
     for (const { id } of broken) stopped.set(id, stoppedOnPurpose(await heartbeatOf(id)).filter(isComponent))
     const declared = (await store.entries(keys.groups(cluster))).map(({ key, value }) =>
@@ -161,25 +148,8 @@ export function circumstancesOf(
       operation: await operation(),
       stopped,
       obstacles,
+      silent,
       etcd: { main, events },
     }
-  }
-}
-
-/** Tries what the machine's kubelet has to do, without changing anything. Admission also judges a dry run. */
-async function whyRefused(client: KubeApi, { id, group, node }: MachineSeen): Promise<string | undefined> {
-  const metadata = { name: id, labels: { [groupLabel]: group } }
-  try {
-    if (node === 'missing')
-      await client.create('/api/v1/nodes?dryRun=All', { apiVersion: 'v1', kind: 'Node', metadata })
-    else {
-      await client.patch(`/api/v1/nodes/${id}/status?dryRun=All`, { status: {} })
-      // A webhook for the resources `*` sees leases, but no status.
-      await client.patch(`${leases}/${id}?dryRun=All`, { spec: {} })
-    }
-    return undefined
-  } catch (error) {
-    if (isKubeReason(error, 'AlreadyExists', 'NotFound', 'Conflict')) return undefined
-    return `the API refuses what its kubelet has to write (${messageOf(error).slice(0, 300)})`
   }
 }

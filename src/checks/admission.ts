@@ -3,14 +3,14 @@ import { messageOf } from '../common/errors.ts'
 import { type Blocker, blockerIn } from '../controlplane/admission.ts'
 import type { KubeObject } from '../controlplane/api.ts'
 import { newKubeletRequest, requestsPath } from '../pki/kubelet-request.ts'
-import { controllers } from '../quorum/components.ts'
 import { type Check, outcome } from './check.ts'
 import type { CheckContext } from './context.ts'
+import { leaseRequestMs, systemLeases, webhooksForLeases, withoutLeader } from './controller-leases.ts'
 import { type Condition, isTrue, type Node } from './kube-shapes.ts'
 import { reporting, stoppedMachines } from './stopped.ts'
 
-/** What was refused, and the apiserver's message. */
-type Refusal = readonly [what: string, message: string]
+/** What was refused, and the apiserver's message or who is to blame. */
+type Refusal = readonly [what: string, cause: string | Blocker]
 
 interface Workload extends KubeObject {
   spec?: { replicas?: number; template?: { metadata?: object; spec?: object } }
@@ -36,8 +36,6 @@ interface Caller extends KubeObject {
   webhooks?: { clientConfig?: { service?: ServiceReference } }[]
 }
 
-/** Leaders renew theirs every second. */
-const leaseMs = 10_000
 const longestDetail = 200
 /** What blocks some machines usually blocks all. */
 const mostMachines = 3
@@ -66,8 +64,8 @@ export const nothingBlocks: Check = {
 
 function describe(refusals: readonly Refusal[]): string[] {
   const found = new Map<string, { blocker: Blocker; blocked: Set<string> }>()
-  for (const [what, message] of refusals) {
-    const blocker = blockerIn(message)
+  for (const [what, cause] of refusals) {
+    const blocker = typeof cause === 'string' ? blockerIn(cause) : cause
     if (!blocker) continue
     const entry = found.get(blocker.name) ?? { blocker, blocked: new Set<string>() }
     entry.blocked.add(what)
@@ -137,13 +135,20 @@ async function ofKubelet(
 
 /** Controllers that cannot lead leave everything as it is, so nothing else looks wrong. */
 async function ofControllers(context: CheckContext): Promise<Refusal[]> {
-  const path = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases'
-  const leases = await context.objects<KubeObject & { spec?: { renewTime?: string } }>(path)
-  const tried = leases.flatMap(({ metadata: { name = '' } = {}, spec }) =>
-    controllers.some((one) => one === name) && Date.now() - Date.parse(spec?.renewTime ?? '') > leaseMs
-      ? [refusal(context, `the Lease of ${name}`, 'PATCH', `${path}/${name}`, {})]
-      : [],
-  )
+  const tried = (await withoutLeader(context)).map(async (name): Promise<Refusal[]> => {
+    const what = `the Lease of ${name}`
+    const startedMs = performance.now()
+    const refused = await refusal(context, what, 'PATCH', `${systemLeases}/${name}`, {})
+    if (refused.length > 0 || performance.now() - startedMs < leaseRequestMs) return refused
+    // A webhook that fails open refuses nothing, and no answer names it.
+    const webhooks = await webhooksForLeases(context)
+    const blocker: Blocker = {
+      name: webhooks.map((webhook) => `webhook "${webhook}"`).join(' or '),
+      detail: `a write takes longer than the ${leaseRequestMs / 1000} s that controllers wait`,
+      remedy: 'Repair its server, or exempt kube-system from it',
+    }
+    return webhooks.length > 0 ? [[what, blocker]] : []
+  })
   return (await Promise.all(tried)).flat()
 }
 

@@ -90,10 +90,17 @@ export const corednsAvailable: Check = {
       )
     }
     if (deployment.spec?.replicas === 0) return { ...passed('it was scaled to 0'), note: 'warning' }
-    if (networking.kind === 'cni') return passed('waiting for your pod network')
-    if (addons.kubeProxy === false) return passed('waiting for your replacement of kube-proxy')
+    if (networking.kind === 'cni' && !(await context.nodes()).some((node) => isTrue(node, 'Ready')))
+      return passed('waiting for your pod network')
+    if (addons.kubeProxy === false) return withoutKubeProxy
     return failed(condition(deployment, 'Available')?.message ?? 'it has not reported yet')
   },
+}
+
+/** For a component that is unavailable and needs Services. Holdfast cannot tell whether a replacement was installed. */
+export const withoutKubeProxy: CheckOutcome = {
+  ...passed('it is not available, and needs your replacement of kube-proxy'),
+  note: 'warning',
 }
 
 /** What still runs is being removed, belongs to the user, or is kept by agents that do not know the field. */

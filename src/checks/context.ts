@@ -1,6 +1,7 @@
 import type { Backup } from '../backups/backup.ts'
 import type { Cloud, EndpointTarget, Inventory, Machine } from '../clouds/cloud.ts'
 import { ports } from '../common/constants.ts'
+import { admissionTimeoutMs } from '../controlplane/admission.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../controlplane/api.ts'
 import { healthExclusions } from '../controlplane/kubeadm-config.ts'
 import { type EtcdClient, type EtcdMember, type EtcdStatus, etcdClient } from '../etcd/client.ts'
@@ -13,8 +14,6 @@ import type { Deployment, Node, Pod } from './kube-shapes.ts'
 /** Limit for any answer. After that it counts as missing. */
 const directTimeoutMs = 2_000
 const proxiedTimeoutMs = 10_000
-/** By default, an apiserver gives up on a webhook after ten seconds. */
-const dryRunTimeoutMs = 12_000
 
 export interface CheckSubject {
   cloud: Cloud
@@ -114,7 +113,7 @@ export function createCheckContext({
       key: admin.keyPem,
       proxy,
       timeoutMs: answerTimeoutMs,
-      writeTimeoutMs: dryRunTimeoutMs,
+      writeTimeoutMs: admissionTimeoutMs,
     })
     apis.set(server, made)
     return made

@@ -32,3 +32,7 @@ export const isTrue = (
   object: { status?: { conditions?: Condition[] } } | undefined,
   type: string,
 ): boolean => condition(object, type)?.status === 'True'
+
+export interface Lease extends KubeObject {
+  spec?: { renewTime?: string }
+}

@@ -15,7 +15,8 @@ export const mastersReady: Check = {
   name: 'masters',
   title: 'All masters are ready nodes',
   async run(context) {
-    const { machines, stopped, nodes, waiting } = await pairs(context, 'master')
+    const masters = await pairs(context, 'master')
+    const { machines, stopped, nodes } = masters
     const workers = (await context.inventory()).machines.filter(({ role }) => role === 'node')
     const keepPodsAway = mastersKeepPodsAway({
       declared: wantedMachines(context, 'node'),
@@ -23,7 +24,7 @@ export const mastersReady: Check = {
     })
     const missing = machines.flatMap((machine) => {
       const node = nodes.get(machine.id)
-      const unready = readiness(context, machine, node, waiting)
+      const unready = readiness(machine, masters)
       if (!node || unready) return [unready ?? '']
       const isTainted = node.spec?.taints?.some(
         (taint) => taint.key === controlPlane && taint.effect === effect,
@@ -47,11 +48,9 @@ export const workersReady: Check = {
   name: 'workers',
   title: 'All workers are ready nodes',
   async run(context) {
-    const { machines, stopped, nodes, waiting } = await pairs(context, 'node')
-    const missing = machines.flatMap((machine) => {
-      const unready = readiness(context, machine, nodes.get(machine.id), waiting)
-      return unready ? [unready] : []
-    })
+    const workers = await pairs(context, 'node')
+    const { machines, stopped } = workers
+    const missing = machines.flatMap((machine) => readiness(machine, workers) ?? [])
     const few = tooFew(context, 'node', machines.length + stopped.size)
     return withStopped(outcome([...missing, ...few], `${machines.length} Ready`), stopped)
   },
@@ -76,19 +75,19 @@ export const kubeletsReached: Check = {
   },
 }
 
-/**
- * `stopped`: machines on which an operator stopped a component that kubelet needs to report; they are not in
- * `machines`. `waiting`: what machines that have not joined yet are waiting for, if they reported it.
- */
-async function pairs(
-  context: CheckContext,
-  role: Role,
-): Promise<{
+/** The machines of one role, and their nodes. */
+interface Pairs {
   machines: Machine[]
+  /** Machines on which an operator stopped a component that kubelet needs to report. They are not in `machines`. */
   stopped: Stopped
   nodes: Map<string, Node>
+  /** What machines that have not joined yet are waiting for, if they reported it. */
   waiting: ReadonlyMap<string, string>
-}> {
+  /** The user has yet to install a pod network. Once it works on one of these nodes, it has to work on all. */
+  awaitsNetwork: boolean
+}
+
+async function pairs(context: CheckContext, role: Role): Promise<Pairs> {
   const [inventory, listed] = await Promise.all([context.inventory(), context.nodes()])
   const without = await stoppedMachines(context, reporting)
   const all = inventory.machines.filter((machine) => machine.role === role && machine.state !== 'stopped')
@@ -100,25 +99,22 @@ async function pairs(
     const words = nodes.has(id) ? undefined : describeWaiting(await context.heartbeat(id), Date.now())
     if (words) waiting.set(id, words)
   }
-  return { machines, stopped, nodes, waiting }
+  const awaitsNetwork =
+    context.declaration.cluster.spec.networking.kind === 'cni' &&
+    !machines.some(({ id }) => isTrue(nodes.get(id), 'Ready'))
+  return { machines, stopped, nodes, waiting, awaitsNetwork }
 }
 
 /** undefined if the node is fine. */
-function readiness(
-  context: CheckContext,
-  machine: Machine,
-  node: Node | undefined,
-  waiting: ReadonlyMap<string, string>,
-): string | undefined {
+function readiness(machine: Machine, { nodes, waiting, awaitsNetwork }: Pairs): string | undefined {
+  const node = nodes.get(machine.id)
   if (!node) {
     const words = waiting.get(machine.id)
     return `${machine.id} has not joined yet${words ? `: it waits for ${words}` : ''}`
   }
   if (isTrue(node, 'Ready')) return undefined
   const ready = condition(node, 'Ready')
-  // If the user installs the pod network, nodes wait for it. Holdfast cannot fix that.
-  const { kind } = context.declaration.cluster.spec.networking
-  if (kind === 'cni' && /network plugin|cni/i.test(ready?.message ?? '')) return undefined
+  if (awaitsNetwork && /network plugin|cni/i.test(ready?.message ?? '')) return undefined
   return `${machine.id} is not Ready: ${ready?.message ?? 'its kubelet has not reported yet'}`.slice(0, 300)
 }
 

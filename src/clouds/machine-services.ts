@@ -4,6 +4,7 @@ import { stoppedFolder } from '../common/constants.ts'
  * How systemd runs the agent, on every cloud. A small heap, one arena, few threads and no top-tier compiler keep it
  * below 90 MB, including 56 MB of Node's own code.
  * KillMode=process: what the agent started (a restore, a shell) keeps running when the agent restarts.
+ * The agent turns on the watchdog itself (`agent/watchdog.ts`).
  */
 export const agentService = `[Service]
 Environment=PATH=/opt/holdfast/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -12,6 +13,8 @@ ExecStart=/opt/holdfast/node --max-semi-space-size=1 --max-old-space-size=48 --v
 Restart=always
 RestartSec=1
 KillMode=process
+NotifyAccess=main
+WatchdogSignal=SIGKILL
 `
 
 /** kubeadm's name for the sandbox image. The image must be in the machines' image store. */

@@ -1,10 +1,12 @@
 import { addonChecks } from '../addons/checks.ts'
 import { nothingBlocks } from '../checks/admission.ts'
+import { agentsReport } from '../checks/agents.ts'
 import { recentBackups } from '../checks/backups.ts'
 import { type CheckContext, createCheckContext } from '../checks/context.ts'
 import { roomOnDisks, sameData } from '../checks/etcd-data.ts'
 import { clusterChecks } from '../checks/list.ts'
 import { noRepairs } from '../checks/repairs.ts'
+import { builtInRoles } from '../checks/roles.ts'
 import { runChecks, waitForChecks, waitForResults } from '../checks/run.ts'
 import { nothingUnfinished } from '../checks/unfinished.ts'
 import { workloadsRun } from '../checks/workloads.ts'
@@ -57,8 +59,10 @@ export async function validateCluster(
         sameData,
         roomOnDisks,
         nothingUnfinished,
+        agentsReport,
         workloadsRun,
         nothingBlocks,
+        builtInRoles,
         recentBackups,
         ...addonChecks(context.declaration),
       ]

@@ -19,6 +19,8 @@ export interface Circumstances {
   stopped: ReadonlyMap<string, readonly ComponentName[]>
   /** By machine: what outside of it keeps it from being a ready node, such as a webhook. */
   obstacles: ReadonlyMap<string, string>
+  /** Machines whose kubelet does not answer while their obstacle is a webhook that is down. They may be its servers. */
+  silent: ReadonlySet<string>
   /** `serving`: the machines whose members answer with a quorum. */
   etcd: Record<EtcdName, { voters: number; serving: readonly string[] }>
 }
@@ -121,14 +123,26 @@ function whyNotNow(seen: Situation, machine: MachineSeen): string | undefined {
   if (machine.state !== 'running') return 'the cloud is starting or stopping it'
   const masters = ofRole(seen, 'master')
   if (machine.role === 'master' && masters.length === 1) return 'it is the only master'
-  const outside = seen.operation ?? seen.apiTrouble ?? seen.obstacles.get(machine.id)
+  const outside = seen.operation ?? seen.apiTrouble
   if (outside !== undefined) return outside
+  // Such a webhook makes all nodes flap, and keeps its own pod from moving. Only a restart brings it back.
+  if (maybeServesWebhook(seen, machine))
+    return machine.role === 'master' ? whyNoQuorum(seen, machine) : undefined
+  if (seen.obstacles.has(machine.id)) return seen.obstacles.get(machine.id)
   if (masters.every(isBroken)) return 'no master is healthy, so the control plane is the likely cause'
   if (machine.role === 'master') return whyNoQuorum(seen, machine)
   // A restart needs no join, and may bring back the webhook that prevents them.
   const needsJoin = machine.node === 'missing' || nextRepair(seen, machine) === 'replace'
   return whySharedCause(seen) ?? (needsJoin ? seen.joinTrouble : undefined)
 }
+
+const maybeServesWebhook = (seen: Situation, machine: MachineSeen): boolean =>
+  seen.silent.has(machine.id) &&
+  nextRepair(seen, machine) === 'restart' &&
+  !areMost(seen.silent.size, ofRole(seen, machine.role).length)
+
+/** More than two thirds, and at least two. */
+const areMost = (some: number, all: number): boolean => some >= 2 && 3 * some > 2 * all
 
 function whyNoQuorum({ etcd }: Situation, { id }: MachineSeen): string | undefined {
   const weak = ETCD_NAMES.find((name) => {
@@ -144,7 +158,7 @@ function whySharedCause(seen: Situation): string | undefined {
   )
   // Nodes that flap are seldom down in the same look.
   const down = workers.filter((one) => isNodeDown(one) || seen.clocks.get(one.id)?.brokenMs).length
-  if (down < 2 || 3 * down <= 2 * workers.length) return undefined
+  if (!areMost(down, workers.length)) return undefined
   return `${down} of ${workers.length} workers are down at once, so the network or the API is the likely cause`
 }
 

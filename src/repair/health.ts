@@ -8,6 +8,8 @@ export interface MachineSeen extends Pick<Machine, 'id' | 'group' | 'role' | 'st
   /** Components of a master's control plane that it reports as unhealthy. */
   failing: readonly ComponentName[]
   hasRawDisks: boolean
+  /** Its Node exists, but the controller-manager has not given it a range for pods. */
+  lacksPodRange?: boolean
 }
 
 export const isNodeDown = ({ node }: MachineSeen): boolean => node === 'missing' || node === 'not-ready'

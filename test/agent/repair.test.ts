@@ -37,18 +37,28 @@ async function cluster(networking = 'vxlan') {
   const world = {
     ...{ store, nodes, watched: nodes, monotonicMs: 0, wallMs: Date.parse('2030-01-01T00:00:00Z') },
     ...{ apiWorks: true, serving: ['a', 'b', 'c'], alarm: undefined as string | undefined },
-    ...{ webhookRefuses: false, cloudRefuses: false, requests: 0 },
+    ...{
+      webhookRefuses: false,
+      webhookCovers: /\/leases\//,
+      kubeletsAnswer: true,
+      cloudRefuses: false,
+      requests: 0,
+    },
     done: [] as string[],
     events: [] as string[],
     said: new Map<string, string | undefined>(),
   }
   const admit = async (): Promise<void> => {
-    if (world.webhookRefuses) throw new KubeApiError(500, 'InternalError', 'failed calling webhook "policy"')
+    if (world.webhookRefuses)
+      throw new KubeApiError(500, 'InternalError', 'failed calling webhook "policy": no route')
   }
   const api = {
-    rawGet: async () => (world.apiWorks ? 'ok' : Promise.reject(new Error('refused'))),
+    rawGet: async (path: string) =>
+      (path.includes('/proxy/') ? world.kubeletsAnswer : world.apiWorks)
+        ? 'ok'
+        : Promise.reject(new Error('refused')),
     tryGet: async (path: string) => nodes.get(path.split('/').at(-1) ?? ''),
-    patch: async (path: string) => (path.includes('/leases/') ? admit() : undefined),
+    patch: async (path: string) => (world.webhookCovers.test(path) ? admit() : undefined),
     create: async (path: string, { reason }: { reason: string }) =>
       path.endsWith('dryRun=All') ? admit() : world.events.push(reason),
   } as unknown as KubeApi
@@ -150,6 +160,11 @@ test.each<[string, (world: World) => unknown, RegExp]>([
   ['the API is down', (world) => Object.assign(world, { apiWorks: false }), /API does not answer/],
   ['etcd is full', (world) => Object.assign(world, { alarm: 'NOSPACE' }), /NOSPACE/],
   ['a webhook refuses leases', (world) => Object.assign(world, { webhookRefuses: true }), /webhook "policy"/],
+  [
+    'a webhook keeps it from getting a pod range',
+    (world) => Object.assign(world, { webhookRefuses: true, webhookCovers: /nodes\/w\?/ }),
+    /webhook "policy"/,
+  ],
   ['it has no join token', ({ nodes }) => nodes.delete('w'), /join token/],
   ['a restore is unfinished', ({ store }) => store.put(keys.restoring('c'), '{}'), /restore/],
   ['the cluster is being deleted', ({ store }) => store.put(keys.deletion('c'), '{}'), /deleted/],
@@ -171,6 +186,16 @@ test.each<[string, (world: World) => unknown, RegExp]>([
 
   expect(world.done).toEqual([])
   expect(world.said.get('repair of w')).toMatch(reason)
+})
+
+test('a hung worker is restarted although a webhook for leases is down, but not replaced', async () => {
+  const { world, pass } = await cluster()
+  world.nodes.set('w', node('w', 'Unknown'))
+  Object.assign(world, { webhookRefuses: true, kubeletsAnswer: false })
+
+  await pass(600)
+
+  expect(world.done).toEqual(['restart w'])
 })
 
 test.each([

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { nothingBlocks } from '../../src/checks/admission.ts'
 import { blockerIn } from '../../src/controlplane/admission.ts'
@@ -101,6 +102,32 @@ test('a webhook that keeps the controllers from leading is named, although nothi
   expect((await run(renewed(new Date(0)), /leases/).outcome).reason).toContain(
     'blocks the Lease of kube-scheduler',
   )
+})
+
+test('a webhook that fails open is named if it is too slow for the controllers', async () => {
+  const hook = (name: string, resource: string) => ({
+    name,
+    rules: [{ apiGroups: ['*'], resources: [resource] }],
+  })
+  const objects = {
+    '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases': [
+      { metadata: { name: 'kube-scheduler' }, spec: { renewTime: new Date(0).toISOString() } },
+    ],
+    '/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations': [
+      { webhooks: [hook('all', '*'), hook('pods', 'pods')] },
+    ],
+  }
+  const context = contextOf({ ...healthy(), objects })
+
+  const [quick, slow] = await Promise.all(
+    [0, 3_600].map((ms) => nothingBlocks.run({ ...context, dryRun: () => sleep(ms) })),
+  )
+
+  expect(quick).toMatchObject({ ok: true })
+  expect(slow).toEqual({
+    ok: false,
+    reason: expect.stringMatching(/^webhook "all" blocks the Lease of kube-scheduler/),
+  })
 })
 
 test('a webhook behind an ExternalName Service gets a warning', async () => {

@@ -293,6 +293,11 @@ describe('what is not asked for', () => {
     seen.coredns = { status: { conditions: [{ type: 'Available', status: 'False' }] } }
 
     expect(await missing(seen)).toEqual([])
+    seen.nodes.splice(0, 1, ...healthy().nodes.slice(0, 1))
+    expect(await missing(seen)).toEqual([
+      ['masters', expect.stringContaining('master-b-1 is not Ready')],
+      ['coredns', expect.any(String)],
+    ])
   })
 
   test('a master that is meant to be stopped', async () => {

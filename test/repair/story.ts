@@ -21,6 +21,7 @@ export function play(lines: readonly string[]): string[] {
   const groups = new Map<string, Group>()
   const stopped = new Map<string, ComponentName[]>()
   const obstacles = new Map<string, string>()
+  const silent = new Set<string>()
   const outside: { apiTrouble?: string | undefined; operation?: string | undefined } = {}
   let machines: MachineSeen[] = []
   let clocks: Clocks = new Map()
@@ -43,7 +44,7 @@ export function play(lines: readonly string[]): string[] {
   function look(elapsedMs: number): Verdict[] {
     clocks = advanceClocks(clocks, machines, history, elapsedMs)
     history = withoutSettled(history, machines, (id) => clocks.get(id)?.healthyMs ?? 0)
-    const facts = { groups, stopped, obstacles, etcd: { main: etcd('main'), events: etcd('events') } }
+    const facts = { groups, stopped, obstacles, silent, etcd: { main: etcd('main'), events: etcd('events') } }
     const verdicts = decideRepairs({ ...facts, ...outside, self, machines, clocks, history, bootMs })
     for (const { machine, do: what } of verdicts) {
       if (what === 'restart')
@@ -74,6 +75,7 @@ export function play(lines: readonly string[]): string[] {
     else if (what === 'stops') stopped.set(machine.id, names)
     else if (what === 'blocked') obstacles.set(machine.id, rest)
     else if (what === 'unblocked') obstacles.delete(machine.id)
+    else if (what === 'silent') silent.add(machine.id)
     else if (what === 'raw-disks') machine.hasRawDisks = true
     else if (what === 'dies') machines = machines.filter((one) => one !== machine)
     else if (what === 'starting') machine.state = what

@@ -1,4 +1,5 @@
 import { type Check, failed, passed } from '../../checks/check.ts'
+import { withoutKubeProxy } from '../../checks/components.ts'
 import { type Condition, condition, isTrue } from '../../checks/kube-shapes.ts'
 import type { KubeObject } from '../../controlplane/api.ts'
 
@@ -22,9 +23,7 @@ export const metricsCheck: Check = {
     const { kind } = context.declaration.cluster.spec.networking
     if (kind === 'cni' && !nodes.some((node) => isTrue(node, 'Ready')))
       return passed('waiting for your pod network')
-    // The apiserver reaches metrics-server through its Service.
-    if (context.declaration.cluster.spec.addons.kubeProxy === false)
-      return passed('waiting for your replacement of kube-proxy')
+    if (context.declaration.cluster.spec.addons.kubeProxy === false) return withoutKubeProxy
     const oldest = Math.min(...nodes.map(({ metadata }) => Date.parse(metadata?.creationTimestamp ?? '')))
     if (Date.now() - oldest < youngMs) return { ...passed('metrics-server is being installed'), note: 'soon' }
     return failed(condition(service, 'Available')?.message ?? 'metrics-server is not installed yet')

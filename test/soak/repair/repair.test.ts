@@ -74,6 +74,47 @@ test('a coordinating master without a network is restarted, and a worker that wa
   expect([await eventsOf(master), await eventsOf(stopped)]).toEqual([['MachineRestarted'], []])
 })
 
+test('a frozen agent is restarted by systemd', async () => {
+  const machine = await worker()
+  const pid = () => inside(machine, 'systemctl show --property=MainPID --value holdfast-agent')
+  await eventually('the watchdog is on', 60_000, async () =>
+    expect(await inside(machine, 'systemctl show --property=WatchdogUSec --value holdfast-agent')).toContain(
+      '1min',
+    ),
+  )
+  const before = await pid()
+
+  await inside(machine, 'systemctl kill --kill-whom=main --signal=STOP holdfast-agent')
+
+  await eventually('it runs again', 120_000, async () => expect(await pid()).not.toBe(before), 2_000)
+  for (const master of await machinesOf('master'))
+    expect(await inside(master, 'journalctl -u holdfast-agent -o cat')).not.toContain('Watchdog timeout')
+})
+
+test('a frozen worker is restarted although it serves a webhook that refuses all leases', async () => {
+  const frozen = await worker()
+  const file = join(base, 'leases.json')
+  const webhook = {
+    name: 'leases.example.com',
+    clientConfig: { url: `https://${frozen.address}:10250/` },
+    rules: [{ apiGroups: ['*'], apiVersions: ['*'], operations: ['UPDATE'], resources: ['*'] }],
+    namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'kube-node-lease' } },
+    ...{ sideEffects: 'None', admissionReviewVersions: ['v1'], timeoutSeconds: 2 },
+  }
+  const kind = { apiVersion: 'admissionregistration.k8s.io/v1', kind: 'ValidatingWebhookConfiguration' }
+  writeFileSync(file, JSON.stringify({ ...kind, metadata: { name: 'leases' }, webhooks: [webhook] }))
+  const masters = await machinesOf('master')
+  await freeze(frozen)
+
+  await mustKubectl(['create', '-f', file])
+
+  await restarted(frozen).finally(() => mustKubectl(['delete', '-f', file]))
+  await mustBeWell()
+  expect(await machinesOf('master')).toEqual(masters)
+  // A second fault within ten minutes would lead straight to a replacement.
+  await mustRun(['delete', 'instance', frozen.id, '--name', clusterName, '--yes'])
+})
+
 test('a frozen worker and a master without a scheduler are restarted, and replaced when that does not help', async () => {
   const [master, frozen] = [await coordinator(), await worker()]
   const others = (await machinesOf('master')).filter(({ id }) => id !== master.id)
