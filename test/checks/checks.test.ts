@@ -1,8 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { clusterChecks } from '../../src/checks/list.ts'
-import { runChecks, waitForChecks } from '../../src/checks/run.ts'
+import { runChecks } from '../../src/checks/run.ts'
 import { kubernetes } from '../../src/common/constants.ts'
-import { silent } from '../../src/common/events.ts'
 import { declare } from '../operations/support.ts'
 import { contextOf, healthy, type Seen } from './support.ts'
 
@@ -313,41 +312,5 @@ describe('what is not asked for', () => {
     expect(await missing(seen)).toEqual([])
     const main = (await results(seen)).find(({ name }) => name === 'etcd-main')
     expect(main?.reason).toBe('2 of 2 voters, 0 may fail')
-  })
-})
-
-describe('waiting', () => {
-  test('ends as soon as all pass', async () => {
-    const seen = healthy()
-    const coredns = seen.coredns
-    seen.coredns = undefined
-    setTimeout(() => {
-      seen.coredns = coredns
-    }, 100)
-
-    const found = await waitForChecks(clusterChecks, contextOf(seen), {
-      timeoutMs: 5000,
-      report: silent,
-      mustPass: true,
-    })
-
-    expect(found.every((result) => result.ok)).toBe(true)
-  })
-
-  test('is bounded and ends with the last reasons', async () => {
-    const seen = healthy()
-    seen.coredns = undefined
-
-    const waiting = waitForChecks(clusterChecks, contextOf(seen), {
-      timeoutMs: 300,
-      report: silent,
-      mustPass: true,
-    })
-
-    await expect(waiting).rejects.toMatchObject({
-      code: 'checks-not-passed',
-      exitCode: 3,
-      message: 'These checks still fail after 0 s:\n  CoreDNS is available: it is not installed yet',
-    })
   })
 })

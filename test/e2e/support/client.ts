@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { request } from 'node:https'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { parse } from 'yaml'
 import { kubeconfigFile } from './place.ts'
 
@@ -79,9 +80,13 @@ export function call(
   })
 }
 
-/** @throws Error unless the answer is 200. */
-export async function get<T>(target: Target, path: string): Promise<T> {
+/**
+ * Like kubectl, it asks again after a 429: each apiserver answers so to the first list of a custom resource.
+ * @throws Error unless the answer is 200.
+ */
+export async function get<T>(target: Target, path: string, retries = 10): Promise<T> {
   const { status, body } = await call(target, 'GET', path)
+  if (status === 429 && retries > 0) return sleep(1_000).then(() => get<T>(target, path, retries - 1))
   if (status !== 200) throw new Error(`GET ${path}: ${status} ${body.slice(0, 300)}`)
   return JSON.parse(body) as T
 }
