@@ -15,7 +15,7 @@ const listed: Record<string, Area> = {
   'aws-master': { only: ['aws-master'] },
   changes: { only: ['12-five-masters'], also: ['05-certificates', '10-changes'] },
   commands: { also: ['02-verbs', '03-figures', '05-etcd-maintenance', '07-components'] },
-  etcd: { only: ['etcd-forgotten-member', 'etcd-quota'] },
+  etcd: { only: ['etcd-damaged-data', 'etcd-forgotten-member', 'etcd-quota'] },
   healing: {
     only: ['05-processes-killed', '06-reboots', '07-events-down', '08-wrong-volumes'],
     also: ['04-kill-masters'],
