@@ -33,19 +33,24 @@ export async function setup(): Promise<void> {
 
 /** Removes whatever the tests left behind. The last test file checks that there is nothing. */
 export async function teardown(): Promise<void> {
-  if (keep) return
+  // vitest calls this even if the setup has refused to start.
+  if (keep || otherRun()) return
   for (const name of [smallName, clusterName]) {
     if (existsSync(homeFolder)) await holdfast(['delete', 'cluster', name, '--yes'], 120_000)
   }
   await clean()
 }
 
+/** The process of another run that is using the folder. */
+function otherRun(): number | undefined {
+  const owner = existsSync(ownerFile) ? Number(readFileSync(ownerFile, 'utf8')) : 0
+  return owner > 0 && owner !== process.pid && existsSync(`/proc/${owner}`) ? owner : undefined
+}
+
 /** One run at a time on this host: they share the name of their folder. */
 async function takeOver(): Promise<void> {
-  const owner = existsSync(ownerFile) ? Number(readFileSync(ownerFile, 'utf8')) : 0
-  if (owner > 0 && owner !== process.pid && existsSync(`/proc/${owner}`)) {
-    throw new Error(`another run of the end-to-end tests is under way: process ${owner}`)
-  }
+  const owner = otherRun()
+  if (owner) throw new Error(`another run of the end-to-end tests is under way: process ${owner}`)
   if (existsSync(base)) writeFileSync(ownerFile, String(process.pid))
 }
 
