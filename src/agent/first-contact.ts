@@ -3,6 +3,7 @@ import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseDocument } from 'yaml'
 import { ports } from '../common/constants.ts'
+import { webhookPaths } from '../controlplane/admission.ts'
 import { fromKubeconfig, type KubeApi } from '../controlplane/api.ts'
 import { healthExclusions } from '../controlplane/kubeadm-config.ts'
 import { controllers } from '../quorum/components.ts'
@@ -31,8 +32,7 @@ const server = ['clusters', 0, 'cluster', 'server']
 export async function hasWebhooks(api: Pick<KubeApi, 'each'>): Promise<boolean> {
   let found = 0
   const options = { most: 1, signal: AbortSignal.timeout(askMs) }
-  for (const kind of ['mutating', 'validating']) {
-    const path = `/apis/admissionregistration.k8s.io/v1/${kind}webhookconfigurations`
+  for (const path of webhookPaths) {
     if (found === 0) await api.each(path, () => (found += 1), options)
   }
   return found > 0

@@ -1,6 +1,6 @@
 import type { Machine } from '../clouds/cloud.ts'
 import { messageOf } from '../common/errors.ts'
-import { type Blocker, blockerIn } from '../controlplane/admission.ts'
+import { type Blocker, blockerIn, webhookPaths } from '../controlplane/admission.ts'
 import type { KubeObject } from '../controlplane/api.ts'
 import { newKubeletRequest, requestsPath } from '../pki/kubelet-request.ts'
 import { type Check, outcome } from './check.ts'
@@ -154,11 +154,7 @@ async function ofControllers(context: CheckContext): Promise<Refusal[]> {
 
 /** Webhooks and aggregated APIs that apiservers cannot call at a pod's address. */
 async function behindExternalNames(context: CheckContext): Promise<string[]> {
-  const paths = [
-    '/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations',
-    '/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations',
-    '/apis/apiregistration.k8s.io/v1/apiservices',
-  ]
+  const paths = [...webhookPaths, '/apis/apiregistration.k8s.io/v1/apiservices']
   const [services, ...lists] = await Promise.all([
     context.objects<KubeObject & { spec?: { type?: string } }>('/api/v1/services'),
     ...paths.map((path) => context.objects<Caller>(path)),

@@ -23,7 +23,7 @@ export const agentsReport: Check = {
       return lagMs > silentMs ? [`${id} has not reported for ${inUnits(lagMs)}`] : []
     })
     const silent = (await Promise.all(asked)).flat()
-    if (silent.length === 0) return passed('none is silent')
+    if (silent.length === 0) return passed('no agent is overdue')
     const remedy = 'Its agent is stopped or cannot write to the state store. See `holdfast logs MACHINE`'
     return { ...passed(`${silent.join('; ')}. ${remedy}`), note: 'warning' }
   },

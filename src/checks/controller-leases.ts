@@ -1,3 +1,4 @@
+import { webhookPaths } from '../controlplane/admission.ts'
 import type { KubeObject } from '../controlplane/api.ts'
 import { controllers } from '../quorum/components.ts'
 import type { CheckContext } from './context.ts'
@@ -25,11 +26,7 @@ export async function withoutLeader(context: CheckContext): Promise<string[]> {
 
 /** The webhooks whose rules cover Leases. Their selectors may still exempt kube-system. */
 export async function webhooksForLeases(context: CheckContext): Promise<string[]> {
-  const lists = await Promise.all(
-    ['mutating', 'validating'].map((kind) =>
-      context.objects<Configuration>(`/apis/admissionregistration.k8s.io/v1/${kind}webhookconfigurations`),
-    ),
-  )
+  const lists = await Promise.all(webhookPaths.map((path) => context.objects<Configuration>(path)))
   return lists
     .flat()
     .flatMap(({ webhooks = [] }) => webhooks)

@@ -19,7 +19,7 @@ export const builtInRoles: Check = {
     const present = new Set(roles.map(({ metadata }) => metadata?.name))
     const needed = new Set(bindings.filter(needsBuiltInRole).map(({ roleRef }) => roleRef?.name))
     const missing = [...needed].filter((name) => !present.has(name))
-    if (missing.length === 0) return passed('none is missing')
+    if (missing.length === 0) return passed('all roles exist')
     const remedy = '`holdfast component restart kube-apiserver --rolling` brings them back'
     return failed(`missing: ${missing.join(', ')}. ${remedy}`)
   },

@@ -1,6 +1,11 @@
 /** An apiserver allows 34 s for a write, and a webhook may take 30 s. A client that gives up sooner never learns its name. */
 export const admissionTimeoutMs = 35_000
 
+/** Where the API lists both kinds of webhooks. */
+export const webhookPaths: readonly string[] = ['mutating', 'validating'].map(
+  (kind) => `/apis/admissionregistration.k8s.io/v1/${kind}webhookconfigurations`,
+)
+
 /** Something that users put into the cluster, and that refuses a write. */
 export interface Blocker {
   /** Such as `webhook "policy.example.com"`. */

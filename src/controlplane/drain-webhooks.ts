@@ -1,3 +1,4 @@
+import { webhookPaths } from './admission.ts'
 import type { KubeObject } from './api.ts'
 import { type DrainApi, type DrainedNode, hasPlace, isOpen, type LeavingPod, nameOf } from './drain-pods.ts'
 import { type LabelSelector, matches } from './label-selector.ts'
@@ -44,10 +45,6 @@ export interface Hold {
   reason: string
 }
 
-const configurations = ['mutating', 'validating'].map(
-  (kind) => `/apis/admissionregistration.k8s.io/v1/${kind}webhookconfigurations`,
-)
-
 export const serves = ({ uid }: LeavingPod, { servers }: ServedWebhook): boolean =>
   servers.some((server) => server.uid === uid)
 
@@ -56,7 +53,7 @@ export async function findServedWebhooks(
   pods: readonly LeavingPod[],
 ): Promise<ServedWebhook[]> {
   if (pods.length === 0) return []
-  const lists = await Promise.all(configurations.map((path) => api.list<{ webhooks?: Webhook[] }>(path)))
+  const lists = await Promise.all(webhookPaths.map((path) => api.list<{ webhooks?: Webhook[] }>(path)))
   const found: ServedWebhook[] = []
   for (const webhook of lists.flatMap(({ items }) => items.flatMap(({ webhooks = [] }) => webhooks))) {
     const { service } = webhook.clientConfig ?? {}
