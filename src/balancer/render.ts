@@ -74,8 +74,12 @@ export const balancerTimes = {
 /**
  * /readyz without the events etcd, which must not take the API down (see docs/architecture.md). etcd-override-0 is
  * the apiserver's name for the first entry of --etcd-servers-overrides.
+ *
+ * It does not wait for rbac/bootstrap-roles either, which takes seconds to confirm that the default roles are in etcd.
+ * They belong to the cluster, so all apiservers have the same ones. `informer-sync` proves that this one has read them.
  */
-export const readinessPath = '/readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0'
+export const readinessPath =
+  '/readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0&exclude=poststarthook/rbac/bootstrap-roles'
 
 /**
  * haproxy.cfg for the apiservers' endpoint. TLS is passed through; only the checks use TLS. Checks alone take a dead

@@ -23,8 +23,8 @@ export interface MasterFacts {
 export const criSocket = 'unix:///run/containerd/containerd.sock'
 
 /**
- * Readiness and liveness ignore the events cluster: if `events` is down, main must remain usable. The balancer uses
- * the same check.
+ * Readiness and liveness ignore the events cluster: if `events` is down, main must remain usable. So does the
+ * balancer's `readinessPath`.
  */
 export const healthExclusions = 'exclude=etcd-override-0&exclude=etcd-override-readiness-0'
 

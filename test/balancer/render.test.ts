@@ -26,7 +26,9 @@ describe('haproxy.cfg', () => {
 
     expect(text).toContain('server a 10.213.0.2:6443\n')
     for (const slot of slots.slice(1)) expect(text).toContain(`server ${slot} 127.0.0.1:6443 disabled\n`)
-    expect(text).toContain('uri /readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0 ')
+    expect(text).toContain(
+      'uri /readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0&exclude=poststarthook/rbac/bootstrap-roles ',
+    )
     expect(text).toMatch(/check-ssl verify none inter 400ms fastinter 50ms .*observe layer4/)
     expect(text).toMatch(/^backend apiservers\n(.*\n)*? {2}timeout check 500ms\n/m)
     expect(text).toMatch(/^backend apiservers-patient\n(.*\n)*? {2}timeout check 5000ms\n/m)

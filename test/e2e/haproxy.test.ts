@@ -93,7 +93,9 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
     await up(['one', 'two'])
 
     expect(await answers(8)).toEqual(new Set(['one', 'two']))
-    expect(servers[0]?.checked[0]).toBe('/readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0')
+    expect(servers[0]?.checked[0]).toBe(
+      '/readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0&exclude=poststarthook/rbac/bootstrap-roles',
+    )
 
     await servers[0]?.stop()
     const during = await answers(8)

@@ -194,7 +194,8 @@ test('the load balancers ask each apiserver whether it is ready', () => {
       Port: 6443,
       Protocol: 'TCP',
       HealthCheckProtocol: 'HTTPS',
-      HealthCheckPath: '/readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0',
+      HealthCheckPath:
+        '/readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0&exclude=poststarthook/rbac/bootstrap-roles',
     })
     expect(properties.TargetGroupAttributes).toContainEqual({
       Key: 'preserve_client_ip.enabled',
