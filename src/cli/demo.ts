@@ -15,6 +15,7 @@ export interface DemoOptions extends CommonOptions {
 }
 
 export const demoName = 'demo'
+const settleMs = 60_000
 
 /** What `demo --output json` prints. Times are in milliseconds. */
 export interface DemoReport {
@@ -54,6 +55,11 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
   const follower = await kill('follower')
   say(`\n${bold('4.')} Kill the master that leads etcd\n`)
   const leader = await kill('leader')
+  // A master serves before its node is Ready, and the first thing to try next lists the nodes.
+  if (leader.fullStrengthMs !== undefined) {
+    const { validateCluster } = await import('../operations/validate.ts')
+    await cli.operate(options, (operation) => validateCluster(operation, name, { waitMs: settleMs }))
+  }
   const passed = follower.judgement.passed && leader.judgement.passed
   const report: DemoReport = { cluster: name, passed, upMs, totalMs: elapsedMs(), follower, leader }
   say(`\n${summary(report)}\n${bold(name)} keeps running. Try next:\n${nextSteps(name, application)}`)
