@@ -1,3 +1,4 @@
+import { nodeLeasesPath } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
 import type { AgentContext } from './context.ts'
@@ -34,7 +35,7 @@ export function removeDeadNodes({
         () => clearVolumesInUse(client, name),
         () => client.delete(`/api/v1/nodes/${name}`),
         () => handOver(name),
-        () => client.delete(`/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/${name}`),
+        () => client.delete(`${nodeLeasesPath}/${name}`),
       ]
       await forEach(steps, (step) => step()).catch((error: unknown) => {
         throw new Error(`${name}: ${messageOf(error)}`)

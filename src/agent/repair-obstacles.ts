@@ -1,3 +1,4 @@
+import { nodeLeasesPath } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
 import { isWebhookUnreachable } from '../controlplane/admission.ts'
 import { isKubeReason, type KubeApi } from '../controlplane/api.ts'
@@ -6,7 +7,6 @@ import { keys } from '../store/keys.ts'
 import type { Term } from './duty.ts'
 import { groupLabel } from './node-watch.ts'
 
-const leases = '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases'
 const kubeletTimeoutMs = 3_000
 const kubeletsAtOnce = 50
 
@@ -46,7 +46,7 @@ async function whyRefused(
       if (lacksPodRange) await client.patch(`/api/v1/nodes/${id}?dryRun=All`, { spec: {} })
       await client.patch(`/api/v1/nodes/${id}/status?dryRun=All`, { status: {} })
       // A webhook for the resources `*` sees leases, but no status.
-      await client.patch(`${leases}/${id}?dryRun=All`, { spec: {} })
+      await client.patch(`${nodeLeasesPath}/${id}?dryRun=All`, { spec: {} })
     }
     return undefined
   } catch (error) {

@@ -1,4 +1,5 @@
 import type { Machine } from '../clouds/cloud.ts'
+import { nodeLeasesPath } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
 import { type Blocker, blockerIn, webhookPaths } from '../controlplane/admission.ts'
 import type { KubeObject } from '../controlplane/api.ts'
@@ -115,7 +116,6 @@ async function ofKubelet(
     'holdfast.dev/group': group,
     ...declared,
   }
-  const leases = '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases'
   const tried = [
     refusal(context, `certificates for ${id}`, 'POST', requestsPath, newKubeletRequest(id).object),
   ]
@@ -124,8 +124,8 @@ async function ofKubelet(
       refusal(context, `the registration of ${id}`, 'POST', '/api/v1/nodes', {
         metadata: { name: id, labels },
       }),
-      refusal(context, `the Lease of ${id}`, 'POST', leases, { metadata: { name: id } }),
-      refusal(context, `the Lease of ${id}`, 'PATCH', `${leases}/${id}`, {}),
+      refusal(context, `the Lease of ${id}`, 'POST', nodeLeasesPath, { metadata: { name: id } }),
+      refusal(context, `the Lease of ${id}`, 'PATCH', `${nodeLeasesPath}/${id}`, {}),
       refusal(context, `changes to the Node ${id}`, 'PATCH', `/api/v1/nodes/${id}`, {}),
       refusal(context, `the status of ${id}`, 'PATCH', `/api/v1/nodes/${id}/status`, {}),
     )

@@ -1,3 +1,4 @@
+import { nodeLeasesPath } from '../common/constants.ts'
 import { inUnits } from '../store/heartbeats.ts'
 import { type Check, passed } from './check.ts'
 import type { Lease } from './kube-shapes.ts'
@@ -13,9 +14,7 @@ export const agentsReport: Check = {
   name: 'agents',
   title: 'The agent of each node reports',
   async run(context) {
-    const leases = await context.objects<Lease>(
-      '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases',
-    )
+    const leases = await context.objects<Lease>(nodeLeasesPath)
     const asked = (await context.inventory()).machines.map(async ({ id }) => {
       const lease = leases.find(({ metadata }) => metadata?.name === id)
       const heartbeat = await context.heartbeat(id)

@@ -1,3 +1,4 @@
+import { installedLabel } from '../common/constants.ts'
 import type { KubeObject } from '../controlplane/api.ts'
 import { type Check, failed, passed } from './check.ts'
 
@@ -28,4 +29,4 @@ export const builtInRoles: Check = {
 /** Holdfast's own roles have the names of their bindings, and the agents bring them back. */
 const needsBuiltInRole = ({ metadata: { name, labels = {} } = {}, roleRef }: Binding): boolean =>
   labels['kubernetes.io/bootstrapping'] === 'rbac-defaults' ||
-  ('holdfast.dev/installed' in labels && roleRef?.name !== name)
+  (installedLabel in labels && roleRef?.name !== name)

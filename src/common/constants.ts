@@ -30,3 +30,9 @@ export const stoppedFolder = '/var/lib/holdfast/stopped'
 
 /** On a machine. An operator creates it and restarts the agent to renew every certificate now. */
 export const renewMark = '/run/holdfast-renew'
+
+/** Each kubelet renews the Lease that has its node's name. */
+export const nodeLeasesPath = '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases'
+
+/** On the objects that Holdfast installs in a cluster, with the name of their component. */
+export const installedLabel = 'holdfast.dev/installed'

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { Cloud, EndpointTarget, Inventory, Machine } from '../clouds/cloud.ts'
-import { ports } from '../common/constants.ts'
+import { nodeLeasesPath, ports } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
 import type { EtcdIdentity } from '../etcd/client.ts'
 import type { EtcdName } from '../spec/types.ts'
@@ -78,8 +78,7 @@ export async function createObserver(options: ObserverOptions): Promise<Observer
 }
 
 async function readLeases(api: ApiClient): Promise<Record<string, number>> {
-  const path = '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases'
-  const answer = await api.call({ method: 'GET', path, timeoutMs })
+  const answer = await api.call({ method: 'GET', path: nodeLeasesPath, timeoutMs })
   if (answer.status !== 200) throw new Error(`status ${answer.status}`)
   try {
     const list = leasesSchema.parse(JSON.parse(answer.body))

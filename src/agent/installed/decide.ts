@@ -1,12 +1,11 @@
 import { isDeepStrictEqual } from 'node:util'
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
+import { installedLabel } from '../../common/constants.ts'
 import type { Found, ManagedFields, Manifest } from './manifest.ts'
 import { merge, type Setters } from './merge.ts'
 
 /** The rule for every object that Holdfast installs, as docs/installed.md states it. Pure. */
 
-/** A label with the name of the component. */
-export const installedLabel = 'holdfast.dev/installed'
 /** Helm sets this label, and so do users who take an object over. */
 const managedBy = 'app.kubernetes.io/managed-by'
 /**

@@ -1,9 +1,10 @@
 import { setMaxListeners } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { installedLabel } from '../../common/constants.ts'
 import { messageOf } from '../../common/errors.ts'
 import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
-import { decideObject, fingerprintOf, installedLabel, isTakenOver, mayDelete, type Wanted } from './decide.ts'
+import { decideObject, fingerprintOf, isTakenOver, mayDelete, type Wanted } from './decide.ts'
 import { type Component, collectionOf, type Found, isWorkload, type Manifest, pathOf } from './manifest.ts'
 
 export interface Keeper {
