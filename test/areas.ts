@@ -10,7 +10,7 @@ interface Area {
 }
 
 const listed: Record<string, Area> = {
-  assets: { only: ['interrupt'], also: ['assets-bundle'] },
+  assets: { only: ['assets-bundle', 'interrupt'] },
   aws: { also: ['aws-cluster'] },
   'aws-master': { only: ['aws-master'] },
   changes: { only: ['12-five-masters'], also: ['05-certificates', '10-changes'] },
