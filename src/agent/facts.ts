@@ -3,6 +3,7 @@ import { totalmem } from 'node:os'
 import type { Identity } from '../clouds/surroundings.ts'
 import type { MasterFacts } from '../controlplane/kubeadm-config.ts'
 import { controlPlaneTaint } from '../controlplane/master-taint.ts'
+import { largestSize } from '../spec/aws.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { parseStoredGroup } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
@@ -68,12 +69,12 @@ export function asCreated(cluster: ClusterSpec, { kubernetesVersion, settings }:
   }
 }
 
-/** Number of workers in all declared groups; from memory while the store is unavailable. */
-export async function declaredWorkers({ store, identity }: AgentContext): Promise<number> {
+/** How many workers the declared groups may have; from memory while the store is unavailable. */
+export async function declaredWorkers({ store, identity, cluster }: AgentContext): Promise<number> {
   const groups = await store.recallAll(keys.groups(identity.cluster))
   return groups
     .flatMap(({ key, stored, rolledBack }) =>
       stored && !rolledBack ? [parseStoredGroup(stored.value, key).spec] : [],
     )
-    .reduce((sum, { role, size }) => sum + (role === 'node' ? size : 0), 0)
+    .reduce((sum, group) => sum + (group.role === 'node' ? largestSize(cluster, group) : 0), 0)
 }

@@ -10,18 +10,26 @@ import { parseTaskAnswer } from './task-protocol.ts'
 /** A starting cluster needs its CPUs for other things. */
 const firstMs = 60_000
 const lookEveryMs = 60_000
+const pruneEveryMs = 3_600_000
 const timeoutMs = 30 * 60_000
 
-/** While this master has the duties, it backs up each etcd whose newest backup is old. */
+/** While this master has the duties, it backs up each etcd whose newest backup is old, and removes expired ones. */
 export async function keepBackups(context: AgentContext, signal: AbortSignal): Promise<void> {
   const { backups } = context.surroundings
   const rest = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
+  let taken: Backup[] = []
+  let prunedMs = Number.NEGATIVE_INFINITY
+  const due = (): EtcdName[] => ETCD_NAMES.filter((etcd) => isDue(taken, etcd, Date.now()))
   await rest(firstMs)
   while (!signal.aborted) {
     try {
-      const taken = await backups.list()
-      const due = ETCD_NAMES.filter((etcd) => isDue(taken, etcd, Date.now()))
-      await forEach(due, backUp)
+      // A list may cost money, and while the known backups are recent it would change nothing.
+      if (due().length > 0) taken = await backups.list(new Date(Date.now() - backupEveryMs))
+      await forEach(due(), (etcd) => runApart('backup', { etcd, manual: false }))
+      if (backups.prune && performance.now() - prunedMs > pruneEveryMs) {
+        prunedMs = performance.now()
+        await runApart('prune-backups', {})
+      }
       context.say('backups', undefined)
     } catch (error) {
       context.say('backups', messageOf(error))
@@ -37,11 +45,11 @@ export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number)
 }
 
 /** In a unit of its own, it takes no CPU time from the control plane and does not count as the agent's usage. */
-async function backUp(etcd: EtcdName): Promise<void> {
-  const input = JSON.stringify({ etcd, manual: false })
+async function runApart(task: 'backup' | 'prune-backups', question: object): Promise<void> {
+  const input = JSON.stringify(question)
   const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']
-  const program = [process.execPath, process.argv[1] ?? '', 'backup']
+  const program = [process.execPath, process.argv[1] ?? '', task]
   const answer = await command('systemd-run', [...unit, ...program], { input, timeoutMs })
-  const said = parseTaskAnswer(answer, `backup of etcd ${etcd}`)
+  const said = parseTaskAnswer(answer, task)
   if ('error' in said) throw new Error(said.error.message)
 }

@@ -36,7 +36,7 @@ import { keepRegistered } from './registration.ts'
 import { hurryKubelet } from './renew-kubelet.ts'
 import { seedNodeIfStuck } from './seed-node.ts'
 import { waitForTurn } from './standby.ts'
-import { isMissing, isStopped } from './stopped.ts'
+import { isMissing, isStopped, stopForGood } from './stopped.ts'
 import { tick } from './tick.ts'
 
 const retryMs = 200
@@ -55,7 +55,8 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   const { seat } = context.identity
   if (seat === undefined) throw new HoldfastError('identity-missing', 'This master has no seat configured')
   tell(seat)
-  void leaveInTime(context)
+  // The apiserver completes its requests, and etcd hands its leadership to another member.
+  void leaveInTime(context, stopForGood)
   await until(context, 'seat', async () => {
     const claim = await claimSeat(context, seat)
     if (!claim.held) throw new Error(claim.reason)

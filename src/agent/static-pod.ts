@@ -1,6 +1,5 @@
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
-import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../common/errors.ts'
@@ -60,9 +59,12 @@ async function killTasks(ids: readonly string[]): Promise<void> {
   for (const id of ids) await ctr('tasks', 'kill', '--signal', 'SIGKILL', id).catch(() => {})
 }
 
-/** Running containers of the pod according to containerd, including its sandbox. */
+/**
+ * Running containers of the pod according to containerd, including its sandbox. kubelet appends the node's name, which
+ * need not be the host's. Only static pods have a UID without dashes.
+ */
 async function runningContainers(pod: string): Promise<string[]> {
-  const label = `labels."io.kubernetes.pod.name"==${pod}-${hostname()}`
+  const label = `labels."io.kubernetes.pod.name"~="^${pod}-",labels."io.kubernetes.pod.uid"~="^[0-9a-f]+$"`
   const containers = words(await ctr('containers', 'list', '--quiet', label))
   if (containers.length === 0) return []
   const running = new Set(words(await ctr('tasks', 'list', '--quiet')))

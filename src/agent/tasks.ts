@@ -12,6 +12,7 @@ import { type Hello, type TaskAnswer, taskVersion } from './task-protocol.ts'
  */
 const tasks = {
   backup: takeBackup,
+  'prune-backups': async ({ backups }: Surroundings) => backups.prune?.(),
   copies: findCopies,
   prepare: prepareGeneration,
   advance,

@@ -19,16 +19,23 @@ export async function blockDevice(path: string): Promise<BlockDevice> {
 }
 
 /**
+ * What shows that a device without a file system has no one's data. With `none`, the cloud created it empty and it was
+ * never used, but it may read as random bytes, and those may look like a signature.
+ */
+export type Proof = 'all-zero' | 'starts-zero' | 'none'
+
+/**
  * Whether the device has our kind of file system. mkfs.ext4 writes its signature last, so the file system is
  * complete.
  * @throws HoldfastError `volume-foreign` if there is anything else on it, `volume-unreadable` if that is unclear.
  * Only a successful look that finds nothing proves that the device is empty.
  */
-export async function hasFileSystem({ path }: BlockDevice): Promise<boolean> {
+export async function hasFileSystem({ path }: BlockDevice, proof?: Proof): Promise<boolean> {
   try {
     const args = ['-p', '-o', 'value', '-s', 'TYPE', '-s', 'PTTYPE', path]
     const found = (await command('blkid', args)).trim().split('\n').join(', ')
     if (found === 'ext4') return true
+    if (proof === 'none') return false
     throw new HoldfastError('volume-foreign', `${path} holds ${found || 'something'} that is not ours`)
   } catch (error) {
     if (!(error instanceof HostCommandError)) throw error
@@ -43,12 +50,13 @@ export async function hasFileSystem({ path }: BlockDevice): Promise<boolean> {
 
 /**
  * Proves that the device contains no one's data, and marks it. An interrupted formatting leaves neither a file system
- * nor a blank device. With `whole`, everything must be zero, otherwise the first MiB.
+ * nor a blank device.
  * @throws HoldfastError `volume-foreign`
  */
-export async function beginFormatting(device: BlockDevice, volumeId: string, whole: boolean): Promise<void> {
+export async function beginFormatting(device: BlockDevice, volumeId: string, proof: Proof): Promise<void> {
   if (await isMarked(device, volumeId)) return
-  await assertBlank(device, whole ? Number.POSITIVE_INFINITY : lookBytes)
+  if (proof === 'none') await assertNeverFormatted(device)
+  else await assertBlank(device, proof === 'all-zero' ? Number.POSITIVE_INFINITY : lookBytes)
   await write(device, markOf(volumeId))
 }
 
@@ -92,6 +100,21 @@ async function withDevice<T>(
   } finally {
     await file.close()
   }
+}
+
+/** ext4 keeps a copy of its superblock at the start of the second block group, from which e2fsck can repair the first. */
+async function assertNeverFormatted(device: BlockDevice): Promise<void> {
+  const copy = Buffer.alloc(1024)
+  await withDevice(device, 'r', (file) => file.read(copy, 0, copy.length, 32_768 * 4096))
+  const [logBlockSize, magic] = [copy.readUInt32LE(0x18), copy.readUInt16LE(0x38)]
+  if (magic !== 0xef53 || logBlockSize !== 2) return
+  throw new HoldfastError(
+    'volume-foreign',
+    `${device.path} has a damaged file system, so it is left untouched`,
+    {
+      remedy: 'Repair it with `e2fsck -b 32768`, or delete the volume.',
+    },
+  )
 }
 
 async function assertBlank(device: BlockDevice, bytes: number): Promise<void> {

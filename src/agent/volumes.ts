@@ -2,6 +2,7 @@ import { mkdir, readdir, rename, stat, statfs, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Volume } from '../clouds/cloud.ts'
+import type { SeatVolume } from '../clouds/surroundings.ts'
 import { HoldfastError, isErrno, messageOf } from '../common/errors.ts'
 import type { Disk } from '../quorum/member.ts'
 import type { MemberRecord, Stamp } from '../quorum/records.ts'
@@ -43,9 +44,10 @@ export async function mountVolume(
   try {
     const volume = await chooseVolume(context, seat, etcd, record, mayReplace)
     const device = await blockDevice((await context.surroundings.attach(volume.id)).device)
-    if (!(await hasFileSystem(device))) {
-      // A volume that had data and now looks blank may still be valuable, unless all of it is zero.
-      await beginFormatting(device, volume.id, record.volumeId === volume.id)
+    // A volume that had data and now looks blank may still be valuable, unless all of it is zero.
+    const proof = record.volumeId === volume.id ? 'all-zero' : volume.startsWithNoise ? 'none' : 'starts-zero'
+    if (!(await hasFileSystem(device, proof))) {
+      await beginFormatting(device, volume.id, proof)
       await format(device)
     }
     await endFormatting(device, volume.id)
@@ -70,7 +72,7 @@ export async function chooseVolume(
   etcd: EtcdName,
   record: MemberRecord,
   mayReplace: boolean,
-): Promise<Volume> {
+): Promise<SeatVolume> {
   const look = async () =>
     (await surroundings.volumes(seat, record.volumeId)).filter((volume) => volume.etcd === etcd)
   const isRecorded = ({ id }: Volume): boolean => id === record.volumeId

@@ -1,4 +1,4 @@
-import { access } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, messageOf } from '../common/errors.ts'
@@ -6,10 +6,13 @@ import { criSocket, kubeletFlags } from '../controlplane/kubeadm-config.ts'
 import { keys } from '../store/keys.ts'
 import { command } from './command.ts'
 import { type AgentContext, folders } from './context.ts'
+import { drainSelf } from './drain-self.ts'
 import { nodeFacts } from './facts.ts'
 import { readIfThere, writeIfChanged } from './files.ts'
 import { ownToken, type WorkerJoin } from './join-tokens.ts'
 import { closeKubeletConfig, kubeadm, kubeletConf, kubeletPem } from './kubernetes.ts'
+import { leaveInTime } from './leave.ts'
+import { ownApi } from './own-api.ts'
 import { keepOwnNode } from './own-node.ts'
 import { keepRegistered } from './registration.ts'
 import { rejoinWhenExpired } from './rejoin.ts'
@@ -24,6 +27,10 @@ const patienceMs = 4_000
 
 /** Runs a worker from boot on: joins with its token, then stays a node with a pod network. */
 export async function runWorker(context: AgentContext): Promise<void> {
+  // A worker that has not joined has no pods.
+  void leaveInTime(context, async (ending) => {
+    if (existsSync(kubeletPem)) await drainSelf(context, await ownApi(kubeletConf)(), ending)
+  })
   for (let pauseMs = retryMs; ; ) {
     try {
       await joinCluster(context)
@@ -44,11 +51,7 @@ export async function runWorker(context: AgentContext): Promise<void> {
 
 async function joinCluster(context: AgentContext): Promise<void> {
   // kubelet.conf exists before the certificate that it refers to.
-  const joined = await access(kubeletPem).then(
-    () => true,
-    () => false,
-  )
-  if (joined) {
+  if (existsSync(kubeletPem)) {
     const flags = await readIfThere(kubeletFlagsFile)
     if (flags) await writeIfChanged(kubeletFlagsFile, withNodeIp(flags, context.identity.address))
     await followAuthority(context)

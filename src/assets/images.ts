@@ -88,13 +88,18 @@ async function imageContent(
  */
 const protocolNames = textEntry('etc/protocols', 'tcp 6 TCP\nudp 17 UDP\nsctp 132 SCTP\n')
 
+const filesOf = (dir: string, place: (path: string) => string): LayerFile[] =>
+  listTree(programRoot(dir)).map(({ path }) => [place(path), join(programRoot(dir), path)])
+
+/** nft, its libraries and their loader `ld.so` in one folder, so that it runs next to any other libc. */
+export const nftFiles = (asset: string, folder: string): LayerFile[] =>
+  filesOf(asset, (path) => `${folder}/${basename(path).replace(/^ld-linux.*/, 'ld.so')}`)
+
 /** The layout that assets/nft.sh expects. */
 function proxyTools(sources: ImageSources): LayerFile[] {
-  const filesOf = (dir: string, place: (path: string) => string): LayerFile[] =>
-    listTree(programRoot(dir)).map(({ path }) => [place(path), join(programRoot(dir), path)])
   return [
     ...filesOf(sources['proxy-tools'], (path) => (path === 'usr/sbin/nft' ? `${path}.old` : path)),
-    ...filesOf(sources.nft, (path) => `opt/nft/${basename(path).replace(/^ld-linux.*/, 'ld.so')}`),
+    ...nftFiles(sources.nft, 'opt/nft'),
     ['usr/sbin/nft', nftScript],
   ]
 }

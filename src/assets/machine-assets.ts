@@ -10,6 +10,12 @@ export interface PortableAssets {
   nodeBinary: string
 }
 
+/** What a machine on AWS or an existing host is made from. */
+export interface RemoteAssets extends PortableAssets {
+  /** The asset with nft and its libraries. */
+  nftDir: string
+}
+
 /** What a machine of the local cloud is made from. */
 export interface MachineAssets extends PortableAssets {
   /** Read-only root of every machine (Debian with systemd). */

@@ -16,7 +16,7 @@ import {
 import { haproxyRecipe, newerNftRecipe, pauseRecipe, proxyToolsRecipe } from './debian/catalog.ts'
 import { binRecipe, imagesRecipe, type Made, templateRecipe } from './derived.ts'
 import { imageReferences } from './images.ts'
-import type { MachineAssets, PortableAssets } from './machine-assets.ts'
+import type { MachineAssets, PortableAssets, RemoteAssets } from './machine-assets.ts'
 import { machineRootRecipe, rootOutdatedDays } from './machine-root.ts'
 import { nodeRecipe } from './node.ts'
 import { type OfficialSites, officialSites, probeSites } from './official.ts'
@@ -84,9 +84,10 @@ export async function resolveAssets(options: Omit<AssetOptions, 'architecture'>)
 }
 
 /** The same for machines elsewhere. */
-export async function resolvePortableAssets(options: AssetOptions): Promise<PortableAssets> {
+export async function resolvePortableAssets(options: AssetOptions): Promise<RemoteAssets> {
   const versions = componentVersions(options.kubernetesVersion, options.architecture)
-  return foldersOf(await obtainPortable(versions, await assetContext(options)))
+  const made = await obtainPortable(versions, await assetContext(options))
+  return { ...foldersOf(made), nftDir: made.nft.dir }
 }
 
 async function obtainPortable(

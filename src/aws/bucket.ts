@@ -12,14 +12,14 @@ export interface BucketOptions extends Omit<AwsClientOptions, 'region'> {
 /** Sends requests to the bucket's own region, which S3 names if it was asked in another one. */
 export function bucketClient({ region, ...aws }: Omit<BucketOptions, 'bucket' | 'prefix'>): AwsClient {
   let home = region ?? 'us-east-1'
-  let client = awsClient({ ...aws, region: home })
-  return async function ask(request) {
-    const answer = await client(request)
+  return async (request) => {
+    // Another request may change `home` before this one is answered.
+    const asked = home
+    const answer = await awsClient({ ...aws, region: asked })(request)
     const named = answer.headers['x-amz-bucket-region']
-    if (answer.status < 300 || typeof named !== 'string' || named === home) return answer
+    if (answer.status < 300 || typeof named !== 'string' || named === asked) return answer
     home = named
-    client = awsClient({ ...aws, region: home })
-    return ask(request)
+    return awsClient({ ...aws, region: named })(request)
   }
 }
 

@@ -3,7 +3,10 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../common/errors.ts'
+import { parseJson } from '../common/format.ts'
+import { isObject } from '../common/shape.ts'
 import { readText, sendRequest } from '../system/http.ts'
+import { awsEndpoint, signingRegion } from './endpoints.ts'
 import { type AwsRequest, type Credentials, isFile, signed } from './sign.ts'
 import { parseXml, textAt } from './xml.ts'
 
@@ -39,7 +42,7 @@ const longestPauseMs = 3_000
 /** Refused before anything was done. S3 answers 409 if two writes collide. */
 const refused = new Set([409, 429])
 const throttled =
-  /^(SlowDown|Throttling|ThrottlingException|RequestLimitExceeded|RequestThrottled|PriorRequestNotComplete)$/
+  /^(SlowDown|Throttling|ThrottlingException|RequestLimitExceeded|RequestThrottled|PriorRequestNotComplete|TooManyRequestsException)$/
 
 /**
  * Sends signed requests, and repeats them while AWS is busy, with growing pauses of random length so that many machines
@@ -51,7 +54,11 @@ export function awsClient(options: AwsClientOptions): AwsClient {
 
   async function attempt(request: SentRequest): Promise<Omit<AwsAnswer, 'repeated'>> {
     const url = new URL(options.endpoint ?? awsEndpoint(request.service, region))
-    const { path, headers } = signed({ ...request, host: url.host }, region, await credentials())
+    const { path, headers } = signed(
+      { ...request, host: url.host },
+      signingRegion(request.service, region),
+      await credentials(),
+    )
     return send(url, request.method, path, headers, request.body ?? '', timeoutMs, request.toFile)
   }
 
@@ -62,7 +69,9 @@ export function awsClient(options: AwsClientOptions): AwsClient {
       const isLast = performance.now() + pauseMs > deadline
       try {
         const answer = await attempt(request)
-        const isBusy = refused.has(answer.status) || throttled.test(awsError(answer.text).code)
+        // The body of a successful answer may be an object that contains anything.
+        const isBusy =
+          refused.has(answer.status) || (answer.status >= 300 && throttled.test(awsError(answer.text).code))
         if (isLast || (!isBusy && answer.status < 500)) return { ...answer, repeated }
         repeated ||= !isBusy
       } catch (error) {
@@ -76,13 +85,13 @@ export function awsClient(options: AwsClientOptions): AwsClient {
 
 /** What AWS says about a request that failed. */
 export function awsError(text: string): { code: string; message: string } {
+  const json = text.startsWith('{') ? parseJson(text) : undefined
+  if (isObject(json) && typeof json.__type === 'string')
+    return { code: json.__type.replace(/^.*#/, ''), message: String(json.message ?? json.Message ?? '') }
   const error = /<Error>.*<\/Error>/s.exec(text)?.[0] ?? ''
   const [found] = error ? parseXml(error).children : []
   return { code: found ? textAt(found, 'Code') : '', message: found ? textAt(found, 'Message') : '' }
 }
-
-export const awsEndpoint = (service: string, region: string): string =>
-  `https://${service}.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`
 
 class NoAnswerError extends Error {}
 

@@ -15,6 +15,10 @@ export interface AwsRequest {
     | 'autoscaling'
     | 'cloudformation'
     | 'elasticloadbalancing'
+    | 'iam'
+    | 'route53'
+    | 'servicequotas'
+    | 'freetier'
   method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE'
   host: string
   /** Not encoded yet. */

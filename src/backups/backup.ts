@@ -128,14 +128,26 @@ const kept = [
   { count: 4, ms: 7 * 24 * hourMs },
 ] as const
 
+/** What decides whether a backup is kept. */
+export type Dated = Pick<Backup, 'cluster' | 'uuid' | 'etcd' | 'takenAt' | 'manual'>
+
+/** What the name `UUID/ID.json` says about a backup, if that is automatic; undefined for other names. */
+export function datedByName(cluster: string, name: string): Dated | undefined {
+  const [, uuid, etcd, time = ''] = /^([0-9a-f-]{36})\/(main|events)-(\d{8}t\d{6})z\.json$/.exec(name) ?? []
+  const takenAt = time.replace(/(....)(..)(..)t(..)(..)(..)/, '$1-$2-$3T$4:$5:$6.000Z')
+  return uuid && Date.parse(takenAt)
+    ? { cluster, uuid, etcd: etcd as EtcdName, takenAt, manual: false }
+    : undefined
+}
+
 /** Backups to remove. The newest of each etcd cluster and all manual backups are kept. */
-export function expiredBackups(backups: readonly Backup[]): Backup[] {
+export function expiredBackups<T extends Dated>(backups: readonly T[]): T[] {
   const staying = new Set(backups.filter(({ manual }) => manual))
   const series = new Set(backups.map(seriesOf))
   for (const name of series) {
     const newestFirst = backups.filter((backup) => seriesOf(backup) === name).sort(byAge)
     for (const { count, ms } of kept) {
-      const periods = new Map<number, Backup>()
+      const periods = new Map<number, T>()
       for (const backup of newestFirst) {
         const period = Math.floor(Date.parse(backup.takenAt) / ms)
         if (!periods.has(period) && periods.size < count) periods.set(period, backup)
@@ -146,7 +158,7 @@ export function expiredBackups(backups: readonly Backup[]): Backup[] {
   return backups.filter((backup) => !staying.has(backup))
 }
 
-const seriesOf = ({ cluster, uuid, etcd }: Backup): string => [cluster, uuid, etcd].join()
+export const seriesOf = ({ cluster, uuid, etcd }: Dated): string => [cluster, uuid, etcd].join()
 
 /** Newest first. */
-export const byAge = (one: Backup, other: Backup): number => other.takenAt.localeCompare(one.takenAt)
+export const byAge = (one: Dated, other: Dated): number => other.takenAt.localeCompare(one.takenAt)

@@ -8,21 +8,30 @@ import { elementsAt, parseXml, textAt } from '../aws/xml.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { parseJson } from '../common/format.ts'
 import { sha256OfFile } from '../hosts/local.ts'
+import { ETCD_NAMES } from '../spec/types.ts'
 import {
   type Backup,
+  backupId,
   byAge,
+  datedByName,
+  expiredBackups,
   failOnNewer,
   ignoreNewer,
   type OnNewer,
   parseListed,
+  seriesOf,
   writeBackup,
 } from './backup.ts'
 import { removableBackups } from './state.ts'
-import { type BackupStore, backupExists, refuseDamaged } from './store.ts'
+import { type BackupStore, backupExists, type NeededBackups, refuseDamaged } from './store.ts'
 
 /** S3 takes 5 GB at once. */
 const transferTimeoutMs = 20 * 60_000
 const requestsAtOnce = 32
+/** Of each etcd, for a caller who needs the recent ones. Once expired backups are removed, there are about 35. */
+const mostRead = 100
+/** By one call of `prune`. Masters take 8 backups an hour. */
+const mostRemoved = 200
 /** S3's answers if the content does not have the checksum that was sent with it. */
 const damagedCodes = ['BadDigest', 'XAmzContentSHA256Mismatch']
 /** After this time, an incomplete backup has been abandoned. */
@@ -40,8 +49,8 @@ interface StoredObject {
 }
 
 /**
- * Backups next to the state store in an S3 bucket, with the same files as a folder has. Objects are only created, never
- * replaced, so machines need no other right. S3 verifies checksums when it receives an object and keeps them.
+ * Backups next to the state store in an S3 bucket, with the same files as a folder has. Objects are never
+ * replaced. S3 verifies checksums when it receives an object and keeps them.
  * @param scratch a folder for snapshots that are in use
  */
 export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch: string): BackupStore {
@@ -74,12 +83,18 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
     throw unavailable(`S3 answered ${[answer.status, code, message].filter(Boolean).join(' ')}`)
   }
 
-  async function objectsOf(cluster: string): Promise<StoredObject[]> {
+  /** @param within, after parts of names without the cluster's prefix */
+  async function objectsOf(cluster: string, within = '', after = ''): Promise<StoredObject[]> {
     const start = backupPrefix(prefix, cluster)
     const found: StoredObject[] = []
     let token = ''
     do {
-      const query = { 'list-type': '2', prefix: start, ...(token ? { 'continuation-token': token } : {}) }
+      const from: Record<string, string> = token
+        ? { 'continuation-token': token }
+        : after
+          ? { 'start-after': start + after }
+          : {}
+      const query = { 'list-type': '2', prefix: start + within, ...from }
       const { text } = await ask('', { method: 'GET', query })
       const page = parseXml(text)
       for (const object of elementsAt(page, 'ListBucketResult/Contents')) {
@@ -89,6 +104,19 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
       token = textAt(page, 'ListBucketResult/NextContinuationToken')
     } while (token)
     return found
+  }
+
+  async function neededObjects(cluster: string, needed: NeededBackups | undefined): Promise<StoredObject[]> {
+    if (!needed) return objectsOf(cluster)
+    if ('id' in needed)
+      return (await objectsOf(cluster)).filter(({ name }) => name.endsWith(`/${needed.id}.json`))
+    const { uuid, since } = needed
+    const lists = ETCD_NAMES.map((etcd) =>
+      objectsOf(cluster, `${uuid}/${etcd}-`, since ? `${uuid}/${backupId(etcd, since)}` : ''),
+    )
+    return (await Promise.all(lists)).flatMap((objects) =>
+      objects.filter(({ name }) => name.endsWith('.json')).slice(-mostRead),
+    )
   }
 
   async function read(cluster: string, name: string, onNewer: OnNewer): Promise<Backup | undefined> {
@@ -109,7 +137,7 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
 
   async function backupsIn(
     cluster: string,
-    objects: readonly StoredObject[],
+    objects: readonly Pick<StoredObject, 'name'>[],
     onNewer: OnNewer,
   ): Promise<Backup[]> {
     const records = objects.filter(({ name }) => name.endsWith('.json'))
@@ -154,6 +182,31 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
     }
   }
 
+  /**
+   * Each record costs a request, and months of backups may have piled up. So their names choose some that have probably
+   * expired, and those that make them expire. A backup that expires among these also expires among all.
+   */
+  async function worthReading(cluster: string, objects: readonly StoredObject[]): Promise<Backup[]> {
+    const named = objects.flatMap(({ name }) => {
+      const dated = datedByName(cluster, name)
+      return dated ? [{ ...dated, name }] : []
+    })
+    const expired = new Set(expiredBackups(named))
+    const oldestFirst = [...expired].sort(byAge).reverse()
+    const automatic: Backup[] = []
+    while (oldestFirst.length > 0 && automatic.length < mostRemoved) {
+      const some = await backupsIn(
+        cluster,
+        oldestFirst.splice(0, mostRemoved - automatic.length),
+        ignoreNewer,
+      )
+      automatic.push(...some.filter(({ manual }) => !manual))
+    }
+    const series = new Set(automatic.map(seriesOf))
+    const staying = named.filter((one) => !expired.has(one) && series.has(seriesOf(one)))
+    return [...automatic, ...(await backupsIn(cluster, staying, ignoreNewer))]
+  }
+
   async function stateOf(backup: Backup): Promise<string | undefined> {
     const { status, text } = await ask(keyOf(backup, '.state'), { method: 'GET' }, [200, 404])
     return status === 200 ? text : undefined
@@ -161,7 +214,8 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
 
   return {
     location,
-    list: async (cluster, onNewer = failOnNewer) => backupsIn(cluster, await objectsOf(cluster), onNewer),
+    list: async (cluster, onNewer = failOnNewer, needed) =>
+      backupsIn(cluster, await neededObjects(cluster, needed), onNewer),
     async add(backup, file, state) {
       await create(backup, '.db', { file, sha256: backup.sha256, sizeBytes: (await stat(file)).size })
       if (state !== undefined) await create(backup, '.state', state)
@@ -171,9 +225,9 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
     async prune(cluster) {
       const objects = await objectsOf(cluster)
       const names = new Set(objects.map(({ name }) => name))
-      const removable = await removableBackups(await backupsIn(cluster, objects, ignoreNewer), stateOf)
+      const removable = await removableBackups(await worthReading(cluster, objects), stateOf)
       const expired = removable.map(({ uuid, id }) => `${uuid}/${id}`)
-      // Machines cannot remove a backup that they did not finish. Files of other kinds may belong to a newer release.
+      // A machine may have died before it finished a backup. Files of other kinds may belong to a newer release.
       const abandoned = objects.filter(
         ({ name, modifiedMs }) =>
           /\dz\.(db|state)$/.test(name) &&

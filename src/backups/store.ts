@@ -12,7 +12,7 @@ export interface BackupStore {
    * Backups of every cluster that ever had this name, newest first.
    * @throws HoldfastError `format-too-new` for a backup of a newer release, unless `onNewer` is given.
    */
-  list(cluster: string, onNewer?: OnNewer): Promise<Backup[]>
+  list(cluster: string, onNewer?: OnNewer, needed?: NeededBackups): Promise<Backup[]>
   /**
    * Takes a file of this host as the snapshot of a backup. It may be gone afterwards.
    * @param state the encrypted copy of the state store, see `state.ts`. Without it, the backup cannot bring back a
@@ -20,7 +20,7 @@ export interface BackupStore {
    * @throws HoldfastError `backup-damaged` unless the checksum is right, `backup-exists`, `backups-full`
    */
   add(backup: Backup, file: string, state?: string): Promise<void>
-  /** Removes backups that are no longer wanted, but none of a newer release. */
+  /** Removes backups that are no longer wanted, but none of a newer release. It may leave some for the next time. */
   prune(cluster: string): Promise<void>
   /** Proves that the snapshot is whole. @throws HoldfastError `backup-damaged` */
   verify(backup: Backup): Promise<void>
@@ -29,6 +29,9 @@ export interface BackupStore {
   /** The encrypted copy of the state store; undefined for backups of clusters that have none. */
   state(backup: Backup): Promise<string | undefined>
 }
+
+/** One backup, or the recent ones of a cluster. A store may leave out the others, if each of them costs a request. */
+export type NeededBackups = { id: string } | { uuid: string; since?: Date }
 
 /** What restoring needs. Copies of backups can be read in the same way. */
 export type BackupSource = Pick<BackupStore, 'verify' | 'withSnapshot' | 'state'>

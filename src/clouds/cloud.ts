@@ -40,6 +40,8 @@ export interface Cloud {
   refreshNetwork?(cluster: string): Promise<void>
   /** Runs commands on a machine as root. */
   host(machineId: string): Promise<Host>
+  /** How many machines can get a large file at the same time, where that is limited. */
+  readonly transfersAtOnce?: number
   /** The program that runs a command there as root, in the user's terminal. */
   terminal(machineId: string, command: readonly string[]): Promise<[string, ...string[]]>
   /** Images in this folder are loaded into machines that are created later. Missing where machines are elsewhere. */
@@ -106,8 +108,11 @@ export interface EndpointTarget {
 
 export interface Inventory {
   network?: { cidr: string; gateway: string; device: string }
-  /** `certificateName`: the name in the apiservers' certificates, if it is not the address. */
-  endpoint?: { address: string; port: number; certificateName?: string }
+  /**
+   * `certificateName`: the name in the apiservers' certificates, if it is not the address. `dnsName`: a name that is in
+   * them too, and stays when the address changes.
+   */
+  endpoint?: { address: string; port: number; certificateName?: string; dnsName?: string }
   groups: ObservedGroup[]
   machines: Machine[]
   volumes: Volume[]
@@ -276,6 +281,7 @@ export interface UserData {
 export interface MachineSettings {
   machineType?: string
   image?: string
+  rootVolumeSizeGib?: number
   rawDisks?: { sizeGib: number }[]
   nodeLabels: Record<string, string>
   taints: string[]

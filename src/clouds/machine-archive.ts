@@ -1,12 +1,14 @@
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
-import { join } from 'node:path'
-import type { PortableAssets } from '../assets/machine-assets.ts'
+import { dirname, join } from 'node:path'
+import { nftFiles } from '../assets/images.ts'
+import type { RemoteAssets } from '../assets/machine-assets.ts'
 import { fileEntry, type TarEntry, textEntry, writeTarball } from '../assets/tar.ts'
+import { nftProgram } from './machine-services.ts'
 import { realMachineFiles } from './real-machine.ts'
 
-type Sources = Pick<PortableAssets, 'binDir' | 'cniDir' | 'imagesDir'>
+type Sources = Pick<RemoteAssets, 'binDir' | 'cniDir' | 'imagesDir' | 'nftDir'>
 
 /** Not the agent's folder for users' images, which it would import without pinning them. */
 const imagesFolder = 'opt/holdfast/first-images'
@@ -50,27 +52,34 @@ ExecStart=/bin/rm -r /${imagesFolder}.imported
 `,
 })
 
+const nftFolder = dirname(nftProgram)
+
 /** The text files of an archive with these images. */
 export const archiveSettings = (images: readonly string[]): Record<string, string> => ({
   ...realMachineFiles,
   ...importFiles(images),
+  [nftProgram.slice(1)]:
+    `#!/bin/sh\nexec ${nftFolder}/ld.so --library-path ${nftFolder} ${nftFolder}/nft "$@"\n`,
 })
 
 /**
  * Everything that turns a bare Debian or Ubuntu into a machine for Kubernetes, to be unpacked at `/`: programs, images
  * and services. Made once for the same contents, and kept in the cache. Returns its path.
  */
-export async function machineArchive({ binDir, cniDir, imagesDir }: Sources, cache: string): Promise<string> {
+export async function machineArchive(
+  { binDir, cniDir, imagesDir, nftDir }: Sources,
+  cache: string,
+): Promise<string> {
   const folders = { [imagesFolder]: imagesDir, 'opt/cni/bin': cniDir, 'opt/holdfast/bin': binDir }
   const settings = archiveSettings((await readdir(imagesDir)).sort())
   const id = createHash('sha256')
-    .update(JSON.stringify([folders, settings]))
+    .update(JSON.stringify([folders, nftDir, settings]))
     .digest('hex')
     .slice(0, 12)
   const path = join(cache, 'machines', `machine-${id}.tar.gz`)
   if (existsSync(path)) return path
   const files: TarEntry[] = Object.entries(settings).map(([name, text]) =>
-    textEntry(`./${name}`, text, name.includes('kubelet.service') ? 0o600 : 0o644),
+    textEntry(`./${name}`, text, modeOf(name)),
   )
   for (const [folder, source] of Object.entries(folders)) {
     for (const name of (await readdir(source)).sort())
@@ -78,7 +87,12 @@ export async function machineArchive({ binDir, cniDir, imagesDir }: Sources, cac
         await fileEntry(`./${folder}/${name}`, join(source, name), folder === imagesFolder ? 0o644 : 0o755),
       )
   }
+  for (const [path, source] of nftFiles(nftDir, `.${nftFolder}`))
+    files.push(await fileEntry(path, source, 0o755))
   // No entries for folders: tar creates those that are missing, and leaves existing ones and links to them alone.
   await writeTarball(files, path)
   return path
 }
+
+const modeOf = (name: string): number =>
+  `/${name}` === nftProgram ? 0o755 : name.includes('kubelet.service') ? 0o600 : 0o644

@@ -128,3 +128,6 @@ ${agentService}
 [Install]
 WantedBy=multi-user.target
 `
+
+/** The machine archive brings it, for systems without `nft`. It is not on the PATH, because a system's own comes first. */
+export const nftProgram = '/opt/holdfast/nft/run'

@@ -11,9 +11,8 @@ RemainAfterExit=yes
 ExecStart=/bin/sh -c 'modprobe -a overlay br_netfilter nf_conntrack || :; sysctl --quiet --load=/etc/sysctl.d/90-holdfast.conf || :'
 `
 
-/** For `tcp_retries2` see `local/machine-boot.ts`. The system's own protections, such as `rp_filter`, stay. */
+/** The system's own protections, such as `rp_filter`, stay. */
 const sysctls = `net.ipv4.ip_forward = 1
-net.ipv4.tcp_retries2 = 2
 net.bridge.bridge-nf-call-iptables = 1
 net.bridge.bridge-nf-call-ip6tables = 1
 `

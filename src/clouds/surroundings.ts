@@ -20,19 +20,16 @@ export interface Surroundings {
    */
   hasEnded?(machineId: string): Promise<boolean>
   /** The volumes of one seat. Clouds whose lists can lag behind also ask for the `expected` one by its ID. */
-  volumes(seat: string, expected?: string): Promise<Volume[]>
+  volumes(seat: string, expected?: string): Promise<SeatVolume[]>
   /**
    * Attaches a volume to this machine and no other, and returns its block device.
    * @throws HoldfastError `volume-busy` while another machine has it, `zone-mismatch`, `volume-missing`.
    */
   attach(volumeId: string): Promise<{ device: string }>
   /** Asks for a new, empty volume in this machine's zone. */
-  createVolume(seat: string, etcd: EtcdName): Promise<Volume>
-  /**
-   * Resolves when the cloud is about to terminate this machine. The cloud then waits until the result is called, but not for
-   * long. Missing where machines end without notice.
-   */
-  ending?(): Promise<() => Promise<void>>
+  createVolume(seat: string, etcd: EtcdName): Promise<SeatVolume>
+  /** Resolves when the cloud is about to terminate this machine. Missing where machines end without notice. */
+  ending?(): Promise<Ending>
   /** Masters only: reboots a machine of this cluster, even if it hangs. Returns once the cloud has agreed. */
   restart(machineId: string): Promise<void>
   /** Masters only: ends a machine of this cluster for good, and its group starts another. Returns as early. */
@@ -48,15 +45,29 @@ export interface Surroundings {
   backups: Backups
 }
 
+/** The cloud waits for a machine that it is about to terminate, but only for about a minute. */
+export interface Ending {
+  /** Asks it to wait that long again. */
+  postpone(): Promise<void>
+  proceed(): Promise<void>
+}
+
+export interface SeatVolume extends Volume {
+  /** It was created empty, but its blocks may read as random bytes until they are written. */
+  startsWithNoise?: boolean
+}
+
 export interface LivingMachine extends Machine {
   /** On clouds that do not tell agents a machine's `userData`. */
   hasRawDisks?: boolean
 }
 
-/** Backups as masters see them: nothing changes or deletes one. */
+/** Backups as masters see them. */
 export interface Backups {
-  /** Of every cluster that ever had this name, newest first. */
-  list(): Promise<Backup[]>
+  /** Newest first. It has at least this cluster's backups that were taken after `since`. */
+  list(since: Date): Promise<Backup[]>
+  /** Removes expired backups. Missing where the cloud does that. */
+  prune?(): Promise<void>
   /** Sends a file of this machine as the backup's snapshot, with an encrypted copy of the state store. */
   add(backup: Backup, file: string): Promise<void>
 }

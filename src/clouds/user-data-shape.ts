@@ -14,6 +14,7 @@ import type { MachineSettings, UserData } from './cloud.ts'
 export const settingsShape: Shape<MachineSettings> = object<MachineSettings>({
   machineType: optional(string),
   image: optional(string),
+  rootVolumeSizeGib: optional(number),
   rawDisks: optional(listOf(object({ sizeGib: number }))),
   nodeLabels: mapOf(string),
   taints: listOf(string),

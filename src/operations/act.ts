@@ -106,7 +106,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
       })
   }
   progress('its machine shuts down')
-  return cloud.carryOut(cluster, { ...words, action: 'terminate-machine' }, operation.report)
+  return cloud.carryOut(cluster, { ...words, action: 'terminate-machine' }, operation.report, at.drain)
 }
 
 /** A group of workers gets smaller after the pods have left the machines that go. */
@@ -122,7 +122,7 @@ async function removeSurplus(
       await drain(at, id, progress)
       const words = { where: `machine ${id}`, reason: `group ${group.name} gets smaller` }
       const step = { ...words, action: 'terminate-machine', machine: id, shrink: true } as const
-      await cloud.carryOut(cluster, step, operation.report)
+      await cloud.carryOut(cluster, step, operation.report, at.drain)
     }),
   )
   for (const result of results) if (result.status === 'rejected') throw result.reason

@@ -18,8 +18,12 @@ import { type Operation, openDeclared } from './operation.ts'
 export const validForMs = 18 * 3600 * 1000
 const dayMs = 24 * 3600 * 1000
 
-/** `proxy` is for this process and those that it starts. */
-type AdminEntry = KubeconfigInput & { proxy?: string | undefined }
+interface AdminEntry extends KubeconfigInput {
+  /** For this process and those that it starts. */
+  proxy?: string | undefined
+  /** By a name that survives the endpoint. Holdfast does not use it, because DNS may not know it yet. */
+  lastingServer?: string | undefined
+}
 
 /** Holdfast's own way to the API. */
 export async function adminEntry(operation: Operation, cluster: string): Promise<AdminEntry> {
@@ -28,9 +32,13 @@ export async function adminEntry(operation: Operation, cluster: string): Promise
   const { endpoint } = await cloud.observe(cluster)
   if (!endpoint) throw clusterNotMade(cluster)
   const { admin, caPem, proxy } = await operatorCredentials(operation, cluster)
-  const { address, port, certificateName } = endpoint
+  const { address, port, certificateName, dnsName } = endpoint
   const way = { server: `https://${address}:${port}`, ...(certificateName ? { certificateName } : {}) }
-  return { ...named(cluster, { ...way, caPem, ...admin }), proxy }
+  return {
+    ...named(cluster, { ...way, caPem, ...admin }),
+    proxy,
+    lastingServer: dnsName && `https://${dnsName}:${port}`,
+  }
 }
 
 function named(cluster: string, administrator: Administrator): KubeconfigInput {
@@ -78,7 +86,10 @@ export async function exportedEntry(
   const group = await withApi(own, administrators)
   const { cloud } = await openDeclared(operation, cluster)
   if (cloud.administrator) return named(cluster, await cloud.administrator(cluster, { group, lastsMs }))
-  return { ...own, ...(await exportedPair(operation, cluster, group, lastsMs)) }
+  const entry = { ...own, ...(await exportedPair(operation, cluster, group, lastsMs)) }
+  if (own.lastingServer === undefined) return entry
+  const { certificateName: _, ...withoutName } = entry
+  return { ...withoutName, server: own.lastingServer }
 }
 
 /** The last one again while more than half of its time is left, so that a repeated command changes no file. */

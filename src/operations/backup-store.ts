@@ -28,7 +28,7 @@ export function warnOfNewer({ report }: Pick<Operation, 'report'>): OnNewer {
   }
 }
 
-/** Machines on AWS cannot remove backups, so operators' commands do. */
+/** Masters do this too, but not those of earlier releases on AWS. */
 export async function pruneBackups(operation: Operation, cluster: string): Promise<void> {
   try {
     await (await backupsOf(operation, cluster)).prune(cluster)

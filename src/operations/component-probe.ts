@@ -3,7 +3,6 @@ import { X509Certificate } from 'node:crypto'
 import { readdirSync, readFileSync, statSync, writeSync } from 'node:fs'
 import { get as getHttp } from 'node:http'
 import { get as getHttps } from 'node:https'
-import { hostname } from 'node:os'
 import { basename } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ComponentFacts, Probed, ProbeRequest } from '../clouds/components.ts'
@@ -82,8 +81,10 @@ async function probe(facts: ComponentFacts, stoppedFolder: string, timeoutMs?: n
 
 /** The newest log of the static pod: kubelet names it after the number of restarts. */
 function newestLog(pod: string): { restarts: number; text: () => string } | undefined {
-  const folders = (tryRead(() => readdirSync('/var/log/pods')) ?? []).filter((name) =>
-    name.startsWith(`kube-system_${pod}-${hostname()}_`),
+  const folders = (tryRead(() => readdirSync('/var/log/pods')) ?? []).filter(
+    (name) =>
+      // The node's name follows, which need not be the host's, and the UID, which has no dashes for a static pod.
+      name.startsWith(`kube-system_${pod}-`) && /_[0-9a-f]+$/.test(name),
   )
   const files = folders.flatMap((folder) =>
     readdirSync(`/var/log/pods/${folder}`, { recursive: true, encoding: 'utf8' })

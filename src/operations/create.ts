@@ -1,4 +1,6 @@
+import { randomUUID } from 'node:crypto'
 import { HoldfastError, InvalidInputError, type Problem } from '../common/errors.ts'
+import { withNewUuid } from '../spec/aws.ts'
 import { declaredGroups } from '../spec/master-groups.ts'
 import type { Declaration } from '../spec/types.ts'
 import { writeCluster, writeGroup } from '../spec/write.ts'
@@ -29,7 +31,7 @@ export async function createCluster(operation: Operation, declaration: Declarati
       const message = `${cluster} was declared before, but never created: its declaration is replaced`
       operation.report({ type: 'note', message })
     }
-    await writeFirst(operation, declaration)
+    await writeFirst(operation, { ...declaration, cluster: withNewUuid(declaration.cluster, randomUUID()) })
   })
 }
 

@@ -51,11 +51,16 @@ export async function loadImage(
   const images = new Set<string>()
   const importedBy = new Set<string>()
   const importIntoAll = async (some: readonly Machine[]): Promise<void> => {
-    const attempts = some.map(async ({ id }) => {
-      for (const image of await importInto(await cloud.host(id), draft, source, name)) images.add(image)
-      importedBy.add(id)
-    })
-    const failed = (await Promise.allSettled(attempts)).find(({ status }) => status === 'rejected')
+    const results: PromiseSettledResult<void>[] = []
+    const atOnce = cloud.transfersAtOnce ?? some.length
+    for (let from = 0; from < some.length; from += atOnce) {
+      const attempts = some.slice(from, from + atOnce).map(async ({ id }) => {
+        for (const image of await importInto(await cloud.host(id), draft, source, name)) images.add(image)
+        importedBy.add(id)
+      })
+      results.push(...(await Promise.allSettled(attempts)))
+    }
+    const failed = results.find(({ status }) => status === 'rejected')
     if (kept && importedBy.size > 0) await keep(draft, folder, [...images].sort(), name)
     if (failed?.status === 'rejected') throw failed.reason
   }

@@ -137,13 +137,13 @@ export function openOperation(options: OperationOptions): Operation {
     })
     return {
       ...cloud,
-      async carryOut(cluster, step, stepReport) {
+      async carryOut(cluster, step, ...rest) {
         // Masters may create the authorities, but not overwrite what a deleted cluster with the same name left in S3.
         if (step.action === 'apply-stack') {
           const { ensureClusterPki } = await import('../pki/cluster-pki.ts')
           await ensureClusterPki(store, cluster)
         }
-        return cloud.carryOut(cluster, step, stepReport)
+        return cloud.carryOut(cluster, step, ...rest)
       },
     }
   })

@@ -1,6 +1,7 @@
 import { HoldfastError, InvalidInputError, type Problem } from '../common/errors.ts'
 import { fixedFieldProblems } from '../plan/fixed-fields.ts'
 import { upgradeProblems } from '../plan/versions.ts'
+import { changedUuidProblems } from '../spec/aws.ts'
 import { assignSeats } from '../spec/defaults.ts'
 import { diffDeclarations } from '../spec/difference.ts'
 import { declaredGroups } from '../spec/master-groups.ts'
@@ -44,13 +45,15 @@ export async function replaceDeclared(operation: Operation, input: ReplaceInput)
   await requireCluster(operation.store, cluster)
   return withOperationLock(operation, cluster, async () => {
     const declared = await readDeclared(operation.store, cluster)
-    // If a file omits the version, ranges or egress, they stay the same.
+    // If a file omits the version, ranges, egress or UUID, they stay the same.
     const present = declared.declaration.cluster.spec
     const { documents } = parseDocuments(input.text, input.file, { present })
     const wanted = merge(declared.declaration, documents)
     throwOnErrors(validateDeclaration(wanted), input.file)
     const { cloud: kind } = declared.declaration.cluster.spec
     const inventory = await (await operation.cloud(kind)).observe(cluster)
+    if (inventory.network || inventory.volumes.length > 0)
+      throwOnErrors(changedUuidProblems(declared.declaration.cluster, wanted.cluster), input.file)
     // Before anything is created, everything may change.
     if (inventory.network) {
       throwOnErrors(

@@ -1,4 +1,4 @@
-import type { Backup } from '../backups/backup.ts'
+import type { Backup, OnNewer } from '../backups/backup.ts'
 import { backupFolder } from '../backups/folder.ts'
 import { backupPrivateKey } from '../backups/operator-key.ts'
 import { refuseNewerSeal } from '../backups/seal.ts'
@@ -40,9 +40,10 @@ export async function planRestore(
   gone?: readonly string[],
 ): Promise<RestorePlan> {
   const store = await backupsOf(operation, cluster)
-  const listed = await store.list(cluster, (newer) => {
+  const refuseIfMeant: OnNewer = (newer) => {
     if (newer.id === id) throw newer.error
-  })
+  }
+  const listed = await store.list(cluster, refuseIfMeant, { id })
   const backup = listed.find((one) => one.id === id) ?? (await fetchBackup(operation, cluster, id))
   if (!backup) {
     throw new HoldfastError('backup-not-found', `There is no backup ${id} of ${cluster}`, {

@@ -95,6 +95,9 @@ export async function openCheckContext(operation: Operation, cluster: string): P
   const genesis = (etcd: EtcdName) => readGenesis(operation.store, cluster, etcd)
   const kept = await backupsOf(operation, cluster)
   const warn = warnOfNewer(operation)
-  const backups = () => kept.list(cluster, warn)
+  const backups = async () => {
+    const uuid = (await genesis('main'))?.uuid
+    return uuid === undefined ? [] : kept.list(cluster, warn, { uuid })
+  }
   return createCheckContext({ cloud, declaration, heartbeat, genesis, backups, credentials })
 }

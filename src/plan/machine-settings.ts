@@ -1,4 +1,5 @@
 import type { Inventory, Machine, MachineSettings, UserData } from '../clouds/cloud.ts'
+import { defaultRootVolumeGib } from '../spec/aws.ts'
 import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
 
 /** The settings for a group's new machines. */
@@ -7,7 +8,8 @@ export function userDataFor(
   group: InstanceGroupSpec,
   agentSha256: string,
 ): UserData & { settings: MachineSettings } {
-  const { role, seat, machineType, image, rawDisks, nodeLabels, taints } = group.spec
+  const machineType = group.spec.mixedInstancesPolicy?.instances?.[0] ?? group.spec.machineType
+  const { role, seat, image, rootVolumeSizeGib, rawDisks, nodeLabels, taints } = group.spec
   const { api, etcd, kubernetesVersion, podSecurity } = cluster.spec
   return {
     cluster: cluster.metadata.name,
@@ -19,6 +21,7 @@ export function userDataFor(
     settings: {
       ...(machineType === undefined ? {} : { machineType }),
       ...(image === undefined ? {} : { image }),
+      ...(rootVolumeSizeGib === undefined ? {} : { rootVolumeSizeGib }),
       ...(rawDisks?.length ? { rawDisks } : {}),
       nodeLabels,
       taints,
@@ -36,6 +39,7 @@ export function userDataFor(
 const compared: [what: string, of: (settings: MachineSettings) => unknown][] = [
   ['machine type', ({ machineType }) => machineType ?? 'default'],
   ['image', ({ image }) => image ?? 'default'],
+  ['root volume', ({ rootVolumeSizeGib }) => `${rootVolumeSizeGib ?? defaultRootVolumeGib} GiB`],
   ['raw disks', ({ rawDisks }) => rawDisks],
   ['labels', ({ nodeLabels }) => nodeLabels],
   ['taints', ({ taints }) => taints],

@@ -30,7 +30,7 @@ function given<T extends object>(fields: T): { [K in keyof T]: Exclude<T[K], und
 export interface DefaultsContext {
   /** Default ranges must not overlap these routes of the host. */
   taken?: readonly string[]
-  /** The existing declaration of the cluster. Its version, ranges and egress remain the defaults. */
+  /** The existing declaration of the cluster. Its version, ranges, egress and UUID remain the defaults. */
   present?: ClusterSpec['spec'] | undefined
 }
 
@@ -43,6 +43,7 @@ export function clusterWithDefaults(
   const cloud = spec.cloud ?? 'local'
   const { podCidr, serviceCidr, machineCidr } = spec.networking ?? {}
   const others = [podCidr, serviceCidr, machineCidr, ...taken].filter((cidr) => cidr !== undefined)
+  const uuid = cloud === 'aws' ? present?.aws?.uuid : undefined
   const etcd = etcdDefaults[cloud === 'local' ? 'local' : 'other']
   return {
     apiVersion: input.apiVersion,
@@ -72,7 +73,7 @@ export function clusterWithDefaults(
       ...(spec.dnsZone === undefined ? {} : { dnsZone: spec.dnsZone }),
       cloudLabels: spec.cloudLabels ?? {},
       addons: { storage: true, loadBalancer: true, metricsServer: true, ...given(spec.addons ?? {}) },
-      ...(spec.aws === undefined ? {} : { aws: given(spec.aws) }),
+      ...(spec.aws === undefined && uuid === undefined ? {} : { aws: given({ uuid, ...spec.aws }) }),
       ...(spec.hosts === undefined ? {} : { hosts: spec.hosts.map((host) => given(host)) }),
       ...(spec.balancer === undefined ? {} : { balancer: given(spec.balancer) }),
     },

@@ -99,3 +99,7 @@ export function flagReader(): FlagReader {
     },
   }
 }
+
+/** A field for a value that was given, otherwise none. */
+export const optional = <K extends string, V>(key: K, value: V | undefined): { [key in K]?: V } =>
+  value === undefined || value === '' ? {} : ({ [key]: value } as { [key in K]?: V })

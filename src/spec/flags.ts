@@ -2,9 +2,10 @@ import type { Problem } from '../common/errors.ts'
 import { looksLikeAws } from './aws-zones.ts'
 import { clusterWithDefaults, defaultZones } from './defaults.ts'
 import { type FlagReader, flagReader, type ListFlag, type NumberFlag } from './flag-values.ts'
+import { type AwsFlags, awsOf, masterFields, workerFields } from './flags-aws.ts'
 import { masterGroups, nodeGroup } from './master-groups.ts'
 import { networkingChoice } from './networking.ts'
-import { API_VERSION, type AwsSpec, type Declaration } from './types.ts'
+import { API_VERSION, type Declaration } from './types.ts'
 import {
   type Circumstances,
   routesOf,
@@ -14,7 +15,7 @@ import {
 } from './validate.ts'
 
 /** Flags of `create cluster` and `up`, in the camel case of the command line's library. */
-export interface ClusterFlags {
+export interface ClusterFlags extends AwsFlags {
   name?: string
   cloud?: string
   zones?: ListFlag
@@ -26,12 +27,6 @@ export interface ClusterFlags {
   controlPlanes?: NumberFlag
   nodeCount?: NumberFlag
   workers?: NumberFlag
-  masterSize?: string
-  controlPlaneSize?: string
-  nodeSize?: string
-  masterSecurityGroups?: ListFlag
-  controlPlaneSecurityGroups?: ListFlag
-  nodeSecurityGroups?: ListFlag
   topology?: string
   networking?: string
   podCidr?: string
@@ -39,13 +34,8 @@ export interface ClusterFlags {
   networkCidr?: string
   dnsZone?: string
   cloudLabels?: string
-  image?: string
   kubernetesVersion?: string
   egress?: string
-  vpc?: string
-  apiAccess?: ListFlag
-  sshAccess?: ListFlag
-  sshKeyName?: string
 }
 
 /** If there is an error, there is no declaration and nothing may be stored. */
@@ -103,14 +93,6 @@ export function declarationFromFlags(flags: ClusterFlags, circumstances: Circums
     (cloud === 'local' ? workerDefault : nodeZones.length)
 
   const networking = networkingOf(flags)
-  const masterSize = reader.either([
-    ['--master-size', flags.masterSize],
-    ['--control-plane-size', flags.controlPlaneSize],
-  ]).value
-  const masterSecurityGroups = reader.either([
-    ['--master-security-groups', flags.masterSecurityGroups],
-    ['--control-plane-security-groups', flags.controlPlaneSecurityGroups],
-  ])
   const cluster = clusterWithDefaults(
     {
       apiVersion: API_VERSION,
@@ -136,22 +118,14 @@ export function declarationFromFlags(flags: ClusterFlags, circumstances: Circums
     { taken: routesOf(circumstances) },
   )
   const groups = [
-    ...masterGroups(name, masters.zones, masters.count, {
-      ...optional('machineType', masterSize),
-      ...optional('image', flags.image),
-      ...optional('securityGroups', reader.list(masterSecurityGroups.flag, masterSecurityGroups.value)),
-    }),
-    nodeGroup(name, nodeZones, workers, {
-      ...optional('machineType', flags.nodeSize),
-      ...optional('image', flags.image),
-      ...optional('securityGroups', reader.list('--node-security-groups', flags.nodeSecurityGroups)),
-    }),
+    ...masterGroups(name, masters.zones, masters.count, masterFields(reader, flags)),
+    nodeGroup(name, nodeZones, workers, workerFields(reader, flags)),
   ]
   const declaration: Declaration = { cluster, groups }
   const wrongFlags = [...reader.errors, ...networking.problems]
   const told = new Set(wrongFlags.map((problem) => problem.path))
   const named = validateDeclaration(declaration, circumstances).map((problem) =>
-    withFlag(problem, masters.flag),
+    withFlag(problem, masters.flag, masters.count),
   )
   // Groups are named after their zones here, so a problem with a zone's name is reported only for the zone.
   const wrongZones = named.some(({ severity, path }) => severity === 'error' && path === '--zones')
@@ -160,19 +134,6 @@ export function declarationFromFlags(flags: ClusterFlags, circumstances: Circums
   )
   const sorted = sortProblems([...wrongFlags, ...found])
   return { ...(sorted.errors.length > 0 ? {} : { declaration }), ...sorted }
-}
-
-const optional = <K extends string, V>(key: K, value: V | undefined): { [key in K]?: V } =>
-  value === undefined || value === '' ? {} : ({ [key]: value } as { [key in K]?: V })
-
-function awsOf(reader: FlagReader, flags: ClusterFlags): AwsSpec | undefined {
-  const aws = {
-    ...optional('vpc', flags.vpc),
-    ...optional('apiAccess', reader.list('--api-access', flags.apiAccess)),
-    ...optional('sshAccess', reader.list('--ssh-access', flags.sshAccess)),
-    ...optional('sshKeyName', flags.sshKeyName),
-  }
-  return Object.keys(aws).length > 0 ? aws : undefined
 }
 
 function networkingOf(flags: ClusterFlags): { kind: 'vxlan' | 'routed' | 'cni'; problems: Problem[] } {
@@ -218,8 +179,10 @@ function countMasters(
  * Replaces the path in the declaration by the flag. Problems that only block an update keep the path, because the
  * stored declaration has no flags.
  */
-function withFlag(problem: Problem, masterFlag: string): Problem {
+function withFlag(problem: Problem, masterFlag: string, masters: number): Problem {
   if (problem.blocks === 'update') return problem
+  const [, disk] = /^groups\[(\d+)\]\.spec\.rootVolumeSizeGib/.exec(problem.path) ?? []
+  if (disk) return { ...problem, path: `--${Number(disk) < masters ? 'master' : 'node'}-volume-size` }
   const flag = flagOf.find(([pattern]) => pattern.test(problem.path))?.[1]
   return { ...problem, path: flag ?? (problem.path === 'groups' ? masterFlag : problem.path) }
 }
@@ -236,6 +199,11 @@ const flagOf: [RegExp, string][] = [
   [/^cluster\.spec\.aws\.vpc/, '--vpc'],
   [/^cluster\.spec\.aws\.apiAccess/, '--api-access'],
   [/^cluster\.spec\.aws\.sshAccess/, '--ssh-access'],
+  [/^cluster\.spec\.aws\.sshPublicKey/, '--ssh-public-key'],
+  [/^cluster\.spec\.aws\.subnets/, '--subnets'],
+  [/^cluster\.spec\.aws\.utilitySubnets/, '--utility-subnets'],
+  [/^cluster\.spec\.aws\.bastion/, '--bastion'],
+  [/^cluster\.spec\.aws\.dns/, '--dns'],
   [/^groups\[\d+\]\.spec\.image/, '--image'],
   [/^groups\[\d+\]\.spec\.securityGroups/, '--node-security-groups'],
   [/^groups\[\d+\]\.spec\.machineType/, '--node-size'],

@@ -15,6 +15,8 @@ const otherWords: Record<string, string> = {
   version: 'kubernetesVersion',
   labels: 'nodeLabels',
   additionalSecurityGroups: 'securityGroups',
+  rootVolumeSize: 'rootVolumeSizeGib',
+  additionalPolicies: 'iam',
   cloudProvider: 'cloud',
   nonMasqueradeCIDR: 'podCidr',
   serviceClusterIPRange: 'serviceCidr',

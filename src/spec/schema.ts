@@ -4,18 +4,15 @@ import { etcdDefaults, GIB } from './etcd-defaults.ts'
 import { DNS_LABEL, DNS_NAME } from './names.ts'
 import { NETWORKING_KINDS } from './networking.ts'
 import { DURATION, defaultRepairAfter } from './repair.ts'
+import { awsGroupFields, awsSchema } from './schema-aws.ts'
+import { count, text } from './schema-fields.ts'
 import { API_VERSION, type EtcdName } from './types.ts'
 
-/**
+/*
  * The file format: structure and types only. `validate.ts` checks how values fit together (ranges, zones,
- * majorities), so that flags and files produce the same errors. Unknown fields are errors. Patterns and defaults in
- * `meta` are for editors and readers: `npm run schema` writes them to docs/schema and docs/declaration.md.
+ * majorities), so that flags and files produce the same errors. Unknown fields are errors. `npm run schema` writes
+ * docs/schema and docs/declaration.md from it.
  */
-const text = (description: string, meta: Record<string, unknown> = {}) =>
-  z.string().meta({ description, ...meta })
-
-const count = (description: string, meta: Record<string, unknown> = {}) =>
-  z.int().meta({ description, ...meta })
 
 const countOrShare = (description: string, preset: number) => {
   const error = 'Write a number of machines, or a share of the group such as 25%.'
@@ -126,7 +123,7 @@ export const clusterSchema = z
           })
           .optional(),
         dnsZone: text(
-          'AWS only: a Route 53 zone that gets a record for `api.dnsName`, pointing to the internal load balancer. No effect without `api.dnsName`.',
+          'AWS only: a Route 53 zone that gets a record for the Kubernetes API: `api.dnsName`, by default api.NAME.',
         ).optional(),
         cloudLabels: z
           .record(z.string(), z.string())
@@ -142,31 +139,7 @@ export const clusterSchema = z
           })
           .meta({ description: 'Existing hosts always have kube-proxy and CoreDNS, and none of the others.' })
           .optional(),
-        aws: z
-          .strictObject({
-            vpc: text('An existing VPC, such as vpc-12345678; by default a new one is created.').optional(),
-            apiAccess: z
-              .array(text('A range such as 192.0.2.0/24.'))
-              .meta({
-                description: 'CIDR ranges that may reach the Kubernetes API, through a public load balancer.',
-              })
-              .optional(),
-            sshAccess: z
-              .array(text('A range such as 192.0.2.0/24.'))
-              .meta({
-                description:
-                  'CIDR ranges that may reach a bastion over SSH; without them there is no bastion.',
-              })
-              .optional(),
-            sshKeyName: text('An EC2 key pair that may log in to all machines.').optional(),
-            natPerZone: z
-              .boolean()
-              .meta({ description: 'A NAT gateway in each zone instead of one for all.', default: false })
-              .optional(),
-            stack: text('The CloudFormation stack, if it is deployed with `cdk deploy`.').optional(),
-          })
-          .meta({ description: 'Only for clusters on AWS.' })
-          .optional(),
+        aws: awsSchema.optional(),
         hosts: z
           .array(
             z.strictObject({
@@ -234,12 +207,7 @@ export const instanceGroupSchema = z
       seat: text('Masters only: the seat of the machine; by default the next free letter.', {
         pattern: '^[a-z]$',
       }).optional(),
-      machineType: text('AWS only: the instance type. Default: t3.medium.').optional(),
-      image: text('AWS only: the image, as `ami-…`, `OWNER/NAME` or `ssm:…`. Default: Debian 13.').optional(),
-      securityGroups: z
-        .array(text('For example sg-12345678.'))
-        .meta({ description: 'AWS only: IDs of additional security groups. Requires `aws.vpc`.' })
-        .optional(),
+      ...awsGroupFields,
       nodeLabels: z.record(z.string(), z.string()).meta({ description: 'Labels of the nodes.' }).optional(),
       taints: z
         .array(text('For example dedicated=gpu:NoSchedule.'))

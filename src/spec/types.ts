@@ -65,19 +65,50 @@ export interface HostSpec {
 
 /** Settings for clusters on AWS. */
 export interface AwsSpec {
+  /** In the tags of all its resources. Clusters of earlier releases have none, and neither do some CDK apps. */
+  uuid?: string
   /** An existing VPC, such as `vpc-12345678`. Default: a new one for this cluster. */
   vpc?: string
+  /** Subnets of `vpc` for machines. */
+  subnets?: string[]
+  /** Subnets of `vpc` for the public load balancer and the bastion. */
+  utilitySubnets?: string[]
+  /** The kind of `dnsZone`, or `none` for no record. */
+  dns?: 'public' | 'private' | 'none'
   /** Ranges from which the Kubernetes API can be reached through a public load balancer. Default: none. */
   apiAccess?: string[]
-  /** Ranges from which the bastion accepts SSH. Default: none, and no bastion. */
+  /** Ranges from which the bastion accepts SSH, or the machines if there is none. Default: none. */
   sshAccess?: string[]
+  /** See `hasBastion`. */
+  bastion?: boolean
   /** Name of an EC2 key pair that may log in to all machines. */
   sshKeyName?: string
+  /** In the format of OpenSSH. The stack makes a key pair of it. */
+  sshPublicKey?: string
   /** A NAT gateway in each zone instead of one for all. */
   natPerZone?: boolean
   /** The CloudFormation stack, if it is deployed with `cdk deploy`. Holdfast does not change it then. */
   stack?: string
 }
+
+/** Workers of several types, and spot instances. The fields are kops' own. */
+export interface MixedInstancesPolicy {
+  /** Instance types, the preferred one first. Default: the group's `machineType`. */
+  instances?: string[] | undefined
+  /** So many machines are never spot instances. Default: 0. */
+  onDemandBase?: number | undefined
+  /** The percentage of the others that are not spot instances. Default: 100. */
+  onDemandAboveBase?: number | undefined
+  spotAllocationStrategy?: (typeof SPOT_STRATEGIES)[number] | undefined
+}
+
+/** The first is the default, and the one that AWS recommends. */
+export const SPOT_STRATEGIES = [
+  'price-capacity-optimized',
+  'capacity-optimized',
+  'capacity-optimized-prioritized',
+  'lowest-price',
+] as const
 
 export type AddonName = 'storage' | 'loadBalancer' | 'metricsServer'
 
@@ -105,7 +136,11 @@ export interface InstanceGroupSpec {
     /** Masters only: the seat (a, b, c …) that this group's one machine sits in. */
     seat?: string
     machineType?: string
+    mixedInstancesPolicy?: MixedInstancesPolicy
     image?: string
+    rootVolumeSizeGib?: number
+    /** AWS only: more permissions for the group's role. `policy` is JSON. */
+    iam?: { policy?: string | undefined; managedPolicies?: string[] | undefined }
     securityGroups: string[]
     nodeLabels: Record<string, string>
     taints: string[]

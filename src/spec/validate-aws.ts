@@ -1,20 +1,21 @@
 import type { Problem } from '../common/errors.ts'
+import { apiRecord, hasBastion, wantedRecord } from './aws.ts'
 import { parseCidr, tryRange } from './cidr.ts'
 import { andList } from './nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
+import { awsGroupProblems } from './validate-aws-groups.ts'
 
 /** A VPC has at most a /16. With less than a /22, the smallest subnets would be too small for AWS. */
 const networkPrefixes = [16, 22] as const
-/** `/dev/sdf` to `/dev/sdp`, the names that AWS recommends for disks of data. */
-export const rawDiskLetters = 'fghijklmnop'
-const largestDiskGib = 16_384
 
 /** AWS' requirements for networks, machines and access that can be checked without an account. Pure. */
 export const awsFieldProblems = ({ cluster, groups }: Declaration): Problem[] => [
   ...networkProblems(cluster),
   ...accessProblems(cluster),
-  ...groups.flatMap(groupProblems),
-  ...groups.flatMap(diskProblems),
+  ...subnetProblems(cluster),
+  ...sshProblems(cluster),
+  ...nameProblems(cluster),
+  ...groups.flatMap(awsGroupProblems),
   ...foreignGroupProblems(cluster, groups),
 ]
 
@@ -25,6 +26,7 @@ const error = (path: string, message: string, remedy: string): Problem => ({
   remedy,
 })
 const blocker = (...given: Parameters<typeof error>): Problem => ({ ...error(...given), blocks: 'update' })
+const warning = (...given: Parameters<typeof error>): Problem => ({ ...error(...given), severity: 'warning' })
 
 function networkProblems({ spec }: ClusterSpec): Problem[] {
   const { networking, aws = {} } = spec
@@ -64,33 +66,61 @@ function accessProblems({ spec: { aws = {} } }: ClusterSpec): Problem[] {
   )
 }
 
-function groupProblems({ metadata, spec }: InstanceGroupSpec, index: number): Problem[] {
-  const { size, maxSize, role } = spec
-  const path = `groups[${index}].spec`
+function subnetProblems({ spec: { aws = {} } }: ClusterSpec): Problem[] {
+  return (['subnets', 'utilitySubnets'] as const).flatMap((field) => {
+    const [path, ids = []] = [`cluster.spec.aws.${field}`, aws[field]]
+    if (ids.length > 0 && !aws.vpc)
+      return [
+        error(path, 'existing subnets need their VPC', 'Name it with --vpc, or in cluster.spec.aws.vpc.'),
+      ]
+    return ids.flatMap((id, at) =>
+      /^subnet-([0-9a-f]{8}|[0-9a-f]{17})$/.test(id)
+        ? []
+        : [error(`${path}[${at}]`, `"${id}" is not the ID of a subnet`, 'Use one such as subnet-12345678.')],
+    )
+  })
+}
+
+/** The message never repeats the text, which may be a private key. EC2 imports only these two kinds of keys. */
+function sshProblems({ spec }: ClusterSpec): Problem[] {
+  const { sshPublicKey, sshKeyName, sshAccess = [] } = spec.aws ?? {}
+  const path = 'cluster.spec.aws.sshPublicKey'
   const problems: Problem[] = []
-  if (maxSize !== undefined && role === 'master')
-    problems.push(error(`${path}.maxSize`, `master group ${metadata.name} cannot grow`, 'Leave it out.'))
-  else if (maxSize !== undefined && maxSize < size) {
-    const message = `group ${metadata.name} has ${size} machines, but its maxSize is ${maxSize}`
-    problems.push(error(`${path}.maxSize`, message, `Use ${size} or more.`))
+  if (
+    sshPublicKey !== undefined &&
+    !/^ssh-(rsa|ed25519) AAAA[A-Za-z\d+/]{60,}=*( [ -~]*)?$/.test(sshPublicKey.trim())
+  ) {
+    const remedy = 'Use one line that begins with ssh-ed25519 or ssh-rsa, as in ~/.ssh/id_ed25519.pub.'
+    problems.push(error(path, 'this is not a public key that EC2 accepts', remedy))
+  }
+  if (sshPublicKey !== undefined && sshKeyName !== undefined)
+    problems.push(error(path, 'a machine has only one key pair', 'Use either the public key or the name.'))
+  if (hasBastion(spec) && sshAccess.length === 0) {
+    const remedy = 'Name your addresses with --ssh-access, or in cluster.spec.aws.sshAccess.'
+    problems.push(warning('cluster.spec.aws.bastion', 'no address may reach the bastion', remedy))
   }
   return problems
 }
 
-function diskProblems(
-  { metadata, spec: { role, rawDisks = [] } }: InstanceGroupSpec,
-  index: number,
-): Problem[] {
-  const path = `groups[${index}].spec.rawDisks`
-  if (role === 'master' && rawDisks.length > 0)
-    return [error(path, `master group ${metadata.name} cannot have raw disks`, 'Give them to workers.')]
-  if (rawDisks.length > rawDiskLetters.length)
-    return [error(path, `${rawDisks.length} raw disks are too many`, `Use at most ${rawDiskLetters.length}.`)]
-  return rawDisks.flatMap(({ sizeGib }, at) =>
-    sizeGib >= 1 && sizeGib <= largestDiskGib
-      ? []
-      : [error(`${path}[${at}].sizeGib`, `a disk cannot have ${sizeGib} GiB`, `Use 1 to ${largestDiskGib}.`)],
-  )
+function nameProblems(cluster: ClusterSpec): Problem[] {
+  const { dnsZone, aws: { dns, uuid } = {} } = cluster.spec
+  const problems: Problem[] = []
+  if (uuid !== undefined && !/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/.test(uuid))
+    problems.push(error('cluster.spec.aws.uuid', `"${uuid}" is not a UUID in lower case`, 'Leave it out.'))
+  if (dnsZone === undefined && dns !== undefined && dns !== 'none')
+    problems.push(
+      error(
+        'cluster.spec.aws.dns',
+        `a ${dns} name needs a zone`,
+        'Name it with --dns-zone, or in cluster.spec.dnsZone.',
+      ),
+    )
+  if (wantedRecord(cluster) !== apiRecord(cluster)) {
+    const message = `${wantedRecord(cluster)} is not below ${dnsZone}, so it gets no record`
+    const remedy = `Set cluster.spec.api.dnsName to a name that ends with .${dnsZone}.`
+    problems.push(warning('cluster.spec.dnsZone', message, remedy))
+  }
+  return problems
 }
 
 /** A security group belongs to one network, so an existing group cannot be used in a new network. */

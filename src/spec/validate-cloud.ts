@@ -138,15 +138,22 @@ function securityGroupProblems(groups: readonly InstanceGroupSpec[]): Problem[] 
 const distinct = <T extends { word: string }>(items: readonly T[]): T[] =>
   items.filter((item, index) => items.findIndex((other) => other.word === item.word) === index)
 
+const awsOnly = [
+  'image',
+  'maxSize',
+  'rawDisks',
+  'machineType',
+  'mixedInstancesPolicy',
+  'rootVolumeSizeGib',
+  'iam',
+] as const
+
 /** Fields without effect outside AWS. A warning tells the user not to rely on them. */
 function passedOver({ cluster, groups }: Declaration): Problem[] {
   const { cloud } = cluster.spec
   const first = (has: (group: InstanceGroupSpec) => boolean): number => groups.findIndex(has)
   const fields: [string, number][] = [
-    ['image', first((group) => group.spec.image !== undefined)],
-    ['maxSize', first((group) => group.spec.maxSize !== undefined)],
-    ['rawDisks', first((group) => group.spec.rawDisks !== undefined)],
-    ['machineType', first((group) => group.spec.machineType !== undefined)],
+    ...awsOnly.map((field): [string, number] => [field, first(({ spec }) => spec[field] !== undefined)]),
     ['securityGroups', first((group) => group.spec.securityGroups.length > 0)],
   ]
   const paths = fields

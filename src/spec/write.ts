@@ -10,6 +10,7 @@ const clusterComments: Record<string, string> = {
   'spec.egress': 'Whether machines may reach the internet, to pull images: none or nat.',
   'spec.api.extraNames': 'More DNS names or addresses for the serving certificates.',
   'spec.addons': 'What Holdfast installs in the cluster; false removes it, but no data.',
+  'spec.aws.uuid': 'Holdfast changes and deletes only resources that have this tag. It cannot change.',
   'spec.podSecurity': 'Which pods are refused: warn (none), baseline or restricted.',
   'spec.etcd': 'Each master has a volume for each of the two; they outlive the machine.',
 }
@@ -95,7 +96,10 @@ function orderedGroup({ apiVersion, kind, metadata, spec }: InstanceGroupSpec): 
       rawDisks: spec.rawDisks,
       seat: spec.seat,
       machineType: spec.machineType,
+      mixedInstancesPolicy: spec.mixedInstancesPolicy && present(spec.mixedInstancesPolicy),
       image: spec.image,
+      rootVolumeSizeGib: spec.rootVolumeSizeGib,
+      iam: spec.iam && present(spec.iam),
       securityGroups: spec.securityGroups,
       nodeLabels: sorted(spec.nodeLabels),
       taints: spec.taints,

@@ -32,12 +32,12 @@ async function openBucket(url: string, { host, pathname, search, hash }: URL): P
     import('./s3.ts'),
     import('../aws/operator.ts'),
   ])
-  const { AWS_REGION, AWS_DEFAULT_REGION, AWS_ENDPOINT_URL_S3 } = process.env
-  const { credentials, endpoint } = operatorAws()
+  const { AWS_ENDPOINT_URL_S3 } = process.env
+  const { credentials, endpoint, region } = operatorAws()
   return openS3Store({
     bucket: host,
     prefix,
-    region: AWS_REGION || AWS_DEFAULT_REGION,
+    region,
     endpoint: AWS_ENDPOINT_URL_S3 || endpoint,
     credentials,
   })

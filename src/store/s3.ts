@@ -130,11 +130,11 @@ export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateSto
     const found: { key: string; etag: string }[] = []
     let token = ''
     do {
-      const query = {
-        'list-type': '2',
-        prefix: folder + start,
-        ...(token ? { 'continuation-token': token } : {}),
-      }
+      // Backups and programs are below `.holdfast`. Every key sorts after `/`, and those names before it.
+      const from: Record<string, string> = token
+        ? { 'continuation-token': token }
+        : { 'start-after': `${folder}/` }
+      const query = { 'list-type': '2', prefix: folder + start, ...from }
       const answer = await ask({ method: 'GET', query })
       if (answer.status !== 200) throw failure(answer)
       wasUsed = true

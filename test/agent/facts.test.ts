@@ -17,18 +17,20 @@ test('a node has the labels and taints that its machine was created with', async
 })
 
 test.each([
-  [0, []],
-  [2, ['node-role.kubernetes.io/control-plane=:NoSchedule']],
-])('a master beside %i declared workers registers with the taints %j', async (size, taints) => {
+  [{ size: 0 }, []],
+  [{ size: 2 }, ['node-role.kubernetes.io/control-plane=:NoSchedule']],
+  [{ size: 0, maxSize: 2 }, ['node-role.kubernetes.io/control-plane=:NoSchedule']],
+])('a master beside the workers %j registers with the taints %j', async (sizes, taints) => {
   const groups = [
     { role: 'master', size: 1, nodeLabels: {}, taints: [] },
-    { role: 'node', size },
+    { role: 'node', ...sizes },
   ].map((spec, index) => ({ key: `${index}`, stored: { value: JSON.stringify({ spec }), revision: 1 } }))
   const store = { recallAll: async () => groups }
 
   const facts = await nodeFacts({
     identity: { ...identity, role: 'master', settings: { nodeLabels: {}, taints: [] } },
     store,
+    cluster: { spec: { cloud: 'aws' } },
   } as unknown as AgentContext)
 
   expect(facts.taints).toEqual(taints)

@@ -42,6 +42,7 @@ const api = {
 async function taintsAfter(...machines: Pick<Machine, 'id' | 'role'>[]): Promise<string[]> {
   const context = {
     identity: { cluster: 'try' },
+    cluster: { spec: { cloud: 'local' } },
     store: {
       recallAll: async () => {
         reads++

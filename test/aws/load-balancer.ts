@@ -9,8 +9,9 @@ const checkTimeoutMs = 4_000
 /**
  * Like a network load balancer, it uses the masters that are ready, or all of them if none is. It closes connections to
  * masters that are gone.
+ * @param accepts stands for its security group
  */
-export function loadBalancer(masters: () => string[]): Server {
+export function loadBalancer(masters: () => string[], accepts: (client: string) => boolean): Server {
   const ready = new Set<string>()
   const open = new Map<Socket, string>()
   let turn = 0
@@ -18,7 +19,7 @@ export function loadBalancer(masters: () => string[]): Server {
     const healthy = masters().filter((address) => ready.has(address))
     const targets = healthy.length > 0 ? healthy : masters()
     const address = targets[turn++ % targets.length]
-    if (!address) return client.destroy()
+    if (!address || !accepts(client.remoteAddress ?? '')) return client.destroy()
     const master = connect(apiserverPort, address)
     const end = () => {
       open.delete(client)

@@ -1,13 +1,26 @@
 import { execFileSync } from 'node:child_process'
-import { cpSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  appendFileSync,
+  chmodSync,
+  copyFileSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { basename, dirname, join } from 'node:path'
+import { nftFiles } from '../../src/assets/images.ts'
+import { archiveSettings } from '../../src/clouds/machine-archive.ts'
+import { nftProgram } from '../../src/clouds/machine-services.ts'
 
 /**
- * What images on AWS have and the local cloud's machines lack: curl and sshd. Installed once into a folder of the cache that is
- * laid over the machines' root; the root itself is only read. Returns that folder.
+ * How Debian's cloud image differs from the local cloud's machines: it has cloud-init, curl and sshd, but no tools for
+ * firewalls. Installed once into a folder of the cache that is laid over the machines' root; the root itself is only read. Returns that folder.
  */
 export function imageLayer(machineRoot: string, cache: string): string {
-  const folder = join(cache, 'tests', `aws-image-${basename(dirname(machineRoot))}`)
+  const folder = join(cache, 'tests', `aws-cloud-image-${basename(dirname(machineRoot))}`)
   if (existsSync(folder)) return folder
   const draft = `${folder}.new`
   rmSync(draft, { recursive: true, force: true })
@@ -43,57 +56,90 @@ mount --bind root/tmp/resolv.conf root/etc/resolv.conf
 for file in $(grep -ls Acquire:: /etc/apt/apt.conf.d/*); do cp "$file" root/tmp/apt.conf.d/; done
 mount --bind root/tmp/apt.conf.d root/etc/apt/apt.conf.d
 chroot root apt-get -q update
-chroot root apt-get -qy install --no-install-recommends curl openssh-server
+chroot root apt-get -qy install --no-install-recommends cloud-init curl openssh-server
+chroot root apt-get -qy purge conntrack ethtool haproxy iptables nftables
+# cloud-init uses tokens for the metadata service only where the hypervisor is EC2's, and a container has none.
+sed -i s,/sys/hypervisor/uuid,/etc/hypervisor-uuid, root/usr/lib/python3/dist-packages/cloudinit/sources/DataSourceEc2.py
+`
+
+/** The folder that the machine archive would unpack. */
+export function placeNft(asset: string, folder: string): string {
+  mkdirSync(folder)
+  for (const [path, source] of nftFiles(asset, folder)) copyFileSync(source, path)
+  writeFileSync(join(folder, basename(nftProgram)), archiveSettings([])[nftProgram.slice(1)] ?? '')
+  for (const name of ['ld.so', basename(nftProgram)]) chmodSync(join(folder, name), 0o755)
+  return folder
+}
+
+export interface Image {
+  /** From `imageLayer`. */
+  layer: string
+  /** From `placeNft`. */
+  nft: string
+  gateway: string
+  /** Of AWS's API. */
+  endpoint: string
+  /** Otherwise it has Kubernetes, as if it had unpacked the machine archive. */
+  isBare: boolean
+}
+
+/** The hosts file as in Debian's image. The rest saves time, or concerns what a container does not have. */
+const cloudConfig = `datasource_list: [Ec2]
+manage_etc_hosts: true
+network: {config: disabled}
+ssh_genkeytypes: [ed25519]
+locale: false
+resize_rootfs: false
+growpart: {mode: 'off'}
 `
 
 /**
- * What an image brings: curl, and a service that runs the user data at the first boot, as cloud-init does. Node and the
- * agent, which machines of the local cloud have, are taken away: instances download them.
+ * Prepares a machine's own layer. Node and the agent, which machines of the local cloud have, are taken away: instances
+ * download them.
+ * @param balancers names that lead to the gateway
  */
 export function layImage(
   upper: string,
-  layer: string,
-  { gateway, endpoint, bare }: { gateway: string; endpoint: string; bare: boolean },
+  { layer, nft, gateway, endpoint, isBare }: Image,
+  balancers: readonly string[],
 ): void {
-  cpSync(layer, upper, { recursive: true, verbatimSymlinks: true })
   const put = (path: string, text: string) => {
     mkdirSync(dirname(join(upper, path)), { recursive: true })
     writeFileSync(join(upper, path), text)
   }
+  mkdirSync(upper, { recursive: true })
+  // Nothing changes a file below /usr in place, so links do, where the file system is the same.
+  const copy = 'cp -al "$1/usr" "$2" 2>/dev/null || cp -a "$1/usr" "$2"; cp -a "$1/etc" "$1/var" "$2"'
+  execFileSync('sh', ['-ec', copy, 'sh', layer, upper])
+  if (!isBare) cpSync(nft, join(upper, dirname(nftProgram)), { recursive: true })
+  put('/etc/hypervisor-uuid', 'ec2e1916-9099-7caf-fd21-012345abcdef\n')
+  put('/etc/cloud/cloud.cfg.d/99-bed.cfg', cloudConfig)
+  appendFileSync(join(upper, 'etc/cloud/templates/hosts.debian.tmpl'), `${gateway} ${balancers.join(' ')}\n`)
+  const units = '/etc/systemd/system'
   put(
-    '/etc/first-boot.sh',
-    `ip route replace 169.254.169.254 via ${gateway} dev eth0
-umount /opt/holdfast/node /opt/holdfast/agent.cjs
-${bare ? 'umount /opt/holdfast/bin' : ''}
-[ -e /etc/holdfast/user-data.json ] && exit 0
-data=http://169.254.169.254/latest
-token=$(curl -sSf -X PUT -H 'x-aws-ec2-metadata-token-ttl-seconds: 60' $data/api/token)
-curl -sSf -H "x-aws-ec2-metadata-token: $token" $data/user-data >/run/user-data && sh -x /run/user-data
-`,
-  )
-  put(
-    '/etc/systemd/system/first-boot.service',
+    `${units}/as-on-ec2.service`,
     `[Unit]
-After=holdfast-boot.service dbus.socket
-Before=holdfast-agent.service
+DefaultDependencies=no
+After=holdfast-boot.service
 [Service]
 Type=oneshot
-ExecStart=/bin/sh -c 'sh /etc/first-boot.sh >>/var/log/user-data.log 2>&1'
+RemainAfterExit=yes
+ExecStart=/usr/sbin/ip route replace 169.254.169.254 via ${gateway} dev eth0
+ExecStart=/usr/bin/umount /opt/holdfast/node /opt/holdfast/agent.cjs${isBare ? ' /opt/holdfast/bin' : ''}
 `,
   )
   put(
-    '/etc/systemd/system/holdfast-agent.service.d/endpoint.conf',
-    `[Unit]
-Wants=first-boot.service
-After=first-boot.service
-ConditionPathExists=/etc/holdfast/user-data.json
-`,
+    `${units}/cloud-init.service.d/bed.conf`,
+    '[Unit]\nRequires=as-on-ec2.service\nAfter=as-on-ec2.service\n',
   )
+  // It only looks for a network to configure.
+  put(`${units}/cloud-init-local.service.d/bed.conf`, '[Service]\nExecStart=\nExecStart=/bin/true\n')
+  // The local cloud enables these two, but only the user data may start them for the first time.
+  const later = '[Unit]\nAfter=cloud-init.service\nConditionPathExists=/etc/holdfast/user-data.json\n'
+  put(`${units}/holdfast-agent.service.d/later.conf`, later)
+  if (isBare) put(`${units}/containerd.service.d/later.conf`, later)
   // For the agent and the tasks that it or an operator starts.
   const variable = `AWS_ENDPOINT_URL=${endpoint}\n`
   put('/etc/systemd/system.conf.d/endpoint.conf', `[Manager]\nDefaultEnvironment=${variable}`)
   put('/etc/ssh/sshd_config.d/endpoint.conf', `SetEnv ${variable}`)
-  // Until the machine has unpacked its own.
-  const later = '[Unit]\nConditionPathExists=/etc/holdfast/user-data.json\n'
-  if (bare) put('/etc/systemd/system/containerd.service.d/later.conf', later)
 }

@@ -6,6 +6,7 @@ import os
 import sys
 import threading
 
+import moto_account  # noqa: F401
 import moto_stacks  # noqa: F401
 from moto.autoscaling.models import AutoScalingBackend
 from moto.autoscaling.responses import AutoScalingResponse
@@ -14,7 +15,6 @@ from moto.ec2.exceptions import EC2ClientError, VolumeInUseError
 from moto.ec2.responses.elastic_block_store import ElasticBlockStore
 from moto.ec2.responses.vpcs import VPCs
 from moto.ec2instanceconnect.responses import Ec2InstanceConnectResponse
-from moto.elbv2.models import FakeLoadBalancer
 from moto.s3.exceptions import S3ClientError
 from moto.s3.responses import S3Response
 
@@ -67,6 +67,21 @@ def zone_of(backend, instance):
 
 ElasticBlockStore.attach_volume = attach_volume_as_ec2_does
 
+create_volume = ElasticBlockStore.create_volume
+created = {}
+
+
+def create_volume_once(self):
+    """The same token again returns the same volume."""
+    token = self._get_param("ClientToken")
+    with one_at_a_time:
+        if not token or token not in created:
+            created[token] = create_volume(self)
+        return created[token]
+
+
+ElasticBlockStore.create_volume = create_volume_once
+
 # How an operator reaches machines over SSH. The servers behind these names run beside moto.
 
 
@@ -77,15 +92,6 @@ def describe_instance_connect_endpoints(self):
 
 VPCs.describe_instance_connect_endpoints = describe_instance_connect_endpoints
 
-load_balancer = FakeLoadBalancer.__init__
-
-
-def load_balancer_that_answers(self, *args, **kwargs):
-    load_balancer(self, *args, **kwargs)
-    self.dns_name = os.environ.get("LOAD_BALANCER") or self.dns_name
-
-
-FakeLoadBalancer.__init__ = load_balancer_that_answers
 send_ssh_public_key = Ec2InstanceConnectResponse.send_ssh_public_key
 
 
@@ -102,12 +108,14 @@ Ec2InstanceConnectResponse.send_ssh_public_key = send_ssh_public_key_and_tell
 
 def complete_lifecycle_action(self):
     ended = [self._get_param("InstanceId")]
+    self.autoscaling_backend.elbv2_backend.notify_terminate_instances(ended)
     self.autoscaling_backend.ec2_backend.terminate_instances(ended)
     self.autoscaling_backend.notify_terminate_instances(ended)
     return ActionResult({})
 
 
 AutoScalingResponse.complete_lifecycle_action = complete_lifecycle_action
+AutoScalingResponse.record_lifecycle_action_heartbeat = lambda self: ActionResult({})
 
 # A group registers a successor with its load balancer.
 notify_terminate_instances = AutoScalingBackend.notify_terminate_instances
@@ -131,6 +139,7 @@ def terminate_and_deregister(self, instance_id, should_decrement):
 
 
 AutoScalingBackend.terminate_instance = terminate_and_deregister
+
 
 def tell(line):
     # In one piece: requests run side by side.

@@ -1,11 +1,10 @@
 import { execFileSync, spawn } from 'node:child_process'
-import { existsSync, rmSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { resolveHome } from '../../src/system/home.ts'
+import type { Facts } from './facts.ts'
+import { motoPrograms, simulatorFolder } from './installed.ts'
 
-const version = '5.2.7'
 /** Python compiles all of moto at its first start. */
 const startTimeoutMs = 180_000
 
@@ -14,6 +13,9 @@ export interface Moto {
   endpoint: string
   /** Public keys that operators sent to an instance's root. */
   sshKeys(instanceId: string): string[]
+  facts(): Promise<Facts>
+  /** Calls a function of `moto_account.py`. */
+  ask(name: string, input: object): Promise<unknown>
   stop(): Promise<void>
 }
 
@@ -27,31 +29,18 @@ export function whyNoMoto(): string | undefined {
   }
 }
 
-/** The folder with the programs of moto, and cfn-lint, which moto uses too. Installs them into the cache at first. */
-export function motoPrograms(): string {
-  const folder = join(resolveHome(process.env).cache, 'tests', `moto-${version}`)
-  const done = join(folder, 'bin', 'moto_server')
-  if (!existsSync(done)) {
-    rmSync(folder, { recursive: true, force: true })
-    execFileSync('python3', ['-m', 'venv', folder])
-    execFileSync(join(folder, 'bin', 'pip'), [
-      'install',
-      '--quiet',
-      `moto[server]==${version}`,
-      'cfn-lint==1.64.0',
-    ])
-  }
-  return join(folder, 'bin')
+export interface MotoOptions {
+  host?: string
+  /** The one that `facts` looks at. */
+  region?: string
+  /** `HOST:PORT` of an EC2 Instance Connect Endpoint, which all networks have then. */
+  entrance?: string
+  /** A /24 for all private addresses. */
+  network?: string
 }
 
-/**
- * @param servers what is behind the names that AWS would make up: `HOST:PORT` of an EC2 Instance Connect Endpoint,
- * which all networks have then, and the address of all load balancers.
- */
-export async function startMoto(
-  host = '127.0.0.1',
-  servers: { entrance?: string; balancer?: string } = {},
-): Promise<Moto> {
+export async function startMoto(options: MotoOptions = {}): Promise<Moto> {
+  const { host = '127.0.0.1', region = 'us-east-1' } = options
   const python = join(motoPrograms(), 'python')
   const port = await freePort(host)
   const shim = join(import.meta.dirname, 'moto-shim.py')
@@ -61,8 +50,8 @@ export async function startMoto(
       ...process.env,
       MOTO_EC2_LOAD_DEFAULT_AMIS: 'false',
       MOTO_IAM_LOAD_MANAGED_POLICIES: 'false',
-      SSH_ENTRANCE: servers.entrance ?? '',
-      LOAD_BALANCER: servers.balancer ?? '',
+      SSH_ENTRANCE: options.entrance ?? '',
+      MACHINE_NETWORK: options.network ?? '',
     },
   })
   let said = ''
@@ -83,8 +72,16 @@ export async function startMoto(
     }
     await sleep(100)
   }
+  const ask: Moto['ask'] = async (name, input) => {
+    const answer = await fetch(`${endpoint}/bed/${name}`, { method: 'POST', body: JSON.stringify(input) })
+    if (!answer.ok) throw new Error(`moto failed: ${said}`)
+    return answer.json()
+  }
   return {
     endpoint,
+    ask,
+    // Another request may change a list while it is read.
+    facts: () => ask('facts', { region }).catch(() => ask('facts', { region })) as Promise<Facts>,
     sshKeys: (instanceId) =>
       [...told.matchAll(/^SSH-KEY (\S+) root (.+)$/gm)].flatMap(([, id, key = '']) =>
         id === instanceId ? [key] : [],
@@ -114,5 +111,7 @@ const freePort = (host: string): Promise<number> =>
 
 /** Global setup for test files that run side by side: they must not install it at the same time. */
 export default function setup(): void {
-  if (!whyNoMoto()) motoPrograms()
+  if (whyNoMoto()) return
+  motoPrograms()
+  simulatorFolder()
 }

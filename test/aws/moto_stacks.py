@@ -45,6 +45,7 @@ def update_group(cls, original_resource, new_resource_name, cloudformation_json,
         ",".join(properties.get("VPCZoneIdentifier", [])) or None,
         number("HealthCheckGracePeriod"),
         properties.get("HealthCheckType"),
+        mixed_instances_policy=properties.get("MixedInstancesPolicy"),
     )
 
 

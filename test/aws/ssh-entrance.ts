@@ -1,24 +1,34 @@
 import { createHash } from 'node:crypto'
 import { createServer, type Server } from 'node:http'
 import { connect, type Socket } from 'node:net'
+import type { ApiFront } from './api-front.ts'
 
 /**
  * An EC2 Instance Connect Endpoint: a WebSocket whose messages are the bytes of a connection to an instance's SSH port.
  * It takes signed requests only, but does not check the signature.
  */
-export function sshEntrance(): Server {
+export function sshEntrance(allows: ApiFront['allows']): Server {
   const server = createServer()
-  server.on('upgrade', ({ url = '', headers }, socket: Socket) => {
+  server.on('upgrade', async ({ url = '', headers }, socket: Socket) => {
     socket.on('error', () => socket.destroy())
-    const { pathname, searchParams: asked } = new URL(url, 'http://entrance')
+    const where = new URL(url, 'http://entrance')
+    const { pathname, searchParams: asked } = where
+    const [caller = '', , region = '', service = ''] = asked.get('X-Amz-Credential')?.split('/') ?? []
     const isAllowed =
       pathname === '/openTunnel' &&
       asked.get('instanceConnectEndpointId') === 'eice-12345678' &&
-      asked.get('remotePort') === '22' &&
-      /ec2-instance-connect\/aws4_request$/.test(asked.get('X-Amz-Credential') ?? '') &&
-      /^[0-9a-f]{64}$/.test(asked.get('X-Amz-Signature') ?? '')
+      /^[0-9a-f]{64}$/.test(asked.get('X-Amz-Signature') ?? '') &&
+      (await allows(caller, {
+        service,
+        region,
+        action: 'OpenTunnel',
+        method: 'GET',
+        url: where,
+        headers,
+        parameters: asked,
+      }))
     if (!isAllowed) return socket.end('HTTP/1.1 403 Forbidden\r\n\r\n')
-    const ssh = connect(22, asked.get('privateIpAddress') ?? '')
+    const ssh = connect(Number(asked.get('remotePort')), asked.get('privateIpAddress') ?? '')
     ssh.on('error', () => socket.destroy())
     ssh.on('connect', () => {
       socket.write(

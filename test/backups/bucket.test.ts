@@ -1,10 +1,12 @@
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { type AwsClient, awsClient } from '../../src/aws/client.ts'
 import { elementsAt, parseXml, textAt } from '../../src/aws/xml.ts'
+import { expiredBackups } from '../../src/backups/backup.ts'
 import { backupBucket } from '../../src/backups/bucket.ts'
 import { scratch } from '../assets/scratch.ts'
 import { type Moto, startMoto, whyNoMoto } from '../aws/moto.ts'
 import { backupConformance, type OpenedBackups, sent } from '../conformance/backups.ts'
+import { sampleBackup } from './sample.ts'
 
 const why = whyNoMoto()
 
@@ -55,6 +57,31 @@ describe.skipIf(why)(`backups in a bucket${why ? ` (${why})` : ''}`, () => {
 
     expect(await files()).toHaveLength(2)
     await store.verify(backup)
+  })
+
+  test('backups that piled up are removed a part at a time, and a list of the recent ones reads few records', async () => {
+    const { store, files } = await open()
+    const record = sampleBackup(new Date())
+    const manual = await sent(new Date(Date.now() - 30 * 3_600_000 - 60_000).toISOString(), 'manual')
+    await store.add({ ...manual.backup, uuid: record.uuid, manual: true }, manual.file)
+    await moto.ask('backups', {
+      bucket: 'state',
+      folder: `test-${opened}/.holdfast/backups/try/`,
+      days: 1.5,
+      record,
+    })
+    const records = async () => (await files()).filter((name) => name.endsWith('.json')).length
+    const since = new Date(Date.now() - 20 * 60_000)
+
+    expect(await store.list('try', undefined, { uuid: record.uuid, since })).toHaveLength(2)
+    expect(await store.list('try', undefined, { uuid: record.uuid })).toHaveLength(200)
+    const all = await store.list('try')
+    await store.prune('try')
+    expect(await records()).toBe(all.length - 200)
+    await store.prune('try')
+
+    const expired = expiredBackups(all)
+    expect(await store.list('try')).toEqual(all.filter((one) => !expired.includes(one)))
   })
 
   test('a snapshot that another program copied here has no checksum in S3, so it is read', async () => {

@@ -69,7 +69,7 @@ export const badInputs: BadInput[] = [
     before: 'try',
     code: 2,
   },
-  { name: 'an unknown flag of kops', words: 'create cluster try --bastion', code: 2 },
+  { name: 'an unknown flag of kops', words: 'create cluster try --channel alpha', code: 2 },
   { name: 'no name', words: 'create cluster', code: 2 },
   { name: 'a name that is no DNS name', words: 'create cluster Try_1', code: 2 },
   { name: 'a name that leaves the store', words: 'create cluster ../try', code: 2 },

@@ -1,148 +1,104 @@
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import { architecture } from '../../src/assets/architecture.ts'
-import { sha256OfFile } from '../../src/assets/manifest.ts'
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { textAt } from '../../src/aws/xml.ts'
-import { backupPublicKey } from '../../src/backups/operator-key.ts'
 import { machineAccess } from '../../src/clouds/aws/machine-access.ts'
-import { archiveName } from '../../src/clouds/aws/programs.ts'
-import { tags } from '../../src/clouds/aws/tags.ts'
-import { userDataScript } from '../../src/clouds/aws/user-data.ts'
-import { kubernetes } from '../../src/common/constants.ts'
-import { type KubeApi, type KubeObject, kubeApi } from '../../src/controlplane/api.ts'
+import { sandboxImage } from '../../src/clouds/machine-services.ts'
 import { localHost } from '../../src/hosts/local.ts'
 import type { ListedBackup } from '../../src/operations/backups.ts'
-import { issueCertificate } from '../../src/pki/certificates.ts'
-import { ensureClusterPki } from '../../src/pki/cluster-pki.ts'
-import { joinDocuments } from '../../src/spec/load.ts'
-import { parseDocuments } from '../../src/spec/parse.ts'
-import { writeCluster, writeGroup } from '../../src/spec/write.ts'
-import { keys } from '../../src/store/keys.ts'
-import { openS3Store } from '../../src/store/s3.ts'
-import type { StateStore } from '../../src/store/store.ts'
-import { resolveHome } from '../../src/system/home.ts'
-import { type Bed, startBed, storePlace } from '../aws/bed.ts'
+import { type Bed, operatorRange, startBed, storePlace } from '../aws/bed.ts'
 import { whyNoMoto } from '../aws/moto.ts'
-import { testCli } from '../cli/support.ts'
 import { hostConformance } from '../conformance/host.ts'
-import { isSoak } from './support/place.ts'
-import { eventually } from './support/wait.ts'
+import { type AwsCluster, callsOf, clusterOn, ids } from './support/aws-cluster.ts'
+import { call, ensure, get, type Node, type Pod, remove } from './support/client.ts'
+import { eventually, throughout } from './support/wait.ts'
 
-const cluster = 'cloudy.example.com'
-const { bucket, prefix } = storePlace
+const name = 'cloudy.example.com'
 const why = whyNoMoto()
+const pods = '/api/v1/namespaces/default/pods'
+const before = '/api/v1/namespaces/default/configmaps/before'
 
-const declared = `
-apiVersion: holdfast.dev/v1
-kind: Cluster
-metadata: {name: ${cluster}}
-spec:
-  cloud: aws
-  zones: [us-east-1a]
-  etcd:
-    main: {volumeSizeGib: 3, quotaBytes: 1073741824}
-    events: {volumeSizeGib: 2, quotaBytes: 536870912}
-  addons: {metricsServer: false}
----
-apiVersion: holdfast.dev/v1
-kind: InstanceGroup
-metadata: {name: master-a, cluster: ${cluster}}
-spec: {role: master, seat: a, zones: [us-east-1a], size: 1}
-`
-
-/** One master on an emulated AWS (test/aws/bed.ts): nothing but user data tells the machine what it is. */
-describe.skipIf(why)(`a master on AWS${why ? ` (${why})` : ''}`, () => {
+/** One master and one worker on an emulated AWS (test/aws/bed.ts), in a network that exists. */
+describe.skipIf(why)(`machines on AWS${why ? ` (${why})` : ''}`, () => {
   let bed: Bed
-  let store: StateStore
-  let pauseImage: string
-  let agent: { path: string; sha256: string }
-  let api: KubeApi
-  const cli = testCli()
+  let cluster: AwsCluster
+  const master = () => cluster.masterIn(0).id
+  const holdfast = (...words: string[]) => cluster.holdfast('--name', name, ...words)
 
   beforeAll(async () => {
-    const kubernetesVersion = kubernetes.defaultVersion
     bed = await startBed()
-    const { assets } = bed
-    agent = { path: assets.agentBundle, sha256: assets.agentSha256 }
-    pauseImage = join(assets.imagesDir, 'pause.tar')
-    for (const [name, value] of Object.entries(bed.env)) vi.stubEnv(name, value)
-    store = openS3Store({
-      bucket,
-      prefix,
-      region: bed.region,
-      endpoint: bed.moto.endpoint,
-      credentials: async () => ({ accessKeyId: 'operator', secretAccessKey: 'secret' }),
-    })
-    const nodeSha256 = await sha256OfFile(assets.nodeBinary)
-    await declare(store, bed.vpc)
-    await store.put(keys.backupKey(cluster), (await backupPublicKey({ dir: cli.home })).pem)
-    const place = { region: bed.region, bucket, prefix, endpoint: bed.endpoint }
-    const userData = { cluster, group: 'master-a', role: 'master', seat: 'a', kubernetesVersion } as const
-    const script = userDataScript({
-      ...place,
-      userData: { ...userData, agentSha256: agent.sha256, settings: { nodeLabels: {}, taints: [] } },
-      nodeSha256,
-      archive: archiveName(kubernetesVersion, architecture()),
-      agentSha256: agent.sha256,
-    })
-    await createGroup(bed, script)
-    const pki = await ensureClusterPki(store, cluster)
-    const admin = { commonName: 'admin', organizations: ['system:masters'], usages: 'client' } as const
-    const { certPem: cert, keyPem: key } = await issueCertificate(pki.ca, admin)
-    const server = `https://${bed.endpoint.address}:${bed.endpoint.port}`
-    api = kubeApi({ server, ca: pki.ca.certPem, cert, key, timeoutMs: 5_000 })
+    cluster = clusterOn(bed, name, `s3://${storePlace.bucket}/${storePlace.prefix}`)
+    for (const [variable, value] of Object.entries(bed.env)) vi.stubEnv(variable, value)
   })
+  afterEach((context) => cluster.afterTest(context))
   afterAll(async () => {
-    api?.close()
-    await bed?.stop()
-    cli.remove()
+    await cluster?.close()
     vi.unstubAllEnvs()
   })
 
-  /** The only node, once it is Ready. */
-  const readyNode = (other?: string): Promise<string> =>
-    eventually('a Ready node', 180_000, async () => {
-      const { items } = await api.list<
-        KubeObject & { status: { conditions: { type: string; status: string }[] } }
-      >('/api/v1/nodes')
-      const ready = items.filter(({ status }) =>
-        status.conditions.some(({ type, status: is }) => type === 'Ready' && is === 'True'),
-      )
-      const name = ready[0]?.metadata?.name
-      if (items.length !== 1 || !name || name === other)
-        throw new Error(`${items.length} nodes, ${ready.length} Ready`)
-      return name
-    }).catch((error: unknown) => {
-      const consoles = bed.machines().map(({ id }) => bed.consoleOf(id))
-      throw new Error(`${error}\n${consoles.join('\n')}`)
-    })
+  test('boot from user data, create their volumes and become Ready', async () => {
+    await bed.addZone('example.com')
+    const file = join(cluster.computer, 'cluster.yaml')
+    writeFileSync(file, await declare(bed))
 
-  test('boots from user data, creates its volumes and becomes Ready', async () => {
-    const [machine] = await eventually('a machine', 60_000, async () => {
-      if (bed.machines().length === 0) throw new Error('none')
-      return bed.machines()
-    })
+    await holdfast('create', '-f', file, '--yes')
 
-    expect(await readyNode()).toBe(machine?.id)
-    const calls = bed.front.calls.filter(({ service }) => service === 'ec2').map(({ action }) => action)
+    await cluster.works()
+    await cluster.connect()
+    expect(await cluster.readyNodes()).toEqual(ids(bed.machines()))
+    const calls = callsOf(bed, master(), 'ec2')
     expect(calls.length, calls.join(', ')).toBeLessThanOrEqual(30)
-    await api.create('/api/v1/namespaces/default/configmaps', {
-      apiVersion: 'v1',
-      kind: 'ConfigMap',
-      metadata: { name: 'before' },
-    })
+    await ensure(cluster.client(), '/api/v1/namespaces/default/configmaps', { metadata: { name: 'before' } })
   })
 
-  test('gets the add-ons of AWS, which know its instance', async () => {
-    const name = bed.machines()[0]?.id ?? ''
+  test('kubectl on the internet reaches the API by the name in its kubeconfig', async () => {
+    const kubectl = [join(bed.assets.binDir, 'kubectl'), '--kubeconfig', join(cluster.computer, 'config')]
+
+    const { stdout } = await localHost().run([...bed.outside, ...kubectl, 'cluster-info'])
+
+    expect(stdout).toContain(`https://api.${name}:6443`)
+  })
+
+  test('security groups keep a worker from etcd, and only masters give up on connections early', async () => {
+    const connects = async (port: number) =>
+      (
+        await cluster.start([
+          'shell',
+          cluster.worker().id,
+          'timeout',
+          '2',
+          'bash',
+          '-c',
+          `: </dev/tcp/${cluster.masterIn(0).address}/${port}`,
+        ])
+      ).code
+    const retries = (id: string) =>
+      holdfast('shell', id, 'grep', '-rl', 'tcp_retries2', '/etc/sysctl.d').catch(() => '')
+
+    expect([await connects(10250), await connects(2379)]).toEqual([0, 124])
+    expect([await retries(master()), await retries(cluster.worker().id)]).toEqual([
+      expect.stringContaining('etcd'),
+      '',
+    ])
+  })
+
+  test('they get the add-ons of AWS, which know their instances', async () => {
     const path = '/apis/apps/v1/namespaces/kube-system/daemonsets'
-    await eventually('the last object', 60_000, () => api.get(`${path}/aws-cloud-controller-manager`))
+    await eventually('the last object', 60_000, () =>
+      get(cluster.client(), `${path}/aws-cloud-controller-manager`),
+    )
 
     // Their images are on the internet, which test machines do not reach.
-    expect(await api.get(`/api/v1/nodes/${name}`)).toMatchObject({
-      spec: { providerID: `aws:///${bed.zones[0]}/${name}` },
+    expect(await get(cluster.client(), `/api/v1/nodes/${master()}`)).toMatchObject({
+      metadata: {
+        labels: {
+          'topology.kubernetes.io/region': bed.region,
+          'node.kubernetes.io/instance-type': 't3.medium',
+        },
+      },
+      spec: { providerID: `aws:///${bed.zones[0]}/${master()}` },
     })
-    expect(await api.get('/apis/storage.k8s.io/v1/storageclasses/standard')).toMatchObject({
+    expect(await get(cluster.client(), '/apis/storage.k8s.io/v1/storageclasses/standard')).toMatchObject({
       provisioner: 'ebs.csi.aws.com',
     })
   })
@@ -150,19 +106,19 @@ describe.skipIf(why)(`a master on AWS${why ? ` (${why})` : ''}`, () => {
   test('kubelet gets credentials for images in ECR', async () => {
     const registry = '123456789012.dkr.ecr.eu-west-1.amazonaws.com'
     const image = `${registry}/shop:1`
-    const id = bed.machines()[0]?.id ?? ''
-    const pods = '/api/v1/namespaces/default/pods'
-    const spec = { nodeName: id, containers: [{ name: 'shop', image }] }
-    const pod = { apiVersion: 'v1', kind: 'Pod', metadata: { name: 'shop' }, spec }
+    const pod = {
+      metadata: { name: 'shop' },
+      spec: { nodeName: master(), containers: [{ name: 'shop', image }] },
+    }
 
     // The machine has no way to the registry itself.
-    await eventually('the pod is accepted', 30_000, () => api.create(pods, pod))
+    await eventually('the pod is accepted', 30_000, () => ensure(cluster.client(), pods, pod))
 
     await eventually('the machine asks AWS', 60_000, async () =>
-      expect(bed.front.calls.map(({ action }) => action)).toContain('GetAuthorizationToken'),
+      expect(callsOf(bed, master(), 'ecr')).toContain('GetAuthorizationToken'),
     )
-    await api.delete(`${pods}/shop`)
-    const host = await machineAccess({ dir: cli.home })(bed.region, id)
+    await remove(cluster.client(), `${pods}/shop`)
+    const host = await machineAccess({ dir: cluster.computer })(bed.region, master())
     const { stdout } = await host.run(['/opt/holdfast/registries/ecr'], { input: JSON.stringify({ image }) })
     expect(JSON.parse(stdout).auth).toEqual({
       [registry]: { username: 'AWS', password: expect.stringMatching(/./) },
@@ -170,94 +126,113 @@ describe.skipIf(why)(`a master on AWS${why ? ` (${why})` : ''}`, () => {
   })
 
   hostConformance('an instance', async () => ({
-    host: await machineAccess({ dir: cli.home })(bed.region, bed.machines()[0]?.id ?? ''),
+    host: await machineAccess({ dir: cluster.computer })(bed.region, master()),
     folder: '/root/conformance',
   }))
 
-  async function holdfast(...words: string[]): Promise<string> {
-    let attached = ''
-    const { code, out, err } = await cli.run(words, {
-      probes: { agent: async () => agent },
-      env: {
-        HOLDFAST_STATE_STORE: `s3://${bucket}/${prefix}`,
-        HOLDFAST_CACHE: resolveHome(process.env).cache,
-        HOLDFAST_CLUSTER: cluster,
-      },
-      async attach(command, env = {}) {
-        const { stdout } = await localHost().run(command, { env: env as Record<string, string> })
-        attached = stdout
-        return 0
-      },
-    })
-    expect(code, `${words.join(' ')}\n${out}${err}`).toBe(0)
-    return out + attached
-  }
-
-  test('operators inspect and repair it from outside its network', async () => {
-    const id = bed.machines()[0]?.id ?? ''
-    await createEndpoint(bed, id)
-
-    expect(await holdfast('shell', id, 'hostname')).toBe(`${id}\n`)
-    expect(await holdfast('logs', id, '--tail', '3')).toContain(id)
-    expect(await holdfast('kubectl', 'get', 'nodes', '-o', 'name')).toBe(`node/${id}\n`)
+  test('operators inspect and repair them from outside their network', async () => {
+    expect(await holdfast('logs', master(), '--tail', '3')).toContain(' ip-10-')
+    expect(await holdfast('kubectl', 'get', 'nodes', '-o', 'name')).toContain(`node/${master()}\n`)
     expect(await holdfast('component', 'restart', 'kube-scheduler')).toMatch(/kube-scheduler +ready/)
+    const [status] = JSON.parse(await holdfast('component', 'status', 'kube-scheduler', '-o', 'json'))
+    expect(status).toHaveProperty('restarts')
     expect(await holdfast('certs', 'list')).toContain('apiserver.crt')
-    expect(await holdfast('load', 'image', pauseImage, '--tag', 'mine:1')).toContain('mine:1')
+    expect(
+      await holdfast('load', 'image', join(bed.assets.imagesDir, 'pause.tar'), '--tag', 'mine:1'),
+    ).toContain('mine:1')
     expect(await holdfast('validate', 'cluster')).toContain('1 of 1 voters')
   })
 
-  test('its backups are in the bucket, and one of them brings back what was deleted', async () => {
+  /** A pod on the worker that a budget keeps there, until the result is called. */
+  async function protectedPod(podName: string): Promise<() => Promise<void>> {
+    const labels = { app: podName }
+    const budgets = '/apis/policy/v1/namespaces/default/poddisruptionbudgets'
+    const spec = { nodeName: cluster.worker().id, containers: [{ name: 'pause', image: sandboxImage }] }
+    await ensure(cluster.client(), pods, { metadata: { name: podName, labels }, spec })
+    await ensure(cluster.client(), budgets, {
+      metadata: { name: podName },
+      spec: { minAvailable: 1, selector: { matchLabels: labels } },
+    })
+    await eventually('the pod runs', 60_000, async () =>
+      expect((await get<Pod>(cluster.client(), `${pods}/${podName}`)).status.phase).toBe('Running'),
+    )
+    return () => remove(cluster.client(), `${budgets}/${podName}`)
+  }
+
+  test('a spot worker that is interrupted evicts its pods while it still runs', async () => {
+    const { id } = cluster.worker()
+    await (await protectedPod('spot'))()
+
+    bed.announceEnd(id, 'spot')
+
+    await eventually('the pod is gone', 60_000, async () =>
+      expect((await call(cluster.client(), 'GET', `${pods}/spot`)).status).toBe(404),
+    )
+    expect(await get<Node>(cluster.client(), `/api/v1/nodes/${id}`)).toMatchObject({
+      spec: { unschedulable: true },
+    })
+    await cluster.terminate(id)
+    await cluster.works()
+  })
+
+  test('a group that ends a worker waits while a budget holds a pod', async () => {
+    const { id } = cluster.worker()
+    const release = await protectedPod('held')
+
+    bed.announceEnd(id, 'group')
+
+    await throughout(45_000, async () =>
+      expect((await get<Pod>(cluster.client(), `${pods}/held`)).metadata.deletionTimestamp).toBeUndefined(),
+    )
+    expect([...new Set(callsOf(bed, id, 'autoscaling'))]).toEqual(['RecordLifecycleActionHeartbeat'])
+    await release()
+    await eventually('the worker ends', 60_000, async () => expect(ids(bed.machines())).not.toContain(id))
+    expect((await call(cluster.client(), 'GET', `${pods}/held`)).status).toBe(404)
+    await cluster.works()
+  })
+
+  test('backups are in the bucket, and one of them brings back what was deleted', async () => {
     const listed = async () =>
       JSON.parse(await holdfast('etcd', 'backups', '--output', 'json')) as ListedBackup[]
-    await eventually('an automatic backup of both etcd clusters', 180_000, async () => {
-      if ((await listed()).length < 2) throw new Error('none yet')
-    })
+    await eventually('an automatic backup of both etcd clusters', 180_000, async () =>
+      expect((await listed()).length).toBeGreaterThan(1),
+    )
     expect((await listed()).every(({ manual, damage }) => !manual && !damage)).toBe(true)
 
     await holdfast('etcd', 'backup', 'now')
 
     const taken = (await listed()).filter(({ manual }) => manual)
     expect(taken.map(({ etcd }) => etcd).sort()).toEqual(['events', 'main'])
-    const newest = taken.find(({ etcd }) => etcd === 'main')
-    const before = '/api/v1/namespaces/default/configmaps/before'
-    await api.delete(before)
+    await remove(cluster.client(), before)
 
-    await holdfast('etcd', 'restore', newest?.id ?? '', '--yes')
+    await holdfast('etcd', 'restore', taken.find(({ etcd }) => etcd === 'main')?.id ?? '', '--yes')
 
-    await api.get(before)
+    await get(cluster.client(), before)
   })
 
-  test('the console’s output is there if it lets nobody in', async () => {
-    const id = bed.machines()[0]?.id ?? ''
-    await holdfast('shell', id, 'systemctl', 'stop', 'ssh')
-    await localHost().run([
-      'sh',
-      '-c',
-      'for s in "$1"/ssh/*; do [ ! -S "$s" ] || ssh -O exit -o ControlPath="$s" x; done',
-      'sh',
-      cli.home,
-    ])
-    expect(await holdfast('logs', id)).toContain('Kernel command line')
+  test('the console’s output is there if a machine lets nobody in', async () => {
+    await holdfast('shell', master(), 'systemctl', 'stop', 'ssh')
+    const closeAll = 'for s in "$1"/ssh/*; do [ ! -S "$s" ] || ssh -O exit -o ControlPath="$s" x; done'
+    await localHost().run(['sh', '-c', closeAll, 'sh', cluster.computer])
+
+    expect(await holdfast('logs', master())).toContain('Kernel command line')
   })
 
-  test('when its group ends the instance, it stops first, and the next one comes back with its volumes', async () => {
-    const [first] = bed.machines()
-    bed.endByGroup(first?.id ?? '')
-    await eventually('the end of the first machine', 90_000, async () => {
-      if (bed.machines().some(({ id }) => id === first?.id)) throw new Error(bed.consoleOf(first?.id ?? ''))
-    })
+  test('when its group ends a master, it stops first, and the next one comes back with its volumes', async () => {
+    const first = master()
 
-    expect(await readyNode(first?.id)).not.toBe(first?.id)
-    await api.get('/api/v1/namespaces/default/configmaps/before')
+    bed.announceEnd(first, 'group')
+
+    await eventually('the end of the first machine', 90_000, async () =>
+      expect(ids(bed.machines())).not.toContain(first),
+    )
+    await cluster.works()
+    await get(cluster.client(), before)
   })
 
-  test.runIf(isSoak)('after it was deleted, its backups bring it back', async () => {
-    await bed.call('autoscaling', 'DeleteAutoScalingGroup', {
-      AutoScalingGroupName: 'master-a',
-      ForceDelete: 'true',
-    })
+  test('after the cluster was deleted, its backups bring it back', async () => {
     await holdfast('delete', 'cluster', '--yes')
-    expect(await store.list(`${cluster}/`)).toEqual([])
+    expect(await cluster.holdfast('get', 'clusters', '-o', 'json')).not.toContain(name)
 
     await holdfast('restore', '--yes')
 
@@ -265,69 +240,54 @@ describe.skipIf(why)(`a master on AWS${why ? ` (${why})` : ''}`, () => {
   })
 })
 
-async function declare(store: StateStore, vpc: string): Promise<void> {
-  const { declaration } = joinDocuments(parseDocuments(declared, 'test').documents)
-  if (!declaration) throw new Error('the declaration has errors')
-  declaration.cluster.spec.aws = { vpc }
-  for (const group of declaration.groups)
-    await store.put(keys.group(cluster, group.metadata.name), writeGroup(group))
-  await store.put(keys.clusterSpec(cluster), writeCluster(declaration.cluster))
-}
-
-/** As the stack does: a launch template, and a group that keeps one instance alive. */
-async function createGroup(bed: Bed, userData: string): Promise<void> {
-  const own = { [tags.cluster]: cluster, [tags.group]: 'master-a', [tags.role]: 'master', [tags.seat]: 'a' }
-  await bed.call('ec2', 'CreateLaunchTemplate', {
-    LaunchTemplateName: 'master-a',
-    'LaunchTemplateData.ImageId': 'ami-12345678',
-    'LaunchTemplateData.InstanceType': 't3.medium',
-    'LaunchTemplateData.UserData': Buffer.from(userData).toString('base64'),
-  })
-  await bed.call('autoscaling', 'CreateAutoScalingGroup', {
-    AutoScalingGroupName: 'master-a',
-    MinSize: '1',
-    MaxSize: '1',
-    DesiredCapacity: '1',
-    VPCZoneIdentifier: bed.subnet,
-    'LaunchTemplate.LaunchTemplateName': 'master-a',
-    'LaunchTemplate.Version': '1',
-    ...Object.fromEntries(
-      Object.entries(own).flatMap(([name, value], index) => [
-        [`Tags.member.${index + 1}.Key`, name],
-        [`Tags.member.${index + 1}.Value`, value],
-        [`Tags.member.${index + 1}.PropagateAtLaunch`, 'true'],
-      ]),
-    ),
-  })
-}
-
-/** The load balancer in front of the apiserver. It and the network have the tags that the stack gives them. */
-async function createEndpoint(bed: Bed, master: string): Promise<void> {
-  const tag = { 'Tag.1.Key': tags.cluster, 'Tag.1.Value': cluster }
-  await bed.call('ec2', 'CreateTags', { 'ResourceId.1': bed.vpc, ...tag })
-  const ask = async (action: string, parameters: Record<string, string>, path: string) =>
-    textAt(await bed.call('elasticloadbalancing', action, parameters), `${action}Result/${path}`)
-  const balancer = await ask(
-    'CreateLoadBalancer',
-    {
-      Name: 'api',
-      Type: 'network',
-      Scheme: 'internal',
-      'Subnets.member.1': bed.subnet,
-      'Tags.member.1.Key': tags.cluster,
-      'Tags.member.1.Value': cluster,
-      'Tags.member.2.Key': tags.endpoint,
-      'Tags.member.2.Value': 'internal',
-    },
-    'LoadBalancers/member/LoadBalancerArn',
+/** Creates a network with a public subnet and two private ones, and declares a cluster in it. */
+async function declare({ call: ask, zones: [zone = ''], gateway }: Bed): Promise<string> {
+  const VpcId = textAt(await ask('ec2', 'CreateVpc', { CidrBlock: '10.1.0.0/16' }), 'vpc/vpcId')
+  const subnet = async (at: number) =>
+    textAt(
+      await ask('ec2', 'CreateSubnet', { VpcId, CidrBlock: `10.1.${at}.0/24`, AvailabilityZone: zone }),
+      'subnet/subnetId',
+    )
+  const [open, , closed] = [await subnet(0), await subnet(1), await subnet(2)]
+  const GatewayId = textAt(await ask('ec2', 'CreateInternetGateway'), 'internetGateway/internetGatewayId')
+  const RouteTableId = textAt(await ask('ec2', 'CreateRouteTable', { VpcId }), 'routeTable/routeTableId')
+  await ask('ec2', 'CreateRoute', { RouteTableId, GatewayId, DestinationCidrBlock: '0.0.0.0/0' })
+  await ask('ec2', 'AssociateRouteTable', { RouteTableId, SubnetId: open })
+  // The network's own Instance Connect Endpoint.
+  const GroupId = textAt(
+    await ask('ec2', 'CreateSecurityGroup', { GroupName: 'ssh', GroupDescription: 'ssh', VpcId }),
+    'groupId',
   )
-  const group = { Name: 'api', Protocol: 'TCP', Port: '6443', VpcId: bed.vpc }
-  const targets = await ask('CreateTargetGroup', group, 'TargetGroups/member/TargetGroupArn')
-  const action = {
-    'DefaultActions.member.1.Type': 'forward',
-    'DefaultActions.member.1.TargetGroupArn': targets,
-  }
-  const listener = { LoadBalancerArn: balancer, Protocol: 'TCP', Port: '6443', ...action }
-  await ask('CreateListener', listener, 'Listeners/member/ListenerArn')
-  await ask('RegisterTargets', { TargetGroupArn: targets, 'Targets.member.1.Id': master }, '')
+  await ask('ec2', 'AuthorizeSecurityGroupIngress', {
+    GroupId,
+    IpProtocol: 'tcp',
+    FromPort: '22',
+    ToPort: '22',
+    CidrIp: `${gateway}/32`,
+  })
+  const image = textAt(await ask('ec2', 'RegisterImage', { Name: 'debian' }), 'imageId')
+  const shared = `zones: [${zone}], image: ${image}, securityGroups: [${GroupId}]`
+  return `apiVersion: holdfast.dev/v1
+kind: Cluster
+metadata: {name: ${name}}
+spec:
+  cloud: aws
+  zones: [${zone}]
+  dnsZone: example.com
+  etcd:
+    main: {volumeSizeGib: 3, quotaBytes: 1073741824}
+    events: {volumeSizeGib: 2, quotaBytes: 536870912}
+  addons: {metricsServer: false}
+  aws: {vpc: ${VpcId}, subnets: [${closed}], utilitySubnets: [${open}], apiAccess: [${operatorRange}]}
+---
+apiVersion: holdfast.dev/v1
+kind: InstanceGroup
+metadata: {name: master-a, cluster: ${name}}
+spec: {role: master, ${shared}}
+---
+apiVersion: holdfast.dev/v1
+kind: InstanceGroup
+metadata: {name: nodes, cluster: ${name}}
+spec: {role: node, ${shared}, maxSize: 3, mixedInstancesPolicy: {instances: [t3.medium, t3a.medium], onDemandAboveBase: 0}}
+`
 }

@@ -1,5 +1,6 @@
+import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { mkdtemp, open, readFile, rm } from 'node:fs/promises'
+import { mkdtemp, open, readFile, rm, truncate } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
@@ -10,6 +11,7 @@ import {
   endFormatting,
   format,
   hasFileSystem,
+  type Proof,
 } from '../../src/agent/volume-format.ts'
 import { ensureLoop } from '../../src/clouds/local/volume-loop.ts'
 import { localHost } from '../../src/hosts/local.ts'
@@ -41,9 +43,9 @@ describe.skipIf(!possible)('a volume on a real device', () => {
   }
   const content = async (): Promise<Buffer> => readFile(device.path)
   /** As the agent does it. */
-  async function formatted(whole = false): Promise<void> {
-    if (!(await hasFileSystem(device))) {
-      await beginFormatting(device, 'vol-1', whole)
+  async function formatted(proof: Proof = 'starts-zero'): Promise<void> {
+    if (!(await hasFileSystem(device, proof))) {
+      await beginFormatting(device, 'vol-1', proof)
       await format(device)
     }
     await endFormatting(device, 'vol-1')
@@ -65,7 +67,7 @@ describe.skipIf(!possible)('a volume on a real device', () => {
 
   test('a blank one is formatted once, and can be mounted', async () => {
     expect(await hasFileSystem(device)).toBe(false)
-    await formatted(true)
+    await formatted('all-zero')
     expect(await hasFileSystem(device)).toBe(true)
     const before = await content()
     await formatted()
@@ -76,19 +78,19 @@ describe.skipIf(!possible)('a volume on a real device', () => {
   })
 
   test('one whose formatting was cut off is formatted again', async () => {
-    await beginFormatting(device, 'vol-1', true)
+    await beginFormatting(device, 'vol-1', 'all-zero')
     await format(device)
     // What mkfs.ext4 writes last is missing, all else is there.
     await put(1024, Buffer.alloc(1024))
 
     expect(await hasFileSystem(device)).toBe(false)
-    await formatted(true)
+    await formatted('all-zero')
 
     expect(await namesWhenMounted()).toBe('lost+found')
   })
 
   test('one whose agent was killed right behind the formatting is used as it is', async () => {
-    await beginFormatting(device, 'vol-1', true)
+    await beginFormatting(device, 'vol-1', 'all-zero')
     await format(device)
     const before = await content()
 
@@ -111,16 +113,30 @@ describe.skipIf(!possible)('a volume on a real device', () => {
     expect((await content()).equals(before)).toBe(true)
   })
 
-  test('another volume’s mark proves nothing', async () => {
-    await beginFormatting(device, 'vol-2', true)
+  test('a new one that reads as random bytes is formatted, even if they look like a signature, but not a second time', async () => {
+    // As large as on AWS, where the file system has blocks of 4 KiB.
+    await truncate(join(folder, 'volume.img'), 1024 ** 3)
+    await host.run(['losetup', '--set-capacity', device.path])
+    device = await blockDevice(device.path)
+    await put(0, Buffer.concat([Buffer.from('LUKS\xba\xbe\0\x01', 'latin1'), randomBytes(1024 ** 2)]))
 
-    await expect(formatted(true)).rejects.toMatchObject({ code: 'volume-foreign' })
+    await formatted('none')
+
+    expect(await namesWhenMounted()).toBe('lost+found')
+    await put(1024, Buffer.alloc(1024))
+    await expect(formatted('none')).rejects.toThrow('damaged file system')
+  })
+
+  test('another volume’s mark proves nothing', async () => {
+    await beginFormatting(device, 'vol-2', 'all-zero')
+
+    await expect(formatted('all-zero')).rejects.toMatchObject({ code: 'volume-foreign' })
   })
 
   test('data far behind the beginning is seen where the volume is a recorded one', async () => {
     await put(sizeBytes / 2, 'data')
 
-    await expect(formatted(true)).rejects.toMatchObject({ code: 'volume-foreign' })
+    await expect(formatted('all-zero')).rejects.toMatchObject({ code: 'volume-foreign' })
   })
 
   test.each([

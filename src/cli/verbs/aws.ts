@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { partitionOf } from '../../aws/endpoints.ts'
 import type { Cli } from '../context.ts'
 
 export function registerAws(program: Command, cli: Cli): void {
@@ -19,8 +20,11 @@ Examples:
   aws iam create-policy --policy-document file://policy.json --policy-name holdfast`,
     )
     .option('--bucket <name>', 'bucket of the state store', '*')
-    .action(async ({ bucket }: { bucket: string }) => {
-      const { operatorPolicy } = await import('../../clouds/aws/policy.ts')
-      cli.data(`${JSON.stringify(operatorPolicy(bucket), null, 2)}\n`)
-    })
+    .option('--region <region>', 'needed in China and GovCloud (default: AWS_REGION)')
+    .action(
+      async ({ bucket, region = cli.io.env['AWS_REGION'] ?? '' }: { bucket: string; region?: string }) => {
+        const { operatorPolicy } = await import('../../clouds/aws/policy.ts')
+        cli.data(`${JSON.stringify(operatorPolicy(bucket, partitionOf(region)), null, 2)}\n`)
+      },
+    )
 }

@@ -52,7 +52,10 @@ export function withKopsFlags(command: Command): Command {
     .option('--node-count <n>', 'workers')
     .option('--master-size <type>', 'machine type of masters')
     .addOption(same('--control-plane-size <type>'))
-    .option('--node-size <type>', 'machine type of workers')
+    .option('--node-size <type>', 'machine type of workers; several make a group of mixed instances')
+    .option('--master-volume-size <GiB>', 'root disk of masters (default: 32)')
+    .addOption(same('--control-plane-volume-size <GiB>'))
+    .option('--node-volume-size <GiB>', 'root disk of workers (default: 32)')
     .option('--master-security-groups <list>', 'additional security groups of masters')
     .addOption(same('--control-plane-security-groups <list>'))
     .option('--node-security-groups <list>', 'additional security groups of workers')
@@ -62,11 +65,24 @@ export function withKopsFlags(command: Command): Command {
         'private',
       ]),
     )
-    .option('--dns-zone <zone>', 'DNS zone of the cluster’s names')
+    .option('--dns-zone <zone>', 'zone of Route 53 that gets the record api.NAME')
+    .addOption(
+      suggesting(new Option('--dns <kind>', 'whether that zone is public or private'), [
+        'public',
+        'private',
+        'none',
+      ]),
+    )
     .option('--cloud-labels <labels>', 'for example "Team=Dev,Owner=John Doe"')
     .option('--image <image>', 'operating system image of machines')
     .option('--vpc <id>', 'an existing VPC (default: a new one)')
+    .addOption(same('--network-id <id>'))
+    .option('--subnets <list>', 'subnets of that VPC for machines')
+    .option('--utility-subnets <list>', 'its public subnets for the load balancer and the bastion')
     .option('--api-access <list>', 'ranges that may reach the Kubernetes API from outside')
     .option('--ssh-access <list>', 'ranges that may use SSH; creates a bastion')
+    .option('--admin-access <list>', 'ranges for both the API and SSH; creates no bastion')
+    .option('--bastion', 'create a bastion')
+    .option('--ssh-public-key <file>', 'public key for SSH')
     .option('--ssh-key-name <name>', 'EC2 key pair for SSH')
 }

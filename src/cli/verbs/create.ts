@@ -3,7 +3,7 @@ import { InvalidInputError } from '../../common/errors.ts'
 import { anotherName } from '../../operations/declared.ts'
 import type { ClusterFlags } from '../../spec/flags.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { type DeclaredInput, declareFromFile, declareFromFlags } from '../declare.ts'
+import { type DeclaredInput, declareFromFile, declareFromFlags, readInput } from '../declare.ts'
 import { formatProblem } from '../format-error.ts'
 import { optionsOf, wholeNumber, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
 import { printData, specText } from '../print.ts'
@@ -71,7 +71,10 @@ Examples:
         )
       }
       const name = cli.givenName(argument, options)
-      const flags = { ...options, ...(name === undefined ? {} : { name }) }
+      const key = options.sshPublicKey
+        ? { sshPublicKey: (await readInput(cli, options.sshPublicKey)).text }
+        : {}
+      const flags = { ...options, ...key, ...(name === undefined ? {} : { name }) }
       await declareAndShow(cli, await declareFromFlags(cli, flags), options)
     })
   registerCreateGroup(create, cli)

@@ -2,6 +2,8 @@ import { type AwsClient, awsError } from '../../aws/client.ts'
 import { formEncode } from '../../aws/sign.ts'
 import { elementsAt, parseXml, textAt, type Xml } from '../../aws/xml.ts'
 import { HoldfastError } from '../../common/errors.ts'
+import { parseJson } from '../../common/format.ts'
+import { isObject } from '../../common/shape.ts'
 
 /** Every call that commands make, apart from those to the state store. `aws iam-policy` prints them. */
 export const operatorCalls = {
@@ -12,7 +14,9 @@ export const operatorCalls = {
     'DescribeImages',
     'DescribeInstanceTypeOfferings',
     'DescribeInstanceConnectEndpoints',
+    'DescribeInstanceTypes',
     'DescribeInstances',
+    'DescribeKeyPairs',
     'DescribeLaunchTemplateVersions',
     'DescribeRouteTables',
     'DescribeSecurityGroups',
@@ -31,6 +35,7 @@ export const operatorCalls = {
     'UpdateAutoScalingGroup',
   ],
   cloudformation: [
+    'ContinueUpdateRollback',
     'CreateStack',
     'DeleteStack',
     'DescribeStackEvents',
@@ -40,24 +45,43 @@ export const operatorCalls = {
   ],
   elasticloadbalancing: [
     'DeleteLoadBalancer',
+    'DeleteTargetGroup',
     'DeregisterTargets',
     'DescribeLoadBalancers',
     'DescribeTags',
     'DescribeTargetGroups',
     'DescribeTargetHealth',
   ],
+  iam: ['CreateServiceLinkedRole', 'GetRole'],
+  route53: [
+    'AssociateVPCWithHostedZone',
+    'DisassociateVPCFromHostedZone',
+    'GetHostedZone',
+    'ListHostedZones',
+    'ListResourceRecordSets',
+  ],
+  servicequotas: ['GetServiceQuota'],
+  freetier: ['GetAccountPlanState'],
 } as const
 
-type Service = keyof typeof operatorCalls
-type Action<S extends Service> = (typeof operatorCalls)[S][number]
+/** Services with AWS's query protocol. */
+type Service = keyof typeof versions
+type Action<S extends keyof typeof operatorCalls> = (typeof operatorCalls)[S][number]
 export type Parameters = Record<string, string>
 
-const versions: Record<Service, string> = {
+const versions = {
   ec2: '2016-11-15',
   autoscaling: '2011-01-01',
   cloudformation: '2010-05-15',
   elasticloadbalancing: '2015-12-01',
+  iam: '2010-05-08',
 }
+
+const jsonServices = {
+  servicequotas: { target: 'ServiceQuotasV20190624', version: '1.1' },
+  freetier: { target: 'AWSFreeTierService', version: '1.0' },
+}
+
 /** Classic load balancers use the same calls with another API version. */
 export const classic = '2012-06-01'
 
@@ -79,6 +103,13 @@ export interface AwsApi {
   call<S extends Service>(service: S, action: Action<S>, parameters?: Parameters): Promise<Xml>
   /** The elements at `path`, from every page. */
   all<S extends Service>(service: S, action: Action<S>, path: string, parameters?: Parameters): Promise<Xml[]>
+  /** Route 53 has a path for each call. It reads with a query, and changes with XML. */
+  rest(service: 'route53', action: Action<'route53'>, path: string, input: Parameters | string): Promise<Xml>
+  json<S extends keyof typeof jsonServices>(
+    service: S,
+    action: Action<S>,
+    input: object,
+  ): Promise<Record<string, unknown>>
 }
 
 export function awsApi(client: AwsClient, region: string): AwsApi {
@@ -98,6 +129,34 @@ export function awsApi(client: AwsClient, region: string): AwsApi {
   return {
     region,
     call,
+    async rest(service, action, path, input) {
+      const body = `<${action}Request xmlns="https://route53.amazonaws.com/doc/2013-04-01/">${input}</${action}Request>`
+      const request =
+        typeof input === 'string'
+          ? ({ method: 'POST', body } as const)
+          : ({ method: 'GET', query: input } as const)
+      const { status, text } = await client({ service, path: `/2013-04-01/${path}`, ...request })
+      const [answer] = status === 200 ? elementsAt(parseXml(text), `${action}Response`) : []
+      if (!answer) throw new AwsRefusedError(action, status, text)
+      return answer
+    },
+    async json(service, action, input) {
+      const { target, version } = jsonServices[service]
+      const headers = {
+        'content-type': `application/x-amz-json-${version}`,
+        'x-amz-target': `${target}.${action}`,
+      }
+      const { status, text } = await client({
+        service,
+        method: 'POST',
+        path: '/',
+        headers,
+        body: JSON.stringify(input),
+      })
+      const answer = status === 200 ? parseJson(text) : undefined
+      if (!isObject(answer)) throw new AwsRefusedError(action, status, text)
+      return answer
+    },
     async all(service, action, path, parameters = {}) {
       const found: Xml[] = []
       let next: Parameters = {}

@@ -1,15 +1,17 @@
 import { textAt, type Xml } from '../../aws/xml.ts'
 import type { EndpointTarget, Inventory } from '../cloud.ts'
-import { type AwsApi, classic, numbered, tagsOf } from './api.ts'
-import { madeFor, tags } from './tags.ts'
+import { type AwsApi, AwsRefusedError, classic, numbered, tagsOf } from './api.ts'
+import { isMadeFor, isOwnedBy, type Owner, tags } from './tags.ts'
 
-/** AWS describes the tags of at most this many load balancers per call. */
+/** AWS describes the tags of at most this many resources per call. */
 const mostAtOnce = 20
 const serviceTag = 'kubernetes.io/service-name'
+const attempts = 3
 
 interface Balancer {
   /** An ARN, or the name of a classic load balancer. */
   id: string
+  /** In lower case. AWS keeps the capitals of its name, which kubeadm refuses and URLs lose. */
   address: string
   tags: Record<string, string>
   /** `NAMESPACE/NAME` of the Service that it was created for. */
@@ -17,59 +19,99 @@ interface Balancer {
 }
 
 /** Classic and current load balancers, whose responses use different field names. */
-const generations = [
-  {
-    version: {},
-    list: 'LoadBalancers',
-    id: 'LoadBalancerArn',
-    ask: 'ResourceArns.member',
-    told: 'ResourceArn',
-  },
-  {
-    version: { Version: classic },
-    list: 'LoadBalancerDescriptions',
-    id: 'LoadBalancerName',
-    ask: 'LoadBalancerNames.member',
-    told: 'LoadBalancerName',
-  },
-] as const
+const current = {
+  version: {},
+  list: 'LoadBalancers',
+  id: 'LoadBalancerArn',
+  vpc: 'VpcId',
+  ask: 'ResourceArns.member',
+  told: 'ResourceArn',
+}
+const former = {
+  version: { Version: classic },
+  list: 'LoadBalancerDescriptions',
+  id: 'LoadBalancerName',
+  vpc: 'VPCId',
+  ask: 'LoadBalancerNames.member',
+  told: 'LoadBalancerName',
+}
+type Generation = typeof current
 
-/** Load balancers of the cluster and its Services. AWS cannot filter them by tag, so all are listed. */
-export async function balancersOf(api: AwsApi, cluster: string): Promise<Balancer[]> {
-  const found = await Promise.all(generations.map((generation) => ofGeneration(api, cluster, generation)))
-  return found.flat()
+interface Tagged {
+  id: string
+  xml: Xml
+  tags: Record<string, string>
 }
 
-async function ofGeneration(
-  api: AwsApi,
-  cluster: string,
-  { version, list, id, ask, told }: (typeof generations)[number],
-): Promise<Balancer[]> {
-  const all = await api.all('elasticloadbalancing', 'DescribeLoadBalancers', `${list}/member`, version)
-  const chunks = Array.from({ length: Math.ceil(all.length / mostAtOnce) }, (_, index) =>
-    all.slice(index * mostAtOnce, (index + 1) * mostAtOnce),
-  )
-  const described = await Promise.all(
-    chunks.map((some) => {
-      const asked = numbered(
-        ask,
-        some.map((one) => textAt(one, id)),
-      )
-      return api.all('elasticloadbalancing', 'DescribeTags', 'TagDescriptions/member', {
-        ...version,
-        ...asked,
+/**
+ * Load balancers of the cluster and its Services. AWS cannot filter them by tag, so all are listed.
+ * @param ownVpc the network that was created for this cluster
+ */
+export async function balancersOf(api: AwsApi, owner: Owner, ownVpc?: string): Promise<Balancer[]> {
+  const found = await Promise.all(
+    [current, former].map(async (generation) => {
+      const list = () =>
+        api.all(
+          'elasticloadbalancing',
+          'DescribeLoadBalancers',
+          `${generation.list}/member`,
+          generation.version,
+        )
+      return (await withTags(api, generation, list)).flatMap(({ id, xml, tags: given }): Balancer[] => {
+        const balancer = { id, address: textAt(xml, 'DNSName').toLowerCase(), tags: given }
+        if (isOwnedBy(owner, given)) return [balancer]
+        const service = given[serviceTag]
+        return service && isMadeFor(owner, given, textAt(xml, generation.vpc) === ownVpc)
+          ? [{ ...balancer, service }]
+          : []
       })
     }),
   )
-  const tagsById = new Map(described.flat().map((one) => [textAt(one, told), tagsOf(one)]))
-  return all.flatMap((one: Xml) => {
-    const given = tagsById.get(textAt(one, id)) ?? {}
-    if (given[tags.cluster] !== cluster && given[madeFor(cluster)] === undefined) return []
-    const service = given[serviceTag]
-    return [
-      { id: textAt(one, id), address: textAt(one, 'DNSName'), tags: given, ...(service ? { service } : {}) },
-    ]
-  })
+  return found.flat()
+}
+
+/** The target groups that Kubernetes created. They stay when their load balancer is deleted. */
+export async function targetGroupsOfServices(
+  api: AwsApi,
+  owner: Owner,
+  ownVpc: string | undefined,
+): Promise<string[]> {
+  const list = () => api.all('elasticloadbalancing', 'DescribeTargetGroups', 'TargetGroups/member')
+  const all = await withTags(api, { ...current, id: 'TargetGroupArn' }, list)
+  return all
+    .filter(({ xml, tags: given }) => isMadeFor(owner, given, textAt(xml, 'VpcId') === ownVpc))
+    .map(({ id }) => id)
+}
+
+/** If anyone deletes one of the listed resources meanwhile, AWS refuses to tell the tags of the others. */
+async function withTags(
+  api: AwsApi,
+  { version, id, ask, told }: Generation,
+  list: () => Promise<Xml[]>,
+): Promise<Tagged[]> {
+  for (let attempt = 1; ; attempt++) {
+    const all = (await list()).map((xml) => ({ xml, id: textAt(xml, id) }))
+    try {
+      const described: Xml[] = []
+      for (let from = 0; from < all.length; from += mostAtOnce) {
+        const asked = numbered(
+          ask,
+          all.slice(from, from + mostAtOnce).map((one) => one.id),
+        )
+        described.push(
+          ...(await api.all('elasticloadbalancing', 'DescribeTags', 'TagDescriptions/member', {
+            ...version,
+            ...asked,
+          })),
+        )
+      }
+      const tagsById = new Map(described.map((one) => [textAt(one, told), tagsOf(one)]))
+      return all.map((one) => ({ ...one, tags: tagsById.get(one.id) ?? {} }))
+    } catch (error) {
+      if (!(error instanceof AwsRefusedError && error.reason.endsWith('NotFound')) || attempt === attempts)
+        throw error
+    }
+  }
 }
 
 /** The public one, if there is one: the user named the addresses that can reach it. */
@@ -83,11 +125,8 @@ export function endpointAmong(
 }
 
 /** The groups of targets behind the cluster's endpoints. */
-async function targetGroups(
-  api: AwsApi,
-  cluster: string,
-): Promise<{ arn: string; kind: string | undefined }[]> {
-  const endpoints = (await balancersOf(api, cluster)).filter((one) => one.tags[tags.endpoint] !== undefined)
+async function targetGroups(api: AwsApi, owner: Owner): Promise<{ arn: string; kind: string | undefined }[]> {
+  const endpoints = (await balancersOf(api, owner)).filter((one) => one.tags[tags.endpoint] !== undefined)
   const found = await Promise.all(
     endpoints.map(async ({ id, tags: given }) => {
       const asked = { LoadBalancerArn: id }
@@ -103,9 +142,9 @@ async function targetGroups(
   return found.flat()
 }
 
-/** Each master's health according to the load balancer. */
-export async function targetsOf(api: AwsApi, cluster: string): Promise<EndpointTarget[]> {
-  const group = (await targetGroups(api, cluster)).find(({ kind }) => kind === 'internal')
+/** Each master's health according to the load balancer. A master that was removed stays listed for a while. */
+export async function targetsOf(api: AwsApi, owner: Owner): Promise<EndpointTarget[]> {
+  const group = (await targetGroups(api, owner)).find(({ kind }) => kind === 'internal')
   if (!group) return []
   const asked = { TargetGroupArn: group.arn }
   const targets = await api.all(
@@ -114,15 +153,15 @@ export async function targetsOf(api: AwsApi, cluster: string): Promise<EndpointT
     'TargetHealthDescriptions/member',
     asked,
   )
-  return targets.map((one) => ({
-    name: textAt(one, 'Target/Id'),
-    up: textAt(one, 'TargetHealth/State') === 'healthy',
-  }))
+  return targets
+    .map((one) => ({ name: textAt(one, 'Target/Id'), state: textAt(one, 'TargetHealth/State') }))
+    .filter(({ state }) => state !== 'draining')
+    .map(({ name, state }) => ({ name, up: state === 'healthy' }))
 }
 
 /** Stops sending requests to a master. */
-export async function drainTarget(api: AwsApi, cluster: string, machineId: string): Promise<void> {
-  for (const { arn } of await targetGroups(api, cluster)) {
+export async function drainTarget(api: AwsApi, owner: Owner, machineId: string): Promise<void> {
+  for (const { arn } of await targetGroups(api, owner)) {
     const target = { TargetGroupArn: arn, 'Targets.member.1.Id': machineId }
     await api.call('elasticloadbalancing', 'DeregisterTargets', target)
   }
@@ -130,7 +169,6 @@ export async function drainTarget(api: AwsApi, cluster: string, machineId: strin
 
 /** Deletes a Service's load balancer, which would keep the network from being deleted. */
 export async function deleteBalancer(api: AwsApi, id: string): Promise<void> {
-  const generation = id.startsWith('arn:') ? generations[0] : generations[1]
-  const key = generation.id
-  await api.call('elasticloadbalancing', 'DeleteLoadBalancer', { ...generation.version, [key]: id })
+  const generation = id.startsWith('arn:') ? current : former
+  await api.call('elasticloadbalancing', 'DeleteLoadBalancer', { ...generation.version, [generation.id]: id })
 }

@@ -1,5 +1,6 @@
 import { stat } from 'node:fs/promises'
 import { type AwsClient, awsError } from '../../aws/client.ts'
+import { awsEndpoint } from '../../aws/endpoints.ts'
 import type { AwsRequest } from '../../aws/sign.ts'
 import { elementsAt, parseXml } from '../../aws/xml.ts'
 import { HoldfastError } from '../../common/errors.ts'
@@ -49,8 +50,7 @@ export function bucketFiles(client: AwsClient, region: string, { bucket, prefix 
     async uploadTemplate(cluster, text) {
       const key = `${prefix ? `${prefix}/` : ''}.holdfast/templates/${cluster}.json`
       await put(key, text)
-      const domain = region.startsWith('cn-') ? 'amazonaws.com.cn' : 'amazonaws.com'
-      return `https://s3.${region}.${domain}/${bucket}/${key}`
+      return `${awsEndpoint('s3', region)}/${bucket}/${key}`
     },
   }
 }

@@ -1,10 +1,13 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { IVpc } from 'aws-cdk-lib/aws-ec2'
+import type { ISubnet, IVpc } from 'aws-cdk-lib/aws-ec2'
+import type { IRole } from 'aws-cdk-lib/aws-iam'
 import { Stack, Stage } from 'aws-cdk-lib/core'
 import { Construct } from 'constructs'
+import { parseBucketUrl } from '../../aws/bucket.ts'
 import { declarationFromFlags } from '../../spec/flags.ts'
-import type { Declaration } from '../../spec/types.ts'
+import type { Declaration, MixedInstancesPolicy, Role } from '../../spec/types.ts'
+import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
 import { writeDeclaration } from '../../spec/write.ts'
 import { Infrastructure } from './stack/infrastructure.ts'
 
@@ -16,6 +19,13 @@ export interface HoldfastClusterProps {
   readonly clusterName: string
   /** The state store, `s3://BUCKET` or `s3://BUCKET/FOLDER`, in the region of the stack. */
   readonly state: string
+  /**
+   * Marks the cluster's resources. Make one with `uuidgen` before the first deployment. Never add it to a cluster that
+   * is deployed, and never change it: masters could not attach their volumes. Without it,
+   * the cluster shares its tags with any kops cluster of the same name, and `delete cluster` leaves the disks of claims.
+   * @default - none
+   */
+  readonly uuid?: string
   /** Zones, such as `eu-central-1a`. Masters and workers are spread over them. */
   readonly zones: readonly string[]
   /**
@@ -28,6 +38,20 @@ export interface HoldfastClusterProps {
    * @default - one for each zone
    */
   readonly workers?: number
+  /**
+   * Up to how many workers cluster-autoscaler may start.
+   * @default - the number does not change
+   */
+  readonly maxWorkers?: number
+  /**
+   * Several instance types for workers, and spot instances.
+   * @default - on-demand instances of `workerType`
+   */
+  readonly workerMixedInstancesPolicy?: MixedInstancesPolicy
+  /** @default 32 */
+  readonly masterVolumeSizeGib?: number
+  /** @default 32 */
+  readonly workerVolumeSizeGib?: number
   /** @default t3.medium */
   readonly masterType?: string
   /** @default t3.medium */
@@ -49,6 +73,31 @@ export interface HoldfastClusterProps {
    * @default - a new network for this cluster alone
    */
   readonly vpc?: IVpc
+  /**
+   * Subnets of `vpc` for machines, one in each zone.
+   * @default - the first private one of each zone, or with the topology `public` the first public one
+   */
+  readonly subnets?: readonly ISubnet[]
+  /**
+   * Subnets of `vpc` for the public load balancer and the bastion.
+   * @default - the first public one of each zone
+   */
+  readonly utilitySubnets?: readonly ISubnet[]
+  /**
+   * A zone of Route 53 that gets the record `api.NAME`. The cluster's name must end with it.
+   * @default - no record
+   */
+  readonly dnsZone?: string
+  /**
+   * The ID of `dnsZone`. You need it if a public and a private zone have that name.
+   * @default - the zone is found by its name
+   */
+  readonly dnsZoneId?: string
+  /**
+   * A record in a private zone leads to the internal load balancer.
+   * @default public
+   */
+  readonly dns?: 'public' | 'private'
   /**
    * Range of the new network, /16 to /22.
    * @default 10.0.0.0/16
@@ -79,6 +128,16 @@ export interface HoldfastClusterProps {
    * @default - none
    */
   readonly sshKeyName?: string
+  /**
+   * Instead of `sshKeyName`: a public key in the format of OpenSSH.
+   * @default - none
+   */
+  readonly sshPublicKey?: string
+  /**
+   * Without a bastion, `sshAccess` applies to the machines themselves.
+   * @default - true if there is `sshAccess`
+   */
+  readonly bastion?: boolean
 }
 
 /**
@@ -91,26 +150,36 @@ export interface HoldfastClusterProps {
 export class HoldfastCluster extends Construct {
   /** Address of the Kubernetes API inside the network. */
   readonly endpoint: string
+  /** Grant them more permissions as you would any role. Only pods in the host's network can use them. */
+  readonly masterRoles: readonly IRole[]
+  readonly workerRoles: readonly IRole[]
 
   constructor(scope: Construct, id: string, props: HoldfastClusterProps) {
     super(scope, id)
-    const [, bucket, prefix = ''] = /^s3:\/\/([^/]+)\/?(.*?)\/*$/.exec(props.state) ?? []
-    if (!bucket) throw new Error(`state: "${props.state}" is not of the form s3://BUCKET`)
+    const store = parseBucketUrl(props.state)
+    if (!store) throw new Error(`state: "${props.state}" is not of the form s3://BUCKET`)
     const declaration = declare(props)
     declaration.cluster.spec.aws = { ...declaration.cluster.spec.aws, stack: Stack.of(this).stackName }
-    const { vpc } = props
+    const { vpc, subnets, utilitySubnets, topology } = props
     const existing = vpc && {
       vpc,
-      publicSubnets: vpc.publicSubnets,
-      privateSubnets: [...vpc.privateSubnets, ...vpc.isolatedSubnets],
+      publicSubnets: (topology === 'public' ? subnets : utilitySubnets) ?? vpc.publicSubnets,
+      privateSubnets: subnets ?? [...vpc.privateSubnets, ...vpc.isolatedSubnets],
     }
     const made = new Infrastructure(this, 'Cluster', {
       declaration,
-      store: { bucket, prefix },
+      store,
       agentSha256: HOLDFAST_AGENT_SHA256,
       existing,
+      zone: { id: props.dnsZoneId, isPrivate: props.dns === 'private' },
     })
     this.endpoint = made.endpoint
+    const rolesOf = (role: Role): IRole[] =>
+      declaration.groups.flatMap(
+        ({ metadata, spec }) => (spec.role === role && made.roles.get(metadata.name)) || [],
+      )
+    this.masterRoles = rolesOf('master')
+    this.workerRoles = rolesOf('node')
     const folder = Stage.of(this)?.outdir
     if (folder) writeFileSync(join(folder, `${props.clusterName}.yaml`), writeDeclaration(declaration))
   }
@@ -118,7 +187,7 @@ export class HoldfastCluster extends Construct {
 
 /** @throws Error with everything that is wrong, since a deployment would find it only after minutes. */
 function declare({ clusterName, zones, masters, workers, ...props }: HoldfastClusterProps): Declaration {
-  const { declaration, errors, blockers } = declarationFromFlags({
+  const fromFlags = declarationFromFlags({
     name: clusterName,
     cloud: 'aws',
     zones,
@@ -139,12 +208,38 @@ function declare({ clusterName, zones, masters, workers, ...props }: HoldfastClu
       apiAccess: props.apiAccess,
       sshAccess: props.sshAccess,
       sshKeyName: props.sshKeyName,
+      sshPublicKey: props.sshPublicKey,
+      bastion: props.bastion,
+      dnsZone: props.dnsZone,
+      dns: props.dns,
+      masterVolumeSize: props.masterVolumeSizeGib,
+      nodeVolumeSize: props.workerVolumeSizeGib,
     }),
   })
+  const declaration = fromFlags.declaration && withoutFlags(fromFlags.declaration, props)
+  const { errors, blockers } = declaration ? sortProblems(validateDeclaration(declaration)) : fromFlags
   // A VPC that is given as a construct has no ID yet.
   const wrong = [...errors, ...blockers.filter(({ remedy = '' }) => !(props.vpc && remedy.includes('--vpc')))]
   if (declaration && wrong.length === 0) return declaration
   throw new Error(wrong.map(({ message, remedy = '' }) => `${message}. ${remedy}`).join('\n'))
+}
+
+/** Adds the settings that have no flag. */
+const withoutFlags = (
+  { cluster, groups }: Declaration,
+  props: Pick<HoldfastClusterProps, 'uuid' | 'maxWorkers' | 'workerMixedInstancesPolicy'>,
+): Declaration => {
+  const ofWorkers = given({
+    maxSize: props.maxWorkers,
+    mixedInstancesPolicy: props.workerMixedInstancesPolicy,
+  })
+  const aws = { ...given({ uuid: props.uuid?.toLowerCase() }), ...cluster.spec.aws }
+  return {
+    cluster: { ...cluster, spec: { ...cluster.spec, aws } },
+    groups: groups.map((group) =>
+      group.spec.role === 'node' ? { ...group, spec: { ...group.spec, ...ofWorkers } } : group,
+    ),
+  }
 }
 
 const given = <T extends object>(fields: T): T =>

@@ -1,30 +1,29 @@
 import { parseBucketUrl } from '../../aws/bucket.ts'
 import { awsClient } from '../../aws/client.ts'
 import type { Credentials } from '../../aws/sign.ts'
-import { textAt } from '../../aws/xml.ts'
 import { backupBucket } from '../../backups/bucket.ts'
 import { HoldfastError, type Problem } from '../../common/errors.ts'
 import { regionIn } from '../../spec/aws-zones.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { Home } from '../../system/home.ts'
-import type { Cloud, Inventory, PlanStep } from '../cloud.ts'
-import { type AwsApi, AwsRefusedError, awsApi, numbered } from './api.ts'
+import type { Cloud, Inventory } from '../cloud.ts'
+import { type AwsApi, awsApi, numbered } from './api.ts'
 import { deleteBalancer, drainTarget, targetsOf } from './balancers.ts'
-import { type BucketFiles, bucketFiles } from './bucket.ts'
-import { changesBetween } from './changes.ts'
+import { bucketFiles } from './bucket.ts'
 import { clusterProxy } from './cluster-proxy.ts'
+import { type Deployment, deploy, deploymentProblems, deploymentSteps, uploadStep } from './deployment.ts'
 import { endInGroup, resizeGroup, untilEnded } from './group-size.ts'
-import { deleteSecurityGroupsOfServices, untilFree } from './leftovers.ts'
-import { lookUp } from './look-up.ts'
+import { disassociateZones } from './hosted-zone.ts'
+import { consoleOf, terminate } from './instances.ts'
+import { deleteLeftoversOfServices, untilFree } from './leftovers.ts'
 import { machineAccess } from './machine-access.ts'
 import { observeCluster } from './observe.ts'
 import { type MachinePrograms, missingUploads } from './programs.ts'
 import { sshEntrance } from './ssh-entrance.ts'
 import type { StorePlace } from './stack/roles.ts'
-import type { Template } from './stack/template.ts'
-import { deleteStack, deployedTemplate, deployStack, type StackWork, stackStatus } from './stack-api.ts'
-import { foldDeletion, foldSteps, stackName } from './steps.ts'
-import { tags } from './tags.ts'
+import { deleteStack, type StackWork, stackStatus } from './stack-api.ts'
+import { foldDeletion, foldSteps } from './steps.ts'
+import { type Owner, ownerOf } from './tags.ts'
 
 export interface AwsCloudOptions {
   home: Pick<Home, 'dir'>
@@ -34,6 +33,8 @@ export interface AwsCloudOptions {
   credentials: () => Promise<Credentials>
   /** An AWS-compatible endpoint. Default: AWS itself. */
   endpoint?: string | undefined
+  /** Where to ask for the bucket first. It must be in the bucket's partition. */
+  region?: string | undefined
   declared(cluster: string): Promise<Declaration | undefined>
   programs: MachinePrograms
   stop: AbortSignal
@@ -65,42 +66,16 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
     const region = regionIn(cluster.spec.zones)
     return awsApi(client(region, answerTimeoutMs), region)
   }
-  const filesOf = ({ region }: AwsApi, place: StorePlace): BucketFiles =>
-    bucketFiles(client(region, uploadTimeoutMs), region, place)
-
-  async function template(api: AwsApi, place: StorePlace, declaration: Declaration): Promise<Template> {
-    const [{ clusterTemplate }, { images, vpc }, agent] = await Promise.all([
-      import('./stack/template.ts'),
-      lookUp(api, declaration),
-      programs.agent(),
-    ])
-    return clusterTemplate({ declaration, store: place, agentSha256: agent.sha256, images, vpc })
-  }
-
-  async function applySteps(steps: readonly PlanStep[], declaration: Declaration): Promise<PlanStep[]> {
-    const { cluster } = declaration
+  const deploymentOf = (declaration: Declaration, place: StorePlace): Deployment => {
     const api = apiOf(declaration)
-    const own: PlanStep[] = []
-    if (!store || (await missingUploads(filesOf(api, store), programs, declaration)).length > 0) {
-      const where = `programs of machines${store ? ` in s3://${store.bucket}` : ''}`
-      own.push({
-        where,
-        reason: 'machines download the agent and Kubernetes at their first boot',
-        action: 'upload-programs',
-      })
-    }
-    if (cluster.spec.aws?.stack) return [...own, ...foldSteps(declaration, steps, api.region, [])]
-    const before = store && (await deployedTemplate(api, stackName(cluster.metadata.name)))
-    const changes = before && changesBetween(before, await template(api, store, declaration))
-    const observed = inventories.get(cluster.metadata.name)?.groups
-    return [...own, ...foldSteps(declaration, steps, api.region, changes, observed)]
+    const files = bucketFiles(client(api.region, uploadTimeoutMs), api.region, place)
+    return { api, files, place, programs, declaration }
   }
 
-  async function known(
-    cluster: string,
-  ): Promise<{ api: AwsApi; place: StorePlace; declaration: Declaration }> {
+  async function known(cluster: string): Promise<Deployment & { owner: Owner }> {
     const declaration = await declared(cluster)
-    if (declaration && store) return { api: apiOf(declaration), place: store, declaration }
+    if (declaration && store)
+      return { ...deploymentOf(declaration, store), owner: ownerOf(declaration.cluster) }
     throw new HoldfastError('cluster-not-found', `${options.storeUrl} has no cluster ${cluster} on AWS`)
   }
 
@@ -117,54 +92,69 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
   return {
     kind: 'aws',
     keepsBackups: true,
+    // An EC2 Instance Connect Endpoint carries 20 connections, and slows bulk transfers down.
+    transfersAtOnce: 4,
     returnsWithinMs: 8 * 60_000,
-    ...(store ? { backups: backupBucket({ ...store, credentials, endpoint }, options.home.dir) } : {}),
+    ...(store
+      ? {
+          backups: backupBucket(
+            { ...store, credentials, endpoint, region: options.region },
+            options.home.dir,
+          ),
+        }
+      : {}),
     async check(declaration) {
-      const { problems } = store ? await lookUp(apiOf(declaration), declaration) : { problems: [noBucket] }
+      const problems = store ? await deploymentProblems(deploymentOf(declaration, store)) : [noBucket]
       return [...missingPackages(), ...problems, ...foreignStack(declaration)]
     },
     observe,
-    ownSteps: (_, steps, declaration) => applySteps(steps, declaration),
+    async ownSteps(cluster, steps, declaration) {
+      if (store)
+        return deploymentSteps(deploymentOf(declaration, store), steps, inventories.get(cluster)?.groups)
+      const changes = declaration.cluster.spec.aws?.stack ? [] : undefined
+      return [uploadStep(), ...foldSteps(declaration, steps, apiOf(declaration).region, changes)]
+    },
     async ownDeletion(cluster, steps) {
       if (!store) return []
-      const { api, declaration } = await known(cluster)
-      const hasStack = (await stackStatus(api, stackName(cluster))) !== undefined
-      return foldDeletion(declaration.cluster, steps, hasStack)
+      const { api, declaration, owner } = await known(cluster)
+      return foldDeletion(declaration.cluster, steps, (await stackStatus(api, owner)) !== undefined)
     },
     agentSha256: async () => (await programs.agent()).sha256,
-    async carryOut(cluster, step, report) {
-      const { api, place, declaration } = await known(cluster)
+    async carryOut(cluster, step, report, drain) {
+      const deployment = await known(cluster)
+      const { api, files, declaration, owner } = deployment
       const id = `${step.action} ${step.where}`
       const onProgress = (detail: string) => report({ type: 'step-progress', id, detail })
       const work: StackWork = { onProgress, stop: options.stop }
-      const name = stackName(cluster)
       switch (step.action) {
         case 'upload-programs':
-          for (const upload of await missingUploads(filesOf(api, place), programs, declaration))
-            await upload(onProgress)
+          for (const upload of await missingUploads(files, programs, declaration)) await upload(onProgress)
           return
-        case 'apply-stack': {
-          const text = JSON.stringify(await template(api, place, declaration))
-          const url = await filesOf(api, place).uploadTemplate(cluster, text)
-          return deployStack(api, name, url, { [tags.cluster]: cluster }, work)
-        }
+        case 'apply-stack':
+          return deploy(deployment, work)
         case 'drain-endpoint':
-          return drainTarget(api, cluster, step.machine)
+          return drainTarget(api, owner, step.machine)
         case 'delete-load-balancer':
           return deleteBalancer(api, step.balancer)
         case 'delete-stack':
-          await deleteSecurityGroupsOfServices(api, cluster)
-          return deleteStack(api, name, work)
+          await deleteLeftoversOfServices(api, owner)
+          await disassociateZones(api, declaration.cluster)
+          return deleteStack(api, owner, work)
         case 'delete-volume':
           return deleteVolume(api, step.volume)
         case 'delete-claim':
           return deleteVolume(api, step.claim)
         case 'set-group':
-          return resizeGroup(api, cluster, step.group)
-        case 'terminate-machine':
-          if (!(await endInGroup(api, declaration, step.machine, step.shrink === true)))
-            await terminate(api, step.machine)
+          return resizeGroup(api, owner, step.group)
+        case 'terminate-machine': {
+          const isInGroup = await endInGroup(api, declaration, step.machine, step.shrink === true)
+          // The group would wait while a worker's agent drains it.
+          const isWorker = inventories
+            .get(cluster)
+            ?.machines.some(({ id, role }) => id === step.machine && role === 'node')
+          if (!isInGroup || (drain?.cloudOnly && isWorker)) await terminate(api, step.machine)
           return untilEnded(api, step.machine, onProgress)
+        }
         default:
           throw new Error(`${step.action} is part of the stack`)
       }
@@ -194,27 +184,10 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
       return proxy
     },
     async endpointTargets(cluster) {
-      const { api } = await known(cluster)
-      return targetsOf(api, cluster)
+      const { api, owner } = await known(cluster)
+      return targetsOf(api, owner)
     },
   }
-}
-
-async function terminate(api: AwsApi, machineId: string): Promise<void> {
-  await api.call('ec2', 'TerminateInstances', numbered('InstanceId', [machineId])).catch((error: unknown) => {
-    if (!(error instanceof AwsRefusedError && error.reason === 'InvalidInstanceID.NotFound')) throw error
-  })
-}
-
-/** Older instance types only keep the output from their boot. */
-async function consoleOf(api: AwsApi, machineId: string): Promise<string> {
-  const ask = (more: Record<string, string>) =>
-    api.call('ec2', 'GetConsoleOutput', { InstanceId: machineId, ...more })
-  const answer = await ask({ Latest: 'true' }).catch((error: unknown) => {
-    if (error instanceof AwsRefusedError && error.reason === 'UnsupportedOperation') return ask({})
-    throw error
-  })
-  return Buffer.from(textAt(answer, 'output'), 'base64').toString()
 }
 
 /** A terminating machine keeps its volumes for a few seconds. */

@@ -1,3 +1,5 @@
+import { once } from 'node:events'
+import { connect } from 'node:net'
 import { ports } from '../../common/constants.ts'
 import { connectProxy } from '../../hosts/connect-proxy.ts'
 import type { SshHost } from '../../hosts/ssh.ts'
@@ -6,6 +8,7 @@ import type { Inventory, Machine } from '../cloud.ts'
 /** A new connection through AWS takes a few seconds. */
 const connectTimeoutMs = 20_000
 const answerTimeoutMs = 5_000
+const directTimeoutMs = 2_000
 /** A machine that answered is not asked again for this long. */
 const trustedMs = 1_000
 /** This many machines are tried at once. */
@@ -32,17 +35,35 @@ export async function clusterProxy(
   const master = oneOf(running('master'), access)
   const nearEndpoint = pastMasters && workers().length > 0 ? oneOf(workers, access) : master
 
+  const { endpoint: first } = latest()
+  let isLetIn = first?.certificateName ? accepts(first.address, first.port) : undefined
+
   // Checks do not wait that long for an answer. Machines that still boot are tried again later.
-  await Promise.allSettled([master(), nearEndpoint()])
+  await Promise.allSettled([master(), nearEndpoint(), isLetIn])
   return connectProxy(async (address, port) => {
     const { endpoint, machines } = latest()
     if (address === endpoint?.address) {
-      // Only the public load balancer has another name in the certificates.
-      return endpoint.certificateName ? 'direct' : (await nearEndpoint()).connection(address, port)
+      // Only the public load balancer has another name in the certificates: that of the internal one.
+      if (endpoint.certificateName) {
+        isLetIn ??= accepts(address, port)
+        if (await isLetIn) return 'direct'
+      }
+      return (await nearEndpoint()).connection(endpoint.certificateName ?? address, port)
     }
     const isKnown = portsOfMasters.includes(port) && machines.some((machine) => machine.address === address)
     return isKnown ? (await master()).connection(address, port) : undefined
   })
+}
+
+/** This computer's address may be missing from `apiAccess`. Then its packets are dropped. */
+function accepts(address: string, port: number): Promise<boolean> {
+  const socket = connect({ host: address, port, signal: AbortSignal.timeout(directTimeoutMs) })
+  return once(socket, 'connect')
+    .then(
+      () => true,
+      () => false,
+    )
+    .finally(() => socket.destroy())
 }
 
 /** The machine that answered first, for as long as it keeps answering. Concurrent callers share one attempt. */

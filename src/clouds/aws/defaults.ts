@@ -1,8 +1,19 @@
 import type { Architecture } from '../../assets/architecture.ts'
+import type { InstanceGroupSpec } from '../../spec/types.ts'
 
 /** The default network for machines. */
 export const defaultNetwork = '10.0.0.0/16'
-export const defaultMachineType = 't3.medium'
+const defaultMachineType = 't3.medium'
+export const bastionType = 't3.micro'
+
+/** The instance types of a group, the preferred one first. */
+export function machineTypesOf({
+  machineType,
+  mixedInstancesPolicy,
+}: InstanceGroupSpec['spec']): [string, ...string[]] {
+  const [first = machineType ?? defaultMachineType, ...others] = mixedInstancesPolicy?.instances ?? []
+  return [first, ...others]
+}
 
 export interface MachineImage {
   /** `ami-…`, or `ssm:` and the name of a public parameter, which CloudFormation looks up when it deploys. */
@@ -11,6 +22,8 @@ export interface MachineImage {
   rootDevice: string
   /** Missing if it is not known. */
   architecture?: Architecture | undefined
+  /** Of its root volume; missing if it is not known. */
+  sizeGib?: number
 }
 
 /** For images that were not looked up. Ubuntu names its root device differently from Debian and Amazon Linux. */

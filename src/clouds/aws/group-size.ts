@@ -4,7 +4,8 @@ import { HoldfastError } from '../../common/errors.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { ObservedGroup } from '../cloud.ts'
 import { type AwsApi, filters, type Parameters, tagsOf } from './api.ts'
-import { tags } from './tags.ts'
+import { scalingGroups } from './groups.ts'
+import { type Owner, ownerOf, tags } from './tags.ts'
 
 const startWithinMs = 5 * 60_000
 const endWithinMs = 10 * 60_000
@@ -16,11 +17,11 @@ const lookEveryMs = 2_000
  */
 export async function resizeGroup(
   api: AwsApi,
-  cluster: string,
+  owner: Owner,
   { name: group, size }: ObservedGroup,
 ): Promise<void> {
   const find = async () => {
-    const found = (await groupsOf(api, cluster)).find((one) => tagsOf(one)[tags.group] === group)
+    const found = (await scalingGroups(api, owner)).find((one) => tagsOf(one)[tags.group] === group)
     if (found) return found
     throw new HoldfastError('group-not-found', `AWS has no auto scaling group for ${group}`)
   }
@@ -35,7 +36,7 @@ export async function resizeGroup(
   while ((await running()).length < size) {
     if (performance.now() > deadline) {
       throw new HoldfastError('aws-refused', `Group ${group} did not get ${size} machines in time`, {
-        remedy: `\`holdfast get machines ${cluster}\` shows the reason.`,
+        remedy: `\`holdfast get machines ${owner.cluster}\` shows the reason.`,
       })
     }
     await sleep(lookEveryMs)
@@ -53,7 +54,7 @@ export async function endInGroup(
   machine: string,
   shrink: boolean,
 ): Promise<boolean> {
-  const find = async (is: (group: Xml) => boolean) => (await groupsOf(api, cluster.metadata.name)).find(is)
+  const find = async (is: (group: Xml) => boolean) => (await scalingGroups(api, ownerOf(cluster))).find(is)
   const stateIn = (group: Xml): string | undefined => {
     const found = elementsAt(group, 'Instances/member').find((one) => textAt(one, 'InstanceId') === machine)
     return found && textAt(found, 'LifecycleState')
@@ -100,9 +101,3 @@ export async function untilEnded(
     await sleep(lookEveryMs)
   }
 }
-
-const groupsOf = (api: AwsApi, cluster: string): Promise<Xml[]> =>
-  api.all('autoscaling', 'DescribeAutoScalingGroups', 'AutoScalingGroups/member', {
-    'Filters.member.1.Name': `tag:${tags.cluster}`,
-    'Filters.member.1.Values.member.1': cluster,
-  })

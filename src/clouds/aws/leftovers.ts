@@ -1,20 +1,25 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { elementsAt, textAt, type Xml } from '../../aws/xml.ts'
 import { type AwsApi, AwsRefusedError, filters, tagsOf } from './api.ts'
-import { madeFor, tags } from './tags.ts'
+import { targetGroupsOfServices } from './balancers.ts'
+import { ownNetwork } from './observe.ts'
+import { isMadeFor, madeFor, type Owner } from './tags.ts'
 
 /** A deleted load balancer keeps its network interfaces, and so its security group, for some minutes. */
 const longestMs = 5 * 60_000
 const pauseMs = 5_000
-const inUse = ['DependencyViolation', 'VolumeInUse']
+const inUse = ['DependencyViolation', 'VolumeInUse', 'ResourceInUse']
 
 /**
- * Deletes the security groups that Kubernetes created for load balancers, and the rules that name them. CloudFormation
- * does not know them, and cannot delete the network while they are there.
+ * Deletes the target groups and security groups that Kubernetes created for load balancers, and the rules that name
+ * them. CloudFormation does not know them, and cannot delete the network while they are there.
  */
-export async function deleteSecurityGroupsOfServices(api: AwsApi, cluster: string): Promise<void> {
-  const all = await groupsWith(api, { 'tag-key': madeFor(cluster) })
-  for (const group of all.filter((one) => tagsOf(one)[tags.cluster] === undefined)) {
+export async function deleteLeftoversOfServices(api: AwsApi, owner: Owner): Promise<void> {
+  const ownVpc = await ownNetwork(api, owner).then((vpc) => vpc && textAt(vpc, 'vpcId'))
+  for (const TargetGroupArn of await targetGroupsOfServices(api, owner, ownVpc))
+    await untilFree(() => api.call('elasticloadbalancing', 'DeleteTargetGroup', { TargetGroupArn }))
+  const all = await groupsWith(api, { 'tag-key': madeFor(owner) })
+  for (const group of all.filter((one) => isMadeFor(owner, tagsOf(one), textAt(one, 'vpcId') === ownVpc))) {
     const id = textAt(group, 'groupId')
     for (const other of await groupsWith(api, { 'ip-permission.group-id': id })) {
       for (const rule of elementsAt(other, 'ipPermissions/item'))

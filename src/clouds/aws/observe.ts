@@ -3,7 +3,8 @@ import type { ClusterSpec, EtcdName, Role } from '../../spec/types.ts'
 import type { Inventory, Machine, ObservedGroup, UserData, Volume } from '../cloud.ts'
 import { type AwsApi, filters, tagsOf } from './api.ts'
 import { balancersOf, endpointAmong } from './balancers.ts'
-import { madeFor, tags } from './tags.ts'
+import { launchTemplateOf, scalingGroups } from './groups.ts'
+import { isMadeFor, isOwnedBy, madeFor, type Owner, ownerOf, tags } from './tags.ts'
 import { readUserData } from './user-data.ts'
 
 /** Tags of the EBS CSI driver. */
@@ -13,21 +14,24 @@ const claimTags = {
 }
 
 /** A cluster's resources in EC2 and related services, found by their tags. */
-export async function observeCluster(api: AwsApi, { metadata, spec }: ClusterSpec): Promise<Inventory> {
-  const cluster = metadata.name
-  const [network, balancers, { groups, told }, machines, volumes, claims] = await Promise.all([
-    networkOf(api, cluster, spec.aws?.vpc),
-    balancersOf(api, cluster),
-    groupsOf(api, cluster),
-    machinesOf(api, cluster),
-    volumesOf(api, cluster),
-    claimsOf(api, cluster),
+export async function observeCluster(api: AwsApi, cluster: ClusterSpec): Promise<Inventory> {
+  const owner = ownerOf(cluster)
+  const { spec } = cluster
+  const [{ network, balancers }, { groups, told }, machines, volumes, claims] = await Promise.all([
+    networkOf(api, owner, spec.aws?.vpc),
+    groupsOf(api, owner),
+    machinesOf(api, owner),
+    volumesOf(api, owner),
+    claimsOf(api, owner),
   ])
   const endpoint = endpointAmong(balancers)
+  const dnsName = certifiedRecord(owner, balancers.find((one) => one.tags[tags.record])?.tags[tags.record], [
+    ...told.values(),
+  ])
   const services = balancers.flatMap(({ id, service }) => (service ? [{ id, service }] : []))
   return {
     ...(network ? { network } : {}),
-    ...(endpoint ? { endpoint: { ...endpoint, port: spec.api.port } } : {}),
+    ...(endpoint ? { endpoint: { ...endpoint, port: spec.api.port, ...(dnsName ? { dnsName } : {}) } } : {}),
     groups,
     machines: machines.map((machine) => {
       const userData = told.get(machine.id)
@@ -39,24 +43,44 @@ export async function observeCluster(api: AwsApi, { metadata, spec }: ClusterSpe
   }
 }
 
-async function networkOf(api: AwsApi, cluster: string, existing?: string): Promise<Inventory['network']> {
-  const wanted = existing ? { 'vpc-id': existing } : { [`tag:${tags.cluster}`]: cluster }
-  const [vpc] = await api.all('ec2', 'DescribeVpcs', 'vpcSet/item', filters(wanted))
-  if (!vpc) return undefined
-  const cidr = textAt(vpc, 'cidrBlock')
-  return { cidr, gateway: cidr.replace(/\d+\/\d+$/, '1'), device: textAt(vpc, 'vpcId') }
+/** The cluster's record in Route 53, once all masters have it in their certificates. They always have api.NAME. */
+function certifiedRecord(
+  { cluster }: Owner,
+  name: string | undefined,
+  machines: readonly UserData[],
+): string | undefined {
+  if (name === undefined || name === `api.${cluster}`) return name
+  return machines.every(({ role, settings }) => role !== 'master' || settings?.apiNames?.includes(name))
+    ? name
+    : undefined
+}
+
+/** The VPC that was created for this cluster. */
+export async function ownNetwork(api: AwsApi, owner: Owner): Promise<Xml | undefined> {
+  const all = await api.all('ec2', 'DescribeVpcs', 'vpcSet/item', filters(ofCluster(owner)))
+  return all.find((one) => isOwnedBy(owner, tagsOf(one)))
+}
+
+const ofCluster = ({ cluster }: Owner): Record<string, string> => ({ [`tag:${tags.cluster}`]: cluster })
+
+/** With the load balancers in it. */
+async function networkOf(api: AwsApi, owner: Owner, existing: string | undefined) {
+  const [vpc] = existing
+    ? await api.all('ec2', 'DescribeVpcs', 'vpcSet/item', filters({ 'vpc-id': existing }))
+    : [await ownNetwork(api, owner)]
+  const [cidr, device] = vpc ? [textAt(vpc, 'cidrBlock'), textAt(vpc, 'vpcId')] : []
+  return {
+    network: cidr && device ? { cidr, gateway: cidr.replace(/\d+\/\d+$/, '1'), device } : undefined,
+    balancers: await balancersOf(api, owner, existing ? undefined : device),
+  }
 }
 
 /** The groups, and the settings that each machine was created with. */
 async function groupsOf(
   api: AwsApi,
-  cluster: string,
+  owner: Owner,
 ): Promise<{ groups: ObservedGroup[]; told: Map<string, UserData> }> {
-  const wanted = {
-    'Filters.member.1.Name': `tag:${tags.cluster}`,
-    'Filters.member.1.Values.member.1': cluster,
-  }
-  const all = await api.all('autoscaling', 'DescribeAutoScalingGroups', 'AutoScalingGroups/member', wanted)
+  const all = await scalingGroups(api, owner)
   const told = new Map<string, UserData>()
   const groups = await Promise.all(
     // The bastion belongs to no instance group.
@@ -67,14 +91,14 @@ async function groupsOf(
         const size = Number(textAt(one, 'MinSize'))
         const machines = elementsAt(one, 'Instances/member')
         const [versions, trouble] = await Promise.all([
-          userDataByVersion(api, textAt(one, 'LaunchTemplate/LaunchTemplateId')),
+          userDataByVersion(api, launchTemplateOf(one).id),
           machines.length < size ? troubleOf(api, textAt(one, 'AutoScalingGroupName')) : undefined,
         ])
         for (const machine of machines) {
           const known = versions.get(textAt(machine, 'LaunchTemplate/Version'))
           if (known) told.set(textAt(machine, 'InstanceId'), known)
         }
-        const next = versions.get(textAt(one, 'LaunchTemplate/Version'))
+        const next = versions.get(launchTemplateOf(one).version)
         return {
           name: given[tags.group] ?? '',
           role: given[tags.role] as Role,
@@ -114,57 +138,63 @@ async function troubleOf(api: AwsApi, name: string): Promise<string | undefined>
     : undefined
 }
 
-async function machinesOf(api: AwsApi, cluster: string): Promise<Machine[]> {
+async function machinesOf(api: AwsApi, owner: Owner): Promise<Machine[]> {
   const all = await api.all(
     'ec2',
     'DescribeInstances',
     'reservationSet/item/instancesSet/item',
     filters({
-      [`tag:${tags.cluster}`]: cluster,
+      ...ofCluster(owner),
       'tag-key': tags.group,
       'instance-state-name': ['pending', 'running', 'stopping', 'stopped', 'shutting-down'],
     }),
   )
-  return all.map((one) => {
-    const given = tagsOf(one)
-    const state = textAt(one, 'instanceState/name')
-    return {
-      id: textAt(one, 'instanceId'),
-      group: given[tags.group] ?? '',
-      role: given[tags.role] as Role,
-      zone: textAt(one, 'placement/availabilityZone'),
-      address: textAt(one, 'privateIpAddress'),
-      state: state === 'pending' ? 'starting' : state === 'running' ? 'running' : 'stopped',
-      bootedAt: textAt(one, 'launchTime'),
-    }
-  })
+  return all
+    .filter((one) => isOwnedBy(owner, tagsOf(one)))
+    .map((one) => {
+      const given = tagsOf(one)
+      const state = textAt(one, 'instanceState/name')
+      return {
+        id: textAt(one, 'instanceId'),
+        group: given[tags.group] ?? '',
+        role: given[tags.role] as Role,
+        zone: textAt(one, 'placement/availabilityZone'),
+        address: textAt(one, 'privateIpAddress'),
+        state: state === 'pending' ? 'starting' : state === 'running' ? 'running' : 'stopped',
+        bootedAt: textAt(one, 'launchTime'),
+      }
+    })
 }
 
-async function volumesOf(api: AwsApi, cluster: string): Promise<Volume[]> {
-  const wanted = filters({ [`tag:${tags.cluster}`]: cluster, 'tag-key': tags.etcd })
+async function volumesOf(api: AwsApi, owner: Owner): Promise<Volume[]> {
+  const wanted = filters({ ...ofCluster(owner), 'tag-key': tags.etcd })
   const all = await api.all('ec2', 'DescribeVolumes', 'volumeSet/item', wanted)
-  return all.filter(isThere).map((one) => {
-    const given = tagsOf(one)
-    const [attachment] = elementsAt(one, 'attachmentSet/item')
-    return {
-      id: textAt(one, 'volumeId'),
-      seat: given[tags.seat] ?? '',
-      etcd: given[tags.etcd] as EtcdName,
-      zone: textAt(one, 'availabilityZone'),
-      sizeGib: Number(textAt(one, 'size')),
-      ...(attachment ? { attachedTo: textAt(attachment, 'instanceId') } : {}),
-    }
-  })
+  return all
+    .filter((one) => isThere(one) && isOwnedBy(owner, tagsOf(one)))
+    .map((one) => {
+      const given = tagsOf(one)
+      const [attachment] = elementsAt(one, 'attachmentSet/item')
+      return {
+        id: textAt(one, 'volumeId'),
+        seat: given[tags.seat] ?? '',
+        etcd: given[tags.etcd] as EtcdName,
+        zone: textAt(one, 'availabilityZone'),
+        sizeGib: Number(textAt(one, 'size')),
+        ...(attachment ? { attachedTo: textAt(attachment, 'instanceId') } : {}),
+      }
+    })
 }
 
 /** Volumes that the EBS CSI driver created. */
-async function claimsOf(api: AwsApi, cluster: string): Promise<NonNullable<Inventory['claims']>> {
-  const wanted = filters({ 'tag-key': madeFor(cluster) })
+async function claimsOf(api: AwsApi, owner: Owner): Promise<NonNullable<Inventory['claims']>> {
+  const wanted = filters({ 'tag-key': madeFor(owner) })
   const all = await api.all('ec2', 'DescribeVolumes', 'volumeSet/item', wanted)
   return all.filter(isThere).flatMap((one) => {
     const given = tagsOf(one)
     const [namespace, name] = [given[claimTags.namespace], given[claimTags.name]]
-    return namespace && name ? [{ id: textAt(one, 'volumeId'), namespace, name }] : []
+    return namespace && name && isMadeFor(owner, given, false)
+      ? [{ id: textAt(one, 'volumeId'), namespace, name }]
+      : []
   })
 }
 

@@ -1,3 +1,4 @@
+import type { Partition } from '../../aws/endpoints.ts'
 import { operatorCalls } from './api.ts'
 import handlers from './handler-permissions.json' with { type: 'json' }
 import { tags } from './tags.ts'
@@ -10,73 +11,74 @@ interface Statement {
   Condition?: Record<string, Record<string, string>>
 }
 
-/** CloudFormation looks up the current image's ID with the deploying user's permissions. */
-const forParameters = ['ssm:GetParameters']
-/** Services for which AWS creates a role when an account first uses them. */
-const linkedRoles = 'iam:CreateServiceLinkedRole'
+/** AWS checks these for a stack's tags, although no schema names them. */
+const implied = ['cloudformation:TagResource', 'cloudformation:UntagResource']
 
 /**
- * A policy with exactly what an operator needs: the calls of Holdfast, and those that CloudFormation makes in the
- * operator's name for each kind of resource in the stack. The latter come from AWS's own resource schemas.
+ * What an operator needs: the calls of Holdfast, and those that CloudFormation makes in the operator's name for each
+ * kind of resource in the stack. The latter come from AWS's own resource schemas, and from reports of
+ * what else it checks. Whoever may create roles for machines
+ * can give them any permission, so this is an administrator's policy.
  */
-export function operatorPolicy(bucket: string): { Version: '2012-10-17'; Statement: Statement[] } {
+export function operatorPolicy(
+  bucket: string,
+  partition: Partition = 'aws',
+): { Version: '2012-10-17'; Statement: Statement[] } {
   const own = Object.entries(operatorCalls).flatMap(([service, actions]) =>
     actions.map((action) => `${service}:${action}`),
   )
-  const forStack = Object.values(handlers).flat()
-  const all = [...new Set([...own, ...forStack, ...forParameters])]
-    .filter((action) => action !== linkedRoles)
-    .sort()
-  const withoutCovered = all.filter(
-    (action) => !all.some((other) => other !== action && covers(other, action)),
-  )
-  const [iam, others] = [
-    withoutCovered.filter((action) => action.startsWith('iam:')),
-    withoutCovered.filter((action) => !action.startsWith('iam:')),
-  ]
+  const named = [...new Set([...own, ...Object.values(handlers).flat(), ...implied])].sort()
+  const all = named.filter((action) => !named.some((other) => other !== action && covers(other, action)))
+  const arn = (rest: string): string => `arn:${partition}:${rest}`
+  const allow = (
+    Sid: string,
+    Action: string[],
+    resources: string[],
+    Condition?: Statement['Condition'],
+  ): Statement => ({
+    Sid,
+    Effect: 'Allow',
+    Action,
+    Resource: resources.length === 1 ? arn(resources.join()) : resources.map(arn),
+    ...(Condition ? { Condition } : {}),
+  })
+  const linked = 'iam:CreateServiceLinkedRole'
   return {
     Version: '2012-10-17',
     Statement: [
-      { Sid: 'Infrastructure', Effect: 'Allow', Action: others, Resource: '*' },
       {
-        Sid: 'RolesOfMachines',
+        Sid: 'Infrastructure',
         Effect: 'Allow',
-        Action: iam,
-        Resource: ['arn:aws:iam::*:role/holdfast-*', 'arn:aws:iam::*:instance-profile/holdfast-*'],
+        Action: all.filter((action) => !/^(iam|ssm):/.test(action)),
+        Resource: '*',
       },
-      {
-        Sid: 'RolesOfServices',
-        Effect: 'Allow',
-        Action: [linkedRoles],
-        Resource: 'arn:aws:iam::*:role/aws-service-role/*',
-      },
-      {
-        Sid: 'CommandsOnMachines',
-        Effect: 'Allow',
-        Action: ['ec2-instance-connect:SendSSHPublicKey'],
-        Resource: 'arn:aws:ec2:*:*:instance/*',
-        // Only machines of clusters: the key makes its owner root.
-        Condition: { Null: { [`aws:ResourceTag/${tags.cluster}`]: 'false' } },
-      },
-      {
-        Sid: 'SshEntrance',
-        Effect: 'Allow',
-        Action: ['ec2-instance-connect:OpenTunnel'],
-        Resource: 'arn:aws:ec2:*:*:instance-connect-endpoint/*',
-        Condition: { NumericEquals: { 'ec2-instance-connect:remotePort': '22' } },
-      },
-      {
-        Sid: 'StateStore',
-        Effect: 'Allow',
-        Action: ['s3:GetObject', 's3:ListBucket', 's3:PutObject'],
-        Resource: [`arn:aws:s3:::${bucket}`, `arn:aws:s3:::${bucket}/*`],
-      },
-      {
-        Sid: 'OldBackups',
-        Effect: 'Allow',
-        Action: ['s3:DeleteObject'],
-        Resource: `arn:aws:s3:::${bucket}/*.holdfast/backups/*`,
-      },
+      allow(
+        'RolesOfMachines',
+        all.filter((action) => action.startsWith('iam:') && action !== linked),
+        ['iam::*:role/holdfast-*', 'iam::*:instance-profile/holdfast-*'],
+      ),
+      // IAM checks a role that does not exist without its path.
+      allow(
+        'RolesOfServices',
+        [linked, 'iam:GetRole'],
+        ['iam::*:role/aws-service-role/*', 'iam::*:role/AWSServiceRoleFor*'],
+      ),
+      allow('Images', ['ssm:Get*'], ['ssm:*:*:parameter/aws/service/*']),
+      // CloudFormation deletes the private half of a key pair, even if it was only given the public one.
+      allow('KeyPairs', ['ssm:DeleteParameter'], ['ssm:*:*:parameter/ec2/keypair/*']),
+      // Only machines of clusters: the key makes its owner root.
+      allow('CommandsOnMachines', ['ec2-instance-connect:SendSSHPublicKey'], ['ec2:*:*:instance/*'], {
+        Null: { [`aws:ResourceTag/${tags.cluster}`]: 'false' },
+      }),
+      allow('SshEntrance', ['ec2-instance-connect:OpenTunnel'], ['ec2:*:*:instance-connect-endpoint/*'], {
+        NumericEquals: { 'ec2-instance-connect:remotePort': '22' },
+      }),
+      allow(
+        'StateStore',
+        ['s3:GetObject', 's3:ListBucket', 's3:PutObject'],
+        [`s3:::${bucket}`, `s3:::${bucket}/*`],
+      ),
+      allow('OldBackups', ['s3:DeleteObject'], [`s3:::${bucket}/*.holdfast/backups/*`]),
     ],
   }
 }

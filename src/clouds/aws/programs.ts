@@ -4,7 +4,7 @@ import { componentVersions, imageLayout } from '../../assets/versions.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { archiveSettings } from '../machine-archive.ts'
 import type { BucketFiles, Program } from './bucket.ts'
-import { architectureOf } from './defaults.ts'
+import { architectureOf, machineTypesOf } from './defaults.ts'
 
 /** What machines download at their first boot. Files are made when they are first asked for, which takes a while. */
 export interface MachinePrograms {
@@ -39,7 +39,7 @@ export async function missingUploads(
   const { kubernetesVersion } = cluster.spec
   const agent = await programs.agent()
   const uploads = new Map<string, Upload>([[agent.sha256, () => files.upload(agent)]])
-  for (const arch of new Set(groups.map(({ spec }) => architectureOf(spec.machineType)))) {
+  for (const arch of new Set(groups.map(({ spec }) => architectureOf(machineTypesOf(spec)[0])))) {
     const { sha256, path } = programs.node(arch)
     uploads.set(sha256, async () => files.upload({ sha256, path: await path() }))
     const name = archiveName(kubernetesVersion, arch)

@@ -1,8 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { elementsAt, textAt } from '../../aws/xml.ts'
+import { textAt } from '../../aws/xml.ts'
 import { HoldfastError } from '../../common/errors.ts'
-import { type AwsApi, AwsRefusedError, numbered } from './api.ts'
+import { type AwsApi, AwsRefusedError, numbered, tagsOf } from './api.ts'
 import type { Template } from './stack/template.ts'
+import { eventsOf, firstFailure } from './stack-events.ts'
+import { stackName } from './steps.ts'
+import { isOwnedBy, type Owner, ownerTags } from './tags.ts'
 
 /** CloudFormation takes minutes. A stack that takes longer than this is stuck. */
 const longestMs = 45 * 60_000
@@ -22,21 +25,34 @@ export interface StackWork {
   stop: AbortSignal
 }
 
-/** The stack's state, such as `CREATE_COMPLETE`; undefined while there is none. */
-export async function stackStatus(api: AwsApi, name: string): Promise<string | undefined> {
+export interface Stack {
+  /** For example `CREATE_COMPLETE`. */
+  status: string
+  tags: Record<string, string>
+}
+
+/** Whoever it belongs to; undefined while there is none. */
+export async function describeStack(api: AwsApi, name: string): Promise<Stack | undefined> {
   try {
     const [stack] = await api.all('cloudformation', 'DescribeStacks', 'Stacks/member', { StackName: name })
     const status = stack && textAt(stack, 'StackStatus')
-    return status === 'DELETE_COMPLETE' ? undefined : status
+    return stack && status && status !== 'DELETE_COMPLETE' ? { status, tags: tagsOf(stack) } : undefined
   } catch (error) {
     if (error instanceof AwsRefusedError && /does not exist/.test(error.message)) return undefined
     throw error
   }
 }
 
+/** The state of the cluster's own stack; undefined if it has none. Another cluster's stack may have its name. */
+export async function stackStatus(api: AwsApi, owner: Owner): Promise<string | undefined> {
+  const stack = await describeStack(api, stackName(owner.cluster))
+  return stack && isOwnedBy(owner, stack.tags) ? stack.status : undefined
+}
+
 /** The template as it was deployed last; undefined where there is no stack that works. */
-export async function deployedTemplate(api: AwsApi, name: string): Promise<Template | undefined> {
-  const status = await stackStatus(api, name)
+export async function deployedTemplate(api: AwsApi, owner: Owner): Promise<Template | undefined> {
+  const name = stackName(owner.cluster)
+  const status = await stackStatus(api, owner)
   if (status === undefined || unusable.includes(status)) return undefined
   const answer = await api.call('cloudformation', 'GetTemplate', { StackName: name })
   return JSON.parse(textAt(answer, 'TemplateBody')) as Template
@@ -48,14 +64,15 @@ export async function deployedTemplate(api: AwsApi, name: string): Promise<Templ
  */
 export async function deployStack(
   api: AwsApi,
-  name: string,
+  owner: Owner,
   templateUrl: string,
-  tags: Record<string, string>,
   work: StackWork,
 ): Promise<void> {
-  let status = await settled(api, name, work)
+  const name = stackName(owner.cluster)
+  let status = await settled(api, owner, work)
+  if (status === 'UPDATE_ROLLBACK_FAILED') await continueRollback(api, owner, work)
   if (status !== undefined && unusable.includes(status)) {
-    await deleteStack(api, name, work)
+    await deleteStack(api, owner, work)
     status = undefined
   }
   const parameters = {
@@ -63,7 +80,7 @@ export async function deployStack(
     TemplateURL: templateUrl,
     ...numbered('Capabilities.member', ['CAPABILITY_IAM']),
     ...Object.fromEntries(
-      Object.entries(tags).flatMap(([key, value], index) => [
+      Object.entries(ownerTags(owner)).flatMap(([key, value], index) => [
         [`Tags.member.${index + 1}.Key`, key],
         [`Tags.member.${index + 1}.Value`, value],
       ]),
@@ -75,9 +92,9 @@ export async function deployStack(
     if (!(error instanceof AwsRefusedError)) throw error
     if (/No updates are to be performed/.test(error.message)) return
     // An attempt that got no answer was carried out.
-    if (error.reason !== 'AlreadyExistsException') throw error
+    if (error.reason !== 'AlreadyExistsException' || !(await stackStatus(api, owner))) throw error
   }
-  const after = await settled(api, name, work)
+  const after = await settled(api, owner, work)
   if (after === 'CREATE_COMPLETE' || after === 'UPDATE_COMPLETE') return
   throw new HoldfastError(
     'aws-stack-failed',
@@ -86,11 +103,26 @@ export async function deployStack(
   )
 }
 
+/** A stack whose rollback failed accepts nothing else until it has finished that. */
+async function continueRollback(api: AwsApi, owner: Owner, work: StackWork): Promise<void> {
+  const name = stackName(owner.cluster)
+  await api.call('cloudformation', 'ContinueUpdateRollback', { StackName: name })
+  if ((await settled(api, owner, work)) !== 'UPDATE_ROLLBACK_FAILED') return
+  throw new HoldfastError(
+    'aws-stack-failed',
+    `CloudFormation cannot undo the last change of ${name}: ${await firstFailure(api, name)}`,
+    {
+      remedy: `Correct the cause, or skip that resource with \`aws cloudformation continue-update-rollback --region ${api.region} --stack-name ${name} --resources-to-skip RESOURCE\`. Then run the same command again.`,
+    },
+  )
+}
+
 /** Deletes the stack with all its machines, and waits. Succeeds if there is no such stack. */
-export async function deleteStack(api: AwsApi, name: string, work: StackWork): Promise<void> {
-  if ((await settled(api, name, work)) === undefined) return
+export async function deleteStack(api: AwsApi, owner: Owner, work: StackWork): Promise<void> {
+  const name = stackName(owner.cluster)
+  if ((await settled(api, owner, work)) === undefined) return
   await api.call('cloudformation', 'DeleteStack', { StackName: name })
-  const after = await settled(api, name, work)
+  const after = await settled(api, owner, work)
   if (after === undefined) return
   throw new HoldfastError(
     'aws-stack-failed',
@@ -102,14 +134,15 @@ export async function deleteStack(api: AwsApi, name: string, work: StackWork): P
 /** Waits until CloudFormation is not working on the stack. */
 async function settled(
   api: AwsApi,
-  name: string,
+  owner: Owner,
   { onProgress, stop }: StackWork,
 ): Promise<string | undefined> {
+  const name = stackName(owner.cluster)
   const deadline = performance.now() + longestMs
   for (;;) {
-    const status = await stackStatus(api, name)
+    const status = await stackStatus(api, owner)
     if (!status?.endsWith('_IN_PROGRESS') || status === 'REVIEW_IN_PROGRESS') return status
-    const events = await eventsOf(api, name).catch(() => [])
+    const events = await eventsOf(api, name, 1).catch(() => [])
     const last = events.find((event) => event.status.endsWith('_COMPLETE'))
     if (last) onProgress(`${last.type.replace('AWS::', '')} ${last.resource}`)
     if (stop.aborted)
@@ -125,33 +158,4 @@ async function settled(
       )
     await sleep(pauseMs, undefined, { signal: stop }).catch(() => {})
   }
-}
-
-interface StackEvent {
-  resource: string
-  type: string
-  status: string
-  reason: string
-}
-
-/** Newest first; only the newest page. */
-async function eventsOf(api: AwsApi, name: string): Promise<StackEvent[]> {
-  const answer = await api.call('cloudformation', 'DescribeStackEvents', { StackName: name })
-  return elementsAt(answer, 'StackEvents/member').map((event) => ({
-    resource: textAt(event, 'LogicalResourceId'),
-    type: textAt(event, 'ResourceType'),
-    status: textAt(event, 'ResourceStatus'),
-    reason: textAt(event, 'ResourceStatusReason'),
-  }))
-}
-
-/** What failed first is the cause; the rest was cancelled because of it. */
-async function firstFailure(api: AwsApi, name: string): Promise<string> {
-  const events = await eventsOf(api, name).catch(() => [])
-  const begin = events.findIndex(({ reason }) => reason === 'User Initiated')
-  const failed = events
-    .slice(0, begin < 0 ? undefined : begin)
-    .filter(({ status }) => status.endsWith('_FAILED'))
-    .findLast(({ reason }) => !/cancelled/i.test(reason))
-  return failed ? `${failed.resource}: ${failed.reason}` : 'see its events in the AWS console'
 }

@@ -80,6 +80,9 @@ function withoutSurge(step: NodeStep): NodeStep {
   return kept
 }
 
+const unmarked =
+  '; without a UUID, the disks of claims and the load balancers in a shared VPC may belong to another cluster, so they stay'
+
 /** Load balancers of Services first, since they keep the network; then machines, and the data last. Pure. */
 export function foldDeletion(
   { metadata: { name }, spec: { aws = {} } }: ClusterSpec,
@@ -101,7 +104,7 @@ export function foldDeletion(
   }
   const stack: CloudStep = {
     where: `stack ${stackName(name)} with ${machines.length} machines`,
-    reason: 'deletes its machines, network and load balancers with CloudFormation',
+    reason: `deletes its machines, network and load balancers with CloudFormation${aws.uuid ? '' : unmarked}`,
     action: 'delete-stack',
   }
   return [...balancers, ...(hasStack ? [stack] : machines), ...data]

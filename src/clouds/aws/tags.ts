@@ -1,16 +1,59 @@
+import type { ClusterSpec } from '../../spec/types.ts'
+
 /** Tags of what belongs to a cluster. Agents and operators find machines and volumes by them. */
 export const tags = {
   cluster: 'holdfast/cluster',
+  uuid: 'holdfast/uuid',
   group: 'holdfast/group',
   role: 'holdfast/role',
   seat: 'holdfast/seat',
   etcd: 'holdfast/etcd',
   /** On the API's load balancers: internal or public. */
   endpoint: 'holdfast/endpoint',
+  /** On the same: the name that was deployed with them. */
+  record: 'holdfast/record',
 } as const
 
-/** The tag that Kubernetes' controllers look for and add to what they create. */
-export const madeFor = (cluster: string): string => `kubernetes.io/cluster/${cluster}`
+/** Tells a cluster's resources from those of any other cluster with that name. */
+export interface Owner {
+  cluster: string
+  uuid?: string | undefined
+}
 
-/** An auto scaling group waits for this hook before it terminates a master, so that the agent can shut down cleanly. */
+export const ownerOf = ({ metadata, spec }: ClusterSpec): Owner => ({
+  cluster: metadata.name,
+  uuid: spec.aws?.uuid,
+})
+
+/** The tags of everything that the stack or an agent creates. */
+export const ownerTags = ({ cluster, uuid }: Owner): Record<string, string> => ({
+  [tags.cluster]: cluster,
+  ...(uuid === undefined ? {} : { [tags.uuid]: uuid }),
+})
+
+/** A cluster without a UUID owns nothing that has one, which no filter of AWS can express. */
+export const isOwnedBy = ({ cluster, uuid }: Owner, given: Readonly<Record<string, string>>): boolean =>
+  given[tags.cluster] === cluster && given[tags.uuid] === uuid
+
+/** The cluster's name for Kubernetes' controllers. kops uses the bare name, and deletes everything that has it. */
+export const clusterId = ({ cluster, uuid }: Owner): string =>
+  uuid === undefined ? cluster : `${cluster}-${uuid}`
+
+/** The tag that Kubernetes' controllers look for and add to what they create. */
+export const madeFor = (owner: Owner): string => `kubernetes.io/cluster/${clusterId(owner)}`
+
+/**
+ * Whether Kubernetes created this for the cluster. Without a UUID the tag proves nothing, so the resource must also be
+ * in a network that only this cluster uses.
+ */
+export const isMadeFor = (
+  owner: Owner,
+  given: Readonly<Record<string, string>>,
+  isInOwnNetwork: boolean,
+): boolean =>
+  given[madeFor(owner)] === 'owned' &&
+  given[tags.cluster] === undefined &&
+  (owner.uuid !== undefined || isInOwnNetwork)
+
+/** An auto scaling group waits for this hook before it terminates a machine, so that its agent can leave cleanly. */
 export const terminationHook = 'holdfast-leave'

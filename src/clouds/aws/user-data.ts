@@ -1,13 +1,15 @@
-import { awsEndpoint } from '../../aws/client.ts'
+import { awsEndpoint } from '../../aws/endpoints.ts'
 import { type Format, jsonFormat } from '../../common/format.ts'
-import { object, string } from '../../common/shape.ts'
+import { object, optional, string } from '../../common/shape.ts'
 import type { UserData } from '../cloud.ts'
-import { agentService } from '../machine-services.ts'
+import { agentService, nftProgram } from '../machine-services.ts'
 import type { Identity } from '../surroundings.ts'
 import { endpointShape, settingsShape, userDataFields } from '../user-data-shape.ts'
 
 /** What the agent reads at boot. */
 export interface AgentSettings extends Omit<UserData, 'settings'>, Pick<Identity, 'settings' | 'endpoint'> {
+  /** The cluster's, for its tags. */
+  uuid?: string | undefined
   region: string
   bucket: string
   prefix: string
@@ -26,6 +28,7 @@ export const agentSettingsFormat: Format<AgentSettings> = jsonFormat(
     ...userDataFields,
     settings: settingsShape,
     endpoint: endpointShape,
+    uuid: optional(string),
     region: string,
     bucket: string,
     prefix: string,
@@ -41,6 +44,12 @@ export const kubeletFlags = {
   'image-credential-provider-config': registries.config,
   'image-credential-provider-bin-dir': registries.programs,
 }
+
+/** For the reason see `local/machine-boot.ts`. Workers keep the default, or a few lost packets would end an image's download. */
+const forEtcd = `
+echo 'net.ipv4.tcp_retries2 = 2' >/etc/sysctl.d/91-holdfast-etcd.conf
+sysctl --quiet --load=/etc/sysctl.d/91-holdfast-etcd.conf
+`
 
 /** Where Node and the agent are in the state store's bucket. The store itself uses no names that begin with a dot. */
 export const assetKey = (prefix: string, sha256: string): string =>
@@ -58,15 +67,15 @@ export function userDataScript({
   archive,
   ...place
 }: UserDataOptions): string {
-  const { region, bucket, prefix, endpoint } = place
-  const settings: AgentSettings = { ...userData, region, bucket, prefix, endpoint }
+  const { uuid, region, bucket, prefix, endpoint } = place
+  const settings: AgentSettings = { ...userData, uuid, region, bucket, prefix, endpoint }
   return `#!/bin/sh
 set -eu
 mkdir -p /etc/holdfast ${registries.programs}
 cat >${settingsFile} <<'END'
 ${agentSettingsFormat.write(settings, 2)}
 END
-
+${userData.role === 'master' ? forEtcd : ''}
 cat >${registries.programs}/ecr <<'END'
 #!/bin/sh
 exec /opt/holdfast/node /opt/holdfast/agent.cjs registry
@@ -133,7 +142,6 @@ archive=/opt/holdfast/machine.tar.gz
 if [ ! -e /opt/holdfast/bin/kubelet ] || [ -e $archive ]; then
   get "${assetKey(prefix, archive)}" /opt/holdfast/machine.sha256
   download "$(cat /opt/holdfast/machine.sha256)" $archive
-  command -v nft >/dev/null || { apt-get -q update && apt-get -qy -o DPkg::Lock::Timeout=120 install --no-install-recommends nftables; }
   tar --extract --gzip --file=$archive --directory=/ --no-overwrite-dir
   if [ ! -e /sys/fs/cgroup/cgroup.controllers ]; then
     sed -i 's/SystemdCgroup = true/SystemdCgroup = false/' /etc/containerd/config.toml
@@ -142,6 +150,7 @@ if [ ! -e /opt/holdfast/bin/kubelet ] || [ -e $archive ]; then
   rm $archive
   systemctl daemon-reload
 fi
+command -v nft >/dev/null || ln -sf ${nftProgram} /usr/local/sbin/nft
 systemctl start --no-block containerd
 
 # Empty at every boot: no static pod may start before the agent has decided.
@@ -174,7 +183,7 @@ systemctl start --no-block holdfast-agent.service
 export function readUserData(script: string): UserData | undefined {
   const text = script.split(`cat >${settingsFile} <<'END'\n`)[1]?.split('\nEND\n')[0]
   if (text === undefined) return undefined
-  const { region, bucket, prefix, endpoint, ...userData } = agentSettingsFormat.parse(
+  const { uuid, region, bucket, prefix, endpoint, ...userData } = agentSettingsFormat.parse(
     text,
     'The user data of a launch template',
   )

@@ -32,7 +32,6 @@ echo "$2  $1" | sha256sum --check --quiet
 tar -xzf "$1" -C / --transform 's,^\\./opt/holdfast/bin/kubeadm$,./opt/holdfast/bin/.kubeadm,'
 sync -f /opt/holdfast
 rm "$1"
-sed -i /tcp_retries2/d /etc/sysctl.d/90-holdfast.conf
 `
 
 const startScript = `

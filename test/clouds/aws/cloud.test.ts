@@ -1,114 +1,68 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type AwsClient, awsClient } from '../../../src/aws/client.ts'
-import { formEncode } from '../../../src/aws/sign.ts'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { awsClient } from '../../../src/aws/client.ts'
+import { textAt } from '../../../src/aws/xml.ts'
 import { ec2 as agentEc2 } from '../../../src/clouds/aws/agent/ec2.ts'
 import { repairCalls } from '../../../src/clouds/aws/agent/surroundings.ts'
-import { openAwsCloud } from '../../../src/clouds/aws/cloud.ts'
+import { clusterId, ownerOf } from '../../../src/clouds/aws/tags.ts'
 import type { Cloud } from '../../../src/clouds/cloud.ts'
 import { silent } from '../../../src/common/events.ts'
 import { applyCluster } from '../../../src/operations/apply.ts'
 import { backupsOf } from '../../../src/operations/backup-store.ts'
 import { createCluster } from '../../../src/operations/create.ts'
-import { tryReadDeclared } from '../../../src/operations/declared.ts'
+import { readDeclared } from '../../../src/operations/declared.ts'
 import { deleteCluster, planDeletion } from '../../../src/operations/delete.ts'
 import type { Operation } from '../../../src/operations/operation.ts'
 import { planCluster } from '../../../src/operations/plan.ts'
-import { writeGroup } from '../../../src/spec/write.ts'
+import { replaceDeclared } from '../../../src/operations/replace.ts'
+import { writeCluster, writeGroup } from '../../../src/spec/write.ts'
 import { keys } from '../../../src/store/keys.ts'
 import { openS3Store } from '../../../src/store/s3.ts'
-import { type Moto, startMoto, whyNoMoto } from '../../aws/moto.ts'
+import { type Account, credentialsOf, startAccount } from '../../aws/account.ts'
+import { lagMs } from '../../aws/lists.ts'
+import { whyNoMoto } from '../../aws/moto.ts'
+import { addKopsCluster, addServices } from '../../aws/services.ts'
 import { sampleBackup } from '../../backups/sample.ts'
-import { testOperation } from '../../operations/support.ts'
+import { operatorOf, sha256 } from './operator.ts'
 import { declared } from './template.ts'
 
 const why = whyNoMoto()
 const cluster = 'try.example.com'
 const region = 'us-east-1'
-const credentials = async () => ({ accessKeyId: 'test', secretAccessKey: 'test' })
-/** `hello`, in place of Node and the agent. */
-const sha256 = '2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824'
+const untilListed = () => new Promise((resolve) => setTimeout(resolve, lagMs))
 
-/** One cluster on an emulated AWS, from its declaration to its end. The tests follow each other. */
+/** One cluster on an emulated AWS, from its declaration to its end, next to one of kops. The tests follow each other. */
 describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
-  let moto: Moto
-  let client: AwsClient
+  let account: Account
   let cloud: Cloud
   let operation: Operation
+  let other: ReturnType<typeof operatorOf>
+  let kops: Awaited<ReturnType<typeof addKopsCluster>>
   let image: string
   let remove: () => void
 
-  const ec2 = async (
-    action: string,
-    parameters: Record<string, string> = {},
-    service: 'ec2' | 'elasticloadbalancing' = 'ec2',
-  ) => {
-    const version = service === 'ec2' ? '2016-11-15' : '2012-06-01'
-    const headers = { 'content-type': 'application/x-www-form-urlencoded; charset=utf-8' }
-    const body = formEncode({ Action: action, Version: version, ...parameters })
-    const { status, text } = await client({ service, method: 'POST', path: '/', headers, body })
-    expect(status, text).toBe(200)
-    return text
+  const asMachineOf = async (group: string) => {
+    const { id = '' } = (await cloud.observe(cluster)).machines.find((one) => one.group === group) ?? {}
+    return {
+      id,
+      aws: { region, endpoint: account.endpoint, credentials: credentialsOf(id), timeoutMs: 60_000 },
+    }
   }
 
   beforeAll(async () => {
-    moto = await startMoto()
-    const patience = { timeoutMs: 60_000, patienceMs: 60_000 }
-    const aws = { region, credentials, endpoint: moto.endpoint, ...patience }
-    client = awsClient(aws)
-    await client({ service: 's3', method: 'PUT', path: '/state' })
-    const made = testOperation()
-    remove = made.remove
-    const program = { path: join(made.operation.home.dir, 'program'), sha256 }
-    writeFileSync(program.path, 'hello')
-    const store = openS3Store({ ...aws, bucket: 'state', prefix: 'clusters' })
-    cloud = openAwsCloud({
-      home: made.operation.home,
-      credentials,
-      endpoint: moto.endpoint,
-      storeUrl: store.location,
-      stop: made.stop.signal,
-      declared: async (name) => (await tryReadDeclared(store, name))?.declaration,
-      programs: {
-        agent: async () => program,
-        node: () => ({ sha256, path: async () => program.path }),
-        archive: async () => program,
-      },
-    })
-    operation = { ...made.operation, store, cloud: async () => cloud }
-    image = /ami-\w+/.exec(await ec2('RegisterImage', { Name: 'debian' }))?.[0] ?? ''
+    account = await startAccount()
+    await account.prepare('state')
+    ;({ cloud, operation, remove } = operatorOf(account, 'clusters'))
+    other = operatorOf(account, 'others')
+    kops = await addKopsCluster(account, cluster)
+    image = textAt(await account.call('ec2', 'RegisterImage', { Name: 'debian' }), 'imageId')
   })
+  afterEach(() => expect(account.front.denied.splice(0)).toEqual([]))
   afterAll(async () => {
     remove?.()
-    await moto?.stop()
-  })
-
-  test('what the account does not have is found before anything is created', async () => {
-    const declaration = declared(
-      { masterSize: 'm1.gigantic', image: 'ami-00000000' },
-      { vpc: 'vpc-12345678' },
-    )
-
-    const messages = (await cloud.check(declaration)).map(({ message }) => message)
-
-    expect(messages).toEqual([
-      expect.stringContaining('no machines of type m1.gigantic'),
-      expect.stringContaining('no machines of type m1.gigantic'),
-      expect.stringContaining('no machines of type m1.gigantic'),
-      'there is no image ami-00000000 in us-east-1',
-      'there is no VPC vpc-12345678 in us-east-1',
-    ])
-  })
-
-  test('Graviton machines are accepted, but not with an image for another processor', async () => {
-    const messagesWith = async (more: object) =>
-      (await cloud.check(declared({ nodeSize: 't4g.medium', ...more }))).map(({ message }) => message)
-
-    expect(await messagesWith({})).toEqual([])
-    expect(await messagesWith({ image: 'ssm:/aws/service/debian/release/12/latest/amd64' })).toEqual([
-      expect.stringMatching(/is for amd64, but machines of type t4g\.medium are arm64/),
-    ])
+    other?.remove()
+    await account?.stop()
   })
 
   test('is created as declared, and then up to date', async () => {
@@ -117,6 +71,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     const { steps, quorum } = await applyCluster(operation, cluster)
 
     expect(steps.map(({ action }) => action)).toEqual(['upload-programs', 'apply-stack'])
+    await untilListed()
     expect(quorum.at(-1)).toMatchObject({ voters: 3, running: 3, mayLose: 1 })
     const { groups, machines, endpoint, network } = await cloud.observe(cluster)
     expect(groups.map(({ name, size }) => [name, size])).toEqual([
@@ -131,7 +86,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
         .map(({ zone }) => zone)
         .sort(),
     ).toEqual(['a', 'b', 'c'].map((letter) => region + letter))
-    expect(endpoint).toEqual({ address: expect.stringMatching(/elb\.amazonaws\.com$/), port: 6443 })
+    expect(endpoint).toEqual({ address: expect.stringMatching(/^[a-z\d-]+\.elb\.us-east-1\./), port: 6443 })
     expect(network?.cidr).toBe('10.0.0.0/16')
     expect((await cloud.endpointTargets?.(cluster))?.map(({ name }) => name).sort()).toEqual(
       machines
@@ -142,6 +97,70 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     expect((await planCluster(operation, cluster)).steps).toEqual([])
   })
 
+  test('under their roles, machines learn that a record is missing, create it, and reach no further', async () => {
+    const storeOf = async (group: string) =>
+      openS3Store({ ...(await asMachineOf(group)).aws, bucket: 'state', prefix: 'clusters' })
+    const [master, worker] = [await storeOf('master-us-east-1a'), await storeOf('nodes')]
+
+    await master.put(keys.agentLock(cluster, 'duties'), '{}', { ifAbsent: true })
+    await worker.put(keys.machine(cluster, 'i-1'), '{}')
+
+    expect(await worker.get(keys.join(cluster, 'i-1'))).toBeUndefined()
+    await expect(worker.get(keys.privateAuthority(cluster, 'ca'))).rejects.toThrow('403')
+    await expect(master.put(keys.clusterSpec(cluster), '')).rejects.toThrow('403')
+    const { aws } = await asMachineOf('master-us-east-1a')
+    await expect(agentEc2(awsClient(aws)).reboot(kops.master)).rejects.toThrow('UnauthorizedOperation')
+    expect(account.front.denied.splice(0)).toHaveLength(3)
+    await operation.store.delete(keys.agentLock(cluster, 'duties'))
+    await operation.store.delete(keys.machine(cluster, 'i-1'))
+  })
+
+  test.each([cluster, 'try-example.com'])(
+    '%s in another state store neither takes nor deletes its stack',
+    async (name) => {
+      const before = await cloud.observe(cluster)
+      const { cluster: exported } = (await readDeclared(operation.store, cluster)).declaration
+      await createCluster(other.operation, declared({ name }, exported.spec.aws))
+
+      const { problems } = await planCluster(other.operation, name)
+      await deleteCluster(other.operation, name)
+
+      expect(problems.map(({ message }) => message)).toEqual([
+        expect.stringContaining('belongs to another cluster'),
+      ])
+      expect(await cloud.observe(cluster)).toEqual(before)
+    },
+  )
+
+  test('finding the clusters of a store does not list its backups', async () => {
+    await account.addBackups({ bucket: 'state', prefix: 'others' }, 'old', 1)
+    let requests = 0
+    const count = () => requests++
+    account.front.server.on('request', count)
+
+    await other.operation.store.list('')
+
+    account.front.server.off('request', count)
+    expect(requests).toBeLessThan(20)
+  })
+
+  test('a file without the UUID keeps it, and one with another is refused', async () => {
+    const replace = (aws?: { uuid: string }) =>
+      replaceDeclared(operation, {
+        text: writeCluster(declared({}, aws).cluster),
+        file: 'mine.yaml',
+        cluster,
+      })
+    const before = (await readDeclared(operation.store, cluster)).declaration
+
+    await replace()
+
+    await expect(replace({ uuid: crypto.randomUUID() })).rejects.toMatchObject({
+      problems: [{ path: 'cluster.spec.aws.uuid' }],
+    })
+    expect((await readDeclared(operation.store, cluster)).declaration).toEqual(before)
+  })
+
   test('a master that dies is replaced', async () => {
     const master = async () =>
       (await cloud.observe(cluster)).machines.find(({ group }) => group === 'master-us-east-1a')
@@ -149,13 +168,14 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
 
     await cloud.power(before, 'kill')
 
-    await expect.poll(async () => (await master())?.id, { timeout: 60_000 }).not.toBe(before)
+    await expect.poll(async () => (await master())?.id ?? before, { timeout: 60_000 }).not.toBe(before)
   })
 
   test('a worker that an agent terminates gets a successor', async () => {
     const workers = async () =>
       (await cloud.observe(cluster)).machines.flatMap(({ id, role }) => (role === 'node' ? [id] : []))
-    const [broken = '', other] = await workers()
+    const [broken = '', spared] = await workers()
+    const client = awsClient((await asMachineOf('master-us-east-1b')).aws)
     const { restart, terminate } = repairCalls(client, agentEc2(client))
 
     await restart(broken)
@@ -163,8 +183,8 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     await terminate(broken)
 
     await expect.poll(workers, { timeout: 60_000 }).not.toContain(broken)
-    expect(await workers()).toHaveLength(2)
-    expect(await workers()).toContain(other)
+    await expect.poll(workers, { timeout: 60_000 }).toHaveLength(2)
+    expect(await workers()).toContain(spared)
   })
 
   test('a change of one group changes nothing else, and no running machine', async () => {
@@ -185,6 +205,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
       const ids = machines.filter(({ role }) => role === 'node').map(({ id }) => id)
       return { size: groups.find(({ name }) => name === 'nodes')?.size, ids }
     }
+    await untilListed()
     const before = await workers()
     const [nodes] = (await cloud.observe(cluster)).groups.filter(({ role }) => role === 'node')
     const words = { where: 'it', reason: 'because' }
@@ -196,7 +217,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
       { ...words, action: 'set-group', group: grown, userData: nodes.userData },
       silent,
     )
-    expect((await workers()).ids).toHaveLength(3)
+    await expect.poll(async () => (await workers()).ids, { timeout: 60_000 }).toHaveLength(3)
     const old = before.ids[0] ?? ''
     await cloud.carryOut(
       cluster,
@@ -209,40 +230,19 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     expect((await planCluster(operation, cluster)).steps).toEqual([])
   })
 
-  test('is deleted with what Kubernetes created for it', async () => {
-    const owned = `kubernetes.io/cluster/${cluster}`
-    const tags = {
-      [owned]: 'owned',
-      'kubernetes.io/created-for/pvc/namespace': 'default',
-      'kubernetes.io/created-for/pvc/name': 'data',
-    }
-    const claim = Object.entries(tags).flatMap(([key, value], index) => [
-      [`TagSpecification.1.Tag.${index + 1}.Key`, key],
-      [`TagSpecification.1.Tag.${index + 1}.Value`, value],
-    ])
-    await ec2('CreateVolume', {
-      AvailabilityZone: `${region}a`,
-      Size: '1',
-      'TagSpecification.1.ResourceType': 'volume',
-      ...Object.fromEntries(claim),
+  test('is deleted with what Kubernetes created for it, and with nothing of the kops cluster', async () => {
+    const { declaration } = await readDeclared(operation.store, cluster)
+    const vpc = (await cloud.observe(cluster)).network?.device ?? ''
+    const subnets = await account.call('ec2', 'DescribeSubnets', {
+      'Filter.1.Name': 'vpc-id',
+      'Filter.1.Value.1': vpc,
     })
-    const listener = { Protocol: 'tcp', LoadBalancerPort: '80', InstancePort: '30080' }
-    await ec2(
-      'CreateLoadBalancer',
-      {
-        LoadBalancerName: 'web',
-        'AvailabilityZones.member.1': `${region}a`,
-        ...Object.fromEntries(
-          Object.entries(listener).map(([key, value]) => [`Listeners.member.1.${key}`, value]),
-        ),
-        'Tags.member.1.Key': owned,
-        'Tags.member.1.Value': 'owned',
-        'Tags.member.2.Key': 'kubernetes.io/service-name',
-        'Tags.member.2.Value': 'default/web',
-      },
-      'elasticloadbalancing',
-    )
-
+    const { securityGroups } = await account.moto.facts()
+    const nodesGroup = securityGroups.find(({ description }) => description.startsWith('workers'))?.id ?? ''
+    const network = { vpc, subnet: textAt(subnets, 'subnetSet/item/subnetId'), nodesGroup }
+    const services = await addServices(account, clusterId(ownerOf(declaration.cluster)), network)
+    const kopsBefore = await kops.describe()
+    await untilListed()
     const file = join(operation.home.dir, 'snapshot.db')
     writeFileSync(file, 'hello')
     const backup = sampleBackup(new Date(), { cluster, sha256 })
@@ -253,13 +253,16 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     await deleteCluster(operation, cluster)
 
     expect(planned.map(({ where }) => where)).toEqual([
+      'load balancer of service default/mail',
       'load balancer of service default/web',
       'stack holdfast-try-example-com with 5 machines',
       'claim default/data',
     ])
     expect(await operation.store.list('')).toEqual([])
     expect(await (await backupsOf(operation, cluster)).list(cluster)).toEqual([backup])
-    expect(await ec2('DescribeLoadBalancers', {}, 'elasticloadbalancing')).not.toContain('default/web')
-    expect(await ec2('DescribeVpcs')).not.toContain(cluster)
+    expect(Object.entries(await services.describe()).filter(([, text]) => text !== '')).toEqual([])
+    expect(JSON.stringify(await account.call('ec2', 'DescribeVpcs'))).not.toContain(vpc)
+    expect(Object.values(kopsBefore)).not.toContain('')
+    expect(await kops.describe()).toEqual(kopsBefore)
   })
 })

@@ -20,7 +20,7 @@ function lagging() {
       throw new Ec2Error('DescribeInstances', 400, '<Error><Code>InvalidInstanceID.NotFound</Code></Error>')
     },
   }
-  const { machines, hasEnded } = livingMachines(api, 'c', () => nowMs)
+  const { machines, hasEnded } = livingMachines(api, { cluster: 'c' }, () => nowMs)
   return {
     listed,
     real,

@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
 import handlers from '../../../src/clouds/aws/handler-permissions.json' with { type: 'json' }
-import { madeFor } from '../../../src/clouds/aws/tags.ts'
 import { declared, everything, plain, resources, tagsOf, templateOf } from './template.ts'
 
 const full = templateOf(everything)
@@ -21,16 +20,22 @@ describe('permissions', () => {
     'ecr:GetAuthorizationToken\n  *',
     'ecr:BatchGetImage ecr:GetDownloadUrlForLayer\n  ecr:*:*:repository/*',
   ]
+  const listing =
+    's3:ListBucket\n  s3:::state\n  {"StringLikeIfExists":{"s3:prefix":"clusters/try.example.com/*"}}'
+  const leaving = (group: string) => [
+    'ec2:DescribeInstances\n  *',
+    `autoscaling:CompleteLifecycleAction autoscaling:RecordLifecycleActionHeartbeat\n  autoscaling:<Region>:<AccountId>:autoScalingGroup:*\n  {"StringEquals":{"aws:ResourceTag/holdfast/cluster":"try.example.com","aws:ResourceTag/holdfast/group":"${group}"}}`,
+  ]
   const bucket = 's3:::state/clusters'
   const cluster = `${bucket}/try.example.com`
 
-  test('of a master: its seat’s record and volumes, no declaration, and backups that it cannot change', () => {
+  test('of a master: its seat’s record and volumes, no declaration, and backups that it cannot replace', () => {
     const own = (kind: string) =>
       `"aws:${kind}/holdfast/cluster":"try.example.com","aws:${kind}/holdfast/seat":"b"`
     const volumes = 'ec2:<Region>:<AccountId>:volume/*'
     const [read, write, create, list, ...others] = statements('masteruseast1bRole')
 
-    expect(read).toContain(`${cluster}/pki/*`)
+    expect(read).toBe(`s3:GetObject\n  ${bucket}/.holdfast/assets/*\n  ${cluster}/*`)
     expect(write?.split('\n  ')).toEqual([
       's3:PutObject',
       ...['seats/b.json', 'etcd/main/genesis.json', 'etcd/events/genesis.json'].map(
@@ -39,24 +44,22 @@ describe('permissions', () => {
       ...['agent-locks/*', 'join/*', 'machines/*', 'repairs.json'].map((key) => `${cluster}/${key}`),
     ])
     expect(create).toBe(`s3:PutObject\n  ${cluster}/pki/*\n  {"Null":{"s3:if-none-match":"false"}}`)
-    expect(list).toMatch(
-      /^s3:ListBucket\n {2}s3:::state\n {2}\{"StringLikeIfExists":\{"s3:prefix":\["clusters\/try\.example\.com\/groups\/\*"/,
-    )
+    expect(list).toBe(listing)
     const backups = 'clusters/.holdfast/backups/try.example.com/*'
     const ofCluster =
       '{"StringEquals":{"aws:ResourceTag/holdfast/cluster":"try.example.com","aws:ResourceTag/holdfast/role":["master","node"]}}'
     // The rest is for add-ons.
-    expect(others.slice(0, 10)).toEqual([
+    expect(others.slice(0, 9)).toEqual([
       ...images,
-      'ec2:DescribeInstances ec2:DescribeVolumes\n  *',
+      'ec2:DescribeVolumes\n  *',
       `ec2:AttachVolume\n  ${volumes}\n  ec2:<Region>:<AccountId>:instance/*\n  {"StringEquals":{${own('ResourceTag')}}}`,
       `ec2:CreateVolume\n  ${volumes}\n  {"StringEquals":{${own('RequestTag')}}}`,
       `ec2:CreateTags\n  ${volumes}\n  {"StringEquals":{"ec2:CreateAction":"CreateVolume"}}`,
-      `s3:GetObject\n  s3:::state/${backups}`,
+      `s3:GetObject s3:DeleteObject\n  s3:::state/${backups}`,
       `s3:PutObject\n  s3:::state/${backups}\n  {"Null":{"s3:if-none-match":"false"}}`,
-      `s3:ListBucket\n  s3:::state\n  {"StringLike":{"s3:prefix":"${backups}"}}`,
-      `autoscaling:CompleteLifecycleAction\n  autoscaling:<Region>:<AccountId>:autoScalingGroup:*\n  {"StringEquals":{${own('ResourceTag')}}}`,
+      `s3:ListBucket\n  s3:::state\n  {"StringLikeIfExists":{"s3:prefix":"${backups}"}}`,
     ])
+    expect(others.slice(-3, -1)).toEqual(leaving('master-us-east-1b'))
     expect(others.at(-1)).toBe(
       `ec2:RebootInstances autoscaling:TerminateInstanceInAutoScalingGroup\n  ec2:<Region>:<AccountId>:instance/*\n  autoscaling:<Region>:<AccountId>:autoScalingGroup:*\n  ${ofCluster}`,
     )
@@ -67,8 +70,9 @@ describe('permissions', () => {
     expect(statements('nodesRole')).toEqual([
       `s3:GetObject\n  ${bucket}/.holdfast/assets/*\n  ${read.map((key) => `${cluster}/${key}`).join('\n  ')}`,
       `s3:PutObject\n  ${cluster}/machines/*.json`,
-      's3:ListBucket\n  s3:::state\n  {"StringLikeIfExists":{"s3:prefix":"clusters/try.example.com/"}}',
+      listing,
       ...images,
+      ...leaving('nodes'),
     ])
   })
 
@@ -96,8 +100,9 @@ test('the roles of a cluster with the longest name need no managed policy, which
 })
 
 describe('what add-ons may do on AWS', () => {
-  const template = templateOf(declared({ nodeSecurityGroups: 'sg-12345678' }))
-  const owned = madeFor('try.example.com')
+  const uuid = crypto.randomUUID()
+  const template = templateOf(declared({ nodeSecurityGroups: 'sg-12345678' }, { uuid }))
+  const owned = `kubernetes.io/cluster/try.example.com-${uuid}`
   const isOwned = (resource: Parameters<typeof tagsOf>[0]) => tagsOf(resource)[owned] === 'owned'
 
   test('a machine has exactly one security group that load balancers may change', () => {
@@ -114,7 +119,7 @@ describe('what add-ons may do on AWS', () => {
   })
 
   test('only masters may create and change things, and only with the cluster’s tag', () => {
-    const policies = resources(template, 'IAM::Policy').filter(({ id }) => !id.includes('Repairs'))
+    const policies = resources(template, 'IAM::Policy').filter(({ id }) => id.includes('DefaultPolicy'))
     const allowed = policies.map(({ id, properties }) => {
       const statements = plain(properties.PolicyDocument.Statement) as Record<string, unknown>[]
       const free = statements

@@ -6,13 +6,13 @@ import handlers from '../../../src/clouds/aws/handler-permissions.json' with { t
 import { operatorPolicy } from '../../../src/clouds/aws/policy.ts'
 
 const folder = join(import.meta.dirname, '../../../src/clouds/aws')
-const sources = readdirSync(folder)
-  .filter((name) => name.endsWith('.ts') && name !== 'api.ts')
+const sources = readdirSync(folder, { recursive: true, encoding: 'utf8' })
+  .filter((name) => name.endsWith('.ts') && name !== 'api.ts' && !name.startsWith('agent/'))
   .map((name) => readFileSync(join(folder, name), 'utf8'))
   .join('\n')
 
 test('the policy has the calls that the code makes, and no others', () => {
-  const made = [...sources.matchAll(/\.(?:call|all)\(\s*'(\w+)',\s*([^,)]+)/g)].flatMap(
+  const made = [...sources.matchAll(/\.(?:call|all|rest|json)\(\s*'(\w+)',\s*([^,)]+)/g)].flatMap(
     ([, service, actions = '']) =>
       [...actions.matchAll(/'([A-Z]\w+)'/g)].map(([, action]) => `${service}:${action}`),
   )
@@ -24,12 +24,12 @@ test('the policy has the calls that the code makes, and no others', () => {
 })
 
 test('the policy fits into one, and allows nothing that no resource of the stack needs', () => {
-  const policy = operatorPolicy('state')
+  const policy = operatorPolicy('b'.repeat(40), 'aws-us-gov')
   const allowed = policy.Statement.flatMap(({ Action }) => Action)
 
   // AWS's limit for a managed policy.
   expect(JSON.stringify(policy).length).toBeLessThan(6_144)
-  expect(allowed).toEqual([...new Set(allowed)])
+  expect(allowed.filter((action, at) => allowed.indexOf(action) < at)).toEqual(['iam:GetRole'])
   for (const action of ['ec2:RunInstances', 'iam:PassRole', 'cloudformation:CreateStack'])
     expect(allowed).toContain(action)
   expect(Object.keys(handlers)).not.toContain('AWS::S3::Bucket')

@@ -13,7 +13,7 @@ test.each([
   const text = `<DescribeInstancesResponse><reservationSet><item>${instance}</item></reservationSet></DescribeInstancesResponse>`
   const client = (async () => ({ status: 200, text })) as unknown as AwsClient
 
-  const [found] = await ec2(client).instances({ cluster: 'c' })
+  const [found] = await ec2(client).instances({ id: 'i-1' })
 
   expect(found?.machine.hasRawDisks).toBe(expected)
 })

@@ -123,10 +123,15 @@ describe('machines', () => {
     }
   })
 
-  test('a master can stop in order before its group ends it, and one that cannot does not block the group', () => {
+  test('a machine can leave in order before its group ends it, and one that cannot does not block the group', () => {
     const waiting = groups().filter(({ properties }) => properties.LifecycleHookSpecificationList)
 
-    expect(waiting.map((group) => tagsOf(group)['holdfast/seat'])).toEqual(['a', 'b', 'c'])
+    expect(waiting.map((group) => tagsOf(group)['holdfast/role'])).toEqual([
+      'master',
+      'master',
+      'master',
+      'node',
+    ])
     expect(waiting[0]?.properties.LifecycleHookSpecificationList).toEqual([
       {
         DefaultResult: 'CONTINUE',

@@ -3,8 +3,9 @@ import { join } from 'node:path'
 import { type App, Validations } from 'aws-cdk-lib/core'
 import { AwsSolutionsChecks } from 'cdk-nag'
 import { expect, test } from 'vitest'
-import { motoPrograms, whyNoMoto } from '../../aws/moto.ts'
-import { declared, everything, templateOf } from './template.ts'
+import { motoPrograms } from '../../aws/installed.ts'
+import { whyNoMoto } from '../../aws/moto.ts'
+import { declared, everything, templateOf, withWorkers } from './template.ts'
 
 /** Synthesis fails if the stack breaks a rule of CDK or cdk-nag. */
 function addRules(app: App): void {
@@ -12,8 +13,12 @@ function addRules(app: App): void {
   Validations.of(app).addPlugins(new AwsSolutionsChecks(app))
 }
 
+const spot = {
+  maxSize: 9,
+  mixedInstancesPolicy: { instances: ['t3.medium', 't3a.medium'], onDemandAboveBase: 0 },
+}
 /** Everything on, and the least there can be. */
-const declarations = [everything, declared({ topology: 'public' })]
+const declarations = [everything, withWorkers(declared({ topology: 'public' }), spot)]
 
 test('CDK and cdk-nag find nothing wrong', () => {
   for (const declaration of declarations) templateOf(declaration, {}, addRules)

@@ -1,7 +1,7 @@
 import type { App } from 'aws-cdk-lib/core'
 import { clusterTemplate, type Template } from '../../../src/clouds/aws/stack/template.ts'
 import { type ClusterFlags, declarationFromFlags } from '../../../src/spec/flags.ts'
-import type { AwsSpec, Declaration } from '../../../src/spec/types.ts'
+import type { AwsSpec, Declaration, InstanceGroupSpec } from '../../../src/spec/types.ts'
 
 export const zones = (count: number): string =>
   [...'abcdef'.slice(0, count)].map((one) => `us-east-1${one}`).join()
@@ -19,10 +19,24 @@ export function declared(flags: ClusterFlags = {}, aws?: AwsSpec): Declaration {
   return declaration
 }
 
+export const withWorkers = (
+  { cluster, groups }: Declaration,
+  fields: Partial<InstanceGroupSpec['spec']>,
+): Declaration => ({
+  cluster,
+  groups: groups.map((group) =>
+    group.spec.role === 'node' ? { ...group, spec: { ...group.spec, ...fields } } : group,
+  ),
+})
+
+/** Its private half was not kept. */
+export const publicKey =
+  'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIBbFVpmfofJkYXqXjw5A5oZ3Muei+10wE2A5+28n9/Io test'
+
 /** Three masters in three zones, everything on. */
 export const everything = declared(
-  { cloudLabels: 'Team=Dev', nodeSecurityGroups: 'sg-12345678' },
-  { apiAccess: ['192.0.2.0/24'], sshAccess: ['198.51.100.0/24'], sshKeyName: 'mine' },
+  { cloudLabels: 'Team=Dev', nodeSecurityGroups: 'sg-12345678', dnsZone: 'example.com' },
+  { apiAccess: ['192.0.2.0/24'], sshAccess: ['198.51.100.0/24'], sshPublicKey: publicKey },
 )
 
 type Options = Partial<Parameters<typeof clusterTemplate>[0]>

@@ -15,10 +15,15 @@ export interface Target {
   key?: Buffer
   /** In place of a certificate. */
   token?: string
+  /** The name in the server's certificate, if it is not that of `server`. */
+  servername?: string
 }
 
 interface Kubeconfig {
-  clusters: { name: string; cluster: { server: string; 'certificate-authority-data': string } }[]
+  clusters: {
+    name: string
+    cluster: { server: string; 'certificate-authority-data': string; 'tls-server-name'?: string }
+  }[]
   users: { name: string; user: { 'client-certificate-data': string; 'client-key-data': string } }[]
 }
 
@@ -34,6 +39,7 @@ export function targetIn(kubeconfig: string, name?: string): Target {
   const decode = (text: string) => Buffer.from(text, 'base64')
   return {
     server: entry.server,
+    ...(entry['tls-server-name'] ? { servername: entry['tls-server-name'] } : {}),
     ca: decode(entry['certificate-authority-data']),
     cert: decode(user['client-certificate-data']),
     key: decode(user['client-key-data']),
@@ -53,7 +59,7 @@ export function call(
   body?: object,
   timeoutMs = 5_000,
 ): Promise<Answer> {
-  const { server, ca, cert, key, token } = target
+  const { server, ca, cert, key, token, servername } = target
   return new Promise((resolve, reject) => {
     const text = body && JSON.stringify(body)
     const headers = text
@@ -65,7 +71,7 @@ export function call(
     const signal = AbortSignal.timeout(timeoutMs)
     const authorization = token ? { authorization: `Bearer ${token}` } : {}
     const all = { ...headers, ...authorization }
-    const options = { method, ca, cert, key, agent: false, headers: all, signal } as const
+    const options = { method, ca, cert, key, servername, agent: false, headers: all, signal } as const
     const sent = request(new URL(path, server), options, (response) => {
       let answer = ''
       response.setEncoding('utf8')

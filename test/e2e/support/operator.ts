@@ -18,11 +18,16 @@ export type OnLine = (line: string, kill: () => void) => void
 export const followAt = (computer: string, words: readonly string[], onLine: OnLine): Promise<Said> =>
   runAt(computer, words, { onLine, env: { HOLDFAST_PROGRESS: 'json' } })
 
-/** The command as a user would run it, on a computer whose home is this folder. `onLine` gets its progress. */
+/** The command as a user would run it, on a computer whose home is this folder. `onLine` gets its progress, and `before` is a command that starts it. */
 export function runAt(
   computer: string,
   words: readonly string[],
-  options: { onLine?: OnLine | undefined; env?: Record<string, string> } = {},
+  options: {
+    onLine?: OnLine | undefined
+    env?: Record<string, string>
+    before?: readonly string[]
+    timeoutMs?: number
+  } = {},
 ): Promise<Said> {
   const env = {
     ...process.env,
@@ -31,7 +36,8 @@ export function runAt(
     KUBECONFIG: join(computer, 'config'),
     ...options.env,
   }
-  const child = spawn(join(project, 'holdfast'), words, { env, timeout: 500_000 })
+  const [file = '', ...rest] = [...(options.before ?? []), join(project, 'holdfast'), ...words]
+  const child = spawn(file, rest, { env, timeout: options.timeoutMs ?? 500_000 })
   let said = ''
   let out = ''
   for (const output of [child.stdout, child.stderr])

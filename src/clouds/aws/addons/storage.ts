@@ -1,4 +1,5 @@
 import type { Addon } from '../../../addons/addon.ts'
+import { clusterId, ownerOf } from '../tags.ts'
 import { account, type Container, onEveryMachine, onEveryMaster } from './objects.ts'
 
 const provisioner = 'ebs.csi.aws.com'
@@ -33,7 +34,7 @@ const helper = (name: string, version: string, args: readonly string[]): Contain
 export const storage: Addon = {
   name: 'storage',
   runsPods: true,
-  manifests: ({ metadata }) => [
+  manifests: (cluster) => [
     {
       apiVersion: 'storage.k8s.io/v1',
       kind: 'CSIDriver',
@@ -53,7 +54,7 @@ export const storage: Addon = {
     onEveryMaster(controller, {
       containers: [
         // By these tags, `delete cluster` finds the disks, and the masters' role may change them.
-        plugin('controller', [`--k8s-tag-cluster-id=${metadata.name}`, '--batching']),
+        plugin('controller', [`--k8s-tag-cluster-id=${clusterId(ownerOf(cluster))}`, '--batching']),
         helper('csi-provisioner', '6.4.1', [
           '--leader-election',
           '--extra-create-metadata',

@@ -5,7 +5,10 @@ import { HoldfastError } from '../../../common/errors.ts'
 /** The calls to EC2 Auto Scaling that an agent makes. @throws HoldfastError `aws-refused` */
 export async function callAutoScaling(
   client: AwsClient,
-  action: 'CompleteLifecycleAction' | 'TerminateInstanceInAutoScalingGroup',
+  action:
+    | 'CompleteLifecycleAction'
+    | 'RecordLifecycleActionHeartbeat'
+    | 'TerminateInstanceInAutoScalingGroup',
   parameters: Record<string, string>,
 ): Promise<void> {
   const { status, text } = await client({

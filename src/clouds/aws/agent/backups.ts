@@ -4,15 +4,20 @@ import { ignoreNewer } from '../../../backups/backup.ts'
 import { backupBucket } from '../../../backups/bucket.ts'
 import { sealState } from '../../../backups/state.ts'
 import { HoldfastError } from '../../../common/errors.ts'
+import { readGenesis } from '../../../store/etcd-records.ts'
 import { keys } from '../../../store/keys.ts'
 import type { StateStore } from '../../../store/store.ts'
 import type { Backups } from '../../surroundings.ts'
 
-/** Backups in the state store's bucket, where masters can add and read them, but not change or delete any. */
+/** Backups in the state store's bucket, where masters can add, read and remove them. */
 export function bucketBackups(options: BucketOptions, store: StateStore, cluster: string): Backups {
   const backups = backupBucket(options, folders.state)
   return {
-    list: () => backups.list(cluster, ignoreNewer),
+    async list(since) {
+      const genesis = await readGenesis(store, cluster, 'main')
+      return genesis ? backups.list(cluster, ignoreNewer, { uuid: genesis.uuid, since }) : []
+    },
+    prune: () => backups.prune(cluster),
     async add(backup, file) {
       const publicKey = await store.get(keys.backupKey(cluster))
       if (!publicKey) {

@@ -1,12 +1,13 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { type AwsClient, awsError } from '../../../aws/client.ts'
 import { formEncode } from '../../../aws/sign.ts'
 import { elementsAt, parseXml, textAt, type Xml } from '../../../aws/xml.ts'
 import { HoldfastError } from '../../../common/errors.ts'
 import type { EtcdName, Role } from '../../../spec/types.ts'
-import { rawDiskLetters } from '../../../spec/validate-aws.ts'
-import type { Volume } from '../../cloud.ts'
-import type { LivingMachine } from '../../surroundings.ts'
-import { tags } from '../tags.ts'
+import { rawDiskLetters } from '../../../spec/validate-aws-groups.ts'
+import type { LivingMachine, SeatVolume } from '../../surroundings.ts'
+import { filters, tagsOf } from '../api.ts'
+import { isOwnedBy, type Owner, tags } from '../tags.ts'
 
 /** EC2 refused a request. `reason` is its own code, such as `VolumeInUse`. */
 export class Ec2Error extends HoldfastError {
@@ -34,15 +35,16 @@ export interface Attachment {
 
 /** The calls to EC2 that an agent makes, and nothing more. */
 export interface Ec2 {
-  instances(filter: { cluster: string } | { id: string }): Promise<Instance[]>
+  instances(filter: Owner | { id: string }): Promise<Instance[]>
   /** The name of the auto scaling group that an instance belongs to. */
   scalingGroup(instanceId: string): Promise<string>
   /** Only queues the reboot. If the instance does not shut down, EC2 resets it after a few minutes. */
   reboot(instanceId: string): Promise<void>
-  volumes(filter: { cluster: string; seat: string } | { id: string }): Promise<Volume[]>
+  volumes(filter: (Owner & { seat: string }) | { id: string }): Promise<SeatVolume[]>
   attachment(volumeId: string): Promise<Attachment | undefined>
   attachVolume(volumeId: string, to: Attachment): Promise<void>
-  createVolume(options: NewVolume): Promise<Volume>
+  /** Waits until it can be attached, but not for long: the caller then gets an error from `attachVolume`. */
+  createVolume(options: NewVolume): Promise<SeatVolume>
 }
 
 export interface NewVolume {
@@ -54,6 +56,8 @@ export interface NewVolume {
 }
 
 const version = '2016-11-15'
+const creatingPauseMs = 1_500
+const mostLooks = 20
 
 export function ec2(client: AwsClient): Ec2 {
   async function call(action: string, parameters: Record<string, string>): Promise<Xml> {
@@ -85,25 +89,41 @@ export function ec2(client: AwsClient): Ec2 {
   const describeVolumes = (parameters: Record<string, string>) =>
     all('DescribeVolumes', 'volumeSet/item', parameters)
 
+  /** EC2 may not even know a new volume at first. */
+  const isCreating = (id: string): Promise<boolean> =>
+    describeVolumes({ 'VolumeId.1': id }).then(
+      ([found]) => !found || textAt(found, 'status') === 'creating',
+      () => true,
+    )
+
   return {
     async instances(filter) {
-      const parameters = 'id' in filter ? { 'InstanceId.1': filter.id } : byTags({ cluster: filter.cluster })
       const path = 'reservationSet/item/instancesSet/item'
-      return (await all('DescribeInstances', path, parameters)).map(instanceOf)
+      if ('id' in filter)
+        return (await all('DescribeInstances', path, { 'InstanceId.1': filter.id })).map(instanceOf)
+      // The bastion has no role.
+      const found = await all(
+        'DescribeInstances',
+        path,
+        filters({ [`tag:${tags.cluster}`]: filter.cluster, 'tag-key': tags.role }),
+      )
+      return found.filter((one) => isOwnedBy(filter, tagsOf(one))).map(instanceOf)
     },
     async scalingGroup(instanceId) {
-      const path = 'reservationSet/item/instancesSet/item/tagSet/item'
-      const found = await all('DescribeInstances', path, { 'InstanceId.1': instanceId })
-      const tag = found.find((one) => textAt(one, 'key') === 'aws:autoscaling:groupName')
-      return tag ? textAt(tag, 'value') : ''
+      const [found] = await all('DescribeInstances', 'reservationSet/item/instancesSet/item', {
+        'InstanceId.1': instanceId,
+      })
+      return (found && tagsOf(found)['aws:autoscaling:groupName']) ?? ''
     },
     async reboot(instanceId) {
       await call('RebootInstances', { 'InstanceId.1': instanceId })
     },
     async volumes(filter) {
-      return (await describeVolumes('id' in filter ? { 'VolumeId.1': filter.id } : byTags(filter))).map(
-        volumeOf,
+      if ('id' in filter) return (await describeVolumes({ 'VolumeId.1': filter.id })).map(volumeOf)
+      const found = await describeVolumes(
+        filters({ [`tag:${tags.cluster}`]: filter.cluster, [`tag:${tags.seat}`]: filter.seat }),
       )
+      return found.filter((one) => isOwnedBy(filter, tagsOf(one))).map(volumeOf)
     },
     async attachment(volumeId) {
       const [volume] = await describeVolumes({ 'VolumeId.1': volumeId })
@@ -128,23 +148,15 @@ export function ec2(client: AwsClient): Ec2 {
           ]),
         ),
       })
-      return volumeOf(answer)
+      const volume = volumeOf(answer)
+      for (let look = 0; look < mostLooks && (await isCreating(volume.id)); look++)
+        await sleep(creatingPauseMs)
+      return volume
     },
   }
 }
 
-const byTags = (wanted: Partial<Record<keyof typeof tags, string>>): Record<string, string> =>
-  Object.fromEntries(
-    Object.entries(wanted).flatMap(([name, value], index) => [
-      [`Filter.${index + 1}.Name`, `tag:${tags[name as keyof typeof tags]}`],
-      [`Filter.${index + 1}.Value.1`, value],
-    ]),
-  )
-
-const tagOf = (xml: Xml, tag: keyof typeof tags): string => {
-  const found = elementsAt(xml, 'tagSet/item').find((one) => textAt(one, 'key') === tags[tag])
-  return found ? textAt(found, 'value') : ''
-}
+const tagOf = (xml: Xml, tag: keyof typeof tags): string => tagsOf(xml)[tags[tag]] ?? ''
 
 /** Volumes of etcd and of claims outlive their instance. */
 const isRawDisk = (device: Xml): boolean =>
@@ -168,7 +180,7 @@ function instanceOf(xml: Xml): Instance {
   }
 }
 
-function volumeOf(xml: Xml): Volume {
+function volumeOf(xml: Xml): SeatVolume {
   const [attachment] = elementsAt(xml, 'attachmentSet/item')
   return {
     id: textAt(xml, 'volumeId'),
@@ -176,6 +188,8 @@ function volumeOf(xml: Xml): Volume {
     etcd: tagOf(xml, 'etcd') as EtcdName,
     zone: textAt(xml, 'availabilityZone'),
     sizeGib: Number(textAt(xml, 'size')),
+    // EC2 User Guide, "Data security": blocks that were never written are zero or pseudorandom.
+    startsWithNoise: textAt(xml, 'snapshotId') === '',
     ...(attachment ? { attachedTo: textAt(attachment, 'instanceId') } : {}),
   }
 }

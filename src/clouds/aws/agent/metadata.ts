@@ -13,6 +13,8 @@ const renewBeforeMs = 5 * 60_000
 export interface Metadata {
   /** For example `meta-data/instance-id`. */
   read(path: string): Promise<string>
+  /** Asks once. Undefined if there is no such entry, or no answer. */
+  tryRead(path: string): Promise<string | undefined>
   /** Those of the instance's role. */
   credentials(): Promise<Credentials>
 }
@@ -70,6 +72,7 @@ export function instanceMetadata(): Metadata {
 
   return {
     read,
+    tryRead: (path) => ask(path).catch(() => undefined),
     async credentials() {
       if (!held || held.endsMs - Date.now() < renewBeforeMs) {
         const before = held

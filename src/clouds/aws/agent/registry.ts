@@ -1,4 +1,5 @@
-import { awsClient, awsEndpoint } from '../../../aws/client.ts'
+import { awsClient } from '../../../aws/client.ts'
+import { awsEndpoint } from '../../../aws/endpoints.ts'
 import type { Credentials } from '../../../aws/sign.ts'
 import { HoldfastError } from '../../../common/errors.ts'
 

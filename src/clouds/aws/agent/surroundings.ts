@@ -6,8 +6,8 @@ import { parseStoredCluster } from '../../../store/declarations.ts'
 import { keys } from '../../../store/keys.ts'
 import { openS3Store } from '../../../store/s3.ts'
 import type { Machine } from '../../cloud.ts'
-import type { Identity, Surroundings } from '../../surroundings.ts'
-import { tags } from '../tags.ts'
+import type { Identity, SeatVolume, Surroundings } from '../../surroundings.ts'
+import { type Owner, ownerTags, tags } from '../tags.ts'
 import { agentSettingsFormat, kubeletFlags, settingsFile } from '../user-data.ts'
 import { attachOwn } from './attach.ts'
 import { callAutoScaling } from './auto-scaling.ts'
@@ -15,7 +15,7 @@ import { withBackOff } from './back-off.ts'
 import { bucketBackups } from './backups.ts'
 import { type Ec2, Ec2Error, ec2 } from './ec2.ts'
 import type { Metadata } from './metadata.ts'
-import { groupEndsInstance } from './termination.ts'
+import { untilEnding } from './termination.ts'
 
 /** How often EC2 is polled. It slows down to twice a minute, to stay far below the account's rate limits. */
 const machinesPace = { firstMs: 2_000, longestMs: 30_000 }
@@ -33,7 +33,8 @@ const bootMs = 10 * 60_000
 /** The agent's side of AWS. It needs the instance's role and metadata service, and `settingsFile`. */
 export async function awsSurroundings(metadata: Metadata): Promise<Surroundings> {
   const settings = agentSettingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
-  const { region, bucket, prefix, cluster } = settings
+  const { region, bucket, prefix, cluster, uuid } = settings
+  const owner: Owner = { cluster, uuid }
   const { credentials } = metadata
   const id = await metadata.read('meta-data/instance-id')
   const zone = await metadata.read('meta-data/placement/availability-zone')
@@ -44,14 +45,33 @@ export async function awsSurroundings(metadata: Metadata): Promise<Surroundings>
   const client = awsClient(aws)
   const api = ec2(client)
   const providerId = `aws:///${zone}/${id}`
-  const identity: Identity = { ...settings, machineId: id, zone, address, providerId, kubeletFlags }
+  const nodeLabels = {
+    'topology.kubernetes.io/region': region,
+    'node.kubernetes.io/instance-type': await metadata.read('meta-data/instance-type'),
+    ...settings.settings.nodeLabels,
+  }
+  const identity: Identity = {
+    ...settings,
+    settings: { ...settings.settings, nodeLabels },
+    // A load balancer's name has capitals, which kubeadm refuses.
+    endpoint: { ...settings.endpoint, address: settings.endpoint.address.toLowerCase() },
+    machineId: id,
+    zone,
+    address,
+    providerId,
+    kubeletFlags,
+  }
 
-  const volumes = perKey((seat) => withBackOff(() => api.volumes({ cluster, seat }), volumesPace))
+  const volumes = perKey((seat) => withBackOff(() => api.volumes({ ...owner, seat }), volumesPace))
   const volume = perKey((volumeId) =>
     withBackOff(() => api.volumes({ id: volumeId }).catch(unlessDeleted), volumesPace),
   )
   const attach = perKey((volumeId) => withBackOff(() => attachOwn(api, id, volumeId), attachPace))
-  const { machines, hasEnded } = livingMachines(api, cluster)
+  // The agent asks again until EC2 lists the new volume.
+  const created = perKey((seat) =>
+    perKey((etcd: EtcdName) => withBackOff(() => create(seat, etcd), machinesPace)),
+  )
+  const { machines, hasEnded } = livingMachines(api, owner)
 
   return {
     identify: async () => identity,
@@ -63,22 +83,22 @@ export async function awsSurroundings(metadata: Metadata): Promise<Surroundings>
       return [...listed, ...(await volume(expected)()).filter((one) => one.seat === seat)]
     },
     attach: async (volumeId) => ({ device: await attach(volumeId)() }),
-    async createVolume(seat, etcd) {
-      const sizeGib = await declaredSize(etcd)
-      const labels = { [tags.cluster]: cluster, [tags.seat]: seat, [tags.etcd]: etcd }
-      return api.createVolume({
-        zone,
-        sizeGib,
-        tags: { Name: `${etcd}-${seat}.${cluster}`, ...labels },
-        token: `${id}-${etcd}`,
-      })
-    },
+    createVolume: (seat, etcd) => created(seat)(etcd)(),
     ...repairCalls(client, api),
     bootMs,
-    ending: () => groupEndsInstance(metadata, client, { id, group: () => api.scalingGroup(id) }),
+    ending: () => untilEnding(metadata, client, { id, group: () => api.scalingGroup(id) }),
     store: () => store,
     restMs: 60_000,
     backups: bucketBackups({ ...aws, bucket, prefix }, store, cluster),
+  }
+
+  async function create(seat: string, etcd: EtcdName): Promise<SeatVolume> {
+    return api.createVolume({
+      zone,
+      sizeGib: await declaredSize(etcd),
+      tags: { Name: `${etcd}-${seat}.${cluster}`, ...ownerTags(owner), [tags.seat]: seat, [tags.etcd]: etcd },
+      token: `${id}-${etcd}`,
+    })
   }
 
   async function declaredSize(etcd: EtcdName): Promise<number> {
@@ -107,7 +127,7 @@ export const repairCalls = (
  */
 export function livingMachines(
   api: Pick<Ec2, 'instances'>,
-  cluster: string,
+  owner: Owner,
   now: () => number = () => performance.now(),
 ): Required<Pick<Surroundings, 'machines' | 'hasEnded'>> {
   const known = new Map<string, Machine>()
@@ -131,7 +151,7 @@ export function livingMachines(
   const hasEnded = (machineId: string): Promise<boolean> => ended(machineId)()
 
   async function list(): Promise<Machine[]> {
-    const listed = await api.instances({ cluster })
+    const listed = await api.instances(owner)
     for (const { machine, state } of listed) {
       if (state === 'terminated') known.delete(machine.id)
       else known.set(machine.id, machine)
@@ -149,7 +169,7 @@ function unlessDeleted(error: unknown): [] {
   throw error
 }
 
-function perKey<T>(make: (key: string) => T): (key: string) => T {
+function perKey<T, Key extends string = string>(make: (key: Key) => T): (key: Key) => T {
   const made = new Map<string, T>()
   return (key) => {
     const found = made.get(key) ?? make(key)

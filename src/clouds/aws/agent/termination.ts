@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AwsClient } from '../../../aws/client.ts'
+import type { Ending } from '../../surroundings.ts'
 import { terminationHook } from '../tags.ts'
 import { callAutoScaling } from './auto-scaling.ts'
 import type { Metadata } from './metadata.ts'
@@ -7,22 +8,37 @@ import type { Metadata } from './metadata.ts'
 const lookEveryMs = 5_000
 
 /**
- * Waits until the auto scaling group terminates this instance. Call the result to tell the group that it can
- * continue.
+ * Waits until the auto scaling group terminates this instance, or EC2 takes it back as a spot instance. EC2 does that
+ * two minutes later, whatever the group is told.
  * @see https://docs.aws.amazon.com/autoscaling/ec2/userguide/retrieving-target-lifecycle-state-through-imds.html
+ * @see https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/spot-instance-termination-notices.html
  */
-export async function groupEndsInstance(
-  metadata: Pick<Metadata, 'read'>,
+export async function untilEnding(
+  { tryRead }: Pick<Metadata, 'tryRead'>,
   client: AwsClient,
   instance: { id: string; group(): Promise<string> },
-): Promise<() => Promise<void>> {
-  const target = () => metadata.read('meta-data/autoscaling/target-lifecycle-state').catch(() => '')
-  while ((await target()) !== 'Terminated') await sleep(lookEveryMs)
-  return async () =>
-    callAutoScaling(client, 'CompleteLifecycleAction', {
-      AutoScalingGroupName: await instance.group(),
-      InstanceId: instance.id,
-      LifecycleHookName: terminationHook,
-      LifecycleActionResult: 'CONTINUE',
-    })
+): Promise<Ending> {
+  const groupWaits = async () =>
+    (await tryRead('meta-data/autoscaling/target-lifecycle-state')) === 'Terminated'
+  const isSpot = (await tryRead('meta-data/instance-life-cycle')) !== 'on-demand'
+  const isInterrupted = async () => isSpot && (await tryRead('meta-data/spot/instance-action')) !== undefined
+  while (!(await groupWaits()) && !(await isInterrupted())) await sleep(lookEveryMs)
+  const hook = async () => ({
+    AutoScalingGroupName: await instance.group(),
+    InstanceId: instance.id,
+    LifecycleHookName: terminationHook,
+  })
+  return {
+    async postpone() {
+      if (await groupWaits()) await callAutoScaling(client, 'RecordLifecycleActionHeartbeat', await hook())
+    },
+    async proceed() {
+      // After a spot interruption, the group may begin to wait later. The instance ends in any case.
+      while (!(await groupWaits())) await sleep(lookEveryMs)
+      await callAutoScaling(client, 'CompleteLifecycleAction', {
+        ...(await hook()),
+        LifecycleActionResult: 'CONTINUE',
+      })
+    },
+  }
 }

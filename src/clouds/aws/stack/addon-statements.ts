@@ -1,6 +1,6 @@
-import { PolicyStatement } from 'aws-cdk-lib/aws-iam'
-import { Aws } from 'aws-cdk-lib/core'
-import { madeFor } from '../tags.ts'
+import type { PolicyStatement } from 'aws-cdk-lib/aws-iam'
+import { madeFor, type Owner } from '../tags.ts'
+import { allow, ownArn, tagged } from './statements.ts'
 
 const words = (text: string): string[] => text.trim().split(/\s+/)
 const calls = (service: string, names: string): string[] => words(names).map((name) => `${service}:${name}`)
@@ -45,25 +45,22 @@ const changing = [
  * What the add-ons for storage and load balancers do. They give the cluster's tag to everything that they create, and
  * may change only what has it. Volumes of etcd and the load balancers of the API do not.
  */
-export function addonStatements(cluster: string): PolicyStatement[] {
-  const tagged = (kind: 'RequestTag' | 'ResourceTag') => ({ [`aws:${kind}/${madeFor(cluster)}`]: 'owned' })
-  const allow = (actions: string[], resource: string, equal?: Record<string, string | string[]>) =>
-    new PolicyStatement({
-      actions,
-      resources: [resource],
-      ...(equal ? { conditions: { StringEquals: equal } } : {}),
-    })
-  const inEc2 = (name: string) => `arn:${Aws.PARTITION}:ec2:${Aws.REGION}:${Aws.ACCOUNT_ID}:${name}/*`
+export function addonStatements(owner: Owner): PolicyStatement[] {
+  const owned = { [madeFor(owner)]: 'owned' }
   return [
-    allow(describing, '*'),
-    allow(creating, '*', tagged('RequestTag')),
-    allow(changing, '*', tagged('ResourceTag')),
+    allow(describing, ['*']),
+    allow(creating, ['*'], tagged('RequestTag', owned)),
+    allow(changing, ['*'], tagged('ResourceTag', owned)),
     // A request's tags do not count for the network that the security group is created in.
-    allow(['ec2:CreateSecurityGroup'], inEc2('vpc')),
-    allow(['ec2:CreateTags'], inEc2('security-group'), { 'ec2:CreateAction': 'CreateSecurityGroup' }),
-    allow(balancing('AddTags'), '*', {
-      ...tagged('RequestTag'),
-      'elasticloadbalancing:CreateAction': words('CreateListener CreateLoadBalancer CreateTargetGroup'),
+    allow(['ec2:CreateSecurityGroup'], [ownArn('ec2', 'vpc/*')]),
+    allow(['ec2:CreateTags'], [ownArn('ec2', 'security-group/*')], {
+      StringEquals: { 'ec2:CreateAction': 'CreateSecurityGroup' },
+    }),
+    allow(balancing('AddTags'), ['*'], {
+      StringEquals: {
+        ...tagged('RequestTag', owned).StringEquals,
+        'elasticloadbalancing:CreateAction': words('CreateListener CreateLoadBalancer CreateTargetGroup'),
+      },
     }),
   ]
 }

@@ -9,6 +9,8 @@ import { tags } from '../tags.ts'
 
 export interface EndpointOptions {
   cluster: string
+  /** The stack's record in Route 53. */
+  record: string | undefined
   vpc: IVpc
   subnets: readonly ISubnet[]
   securityGroup: ISecurityGroup
@@ -22,7 +24,7 @@ export class Endpoint {
   readonly #targets: NetworkTargetGroup
 
   constructor(scope: Construct, id: string, options: EndpointOptions) {
-    const { cluster, vpc, subnets, securityGroup, port, isPublic } = options
+    const { cluster, record, vpc, subnets, securityGroup, port, isPublic } = options
     const balancer = new NetworkLoadBalancer(scope, id, {
       vpc,
       vpcSubnets: { subnets: [...subnets] },
@@ -31,6 +33,7 @@ export class Endpoint {
       crossZoneEnabled: true,
     })
     Tags.of(balancer).add(tags.endpoint, isPublic ? 'public' : 'internal')
+    if (record) Tags.of(balancer).add(tags.record, record)
     Tags.of(balancer).add('Name', `API of ${cluster}`)
     this.#targets = new NetworkTargetGroup(scope, `${id}Targets`, {
       vpc,

@@ -1,20 +1,24 @@
+import { hash } from 'node:crypto'
 import type { AutoScalingGroup } from 'aws-cdk-lib/aws-autoscaling'
-import { type ISecurityGroup, SecurityGroup } from 'aws-cdk-lib/aws-ec2'
-import { CfnRecordSet } from 'aws-cdk-lib/aws-route53'
+import { CfnKeyPair, type ISecurityGroup, SecurityGroup } from 'aws-cdk-lib/aws-ec2'
+import type { IRole } from 'aws-cdk-lib/aws-iam'
 import { Tags, Validations } from 'aws-cdk-lib/core'
 import { Construct } from 'constructs'
 import { machineNode } from '../../../assets/versions.ts'
 import { userDataFor } from '../../../plan/machine-settings.ts'
+import { apiRecord, hasBastion, largestSize } from '../../../spec/aws.ts'
 import { regionIn } from '../../../spec/aws-zones.ts'
 import { inSeatOrder } from '../../../spec/master-groups.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
-import { architectureOf, imageById, type MachineImage } from '../defaults.ts'
+import { architectureOf, bastionType, imageById, type MachineImage, machineTypesOf } from '../defaults.ts'
 import { archiveName } from '../programs.ts'
-import { madeFor, tags } from '../tags.ts'
+import { clusterId, madeFor, ownerOf, ownerTags, tags } from '../tags.ts'
 import { userDataScript } from '../user-data.ts'
+import { autoscalerTags } from './autoscaler.ts'
 import { Endpoint } from './endpoint.ts'
 import { machineGroup } from './machines.ts'
 import { type ClusterNetwork, type ExistingNetwork, existingNetwork, OwnNetwork } from './network.ts'
+import { addApiRecord, type RecordZone } from './record.ts'
 import { machineRole, type StorePlace } from './roles.ts'
 import type { Side } from './rules.ts'
 import { securityGroups } from './security-groups.ts'
@@ -28,6 +32,13 @@ export interface InfrastructureProps {
   existing?: ExistingNetwork | undefined
   /** Images by their declared names, where they had to be looked up. */
   images?: Readonly<Record<string, MachineImage>>
+  zone?: RecordZone | undefined
+}
+
+/** What all machines share. */
+interface Place {
+  network: ClusterNetwork
+  keyName: string | undefined
 }
 
 /** What cdk-nag would report, so that an app with a cluster passes it. */
@@ -47,18 +58,20 @@ const exceptions = {
 export class Infrastructure extends Construct {
   /** Where the Kubernetes API is reached from inside the network. */
   readonly endpoint: string
+  /** By the name of their group. */
+  readonly roles = new Map<string, IRole>()
 
   constructor(scope: Construct, id: string, props: InfrastructureProps) {
     super(scope, id)
     const { cluster, groups } = props.declaration
     const { spec } = cluster
     const { name } = cluster.metadata
-    const { apiAccess = [], sshAccess = [] } = spec.aws ?? {}
+    const { apiAccess = [] } = spec.aws ?? {}
 
     const own = props.existing ? undefined : new OwnNetwork(this, 'Network', spec)
     const network = own ?? existingNetwork(props.existing as ExistingNetwork, spec.topology)
     const sides: Side[] = ['load balancer', 'masters', 'workers']
-    if (sshAccess.length > 0) sides.push('bastion')
+    if (hasBastion(spec)) sides.push('bastion')
     if (own) sides.push('SSH entrance')
     if (own?.isPrivate) sides.push('EC2 endpoint')
     const access = securityGroups(this, network.vpc, cluster, sides)
@@ -68,6 +81,7 @@ export class Infrastructure extends Construct {
     const endpoint = (at: string, isPublic: boolean) =>
       new Endpoint(this, at, {
         cluster: name,
+        record: apiRecord(cluster),
         vpc: network.vpc,
         subnets: spec.zones.map(isPublic ? network.public : network.machines),
         securityGroup: access('load balancer'),
@@ -75,35 +89,41 @@ export class Infrastructure extends Construct {
         isPublic,
       })
     const internal = endpoint('Api', false)
-    const endpoints = [internal, ...(apiAccess.length > 0 ? [endpoint('PublicApi', true)] : [])]
+    const open = apiAccess.length > 0 ? endpoint('PublicApi', true) : undefined
     this.endpoint = internal.address
-    if (spec.dnsZone && spec.api.dnsName) {
-      new CfnRecordSet(this, 'ApiName', {
-        hostedZoneName: `${spec.dnsZone}.`,
-        name: spec.api.dnsName,
-        type: 'CNAME',
-        ttl: '60',
-        resourceRecords: [internal.address],
-      })
-    }
+    addApiRecord(this, cluster, { internal: internal.address, open: open?.address }, props.zone)
 
+    const place = { network, keyName: this.#keyName(cluster) }
     for (const group of inSeatOrder(groups)) {
       const isMaster = group.spec.role === 'master'
-      const made = this.#machines(props, network, group, access(isMaster ? 'masters' : 'workers'))
-      if (isMaster) for (const one of endpoints) one.addMaster(made)
+      const made = this.#machines(props, place, group, access(isMaster ? 'masters' : 'workers'))
+      if (isMaster) for (const one of [internal, open]) one?.addMaster(made)
     }
-    if (sshAccess.length > 0) this.#bastion(cluster, network, access('bastion'))
+    if (hasBastion(spec)) this.#bastion(cluster, place, access('bastion'))
     Validations.of(this).acknowledge(...Object.entries(exceptions).map(([id, reason]) => ({ id, reason })))
-    Tags.of(this).add(tags.cluster, name)
-    for (const [key, value] of Object.entries(spec.cloudLabels)) Tags.of(this).add(key, value)
+    for (const [key, value] of Object.entries({ ...spec.cloudLabels, ...ownerTags(ownerOf(cluster)) }))
+      Tags.of(this).add(key, value)
+  }
+
+  /** A key pair cannot change, so another key gets another name. */
+  #keyName(cluster: ClusterSpec): string | undefined {
+    const { sshPublicKey, sshKeyName } = cluster.spec.aws ?? {}
+    if (sshPublicKey === undefined) return sshKeyName
+    const publicKeyMaterial = sshPublicKey.trim()
+    const keyName = `${clusterId(ownerOf(cluster))}-${hash('sha256', publicKeyMaterial).slice(0, 8)}`
+    const pair = new CfnKeyPair(this, 'SshKey', { keyName, publicKeyMaterial })
+    // Other tags would replace it, too, and the new one could not have the same name.
+    pair.addPropertyDeletionOverride('Tags')
+    return pair.ref
   }
 
   #machines(
-    { declaration: { cluster }, store, agentSha256, images = {} }: InfrastructureProps,
-    network: ClusterNetwork,
+    { declaration, store, agentSha256, images = {} }: InfrastructureProps,
+    { network, keyName }: Place,
     instanceGroup: InstanceGroupSpec,
     securityGroup: ISecurityGroup,
   ): AutoScalingGroup {
+    const { cluster } = declaration
     const { spec, metadata } = cluster
     const {
       metadata: { name },
@@ -111,7 +131,10 @@ export class Infrastructure extends Construct {
     } = instanceGroup
     const region = regionIn(spec.zones)
     const endpoint = { address: this.endpoint, port: spec.api.port }
-    const arch = architectureOf(group.machineType)
+    const machineTypes = machineTypesOf(group)
+    const arch = architectureOf(machineTypes[0])
+    const role = machineRole(this, declaration, instanceGroup, store)
+    this.roles.set(name, role)
     const given = group.securityGroups.map((sg) =>
       SecurityGroup.fromSecurityGroupId(this, `${name}-${sg}`, sg, { mutable: false }),
     )
@@ -122,12 +145,14 @@ export class Infrastructure extends Construct {
       subnets: group.zones.map(network.machines),
       ready: network.ready,
       least: group.size,
-      most: Math.max(group.size, group.maxSize ?? 0),
-      machineType: group.machineType,
+      most: largestSize(cluster, group),
+      machineTypes,
+      mix: group.mixedInstancesPolicy,
+      rootVolumeSizeGib: group.rootVolumeSizeGib,
       rawDisks: group.rawDisks,
       image: group.image === undefined ? undefined : (images[group.image] ?? imageById(group.image)),
       securityGroups: [securityGroup, ...given],
-      role: machineRole(this, `${name}Role`, { ...group, cluster: metadata.name, group: name }, store),
+      role,
       userData: userDataScript({
         ...store,
         agentSha256,
@@ -135,21 +160,27 @@ export class Infrastructure extends Construct {
         archive: archiveName(spec.kubernetesVersion, arch),
         region,
         endpoint,
+        uuid: spec.aws?.uuid,
         userData: userDataFor({ cluster }, instanceGroup, agentSha256),
       }),
-      keyName: spec.aws?.sshKeyName,
+      keyName,
       hasPublicAddress: spec.topology === 'public',
-      leaves: group.role === 'master',
+      leaves: true,
+      groupTags: autoscalerTags(instanceGroup),
       tags: {
         [tags.group]: name,
         [tags.role]: group.role,
         ...(group.seat === undefined ? {} : { [tags.seat]: group.seat }),
-        [madeFor(metadata.name)]: 'owned',
+        [madeFor(ownerOf(cluster))]: 'owned',
       },
     })
   }
 
-  #bastion({ metadata, spec }: ClusterSpec, network: ClusterNetwork, securityGroup: ISecurityGroup): void {
+  #bastion(
+    { metadata, spec }: ClusterSpec,
+    { network, keyName }: Place,
+    securityGroup: ISecurityGroup,
+  ): void {
     machineGroup(this, 'Bastion', {
       name: `bastion.${metadata.name}`,
       region: regionIn(spec.zones),
@@ -158,9 +189,9 @@ export class Infrastructure extends Construct {
       ready: network.ready,
       least: 1,
       most: 1,
-      machineType: 't3.micro',
+      machineTypes: [bastionType],
       securityGroups: [securityGroup],
-      keyName: spec.aws?.sshKeyName,
+      keyName,
       hasPublicAddress: true,
       leaves: false,
       tags: {},

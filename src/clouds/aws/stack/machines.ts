@@ -1,4 +1,10 @@
-import { AutoScalingGroup, type CfnAutoScalingGroup, HealthChecks } from 'aws-cdk-lib/aws-autoscaling'
+import {
+  AutoScalingGroup,
+  type AutoScalingGroupProps,
+  type CfnAutoScalingGroup,
+  HealthChecks,
+  type SpotAllocationStrategy,
+} from 'aws-cdk-lib/aws-autoscaling'
 import {
   MachineImage as Ami,
   BlockDeviceVolume,
@@ -12,16 +18,16 @@ import {
   UserData,
 } from 'aws-cdk-lib/aws-ec2'
 import type { IRole } from 'aws-cdk-lib/aws-iam'
-import { Tags } from 'aws-cdk-lib/core'
+import { Tags, Validations } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
-import { rawDiskLetters } from '../../../spec/validate-aws.ts'
-import { architectureOf, defaultImage, defaultMachineType, type MachineImage } from '../defaults.ts'
+import { defaultRootVolumeGib } from '../../../spec/aws.ts'
+import { type MixedInstancesPolicy, SPOT_STRATEGIES } from '../../../spec/types.ts'
+import { rawDiskLetters } from '../../../spec/validate-aws-groups.ts'
+import { architectureOf, defaultImage, type MachineImage } from '../defaults.ts'
 import { terminationHook } from '../tags.ts'
 
-/** If its agent is dead, a machine is terminated after this time. */
+/** If its agent does not answer, a machine is terminated after this time. */
 const leaveWithinSeconds = 90
-/** Programs, images and logs. etcd has volumes of its own. */
-const rootGib = 32
 
 export interface MachineGroup {
   name: string
@@ -32,7 +38,10 @@ export interface MachineGroup {
   ready?: Construct | undefined
   least: number
   most: number
-  machineType?: string | undefined
+  /** The preferred one first. */
+  machineTypes: readonly [string, ...string[]]
+  mix?: MixedInstancesPolicy | undefined
+  rootVolumeSizeGib?: number | undefined
   image?: MachineImage | undefined
   rawDisks?: readonly { sizeGib: number }[] | undefined
   securityGroups: readonly ISecurityGroup[]
@@ -40,9 +49,11 @@ export interface MachineGroup {
   userData?: string
   keyName?: string | undefined
   hasPublicAddress: boolean
-  /** The group waits until the agent has shut down cleanly. */
+  /** The group waits until the agent has left the cluster. */
   leaves: boolean
   tags: Record<string, string>
+  /** Tags that its machines do not get. */
+  groupTags?: Record<string, string>
 }
 
 /**
@@ -50,14 +61,15 @@ export interface MachineGroup {
  * lost quorum would end every master. A new launch template applies to new machines; running ones stay.
  */
 export function machineGroup(scope: Construct, id: string, group: MachineGroup): AutoScalingGroup {
-  const { vpc, subnets, machineType, securityGroups, role, keyName } = group
+  const { vpc, subnets, machineTypes, securityGroups, role, keyName } = group
+  const [machineType] = machineTypes
   const { id: imageId, rootDevice } = group.image ?? defaultImage(architectureOf(machineType))
   const [first, ...others] = securityGroups
   const launchTemplate = new LaunchTemplate(scope, `${id}Template`, {
     machineImage: imageId.startsWith('ssm:')
       ? Ami.fromSsmParameter(imageId.slice('ssm:'.length))
       : Ami.genericLinux({ [group.region]: imageId }),
-    instanceType: new InstanceType(machineType ?? defaultMachineType),
+    instanceType: new InstanceType(machineType),
     requireImdsv2: true,
     // Pods are one hop further away.
     httpPutResponseHopLimit: 1,
@@ -67,7 +79,7 @@ export function machineGroup(scope: Construct, id: string, group: MachineGroup):
     ...(group.userData ? { userData: UserData.custom(group.userData) } : {}),
     ...(keyName ? { keyPair: KeyPair.fromKeyPairName(scope, `${id}Key`, keyName) } : {}),
     blockDevices: [
-      disk(rootDevice, rootGib),
+      disk(rootDevice, group.rootVolumeSizeGib ?? defaultRootVolumeGib),
       ...(group.rawDisks ?? []).map(({ sizeGib }, at) => disk(`/dev/sd${rawDiskLetters[at]}`, sizeGib)),
     ],
   })
@@ -75,12 +87,17 @@ export function machineGroup(scope: Construct, id: string, group: MachineGroup):
   const made = new AutoScalingGroup(scope, id, {
     vpc,
     vpcSubnets: { subnets: [...subnets] },
-    launchTemplate,
+    ...(group.mix ? mixed(launchTemplate, machineTypes, group.mix) : { launchTemplate }),
     // No desired size: a deployment must not undo what an autoscaler did.
     minCapacity: group.least,
     maxCapacity: group.most,
     healthChecks: HealthChecks.ec2(),
   })
+  if (group.mix) {
+    const reason =
+      'the rule cannot follow a mixed instances policy to its launch template, whose disks are encrypted'
+    Validations.of(made).acknowledge({ id: 'AwsSolutions::AwsSolutions-EC26', reason })
+  }
   if (group.leaves) {
     const resource = made.node.defaultChild as CfnAutoScalingGroup
     resource.lifecycleHookSpecificationList = [
@@ -94,9 +111,33 @@ export function machineGroup(scope: Construct, id: string, group: MachineGroup):
   }
   if (group.ready) made.node.addDependency(group.ready)
   for (const [key, value] of Object.entries(group.tags)) Tags.of(made).add(key, value)
+  for (const [key, value] of Object.entries(group.groupTags ?? {}))
+    Tags.of(made).add(key, value, { applyToLaunchedInstances: false })
   for (const one of [made, launchTemplate]) Tags.of(one).add('Name', group.name)
   return made
 }
+
+/** With `capacityRebalance`, the group replaces a spot instance that is at risk before EC2 takes it away. */
+const mixed = (
+  launchTemplate: LaunchTemplate,
+  types: readonly string[],
+  {
+    onDemandBase = 0,
+    onDemandAboveBase = 100,
+    spotAllocationStrategy = SPOT_STRATEGIES[0],
+  }: MixedInstancesPolicy,
+): Pick<AutoScalingGroupProps, 'capacityRebalance' | 'mixedInstancesPolicy'> => ({
+  capacityRebalance: onDemandAboveBase < 100,
+  mixedInstancesPolicy: {
+    launchTemplate,
+    launchTemplateOverrides: types.map((type) => ({ instanceType: new InstanceType(type) })),
+    instancesDistribution: {
+      onDemandBaseCapacity: onDemandBase,
+      onDemandPercentageAboveBaseCapacity: onDemandAboveBase,
+      spotAllocationStrategy: spotAllocationStrategy as SpotAllocationStrategy,
+    },
+  },
+})
 
 const disk = (deviceName: string, sizeGib: number) => ({
   deviceName,

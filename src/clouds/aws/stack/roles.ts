@@ -1,11 +1,15 @@
-import { Policy, PolicyStatement, Role, ServicePrincipal } from 'aws-cdk-lib/aws-iam'
+import { ManagedPolicy, Policy, PolicyStatement, Role, ServicePrincipal } from 'aws-cdk-lib/aws-iam'
 import { Aws } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
 import { backupPrefix } from '../../../backups/bucket.ts'
-import { grantsTo, type StoreIdentity, type StoreOperation } from '../../../store/access.ts'
-import { tags } from '../tags.ts'
+import { statementsOf } from '../../../spec/aws.ts'
+import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
+import { grantsTo, type StoreOperation } from '../../../store/access.ts'
+import { type Owner, ownerOf, ownerTags, tags } from '../tags.ts'
 import { assetKey } from '../user-data.ts'
 import { addonStatements } from './addon-statements.ts'
+import { autoscalerStatements } from './autoscaler.ts'
+import { allow, ownArn, tagged } from './statements.ts'
 
 /** Where the state store is: a bucket, and a prefix without slashes at its ends, which may be empty. */
 export interface StorePlace {
@@ -15,41 +19,50 @@ export interface StorePlace {
 
 /**
  * The role of one group's machines. In the store they may do what `grantsTo` says. Masters also find, attach and create
- * the volumes of their own seat, add backups, repair machines, and run the add-ons.
+ * the volumes of their own seat, keep backups, repair machines, and run the add-ons and an autoscaler.
  */
 export function machineRole(
   scope: Construct,
-  id: string,
-  identity: Omit<StoreIdentity, 'machineId'>,
+  { cluster, groups }: Declaration,
+  group: InstanceGroupSpec,
   store: StorePlace,
 ): Role {
-  const { cluster, group, seat } = identity
-  const role = new Role(scope, id, {
+  const owner = ownerOf(cluster)
+  const { name } = group.metadata
+  const { seat, iam: { policy, managedPolicies = [] } = {} } = group.spec
+  const role = new Role(scope, `${name}Role`, {
     assumedBy: new ServicePrincipal('ec2.amazonaws.com'),
-    description: `Machines of ${group} in ${cluster}`,
+    description: `Machines of ${name} in ${owner.cluster}`,
   })
   const ofMaster = seat
-    ? [
-        ...volumeStatements(cluster, seat),
-        ...backupStatements(cluster, store),
-        leaveStatement(cluster, seat),
-        ...addonStatements(cluster),
-      ]
+    ? [...volumeStatements(owner, seat), ...backupStatements(owner, store), ...addonStatements(owner)]
     : []
-  const statements = [...storeStatements(identity, store), ...registryStatements(), ...ofMaster]
-  for (const statement of statements) role.addToPolicy(statement)
+  for (const statement of [...storeStatements(group, store), ...registryStatements(), ...ofMaster])
+    role.addToPolicy(statement)
   // The CDK overestimates the default policy, and would move a part to a managed one, which operators may not create.
-  if (seat) role.attachInlinePolicy(new Policy(role, 'Repairs', { statements: [repairStatement(cluster)] }))
+  const attach = (id: string, statements: PolicyStatement[]) =>
+    role.attachInlinePolicy(new Policy(role, id, { statements }))
+  attach('Leaving', leaveStatements(owner, name))
+  if (seat) attach('Repairs', [repairStatement(owner)])
+  if (seat && groups.some(({ spec }) => spec.maxSize !== undefined))
+    attach('Autoscaler', autoscalerStatements(owner))
+  if (policy !== undefined)
+    attach(
+      'Additional',
+      statementsOf(policy).map((statement) => PolicyStatement.fromJson(statement)),
+    )
+  for (const [at, arn] of managedPolicies.entries())
+    role.addManagedPolicy(ManagedPolicy.fromManagedPolicyArn(role, `Managed${at}`, arn))
   return role
 }
 
 function storeStatements(
-  identity: Omit<StoreIdentity, 'machineId'>,
+  { metadata, spec }: InstanceGroupSpec,
   { bucket, prefix }: StorePlace,
 ): PolicyStatement[] {
-  const folder = `${prefix ? `${prefix}/` : ''}${identity.cluster}/`
+  const folder = `${prefix ? `${prefix}/` : ''}${metadata.cluster}/`
   // All machines of a group have one role, so it cannot name a single machine.
-  const grants = grantsTo({ ...identity, machineId: '*' })
+  const grants = grantsTo({ ...spec, cluster: metadata.cluster, group: metadata.name, machineId: '*' })
   const those = (...wanted: StoreOperation[]): string[] => {
     const keys = grants.flatMap(([key, ...allowed]) =>
       allowed.some((one) => wanted.includes(one)) ? [key] : [],
@@ -59,85 +72,73 @@ function storeStatements(
       .filter((key) => !keys.some((other) => other !== key && other.endsWith('/') && key.startsWith(other)))
       .map((key) => folder + (key.endsWith('/') ? `${key}*` : key))
   }
-  const objects = (keys: readonly string[]) => keys.map((key) => `${arn('s3')}:::${bucket}/${key}`)
+  const objects = (keys: readonly string[]) => keys.map((key) => inS3(`${bucket}/${key}`))
   const created = those('create')
+  // Masters read all but operators' locks and journals, and naming the rest would take a sixth of the 10 KB.
+  const read = spec.role === 'master' ? [`${folder}*`] : those('read', 'write')
   return [
-    allow(['s3:GetObject'], objects([assetKey(prefix, '*'), ...those('read', 'write')])),
+    allow(['s3:GetObject'], objects([assetKey(prefix, '*'), ...read])),
     // A deleted key leaves a record of its deletion.
     allow(['s3:PutObject'], objects(those('write', 'delete'))),
-    ...(created.length > 0
-      ? [allow(['s3:PutObject'], objects(created), { Null: { 's3:if-none-match': 'false' } })]
-      : []),
-    // Without this, S3 answers "forbidden" for a missing object. It cannot be limited to a prefix.
-    allow(['s3:ListBucket'], [`${arn('s3')}:::${bucket}`], {
-      StringLikeIfExists: { 's3:prefix': those('list').length > 0 ? those('list') : folder },
-    }),
+    ...(created.length > 0 ? [allow(['s3:PutObject'], objects(created), onlyNew)] : []),
+    allow(['s3:ListBucket'], [inS3(bucket)], within(`${folder}*`)),
   ]
 }
+
+const inS3 = (path: string): string => `arn:${Aws.PARTITION}:s3:::${path}`
+const onlyNew = { Null: { 's3:if-none-match': 'false' } }
+
+/**
+ * S3 says that an object is missing only to a caller who may list it, and otherwise answers 403. AWS does not document
+ * whether `s3:prefix` is then the object's key or absent, so both pass.
+ */
+const within = (keys: string) => ({ StringLikeIfExists: { 's3:prefix': keys } })
 
 /** Machines pull images. Repositories of other accounts have to allow that, too. */
 const registryStatements = (): PolicyStatement[] => [
   allow(['ecr:GetAuthorizationToken'], ['*']),
-  allow(['ecr:BatchGetImage', 'ecr:GetDownloadUrlForLayer'], [`${arn('ecr')}:*:*:repository/*`]),
+  allow(['ecr:BatchGetImage', 'ecr:GetDownloadUrlForLayer'], [`arn:${Aws.PARTITION}:ecr:*:*:repository/*`]),
 ]
 
-/** Nothing lets a machine change or delete a backup. */
-function backupStatements(cluster: string, { bucket, prefix }: StorePlace): PolicyStatement[] {
+/** Masters remove expired backups. They cannot remove versions, so a bucket with versioning keeps what they delete. */
+function backupStatements({ cluster }: Owner, { bucket, prefix }: StorePlace): PolicyStatement[] {
   const backups = `${backupPrefix(prefix, cluster)}*`
-  const objects = [`${arn('s3')}:::${bucket}/${backups}`]
+  const objects = [inS3(`${bucket}/${backups}`)]
   return [
-    allow(['s3:GetObject'], objects),
-    allow(['s3:PutObject'], objects, { Null: { 's3:if-none-match': 'false' } }),
-    allow(['s3:ListBucket'], [`${arn('s3')}:::${bucket}`], { StringLike: { 's3:prefix': backups } }),
+    allow(['s3:GetObject', 's3:DeleteObject'], objects),
+    allow(['s3:PutObject'], objects, onlyNew),
+    allow(['s3:ListBucket'], [inS3(bucket)], within(backups)),
   ]
 }
 
-/** A master tells its own auto scaling group that it has stopped. */
-const leaveStatement = (cluster: string, seat: string): PolicyStatement =>
+const scalingGroups = ownArn('autoscaling', 'autoScalingGroup:*')
+
+/** A machine tells its own auto scaling group that it needs more time, or that it has left. Its tags name that group. */
+const leaveStatements = (owner: Owner, group: string): PolicyStatement[] => [
+  allow(['ec2:DescribeInstances'], ['*']),
   allow(
-    ['autoscaling:CompleteLifecycleAction'],
-    [`${arn('autoscaling')}:${Aws.REGION}:${Aws.ACCOUNT_ID}:autoScalingGroup:*`],
-    {
-      StringEquals: { [`aws:ResourceTag/${tags.cluster}`]: cluster, [`aws:ResourceTag/${tags.seat}`]: seat },
-    },
-  )
+    ['autoscaling:CompleteLifecycleAction', 'autoscaling:RecordLifecycleActionHeartbeat'],
+    [scalingGroups],
+    tagged('ResourceTag', { ...ownerTags(owner), [tags.group]: group }),
+  ),
+]
 
 /** The bastion has the cluster's tag, but no role. */
-const repairStatement = (cluster: string): PolicyStatement =>
+const repairStatement = (owner: Owner): PolicyStatement =>
   allow(
     ['ec2:RebootInstances', 'autoscaling:TerminateInstanceInAutoScalingGroup'],
-    [
-      `${arn('ec2')}:${Aws.REGION}:${Aws.ACCOUNT_ID}:instance/*`,
-      `${arn('autoscaling')}:${Aws.REGION}:${Aws.ACCOUNT_ID}:autoScalingGroup:*`,
-    ],
-    {
-      StringEquals: {
-        [`aws:ResourceTag/${tags.cluster}`]: cluster,
-        [`aws:ResourceTag/${tags.role}`]: ['master', 'node'],
-      },
-    },
+    [ownArn('ec2', 'instance/*'), scalingGroups],
+    tagged('ResourceTag', { ...ownerTags(owner), [tags.role]: ['master', 'node'] }),
   )
 
-function volumeStatements(cluster: string, seat: string): PolicyStatement[] {
-  const own = (kind: string) => ({
-    [`aws:${kind}/${tags.cluster}`]: cluster,
-    [`aws:${kind}/${tags.seat}`]: seat,
-  })
-  const resource = (name: string) => `${arn('ec2')}:${Aws.REGION}:${Aws.ACCOUNT_ID}:${name}`
-  const volumes = resource('volume/*')
+function volumeStatements(owner: Owner, seat: string): PolicyStatement[] {
+  const own = { ...ownerTags(owner), [tags.seat]: seat }
+  const volumes = ownArn('ec2', 'volume/*')
   return [
-    // EC2 cannot limit these two to a cluster.
-    allow(['ec2:DescribeInstances', 'ec2:DescribeVolumes'], ['*']),
-    allow(['ec2:AttachVolume'], [volumes, resource('instance/*')], { StringEquals: own('ResourceTag') }),
-    allow(['ec2:CreateVolume'], [volumes], { StringEquals: own('RequestTag') }),
+    // EC2 cannot limit this to a cluster.
+    allow(['ec2:DescribeVolumes'], ['*']),
+    allow(['ec2:AttachVolume'], [volumes, ownArn('ec2', 'instance/*')], tagged('ResourceTag', own)),
+    allow(['ec2:CreateVolume'], [volumes], tagged('RequestTag', own)),
     allow(['ec2:CreateTags'], [volumes], { StringEquals: { 'ec2:CreateAction': 'CreateVolume' } }),
   ]
 }
-
-const arn = (service: string): string => `arn:${Aws.PARTITION}:${service}`
-
-const allow = (
-  actions: string[],
-  resources: string[],
-  conditions?: Record<string, Record<string, string | string[]>>,
-): PolicyStatement => new PolicyStatement({ actions, resources, ...(conditions ? { conditions } : {}) })

@@ -74,3 +74,9 @@ export const rules = (endpointPort: number = api): readonly Rule[] => [
   { from: 'bastion', to: 'masters', protocol: 'all', reason: 'the only host that reaches everything' },
   { from: 'bastion', to: 'workers', protocol: 'all', reason: 'the only host that reaches everything' },
 ]
+
+/** In a cluster without a bastion. */
+export const withoutBastion: readonly Rule[] = [
+  tcp('sshAccess', 'masters', ssh, 'SSH, if there is no bastion'),
+  tcp('sshAccess', 'workers', ssh, 'SSH, if there is no bastion'),
+]

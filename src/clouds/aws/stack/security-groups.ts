@@ -1,17 +1,19 @@
 import { type IVpc, Peer, Port, SecurityGroup } from 'aws-cdk-lib/aws-ec2'
 import { Tags } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
+import { hasBastion } from '../../../spec/aws.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
-import { madeFor } from '../tags.ts'
-import { type Outside, type Rule, rules, type Side } from './rules.ts'
+import { madeFor, ownerOf } from '../tags.ts'
+import { type Outside, type Rule, rules, type Side, withoutBastion } from './rules.ts'
 
 /** One security group for each kind of host, with the rules of `rules.ts` and no others. */
 export function securityGroups(
   scope: Construct,
   vpc: IVpc,
-  { metadata, spec }: ClusterSpec,
+  cluster: ClusterSpec,
   sides: readonly Side[],
 ): (side: Side) => SecurityGroup {
+  const { metadata, spec } = cluster
   const groups = new Map(
     sides.map((side) => {
       const group = new SecurityGroup(scope, `${pascal(side)}Access`, {
@@ -19,7 +21,7 @@ export function securityGroups(
         description: `${side} of ${metadata.name}`,
       })
       Tags.of(group).add('Name', `${side} of ${metadata.name}`)
-      if (side === 'masters' || side === 'workers') Tags.of(group).add(madeFor(metadata.name), 'owned')
+      if (side === 'masters' || side === 'workers') Tags.of(group).add(madeFor(ownerOf(cluster)), 'owned')
       return [side, group] as const
     }),
   )
@@ -27,7 +29,7 @@ export function securityGroups(
     apiAccess: spec.aws?.apiAccess ?? [],
     sshAccess: spec.aws?.sshAccess ?? [],
   }
-  for (const rule of rules(spec.api.port)) {
+  for (const rule of [...rules(spec.api.port), ...(hasBastion(spec) ? [] : withoutBastion)]) {
     const to = groups.get(rule.to)
     if (!to) continue
     if (rule.from === 'apiAccess' || rule.from === 'sshAccess') {

@@ -51,7 +51,10 @@ function imported(stack: Stack, { id, cidr, subnets }: ExistingVpc): ExistingNet
     subnets
       .filter((subnet) => subnet.isPublic === isPublic)
       .map((subnet) =>
-        Subnet.fromSubnetAttributes(stack, subnet.id, { subnetId: subnet.id, availabilityZone: subnet.zone }),
+        Subnet.fromSubnetAttributes(stack, `${subnet.id}-${isPublic}`, {
+          subnetId: subnet.id,
+          availabilityZone: subnet.zone,
+        }),
       )
   return {
     vpc: Vpc.fromVpcAttributes(stack, 'Vpc', { vpcId: id, vpcCidrBlock: cidr, availabilityZones: zones }),

@@ -1,0 +1,117 @@
+import { HoldfastError, type Problem } from '../../common/errors.ts'
+import type { Declaration } from '../../spec/types.ts'
+import type { ObservedGroup, PlanStep } from '../cloud.ts'
+import type { AwsApi } from './api.ts'
+import type { BucketFiles } from './bucket.ts'
+import { changesBetween } from './changes.ts'
+import { associateZone } from './hosted-zone.ts'
+import { createLinkedRoles, missingLinkedRoles } from './linked-roles.ts'
+import { accountProblems } from './look-up/account.ts'
+import { lookUp } from './look-up/all.ts'
+import { blocker } from './look-up/blocker.ts'
+import { type MachinePrograms, missingUploads } from './programs.ts'
+import type { StorePlace } from './stack/roles.ts'
+import type { Template } from './stack/template.ts'
+import { deployedTemplate, deployStack, describeStack, type StackWork } from './stack-api.ts'
+import { foldSteps, stackName } from './steps.ts'
+import { isOwnedBy, ownerOf, tags } from './tags.ts'
+
+/** A cluster, and the account and bucket that it is deployed to. */
+export interface Deployment {
+  api: AwsApi
+  files: BucketFiles
+  place: StorePlace
+  programs: MachinePrograms
+  declaration: Declaration
+}
+
+/** Everything that AWS says would make the deployment fail. */
+export async function deploymentProblems({ api, declaration }: Deployment): Promise<Problem[]> {
+  const [{ problems }, account, stack] = await Promise.all([
+    deployedTemplate(api, ownerOf(declaration.cluster)).then((deployed) =>
+      lookUp(api, declaration, deployed),
+    ),
+    accountProblems(api, declaration),
+    stackProblems(api, declaration),
+  ])
+  return [...problems, ...account, ...stack]
+}
+
+/** `a.b` and `a-b` have the same stack name, and so have equal names in two state stores. */
+async function stackProblems(api: AwsApi, { cluster }: Declaration): Promise<Problem[]> {
+  const name = stackName(cluster.metadata.name)
+  const stack = cluster.spec.aws?.stack ? undefined : await describeStack(api, name)
+  if (!stack || isOwnedBy(ownerOf(cluster), stack.tags)) return []
+  const other = stack.tags[tags.cluster]
+  const whose = other === undefined ? 'was not created by Holdfast' : `belongs to another cluster, ${other}`
+  const remedy = 'Use the state store of that cluster, or give this one another name.'
+  return [blocker('cluster.metadata.name', `the stack ${name} in ${api.region} ${whose}`, remedy)]
+}
+
+/** The general plan as it runs on AWS. */
+export async function deploymentSteps(
+  deployment: Deployment,
+  steps: readonly PlanStep[],
+  observed: readonly ObservedGroup[] | undefined,
+): Promise<PlanStep[]> {
+  const { api, files, place, programs, declaration } = deployment
+  const { cluster } = declaration
+  const uploads = (await missingUploads(files, programs, declaration)).length > 0 ? [uploadStep(place)] : []
+  if (cluster.spec.aws?.stack) return [...uploads, ...foldSteps(declaration, steps, api.region, [])]
+  const before = await deployedTemplate(api, ownerOf(cluster))
+  // If something that it names is missing, there is no template, and the plan has a problem that says so.
+  const after = before && (await synthesize(deployment, before).catch(unlessSubnetMissing))
+  const changes = before && changesBetween(before, after?.template ?? before)
+  const own = foldSteps(declaration, steps, api.region, changes, observed)
+  const roles = own.some(({ action }) => action === 'apply-stack')
+    ? await missingLinkedRoles(api, declaration)
+    : []
+  const withRoles = (step: PlanStep): PlanStep =>
+    step.action === 'apply-stack'
+      ? {
+          ...step,
+          changes: [
+            ...roles.map(({ name }) => `create the role ${name}, which your account lacks`),
+            ...step.changes,
+          ],
+        }
+      : step
+  return [...uploads, ...own.map(withRoles)]
+}
+
+function unlessSubnetMissing(error: unknown): undefined {
+  if (error instanceof HoldfastError && error.code === 'aws-subnet-missing') return undefined
+  throw error
+}
+
+export const uploadStep = (place?: StorePlace): PlanStep => ({
+  where: `programs of machines${place ? ` in s3://${place.bucket}` : ''}`,
+  reason: 'machines download the agent and Kubernetes at their first boot',
+  action: 'upload-programs',
+})
+
+export async function deploy(deployment: Deployment, work: StackWork): Promise<void> {
+  const { api, files, declaration } = deployment
+  const owner = ownerOf(declaration.cluster)
+  await createLinkedRoles(api, await missingLinkedRoles(api, declaration))
+  const { template, zone } = await synthesize(deployment, await deployedTemplate(api, owner))
+  await deployStack(api, owner, await files.uploadTemplate(owner.cluster, JSON.stringify(template)), work)
+  await associateZone(api, declaration.cluster, zone)
+}
+
+async function synthesize({ api, place, programs, declaration }: Deployment, deployed: Template | undefined) {
+  const [{ clusterTemplate }, { images, vpc, zone }, agent] = await Promise.all([
+    import('./stack/template.ts'),
+    lookUp(api, declaration, deployed),
+    programs.agent(),
+  ])
+  // Earlier releases named the zone. With its ID instead, CloudFormation would create the record a second time.
+  const isByName = Object.values(deployed?.Resources ?? {}).some(
+    ({ Properties }) => Properties?.['HostedZoneName'],
+  )
+  const known = { images, vpc, zone: zone && (isByName ? { isPrivate: zone.isPrivate } : zone) }
+  return {
+    template: clusterTemplate({ declaration, store: place, agentSha256: agent.sha256, ...known }),
+    zone,
+  }
+}

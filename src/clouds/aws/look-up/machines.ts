@@ -1,0 +1,132 @@
+import { textAt } from '../../../aws/xml.ts'
+import type { Problem } from '../../../common/errors.ts'
+import { defaultRootVolumeGib } from '../../../spec/aws.ts'
+import { andList } from '../../../spec/nearest.ts'
+import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
+import { type AwsApi, filters, type Parameters } from '../api.ts'
+import { architectureIn, architectureOf, imageById, type MachineImage, machineTypesOf } from '../defaults.ts'
+import { blocker, orNothing } from './blocker.ts'
+
+type Images = Record<string, MachineImage>
+
+/** The images that a declaration names, and what the region lacks for its machines. */
+export async function lookUpMachines(
+  api: AwsApi,
+  { cluster, groups }: Declaration,
+): Promise<{ images: Images; problems: Problem[] }> {
+  const [zones, types, key, images] = await Promise.all([
+    zoneProblems(api, cluster.spec.zones),
+    typeProblems(api, groups),
+    keyProblems(api, cluster.spec.aws?.sshKeyName),
+    describeImages(api, groups),
+  ])
+  const unknown = [...new Set(groups.flatMap(({ spec }) => spec.image ?? []))]
+    .filter((image) => !images[image])
+    .map((image) => {
+      const path = `groups[${groups.findIndex(({ spec }) => spec.image === image)}].spec.image`
+      return blocker(path, `there is no image ${image} in ${api.region}`, 'Check its name, owner and region.')
+    })
+  const unfit = groups.flatMap((group, index) => fitProblems(group, `groups[${index}].spec`, images))
+  return { images, problems: [...zones, ...types, ...key, ...unknown, ...unfit] }
+}
+
+async function zoneProblems(api: AwsApi, zones: readonly string[]): Promise<Problem[]> {
+  const all = await api.all('ec2', 'DescribeAvailabilityZones', 'availabilityZoneInfo/item')
+  const known = all.map((one) => textAt(one, 'zoneName'))
+  return zones.flatMap((zone, index) =>
+    known.includes(zone)
+      ? []
+      : [
+          blocker(
+            `cluster.spec.zones[${index}]`,
+            `your account has no zone ${zone}`,
+            `It has ${andList(known)}.`,
+          ),
+        ],
+  )
+}
+
+/** A group of mixed instances needs one of its types in each zone, and each type in some zone of the region. */
+async function typeProblems(api: AwsApi, groups: readonly InstanceGroupSpec[]): Promise<Problem[]> {
+  const types = [...new Set(groups.flatMap(({ spec }) => machineTypesOf(spec)))]
+  const wanted = { LocationType: 'availability-zone', ...filters({ 'instance-type': types }) }
+  const all = await api.all('ec2', 'DescribeInstanceTypeOfferings', 'instanceTypeOfferingSet/item', wanted)
+  const zonesOf = (type: string): string[] =>
+    all.filter((one) => textAt(one, 'instanceType') === type).map((one) => textAt(one, 'location'))
+  return groups.flatMap(({ metadata, spec }, index) => {
+    const own = machineTypesOf(spec)
+    const unknown = own.find((type) => zonesOf(type).length === 0)
+    const without = spec.zones.filter((zone) => unknown || !own.flatMap(zonesOf).includes(zone))
+    if (without.length === 0) return []
+    const message = `${andList(without)} of group ${metadata.name} ${without.length === 1 ? 'has' : 'have'} no machines of type ${unknown ?? andList(own)}`
+    return [
+      blocker(
+        `groups[${index}].spec.machineType`,
+        message,
+        'Use another type, such as t3.medium, or other zones.',
+      ),
+    ]
+  })
+}
+
+async function keyProblems(api: AwsApi, name: string | undefined): Promise<Problem[]> {
+  if (name === undefined) return []
+  if ((await api.all('ec2', 'DescribeKeyPairs', 'keySet/item', filters({ 'key-name': name }))).length > 0)
+    return []
+  const message = `there is no key pair ${name} in ${api.region}`
+  return [
+    blocker(
+      'cluster.spec.aws.sshKeyName',
+      message,
+      'Check its name and region, or use a public key instead.',
+    ),
+  ]
+}
+
+/** A group has one image, so all its types need the same processor. Pure. */
+function fitProblems({ metadata, spec }: InstanceGroupSpec, path: string, images: Images): Problem[] {
+  const [first, ...others] = machineTypesOf(spec)
+  const needs = architectureOf(first)
+  const other = others.find((type) => architectureOf(type) !== needs)
+  if (other) {
+    const message = `${first} and ${other} of group ${metadata.name} have different processors`
+    return [blocker(`${path}.mixedInstancesPolicy.instances`, message, 'Use a group for each processor.')]
+  }
+  const { architecture = needs, sizeGib = 0 } = images[spec.image ?? ''] ?? {}
+  if (architecture !== needs) {
+    const message = `the image ${spec.image} is for ${architecture}, but machines of type ${first} are ${needs}`
+    return [blocker(`${path}.image`, message, `Use an image for ${needs}, or leave it out.`)]
+  }
+  if (sizeGib <= (spec.rootVolumeSizeGib ?? defaultRootVolumeGib)) return []
+  const message = `the image ${spec.image} does not fit on the root volume of group ${metadata.name}`
+  return [blocker(`${path}.rootVolumeSizeGib`, message, `Use ${sizeGib} or more.`)]
+}
+
+async function describeImages(api: AwsApi, groups: readonly InstanceGroupSpec[]): Promise<Images> {
+  const found: Images = {}
+  for (const image of new Set(groups.flatMap(({ spec }) => spec.image ?? []))) {
+    const known = image.startsWith('ssm:') ? imageById(image) : await describeImage(api, image)
+    if (known) found[image] = known
+  }
+  return found
+}
+
+/** `ami-…`, or `OWNER/NAME`, of which the newest is taken. */
+async function describeImage(api: AwsApi, image: string): Promise<MachineImage | undefined> {
+  const [owner = '', ...name] = image.split('/')
+  const wanted: Parameters = image.startsWith('ami-')
+    ? { 'ImageId.1': image }
+    : { 'Owner.1': owner, ...filters({ name: name.join('/') }) }
+  const all = await api
+    .all('ec2', 'DescribeImages', 'imagesSet/item', wanted)
+    .catch((error: unknown) => orNothing(error, /^InvalidAMIID/))
+  const [newest] = all.toSorted((a, b) => textAt(b, 'creationDate').localeCompare(textAt(a, 'creationDate')))
+  return (
+    newest && {
+      id: textAt(newest, 'imageId'),
+      rootDevice: textAt(newest, 'rootDeviceName'),
+      architecture: architectureIn(textAt(newest, 'architecture')),
+      sizeGib: Number(textAt(newest, 'blockDeviceMapping/item/ebs/volumeSize')),
+    }
+  )
+}

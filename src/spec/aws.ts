@@ -1,0 +1,50 @@
+import type { Problem } from '../common/errors.ts'
+import { isObject } from '../common/shape.ts'
+import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
+
+export const defaultRootVolumeGib = 32
+
+export const hasBastion = ({ aws = {} }: ClusterSpec['spec']): boolean =>
+  aws.bastion ?? (aws.sshAccess ?? []).length > 0
+
+/** The size that an autoscaler may give a group. */
+export const largestSize = (
+  { spec }: ClusterSpec,
+  { size, maxSize = 0 }: InstanceGroupSpec['spec'],
+): number => (spec.cloud === 'aws' ? Math.max(size, maxSize) : size)
+
+/** The name that the cluster asks for in `dnsZone`; undefined if it asks for none. */
+export const wantedRecord = ({ metadata, spec }: ClusterSpec): string | undefined =>
+  spec.dnsZone === undefined || spec.aws?.dns === 'none'
+    ? undefined
+    : (spec.api.dnsName ?? `api.${metadata.name}`)
+
+/** The same, if it lies in the zone. */
+export function apiRecord(cluster: ClusterSpec): string | undefined {
+  const name = wantedRecord(cluster)
+  return name?.endsWith(`.${cluster.spec.dnsZone}`) ? name : undefined
+}
+
+/** The statements of a policy document or of a bare list, as kops has it. @throws SyntaxError */
+export function statementsOf(policy: string): Record<string, unknown>[] {
+  const parsed: unknown = JSON.parse(policy)
+  const found: unknown[] = [isObject(parsed) ? parsed.Statement : parsed].flat()
+  if (found.length > 0 && found.every(isObject)) return found
+  throw new SyntaxError('it is neither a document with a Statement nor a list of statements')
+}
+
+/**
+ * A new cluster on AWS gets a UUID of its own, even from a file that another cluster was exported to. Only a CDK app
+ * decides for itself, because its stack has the UUID already.
+ */
+export const withNewUuid = (cluster: ClusterSpec, uuid: string): ClusterSpec =>
+  cluster.spec.cloud !== 'aws' || cluster.spec.aws?.stack
+    ? cluster
+    : { ...cluster, spec: { ...cluster.spec, aws: { ...cluster.spec.aws, uuid } } }
+
+/** For a cluster that has resources: with another UUID, they would belong to no cluster. */
+export function changedUuidProblems({ spec: before }: ClusterSpec, { spec: after }: ClusterSpec): Problem[] {
+  if (before.aws?.uuid === after.aws?.uuid) return []
+  const message = "the UUID cannot change, because Holdfast finds the cluster's resources by it"
+  return [{ severity: 'error', path: 'cluster.spec.aws.uuid', message, remedy: 'Leave it out.' }]
+}

@@ -1,0 +1,52 @@
+import { execFileSync } from 'node:child_process'
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { resolveHome } from '../../src/system/home.ts'
+
+/** A folder of the tests' cache. It is filled once; an interrupted installation starts again. */
+function installed(name: string, install: (folder: string) => void): string {
+  const folder = join(resolveHome(process.env).cache, 'tests', name)
+  if (existsSync(join(folder, 'installed'))) return folder
+  rmSync(folder, { recursive: true, force: true })
+  mkdirSync(folder, { recursive: true })
+  install(folder)
+  writeFileSync(join(folder, 'installed'), '')
+  return folder
+}
+
+/** @returns the folder with their programs. */
+function pythonPackages(name: string, ...packages: string[]): string {
+  const install = (folder: string) => {
+    execFileSync('python3', ['-m', 'venv', folder])
+    execFileSync(join(folder, 'bin', 'pip'), ['install', '--quiet', ...packages])
+  }
+  return join(installed(name, install), 'bin')
+}
+
+/** With cfn-lint, which moto uses too. */
+export const motoPrograms = (): string =>
+  pythonPackages('moto-5.2.7', 'moto[server]==5.2.7', 'cfn-lint==1.64.0')
+
+export const awsCliPrograms = (): string => pythonPackages('awscli-1.46.3', 'awscli==1.46.3')
+
+const simulatorPackages = [
+  'iam-simulate@0.1.173',
+  'iam-data@0.21.202609261',
+  'iam-policy@0.1.109',
+  'iam-utils@0.1.82',
+]
+
+/** It has the AGPL, so it is no dependency of Holdfast, and runs in a process of its own. */
+export const simulatorFolder = (): string =>
+  installed('iam-simulate-0.1.173', (folder) => {
+    const packages = simulatorPackages.map((name) => `@cloud-copilot/${name}`)
+    execFileSync('npm', [
+      'install',
+      '--silent',
+      '--ignore-scripts',
+      '--no-audit',
+      '--prefix',
+      folder,
+      ...packages,
+    ])
+  })

@@ -1,0 +1,124 @@
+import type { Facts, Tags } from './facts.ts'
+import type { Permission } from './iam.ts'
+
+/** A request to AWS, as far as IAM looks at it. */
+export interface Asked {
+  service: string
+  region: string
+  /** Empty for S3. */
+  action: string
+  method: string
+  url: URL
+  headers: Record<string, unknown>
+  parameters: URLSearchParams
+}
+
+const account = '123456789012'
+
+const prefixed = (kind: 'RequestTag' | 'ResourceTag', tags: Tags = {}) =>
+  Object.fromEntries(Object.entries(tags).map(([key, value]) => [`aws:${kind}/${key}`, value]))
+
+/**
+ * What IAM checks for a request, after the Service Authorization Reference. A call that is not named here is checked
+ * against the resource `*`, which only a statement without limits allows.
+ */
+export async function permissionsFor(asked: Asked, facts: () => Promise<Facts>): Promise<Permission[]> {
+  const { service, region, parameters } = asked
+  if (service === 's3') return inS3(asked)
+  const action = `${service}:${asked.action}`
+  const on = (resource: string, context: Permission['context'] = {}, named = action): Permission => ({
+    action: named,
+    resource:
+      resource === '*'
+        ? '*'
+        : `arn:aws:${service === 'iam' ? 'iam:' : `${arnService(service)}:${region}`}:${account}:${resource}`,
+    context,
+  })
+  const instanceId = parameters.get('InstanceId') ?? parameters.get('InstanceId.1')
+  const instance = async () => (await facts()).instances.find(({ id }) => id === instanceId)
+  const onInstance = async () =>
+    on(`instance/${instanceId}`, prefixed('ResourceTag', (await instance())?.tags))
+  const onGroup = async (name: string | null | undefined) => {
+    const group = (await facts()).groups.find((one) => one.name === name)
+    return on(`autoScalingGroup:1:autoScalingGroupName/${name}`, prefixed('ResourceTag', group?.tags))
+  }
+  switch (action) {
+    case 'ec2:AttachVolume':
+    case 'ec2:DeleteVolume': {
+      const volume = (await facts()).volumes.find(({ id }) => id === parameters.get('VolumeId'))
+      const onVolume = on(`volume/${volume?.id}`, prefixed('ResourceTag', volume?.tags))
+      return instanceId ? [onVolume, await onInstance()] : [onVolume]
+    }
+    case 'ec2:CreateVolume': {
+      const given = prefixed('RequestTag', requestTags(parameters))
+      return [
+        on('volume/*', given),
+        on('volume/*', { ...given, 'ec2:CreateAction': 'CreateVolume' }, 'ec2:CreateTags'),
+      ]
+    }
+    case 'ec2:RebootInstances':
+    case 'ec2:TerminateInstances':
+    case 'ec2-instance-connect:SendSSHPublicKey':
+      return [await onInstance()]
+    case 'ec2-instance-connect:OpenTunnel': {
+      const port = { 'ec2-instance-connect:remotePort': parameters.get('remotePort') ?? '' }
+      return [on(`instance-connect-endpoint/${parameters.get('instanceConnectEndpointId')}`, port)]
+    }
+    case 'autoscaling:TerminateInstanceInAutoScalingGroup':
+      return [await onGroup((await instance())?.group)]
+    case 'autoscaling:CompleteLifecycleAction':
+    case 'autoscaling:RecordLifecycleActionHeartbeat':
+    case 'autoscaling:SetDesiredCapacity':
+      return [await onGroup(parameters.get('AutoScalingGroupName'))]
+    case 'cloudformation:CreateStack':
+    case 'cloudformation:UpdateStack': {
+      const stack = `stack/${parameters.get('StackName')}/1`
+      const template = new URL(parameters.get('TemplateURL') ?? '').pathname.slice(1)
+      return [on(stack), on(stack, {}, 'cloudformation:TagResource'), object('GetObject', template)]
+    }
+    case 'iam:GetRole':
+      return [on(`role/${parameters.get('RoleName')}`)]
+    case 'iam:CreateServiceLinkedRole':
+      return [on(`role/aws-service-role/${parameters.get('AWSServiceName')}/role`)]
+    default:
+      return [on('*')]
+  }
+}
+
+const arnService = (service: string): string => (service === 'ec2-instance-connect' ? 'ec2' : service)
+
+const requestTags = (parameters: URLSearchParams): Tags =>
+  Object.fromEntries(
+    [...parameters]
+      .filter(([name]) => /Tag\.\d+\.Key$/.test(name))
+      .map(([name, key]) => [key, parameters.get(name.replace(/Key$/, 'Value')) ?? '']),
+  )
+
+const object = (action: string, path: string, context: Permission['context'] = {}): Permission => ({
+  action: `s3:${action}`,
+  resource: `arn:aws:s3:::${path}`,
+  context,
+})
+
+function inS3({ method, url, headers }: Asked): Permission[] {
+  const path = decodeURIComponent(url.pathname.slice(1))
+  if (!path.includes('/')) {
+    const prefix = url.searchParams.get('prefix')
+    return [
+      object(method === 'GET' ? 'ListBucket' : 'CreateBucket', path, prefix ? { 's3:prefix': prefix } : {}),
+    ]
+  }
+  if (method === 'DELETE') return [object('DeleteObject', path)]
+  if (method !== 'PUT') return [object('GetObject', path)]
+  const put = object('PutObject', path, headers['if-none-match'] ? { 's3:if-none-match': '*' } : {})
+  return headers['if-match'] ? [put, object('GetObject', path)] : [put]
+}
+
+/**
+ * S3 admits that an object is missing only to a caller who may list it. Reports differ on whether `s3:prefix` is then
+ * the key or absent, so the caller must pass both.
+ */
+export function toLearnItIsMissing({ url }: Asked): Permission[] {
+  const [bucket = '', ...key] = decodeURIComponent(url.pathname.slice(1)).split('/')
+  return [object('ListBucket', bucket), object('ListBucket', bucket, { 's3:prefix': key.join('/') })]
+}

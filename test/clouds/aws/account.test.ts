@@ -1,0 +1,214 @@
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { awsClient } from '../../../src/aws/client.ts'
+import { textAt } from '../../../src/aws/xml.ts'
+import { awsApi } from '../../../src/clouds/aws/api.ts'
+import { hostedZones, networksOf } from '../../../src/clouds/aws/hosted-zone.ts'
+import { firstFailure } from '../../../src/clouds/aws/stack-events.ts'
+import { applyCluster } from '../../../src/operations/apply.ts'
+import { createCluster } from '../../../src/operations/create.ts'
+import { deleteCluster } from '../../../src/operations/delete.ts'
+import { planCluster } from '../../../src/operations/plan.ts'
+import type { ClusterFlags } from '../../../src/spec/flags.ts'
+import { type Account, credentialsOf, startAccount } from '../../aws/account.ts'
+import { tagParameters } from '../../aws/admin.ts'
+import { lagMs } from '../../aws/lists.ts'
+import { whyNoMoto } from '../../aws/moto.ts'
+import { operatorOf } from './operator.ts'
+import { declared, publicKey, withWorkers } from './template.ts'
+
+const why = whyNoMoto()
+
+describe.skipIf(why)(
+  `what an account lacks is found before anything is deployed${why ? ` (${why})` : ''}`,
+  () => {
+    let account: Account
+    let operator: ReturnType<typeof operatorOf>
+    let vpc: string
+    let subnets: string[]
+
+    const problemsWith = (flags: ClusterFlags) => operator.cloud.check(declared(flags))
+    const messagesWith = async (flags: ClusterFlags) =>
+      (await problemsWith(flags)).map(({ message }) => message)
+
+    beforeAll(async () => {
+      account = await startAccount()
+      await account.prepare('state')
+      operator = operatorOf(account, 'clusters')
+      vpc = textAt(await account.call('ec2', 'CreateVpc', { CidrBlock: '10.1.0.0/16' }), 'vpc/vpcId')
+      subnets = await Promise.all(
+        account.zones.map(async (AvailabilityZone, at) =>
+          textAt(
+            await account.call('ec2', 'CreateSubnet', {
+              VpcId: vpc,
+              CidrBlock: `10.1.${at}.0/24`,
+              AvailabilityZone,
+            }),
+            'subnet/subnetId',
+          ),
+        ),
+      )
+    })
+    afterEach(() => {
+      Object.assign(account.front, { fault: undefined, limits: { plan: 'PAID', vcpus: 64 } })
+      expect(account.front.denied).toEqual([])
+    })
+    afterAll(async () => {
+      operator?.remove()
+      await account?.stop()
+    })
+
+    test('a type, an image, a key pair and a network that do not exist', async () => {
+      const flags = {
+        masterSize: 'm1.gigantic',
+        image: 'ami-00000000',
+        vpc: 'vpc-12345678',
+        sshKeyName: 'mine',
+      }
+
+      expect(await messagesWith(flags)).toEqual([
+        ...Array(3).fill(expect.stringContaining('no machines of type m1.gigantic')),
+        'there is no key pair mine in us-east-1',
+        'there is no image ami-00000000 in us-east-1',
+        'there is no VPC vpc-12345678 in us-east-1',
+      ])
+    })
+
+    test('Graviton machines are accepted, but not with an image or a type for another processor', async () => {
+      const image = 'ssm:/aws/service/debian/release/12/latest/amd64'
+
+      expect(await messagesWith({ nodeSize: 't4g.medium' })).toEqual([])
+      expect(await messagesWith({ nodeSize: 't4g.medium', image })).toEqual([
+        expect.stringMatching(/is for amd64, but machines of type t4g\.medium are arm64/),
+      ])
+      expect(await messagesWith({ nodeSize: 't4g.medium,t3.medium' })).toEqual([
+        expect.stringContaining('different processors'),
+      ])
+    })
+
+    test('subnets that are unknown, too few or not public', async () => {
+      expect(await messagesWith({ vpc, subnets })).toEqual([])
+      expect(await messagesWith({ vpc, subnets: ['subnet-12345678'] })).toEqual([
+        `${vpc} has no subnet subnet-12345678`,
+      ])
+      expect(await messagesWith({ vpc, subnets: subnets.slice(1) })).toEqual([
+        `${vpc} has no named subnet in us-east-1a`,
+      ])
+      expect(await messagesWith({ vpc, utilitySubnets: subnets, apiAccess: '192.0.2.0/24' })).toEqual([
+        expect.stringContaining('no route to an internet gateway'),
+      ])
+    })
+
+    test('subnets that the cloud controller would avoid', async () => {
+      await account.call('ec2', 'CreateTags', {
+        'ResourceId.1': subnets[0] ?? '',
+        ...tagParameters('Tag', { 'kubernetes.io/cluster/other': 'shared' }),
+      })
+
+      expect(await problemsWith({ vpc })).toMatchObject([
+        { severity: 'warning', remedy: expect.stringContaining(`--resources ${subnets[0]} `) },
+      ])
+    })
+
+    test('a zone that is missing or of the other kind, and a name that is taken', async () => {
+      const dnsZone = 'example.com'
+      for (const other of ['a.test', 'b.test', 'c.test']) await account.addZone(other)
+      expect(await messagesWith({ dnsZone })).toEqual(['Route 53 has no public zone example.com'])
+
+      const zone = await account.addZone(dnsZone, vpc)
+      expect(await messagesWith({ dnsZone })).toEqual([])
+      expect(await messagesWith({ dnsZone, dns: 'public' })).toEqual([
+        'Route 53 has no public zone example.com',
+      ])
+
+      const record =
+        '<Name>api.kops.example.com.</Name><Type>A</Type><TTL>60</TTL><ResourceRecords><ResourceRecord><Value>192.0.2.1</Value></ResourceRecord></ResourceRecords>'
+      const body = `<ChangeResourceRecordSetsRequest><ChangeBatch><Changes><Change><Action>CREATE</Action><ResourceRecordSet>${record}</ResourceRecordSet></Change></Changes></ChangeBatch></ChangeResourceRecordSetsRequest>`
+      await account.client({
+        service: 'route53',
+        method: 'POST',
+        path: `/2013-04-01/hostedzone/${zone}/rrset/`,
+        body,
+      })
+      expect(await messagesWith({ dnsZone, name: 'kops.example.com' })).toEqual([
+        'api.kops.example.com exists already and leads to 192.0.2.1',
+      ])
+    })
+
+    test('a quota that is too low, and the Free plan', async () => {
+      account.front.limits = { plan: 'FREE', vcpus: 5 }
+
+      expect(await problemsWith({})).toMatchObject([
+        { severity: 'error', message: expect.stringMatching(/Free plan.*t3\.medium/) },
+        {
+          severity: 'error',
+          message: expect.stringMatching(/may use 5 vCPUs.*needs 12 more/),
+          remedy: expect.stringContaining('L-1216C47A'),
+        },
+      ])
+    })
+
+    test('an operator who may not ask for those gets warnings', async () => {
+      account.front.fault = ({ service }) =>
+        /freetier|servicequotas/.test(service) ? { status: 403, code: 'AccessDenied' } : undefined
+
+      expect((await problemsWith({})).map(({ severity }) => severity)).toEqual(['warning', 'warning'])
+    })
+
+    test('the cause of a failed stack is found behind hundreds of events', async () => {
+      const event = (id: string, status: string, reason = '') =>
+        `<member><LogicalResourceId>${id}</LogicalResourceId><ResourceStatus>${status}</ResourceStatus><ResourceStatusReason>${reason}</ResourceStatusReason></member>`
+      const events = [
+        ...Array(300).fill(event('Subnet', 'DELETE_COMPLETE')),
+        event('Workers', 'CREATE_FAILED', 'Resource creation cancelled'),
+        event('Nat', 'CREATE_FAILED', 'a later failure'),
+        event('Address', 'CREATE_FAILED', 'too many addresses'),
+        event('Stack', 'CREATE_IN_PROGRESS', 'User Initiated'),
+        event('Former', 'CREATE_FAILED', 'in an earlier deployment'),
+      ]
+      const answer = `<DescribeStackEventsResponse><DescribeStackEventsResult><StackEvents>${events.join('')}</StackEvents></DescribeStackEventsResult></DescribeStackEventsResponse>`
+      account.front.fault = () => ({ answer })
+      const { region, endpoint } = account
+
+      const cause = await firstFailure(
+        awsApi(awsClient({ region, endpoint, credentials: credentialsOf('operator') }), region),
+        'stack',
+      )
+
+      expect(cause).toBe('Address: too many addresses')
+    })
+
+    test('spot workers get their role, a private zone answers in the new network, and running machines need no more quota', async () => {
+      const { operation, cloud } = operator
+      const flags = {
+        masterZones: 'us-east-1a',
+        nodeCount: 1,
+        dnsZone: 'example.com',
+        sshPublicKey: publicKey,
+      }
+      const mixedInstancesPolicy = { instances: ['t3.medium', 't3a.medium'], onDemandAboveBase: 0 }
+      await createCluster(operation, withWorkers(declared(flags), { mixedInstancesPolicy }))
+
+      const { steps } = await applyCluster(operation, 'try.example.com')
+
+      expect(steps.at(-1)).toMatchObject({
+        changes: expect.arrayContaining([expect.stringContaining('AWSServiceRoleForEC2Spot')]),
+      })
+      await account.call('iam', 'GetRole', { RoleName: 'AWSServiceRoleForEC2Spot' })
+      await new Promise((resolve) => setTimeout(resolve, lagMs))
+      account.front.limits.vcpus = 2
+      expect(await planCluster(operation, 'try.example.com')).toMatchObject({
+        steps: [],
+        outdated: [],
+        problems: expect.not.arrayContaining([expect.objectContaining({ severity: 'error' })]),
+      })
+      const { groups, endpoint, network } = await cloud.observe('try.example.com')
+      expect(groups.map(({ userData }) => userData?.role).sort()).toEqual(['master', 'node'])
+      expect(endpoint?.dnsName).toBe('api.try.example.com')
+      const api = awsApi(account.client, account.region)
+      const [zone = { id: '', isPrivate: true }] = await hostedZones(api, 'example.com')
+      expect(await networksOf(api, zone)).toEqual([vpc, network?.device])
+      await deleteCluster(operation, 'try.example.com')
+      expect(await networksOf(api, zone)).toEqual([vpc])
+    })
+  },
+)

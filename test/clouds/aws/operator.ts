@@ -1,0 +1,32 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { openAwsCloud } from '../../../src/clouds/aws/cloud.ts'
+import { tryReadDeclared } from '../../../src/operations/declared.ts'
+import { openS3Store } from '../../../src/store/s3.ts'
+import { type Account, credentialsOf } from '../../aws/account.ts'
+import { testOperation } from '../../operations/support.ts'
+
+/** `hello`, in place of Node and the agent. */
+export const sha256 = '2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824'
+
+/** The account's user `operator`, with a state store in the bucket `state`. */
+export function operatorOf({ region, endpoint }: Account, prefix: string) {
+  const { operation, stop, remove } = testOperation()
+  const program = { path: join(operation.home.dir, 'program'), sha256 }
+  writeFileSync(program.path, 'hello')
+  const aws = { region, endpoint, credentials: credentialsOf('operator') }
+  const store = openS3Store({ ...aws, bucket: 'state', prefix, timeoutMs: 60_000, patienceMs: 60_000 })
+  const cloud = openAwsCloud({
+    ...aws,
+    home: operation.home,
+    storeUrl: store.location,
+    stop: stop.signal,
+    declared: async (name) => (await tryReadDeclared(store, name))?.declaration,
+    programs: {
+      agent: async () => program,
+      node: () => ({ sha256, path: async () => program.path }),
+      archive: async () => program,
+    },
+  })
+  return { cloud, operation: { ...operation, store, cloud: async () => cloud }, remove }
+}

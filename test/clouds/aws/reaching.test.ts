@@ -1,0 +1,61 @@
+import { once } from 'node:events'
+import { createServer, request } from 'node:http'
+import { expect, onTestFinished, test } from 'vitest'
+import { bucketClient } from '../../../src/aws/bucket.ts'
+import { awsEndpoint, signingRegion } from '../../../src/aws/endpoints.ts'
+import { clusterProxy } from '../../../src/clouds/aws/cluster-proxy.ts'
+import type { Inventory } from '../../../src/clouds/cloud.ts'
+import type { SshHost } from '../../../src/hosts/ssh.ts'
+import { listen } from '../../aws/listen.ts'
+
+test('the first requests to a bucket in another region succeed, also if they run side by side', async () => {
+  const server = createServer(({ headers }, response) => {
+    const isRight = headers.authorization?.includes('/eu-central-1/')
+    response.writeHead(isRight ? 200 : 301, { 'x-amz-bucket-region': 'eu-central-1' }).end()
+  })
+  onTestFinished(() => void server.close())
+  const endpoint = `http://127.0.0.1:${await listen(server, '127.0.0.1')}`
+  const client = bucketClient({
+    endpoint,
+    credentials: async () => ({ accessKeyId: 'a', secretAccessKey: 'b' }),
+  })
+
+  const answers = await Promise.all(
+    [1, 2, 3].map(() => client({ service: 's3', method: 'GET', path: '/state' })),
+  )
+
+  expect(answers.map(({ status }) => status)).toEqual([200, 200, 200])
+})
+
+test.each([
+  ['iam', 'eu-central-1', 'https://iam.amazonaws.com', 'us-east-1'],
+  ['route53', 'us-gov-east-1', 'https://route53.us-gov.amazonaws.com', 'us-gov-west-1'],
+  ['s3', 'cn-north-1', 'https://s3.cn-north-1.amazonaws.com.cn', 'cn-north-1'],
+])('%s for %s is at %s', (service, region, url, signedFor) => {
+  expect([awsEndpoint(service, region), signingRegion(service, region)]).toEqual([url, signedFor])
+})
+
+test('an operator whom the public load balancer does not let in reaches the internal one through a master', async () => {
+  const closed = createServer()
+  const port = await listen(closed, '127.0.0.1')
+  closed.close()
+  const inventory = {
+    endpoint: { address: '127.0.0.1', port, certificateName: 'internal' },
+    machines: [{ id: 'i-1', role: 'master', state: 'running' }],
+  } as Inventory
+  const reached: string[] = []
+  const connection = (address: string) => (reached.push(address) ? ['cat'] : [])
+  const proxy = await clusterProxy(
+    () => inventory,
+    async () => ({ run: async () => ({}), connection }) as unknown as SshHost,
+    false,
+  )
+
+  const [answer, socket] = await once(
+    request(proxy, { method: 'CONNECT', path: `127.0.0.1:${port}` }).end(),
+    'connect',
+  )
+  socket.destroy()
+
+  expect([answer.statusCode, reached]).toEqual([200, ['internal']])
+})

@@ -1,0 +1,120 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { execa } from 'execa'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { resolveHome } from '../../../src/system/home.ts'
+import { type Bed, startBed } from '../../aws/bed.ts'
+import { awsCliPrograms } from '../../aws/installed.ts'
+import { addKopsCluster, type Services } from '../../aws/services.ts'
+import { type AwsCluster, clusterOn, expectIdleMasters, ids } from '../../e2e/support/aws-cluster.ts'
+import { call, ensure, get, remove } from '../../e2e/support/client.ts'
+import { project } from '../../e2e/support/place.ts'
+import { eventually } from '../../e2e/support/wait.ts'
+
+const page = readFileSync(join(project, 'docs/aws.md'), 'utf8')
+const name = 'k8s.example.com'
+const place = { bucket: 'holdfast-123456789012', prefix: '' }
+const days = 90
+
+let bed: Bed
+let cluster: AwsCluster
+let kops: Services
+let kopsBefore: Record<string, string>
+
+/** The page's shell commands below a heading. */
+function commandsOf(heading: string): string {
+  const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? ''
+  const commands = [...section.matchAll(/^```sh\n(.*?)^```/gms)].map(([, text]) => text).join('')
+  expect(commands, heading).not.toBe('')
+  return commands
+}
+
+async function paste(heading: string, env: Record<string, string> = {}): Promise<void> {
+  const [file, ...words] = bed.outside
+  const own = {
+    PATH: [project, awsCliPrograms(), process.env.PATH].join(':'),
+    HOLDFAST_HOME: cluster.computer,
+    HOLDFAST_CACHE: resolveHome().cache,
+    KUBECONFIG: join(cluster.computer, 'config'),
+  }
+  const options = {
+    cwd: cluster.computer,
+    env: { ...bed.env, ...own, ...env },
+    all: true,
+    reject: false,
+  } as const
+  const { all, exitCode } = await execa(file, [...words, 'bash', '-ec', commandsOf(heading)], options)
+  console.log(all)
+  expect(exitCode).toBe(0)
+}
+
+beforeAll(async () => {
+  bed = await startBed({ isBare: true })
+  cluster = clusterOn(bed, name, `s3://${place.bucket}`)
+  kops = await addKopsCluster(bed, name)
+  kopsBefore = await kops.describe()
+})
+afterEach((context) => cluster.afterTest(context))
+afterAll(async () => {
+  await cluster?.close()
+})
+
+test('the commands of docs/aws.md give three Ready masters, next to a kops cluster and old backups', {
+  timeout: 1_200_000,
+}, async () => {
+  await paste('Prepare the account', { AWS_ENDPOINT_URL: bed.moto.endpoint })
+  await bed.addBackups(place, name, days)
+
+  await paste('Create a cluster', { AWS_DEFAULT_REGION: bed.region })
+
+  await cluster.connect()
+  expect(await cluster.readyNodes()).toEqual(ids(bed.machines()))
+  expect(cluster.masters()).toHaveLength(3)
+})
+
+test('masters remove old backups, and stay within their bounds for calls and memory', async () => {
+  const removals = () =>
+    bed.front.calls.filter(({ caller, action }) => caller !== 'operator' && action.startsWith('DELETE '))
+
+  await eventually('a master removes backups', 240_000, async () =>
+    expect(removals().length).toBeGreaterThan(0),
+  )
+
+  await expectIdleMasters(bed, cluster)
+})
+
+test('a terminated master returns with its volumes', async () => {
+  const before = ids(await cluster.volumes())
+
+  await cluster.whileWriting(async () => {
+    await cluster.terminate(cluster.masterIn(0).id)
+    await cluster.works()
+  })
+
+  const after = await cluster.volumes()
+  expect(ids(after)).toEqual(before)
+  expect(after.filter(({ attachedTo }) => attachedTo === cluster.masterIn(0).id)).toHaveLength(2)
+})
+
+test('`etcd restore` goes back to a backup', async () => {
+  const path = '/api/v1/namespaces/default/configmaps'
+  await ensure(cluster.client(), path, { metadata: { name: 'before' } })
+  const [id = ''] =
+    /main-\d{8}t\d{6}z/.exec(await cluster.holdfast('etcd', 'backup', 'now', '--name', name)) ?? []
+  await remove(cluster.client(), `${path}/before`)
+  await ensure(cluster.client(), path, { metadata: { name: 'after' } })
+
+  await cluster.holdfast('etcd', 'restore', id, '--name', name, '--yes')
+
+  await get(cluster.client(), `${path}/before`)
+  expect((await call(cluster.client(), 'GET', `${path}/after`)).status).toBe(404)
+})
+
+test('`delete cluster` leaves the kops cluster as it was', async () => {
+  await cluster.holdfast('delete', 'cluster', name, '--yes')
+
+  await eventually('no machine is left', 30_000, async () => expect(bed.machines()).toEqual([]))
+  expect(Object.values(kopsBefore)).not.toContain('')
+  expect(await kops.describe()).toEqual(kopsBefore)
+  expect((await bed.moto.facts()).volumes.filter(({ tags }) => tags['holdfast/etcd'])).toEqual([])
+})
