@@ -58,7 +58,11 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
   // A master serves before its node is Ready, and the first thing to try next lists the nodes.
   if (leader.fullStrengthMs !== undefined) {
     const { validateCluster } = await import('../operations/validate.ts')
-    await cli.operate(options, (operation) => validateCluster(operation, name, { waitMs: settleMs }))
+    await cli.operate(options, async (operation) => {
+      const failed = (await validateCluster(operation, name, { waitMs: settleMs })).find(({ ok }) => !ok)
+      if (failed)
+        operation.report({ type: 'warning', message: `${name} does not fully work yet: ${failed.reason}` })
+    })
   }
   const passed = follower.judgement.passed && leader.judgement.passed
   const report: DemoReport = { cluster: name, passed, upMs, totalMs: elapsedMs(), follower, leader }

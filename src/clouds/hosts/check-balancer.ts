@@ -1,3 +1,4 @@
+import { readinessPath } from '../../balancer/render.ts'
 import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
 import { type Host, HostCommandError } from '../../hosts/host.ts'
 import { apiRoute, sharedAddress } from '../../plan/api-route.ts'
@@ -12,11 +13,14 @@ import { gatewayUnit } from './host-facts.ts'
 import type { SeenCluster } from './look.ts'
 import { at, retry, type Work } from './work.ts'
 
-/** Only an apiserver of this cluster has a certificate that kubelet trusts, and each has this name. */
+/**
+ * Only an apiserver of this cluster has a certificate that kubelet trusts, and each has this name. It is asked what the
+ * balancers ask it.
+ */
 const askScript = `${retry}
 pause=1
 retry "$3" kubectl --kubeconfig=/etc/kubernetes/kubelet.conf --server="https://$1:$2" --tls-server-name=kubernetes \\
-  --request-timeout=3s get --raw /readyz`
+  --request-timeout=3s get --raw '${readinessPath}'`
 
 /** keepalived needs a few seconds until a master has the address. */
 const patientTries = 15

@@ -122,7 +122,9 @@ export async function ensureBalancer(
   })
 }
 
-const withoutServers = (config: string): string => config.replaceAll(/^ {2}server .*\n/gm, '')
+/** An earlier release's health check still works, and is no reason to cut every connection. */
+const withoutServers = (config: string): string =>
+  config.replaceAll(/^ {2}(server|http-check send) .*\n/gm, '')
 
 async function untilAnswers(started: ProcessIdentity, folders: ReturnType<typeof foldersOf>): Promise<void> {
   let last = 'no admin socket'
