@@ -12,8 +12,8 @@ export interface PortableAssets {
 
 /** What a machine on AWS or an existing host is made from. */
 export interface RemoteAssets extends PortableAssets {
-  /** The asset with nft and its libraries. */
-  nftDir: string
+  /** nft, its libraries and their loader: the name of each in one folder, and its file. */
+  nftFiles: readonly (readonly [name: string, source: string])[]
 }
 
 /** What a machine of the local cloud is made from. */

@@ -15,7 +15,7 @@ import {
 } from './catalog.ts'
 import { haproxyRecipe, newerNftRecipe, pauseRecipe, proxyToolsRecipe } from './debian/catalog.ts'
 import { binRecipe, imagesRecipe, type Made, templateRecipe } from './derived.ts'
-import { imageReferences } from './images.ts'
+import { imageReferences, nftFiles } from './images.ts'
 import type { MachineAssets, PortableAssets, RemoteAssets } from './machine-assets.ts'
 import { machineRootRecipe, rootOutdatedDays } from './machine-root.ts'
 import { nodeRecipe } from './node.ts'
@@ -87,7 +87,7 @@ export async function resolveAssets(options: Omit<AssetOptions, 'architecture'>)
 export async function resolvePortableAssets(options: AssetOptions): Promise<RemoteAssets> {
   const versions = componentVersions(options.kubernetesVersion, options.architecture)
   const made = await obtainPortable(versions, await assetContext(options))
-  return { ...foldersOf(made), nftDir: made.nft.dir }
+  return { ...foldersOf(made), nftFiles: nftFiles(made.nft.dir, '.') }
 }
 
 async function obtainPortable(

@@ -2,13 +2,12 @@ import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { nftFiles } from '../assets/images.ts'
 import type { RemoteAssets } from '../assets/machine-assets.ts'
 import { fileEntry, type TarEntry, textEntry, writeTarball } from '../assets/tar.ts'
 import { nftProgram } from './machine-services.ts'
 import { realMachineFiles } from './real-machine.ts'
 
-type Sources = Pick<RemoteAssets, 'binDir' | 'cniDir' | 'imagesDir' | 'nftDir'>
+type Sources = Pick<RemoteAssets, 'binDir' | 'cniDir' | 'imagesDir' | 'nftFiles'>
 
 /** Not the agent's folder for users' images, which it would import without pinning them. */
 const imagesFolder = 'opt/holdfast/first-images'
@@ -67,13 +66,13 @@ export const archiveSettings = (images: readonly string[]): Record<string, strin
  * and services. Made once for the same contents, and kept in the cache. Returns its path.
  */
 export async function machineArchive(
-  { binDir, cniDir, imagesDir, nftDir }: Sources,
+  { binDir, cniDir, imagesDir, nftFiles }: Sources,
   cache: string,
 ): Promise<string> {
   const folders = { [imagesFolder]: imagesDir, 'opt/cni/bin': cniDir, 'opt/holdfast/bin': binDir }
   const settings = archiveSettings((await readdir(imagesDir)).sort())
   const id = createHash('sha256')
-    .update(JSON.stringify([folders, nftDir, settings]))
+    .update(JSON.stringify([folders, nftFiles, settings]))
     .digest('hex')
     .slice(0, 12)
   const path = join(cache, 'machines', `machine-${id}.tar.gz`)
@@ -87,8 +86,8 @@ export async function machineArchive(
         await fileEntry(`./${folder}/${name}`, join(source, name), folder === imagesFolder ? 0o644 : 0o755),
       )
   }
-  for (const [path, source] of nftFiles(nftDir, `.${nftFolder}`))
-    files.push(await fileEntry(path, source, 0o755))
+  for (const [name, source] of nftFiles)
+    files.push(await fileEntry(`.${join(nftFolder, name)}`, source, 0o755))
   // No entries for folders: tar creates those that are missing, and leaves existing ones and links to them alone.
   await writeTarball(files, path)
   return path

@@ -66,7 +66,7 @@ export async function startBed({ isBare = false } = {}): Promise<Bed> {
   const resolved = await resolveAssets(wanted)
   const assets = { ...resolved, agentBundle: agent.path, agentSha256: agent.sha256 }
   const layer = imageLayer(assets.machineRoot, cache)
-  const nft = placeNft((await resolvePortableAssets(wanted)).nftDir, join(folder, 'nft'))
+  const nft = placeNft((await resolvePortableAssets(wanted)).nftFiles, join(folder, 'nft'))
   const cluster: LocalCluster = { name: 'aws', index: 0, groups: {} }
   mkdirSync(localPaths(home).cluster(cluster.name), { recursive: true })
   const network = await ensureNetwork(home, cluster, { egress: 'none' })

@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { nftFiles } from '../../src/assets/images.ts'
+import type { RemoteAssets } from '../../src/assets/machine-assets.ts'
 import { archiveSettings } from '../../src/clouds/machine-archive.ts'
 import { nftProgram } from '../../src/clouds/machine-services.ts'
 
@@ -63,9 +63,9 @@ sed -i s,/sys/hypervisor/uuid,/etc/hypervisor-uuid, root/usr/lib/python3/dist-pa
 `
 
 /** The folder that the machine archive would unpack. */
-export function placeNft(asset: string, folder: string): string {
+export function placeNft(files: RemoteAssets['nftFiles'], folder: string): string {
   mkdirSync(folder)
-  for (const [path, source] of nftFiles(asset, folder)) copyFileSync(source, path)
+  for (const [name, source] of files) copyFileSync(source, join(folder, name))
   writeFileSync(join(folder, basename(nftProgram)), archiveSettings([])[nftProgram.slice(1)] ?? '')
   for (const name of ['ld.so', basename(nftProgram)]) chmodSync(join(folder, name), 0o755)
   return folder

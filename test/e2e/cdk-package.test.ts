@@ -40,3 +40,31 @@ test('the app in the documentation compiles and synthesizes with the package', (
   expect(groups.filter(({ Type }) => Type === 'AWS::AutoScaling::AutoScalingGroup')).toHaveLength(4)
   expect(readFileSync(join(folder, 'out/k8s.example.com.yaml'), 'utf8')).toContain('stack: Kubernetes')
 })
+
+test('the construct’s other properties reach the stack and the declaration', () => {
+  const uuid = crypto.randomUUID()
+  const more = `uuid: '${uuid.toUpperCase()}', dnsZone: 'example.com', maxWorkers: 9, workerVolumeSizeGib: 77,
+    workerMixedInstancesPolicy: { onDemandAboveBase: 0 }, clusterName:`
+  const granting = `${app.replace('new HoldfastCluster', 'const cluster = new HoldfastCluster').replace('clusterName:', more)}
+    import { Bucket } from 'aws-cdk-lib/aws-s3'
+    for (const role of cluster.workerRoles) Bucket.fromBucketName(stack, 'Pictures', 'pictures').grantRead(role)`
+  writeFileSync(join(folder, 'more.ts'), granting)
+
+  execFileSync('node', ['more.ts'], {
+    cwd: folder,
+    stdio: 'pipe',
+    env: { ...process.env, CDK_OUTDIR: join(folder, 'more') },
+  })
+
+  const template = readFileSync(join(folder, 'more/Kubernetes.template.json'), 'utf8')
+  const texts = [
+    `k8s.example.com-${uuid}`,
+    'api.k8s.example.com',
+    '"VolumeSize": 77',
+    '"MaxSize": "9"',
+    '"CapacityRebalance": true',
+    ':::pictures',
+  ]
+  expect(texts.filter((text) => !template.includes(text))).toEqual([])
+  expect(readFileSync(join(folder, 'more/k8s.example.com.yaml'), 'utf8')).toContain(`uuid: ${uuid}`)
+})

@@ -6,13 +6,28 @@ import { Stack, Stage } from 'aws-cdk-lib/core'
 import { Construct } from 'constructs'
 import { parseBucketUrl } from '../../aws/bucket.ts'
 import { declarationFromFlags } from '../../spec/flags.ts'
-import type { Declaration, MixedInstancesPolicy, Role } from '../../spec/types.ts'
+import type { Declaration, Role } from '../../spec/types.ts'
 import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
 import { writeDeclaration } from '../../spec/write.ts'
 import { Infrastructure } from './stack/infrastructure.ts'
 
 /** Checksum of the agent that machines download; `scripts/pack-cdk.ts` fills it in. */
 declare const HOLDFAST_AGENT_SHA256: string
+
+/** As `mixedInstancesPolicy` in a declaration. The package's types may name no others than the CDK's. */
+interface HoldfastMixedInstances {
+  /** Instance types, the preferred one first. */
+  readonly instances?: string[]
+  /** So many machines are never spot instances. */
+  readonly onDemandBase?: number
+  /** The percentage of the others that are not spot instances. */
+  readonly onDemandAboveBase?: number
+  readonly spotAllocationStrategy?:
+    | 'price-capacity-optimized'
+    | 'capacity-optimized'
+    | 'capacity-optimized-prioritized'
+    | 'lowest-price'
+}
 
 export interface HoldfastClusterProps {
   /** Name of the cluster, which may be a DNS name such as `k8s.example.com`. */
@@ -47,7 +62,7 @@ export interface HoldfastClusterProps {
    * Several instance types for workers, and spot instances.
    * @default - on-demand instances of `workerType`
    */
-  readonly workerMixedInstancesPolicy?: MixedInstancesPolicy
+  readonly workerMixedInstancesPolicy?: HoldfastMixedInstances
   /** @default 32 */
   readonly masterVolumeSizeGib?: number
   /** @default 32 */
