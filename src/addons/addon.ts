@@ -1,7 +1,7 @@
 import type { Duty } from '../agent/controller.ts'
 import type { Manifest } from '../agent/installed/manifest.ts'
 import type { KubeApi } from '../controlplane/api.ts'
-import type { AddonName, ClusterSpec } from '../spec/types.ts'
+import type { ClusterSpec } from '../spec/types.ts'
 
 export type { Manifest }
 
@@ -10,7 +10,8 @@ export type { Manifest }
  * them when the add-on is disabled. Data that users stored with it is always kept.
  */
 export interface Addon {
-  name: AddonName
+  name: string
+  isOn(cluster: ClusterSpec): boolean
   /** Objects in the order in which they are created. */
   manifests(cluster: ClusterSpec): readonly Manifest[]
   /** It runs pods. So it is installed only after `up` has had time to finish. */

@@ -37,9 +37,9 @@ export async function runAddons(
     try {
       const cluster = context.declared()
       const due = addons.filter(({ runsPods }) => !runsPods || !isYoung())
-      const components = due.map(({ name, manifests }) => ({
+      const components = due.map(({ name, isOn, manifests }) => ({
         name,
-        isOn: cluster.spec.addons[name],
+        isOn: isOn(cluster),
         manifests: manifests(cluster),
       }))
       keepObjects = () => {
@@ -49,7 +49,7 @@ export async function runAddons(
         )
       }
       keepObjects()
-      await forEach(due, (addon) => keepServing(addon, cluster.spec.addons[addon.name]))
+      await forEach(due, (addon) => keepServing(addon, addon.isOn(cluster)))
       context.say('add-ons', undefined)
     } catch (error) {
       context.say('add-ons', messageOf(error))

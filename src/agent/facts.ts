@@ -38,6 +38,7 @@ export async function nodeFacts(context: AgentContext): Promise<MasterFacts> {
     providerId: identity.providerId,
     kubeletFlags: identity.kubeletFlags,
     endpoint: identity.endpoint,
+    tokenIssuer: identity.settings.tokenIssuer,
     resolvConf: resolved ? resolvedConf : '/etc/resolv.conf',
     cgroupDriver: unified ? 'systemd' : 'cgroupfs',
     machine: { isContainer, memoryBytes: totalmem() },

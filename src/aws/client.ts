@@ -14,6 +14,8 @@ export interface AwsClientOptions {
   region: string
   /** Asked before each request: a role's credentials change every few hours. */
   credentials: () => Promise<Credentials>
+  /** Sends no signature, as a browser would. */
+  anonymous?: boolean
   /** An AWS-compatible endpoint, such as `http://127.0.0.1:5000`. Default: AWS itself. */
   endpoint?: string | undefined
   /** How long to retry while AWS is busy or unavailable. Default 10 s. */
@@ -54,6 +56,7 @@ export function awsClient(options: AwsClientOptions): AwsClient {
 
   async function attempt(request: SentRequest): Promise<Omit<AwsAnswer, 'repeated'>> {
     const url = new URL(options.endpoint ?? awsEndpoint(request.service, region))
+    if (options.anonymous) return send(url, request.method, request.path, {}, '', timeoutMs)
     const { path, headers } = signed(
       { ...request, host: url.host },
       signingRegion(request.service, region),

@@ -77,7 +77,7 @@ export const balancerTimes = {
  *
  * It does not wait for rbac/bootstrap-roles either, which takes seconds to confirm that the default roles are in etcd.
  * They belong to the cluster, so all apiservers have the same ones. `informer-sync` proves that this one has read them.
- * Only for some seconds after a founding or a minor upgrade may roles be missing, and Kubernetes' own clients retry.
+ * Roles can be missing for a few seconds after a founding or a minor upgrade. Kubernetes' own clients retry then.
  */
 export const readinessPath =
   '/readyz?exclude=etcd-override-0&exclude=etcd-override-readiness-0&exclude=poststarthook/rbac/bootstrap-roles'

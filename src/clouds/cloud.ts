@@ -2,6 +2,7 @@ import type { BackupStore } from '../backups/store.ts'
 import type { Problem } from '../common/errors.ts'
 import type { Report } from '../common/events.ts'
 import type { Host } from '../hosts/host.ts'
+import type { TokenIssuer } from '../spec/service-accounts.ts'
 import type { ClusterSpec, Declaration, EtcdName, Role } from '../spec/types.ts'
 import type { CheckResult } from './check-result.ts'
 import type { Components } from './components.ts'
@@ -201,6 +202,7 @@ export type CloudStep = StepWords &
     | { action: 'apply-stack'; changes: readonly string[]; groups: readonly ObservedGroup[] }
     | { action: 'delete-stack' }
     | { action: 'upload-programs' }
+    | { action: 'publish-keys' }
     | { action: 'delete-load-balancer'; balancer: string }
     | { action: 'delete-endpoint' }
     | { action: 'delete-network' }
@@ -291,4 +293,6 @@ export interface MachineSettings {
   etcdQuotaBytes?: Record<EtcdName, number>
   /** Masters only. */
   podSecurity?: ClusterSpec['spec']['podSecurity']
+  /** Masters only. */
+  tokenIssuer?: TokenIssuer
 }

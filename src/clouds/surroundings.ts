@@ -79,6 +79,8 @@ export interface Identity extends UserData {
   address: string
   /** The machine's name in Kubernetes' own programs for this cloud. They find it by this. */
   providerId?: string
+  /** The cloud's account that the machine runs in. */
+  account?: string
   /** What kubelet needs on this cloud only. */
   kubeletFlags?: Record<string, string>
   endpoint: { address: string; port: number }

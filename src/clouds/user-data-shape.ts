@@ -1,4 +1,5 @@
 import {
+  boolean,
   type Fields,
   listOf,
   mapOf,
@@ -21,6 +22,7 @@ export const settingsShape: Shape<MachineSettings> = object<MachineSettings>({
   apiNames: optional(listOf(string)),
   etcdQuotaBytes: optional(object({ main: number, events: number })),
   podSecurity: optional(oneOf('warn', 'baseline', 'restricted')),
+  tokenIssuer: optional(object({ url: string, signs: boolean })),
 })
 
 /** Each cloud stores user data inside a record of its own, which has the version. */

@@ -1,4 +1,5 @@
 import { cipherSuites, ports } from '../common/constants.ts'
+import type { TokenIssuer } from '../spec/service-accounts.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { apiserverFolder, auditFolder } from './apiserver-files.ts'
 import { inContainers, type MachineKind, reservedResources } from './machine-limits.ts'
@@ -11,6 +12,7 @@ export interface MasterFacts {
   providerId?: string | undefined
   kubeletFlags?: Record<string, string> | undefined
   endpoint: { address: string; port: number }
+  tokenIssuer?: TokenIssuer | undefined
   /** The resolv.conf that kubelet gives to pods. */
   resolvConf: string
   cgroupDriver: 'cgroupfs' | 'systemd'
@@ -177,7 +179,7 @@ export function clusterConfiguration(facts: MasterFacts): object {
         'etcd-healthcheck-timeout': '2s',
         'etcd-readycheck-timeout': '2s',
         ...apiserverHardening,
-      }),
+      }).concat(issuerArgs(facts)),
       extraVolumes: apiserverVolumes,
     },
     controllerManager: {
@@ -197,6 +199,14 @@ export function clusterConfiguration(facts: MasterFacts): object {
     },
     scheduler: { extraArgs: args({ ...leaderElection, profiling: 'false' }) },
   }
+}
+
+/** The apiserver signs as the first issuer and accepts all. Without these flags, kubeadm sets `own`. */
+function issuerArgs({ cluster, tokenIssuer }: MasterFacts): { name: string; value: string }[] {
+  if (!tokenIssuer) return []
+  const { url, signs } = tokenIssuer
+  const own = `https://kubernetes.default.svc.${cluster.spec.networking.clusterDomain}`
+  return (signs ? [url, own] : [own, url]).map((value) => ({ name: 'service-account-issuer', value }))
 }
 
 /** Every name that the endpoint will ever have, so that one master can become three without changing any client. */

@@ -24,8 +24,8 @@ files=$(for file in ${folder}/kube-system_"$1"-*/*/; do ls -t "$file"*.log 2>/de
 exec tail -n "$2" $3 $files`
 
 /**
- * The program that shows a machine's log in the user's terminal, or the console's text if the cloud has one and the
- * machine lets nobody in.
+ * The program that shows a machine's log in the user's terminal, or the console's text if the cloud has one and
+ * SSH fails.
  * @throws HoldfastError `component-unknown`, `machine-not-found`.
  */
 export async function logsCommand(

@@ -123,7 +123,9 @@ export function openOperation(options: OperationOptions): Operation {
       import('../assets/versions.ts'),
     ])
     const { node, programs } = await software()
+    const { ensureClusterPki, verifyingKeys } = await import('../pki/cluster-pki.ts')
     const cloud = openAwsCloud({
+      serviceAccountKeys: verifyingKeys(store),
       ...operatorAws(),
       home,
       storeUrl: store.location,
@@ -139,10 +141,7 @@ export function openOperation(options: OperationOptions): Operation {
       ...cloud,
       async carryOut(cluster, step, ...rest) {
         // Masters may create the authorities, but not overwrite what a deleted cluster with the same name left in S3.
-        if (step.action === 'apply-stack') {
-          const { ensureClusterPki } = await import('../pki/cluster-pki.ts')
-          await ensureClusterPki(store, cluster)
-        }
+        if (step.action === 'apply-stack') await ensureClusterPki(store, cluster)
         return cloud.carryOut(cluster, step, ...rest)
       },
     }

@@ -2,6 +2,7 @@ import type { DrainSettings, PlanStep } from '../clouds/cloud.ts'
 import type { Problem } from '../common/errors.ts'
 import { applyProblems } from '../plan/apply-problems.ts'
 import { brokenMachines } from '../plan/health.ts'
+import { issuerProblems } from '../plan/issuer-problems.ts'
 import { legacyProblems } from '../plan/legacy-machines.ts'
 import { type OutdatedMachine, outdatedMachines } from '../plan/machine-settings.ts'
 import { type QuorumLine, quorumProblems, simulateQuorum } from '../plan/quorum-line.ts'
@@ -77,6 +78,7 @@ export async function planCluster(
     problems: [
       ...validateDeclaration(declaration),
       ...applyProblems(declaration, inventory),
+      ...issuerProblems(declaration.cluster, inventory),
       ...legacyProblems(declaration, inventory, steps),
       ...quorumProblems(steps, quorum),
       ...volumeProblems(seats, inventory.volumes),

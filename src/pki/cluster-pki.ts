@@ -51,6 +51,17 @@ export async function readAuthorityCertificate(
   return (await store.get(keys.publicAuthority(cluster, name)))?.value
 }
 
+/** The public keys that verify tokens of service accounts. `read` creates none. */
+export const verifyingKeys = (
+  store: StateStore,
+): Record<'read' | 'ensure', (cluster: string) => Promise<string[]>> => ({
+  async read(cluster) {
+    const stored = await store.get(keys.publicServiceAccount(cluster))
+    return stored ? [stored.value] : []
+  },
+  ensure: async (cluster) => [(await ensureServiceAccount(store, cluster)).publicPem],
+})
+
 async function ensureAuthority(
   store: StateStore,
   cluster: string,

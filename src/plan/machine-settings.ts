@@ -1,5 +1,6 @@
 import type { Inventory, Machine, MachineSettings, UserData } from '../clouds/cloud.ts'
 import { defaultRootVolumeGib } from '../spec/aws.ts'
+import { tokenIssuerOf } from '../spec/service-accounts.ts'
 import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
 
 /** The settings for a group's new machines. */
@@ -11,6 +12,7 @@ export function userDataFor(
   const machineType = group.spec.mixedInstancesPolicy?.instances?.[0] ?? group.spec.machineType
   const { role, seat, image, rootVolumeSizeGib, rawDisks, nodeLabels, taints } = group.spec
   const { api, etcd, kubernetesVersion, podSecurity } = cluster.spec
+  const tokenIssuer = tokenIssuerOf(cluster)
   return {
     cluster: cluster.metadata.name,
     group: group.metadata.name,
@@ -30,6 +32,7 @@ export function userDataFor(
             apiNames: [...(api.dnsName === undefined ? [] : [api.dnsName]), ...api.extraNames],
             etcdQuotaBytes: { main: etcd.main.quotaBytes, events: etcd.events.quotaBytes },
             podSecurity,
+            ...(tokenIssuer && { tokenIssuer }),
           }
         : {}),
     },
@@ -46,6 +49,7 @@ const compared: [what: string, of: (settings: MachineSettings) => unknown][] = [
   ['names in certificates', ({ apiNames }) => apiNames],
   ['etcd quota', ({ etcdQuotaBytes }) => etcdQuotaBytes],
   ['pod security', ({ podSecurity }) => podSecurity ?? 'warn'],
+  ['issuer of tokens', ({ tokenIssuer }) => tokenIssuer],
 ]
 
 /**

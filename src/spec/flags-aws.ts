@@ -26,6 +26,7 @@ export interface AwsFlags {
   sshKeyName?: string
   /** The key itself. The command line reads the file. */
   sshPublicKey?: string
+  discoveryStore?: string
 }
 
 type GroupFields = Partial<InstanceGroupSpec['spec']>
@@ -46,6 +47,7 @@ export function awsOf(reader: FlagReader, flags: AwsFlags): AwsSpec | undefined 
     ...accessOf(reader, flags),
     ...optional('sshKeyName', flags.sshKeyName),
     ...optional('sshPublicKey', flags.sshPublicKey?.trim()),
+    ...optional('discoveryStore', flags.discoveryStore),
   }
   return Object.keys(aws).length > 0 ? aws : undefined
 }

@@ -203,6 +203,7 @@ const flagOf: [RegExp, string][] = [
   [/^cluster\.spec\.aws\.subnets/, '--subnets'],
   [/^cluster\.spec\.aws\.utilitySubnets/, '--utility-subnets'],
   [/^cluster\.spec\.aws\.bastion/, '--bastion'],
+  [/^cluster\.spec\.aws\.discoveryStore/, '--discovery-store'],
   [/^cluster\.spec\.aws\.dns/, '--dns'],
   [/^groups\[\d+\]\.spec\.image/, '--image'],
   [/^groups\[\d+\]\.spec\.securityGroups/, '--node-security-groups'],

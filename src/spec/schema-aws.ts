@@ -6,6 +6,11 @@ import { SPOT_STRATEGIES } from './types.ts'
 const range = 'A range such as 192.0.2.0/24.'
 const subnet = 'For example subnet-12345678.'
 
+const permissionFields = {
+  policy: text('A policy document in JSON, or only its list of statements.').optional(),
+  managedPolicies: list('The ARN of a policy.', 'Policies that exist already.').optional(),
+}
+
 /** `spec.aws` of a cluster. */
 export const awsSchema = z
   .strictObject({
@@ -46,6 +51,26 @@ export const awsSchema = z
       .boolean()
       .meta({ description: 'A NAT gateway in each zone instead of one for all.', default: false })
       .optional(),
+    discoveryStore: text(
+      'A public place, s3://BUCKET or s3://BUCKET/FOLDER, for the keys with which AWS verifies tokens of service accounts.',
+    ).optional(),
+    tokenIssuer: z
+      .enum(['cluster', 'discoveryStore'])
+      .meta({
+        description:
+          'Who issues new tokens. A running cluster needs `cluster` for one rolling update while it gets or loses `discoveryStore`.',
+      })
+      .optional(),
+    serviceAccounts: z
+      .array(
+        z.strictObject({
+          namespace: text('The namespace of the service account.'),
+          name: text('The name of the service account.'),
+          ...permissionFields,
+        }),
+      )
+      .meta({ description: 'Service accounts that get an IAM role. Requires `discoveryStore`.' })
+      .optional(),
     stack: text('The CloudFormation stack, if it is deployed with `cdk deploy`.').optional(),
   })
   .meta({ description: 'Only for clusters on AWS.' })
@@ -80,10 +105,7 @@ export const awsGroupFields = {
     default: defaultRootVolumeGib,
   }).optional(),
   iam: z
-    .strictObject({
-      policy: text('A policy document in JSON, or only its list of statements.').optional(),
-      managedPolicies: list('The ARN of a policy.', 'Policies that exist already.').optional(),
-    })
+    .strictObject(permissionFields)
     .meta({ description: "AWS only: additional permissions of the group's role." })
     .optional(),
   securityGroups: list(

@@ -87,8 +87,27 @@ export interface AwsSpec {
   sshPublicKey?: string
   /** A NAT gateway in each zone instead of one for all. */
   natPerZone?: boolean
+  /** `s3://BUCKET/FOLDER`, where anyone can read the keys that verify tokens of service accounts. */
+  discoveryStore?: string
+  /** Who new tokens name as their issuer. Masters accept both. Default: `discoveryStore`, if there is one. */
+  tokenIssuer?: 'cluster' | 'discoveryStore'
+  serviceAccounts?: ServiceAccountSpec[]
   /** The CloudFormation stack, if it is deployed with `cdk deploy`. Holdfast does not change it then. */
   stack?: string
+}
+
+/** What an IAM role may do. */
+export interface Permissions {
+  /** A policy document in JSON, or only its list of statements. */
+  policy?: string | undefined
+  /** ARNs of policies that exist already. */
+  managedPolicies?: string[] | undefined
+}
+
+/** A service account that gets an IAM role. */
+export interface ServiceAccountSpec extends Permissions {
+  namespace: string
+  name: string
 }
 
 /** Workers of several types, and spot instances. The fields are kops' own. */

@@ -1,18 +1,13 @@
-import { messageOf, type Problem } from '../common/errors.ts'
-import { statementsOf } from './aws.ts'
+import type { Problem } from '../common/errors.ts'
 import type { InstanceGroupSpec } from './types.ts'
+import { type Fault, longestPolicy, permissionFaults } from './validate-iam.ts'
 
 /** `/dev/sdf` to `/dev/sdp`, the names that AWS recommends for disks of data. */
 export const rawDiskLetters = 'fghijklmnop'
 const largestDiskGib = 16_384
 /** Debian's image has 8 GiB, and Kubernetes' programs and images need room too. */
 const smallestRootGib = 12
-/** The inline policies of a role have 10,240 characters together, and Holdfast's own take the rest. */
-export const longestPolicy = { master: 1_500, node: 8_000 } as const
-const mostManagedPolicies = 10
 const mostInstanceTypes = 40
-
-type Fault = [field: string, message: string, remedy: string]
 
 /** What AWS would refuse about a group's machines. Pure. */
 export const awsGroupProblems = (group: InstanceGroupSpec, index: number): Problem[] =>
@@ -73,65 +68,8 @@ function mixFaults({ metadata, spec: { role, mixedInstancesPolicy } }: InstanceG
   return faults
 }
 
-function iamFaults({ metadata, spec: { role, iam = {} } }: InstanceGroupSpec): Fault[] {
-  const { policy, managedPolicies = [] } = iam
-  const faults = managedPolicies.flatMap((arn, at): Fault[] =>
-    /^arn:[a-z-]+:iam::(aws|\d{12}):policy\/[\w+=,.@/-]+$/.test(arn)
-      ? []
-      : [
-          [
-            `iam.managedPolicies[${at}]`,
-            `"${arn}" is not the ARN of a policy`,
-            'Use one such as arn:aws:iam::123456789012:policy/mine.',
-          ],
-        ],
-  )
-  if (managedPolicies.length > mostManagedPolicies)
-    faults.push([
-      'iam.managedPolicies',
-      'a role cannot have so many policies',
-      `Use at most ${mostManagedPolicies}.`,
-    ])
-  const wrong = policy === undefined ? undefined : policyFault(policy, longestPolicy[role])
-  if (wrong) faults.push(['iam.policy', `the policy of group ${metadata.name} ${wrong[0]}`, wrong[1]])
-  return faults
-}
-
-function policyFault(policy: string, longest: number): [message: string, remedy: string] | undefined {
-  const example = 'Write statements such as [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}].'
-  let statements: Record<string, unknown>[]
-  try {
-    statements = statementsOf(policy)
-  } catch (error) {
-    return [`is not valid JSON for IAM: ${messageOf(error)}`, example]
-  }
-  for (const [at, statement] of statements.entries()) {
-    const fault = statementFault(statement)
-    if (fault) return [`is not valid: statement ${at + 1} ${fault}`, example]
-  }
-  const { length } = JSON.stringify(statements)
-  if (length <= longest) return undefined
-  return [
-    `has ${length} characters, but only ${longest} fit into the role`,
-    'Create a policy, and name it in managedPolicies.',
-  ]
-}
-
-const statementFields = ['Sid', 'Effect', 'Action', 'NotAction', 'Resource', 'NotResource', 'Condition']
-
-function statementFault(statement: Record<string, unknown>): string | undefined {
-  const unknown = Object.keys(statement).find((name) => !statementFields.includes(name))
-  if (unknown) return `has the field ${unknown}`
-  if (statement.Effect !== 'Allow' && statement.Effect !== 'Deny') return 'needs the Effect Allow or Deny'
-  const hasOne = (name: string, form: RegExp): boolean => {
-    const [given, other] = [statement[name], statement[`Not${name}`]].filter((one) => one !== undefined)
-    const values: unknown[] = [given].flat()
-    return (
-      other === undefined &&
-      values.length > 0 &&
-      values.every((one) => typeof one === 'string' && form.test(one))
-    )
-  }
-  if (!hasOne('Action', /^(\*|[a-z\d-]+:[\w*?]+)$/i)) return 'needs an Action such as s3:GetObject'
-  return hasOne('Resource', /^(\*$|arn:)/) ? undefined : 'needs a Resource: an ARN or *'
-}
+const iamFaults = ({ metadata, spec: { role, iam = {} } }: InstanceGroupSpec): Fault[] =>
+  permissionFaults(iam, `group ${metadata.name}`, longestPolicy[role]).map(([field, ...words]) => [
+    `iam.${field}`,
+    ...words,
+  ])

@@ -1,9 +1,11 @@
 import type { Problem } from '../common/errors.ts'
+import { blocker, error, warning } from '../common/problems.ts'
 import { apiRecord, hasBastion, wantedRecord } from './aws.ts'
 import { parseCidr, tryRange } from './cidr.ts'
 import { andList } from './nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 import { awsGroupProblems } from './validate-aws-groups.ts'
+import { serviceAccountProblems } from './validate-service-accounts.ts'
 
 /** A VPC has at most a /16. With less than a /22, the smallest subnets would be too small for AWS. */
 const networkPrefixes = [16, 22] as const
@@ -15,18 +17,10 @@ export const awsFieldProblems = ({ cluster, groups }: Declaration): Problem[] =>
   ...subnetProblems(cluster),
   ...sshProblems(cluster),
   ...nameProblems(cluster),
+  ...serviceAccountProblems(cluster),
   ...groups.flatMap(awsGroupProblems),
   ...foreignGroupProblems(cluster, groups),
 ]
-
-const error = (path: string, message: string, remedy: string): Problem => ({
-  severity: 'error',
-  path,
-  message,
-  remedy,
-})
-const blocker = (...given: Parameters<typeof error>): Problem => ({ ...error(...given), blocks: 'update' })
-const warning = (...given: Parameters<typeof error>): Problem => ({ ...error(...given), severity: 'warning' })
 
 function networkProblems({ spec }: ClusterSpec): Problem[] {
   const { networking, aws = {} } = spec

@@ -1,7 +1,7 @@
 import { type AwsClient, awsClient } from '../../src/aws/client.ts'
 import { textAt } from '../../src/aws/xml.ts'
 import { backupPrefix } from '../../src/backups/bucket.ts'
-import { operatorPolicy } from '../../src/clouds/aws/policy.ts'
+import { discoveryPolicy, operatorPolicy } from '../../src/clouds/aws/policy.ts'
 import type { StorePlace } from '../../src/clouds/aws/stack/roles.ts'
 import { sampleBackup } from '../backups/sample.ts'
 import { type AdminCall, adminCall } from './admin.ts'
@@ -25,9 +25,13 @@ export interface Account {
   call: AdminCall
   /** As an account that has been in use: a bucket, the operator's policy, and the roles of AWS's services. */
   prepare(bucket: string): Promise<void>
+  /** A bucket for `--discovery-store`, and the operator's second policy. */
+  addDiscoveryStore(bucket: string, isPublic?: boolean): Promise<void>
+  /** Reads an address of S3 without credentials. */
+  readPublic(url: string): Promise<string>
   /** @returns the zone's ID. */
   addZone(name: string, privateTo?: string): Promise<string>
-  /** Backups that nobody has pruned, of a cluster with this name. */
+  /** Adds backups of a cluster with this name, as if none had ever expired. */
   addBackups(place: StorePlace, cluster: string, days: number): Promise<void>
   stop(): Promise<void>
 }
@@ -58,6 +62,18 @@ export async function startAccount(
   })
   const call = adminCall(client)
   await call('iam', 'CreateUser', { UserName: 'operator' })
+  async function addBucket(bucket: string, forOperator: object): Promise<void> {
+    const place = `<CreateBucketConfiguration><LocationConstraint>${region}</LocationConstraint></CreateBucketConfiguration>`
+    await client({
+      service: 's3',
+      method: 'PUT',
+      path: `/${bucket}`,
+      body: region === 'us-east-1' ? '' : place,
+    })
+    const policy = { PolicyName: bucket, PolicyDocument: JSON.stringify(forOperator) }
+    const PolicyArn = textAt(await call('iam', 'CreatePolicy', policy), 'CreatePolicyResult/Policy/Arn')
+    await call('iam', 'AttachUserPolicy', { UserName: 'operator', PolicyArn })
+  }
   return {
     moto,
     front,
@@ -74,18 +90,27 @@ export async function startAccount(
     client,
     call,
     async prepare(bucket) {
-      const place = `<CreateBucketConfiguration><LocationConstraint>${region}</LocationConstraint></CreateBucketConfiguration>`
-      await client({
-        service: 's3',
-        method: 'PUT',
-        path: `/${bucket}`,
-        body: region === 'us-east-1' ? '' : place,
-      })
-      const policy = { PolicyName: 'holdfast', PolicyDocument: JSON.stringify(operatorPolicy(bucket)) }
-      const PolicyArn = textAt(await call('iam', 'CreatePolicy', policy), 'CreatePolicyResult/Policy/Arn')
-      await call('iam', 'AttachUserPolicy', { UserName: 'operator', PolicyArn })
+      await addBucket(bucket, operatorPolicy(bucket))
       for (const service of ['autoscaling', 'elasticloadbalancing', 'ec2-instance-connect'])
         await call('iam', 'CreateServiceLinkedRole', { AWSServiceName: `${service}.amazonaws.com` })
+    },
+    async addDiscoveryStore(bucket, isPublic = true) {
+      await addBucket(bucket, discoveryPolicy(bucket))
+      const read = {
+        Effect: 'Allow',
+        Principal: '*',
+        Action: 's3:GetObject',
+        Resource: `arn:aws:s3:::${bucket}/*`,
+      }
+      const body = JSON.stringify({ Version: '2012-10-17', Statement: [read] })
+      if (isPublic)
+        await client({ service: 's3', method: 'PUT', path: `/${bucket}`, query: { policy: '' }, body })
+    },
+    async readPublic(url) {
+      const { host, pathname } = new URL(url)
+      const answer = await fetch(`${endpoint}/${host.replace(`.s3.${region}.amazonaws.com`, '')}${pathname}`)
+      if (!answer.ok) throw new Error(`${url}: ${answer.status}`)
+      return answer.text()
     },
     async addZone(name, privateTo) {
       const vpc = `<VPC><VPCRegion>${region}</VPCRegion><VPCId>${privateTo}</VPCId></VPC><HostedZoneConfig><PrivateZone>true</PrivateZone></HostedZoneConfig>`

@@ -85,6 +85,11 @@ export function apiFront(moto: Moto, iam: Iam, onPassed: (call: Call) => void = 
     if (!url.searchParams.has('continuation-token')) front.calls.push(call)
     const fault = front.fault?.(call)
     if (fault && 'status' in fault) return refuse(fault.status, fault.code)
+    // moto applies the bucket's policy and the object's ACL.
+    if (!request.headers.authorization && request.method !== 'PUT') {
+      const answer = await pass(request, asked, sent)
+      return pipeline(answer, response.writeHead(answer.statusCode ?? 500, answer.headers))
+    }
     if (!(await front.allows(caller, asked)))
       return refuse(403, service === 'ec2' ? 'UnauthorizedOperation' : 'AccessDenied')
     if (fault && 'answer' in fault) return response.end(pages.first(action, fault.answer))

@@ -10,7 +10,7 @@ export interface BootedInstance extends Pick<InstanceFacts, 'id' | 'zone' | 'add
 
 const role = 'machine'
 
-/** EC2's metadata service, version 2, for all machines of a bridge: who asks is told by the address. */
+/** EC2's metadata service, version 2, for all machines of a bridge: it identifies the caller by its address. */
 export function metadataServer(instanceAt: (address: string) => BootedInstance | undefined): Server {
   return createServer((request, response) => {
     const send = (status: number, text = '') => response.writeHead(status).end(text)
@@ -48,7 +48,7 @@ function valuesOf({ id, address, zone, type, userData, endedBy }: BootedInstance
   return {
     'user-data': userData,
     'dynamic/instance-identity/document': JSON.stringify(
-      { instanceId: id, availabilityZone: zone, region },
+      { accountId: '123456789012', instanceId: id, availabilityZone: zone, region },
       null,
       2,
     ),

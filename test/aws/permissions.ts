@@ -111,6 +111,7 @@ function inS3({ method, url, headers }: Asked): Permission[] {
   if (method === 'DELETE') return [object('DeleteObject', path)]
   if (method !== 'PUT') return [object('GetObject', path)]
   const put = object('PutObject', path, headers['if-none-match'] ? { 's3:if-none-match': '*' } : {})
+  if (headers['x-amz-acl']) return [put, object('PutObjectAcl', path)]
   return headers['if-match'] ? [put, object('GetObject', path)] : [put]
 }
 

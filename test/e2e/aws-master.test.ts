@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
-import { textAt } from '../../src/aws/xml.ts'
+import { elementsAt, textAt } from '../../src/aws/xml.ts'
 import { machineAccess } from '../../src/clouds/aws/machine-access.ts'
 import { sandboxImage } from '../../src/clouds/machine-services.ts'
 import { localHost } from '../../src/hosts/local.ts'
@@ -11,7 +11,8 @@ import { whyNoMoto } from '../aws/moto.ts'
 import { hostConformance } from '../conformance/host.ts'
 import { type AwsCluster, callsOf, clusterOn, ids } from './support/aws-cluster.ts'
 import { call, ensure, get, type Node, type Pod, remove } from './support/client.ts'
-import { eventually, throughout } from './support/wait.ts'
+import { expectRolesInPods, tokenFile, verifiedClaims } from './support/pod-identity.ts'
+import { defined, eventually, throughout } from './support/wait.ts'
 
 const name = 'cloudy.example.com'
 const why = whyNoMoto()
@@ -38,6 +39,7 @@ describe.skipIf(why)(`machines on AWS${why ? ` (${why})` : ''}`, () => {
 
   test('boot from user data, create their volumes and become Ready', async () => {
     await bed.addZone('example.com')
+    await bed.addDiscoveryStore('public-keys')
     const file = join(cluster.computer, 'cluster.yaml')
     writeFileSync(file, await declare(bed))
 
@@ -125,6 +127,34 @@ describe.skipIf(why)(`machines on AWS${why ? ` (${why})` : ''}`, () => {
     })
   })
 
+  test('a pod gets a token that AWS can verify, for the role that trusts it', async () => {
+    const roles = elementsAt(await bed.call('iam', 'ListRoles'), 'ListRolesResult/Roles/member')
+    const role = defined(
+      roles.find((one) => textAt(one, 'RoleName').includes('uploader')),
+      'role',
+    )
+    await expectRolesInPods(cluster.client(), textAt(role, 'Arn'), bed.region)
+    const containers = [{ name: 'pause', image: sandboxImage }]
+
+    await ensure(cluster.client(), pods, {
+      metadata: { name: 'uploader' },
+      spec: { serviceAccountName: 'uploader', nodeName: master(), containers },
+    })
+
+    const token = await eventually('the token is mounted', 60_000, async () => {
+      const [pid] =
+        (await holdfast('shell', master(), 'sh', '-c', 'grep -l AWS_ROLE_[A]RN /proc/*/environ || :')).match(
+          /\d+/,
+        ) ?? []
+      return holdfast('shell', master(), 'cat', `/proc/${pid}/root${tokenFile}`)
+    })
+    const { iss, sub, aud } = await verifiedClaims(token, bed.readPublic)
+    const [{ Condition }] = JSON.parse(decodeURIComponent(textAt(role, 'AssumeRolePolicyDocument'))).Statement
+    const issuer = iss.replace('https://', '')
+    expect(Condition).toEqual({ StringEquals: { [`${issuer}:sub`]: sub, [`${issuer}:aud`]: aud[0] } })
+    await remove(cluster.client(), `${pods}/uploader`)
+  })
+
   hostConformance('an instance', async () => ({
     host: await machineAccess({ dir: cluster.computer })(bed.region, master()),
     folder: '/root/conformance',
@@ -210,7 +240,7 @@ describe.skipIf(why)(`machines on AWS${why ? ` (${why})` : ''}`, () => {
     await get(cluster.client(), before)
   })
 
-  test('the console’s output is there if a machine lets nobody in', async () => {
+  test('the console’s output is there if SSH fails', async () => {
     await holdfast('shell', master(), 'systemctl', 'stop', 'ssh')
     const closeAll = 'for s in "$1"/ssh/*; do [ ! -S "$s" ] || ssh -O exit -o ControlPath="$s" x; done'
     await localHost().run(['sh', '-c', closeAll, 'sh', cluster.computer])
@@ -278,7 +308,13 @@ spec:
     main: {volumeSizeGib: 3, quotaBytes: 1073741824}
     events: {volumeSizeGib: 2, quotaBytes: 536870912}
   addons: {metricsServer: false}
-  aws: {vpc: ${VpcId}, subnets: [${closed}], utilitySubnets: [${open}], apiAccess: [${operatorRange}]}
+  aws:
+    vpc: ${VpcId}
+    subnets: [${closed}]
+    utilitySubnets: [${open}]
+    apiAccess: [${operatorRange}]
+    discoveryStore: s3://public-keys
+    serviceAccounts: [{namespace: default, name: uploader}]
 ---
 apiVersion: holdfast.dev/v1
 kind: InstanceGroup

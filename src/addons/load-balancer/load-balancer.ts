@@ -43,6 +43,7 @@ const manifests: readonly Manifest[] = [
  */
 export const loadBalancer: Addon = {
   name: 'loadBalancer',
+  isOn: ({ spec }) => spec.addons.loadBalancer,
   manifests: () => manifests,
   serve,
   async withdraw(api) {

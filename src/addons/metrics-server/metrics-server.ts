@@ -15,6 +15,7 @@ const authority = '/var/run/secrets/kubernetes.io/serviceaccount/ca.crt'
  */
 export const metricsServer: Addon = {
   name: 'metricsServer',
+  isOn: ({ spec }) => spec.addons.metricsServer,
   runsPods: true,
   manifests: ({ spec }) => [
     { apiVersion: 'v1', kind: 'ServiceAccount', metadata: { name, namespace, labels } },

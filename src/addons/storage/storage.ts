@@ -24,6 +24,7 @@ const deleteTimeoutMs = 600_000
  */
 export const storage: Addon = {
   name: 'storage',
+  isOn: ({ spec }) => spec.addons.storage,
   manifests: () => [
     {
       apiVersion: 'storage.k8s.io/v1',

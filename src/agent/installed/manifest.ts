@@ -37,7 +37,7 @@ export interface Found extends KubeObject {
 
 /** Where the API has the objects of this kind and namespace. */
 export function collectionOf({ apiVersion, kind, metadata }: Manifest): string {
-  const plural = `${kind.toLowerCase()}${kind.endsWith('s') ? 'es' : 's'}`
+  const plural = `${kind.toLowerCase().replace(/s$/, 'se').replace(/y$/, 'ie')}s`
   const group = apiVersion.includes('/') ? `/apis/${apiVersion}` : `/api/${apiVersion}`
   const namespace = metadata.namespace === undefined ? '' : `/namespaces/${metadata.namespace}`
   return `${group}${namespace}/${plural}`

@@ -1,6 +1,12 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { partitionOf } from '../../aws/endpoints.ts'
 import type { Cli } from '../context.ts'
+
+interface PolicyFlags {
+  bucket: string
+  discoveryStore?: string
+  region?: string
+}
 
 export function registerAws(program: Command, cli: Cli): void {
   const aws = program
@@ -20,11 +26,22 @@ Examples:
   aws iam create-policy --policy-document file://policy.json --policy-name holdfast`,
     )
     .option('--bucket <name>', 'bucket of the state store', '*')
-    .option('--region <region>', 'needed in China and GovCloud (default: AWS_REGION)')
-    .action(
-      async ({ bucket, region = cli.io.env['AWS_REGION'] ?? '' }: { bucket: string; region?: string }) => {
-        const { operatorPolicy } = await import('../../clouds/aws/policy.ts')
-        cli.data(`${JSON.stringify(operatorPolicy(bucket, partitionOf(region)), null, 2)}\n`)
-      },
+    .addOption(
+      new Option(
+        '--discovery-store <url>',
+        'print the second policy, for roles of service accounts',
+      ).conflicts('bucket'),
     )
+    .option('--region <region>', 'needed in China and GovCloud (default: AWS_REGION)')
+    .action(async ({ bucket, discoveryStore, region }: PolicyFlags) => {
+      const { AWS_REGION, AWS_DEFAULT_REGION = '' } = cli.io.env
+      const partition = partitionOf(region || AWS_REGION || AWS_DEFAULT_REGION)
+      const { discoveryPolicy, operatorPolicy } = await import('../../clouds/aws/policy.ts')
+      const { parseBucketUrl } = await import('../../aws/bucket.ts')
+      const policy =
+        discoveryStore === undefined
+          ? operatorPolicy(bucket, partition)
+          : discoveryPolicy(parseBucketUrl(discoveryStore)?.bucket ?? discoveryStore, partition)
+      cli.data(`${JSON.stringify(policy, null, 2)}\n`)
+    })
 }

@@ -85,4 +85,5 @@ export function withKopsFlags(command: Command): Command {
     .option('--bastion', 'create a bastion')
     .option('--ssh-public-key <file>', 'public key for SSH')
     .option('--ssh-key-name <name>', 'EC2 key pair for SSH')
+    .option('--discovery-store <url>', 'public bucket that lets service accounts have IAM roles')
 }

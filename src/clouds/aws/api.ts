@@ -97,6 +97,12 @@ export class AwsRefusedError extends HoldfastError {
   }
 }
 
+/** An empty list if AWS refused for this reason. */
+export function orNothing(error: unknown, reason: RegExp): [] {
+  if (error instanceof AwsRefusedError && reason.test(error.reason)) return []
+  throw error
+}
+
 export interface AwsApi {
   readonly region: string
   /** Returns the answer's own fields. @throws AwsRefusedError. */

@@ -153,6 +153,22 @@ export interface HoldfastClusterProps {
    * @default - true if there is `sshAccess`
    */
   readonly bastion?: boolean
+  /**
+   * `s3://BUCKET` or `s3://BUCKET/FOLDER`: a public bucket in the region of the stack, for the keys with which AWS
+   * verifies tokens of service accounts. Add it to a running cluster only together with `tokenIssuer: 'cluster'`.
+   * @default - service accounts cannot have roles
+   */
+  readonly discoveryStore?: string
+  /**
+   * A running cluster needs `cluster` for one rolling update while it gets or loses `discoveryStore`.
+   * @default discoveryStore
+   */
+  readonly tokenIssuer?: 'cluster' | 'discoveryStore'
+  /**
+   * Service accounts that get a role; see `serviceAccountRole`. They need `discoveryStore`.
+   * @default - none
+   */
+  readonly serviceAccounts?: { readonly namespace: string; readonly name: string }[]
 }
 
 /**
@@ -168,6 +184,7 @@ export class HoldfastCluster extends Construct {
   /** Grant them more permissions as you would any role. Only pods in the host's network can use them. */
   readonly masterRoles: readonly IRole[]
   readonly workerRoles: readonly IRole[]
+  private readonly serviceAccountRoles: ReadonlyMap<string, IRole>
 
   constructor(scope: Construct, id: string, props: HoldfastClusterProps) {
     super(scope, id)
@@ -195,8 +212,16 @@ export class HoldfastCluster extends Construct {
       )
     this.masterRoles = rolesOf('master')
     this.workerRoles = rolesOf('node')
+    this.serviceAccountRoles = made.serviceAccountRoles
     const folder = Stage.of(this)?.outdir
     if (folder) writeFileSync(join(folder, `${props.clusterName}.yaml`), writeDeclaration(declaration))
+  }
+
+  /** The role of an entry in `serviceAccounts`. Grant it permissions as you would any role. */
+  serviceAccountRole(namespace: string, name: string): IRole {
+    const role = this.serviceAccountRoles.get(`${namespace}/${name}`)
+    if (!role) throw new Error(`${namespace}/${name} has no role. Add it to serviceAccounts.`)
+    return role
   }
 }
 
@@ -227,6 +252,7 @@ function declare({ clusterName, zones, masters, workers, ...props }: HoldfastClu
       bastion: props.bastion,
       dnsZone: props.dnsZone,
       dns: props.dns,
+      discoveryStore: props.discoveryStore,
       masterVolumeSize: props.masterVolumeSizeGib,
       nodeVolumeSize: props.workerVolumeSizeGib,
     }),
@@ -242,13 +268,14 @@ function declare({ clusterName, zones, masters, workers, ...props }: HoldfastClu
 /** Adds the settings that have no flag. */
 const withoutFlags = (
   { cluster, groups }: Declaration,
-  props: Pick<HoldfastClusterProps, 'uuid' | 'maxWorkers' | 'workerMixedInstancesPolicy'>,
+  props: Partial<HoldfastClusterProps>,
 ): Declaration => {
   const ofWorkers = given({
     maxSize: props.maxWorkers,
     mixedInstancesPolicy: props.workerMixedInstancesPolicy,
   })
-  const aws = { ...given({ uuid: props.uuid?.toLowerCase() }), ...cluster.spec.aws }
+  const { uuid, tokenIssuer, serviceAccounts } = props
+  const aws = { ...given({ uuid: uuid?.toLowerCase(), tokenIssuer, serviceAccounts }), ...cluster.spec.aws }
   return {
     cluster: { ...cluster, spec: { ...cluster.spec, aws } },
     groups: groups.map((group) =>

@@ -11,7 +11,15 @@ import { type AwsApi, awsApi, numbered } from './api.ts'
 import { deleteBalancer, drainTarget, targetsOf } from './balancers.ts'
 import { bucketFiles } from './bucket.ts'
 import { clusterProxy } from './cluster-proxy.ts'
-import { type Deployment, deploy, deploymentProblems, deploymentSteps, uploadStep } from './deployment.ts'
+import {
+  type Deployment,
+  deploy,
+  deploymentProblems,
+  deploymentSteps,
+  publishKeys,
+  type ServiceAccountKeys,
+  uploadStep,
+} from './deployment.ts'
 import { endInGroup, resizeGroup, untilEnded } from './group-size.ts'
 import { disassociateZones } from './hosted-zone.ts'
 import { consoleOf, terminate } from './instances.ts'
@@ -37,6 +45,7 @@ export interface AwsCloudOptions {
   region?: string | undefined
   declared(cluster: string): Promise<Declaration | undefined>
   programs: MachinePrograms
+  serviceAccountKeys: ServiceAccountKeys
   stop: AbortSignal
 }
 
@@ -69,7 +78,10 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
   const deploymentOf = (declaration: Declaration, place: StorePlace): Deployment => {
     const api = apiOf(declaration)
     const files = bucketFiles(client(api.region, uploadTimeoutMs), api.region, place)
-    return { api, files, place, programs, declaration }
+    const { region } = api
+    const anonymous = awsClient({ region, credentials, endpoint, anonymous: true })
+    const s3 = { region, anonymous, signed: client(region, answerTimeoutMs) }
+    return { api, files, s3, place, programs, declaration, serviceAccountKeys: options.serviceAccountKeys }
   }
 
   async function known(cluster: string): Promise<Deployment & { owner: Owner }> {
@@ -130,6 +142,8 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
         case 'upload-programs':
           for (const upload of await missingUploads(files, programs, declaration)) await upload(onProgress)
           return
+        case 'publish-keys':
+          return publishKeys(deployment)
         case 'apply-stack':
           return deploy(deployment, work)
         case 'drain-endpoint':

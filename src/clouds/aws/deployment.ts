@@ -1,14 +1,16 @@
 import { HoldfastError, type Problem } from '../../common/errors.ts'
+import { blocker } from '../../common/problems.ts'
+import { discoveryOf } from '../../spec/service-accounts.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { ObservedGroup, PlanStep } from '../cloud.ts'
 import type { AwsApi } from './api.ts'
 import type { BucketFiles } from './bucket.ts'
 import { changesBetween } from './changes.ts'
+import { type DiscoveryAccess, discoveryProblems, isPublished, publish } from './discovery.ts'
 import { associateZone } from './hosted-zone.ts'
 import { createLinkedRoles, missingLinkedRoles } from './linked-roles.ts'
 import { accountProblems } from './look-up/account.ts'
 import { lookUp } from './look-up/all.ts'
-import { blocker } from './look-up/blocker.ts'
 import { type MachinePrograms, missingUploads } from './programs.ts'
 import type { StorePlace } from './stack/roles.ts'
 import type { Template } from './stack/template.ts'
@@ -16,25 +18,36 @@ import { deployedTemplate, deployStack, describeStack, type StackWork } from './
 import { foldSteps, stackName } from './steps.ts'
 import { isOwnedBy, ownerOf, tags } from './tags.ts'
 
+/** The public keys that verify a cluster's tokens, as PEM. */
+export interface ServiceAccountKeys {
+  /** Empty for a new cluster. */
+  read(cluster: string): Promise<string[]>
+  ensure(cluster: string): Promise<string[]>
+}
+
 /** A cluster, and the account and bucket that it is deployed to. */
 export interface Deployment {
   api: AwsApi
   files: BucketFiles
+  s3: DiscoveryAccess
+  serviceAccountKeys: ServiceAccountKeys
   place: StorePlace
   programs: MachinePrograms
   declaration: Declaration
 }
 
 /** Everything that AWS says would make the deployment fail. */
-export async function deploymentProblems({ api, declaration }: Deployment): Promise<Problem[]> {
-  const [{ problems }, account, stack] = await Promise.all([
+export async function deploymentProblems({ api, s3, place, declaration }: Deployment): Promise<Problem[]> {
+  const discovery = discoveryOf(declaration.cluster)
+  const [{ problems }, ...others] = await Promise.all([
     deployedTemplate(api, ownerOf(declaration.cluster)).then((deployed) =>
       lookUp(api, declaration, deployed),
     ),
     accountProblems(api, declaration),
     stackProblems(api, declaration),
+    discovery ? discoveryProblems(s3, discovery, place.bucket) : [],
   ])
-  return [...problems, ...account, ...stack]
+  return [...problems, ...others.flat()]
 }
 
 /** `a.b` and `a-b` have the same stack name, and so have equal names in two state stores. */
@@ -56,7 +69,10 @@ export async function deploymentSteps(
 ): Promise<PlanStep[]> {
   const { api, files, place, programs, declaration } = deployment
   const { cluster } = declaration
-  const uploads = (await missingUploads(files, programs, declaration)).length > 0 ? [uploadStep(place)] : []
+  const uploads = [
+    ...((await missingUploads(files, programs, declaration)).length > 0 ? [uploadStep(place)] : []),
+    ...(await publishingSteps(deployment)),
+  ]
   if (cluster.spec.aws?.stack) return [...uploads, ...foldSteps(declaration, steps, api.region, [])]
   const before = await deployedTemplate(api, ownerOf(cluster))
   // If something that it names is missing, there is no template, and the plan has a problem that says so.
@@ -89,6 +105,27 @@ export const uploadStep = (place?: StorePlace): PlanStep => ({
   reason: 'machines download the agent and Kubernetes at their first boot',
   action: 'upload-programs',
 })
+
+async function publishingSteps({
+  s3,
+  serviceAccountKeys,
+  declaration: { cluster },
+}: Deployment): Promise<PlanStep[]> {
+  const discovery = discoveryOf(cluster)
+  if (!discovery || (await isPublished(s3, discovery, await serviceAccountKeys.read(cluster.metadata.name))))
+    return []
+  const reason = 'AWS verifies the tokens of service accounts with them'
+  return [{ where: `public keys at ${discovery.issuer}`, reason, action: 'publish-keys' }]
+}
+
+export async function publishKeys({
+  s3,
+  serviceAccountKeys,
+  declaration: { cluster },
+}: Deployment): Promise<void> {
+  const discovery = discoveryOf(cluster)
+  if (discovery) await publish(s3, discovery, await serviceAccountKeys.ensure(cluster.metadata.name))
+}
 
 export async function deploy(deployment: Deployment, work: StackWork): Promise<void> {
   const { api, files, declaration } = deployment

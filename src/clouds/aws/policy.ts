@@ -11,19 +11,20 @@ interface Statement {
   Condition?: Record<string, Record<string, string>>
 }
 
+interface Policy {
+  Version: '2012-10-17'
+  Statement: Statement[]
+}
+
 /** AWS checks these for a stack's tags, although no schema names them. */
 const implied = ['cloudformation:TagResource', 'cloudformation:UntagResource']
 
 /**
  * What an operator needs: the calls of Holdfast, and those that CloudFormation makes in the operator's name for each
- * kind of resource in the stack. The latter come from AWS's own resource schemas, and from reports of
- * what else it checks. Whoever may create roles for machines
- * can give them any permission, so this is an administrator's policy.
+ * kind of resource in the stack. The latter come from AWS's resource schemas and from users' reports. Whoever may
+ * create roles for machines can give them any permission, so this is an administrator's policy.
  */
-export function operatorPolicy(
-  bucket: string,
-  partition: Partition = 'aws',
-): { Version: '2012-10-17'; Statement: Statement[] } {
+export function operatorPolicy(bucket: string, partition: Partition = 'aws'): Policy {
   const own = Object.entries(operatorCalls).flatMap(([service, actions]) =>
     actions.map((action) => `${service}:${action}`),
   )
@@ -82,6 +83,25 @@ export function operatorPolicy(
     ],
   }
 }
+
+/** What an operator also needs for a discovery store. `operatorPolicy` has no room left within IAM's 6,144 characters. */
+export const discoveryPolicy = (bucket: string, partition: Partition = 'aws'): Policy => ({
+  Version: '2012-10-17',
+  Statement: [
+    {
+      Sid: 'PublicKeys',
+      Effect: 'Allow',
+      Action: ['s3:PutObject', 's3:PutObjectAcl'],
+      Resource: `arn:${partition}:s3:::${bucket}/*`,
+    },
+    {
+      Sid: 'IdentityProvider',
+      Effect: 'Allow',
+      Action: ['iam:*OpenIDConnectProvider*'],
+      Resource: `arn:${partition}:iam::*:oidc-provider/${bucket}.s3.*`,
+    },
+  ],
+})
 
 /** Whether a pattern such as `ec2:Describe*` includes an action. */
 const covers = (pattern: string, action: string): boolean =>

@@ -31,7 +31,7 @@ export interface Stack {
   tags: Record<string, string>
 }
 
-/** Whoever it belongs to; undefined while there is none. */
+/** Returns the stack with this name, even if it is another cluster's. */
 export async function describeStack(api: AwsApi, name: string): Promise<Stack | undefined> {
   try {
     const [stack] = await api.all('cloudformation', 'DescribeStacks', 'Stacks/member', { StackName: name })
@@ -78,7 +78,7 @@ export async function deployStack(
   const parameters = {
     StackName: name,
     TemplateURL: templateUrl,
-    ...numbered('Capabilities.member', ['CAPABILITY_IAM']),
+    ...numbered('Capabilities.member', ['CAPABILITY_IAM', 'CAPABILITY_NAMED_IAM']),
     ...Object.fromEntries(
       Object.entries(ownerTags(owner)).flatMap(([key, value], index) => [
         [`Tags.member.${index + 1}.Key`, key],

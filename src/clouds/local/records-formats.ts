@@ -113,6 +113,7 @@ export const identityFormat: Format<Identity> = jsonFormat(
     zone: string,
     address: string,
     providerId: optional(string),
+    account: optional(string),
     kubeletFlags: optional(mapOf(string)),
     endpoint: endpointShape,
   }),

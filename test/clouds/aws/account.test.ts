@@ -177,6 +177,27 @@ describe.skipIf(why)(
       expect(cause).toBe('Address: too many addresses')
     })
 
+    test('a discovery store that is missing, is the state store, or cannot be made public', async () => {
+      await account.addDiscoveryStore('closed', false)
+      const { operation } = operator
+      await createCluster(operation, declared({ name: 'keys.example.com', discoveryStore: 's3://closed/a' }))
+      const { steps } = await planCluster(operation, 'keys.example.com')
+      const step = { action: 'publish-keys', where: 'keys', reason: '' } as const
+      const publish = () => operator.cloud.carryOut('keys.example.com', step, () => {})
+
+      expect(await messagesWith({ discoveryStore: 's3://missing' })).toEqual(['there is no bucket missing'])
+      expect(await messagesWith({ discoveryStore: 's3://state/a' })).toEqual([
+        expect.stringContaining('private keys'),
+      ])
+      expect(steps.map(({ action }) => action)).toEqual(['upload-programs', 'publish-keys', 'apply-stack'])
+      account.front.fault = ({ caller }) =>
+        caller === '' ? { status: 403, code: 'AccessDenied' } : undefined
+      await expect(publish()).rejects.toMatchObject({ code: 'aws-discovery-private' })
+      account.front.fault = undefined
+      await publish()
+      expect((await planCluster(operation, 'keys.example.com')).steps).toHaveLength(2)
+    })
+
     test('spot workers get their role, a private zone answers in the new network, and running machines need no more quota', async () => {
       const { operation, cloud } = operator
       const flags = {

@@ -2,6 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { openAwsCloud } from '../../../src/clouds/aws/cloud.ts'
 import { tryReadDeclared } from '../../../src/operations/declared.ts'
+import { verifyingKeys } from '../../../src/pki/cluster-pki.ts'
 import { openS3Store } from '../../../src/store/s3.ts'
 import { type Account, credentialsOf } from '../../aws/account.ts'
 import { testOperation } from '../../operations/support.ts'
@@ -21,6 +22,7 @@ export function operatorOf({ region, endpoint }: Account, prefix: string) {
     home: operation.home,
     storeUrl: store.location,
     stop: stop.signal,
+    serviceAccountKeys: verifyingKeys(store),
     declared: async (name) => (await tryReadDeclared(store, name))?.declaration,
     programs: {
       agent: async () => program,

@@ -17,8 +17,9 @@ const spot = {
   maxSize: 9,
   mixedInstancesPolicy: { instances: ['t3.medium', 't3a.medium'], onDemandAboveBase: 0 },
 }
+const withRole = { discoveryStore: 's3://keys', serviceAccounts: [{ namespace: 'shop', name: 'web' }] }
 /** Everything on, and the least there can be. */
-const declarations = [everything, withWorkers(declared({ topology: 'public' }), spot)]
+const declarations = [everything, withWorkers(declared({ topology: 'public' }, withRole), spot)]
 
 test('CDK and cdk-nag find nothing wrong', () => {
   for (const declaration of declarations) templateOf(declaration, {}, addRules)

@@ -11,7 +11,9 @@ import { call, ensure, get, remove } from '../../e2e/support/client.ts'
 import { project } from '../../e2e/support/place.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
-const page = readFileSync(join(project, 'docs/aws.md'), 'utf8')
+const page = ['aws', 'aws-service-accounts']
+  .map((one) => readFileSync(join(project, `docs/${one}.md`), 'utf8'))
+  .join('')
 const name = 'k8s.example.com'
 const place = { bucket: 'holdfast-123456789012', prefix: '' }
 const days = 90
@@ -108,6 +110,25 @@ test('`etcd restore` goes back to a backup', async () => {
 
   await get(cluster.client(), `${path}/before`)
   expect((await call(cluster.client(), 'GET', `${path}/after`)).status).toBe(404)
+})
+
+test('the commands of docs/aws-service-accounts.md prepare a discovery store', async () => {
+  await paste('Create the bucket', { AWS_ENDPOINT_URL: bed.moto.endpoint })
+
+  await cluster.holdfast(
+    'create',
+    'cluster',
+    'roles.example.com',
+    '--zones',
+    bed.zones[0] ?? '',
+    '--discovery-store',
+    `s3://${place.bucket}-keys`,
+  )
+
+  expect(await cluster.holdfast('update', 'cluster', 'roles.example.com')).toContain(
+    'public keys at https://',
+  )
+  await cluster.holdfast('delete', 'cluster', 'roles.example.com', '--yes')
 })
 
 test('`delete cluster` leaves the kops cluster as it was', async () => {

@@ -16,6 +16,7 @@ const excluded = 'node.kubernetes.io/exclude-from-external-load-balancers'
  */
 export const loadBalancer: Addon = {
   name: 'loadBalancer',
+  isOn: ({ spec }) => spec.addons.loadBalancer,
   runsPods: true,
   manifests: ({ metadata, spec }) => [
     ...account(name, [

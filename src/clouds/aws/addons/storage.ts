@@ -33,6 +33,7 @@ const helper = (name: string, version: string, args: readonly string[]): Contain
  */
 export const storage: Addon = {
   name: 'storage',
+  isOn: ({ spec }) => spec.addons.storage,
   runsPods: true,
   manifests: (cluster) => [
     {

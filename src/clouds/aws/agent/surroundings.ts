@@ -59,6 +59,7 @@ export async function awsSurroundings(metadata: Metadata): Promise<Surroundings>
     zone,
     address,
     providerId,
+    account: JSON.parse(await metadata.read('dynamic/instance-identity/document')).accountId,
     kubeletFlags,
   }
 

@@ -6,10 +6,11 @@ import { callAutoScaling } from './auto-scaling.ts'
 import type { Metadata } from './metadata.ts'
 
 const lookEveryMs = 5_000
+const spotNoticeMs = 120_000
 
 /**
- * Waits until the auto scaling group terminates this instance, or EC2 takes it back as a spot instance. EC2 does that
- * two minutes later, whatever the group is told.
+ * Waits until the auto scaling group terminates this instance, or EC2 announces a spot interruption. An interrupted
+ * instance ends two minutes later and cannot ask for more time.
  * @see https://docs.aws.amazon.com/autoscaling/ec2/userguide/retrieving-target-lifecycle-state-through-imds.html
  * @see https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/spot-instance-termination-notices.html
  */
@@ -34,7 +35,10 @@ export async function untilEnding(
     },
     async proceed() {
       // After a spot interruption, the group may begin to wait later. The instance ends in any case.
-      while (!(await groupWaits())) await sleep(lookEveryMs)
+      for (let waitedMs = 0; !(await groupWaits()); waitedMs += lookEveryMs) {
+        if (waitedMs >= spotNoticeMs) return
+        await sleep(lookEveryMs)
+      }
       await callAutoScaling(client, 'CompleteLifecycleAction', {
         ...(await hook()),
         LifecycleActionResult: 'CONTINUE',

@@ -1,12 +1,12 @@
 import { partitionOf } from '../../../aws/endpoints.ts'
 import { textAt } from '../../../aws/xml.ts'
 import { messageOf, type Problem } from '../../../common/errors.ts'
+import { blocker } from '../../../common/problems.ts'
 import { isObject } from '../../../common/shape.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration } from '../../../spec/types.ts'
 import { type AwsApi, AwsRefusedError, filters, tagsOf } from '../api.ts'
 import { isOwnedBy, ownerOf, tags } from '../tags.ts'
-import { blocker } from './blocker.ts'
 import { type Demand, declaredMachines, type Machines, quotaDemands } from './quotas.ts'
 
 interface TypeFacts {

@@ -1,12 +1,12 @@
 import { elementsAt, textAt } from '../../../aws/xml.ts'
 import type { Problem } from '../../../common/errors.ts'
+import { blocker } from '../../../common/problems.ts'
 import { apiRecord } from '../../../spec/aws.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { AwsApi } from '../api.ts'
 import { balancersOf } from '../balancers.ts'
 import { type HostedZone, hostedZones, networksOf } from '../hosted-zone.ts'
 import { ownerOf, tags } from '../tags.ts'
-import { blocker } from './blocker.ts'
 
 const path = 'cluster.spec.dnsZone'
 const withoutRecord = 'set cluster.spec.aws.dns to none'

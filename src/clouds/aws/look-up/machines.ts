@@ -1,11 +1,11 @@
 import { textAt } from '../../../aws/xml.ts'
 import type { Problem } from '../../../common/errors.ts'
+import { blocker } from '../../../common/problems.ts'
 import { defaultRootVolumeGib } from '../../../spec/aws.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
-import { type AwsApi, filters, type Parameters } from '../api.ts'
+import { type AwsApi, filters, orNothing, type Parameters } from '../api.ts'
 import { architectureIn, architectureOf, imageById, type MachineImage, machineTypesOf } from '../defaults.ts'
-import { blocker, orNothing } from './blocker.ts'
 
 type Images = Record<string, MachineImage>
 
@@ -111,7 +111,7 @@ async function describeImages(api: AwsApi, groups: readonly InstanceGroupSpec[])
   return found
 }
 
-/** `ami-…`, or `OWNER/NAME`, of which the newest is taken. */
+/** Takes `ami-…` or `OWNER/NAME`. If several images have that name, it returns the newest. */
 async function describeImage(api: AwsApi, image: string): Promise<MachineImage | undefined> {
   const [owner = '', ...name] = image.split('/')
   const wanted: Parameters = image.startsWith('ami-')

@@ -1,12 +1,12 @@
 import { elementsAt, textAt, type Xml } from '../../../aws/xml.ts'
 import type { Problem } from '../../../common/errors.ts'
+import { blocker } from '../../../common/problems.ts'
 import { hasBastion } from '../../../spec/aws.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
-import { type AwsApi, filters, numbered, tagsOf } from '../api.ts'
+import { type AwsApi, filters, numbered, orNothing, tagsOf } from '../api.ts'
 import type { ExistingVpc } from '../stack/template.ts'
 import { madeFor, ownerOf } from '../tags.ts'
-import { blocker, orNothing } from './blocker.ts'
 
 type Subnet = ExistingVpc['subnets'][number]
 type TaggedVpc = Omit<ExistingVpc, 'subnets'> & { subnets: (Subnet & { tags: Record<string, string> })[] }

@@ -22,6 +22,7 @@ import { addApiRecord, type RecordZone } from './record.ts'
 import { machineRole, type StorePlace } from './roles.ts'
 import type { Side } from './rules.ts'
 import { securityGroups } from './security-groups.ts'
+import { serviceAccountRoles } from './service-accounts.ts'
 
 export interface InfrastructureProps {
   declaration: Declaration
@@ -60,6 +61,8 @@ export class Infrastructure extends Construct {
   readonly endpoint: string
   /** By the name of their group. */
   readonly roles = new Map<string, IRole>()
+  /** By `NAMESPACE/NAME`. */
+  readonly serviceAccountRoles: ReadonlyMap<string, IRole>
 
   constructor(scope: Construct, id: string, props: InfrastructureProps) {
     super(scope, id)
@@ -100,6 +103,7 @@ export class Infrastructure extends Construct {
       if (isMaster) for (const one of [internal, open]) one?.addMaster(made)
     }
     if (hasBastion(spec)) this.#bastion(cluster, place, access('bastion'))
+    this.serviceAccountRoles = serviceAccountRoles(this, cluster)
     Validations.of(this).acknowledge(...Object.entries(exceptions).map(([id, reason]) => ({ id, reason })))
     for (const [key, value] of Object.entries({ ...spec.cloudLabels, ...ownerTags(ownerOf(cluster)) }))
       Tags.of(this).add(key, value)

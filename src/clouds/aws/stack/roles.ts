@@ -1,15 +1,14 @@
-import { ManagedPolicy, Policy, PolicyStatement, Role, ServicePrincipal } from 'aws-cdk-lib/aws-iam'
+import { Policy, type PolicyStatement, Role, ServicePrincipal } from 'aws-cdk-lib/aws-iam'
 import { Aws } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
 import { backupPrefix } from '../../../backups/bucket.ts'
-import { statementsOf } from '../../../spec/aws.ts'
 import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
 import { grantsTo, type StoreOperation } from '../../../store/access.ts'
 import { type Owner, ownerOf, ownerTags, tags } from '../tags.ts'
 import { assetKey } from '../user-data.ts'
 import { addonStatements } from './addon-statements.ts'
 import { autoscalerStatements } from './autoscaler.ts'
-import { allow, ownArn, tagged } from './statements.ts'
+import { addPermissions, allow, ownArn, tagged } from './statements.ts'
 
 /** Where the state store is: a bucket, and a prefix without slashes at its ends, which may be empty. */
 export interface StorePlace {
@@ -29,7 +28,7 @@ export function machineRole(
 ): Role {
   const owner = ownerOf(cluster)
   const { name } = group.metadata
-  const { seat, iam: { policy, managedPolicies = [] } = {} } = group.spec
+  const { seat, iam = {} } = group.spec
   const role = new Role(scope, `${name}Role`, {
     assumedBy: new ServicePrincipal('ec2.amazonaws.com'),
     description: `Machines of ${name} in ${owner.cluster}`,
@@ -46,13 +45,7 @@ export function machineRole(
   if (seat) attach('Repairs', [repairStatement(owner)])
   if (seat && groups.some(({ spec }) => spec.maxSize !== undefined))
     attach('Autoscaler', autoscalerStatements(owner))
-  if (policy !== undefined)
-    attach(
-      'Additional',
-      statementsOf(policy).map((statement) => PolicyStatement.fromJson(statement)),
-    )
-  for (const [at, arn] of managedPolicies.entries())
-    role.addManagedPolicy(ManagedPolicy.fromManagedPolicyArn(role, `Managed${at}`, arn))
+  addPermissions(role, iam)
   return role
 }
 

@@ -1,5 +1,7 @@
-import { PolicyStatement } from 'aws-cdk-lib/aws-iam'
+import { ManagedPolicy, Policy, PolicyStatement, type Role } from 'aws-cdk-lib/aws-iam'
 import { Aws } from 'aws-cdk-lib/core'
+import { statementsOf } from '../../../spec/aws.ts'
+import type { Permissions } from '../../../spec/types.ts'
 
 type Values = Record<string, string | string[]>
 
@@ -8,6 +10,16 @@ export const allow = (
   resources: string[],
   conditions?: Record<string, Values>,
 ): PolicyStatement => new PolicyStatement({ actions, resources, ...(conditions ? { conditions } : {}) })
+
+/** Gives a role what the declaration adds. */
+export function addPermissions(role: Role, { policy, managedPolicies = [] }: Permissions): void {
+  if (policy !== undefined) {
+    const statements = statementsOf(policy).map((statement) => PolicyStatement.fromJson(statement))
+    role.attachInlinePolicy(new Policy(role, 'Additional', { statements }))
+  }
+  for (const [at, arn] of managedPolicies.entries())
+    role.addManagedPolicy(ManagedPolicy.fromManagedPolicyArn(role, `Managed${at}`, arn))
+}
 
 /** A resource in the stack's own region and account. */
 export const ownArn = (service: 'ec2' | 'autoscaling', resource: string): string =>

@@ -1,0 +1,101 @@
+import { createPublicKey, hash } from 'node:crypto'
+import { type AwsAnswer, type AwsClient, awsError } from '../../aws/client.ts'
+import { HoldfastError, type Problem } from '../../common/errors.ts'
+import { blocker } from '../../common/problems.ts'
+import type { Discovery } from '../../spec/service-accounts.ts'
+
+/** S3 as the operator, and as AWS reads a discovery store: without credentials. */
+export interface DiscoveryAccess {
+  region: string
+  signed: AwsClient
+  anonymous: AwsClient
+}
+
+const keysPath = 'openid/v1/jwks'
+
+/** OpenID Connect's two documents by their paths, as an apiserver serves them. Pure. */
+export function discoveryDocuments(issuer: string, publicPems: readonly string[]): Record<string, string> {
+  const keys = publicPems.map((pem) => {
+    const key = createPublicKey(pem)
+    // Tokens name their key by this ID; see `keyIDFromPublicKey` in Kubernetes' pkg/serviceaccount/jwt.go.
+    const kid = hash('sha256', key.export({ type: 'spki', format: 'der' }), 'base64url')
+    return { use: 'sig', alg: 'RS256', kid, ...key.export({ format: 'jwk' }) }
+  })
+  return {
+    [keysPath]: JSON.stringify({ keys }),
+    '.well-known/openid-configuration': JSON.stringify({
+      issuer,
+      jwks_uri: `${issuer}/${keysPath}`,
+      // IAM's guide for identity providers asks for these two, which apiservers leave out.
+      authorization_endpoint: 'urn:kubernetes:programmatic_authorization',
+      claims_supported: ['aud', 'iat', 'iss', 'sub'],
+      response_types_supported: ['id_token'],
+      subject_types_supported: ['public'],
+      id_token_signing_alg_values_supported: ['RS256'],
+    }),
+  }
+}
+
+/** S3 names a bucket's region to anyone, also when it refuses the request. */
+export async function discoveryProblems(
+  { anonymous, region }: DiscoveryAccess,
+  { bucket }: Discovery,
+  stateBucket: string,
+): Promise<Problem[]> {
+  const path = 'cluster.spec.aws.discoveryStore'
+  const remedy = `Create a bucket for it in ${region}, as docs/aws-service-accounts.md shows.`
+  if (bucket === stateBucket)
+    return [blocker(path, `${bucket} has the cluster's private keys, so it must not be public`, remedy)]
+  const { status, headers } = await anonymous({ service: 's3', method: 'HEAD', path: `/${bucket}` })
+  if (status === 404) return [blocker(path, `there is no bucket ${bucket}`, remedy)]
+  const { 'x-amz-bucket-region': home = region } = headers
+  return home === region ? [] : [blocker(path, `the bucket ${bucket} is in ${home}`, remedy)]
+}
+
+/** Whether anyone can read the documents with these keys. */
+export async function isPublished(
+  { anonymous }: DiscoveryAccess,
+  { bucket, folder, issuer }: Discovery,
+  publicPems: readonly string[],
+): Promise<boolean> {
+  for (const [name, wanted] of Object.entries(discoveryDocuments(issuer, publicPems))) {
+    const { text } = await anonymous({ service: 's3', method: 'GET', path: `/${bucket}/${folder}/${name}` })
+    if (text !== wanted) return false
+  }
+  return true
+}
+
+/**
+ * New buckets are public by their policy and refuse ACLs. Older ones, such as those made for kops, may need an ACL.
+ * @throws HoldfastError `aws-discovery-private`, `aws-refused`
+ */
+export async function publish(
+  access: DiscoveryAccess,
+  discovery: Discovery,
+  publicPems: readonly string[],
+): Promise<void> {
+  const { bucket, folder, issuer } = discovery
+  async function firstRefusal(more: Record<string, string>): Promise<AwsAnswer | undefined> {
+    const headers = { 'content-type': 'application/json', ...more }
+    for (const [name, body] of Object.entries(discoveryDocuments(issuer, publicPems))) {
+      const path = `/${bucket}/${folder}/${name}`
+      const answer = await access.signed({ service: 's3', method: 'PUT', path, headers, body })
+      if (answer.status !== 200) return answer
+    }
+    return undefined
+  }
+  const refusal = await firstRefusal({})
+  if (refusal) {
+    const { code, message } = awsError(refusal.text)
+    const reason = `${code || refusal.status} ${message}`.trim()
+    throw new HoldfastError('aws-refused', `s3://${bucket}/${folder} cannot be written: ${reason}`, {
+      remedy: `\`holdfast aws iam-policy --discovery-store s3://${bucket}\` prints the permissions for it.`,
+    })
+  }
+  if (await isPublished(access, discovery, publicPems)) return
+  await firstRefusal({ 'x-amz-acl': 'public-read' })
+  if (await isPublished(access, discovery, publicPems)) return
+  throw new HoldfastError('aws-discovery-private', `AWS cannot read the cluster's public keys at ${issuer}`, {
+    remedy: `Let everyone read s3://${bucket}/${folder}/*, as docs/aws-service-accounts.md shows.`,
+  })
+}

@@ -1,0 +1,40 @@
+import { CfnOIDCProvider, type IRole, Role, WebIdentityPrincipal } from 'aws-cdk-lib/aws-iam'
+import type { Construct } from 'constructs'
+import { discoveryOf, roleNameOf, stsAudience } from '../../../spec/service-accounts.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
+import { addPermissions } from './statements.ts'
+
+/**
+ * The root of S3's certificates. IAM verifies S3 by its own list of CAs, but without a thumbprint it would ask the issuer
+ * for one, and a CDK app is deployed before its keys are published.
+ */
+const thumbprint = '9e99a48a9960b14926bb7f3b02e22da2b0ab7280'
+
+/** Lets IAM trust the cluster's tokens. Returns the roles of service accounts by `NAMESPACE/NAME`. */
+export function serviceAccountRoles(scope: Construct, cluster: ClusterSpec): Map<string, IRole> {
+  const roles = new Map<string, IRole>()
+  const discovery = discoveryOf(cluster)
+  if (!discovery) return roles
+  const provider = new CfnOIDCProvider(scope, 'TokenIssuer', {
+    url: discovery.issuer,
+    clientIdList: [stsAudience],
+    thumbprintList: [thumbprint],
+  })
+  const claims = discovery.issuer.replace('https://', '')
+  for (const account of cluster.spec.aws?.serviceAccounts ?? []) {
+    const { namespace, name } = account
+    const role = new Role(scope, `ServiceAccount:${namespace}:${name}`, {
+      roleName: roleNameOf(cluster, account),
+      description: `Service account ${namespace}/${name} in ${cluster.metadata.name}`,
+      assumedBy: new WebIdentityPrincipal(provider.ref, {
+        StringEquals: {
+          [`${claims}:sub`]: `system:serviceaccount:${namespace}:${name}`,
+          [`${claims}:aud`]: stsAudience,
+        },
+      }),
+    })
+    addPermissions(role, account)
+    roles.set(`${namespace}/${name}`, role)
+  }
+  return roles
+}

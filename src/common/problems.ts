@@ -1,0 +1,19 @@
+import type { Problem } from './errors.ts'
+
+export const error = (path: string, message: string, remedy: string): Problem => ({
+  severity: 'error',
+  path,
+  message,
+  remedy,
+})
+
+/** A problem that keeps a declaration from being deployed, but not from being stored. */
+export const blocker = (...given: Parameters<typeof error>): Problem => ({
+  ...error(...given),
+  blocks: 'update',
+})
+
+export const warning = (...given: Parameters<typeof error>): Problem => ({
+  ...error(...given),
+  severity: 'warning',
+})

@@ -1,0 +1,76 @@
+import { messageOf } from '../common/errors.ts'
+import { statementsOf } from './aws.ts'
+import type { Permissions } from './types.ts'
+
+/** The inline policies of a role have 10,240 characters together, and Holdfast's own take the rest. */
+export const longestPolicy = { master: 1_500, node: 8_000, serviceAccount: 10_000 } as const
+const mostManagedPolicies = 10
+
+export type Fault = [field: string, message: string, remedy: string]
+
+/** What IAM would refuse about the permissions of a role. Pure. */
+export function permissionFaults(
+  { policy, managedPolicies = [] }: Permissions,
+  whose: string,
+  longest: number,
+): Fault[] {
+  const faults = managedPolicies.flatMap((arn, at): Fault[] =>
+    /^arn:[a-z-]+:iam::(aws|\d{12}):policy\/[\w+=,.@/-]+$/.test(arn)
+      ? []
+      : [
+          [
+            `managedPolicies[${at}]`,
+            `"${arn}" is not the ARN of a policy`,
+            'Use one such as arn:aws:iam::123456789012:policy/mine.',
+          ],
+        ],
+  )
+  if (managedPolicies.length > mostManagedPolicies)
+    faults.push([
+      'managedPolicies',
+      'a role cannot have so many policies',
+      `Use at most ${mostManagedPolicies}.`,
+    ])
+  const wrong = policy === undefined ? undefined : policyFault(policy, longest)
+  if (wrong) faults.push(['policy', `the policy of ${whose} ${wrong[0]}`, wrong[1]])
+  return faults
+}
+
+function policyFault(policy: string, longest: number): [message: string, remedy: string] | undefined {
+  const example = 'Write statements such as [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}].'
+  let statements: Record<string, unknown>[]
+  try {
+    statements = statementsOf(policy)
+  } catch (error) {
+    return [`is not valid JSON for IAM: ${messageOf(error)}`, example]
+  }
+  for (const [at, statement] of statements.entries()) {
+    const fault = statementFault(statement)
+    if (fault) return [`is not valid: statement ${at + 1} ${fault}`, example]
+  }
+  const { length } = JSON.stringify(statements)
+  if (length <= longest) return undefined
+  return [
+    `has ${length} characters, but only ${longest} fit into the role`,
+    'Create a policy, and name it in managedPolicies.',
+  ]
+}
+
+const statementFields = ['Sid', 'Effect', 'Action', 'NotAction', 'Resource', 'NotResource', 'Condition']
+
+function statementFault(statement: Record<string, unknown>): string | undefined {
+  const unknown = Object.keys(statement).find((name) => !statementFields.includes(name))
+  if (unknown) return `has the field ${unknown}`
+  if (statement.Effect !== 'Allow' && statement.Effect !== 'Deny') return 'needs the Effect Allow or Deny'
+  const hasOne = (name: string, form: RegExp): boolean => {
+    const [given, other] = [statement[name], statement[`Not${name}`]].filter((one) => one !== undefined)
+    const values: unknown[] = [given].flat()
+    return (
+      other === undefined &&
+      values.length > 0 &&
+      values.every((one) => typeof one === 'string' && form.test(one))
+    )
+  }
+  if (!hasOne('Action', /^(\*|[a-z\d-]+:[\w*?]+)$/i)) return 'needs an Action such as s3:GetObject'
+  return hasOne('Resource', /^(\*$|arn:)/) ? undefined : 'needs a Resource: an ARN or *'
+}

@@ -1,0 +1,59 @@
+import type { Problem } from '../common/errors.ts'
+import { compareVersions, minorOf } from './kubernetes-version.ts'
+import { discoveryOf, rolesSinceVersion } from './service-accounts.ts'
+import type { ClusterSpec, ServiceAccountSpec } from './types.ts'
+import { type Fault, longestPolicy, permissionFaults } from './validate-iam.ts'
+
+/** IAM's limit for the address of an identity provider. */
+const longestIssuer = 255
+const label = '[a-z\\d]([a-z\\d-]*[a-z\\d])?'
+const namespaceForm = new RegExp(`^(?=.{1,63}$)${label}$`)
+const nameForm = new RegExp(`^(?=.{1,253}$)${label}(\\.${label})*$`)
+
+/** What is wrong with the discovery store and the roles of service accounts. Pure. */
+export const serviceAccountProblems = (cluster: ClusterSpec): Problem[] =>
+  [...storeFaults(cluster), ...(cluster.spec.aws?.serviceAccounts ?? []).flatMap(accountFaults)].map(
+    ([field, message, remedy]) => ({ severity: 'error', path: `cluster.spec.aws.${field}`, message, remedy }),
+  )
+
+function storeFaults(cluster: ClusterSpec): Fault[] {
+  const { kubernetesVersion, aws: { discoveryStore, serviceAccounts = [], tokenIssuer } = {} } = cluster.spec
+  const fault = (message: string, remedy: string): Fault[] => [['discoveryStore', message, remedy]]
+  if (discoveryStore === undefined)
+    return serviceAccounts.length > 0 || tokenIssuer === 'discoveryStore'
+      ? fault('roles for service accounts need a discovery store', 'Name a public bucket, as s3://BUCKET.')
+      : []
+  if (/^s3:\/\/[^/]*\./.test(discoveryStore))
+    return fault(
+      "S3's certificate does not cover a bucket with a dot in its name",
+      'Use a bucket without dots.',
+    )
+  if (!/^s3:\/\/[a-z\d][a-z\d-]{1,61}[a-z\d](\/[\w-][\w.-]*)*\/?$/.test(discoveryStore))
+    return fault(
+      `"${discoveryStore}" is not a place in S3`,
+      'Use s3://BUCKET or s3://BUCKET/FOLDER, with letters, digits and dashes.',
+    )
+  if ((discoveryOf(cluster)?.issuer.length ?? 0) > longestIssuer)
+    return fault(
+      `the issuer's address would have more than ${longestIssuer} characters`,
+      'Use a shorter folder.',
+    )
+  if (compareVersions(minorOf(kubernetesVersion), rolesSinceVersion) < 0)
+    return fault(
+      `roles for service accounts need Kubernetes ${rolesSinceVersion}`,
+      'Upgrade the cluster first.',
+    )
+  return []
+}
+
+function accountFaults(account: ServiceAccountSpec, at: number, all: readonly ServiceAccountSpec[]): Fault[] {
+  const { namespace, name } = account
+  const faults = permissionFaults(account, `service account ${name}`, longestPolicy.serviceAccount)
+  const remedy = 'Use lower-case letters, digits and dashes.'
+  if (!namespaceForm.test(namespace))
+    faults.push(['namespace', `"${namespace}" is not the name of a namespace`, remedy])
+  if (!nameForm.test(name)) faults.push(['name', `"${name}" is not the name of a service account`, remedy])
+  if (all.findIndex((one) => one.namespace === namespace && one.name === name) < at)
+    faults.push(['name', `${namespace}/${name} is listed twice`, 'Put its policies into one entry.'])
+  return faults.map(([field, ...words]) => [`serviceAccounts[${at}].${field}`, ...words])
+}
