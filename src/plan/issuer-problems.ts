@@ -23,7 +23,7 @@ export function issuerProblems(cluster: ClusterSpec, { machines }: Pick<Inventor
   if (dropped)
     return problem(
       `pods have tokens from ${dropped.url}, which new masters would reject`,
-      `Keep the discovery store, ${roll}. You can change the store an hour later.`,
+      `Keep the discovery store, ${roll}. You can change the store a day later.`,
     )
   if (running.every((issuer) => accepts(issuer, wanted))) return []
   return problem(

@@ -67,6 +67,8 @@ export function apiFront(moto: Moto, iam: Iam, onPassed: (call: Call) => void = 
     const policies = await policiesOf(caller)
     for (const permission of permissions) {
       if (await iam.allows(policies, permission)) continue
+      // The user may just have got another policy.
+      if (await iam.allows(await policiesOf(caller, false), permission)) continue
       // A machine keeps running for a moment after its instance has ended.
       if (policies.length > 0) front.denied.push(`${caller}: ${JSON.stringify(permission)}`)
       return false

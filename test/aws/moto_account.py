@@ -168,3 +168,14 @@ def dispatch_or_answer(self, environ, start_response):
 
 
 DomainDispatcherApplication.__call__ = dispatch_or_answer
+
+
+infer_host = DomainDispatcherApplication.infer_service_region_host
+
+
+def infer_host_or_s3(self, environ, path):
+    """Only S3 gets requests without a signature. moto would send those for `.well-known` to Cognito."""
+    return infer_host(self, environ, path) if environ.get("HTTP_AUTHORIZATION") else None
+
+
+DomainDispatcherApplication.infer_service_region_host = infer_host_or_s3

@@ -1,6 +1,6 @@
 import { HoldfastError, type Problem } from '../../common/errors.ts'
 import { blocker } from '../../common/problems.ts'
-import { discoveryOf } from '../../spec/service-accounts.ts'
+import { discoveryOf, tokenIssuerOf } from '../../spec/service-accounts.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { ObservedGroup, PlanStep } from '../cloud.ts'
 import type { AwsApi } from './api.ts'
@@ -39,13 +39,15 @@ export interface Deployment {
 /** Everything that AWS says would make the deployment fail. */
 export async function deploymentProblems({ api, s3, place, declaration }: Deployment): Promise<Problem[]> {
   const discovery = discoveryOf(declaration.cluster)
+  const deployed = await deployedTemplate(api, ownerOf(declaration.cluster))
+  const isTrusted = Object.values(deployed?.Resources ?? {}).some(
+    ({ Properties }) => discovery && Properties?.['Url'] === discovery.issuer,
+  )
   const [{ problems }, ...others] = await Promise.all([
-    deployedTemplate(api, ownerOf(declaration.cluster)).then((deployed) =>
-      lookUp(api, declaration, deployed),
-    ),
+    lookUp(api, declaration, deployed),
     accountProblems(api, declaration),
     stackProblems(api, declaration),
-    discovery ? discoveryProblems(s3, discovery, place.bucket) : [],
+    discovery && !isTrusted ? discoveryProblems(s3, discovery, place.bucket) : [],
   ])
   return [...problems, ...others.flat()]
 }
@@ -69,11 +71,11 @@ export async function deploymentSteps(
 ): Promise<PlanStep[]> {
   const { api, files, place, programs, declaration } = deployment
   const { cluster } = declaration
-  const uploads = [
-    ...((await missingUploads(files, programs, declaration)).length > 0 ? [uploadStep(place)] : []),
-    ...(await publishingSteps(deployment)),
-  ]
-  if (cluster.spec.aws?.stack) return [...uploads, ...foldSteps(declaration, steps, api.region, [])]
+  const uploads = (await missingUploads(files, programs, declaration)).length > 0 ? [uploadStep(place)] : []
+  // Last, so that a bucket that is no longer public holds up no replacement.
+  const publishing = await publishingSteps(deployment)
+  if (cluster.spec.aws?.stack)
+    return [...uploads, ...foldSteps(declaration, steps, api.region, []), ...publishing]
   const before = await deployedTemplate(api, ownerOf(cluster))
   // If something that it names is missing, there is no template, and the plan has a problem that says so.
   const after = before && (await synthesize(deployment, before).catch(unlessSubnetMissing))
@@ -92,7 +94,7 @@ export async function deploymentSteps(
           ],
         }
       : step
-  return [...uploads, ...own.map(withRoles)]
+  return [...uploads, ...own.map(withRoles), ...publishing]
 }
 
 function unlessSubnetMissing(error: unknown): undefined {
@@ -112,8 +114,8 @@ async function publishingSteps({
   declaration: { cluster },
 }: Deployment): Promise<PlanStep[]> {
   const discovery = discoveryOf(cluster)
-  if (!discovery || (await isPublished(s3, discovery, await serviceAccountKeys.read(cluster.metadata.name))))
-    return []
+  if (!discovery || !tokenIssuerOf(cluster)?.signs) return []
+  if (await isPublished(s3, discovery, await serviceAccountKeys.read(cluster.metadata.name))) return []
   const reason = 'AWS verifies the tokens of service accounts with them'
   return [{ where: `public keys at ${discovery.issuer}`, reason, action: 'publish-keys' }]
 }

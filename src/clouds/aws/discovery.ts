@@ -89,13 +89,13 @@ export async function publish(
     const { code, message } = awsError(refusal.text)
     const reason = `${code || refusal.status} ${message}`.trim()
     throw new HoldfastError('aws-refused', `s3://${bucket}/${folder} cannot be written: ${reason}`, {
-      remedy: `\`holdfast aws iam-policy --discovery-store s3://${bucket}\` prints the permissions for it.`,
+      remedy: `Check that the bucket exists. \`holdfast aws iam-policy --discovery-store s3://${bucket}\` prints the permissions for it.`,
     })
   }
   if (await isPublished(access, discovery, publicPems)) return
   await firstRefusal({ 'x-amz-acl': 'public-read' })
   if (await isPublished(access, discovery, publicPems)) return
   throw new HoldfastError('aws-discovery-private', `AWS cannot read the cluster's public keys at ${issuer}`, {
-    remedy: `Let everyone read s3://${bucket}/${folder}/*, as docs/aws-service-accounts.md shows.`,
+    remedy: `Let everyone read s3://${bucket}/${folder}/*, as docs/aws-service-accounts.md shows. To go on without roles, set spec.aws.tokenIssuer to \`cluster\`.`,
   })
 }

@@ -3,6 +3,7 @@ import { awsClient } from '../../../src/aws/client.ts'
 import { textAt } from '../../../src/aws/xml.ts'
 import { awsApi } from '../../../src/clouds/aws/api.ts'
 import { hostedZones, networksOf } from '../../../src/clouds/aws/hosted-zone.ts'
+import { lookUpNetwork } from '../../../src/clouds/aws/look-up/network.ts'
 import { firstFailure } from '../../../src/clouds/aws/stack-events.ts'
 import { applyCluster } from '../../../src/operations/apply.ts'
 import { createCluster } from '../../../src/operations/create.ts'
@@ -98,6 +99,22 @@ describe.skipIf(why)(
       ])
     })
 
+    test('another subnet for a load balancer that is deployed', async () => {
+      const second = { VpcId: vpc, CidrBlock: '10.1.9.0/24', AvailabilityZone: account.zones[0] ?? '' }
+      const SubnetId = textAt(await account.call('ec2', 'CreateSubnet', second), 'subnet/subnetId')
+      const api = awsApi(account.client, account.region)
+      const problemsIf = async (flags: ClusterFlags) =>
+        (await lookUpNetwork(api, declared({ vpc, ...flags }), [SubnetId])).problems.map(
+          ({ message }) => message,
+        )
+
+      expect(await problemsIf({})).toEqual([])
+      expect(await problemsIf({ subnets: subnets.join() })).toEqual([
+        `the load balancer cannot move out of ${SubnetId}`,
+      ])
+      await account.call('ec2', 'DeleteSubnet', { SubnetId })
+    })
+
     test('subnets that the cloud controller would avoid', async () => {
       await account.call('ec2', 'CreateTags', {
         'ResourceId.1': subnets[0] ?? '',
@@ -189,7 +206,7 @@ describe.skipIf(why)(
       expect(await messagesWith({ discoveryStore: 's3://state/a' })).toEqual([
         expect.stringContaining('private keys'),
       ])
-      expect(steps.map(({ action }) => action)).toEqual(['upload-programs', 'publish-keys', 'apply-stack'])
+      expect(steps.map(({ action }) => action)).toEqual(['upload-programs', 'apply-stack', 'publish-keys'])
       account.front.fault = ({ caller }) =>
         caller === '' ? { status: 403, code: 'AccessDenied' } : undefined
       await expect(publish()).rejects.toMatchObject({ code: 'aws-discovery-private' })

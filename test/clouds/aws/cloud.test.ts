@@ -187,6 +187,21 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     expect(await workers()).toContain(spared)
   })
 
+  test('with --cloudonly, a worker ends without waiting for its group’s hook', async () => {
+    const { id } = await asMachineOf('nodes')
+    const step = { action: 'terminate-machine', machine: id, where: id, reason: '' } as const
+    const before = account.front.calls.length
+
+    await cloud.carryOut(cluster, step, silent, { cloudOnly: true })
+
+    const actions = account.front.calls.slice(before).map(({ action }) => action)
+    expect(actions.filter((action) => action.startsWith('Terminate'))).toEqual([
+      'TerminateInstanceInAutoScalingGroup',
+      'TerminateInstances',
+    ])
+    await untilListed()
+  })
+
   test('a change of one group changes nothing else, and no running machine', async () => {
     const before = (await cloud.observe(cluster)).machines.map(({ id }) => id)
     const [nodes] = declared({ nodeCount: 2, image, nodeSize: 't3.large' }).groups.slice(-1)

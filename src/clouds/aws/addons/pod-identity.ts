@@ -2,7 +2,7 @@ import type { Addon, Manifest } from '../../../addons/addon.ts'
 import { partitionOf } from '../../../aws/endpoints.ts'
 import { regionIn } from '../../../spec/aws-zones.ts'
 import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
-import { roleNameOf, rolesSinceVersion, stsAudience } from '../../../spec/service-accounts.ts'
+import { roleNameOf, rolesSinceVersion, stsAudience, tokenIssuerOf } from '../../../spec/service-accounts.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Identity } from '../../surroundings.ts'
 
@@ -18,9 +18,10 @@ const annotation = (of: string, name: string): string =>
  * Gives pods the token and the variables with which AWS's SDKs assume their service account's role. The apiserver does
  * that itself, so there is no webhook that could be down.
  */
-export const podIdentity = ({ kubernetesVersion, account = '' }: Identity): Addon => ({
+export const podIdentity = ({ kubernetesVersion, settings, account = '' }: Identity): Addon => ({
   name: 'podIdentity',
-  isOn: ({ spec }) => spec.aws?.discoveryStore !== undefined,
+  // With a token that STS rejects, SDKs fail instead of using the machine's role.
+  isOn: (cluster) => Boolean(settings.tokenIssuer?.signs && tokenIssuerOf(cluster)?.signs),
   manifests: (cluster) =>
     compareVersions(minorOf(kubernetesVersion), rolesSinceVersion) < 0
       ? []
@@ -67,9 +68,10 @@ function policy(cluster: ClusterSpec, account: string): Manifest {
       failurePolicy: 'Ignore',
       // Webhooks may add containers later.
       reinvocationPolicy: 'IfNeeded',
-      mutations: [tokenVolume, ...['initContainers', 'containers'].map((kind) => settings(kind, region))].map(
-        (expression) => ({ patchType: 'JSONPatch', jsonPatch: { expression } }),
-      ),
+      mutations: [
+        tokenVolume,
+        ...['initContainers', 'containers'].map((kind) => containerPatches(kind, region)),
+      ].map((expression) => ({ patchType: 'JSONPatch', jsonPatch: { expression } })),
     },
   }
 }
@@ -99,7 +101,7 @@ const tokenVolume = [
 ].join(' + ')
 
 /** A container keeps what it sets itself. */
-function settings(kind: string, region: string): string {
+function containerPatches(kind: string, region: string): string {
   const path = `'/spec/${kind}/' + string(at)`
   const variables = (values: Record<string, string>): string =>
     append(

@@ -10,6 +10,8 @@ import { addPermissions } from './statements.ts'
  */
 const thumbprint = '9e99a48a9960b14926bb7f3b02e22da2b0ab7280'
 
+const kopsAudience = 'amazonaws.com'
+
 /** Lets IAM trust the cluster's tokens. Returns the roles of service accounts by `NAMESPACE/NAME`. */
 export function serviceAccountRoles(scope: Construct, cluster: ClusterSpec): Map<string, IRole> {
   const roles = new Map<string, IRole>()
@@ -17,7 +19,7 @@ export function serviceAccountRoles(scope: Construct, cluster: ClusterSpec): Map
   if (!discovery) return roles
   const provider = new CfnOIDCProvider(scope, 'TokenIssuer', {
     url: discovery.issuer,
-    clientIdList: [stsAudience],
+    clientIdList: [stsAudience, kopsAudience],
     thumbprintList: [thumbprint],
   })
   const claims = discovery.issuer.replace('https://', '')
