@@ -64,6 +64,11 @@ export const balancerTimes = {
   keepaliveSeconds: 1,
   /** Watches can be silent for a long time. Clients' HTTP/2 pings detect dead connections much earlier. */
   idleTimeout: '1h',
+  /**
+   * A new apiserver's share of connections grows over this time, while the rest of its machine starts. `leastconn` would
+   * send it all of them at once, because the others hold the watches.
+   */
+  slowStartSeconds: 60,
   /** Failed checks in a row that take a server out. Two, so that one slow response does not. */
   fall: 2,
   rise: 2,
@@ -156,7 +161,7 @@ function backendSection(
 ): string {
   const times = balancerTimes
   return `backend ${name}
-  balance leastconn
+  balance roundrobin
   timeout connect ${connectMs}ms
   timeout check ${checkMs}ms
   option srvtcpka
@@ -166,7 +171,7 @@ function backendSection(
   option httpchk
   http-check send meth GET uri ${readinessPath} ver HTTP/1.1 hdr Host kubernetes hdr Connection close
   http-check expect status 200
-  default-server check check-ssl verify none ${check} observe layer4 error-limit ${times.connectionErrors} on-error mark-down tcp-ut ${times.unackedTimeoutMs}ms${config.closesSessions ? ' on-marked-down shutdown-sessions' : ''}
+  default-server weight 100 slowstart ${times.slowStartSeconds}s check check-ssl verify none ${check} observe layer4 error-limit ${times.connectionErrors} on-error mark-down tcp-ut ${times.unackedTimeoutMs}ms${config.closesSessions ? ' on-marked-down shutdown-sessions' : ''}
 ${slots.map((slot) => serverLine(slot, config)).join('\n')}`
 }
 
