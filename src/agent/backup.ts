@@ -4,6 +4,7 @@ import { type Backup, backupId } from '../backups/backup.ts'
 import type { Surroundings } from '../clouds/surroundings.ts'
 import { HoldfastError } from '../common/errors.ts'
 import type { EtcdClient, EtcdStatus } from '../etcd/client.ts'
+import { readSecretsKeys } from '../pki/secrets-keys.ts'
 import type { Genesis } from '../quorum/records.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { readGenesis } from '../store/etcd-records.ts'
@@ -11,7 +12,7 @@ import { keys } from '../store/keys.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
 import { seatClients } from './etcd-space.ts'
-import { tryRestoring } from './etcd-standalone.ts'
+import { copyTimeoutMs, tryRestoring } from './etcd-standalone.ts'
 
 export interface BackupQuestion {
   etcd: EtcdName
@@ -38,7 +39,10 @@ export async function takeBackup(cloud: Surroundings, { etcd, manual }: BackupQu
   const { client, seat, status } = await chooseMember(cluster, etcd, seats)
   const file = join(folders.state, `backup-${etcd}.db`)
   try {
+    const keysNow = async () => (await readSecretsKeys(store, cluster))?.keys.map(({ name }) => name) ?? []
+    const keysBefore = await keysNow()
     const snapshot = await takeVerified(client, file)
+    const secretsKeys = [...new Set([...keysBefore, ...(await keysNow())])]
     const at = new Date()
     const backup: Backup = {
       id: backupId(etcd, at),
@@ -53,6 +57,7 @@ export async function takeBackup(cloud: Surroundings, { etcd, manual }: BackupQu
       ...snapshot,
       etcdVersion: status.version,
       kubernetesVersion,
+      ...(etcd === 'main' && { secretsKeys }),
       manual,
     }
     await cloud.backups.add(backup, file)
@@ -101,13 +106,22 @@ const attempts = 3
  */
 async function takeVerified(client: EtcdClient, file: string) {
   for (let attempt = 1; ; attempt++) {
-    const snapshot = await client.snapshot(file)
-    const status = await command('etcdutl', ['snapshot', 'status', file, '--write-out=json'])
-    const { revision } = JSON.parse(status) as { revision: number }
+    const snapshot = await client.snapshot(file, copyTimeoutMs)
+    const status = await command('etcdutl', ['snapshot', 'status', file, '--write-out=json'], {
+      timeoutMs: copyTimeoutMs,
+    })
+    const { revision, version } = JSON.parse(status) as { revision: number; version?: string }
     const { count } = await client.range('', { countOnly: true, serializable: true, revision })
     const own = await client.hashKv(revision)
     const restored = await tryRestoring(file, revision)
-    if (own.hash === restored.hash) return { ...snapshot, revision, keys: count, restoreMs: restored.ms }
+    if (own.hash === restored.hash)
+      return {
+        ...snapshot,
+        revision,
+        keys: count,
+        restoreMs: restored.ms,
+        ...(version && { storageVersion: version }),
+      }
     if (own.compactRevision === restored.compactRevision || attempt === attempts) {
       throw new HoldfastError('backup-damaged', 'the snapshot differs from the member that it was taken from')
     }

@@ -1,7 +1,9 @@
 import { statfs } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../common/errors.ts'
 import { type EtcdClient, EtcdError, etcdClient } from '../etcd/client.ts'
 import { clientUrl } from '../etcd/names.ts'
+import { isNearlyFull, toDefragment } from '../quorum/space.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 import { diskPart } from '../store/heartbeats.ts'
 import { readSeats } from './claim.ts'
@@ -11,8 +13,6 @@ import { mountPoint } from './volumes.ts'
 
 const lookEveryMs = 60_000
 const defragmentTimeoutMs = 10 * 60_000
-/** With less free space than this, the next writes would fill it again. */
-const fullShare = 0.9
 const lookAtDiskEveryMs = 10_000
 /** etcd writes its log in files of 64 MiB, and ends when there is no space for the next one. */
 const leastFree = 256 * 2 ** 20
@@ -44,16 +44,12 @@ export async function watchDisks({ identity, say }: AgentContext): Promise<never
   }
 }
 
-/** While this master has the duties, it frees space in an etcd that refuses writes because it is full. */
+/** While this master has the duties, it returns etcd's unused space, and frees an etcd that is full. */
 export async function keepSpace(context: AgentContext, signal: AbortSignal): Promise<void> {
   const rest = (): Promise<void> => sleep(lookEveryMs, undefined, { signal }).catch(() => {})
-  for (await rest(); !signal.aborted; await rest()) {
-    for (const etcd of ETCD_NAMES) {
-      // Other parts notice members that do not answer.
-      const reason = await look(context, etcd).catch(() => undefined)
-      context.say(`space of etcd ${etcd}`, reason)
-    }
-  }
+  for (await rest(); !signal.aborted; await rest())
+    for (const etcd of ETCD_NAMES)
+      context.say(`space of etcd ${etcd}`, await look(context, etcd).catch(messageOf))
 }
 
 async function look(context: AgentContext, etcd: EtcdName): Promise<string | undefined> {
@@ -67,33 +63,50 @@ async function look(context: AgentContext, etcd: EtcdName): Promise<string | und
   }
 }
 
+/** Seats keep their records after they were removed, and other parts report members that are silent. */
+async function answeringAmong(clients: readonly EtcdClient[]) {
+  const answers = await Promise.allSettled(
+    clients.map(async (client) => ({ client, ...(await client.status()) })),
+  )
+  return answers
+    .flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []))
+    .map(({ client, dbSizeBytes, dbSizeInUseBytes, leaderId, memberId, revision }) => ({
+      client,
+      revision,
+      sizeBytes: dbSizeBytes,
+      inUseBytes: dbSizeInUseBytes,
+      leads: leaderId === memberId,
+    }))
+}
+
 /**
- * etcd refuses writes once a member's file reaches the quota, until the alarm is disarmed. This compacts old
- * revisions and then defragments one member after the other, the leader last, because each is unavailable meanwhile.
+ * Defragments the members that need it. etcd refuses writes once a member's file reaches the quota, until the alarm is
+ * disarmed. Then this also compacts old revisions first.
  * @returns why it is still full, if nothing could be freed.
  */
 export async function freeSpace(
   clients: readonly EtcdClient[],
   quotaBytes: number,
 ): Promise<string | undefined> {
-  const [first] = clients
-  const alarms = ((await first?.alarms()) ?? []).filter(({ type }) => type === 'NOSPACE')
-  if (!first || alarms.length === 0) return undefined
-  const { revision } = await first.status()
-  await first.compact(revision, { physical: true }).catch((error: unknown) => {
-    if (!(error instanceof EtcdError && error.kind === 'compacted')) throw error
-  })
-  const asked = clients.map(async (client) => ({ client, status: await client.status() }))
-  const leads = ({ status }: Awaited<(typeof asked)[number]>): number =>
-    Number(status.leaderId === status.memberId)
-  for (const { client } of (await Promise.all(asked)).sort((one, other) => leads(one) - leads(other))) {
+  const answering = await answeringAmong(clients)
+  const leader = answering.find(({ leads }) => leads)
+  if (!leader) return undefined
+  const alarms = (await leader.client.alarms()).filter(({ type }) => type === 'NOSPACE')
+  const isFull = alarms.length > 0
+  if (isFull)
+    await leader.client.compact(leader.revision, { physical: true }).catch((error: unknown) => {
+      if (!(error instanceof EtcdError && error.kind === 'compacted')) throw error
+    })
+  const { members } = await leader.client.memberList()
+  for (const { client } of toDefragment(answering, { members: members.length, isFull })) {
+    if (!isFull && (await answeringAmong(clients)).length < members.length) return undefined
     await client.defragment(defragmentTimeoutMs)
     const { dbSizeBytes } = await client.status()
-    if (dbSizeBytes > fullShare * quotaBytes) {
+    if (isFull && isNearlyFull(dbSizeBytes, quotaBytes)) {
       const [size, quota] = [dbSizeBytes, quotaBytes].map((bytes) => Math.round(bytes / 2 ** 20))
       return `it refuses writes: ${size} of ${quota} MiB are in use. Delete objects, or raise its quota`
     }
   }
-  for (const alarm of alarms) await first.disarm(alarm)
+  for (const alarm of alarms) await leader.client.disarm(alarm)
   return undefined
 }

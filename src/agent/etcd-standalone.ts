@@ -121,6 +121,8 @@ function aloneFlags(dir: string): string[] {
     '--heartbeat-interval=20',
     '--election-timeout=200',
     '--unsafe-no-fsync',
+    // An alarm that it raised would be part of the snapshot.
+    '--quota-backend-bytes=-1',
     '--log-level=error',
   ]
 }

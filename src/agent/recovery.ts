@@ -141,10 +141,14 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
  * again, even with an outdated state store. On the machine that prepared the new generation, its data is moved into
  * place.
  * @param generations by etcd: the one that counts from now on
+ * @param seats by etcd: where it was prepared. An interrupted recovery may have left a draft with the same number elsewhere.
  */
 export async function advance(
   _cloud: Surroundings,
-  generations: Partial<Record<EtcdName, number>>,
+  {
+    seats,
+    ...generations
+  }: Partial<Record<EtcdName, number>> & { seats?: Partial<Record<EtcdName, string>> },
 ): Promise<void> {
   await exclusively(async () => {
     // They would keep using their caches of the old data. The agent starts them after the apiserver.
@@ -160,7 +164,7 @@ export async function advance(
       }
       const draft = draftFolder(etcd)
       const prepared = await stampIn(etcd, draft)
-      if (prepared?.generation === generation) {
+      if (prepared?.generation === generation && prepared.seat === (seats?.[etcd] ?? prepared.seat)) {
         await rename(join(draft, 'data'), dataDir(etcd, prepared))
         await stampDisk(etcd, prepared)
       }

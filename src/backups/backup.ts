@@ -27,7 +27,11 @@ export interface Backup {
   /** Of the snapshot, hexadecimal. */
   sha256: string
   etcdVersion: string
+  /** The etcd that the snapshot needs. During an upgrade, it is older than the member's. */
+  storageVersion?: string
   kubernetesVersion: string
+  /** The names of the keys that its Secrets may need. Older backups do not say. */
+  secretsKeys?: string[]
   /** Taken on request, so it is never removed automatically. */
   manual: boolean
 }
@@ -63,6 +67,7 @@ export function parseBackup(
   const isWhole = texts.every(([, fits]) => fits) && counts.every((name) => Number.isSafeInteger(given[name]))
   if (!etcd || !isWhole || Number.isNaN(takenAt.getTime()) || !String(given.id).startsWith(etcd))
     return undefined
+  const { storageVersion, secretsKeys } = given
   const known = [...Object.keys(forms), ...counts].map((name) => [name, given[name]])
   return {
     ...(Object.fromEntries(known) as Omit<Backup, 'cluster' | 'etcd' | 'takenAt' | 'manual'>),
@@ -70,6 +75,8 @@ export function parseBackup(
     etcd,
     takenAt: takenAt.toISOString(),
     manual: given.manual === true,
+    ...(/^\d+\.\d+\.\d+$/.test(String(storageVersion)) && { storageVersion: String(storageVersion) }),
+    ...(Array.isArray(secretsKeys) && { secretsKeys: secretsKeys.map(String) }),
   }
 }
 
@@ -120,45 +127,6 @@ export const backupId = (etcd: EtcdName, at: Date): string =>
 /** How often masters take automatic backups. */
 export const backupEveryMs = 15 * 60_000
 
-const hourMs = 3_600_000
-/** How many hourly, daily and weekly backups are kept. The newest one of each period stays. */
-const kept = [
-  { count: 24, ms: hourMs },
-  { count: 7, ms: 24 * hourMs },
-  { count: 4, ms: 7 * 24 * hourMs },
-] as const
-
-/** What decides whether a backup is kept. */
-export type Dated = Pick<Backup, 'cluster' | 'uuid' | 'etcd' | 'takenAt' | 'manual'>
-
-/** What the name `UUID/ID.json` says about a backup, if that is automatic; undefined for other names. */
-export function datedByName(cluster: string, name: string): Dated | undefined {
-  const [, uuid, etcd, time = ''] = /^([0-9a-f-]{36})\/(main|events)-(\d{8}t\d{6})z\.json$/.exec(name) ?? []
-  const takenAt = time.replace(/(....)(..)(..)t(..)(..)(..)/, '$1-$2-$3T$4:$5:$6.000Z')
-  return uuid && Date.parse(takenAt)
-    ? { cluster, uuid, etcd: etcd as EtcdName, takenAt, manual: false }
-    : undefined
-}
-
-/** Backups to remove. The newest of each etcd cluster and all manual backups are kept. */
-export function expiredBackups<T extends Dated>(backups: readonly T[]): T[] {
-  const staying = new Set(backups.filter(({ manual }) => manual))
-  const series = new Set(backups.map(seriesOf))
-  for (const name of series) {
-    const newestFirst = backups.filter((backup) => seriesOf(backup) === name).sort(byAge)
-    for (const { count, ms } of kept) {
-      const periods = new Map<number, T>()
-      for (const backup of newestFirst) {
-        const period = Math.floor(Date.parse(backup.takenAt) / ms)
-        if (!periods.has(period) && periods.size < count) periods.set(period, backup)
-      }
-      for (const backup of periods.values()) staying.add(backup)
-    }
-  }
-  return backups.filter((backup) => !staying.has(backup))
-}
-
-export const seriesOf = ({ cluster, uuid, etcd }: Dated): string => [cluster, uuid, etcd].join()
-
 /** Newest first. */
-export const byAge = (one: Dated, other: Dated): number => other.takenAt.localeCompare(one.takenAt)
+export const byAge = (one: Pick<Backup, 'takenAt'>, other: Pick<Backup, 'takenAt'>): number =>
+  other.takenAt.localeCompare(one.takenAt)

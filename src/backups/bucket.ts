@@ -13,22 +13,20 @@ import {
   type Backup,
   backupId,
   byAge,
-  datedByName,
-  expiredBackups,
   failOnNewer,
   ignoreNewer,
   type OnNewer,
   parseListed,
-  seriesOf,
   writeBackup,
 } from './backup.ts'
+import { datedByName, expiredBackups, seriesOf } from './retention.ts'
 import { removableBackups } from './state.ts'
 import { type BackupStore, backupExists, type NeededBackups, refuseDamaged } from './store.ts'
 
 /** S3 takes 5 GB at once. */
 const transferTimeoutMs = 20 * 60_000
 const requestsAtOnce = 32
-/** Of each etcd, for a caller who needs the recent ones. Once expired backups are removed, there are about 35. */
+/** Of each etcd, for a caller who needs the recent ones. Once expired backups are removed, there are about 40. */
 const mostRead = 100
 /** By one call of `prune`. Masters take 8 backups an hour. */
 const mostRemoved = 200
@@ -191,7 +189,7 @@ export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch:
       const dated = datedByName(cluster, name)
       return dated ? [{ ...dated, name }] : []
     })
-    const expired = new Set(expiredBackups(named))
+    const expired = new Set(expiredBackups(named, Date.now()))
     const oldestFirst = [...expired].sort(byAge).reverse()
     const automatic: Backup[] = []
     while (oldestFirst.length > 0 && automatic.length < mostRemoved) {

@@ -44,7 +44,7 @@ export async function backupPrivateKey(home: Pick<Home, 'dir'>, copy?: string): 
   const pem = await readIfThere(file)
   if (pem === undefined) {
     throw new HoldfastError('backup-key-missing', `The private key for backups is not in ${file}`, {
-      remedy: 'Use the copy that you saved: `holdfast restore` takes it with --key.',
+      remedy: 'Name the copy that you saved with --key.',
       exitCode: 2,
     })
   }

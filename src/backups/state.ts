@@ -1,9 +1,11 @@
 import { HoldfastError } from '../common/errors.ts'
 import { checked, parseJson } from '../common/format.ts'
 import { mapOf, string } from '../common/shape.ts'
+import { secretsKeysFormat } from '../pki/secrets-keys.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
-import { type Backup, expiredBackups } from './backup.ts'
+import type { Backup } from './backup.ts'
+import { expiredBackups } from './retention.ts'
 import { isNewerSeal, refuseNewerSeal, seal, unseal } from './seal.ts'
 
 /** A cluster's records in the state store, by key without the cluster's name. */
@@ -29,7 +31,21 @@ export async function sealState(store: StateStore, backup: Backup, publicPem: st
   const state: ClusterState = Object.fromEntries(
     found.map(({ key, value }) => [key.slice(prefix.length), value]),
   )
+  refuseLostKeys(backup, state)
   return seal(publicPem, JSON.stringify(state), wordsAbout(backup))
+}
+
+/** The record with the keys for Secrets. */
+export const secretsKeysIn = (state: ClusterState): string | undefined =>
+  state[keys.secretsKeys('').slice(keys.cluster('').length)]
+
+/** A rotation may end between the snapshot and this copy. The snapshot's Secrets could then never be read. */
+function refuseLostKeys({ id, secretsKeys = [] }: Backup, state: ClusterState): void {
+  const kept = secretsKeysFormat.tryParse(secretsKeysIn(state) ?? '', id)?.keys ?? []
+  if (secretsKeys.every((name) => kept.some((key) => key.name === name))) return
+  throw new HoldfastError('backup-not-taken', `The key for Secrets was replaced while ${id} was taken`, {
+    remedy: 'Take another backup.',
+  })
 }
 
 /** @throws HoldfastError `backup-key-wrong`, `backup-damaged`, `format-too-new` */
@@ -60,7 +76,7 @@ export async function removableBackups(
   stateOf: (backup: Backup) => Promise<string | undefined>,
 ): Promise<Backup[]> {
   const removable: Backup[] = []
-  for (const backup of expiredBackups(backups))
+  for (const backup of expiredBackups(backups, Date.now()))
     if (!isNewerSeal(await stateOf(backup))) removable.push(backup)
   return removable
 }

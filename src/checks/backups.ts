@@ -1,4 +1,5 @@
 import { backupEveryMs } from '../backups/backup.ts'
+import { isFromFuture } from '../backups/retention.ts'
 import { ETCD_NAMES } from '../spec/types.ts'
 import { type Check, outcome } from './check.ts'
 
@@ -17,7 +18,9 @@ export const recentBackups: Check = {
       ...machines.filter(({ role }) => role === 'master').map(({ bootedAt }) => Date.parse(bootedAt)),
     )
     const old = ETCD_NAMES.flatMap((etcd) => {
-      const newest = backups.find((backup) => backup.uuid === uuid && backup.etcd === etcd)
+      const newest = backups.find(
+        (backup) => backup.uuid === uuid && backup.etcd === etcd && !isFromFuture(backup, Date.now()),
+      )
       const sinceMs = Math.max(bootedMs, newest ? Date.parse(newest.takenAt) : 0)
       if (Date.now() - sinceMs <= 2 * backupEveryMs) return []
       return [

@@ -85,3 +85,6 @@ export function durationMs(text: string): number {
     0,
   )
 }
+
+export const keyOption = (): Option =>
+  new Option('--key <file>', 'the private key for backups, if it is not in this home')

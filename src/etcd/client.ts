@@ -79,6 +79,9 @@ export interface EtcdClient {
   close(): void
 }
 
+/** For calls that read every key. */
+const wholeDatabaseMs = 5 * 60_000
+
 /** A thin client for etcd's JSON gateway. Every error is an EtcdError. */
 export function etcdClient(connection: EtcdConnection): EtcdClient {
   const gateway = openGateway(connection)
@@ -191,6 +194,7 @@ function maintenance(gateway: Gateway) {
       const answer = await gateway.call<{ hash?: number; hash_revision?: string; compact_revision?: string }>(
         '/v3/maintenance/hashkv',
         { revision: String(revision) },
+        wholeDatabaseMs,
       )
       return {
         hash: answer.hash ?? 0,
@@ -282,10 +286,14 @@ function keyValues(gateway: Gateway) {
       return Number(answer.deleted ?? 0)
     },
     async compact(revision: number, options: { physical?: boolean } = {}) {
-      await gateway.call('/v3/kv/compaction', {
-        revision: String(revision),
-        physical: options.physical ?? false,
-      })
+      await gateway.call(
+        '/v3/kv/compaction',
+        {
+          revision: String(revision),
+          physical: options.physical ?? false,
+        },
+        wholeDatabaseMs,
+      )
     },
   }
 }

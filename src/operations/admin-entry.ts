@@ -1,9 +1,9 @@
-import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import type { Administrator } from '../clouds/cloud.ts'
-import { isKubeReason, type KubeApi, type KubeObject } from '../controlplane/api.ts'
+import type { KubeApi } from '../controlplane/api.ts'
 import type { CertificatePair } from '../pki/certificates.ts'
 import { type KubeconfigInput, kubeconfigEntryName } from '../pki/kubeconfig.ts'
+import { type AdministratorsOf, administratorsGroup, revokeAdministrators } from './administrators.ts'
 import {
   clusterNotMade,
   credentialsFolder,
@@ -83,7 +83,7 @@ export async function exportedEntry(
   lastsMs = validForMs,
 ): Promise<KubeconfigInput> {
   const own = await adminEntry(operation, cluster)
-  const group = await withApi(own, administrators)
+  const group = await withApi(own, (api) => administratorsGroup({ api, store: operation.store, cluster }))
   const { cloud } = await openDeclared(operation, cluster)
   if (cloud.administrator) return named(cluster, await cloud.administrator(cluster, { group, lastsMs }))
   const entry = { ...own, ...(await exportedPair(operation, cluster, group, lastsMs)) }
@@ -121,38 +121,13 @@ async function exportedPair(
   return made
 }
 
-/** Every kubeconfig that was exported until now stops working. */
+/** Runs an action on the group of exported kubeconfigs. */
+export const withAdministrators = (
+  operation: Operation,
+  cluster: string,
+  action: (place: AdministratorsOf) => Promise<void>,
+): Promise<void> =>
+  withAdminApi(operation, cluster, (api) => action({ api, store: operation.store, cluster }))
+
 export const revokeExported = (operation: Operation, cluster: string): Promise<void> =>
-  withAdminApi(operation, cluster, async (api) => {
-    await api.patch(`${bindings}/${bindingName}`, bindingOf(newGroup()), { type: 'apply' })
-  })
-
-const rbac = 'rbac.authorization.k8s.io'
-const bindings = `/apis/${rbac}/v1/clusterrolebindings`
-const bindingName = 'holdfast:administrators'
-const newGroup = (): string => `${bindingName}:${randomBytes(8).toString('hex')}`
-
-/** Certificates cannot be revoked, but their group can lose its rights. */
-async function administrators(api: KubeApi): Promise<string> {
-  type Binding = KubeObject & { subjects?: { name: string }[] }
-  const find = async () => (await api.tryGet<Binding>(`${bindings}/${bindingName}`))?.subjects?.[0]?.name
-  const found = await find()
-  if (found) return found
-  const group = newGroup()
-  try {
-    await api.create(bindings, bindingOf(group))
-    return group
-  } catch (error) {
-    const winner = isKubeReason(error, 'AlreadyExists') ? await find() : undefined
-    if (winner) return winner
-    throw error
-  }
-}
-
-const bindingOf = (group: string) => ({
-  apiVersion: `${rbac}/v1`,
-  kind: 'ClusterRoleBinding',
-  metadata: { name: bindingName },
-  roleRef: { apiGroup: rbac, kind: 'ClusterRole', name: 'cluster-admin' },
-  subjects: [{ apiGroup: rbac, kind: 'Group', name: group }],
-})
+  withAdministrators(operation, cluster, revokeAdministrators)

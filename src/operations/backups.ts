@@ -6,7 +6,7 @@ import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
 import { isTooNew } from '../common/format.ts'
 import { isLegacy } from '../plan/legacy-machines.ts'
-import { ETCD_NAMES } from '../spec/types.ts'
+import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 import { backupsOf, pruneBackups, warnOfNewer } from './backup-store.ts'
 import { runTask } from './machine-task.ts'
 import { type Operation, openDeclared } from './operation.ts'
@@ -14,6 +14,17 @@ import { backUpOwn, ownEtcdOf } from './own-etcd.ts'
 
 /** Takes a backup of both etcd clusters now. It is never removed automatically. */
 export async function backupNow(operation: Operation, cluster: string): Promise<Backup[]> {
+  const taken = await takeBackups(operation, cluster, ETCD_NAMES)
+  await pruneBackups(operation, cluster)
+  return taken
+}
+
+/** Existing hosts have only `main`. */
+export async function takeBackups(
+  operation: Operation,
+  cluster: string,
+  etcds: readonly EtcdName[],
+): Promise<Backup[]> {
   const own = await ownEtcdOf(operation, cluster)
   if (own) return [await backUpOwn(operation, own, cluster)]
   const { cloud } = await openDeclared(operation, cluster)
@@ -26,7 +37,7 @@ export async function backupNow(operation: Operation, cluster: string): Promise<
     })
   }
   const taken: Backup[] = []
-  for (const etcd of ETCD_NAMES) {
+  for (const etcd of etcds) {
     const title = `Back up etcd ${etcd} of ${cluster}`
     taken.push(
       await asStep(operation.report, etcd, title, () =>
@@ -34,7 +45,6 @@ export async function backupNow(operation: Operation, cluster: string): Promise<
       ),
     )
   }
-  await pruneBackups(operation, cluster)
   return taken
 }
 

@@ -174,7 +174,13 @@ export function etcdMembers(
         const members = (await answers.find(leads)?.client.memberList())?.members
         const silent = members ? silentAmong(members, answers) : ['a leader']
         if (silent.length > 0) throw notDefragmented(etcd, silent)
-        if (!next) return done
+        if (!next) {
+          // A member that is still full raises it again at the next write.
+          const leader = answers.find(leads)?.client
+          for (const alarm of (await leader?.alarms()) ?? [])
+            if (alarm.type === 'NOSPACE') await leader?.disarm(alarm)
+          return done
+        }
         const { client, machine, status } = next
         progress(machine.id)
         const follower = answers.find((one) => one !== next && !one.status.isLearner)

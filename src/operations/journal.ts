@@ -96,3 +96,20 @@ async function dropOldest(store: StateStore, cluster: string): Promise<void> {
     }
   }
 }
+
+/** Runs an action, and records how it ended. */
+export async function journalled(
+  store: StateStore,
+  cluster: string,
+  kind: OperationKind,
+  action: () => Promise<void>,
+): Promise<void> {
+  const journal = await openJournal(store, cluster, kind)
+  try {
+    await action()
+    await journal.end()
+  } catch (error) {
+    await journal.end(error).catch(() => {})
+    throw error
+  }
+}

@@ -1,6 +1,7 @@
 import type { Backup, NewerBackup } from '../backups/backup.ts'
 import { backupFolder, filesIn, findBackups } from '../backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../backups/operator-key.ts'
+import { isFromFuture } from '../backups/retention.ts'
 import { type ClusterState, unsealState } from '../backups/state.ts'
 import type { BackupSource } from '../backups/store.ts'
 import { HoldfastError, InvalidInputError } from '../common/errors.ts'
@@ -15,13 +16,14 @@ import type { StateStore } from '../store/store.ts'
 import { exportedEntry } from './admin-entry.ts'
 import { applyCluster } from './apply.ts'
 import { backupsOf } from './backup-store.ts'
+import { bringBack } from './bring-back.ts'
 import { readDeclared, refuseUnfinishedDeletion } from './declared.ts'
 import { addContext, checkKubeconfig } from './export-kubeconfig.ts'
 import { withOperationLock } from './lock.ts'
 import { refuseNewerRecords } from './newer-records.ts'
 import type { Operation } from './operation.ts'
 import { checkMachine, fetchAssets } from './prepare.ts'
-import { bringBack, wholeAgainMs } from './recover.ts'
+import { wholeAgainMs } from './recover.ts'
 import { rebuildFrom } from './restore.ts'
 import { findWhatIsLeft } from './surviving-data.ts'
 import { validateCluster } from './validate.ts'
@@ -48,6 +50,7 @@ export interface LostCluster extends FoundBackup {
   state: ClusterState
   declaration: Declaration
   privateKey: string
+  keyFile: string | undefined
 }
 
 /**
@@ -55,7 +58,7 @@ export interface LostCluster extends FoundBackup {
  * @throws HoldfastError `backup-not-found`, `backup-damaged`, `backup-key-missing`, `backup-key-wrong`, `cluster-exists`
  */
 export async function openLostCluster(operation: Operation, options: RestoreOptions): Promise<LostCluster> {
-  const found = await choose(operation, options)
+  const found = await chooseOrContinue(operation, options)
   const { backup, source } = found
   await refuseExisting(operation.store, backup)
   const sealed = await source.state(backup)
@@ -71,7 +74,7 @@ export async function openLostCluster(operation: Operation, options: RestoreOpti
   for (const [key, value] of Object.entries(state)) await store.put(keys.cluster(backup.cluster) + key, value)
   await refuseNewerRecords(store, backup.cluster)
   const { declaration } = await readDeclared(store, backup.cluster)
-  return { ...found, state, declaration, privateKey }
+  return { ...found, state, declaration, privateKey, keyFile: options.keyFile }
 }
 
 async function findAll(
@@ -93,6 +96,21 @@ async function findAll(
   return { location, all: found.map((one) => ({ backup: one.backup, source: filesIn(one.folder) })) }
 }
 
+/** An interrupted restore may have put its backup's data in place already, and its masters may have added newer backups. */
+async function chooseOrContinue(operation: Operation, options: RestoreOptions): Promise<FoundBackup> {
+  const found = await choose(operation, options)
+  const { cluster, id } = found.backup
+  const { store } = operation
+  const mark = (await store.get(keys.clusterSpec(cluster))) && (await store.get(keys.restoring(cluster)))
+  const begun = mark ? restoringFormat.parse(mark.value, keys.restoring(cluster)).backup : id
+  if (begun === id) return found
+  if (options.backup === undefined) return choose(operation, { ...options, cluster, backup: begun })
+  throw new HoldfastError('cluster-exists', `The restore of ${cluster} from ${begun} has not finished`, {
+    remedy: `Leave out --backup to finish it. To use ${id} instead, run \`holdfast delete cluster ${cluster} --yes\` first.`,
+    exitCode: 4,
+  })
+}
+
 async function choose(operation: Operation, options: RestoreOptions): Promise<FoundBackup> {
   const { cluster, backup: id } = options
   const { location, all } = await findAll(operation, options)
@@ -101,7 +119,7 @@ async function choose(operation: Operation, options: RestoreOptions): Promise<Fo
   const fitting = main.filter(
     ({ backup }) => (cluster ?? backup.cluster) === backup.cluster && (id ?? backup.id) === backup.id,
   )
-  const [newest] = fitting
+  const newest = fitting.find(({ backup }) => !isFromFuture(backup, Date.now())) ?? fitting[0]
   if (!newest) {
     const what = [id ?? 'a backup of etcd main', ...(cluster === undefined ? [] : [`of ${cluster}`])].join(
       ' ',
@@ -159,7 +177,7 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
     // An earlier attempt has put the data in place.
     const isThere = main?.copies.some(({ kind }) => kind !== 'backup') === true
     const wanted = isThere ? { ...left, etcds: [main] } : rebuildFrom(left, backup)
-    await bringBack(operation, wanted, lock, source.withSnapshot)
+    await bringBack(operation, wanted, lock, { source, keyFile: lost.keyFile, hasNewMachines: true })
   })
   await validateCluster(operation, cluster, { waitMs: wholeAgainMs, mustPass: true })
   await store.delete(keys.restoring(cluster))

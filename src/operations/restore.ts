@@ -1,23 +1,29 @@
 import type { Backup, OnNewer } from '../backups/backup.ts'
-import { backupFolder } from '../backups/folder.ts'
-import { backupPrivateKey } from '../backups/operator-key.ts'
-import { refuseNewerSeal } from '../backups/seal.ts'
-import { unsealState } from '../backups/state.ts'
-import { HoldfastError } from '../common/errors.ts'
-import { isTooNew } from '../common/format.ts'
-import { ensureClusterPki } from '../pki/cluster-pki.ts'
-import { secretsKeysFormat } from '../pki/secrets-keys.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
 import { rankCopies } from '../quorum/recovery.ts'
-import { keys } from '../store/keys.ts'
+import { withAdministrators } from './admin-entry.ts'
+import { recordBoundGroup } from './administrators.ts'
 import { backupsOf } from './backup-store.ts'
+import { takeBackups } from './backups.ts'
+import { bringBack } from './bring-back.ts'
 import { clusterNotMade } from './credentials.ts'
-import { openJournal } from './journal.ts'
+import { journalled } from './journal.ts'
 import { withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'
 import { fetchBackup } from './own-etcd.ts'
-import { bringBack, change, wholeAgainMs } from './recover.ts'
+import { refuseRivals } from './rebuild-own.ts'
+import { wholeAgainMs } from './recover.ts'
+import { checkRestorable, refuseNewerEtcd } from './restorable.ts'
 import { copyOfBackup, findWhatIsLeft, type WhatIsLeft } from './surviving-data.ts'
 import { validateCluster } from './validate.ts'
+
+export interface RestoreBackupOptions {
+  gone?: readonly string[] | undefined
+  /** The private key for backups, if it is not in this home. */
+  keyFile?: string | undefined
+  /** Default: true. */
+  backUpFirst?: boolean | undefined
+}
 
 export interface RestorePlan {
   backup: Backup
@@ -31,13 +37,13 @@ export interface RestorePlan {
 
 /**
  * What restoring a backup would do. Changes nothing.
- * @throws HoldfastError `backup-not-found`, `backup-damaged`
+ * @throws HoldfastError `backup-not-found`, and those of `checkRestorable`
  */
 export async function planRestore(
   operation: Operation,
   cluster: string,
   id: string,
-  gone?: readonly string[],
+  { gone, keyFile }: RestoreBackupOptions = {},
 ): Promise<RestorePlan> {
   const store = await backupsOf(operation, cluster)
   const refuseIfMeant: OnNewer = (newer) => {
@@ -51,9 +57,9 @@ export async function planRestore(
       exitCode: 2,
     })
   }
-  refuseNewerSeal(await store.state(backup), `Backup ${id}`)
-  await store.verify(backup)
+  await checkRestorable(operation, backup, [], { source: store, keyFile })
   const left = await findWhatIsLeft(operation, cluster, undefined, gone)
+  refuseNewerEtcd(backup, left.masters)
   const isOwn = backup.uuid === left.etcds.find(({ etcd }) => etcd === 'main')?.genesis.uuid
   const copies = left.etcds.find(({ etcd }) => etcd === backup.etcd)?.copies ?? []
   const [newest] = rankCopies(copies.filter(({ kind }) => kind !== 'backup'))
@@ -80,72 +86,47 @@ export function rebuildFrom(left: WhatIsLeft, backup: Backup): WhatIsLeft {
 /**
  * Replaces the data of one etcd cluster with a backup. Members continue as the next generation, so that old data
  * cannot come back. If it is killed while data is being exchanged, `recover` or the same command completes it.
+ * @returns the command that undoes it, if the data could be backed up
  */
 export async function restoreBackup(
   operation: Operation,
   cluster: string,
   id: string,
-  gone?: readonly string[],
-): Promise<void> {
-  await withOperationLock(operation, cluster, async (lock) => {
-    const plan = await planRestore(operation, cluster, id, gone)
-    const { left } = plan
-    const journal = await openJournal(operation.store, cluster, 'restore')
-    try {
-      await adoptSecretsKeys(operation, plan)
-      await bringBack(operation, left, lock)
-      await registerNodes(left)
-      await journal.end()
-    } catch (error) {
-      await journal.end(error).catch(() => {})
-      throw error
-    }
+  options: RestoreBackupOptions = {},
+): Promise<string | undefined> {
+  const undo = await withOperationLock(operation, cluster, async (lock) => {
+    const { backup, left } = await planRestore(operation, cluster, id, options)
+    refuseRivals(left)
+    const hasQuorum = left.etcds.every(({ quorum }) => quorum)
+    const command =
+      hasQuorum && options.backUpFirst !== false ? await backUpFirst(operation, backup) : undefined
+    if (!hasQuorum)
+      operation.report({
+        type: 'note',
+        message: `etcd ${backup.etcd} has no quorum, so it is not backed up first.`,
+      })
+    // The API may be the reason for this restore. The record then has the last revocation.
+    if (hasQuorum) await withAdministrators(operation, cluster, recordBoundGroup).catch(() => {})
+    await journalled(operation.store, cluster, 'restore', () => bringBack(operation, left, lock, options))
+    return command
   })
   await validateCluster(operation, cluster, { waitMs: wholeAgainMs, mustPass: true })
+  return undo
 }
 
-/**
- * The backup's Secrets may need keys that the cluster does not have: it may be of an earlier cluster, or older than a
- * rotation. Agents write all keys to their machines when they start again.
- */
-async function adoptSecretsKeys(operation: Operation, { backup, isOwn }: RestorePlan): Promise<void> {
-  const { store } = operation
-  const text = await secretsKeysOf(operation, backup).catch((error: unknown) => {
-    if (!isOwn || isTooNew(error) || !(error instanceof HoldfastError)) throw error
-    const message = `${error.message}. Secrets in the backup can only be read if their key has not been replaced since`
-    operation.report({ type: 'warning', message })
-    return undefined
-  })
-  if (text === undefined) return
-  const former = secretsKeysFormat.tryParse(text, `The key for the Secrets in backup ${backup.id}`)
-  if (!former) {
+/** It names the command at once, because the restore may fail or be killed. */
+async function backUpFirst(operation: Operation, { cluster, etcd }: Backup): Promise<string> {
+  const [taken] = await takeBackups(operation, cluster, [etcd]).catch((error: unknown) => {
     throw new HoldfastError(
-      'secrets-key-damaged',
-      `The key for the Secrets in backup ${backup.id} of ${backup.cluster} is damaged`,
-      { remedy: 'Use another copy of the backups, or another backup.' },
+      'backup-not-taken',
+      `Nothing was restored, because the present data cannot be backed up. ${messageOf(error)}`,
+      {
+        remedy: 'To restore without a way back, add --no-backup.',
+        cause: error,
+      },
     )
-  }
-  await ensureClusterPki(store, backup.cluster)
-  await change(store, keys.secretsKeys(backup.cluster), secretsKeysFormat, (present) => {
-    const more = former.keys.filter(({ name }) => !present.keys.some((key) => key.name === name))
-    return { ...present, keys: [...present.keys, ...more] }
   })
-}
-
-/** Older backups have them in plain text. */
-async function secretsKeysOf(operation: Operation, backup: Backup): Promise<string | undefined> {
-  const { home } = operation
-  const sealed = await (await backupsOf(operation, backup.cluster)).state(backup)
-  if (sealed === undefined) return backupFolder(home).secretsKeys(backup)
-  const state = unsealState(sealed, backup, await backupPrivateKey(home))
-  return state[keys.secretsKeys(backup.cluster).slice(keys.cluster(backup.cluster).length)]
-}
-
-/** kubelet only registers its node when it starts, and the backup may not contain the node. Pods keep running. */
-async function registerNodes({ cloud, cluster }: WhatIsLeft): Promise<void> {
-  const { machines } = await cloud.observe(cluster)
-  const running = machines.filter(({ state }) => state === 'running')
-  await Promise.all(
-    running.map(async ({ id }) => (await cloud.host(id)).run(['systemctl', 'try-restart', 'kubelet'])),
-  )
+  const command = `holdfast etcd restore ${taken?.id} --name ${cluster} --yes`
+  operation.report({ type: 'note', message: `To return to the present data: ${command}` })
+  return command
 }

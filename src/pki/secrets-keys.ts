@@ -1,6 +1,8 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { type Format, jsonFormat } from '../common/format.ts'
 import { boolean, listOf, object, oneOf, optional, type Shape, ShapeError, string } from '../common/shape.ts'
+import { keys as storeKeys } from '../store/keys.ts'
+import type { StateStore } from '../store/store.ts'
 
 /** The keys that encrypt Kubernetes' Secrets in etcd. The record is created once, like the authorities. */
 export interface SecretsKeys {
@@ -45,6 +47,22 @@ const someKeys: Shape<SecretsKey[]> = (value, path) => {
 export const secretsKeysFormat: Format<SecretsKeys> = jsonFormat(
   object<SecretsKeys>({ keys: someKeys, encrypts: boolean, rotation: optional(oneOf('trust', 'sign')) }),
 )
+
+/** Undefined for clusters that have none yet. */
+export async function readSecretsKeys(
+  store: Pick<StateStore, 'get'>,
+  cluster: string,
+): Promise<SecretsKeys | undefined> {
+  const key = storeKeys.secretsKeys(cluster)
+  const stored = await store.get(key)
+  return stored && secretsKeysFormat.parse(stored.value, key)
+}
+
+/** Adds keys for reading. The first key writes, and during a rotation the last one is about to, so both keep their place. */
+export const withAdopted = (record: SecretsKeys, adopted: readonly SecretsKey[]): SecretsKeys => ({
+  ...record,
+  keys: record.keys.toSpliced(1, 0, ...adopted),
+})
 
 /** The record after the next stage of a rotation. At its end, only the new key is left. */
 export function nextSecretsKeys({ keys, encrypts, rotation }: SecretsKeys): SecretsKeys {

@@ -19,6 +19,8 @@ export const keys = {
   privateServiceAccount: (cluster: string) => `${cluster}/pki/private/sa.pem`,
   /** Encrypts Secrets in etcd. */
   secretsKeys: (cluster: string) => `${cluster}/pki/private/secrets-keys.json`,
+  /** The group of exported kubeconfigs, and those that were revoked. */
+  administrators: (cluster: string) => `${cluster}/pki/private/administrators.json`,
   /** Masters on AWS encrypt their backups to this key. */
   backupKey: (cluster: string) => `${cluster}/pki/public/backup.pem`,
   publicServiceAccount: (cluster: string) => `${cluster}/pki/public/sa.pub`,

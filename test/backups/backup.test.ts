@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { isDue } from '../../src/agent/keep-backups.ts'
-import { type Backup, expiredBackups, parseBackup } from '../../src/backups/backup.ts'
+import { type Backup, parseBackup } from '../../src/backups/backup.ts'
+import { expiredBackups } from '../../src/backups/retention.ts'
 import { sampleBackup } from './sample.ts'
 
 const now = Date.parse('2026-12-17T19:30:00Z')
@@ -12,26 +13,39 @@ const backup = (minutesAgo: number, change: Partial<Backup> = {}): Backup =>
 test('of two months of backups the newest of each hour, day and week stay', () => {
   const quarters = Array.from({ length: 60 * 96 }, (_, index) => backup(index * 15))
 
-  const expired = new Set(expiredBackups(quarters))
+  const expired = new Set(expiredBackups(quarters, now))
   const kept = quarters.filter((one) => !expired.has(one))
 
-  expect(kept[0]).toBe(quarters[0])
+  expect(kept.slice(0, 9)).toEqual(quarters.slice(0, 9))
   expect(kept.length).toBeGreaterThan(30)
-  expect(kept.length).toBeLessThanOrEqual(24 + 7 + 4)
+  expect(kept.length).toBeLessThanOrEqual(6 + 24 + 7 + 4)
   const ages = kept.map(({ takenAt }) => (now - Date.parse(takenAt)) / (60 * minuteMs))
-  expect(ages.filter((hours) => hours < 24).length).toBe(24)
+  expect(ages.filter((hours) => hours < 24).length).toBe(6 + 24)
   expect(Math.max(...ages)).toBeGreaterThan(14 * 24)
   // Removing is stable: what stays now stays when it is looked at again.
-  expect(expiredBackups(kept)).toEqual([])
+  expect(expiredBackups(kept, now)).toEqual([])
 })
 
 test('what an operator asked for stays, and so does the newest of each etcd and cluster', () => {
   const byHand = backup(200 * 1440, { manual: true })
   const events = backup(300 * 1440, { etcd: 'events' })
   const formerCluster = backup(400 * 1440, { uuid: '00000000-8f4b-4a2b-9a51-0d7f6f2d1c00' })
-  const older = backup(16)
+  const older = backup(196)
 
-  expect(expiredBackups([backup(1), older, byHand, events, formerCluster])).toEqual([older])
+  expect(expiredBackups([backup(181), older, byHand, events, formerCluster], now)).toEqual([older])
+})
+
+test('the last backup before a restore stays', () => {
+  const [last, older] = [backup(190), backup(200)]
+
+  expect(expiredBackups([backup(181, { generation: 2 }), last, older], now)).toEqual([older])
+})
+
+test('backups from the future make no other expire', () => {
+  const real = Array.from({ length: 20 }, (_, index) => backup(180 + index * 60))
+  const future = Array.from({ length: 200 }, (_, index) => backup(-1440 * (index + 1)))
+
+  expect(expiredBackups([...future, ...real], now)).toEqual([])
 })
 
 test.each([

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { type AwsClient, awsClient } from '../../src/aws/client.ts'
 import { elementsAt, parseXml, textAt } from '../../src/aws/xml.ts'
-import { expiredBackups } from '../../src/backups/backup.ts'
 import { backupBucket } from '../../src/backups/bucket.ts'
+import { expiredBackups } from '../../src/backups/retention.ts'
 import { scratch } from '../assets/scratch.ts'
 import { type Moto, startMoto, whyNoMoto } from '../aws/moto.ts'
 import { backupConformance, type OpenedBackups, sent } from '../conformance/backups.ts'
@@ -80,7 +80,7 @@ describe.skipIf(why)(`backups in a bucket${why ? ` (${why})` : ''}`, () => {
     expect(await records()).toBe(all.length - 200)
     await store.prune('try')
 
-    const expired = expiredBackups(all)
+    const expired = expiredBackups(all, Date.now())
     expect(await store.list('try')).toEqual(all.filter((one) => !expired.includes(one)))
   })
 

@@ -15,6 +15,7 @@ const megabyte = 'x'.repeat(2 ** 20)
 let folder: string
 let child: ChildProcess
 let client: EtcdClient
+let tls: { ca: string; cert: string; key: string }
 
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), 'hf-quota-'))
@@ -44,7 +45,8 @@ beforeAll(async () => {
     '--log-level=error',
   ]
   child = spawn(etcd, words, { stdio: 'ignore' })
-  client = etcdClient({ endpoints: [url], ca: authority.certPem, cert: own.certPem, key: own.keyPem })
+  tls = { ca: authority.certPem, cert: own.certPem, key: own.keyPem }
+  client = etcdClient({ endpoints: [url], ...tls })
   await eventually('etcd', 20_000, () => client.put('ready', 'yes'))
 })
 
@@ -58,10 +60,11 @@ async function fill(keyOf: (index: number) => string): Promise<void> {
   for (let index = 0; index < 40; index += 1) await client.put(keyOf(index), megabyte)
 }
 
-test('an etcd that is full of old revisions takes writes again', async () => {
+test('an etcd that is full of old revisions takes writes again, although another seat is silent', async () => {
+  const silent = etcdClient({ ...tls, endpoints: [`https://127.0.0.1:${await freePort()}`] })
   await expect(fill(() => 'same')).rejects.toMatchObject({ kind: 'no-space' })
 
-  expect(await freeSpace([client], quotaBytes)).toBeUndefined()
+  expect(await freeSpace([silent, client], quotaBytes)).toBeUndefined()
 
   await client.put('after', 'yes')
   expect(await client.alarms()).toEqual([])

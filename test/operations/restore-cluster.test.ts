@@ -65,13 +65,15 @@ test('another backup can be chosen', async () => {
 })
 
 test('a cluster that exists is not created again, unless restoring it was interrupted', async () => {
-  await lose('try', '2026-12-17T18:00:00Z')
+  const begun = await lose('try', '2026-12-17T18:00:00Z')
+  const newer = await lose('try', '2026-12-17T19:00:00Z')
   await createCluster(setup.operation, declare())
 
   await expect(open()).rejects.toMatchObject({ code: 'cluster-exists' })
 
-  await setup.operation.store.put(keys.restoring('try'), '{}')
-  await open()
+  await setup.operation.store.put(keys.restoring('try'), JSON.stringify({ backup: begun.id }))
+  expect((await open()).backup).toEqual(begun)
+  await expect(open({ backup: newer.id })).rejects.toThrow(`from ${begun.id} has not finished`)
 })
 
 test('of several clusters, one has to be named', async () => {

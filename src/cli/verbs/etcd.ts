@@ -4,7 +4,7 @@ import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { inUnits } from '../../store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { needsRunningCluster } from '../needs-cluster.ts'
-import { goneOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import { goneOption, keyOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printData, printItems, renderTable } from '../print.ts'
 
 const examples = `
@@ -100,23 +100,28 @@ function registerRestore(etcd: Command, cli: Cli): void {
     .description('Show what a backup would bring back. With --yes, restore it.')
     .addHelpText(
       'after',
-      '\nWrites since the backup are lost. The API stops for about half a minute.\n\nExamples:\n  holdfast etcd restore main-20261217t193005z --name try --yes',
+      '\nIt backs up the present data first. The API stops for about half a minute.\n\nExamples:\n  holdfast etcd restore main-20261217t193005z --name try --yes',
     )
   withCommonOptions(restore)
     .addOption(goneOption())
+    .addOption(keyOption())
+    .option('--no-backup', 'do not back up the present data first')
     .option('-y, --yes', 'restore the backup')
     .action(async (id: string, _: unknown, self: Command) => {
-      const options = optionsOf<CommonOptions & { yes?: boolean; gone?: string[] }>(self)
-      const { gone } = options
+      const options = optionsOf<
+        CommonOptions & { yes?: boolean; gone?: string[]; key?: string; backup: boolean }
+      >(self)
+      const how = { gone: options.gone, keyFile: options.key, backUpFirst: options.backup }
       const name = await cli.clusterName(undefined, options)
       const { planRestore, restoreBackup } = await import('../../operations/restore.ts')
       if (options.yes) {
-        await cli.operate(options, (operation) => restoreBackup(operation, name, id, gone))
+        const undo = await cli.operate(options, (operation) => restoreBackup(operation, name, id, how))
         cli.io.out(`Restored ${id} of ${cli.colours.bold(name)}.\n`)
+        if (undo) cli.io.out(`To undo it: ${undo}\n`)
         return
       }
       const { backup, isOwn, lostWrites } = await cli.operate(options, (operation) =>
-        planRestore(operation, name, id, gone),
+        planRestore(operation, name, id, how),
       )
       const lost = lostWrites === undefined ? 'All writes' : `${lostWrites} writes`
       const age = inUnits(Date.now() - Date.parse(backup.takenAt))

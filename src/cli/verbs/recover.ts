@@ -2,12 +2,13 @@ import type { Command } from 'commander'
 import type { WhatIsLeft } from '../../operations/surviving-data.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { needsRunningCluster } from '../needs-cluster.ts'
-import { goneOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import { goneOption, keyOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printData, renderTable } from '../print.ts'
 
 interface RecoverOptions extends CommonOptions {
   from?: string
   gone?: string[]
+  key?: string
   yes?: boolean
 }
 
@@ -27,6 +28,7 @@ export function registerRecover(program: Command, cli: Cli): void {
   withOutput(withCommonOptions(command))
     .option('--from <copy>', 'the machine or backup to recover from')
     .addOption(goneOption())
+    .addOption(keyOption())
     .option('-y, --yes', 'recover the cluster')
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<RecoverOptions>(self)
@@ -35,7 +37,7 @@ export function registerRecover(program: Command, cli: Cli): void {
         import('../../operations/recover.ts'),
         import('../../operations/surviving-data.ts'),
       ])
-      const { from, gone, yes = false, output = 'table' } = options
+      const { from, gone, key: keyFile, yes = false, output = 'table' } = options
       if (!yes) {
         const left = await cli.operate(options, (operation) =>
           needsRunningCluster(operation, name, () => findWhatIsLeft(operation, name, from, gone)),
@@ -43,11 +45,15 @@ export function registerRecover(program: Command, cli: Cli): void {
         if (output !== 'table') return printData(cli, leftData(left), output)
         cli.io.out(leftTable(left))
         refuseIfNeedless(left, from)
+        const { checkBackups } = await import('../../operations/bring-back.ts')
+        await cli.operate(options, (operation) => checkBackups(operation, left, { keyFile }))
         cli.io.out(`\nTo recover ${name}, add --yes.\n`)
         return
       }
       const show = (left: WhatIsLeft): void => cli.io.err(leftTable(left))
-      await cli.operate(options, (operation) => recoverCluster(operation, name, { from, gone, show }))
+      await cli.operate(options, (operation) =>
+        recoverCluster(operation, name, { from, gone, keyFile, show }),
+      )
       if (output !== 'table') printData(cli, { cluster: name, state: 'recovered' }, output)
       else cli.io.out(`Recovered cluster ${cli.colours.bold(name)}.\n`)
     })

@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { inUnits } from '../../store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { optionsOf, withCommonOptions } from '../options.ts'
+import { keyOption, optionsOf, withCommonOptions } from '../options.ts'
 
 interface RestoreOptions extends CommonOptions {
   backup?: string
@@ -25,7 +25,7 @@ export function registerRestore(program: Command, cli: Cli): void {
     .addHelpText('after', examples)
   withCommonOptions(command)
     .option('--backup <backup>', 'the backup to use, by default the newest')
-    .option('--key <file>', 'the private key, if it is not in this home')
+    .addOption(keyOption())
     .option('-y, --yes', 'create the cluster')
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<RestoreOptions>(self)

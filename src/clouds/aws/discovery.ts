@@ -14,7 +14,7 @@ export interface DiscoveryAccess {
 const keysPath = 'openid/v1/jwks'
 
 /** OpenID Connect's two documents by their paths, as an apiserver serves them. Pure. */
-export function discoveryDocuments(issuer: string, publicPems: readonly string[]): Record<string, string> {
+function discoveryDocuments(issuer: string, publicPems: readonly string[]): Record<string, string> {
   const keys = publicPems.map((pem) => {
     const key = createPublicKey(pem)
     // Tokens name their key by this ID; see `keyIDFromPublicKey` in Kubernetes' pkg/serviceaccount/jwt.go.

@@ -1,0 +1,54 @@
+import { componentVersions } from '../assets/versions.ts'
+import type { Backup } from '../backups/backup.ts'
+import { refuseNewerSeal } from '../backups/seal.ts'
+import type { Machine } from '../clouds/cloud.ts'
+import { HoldfastError } from '../common/errors.ts'
+import type { SecretsKey } from '../pki/secrets-keys.ts'
+import { compareVersions, minorOf, versionFault } from '../spec/kubernetes-version.ts'
+import { type BackupAccess, lackingSecretsKeys } from './backup-secrets.ts'
+import type { Operation } from './operation.ts'
+
+type Master = Pick<Machine, 'id' | 'userData'>
+
+const versionOf = ({ userData }: Master): string => userData?.kubernetesVersion ?? ''
+
+/**
+ * During an upgrade, a new generation must start on a master with the older etcd. A member that runs alone raises the
+ * cluster's version to its own, and older members could then not join.
+ */
+export const oldestFirst = <M extends Master>(masters: readonly M[]): M[] =>
+  masters.toSorted((one, other) => compareVersions(versionOf(one), versionOf(other)))
+
+/** @throws HoldfastError `backup-too-new`. Pure. */
+export function refuseNewerEtcd(backup: Backup, masters: readonly Master[]): void {
+  const [oldest] = oldestFirst(masters)
+  if (!oldest || versionFault(versionOf(oldest))) return
+  const runs = minorOf(componentVersions(versionOf(oldest)).etcd)
+  const needs = minorOf(backup.storageVersion ?? backup.etcdVersion)
+  if (compareVersions(needs, runs) <= 0) return
+  throw new HoldfastError(
+    'backup-too-new',
+    `Backup ${backup.id} needs etcd ${needs}, but ${oldest.id} runs ${runs}`,
+    {
+      remedy: `Upgrade ${backup.cluster} to Kubernetes ${backup.kubernetesVersion} first, or use an older backup.`,
+      exitCode: 2,
+    },
+  )
+}
+
+/**
+ * Everything that can be known about a restore before it changes anything.
+ * @returns the keys for Secrets that the cluster has to adopt
+ * @throws HoldfastError `backup-damaged`, `backup-too-new`, `format-too-new`, and those of `lackingSecretsKeys`
+ */
+export async function checkRestorable(
+  operation: Operation,
+  backup: Backup,
+  masters: readonly Master[],
+  access: BackupAccess,
+): Promise<SecretsKey[]> {
+  refuseNewerSeal(await access.source.state(backup), `Backup ${backup.id}`)
+  refuseNewerEtcd(backup, masters)
+  await access.source.verify(backup)
+  return lackingSecretsKeys(operation, backup, access)
+}

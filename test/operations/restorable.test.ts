@@ -1,0 +1,95 @@
+import { createHash } from 'node:crypto'
+import { rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { Backup } from '../../src/backups/backup.ts'
+import { filesIn } from '../../src/backups/folder.ts'
+import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
+import { createSealingKey } from '../../src/backups/seal.ts'
+import { sealState } from '../../src/backups/state.ts'
+import { checkRestorable, oldestFirst, refuseNewerEtcd } from '../../src/operations/restorable.ts'
+import {
+  createSecretsKey,
+  nextSecretsKeys,
+  secretsKeysFormat,
+  withAdopted,
+} from '../../src/pki/secrets-keys.ts'
+import { keys } from '../../src/store/keys.ts'
+import { sampleBackup } from '../backups/sample.ts'
+import { testOperation } from './support.ts'
+
+const [former, present] = [createSecretsKey(), createSecretsKey()]
+let bed: ReturnType<typeof testOperation>
+
+const useKey = (key: typeof former) =>
+  bed.operation.store.put(keys.secretsKeys('try'), secretsKeysFormat.write({ keys: [key], encrypts: true }))
+
+/** The name of its key straddles the first two chunks of the file. */
+async function takenWith(change: Partial<Backup>): Promise<Backup> {
+  const { home, store } = bed.operation
+  const snapshot = `${'x'.repeat(65_520)}k8s:enc:secretbox:v1:${former.name}:data`
+  const backup = sampleBackup(new Date(), {
+    sha256: createHash('sha256').update(snapshot).digest('hex'),
+    ...change,
+  })
+  writeFileSync(join(home.dir, `${backup.id}.db`), snapshot)
+  writeFileSync(
+    join(home.dir, `${backup.id}.state`),
+    await sealState(store, backup, (await backupPublicKey(home)).pem),
+  )
+  return backup
+}
+
+beforeEach(async () => {
+  bed = testOperation()
+  await useKey(former)
+})
+afterEach(() => bed.remove())
+
+test.each([{}, { secretsKeys: [former.name] }])(
+  'the key for backups is needed only after a rotation: %j',
+  async (change) => {
+    const { home } = bed.operation
+    const backup = await takenWith(change)
+    const [saved, other] = [join(home.dir, 'saved'), join(home.dir, 'other')]
+    writeFileSync(saved, await backupPrivateKey(home))
+    writeFileSync(other, createSealingKey())
+    rmSync(join(home.dir, 'backup.key'))
+    const check = (keyFile?: string) =>
+      checkRestorable(bed.operation, backup, [], { source: filesIn(home.dir), keyFile })
+
+    expect(await check()).toEqual([])
+    await useKey(present)
+
+    await expect(check()).rejects.toMatchObject({ code: 'backup-key-missing' })
+    await expect(check(other)).rejects.toMatchObject({ code: 'backup-key-wrong' })
+    expect(await check(saved)).toEqual([former])
+  },
+)
+
+test('no backup is stored without the key for its Secrets', async () => {
+  await useKey(present)
+
+  await expect(takenWith({ secretsKeys: [former.name] })).rejects.toMatchObject({ code: 'backup-not-taken' })
+})
+
+test('a rotation that a restore interrupted still ends with its new key', () => {
+  const trust = nextSecretsKeys({ keys: [present], encrypts: true })
+
+  const done = nextSecretsKeys(nextSecretsKeys(withAdopted(trust, [former])))
+
+  expect(done.keys).toEqual([trust.keys[1]])
+})
+
+test('during an upgrade, the older masters decide where and what is restored', () => {
+  const masters = ['1.37.3', '1.36.3', '1.36.3'].map((kubernetesVersion, at) => ({
+    id: `m${at}`,
+    userData: { cluster: 'try', group: 'g', role: 'master' as const, kubernetesVersion, agentSha256: '' },
+  }))
+  const fromNewMember = sampleBackup(new Date(), { etcdVersion: '3.7.4' })
+
+  expect(oldestFirst(masters).map(({ id }) => id)).toEqual(['m1', 'm2', 'm0'])
+  expect(() => refuseNewerEtcd({ ...fromNewMember, storageVersion: '3.6.0' }, masters)).not.toThrow()
+  expect(() => refuseNewerEtcd(fromNewMember, masters)).toThrow('m1 runs 3.6')
+  expect(() => refuseNewerEtcd(fromNewMember, masters.slice(0, 1))).not.toThrow()
+})

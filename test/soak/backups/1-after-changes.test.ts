@@ -1,0 +1,81 @@
+import { renameSync } from 'node:fs'
+import { join } from 'node:path'
+import { beforeAll, expect, test } from 'vitest'
+import type { Backup } from '../../../src/backups/backup.ts'
+import { call, ensure, get, type Target, targetIn, targetOf } from '../../e2e/support/client.ts'
+import { votersOf } from '../../e2e/support/expectations.ts'
+import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
+import { loseQuorum } from '../../e2e/support/lost-quorum.ts'
+import { base, clusterName, homeFolder } from '../../e2e/support/place.ts'
+import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
+import { eventually } from '../../e2e/support/wait.ts'
+
+const secrets = '/api/v1/namespaces/default/secrets'
+const savedKey = join(base, 'saved.key')
+const limitMs = 400_000
+
+let revoked: Target
+let target: Target
+let backup: Backup
+let undo: string[]
+
+const write = (client: Target, name: string) =>
+  eventually(name, 60_000, () => ensure(client, secrets, { metadata: { name }, stringData: { is: name } }))
+const statusOf = async (client: Target, name: string) =>
+  (await call(client, 'GET', `${secrets}/${name}`)).status
+
+beforeAll(async () => {
+  await sharedCluster()
+  revoked = targetIn(await mustRun(['export', 'kubeconfig', clusterName, '--print']))
+  await write(revoked, 'before')
+  ;[backup] = await askJson<Backup[]>(['etcd', 'backup', 'now', clusterName])
+  await mustRun(['certs', 'revoke-kubeconfigs', clusterName])
+  await mustRun(['export', 'kubeconfig', clusterName])
+  await mustRun(['certs', 'rotate-secrets-key', clusterName, '--yes'], limitMs)
+  target = targetOf(clusterName)
+  await write(target, 'after')
+  renameSync(join(homeFolder, 'backup.key'), savedKey)
+})
+
+test('a backup from before a new key for Secrets is refused without the key for backups', async () => {
+  const restore = ['etcd', 'restore', backup.id, '--name', clusterName]
+
+  for (const words of [restore, [...restore, '--yes']])
+    expect(await holdfast(words)).toMatchObject({ code: 2, err: expect.stringContaining('--key') })
+
+  expect(await statusOf(target, 'after')).toBe(200)
+})
+
+test('with it, Secrets are readable, what was revoked stays revoked, and watches must list again', async () => {
+  const { metadata } = await get<{ metadata: { resourceVersion: string } }>(target, secrets)
+
+  const out = await mustRun(
+    ['etcd', 'restore', backup.id, '--name', clusterName, '--key', savedKey, '--yes'],
+    limitMs,
+  )
+
+  undo = /To undo it: \S+ (.*)/.exec(out)?.[1]?.split(' ') ?? []
+  expect([await statusOf(target, 'before'), await statusOf(target, 'after')]).toEqual([200, 404])
+  expect(await statusOf(revoked, 'before')).toBe(403)
+  const watch = `${secrets}?watch=1&timeoutSeconds=3&resourceVersion=${metadata.resourceVersion}`
+  expect((await call(target, 'GET', watch)).body).toContain('"code":410')
+})
+
+test('the command that it printed undoes the restore, and needs no key', async () => {
+  await mustRun(undo, limitMs)
+
+  expect([await statusOf(target, 'after'), await statusOf(revoked, 'after')]).toEqual([200, 403])
+})
+
+test('`recover` from a backup adopts its key for Secrets too', async () => {
+  await mustRun(['certs', 'rotate-secrets-key', clusterName, '--yes'], limitMs)
+  await loseQuorum(target)
+  const recover = ['recover', clusterName, '--from', backup.id, '--yes']
+
+  expect(await holdfast(recover, limitMs)).toMatchObject({ code: 2, err: expect.stringContaining('--key') })
+  await mustRun([...recover, '--key', savedKey], limitMs)
+
+  expect([await statusOf(target, 'before'), await statusOf(revoked, 'before')]).toEqual([200, 403])
+  await votersOf('main')
+  await mustBeWell()
+})
