@@ -72,6 +72,7 @@ async function answeringAmong(clients: readonly EtcdClient[]) {
     .flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []))
     .map(({ client, dbSizeBytes, dbSizeInUseBytes, leaderId, memberId, revision }) => ({
       client,
+      memberId,
       revision,
       sizeBytes: dbSizeBytes,
       inUseBytes: dbSizeInUseBytes,
@@ -98,8 +99,11 @@ export async function freeSpace(
       if (!(error instanceof EtcdError && error.kind === 'compacted')) throw error
     })
   const { members } = await leader.client.memberList()
-  for (const { client } of toDefragment(answering, { members: members.length, isFull })) {
+  const follower = answering.find(({ leads }) => !leads)
+  for (const { client, leads } of toDefragment(answering, { members: members.length, isFull })) {
     if (!isFull && (await answeringAmong(clients)).length < members.length) return undefined
+    // Writes would wait for the leader. If it has lost the lead meanwhile, this fails and the next look continues.
+    if (!isFull && leads && follower) await client.moveLeader(follower.memberId)
     await client.defragment(defragmentTimeoutMs)
     const { dbSizeBytes } = await client.status()
     if (isFull && isNearlyFull(dbSizeBytes, quotaBytes)) {

@@ -32,7 +32,6 @@ export const backUpOwn = (operation: Operation, own: OwnEtcd, cluster: string): 
       const { backup, keys } = await own.backUp(file)
       const store = backupFolder(operation.home)
       await store.add(backup, file)
-      await store.prune(cluster)
       await store.addMasterFiles(backup, keys)
       return backup
     }),

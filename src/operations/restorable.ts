@@ -19,12 +19,24 @@ const versionOf = ({ userData }: Master): string => userData?.kubernetesVersion 
 export const oldestFirst = <M extends Master>(masters: readonly M[]): M[] =>
   masters.toSorted((one, other) => compareVersions(versionOf(one), versionOf(other)))
 
+const etcdOf = (kubernetesVersion: string): string => minorOf(componentVersions(kubernetesVersion).etcd)
+
+/** Older backups do not say. Their data is no newer than the member that it came from, or the master that took it. */
+function storageOf({ storageVersion, etcdVersion, kubernetesVersion }: Backup): string {
+  if (storageVersion) return minorOf(storageVersion)
+  const [member, master] = [
+    minorOf(etcdVersion),
+    !versionFault(kubernetesVersion) && etcdOf(kubernetesVersion),
+  ]
+  return master && compareVersions(master, member) < 0 ? master : member
+}
+
 /** @throws HoldfastError `backup-too-new`. Pure. */
 export function refuseNewerEtcd(backup: Backup, masters: readonly Master[]): void {
   const [oldest] = oldestFirst(masters)
   if (!oldest || versionFault(versionOf(oldest))) return
-  const runs = minorOf(componentVersions(versionOf(oldest)).etcd)
-  const needs = minorOf(backup.storageVersion ?? backup.etcdVersion)
+  const runs = etcdOf(versionOf(oldest))
+  const needs = storageOf(backup)
   if (compareVersions(needs, runs) <= 0) return
   throw new HoldfastError(
     'backup-too-new',

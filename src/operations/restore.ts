@@ -1,6 +1,8 @@
 import type { Backup, OnNewer } from '../backups/backup.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { rankCopies } from '../quorum/recovery.ts'
+import { keys } from '../store/keys.ts'
+import { undoFormat } from '../store/marks.ts'
 import { withAdministrators } from './admin-entry.ts'
 import { recordBoundGroup } from './administrators.ts'
 import { backupsOf } from './backup-store.ts'
@@ -94,24 +96,44 @@ export async function restoreBackup(
   id: string,
   options: RestoreBackupOptions = {},
 ): Promise<string | undefined> {
-  const undo = await withOperationLock(operation, cluster, async (lock) => {
-    const { backup, left } = await planRestore(operation, cluster, id, options)
-    refuseRivals(left)
-    const hasQuorum = left.etcds.every(({ quorum }) => quorum)
-    const command =
-      hasQuorum && options.backUpFirst !== false ? await backUpFirst(operation, backup) : undefined
-    if (!hasQuorum)
-      operation.report({
-        type: 'note',
-        message: `etcd ${backup.etcd} has no quorum, so it is not backed up first.`,
-      })
-    // The API may be the reason for this restore. The record then has the last revocation.
-    if (hasQuorum) await withAdministrators(operation, cluster, recordBoundGroup).catch(() => {})
-    await journalled(operation.store, cluster, 'restore', () => bringBack(operation, left, lock, options))
-    return command
+  const { store } = operation
+  const before = await withOperationLock(operation, cluster, async (lock) => {
+    const plan = await planRestore(operation, cluster, id, options)
+    refuseRivals(plan.left)
+    const taken = await rememberPresent(operation, plan, options)
+    await journalled(store, cluster, 'restore', () => bringBack(operation, plan.left, lock, options))
+    return taken
   })
   await validateCluster(operation, cluster, { waitMs: wholeAgainMs, mustPass: true })
-  return undo
+  await store.delete(keys.undo(cluster))
+  return before && restoreCommand(cluster, before)
+}
+
+const restoreCommand = (cluster: string, id: string): string =>
+  `holdfast etcd restore ${id} --name ${cluster} --yes`
+
+/**
+ * After an interrupted restore, the present data may be the backup's already. Then the first attempt's record counts.
+ * @returns the backup that undoes the restore
+ */
+async function rememberPresent(
+  operation: Operation,
+  { backup, left }: RestorePlan,
+  options: RestoreBackupOptions,
+): Promise<string | undefined> {
+  const { store, report } = operation
+  const key = keys.undo(left.cluster)
+  const stored = await store.get(key)
+  const begun = stored && undoFormat.parse(stored.value, key)
+  const hasQuorum = left.etcds.every(({ quorum }) => quorum)
+  if (!hasQuorum)
+    report({ type: 'note', message: `etcd ${backup.etcd} has no quorum, so it is not backed up first.` })
+  const taken = hasQuorum && options.backUpFirst !== false ? await backUpFirst(operation, backup) : undefined
+  // The API may be the reason for this restore. The record then has the last revocation.
+  if (hasQuorum && !begun) await withAdministrators(operation, left.cluster, recordBoundGroup).catch(() => {})
+  const before = begun?.backup === backup.id ? begun.before : taken
+  await store.put(key, undoFormat.write({ backup: backup.id, before }))
+  return before
 }
 
 /** It names the command at once, because the restore may fail or be killed. */
@@ -126,7 +148,7 @@ async function backUpFirst(operation: Operation, { cluster, etcd }: Backup): Pro
       },
     )
   })
-  const command = `holdfast etcd restore ${taken?.id} --name ${cluster} --yes`
-  operation.report({ type: 'note', message: `To return to the present data: ${command}` })
-  return command
+  const { id } = taken as Backup
+  operation.report({ type: 'note', message: `To return to the present data: ${restoreCommand(cluster, id)}` })
+  return id
 }

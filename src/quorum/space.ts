@@ -1,3 +1,5 @@
+import { mayLose } from './majority.ts'
+
 /** A member of etcd that answers. */
 export interface MemberSpace {
   sizeBytes: number
@@ -24,6 +26,10 @@ export function toDefragment<M extends MemberSpace>(
 ): M[] {
   const isWasteful = ({ sizeBytes, inUseBytes }: M): boolean =>
     sizeBytes - inUseBytes >= Math.max(leastUnusedBytes, sizeBytes / 2)
-  const due = isFull ? answering : answering.length === members ? answering.filter(isWasteful) : []
+  const due = isFull
+    ? answering
+    : answering.length === members && mayLose(members, members) > 0
+      ? answering.filter(isWasteful)
+      : []
   return due.toSorted((one, other) => Number(one.leads) - Number(other.leads))
 }

@@ -41,6 +41,8 @@ export const keys = {
   deletion: (cluster: string) => `${cluster}/deletion.json`,
   /** Exists until a restored cluster works. */
   restoring: (cluster: string) => `${cluster}/restoring.json`,
+  /** Exists until a cluster works after `etcd restore`. */
+  undo: (cluster: string) => `${cluster}/undo.json`,
   /** The home of the local cloud that has its machines. */
   localHome: (cluster: string) => `${cluster}/local-home.json`,
   operation: (cluster: string, id: string) => `${cluster}/operations/${id}.json`,

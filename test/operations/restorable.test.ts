@@ -86,10 +86,11 @@ test('during an upgrade, the older masters decide where and what is restored', (
     id: `m${at}`,
     userData: { cluster: 'try', group: 'g', role: 'master' as const, kubernetesVersion, agentSha256: '' },
   }))
-  const fromNewMember = sampleBackup(new Date(), { etcdVersion: '3.7.4' })
+  const fromNewMember = sampleBackup(new Date(), { etcdVersion: '3.7.4', kubernetesVersion: '1.37.3' })
 
   expect(oldestFirst(masters).map(({ id }) => id)).toEqual(['m1', 'm2', 'm0'])
   expect(() => refuseNewerEtcd({ ...fromNewMember, storageVersion: '3.6.0' }, masters)).not.toThrow()
+  expect(() => refuseNewerEtcd({ ...fromNewMember, kubernetesVersion: '1.36.3' }, masters)).not.toThrow()
   expect(() => refuseNewerEtcd(fromNewMember, masters)).toThrow('m1 runs 3.6')
   expect(() => refuseNewerEtcd(fromNewMember, masters.slice(0, 1))).not.toThrow()
 })

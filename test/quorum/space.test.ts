@@ -23,9 +23,10 @@ test.each([
     true,
     'b leader',
   ],
-])('%s', (_, answering, isFull, order) => {
+  ['the only member', [member('leader', 400, 9)], false, '', 1],
+])('%s', (_, answering, isFull, order, members = 3) => {
   expect(
-    toDefragment(answering, { members: 3, isFull })
+    toDefragment(answering, { members, isFull })
       .map(({ name }) => name)
       .join(' '),
   ).toBe(order)

@@ -122,9 +122,9 @@ export async function ensureBalancer(
   })
 }
 
-/** An earlier release's health check still works, and is no reason to cut every connection. */
+/** An earlier release's health check and balancing still work, and are no reason to cut every connection. */
 const withoutServers = (config: string): string =>
-  config.replaceAll(/^ {2}(server|http-check send) .*\n/gm, '')
+  config.replaceAll(/^ {2}(server|default-server|balance|http-check send) .*\n/gm, '')
 
 async function untilAnswers(started: ProcessIdentity, folders: ReturnType<typeof foldersOf>): Promise<void> {
   let last = 'no admin socket'

@@ -59,7 +59,8 @@ export function backupCalls(
       try {
         const { pem } = await backupPublicKey(runtime.home)
         await store.add(backup, draft, await sealState(await openStore(), backup, pem))
-        await store.prune(held.name)
+        // A restore backs up first, and the backup that it uses must not expire in between.
+        if (!backup.manual) await store.prune(held.name)
       } finally {
         await rm(draft, { force: true })
       }
