@@ -24,6 +24,7 @@ export async function takeBackups(
   operation: Operation,
   cluster: string,
   etcds: readonly EtcdName[],
+  manual = true,
 ): Promise<Backup[]> {
   const own = await ownEtcdOf(operation, cluster)
   if (own) return [await backUpOwn(operation, own, cluster)]
@@ -40,12 +41,20 @@ export async function takeBackups(
   for (const etcd of etcds) {
     const title = `Back up etcd ${etcd} of ${cluster}`
     taken.push(
-      await asStep(operation.report, etcd, title, () =>
-        runTask(cloud, master, 'backup', { etcd, manual: true }),
-      ),
+      await asStep(operation.report, etcd, title, () => runTask(cloud, master, 'backup', { etcd, manual })),
     )
   }
   return taken
+}
+
+/** After a restore or recovery. Until then the newest backup has the data that was given up, and `restore` would take it. */
+export async function backUpNewGeneration(operation: Operation, cluster: string): Promise<void> {
+  try {
+    if (!(await ownEtcdOf(operation, cluster))) await takeBackups(operation, cluster, ['main'], false)
+  } catch (error) {
+    const message = `The restored data has no backup yet. Run \`holdfast etcd backup now ${cluster}\`. ${messageOf(error)}`
+    operation.report({ type: 'warning', message })
+  }
 }
 
 export interface ListedBackup extends Backup {

@@ -1,4 +1,5 @@
 import { HoldfastError } from '../common/errors.ts'
+import { backUpNewGeneration } from './backups.ts'
 import { bringBack, isLost, resumeAgents } from './bring-back.ts'
 import { journalled } from './journal.ts'
 import { withOperationLock } from './lock.ts'
@@ -35,6 +36,7 @@ export async function recoverCluster(
     await journalled(operation.store, cluster, 'recover', () => bringBack(operation, left, lock, options))
   })
   await validateCluster(operation, cluster, { waitMs: wholeAgainMs, mustPass: true })
+  await backUpNewGeneration(operation, cluster)
 }
 
 /** @throws HoldfastError if there is nothing to recover, or nothing to recover from. */

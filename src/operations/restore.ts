@@ -6,7 +6,7 @@ import { undoFormat } from '../store/marks.ts'
 import { withAdministrators } from './admin-entry.ts'
 import { recordBoundGroup } from './administrators.ts'
 import { backupsOf } from './backup-store.ts'
-import { takeBackups } from './backups.ts'
+import { backUpNewGeneration, takeBackups } from './backups.ts'
 import { bringBack } from './bring-back.ts'
 import { clusterNotMade } from './credentials.ts'
 import { journalled } from './journal.ts'
@@ -105,6 +105,7 @@ export async function restoreBackup(
     return taken
   })
   await validateCluster(operation, cluster, { waitMs: wholeAgainMs, mustPass: true })
+  await backUpNewGeneration(operation, cluster)
   await store.delete(keys.undo(cluster))
   return before && restoreCommand(cluster, before)
 }

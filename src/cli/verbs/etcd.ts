@@ -1,3 +1,4 @@
+import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import type { ListedBackup } from '../../operations/backups.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
@@ -111,7 +112,11 @@ function registerRestore(etcd: Command, cli: Cli): void {
       const options = optionsOf<
         CommonOptions & { yes?: boolean; gone?: string[]; key?: string; backup: boolean }
       >(self)
-      const how = { gone: options.gone, keyFile: options.key, backUpFirst: options.backup }
+      const how = {
+        gone: options.gone,
+        keyFile: options.key && resolve(cli.io.cwd, options.key),
+        backUpFirst: options.backup,
+      }
       const name = await cli.clusterName(undefined, options)
       const { planRestore, restoreBackup } = await import('../../operations/restore.ts')
       if (options.yes) {

@@ -1,3 +1,4 @@
+import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import type { WhatIsLeft } from '../../operations/surviving-data.ts'
 import type { Cli, CommonOptions } from '../context.ts'
@@ -37,7 +38,8 @@ export function registerRecover(program: Command, cli: Cli): void {
         import('../../operations/recover.ts'),
         import('../../operations/surviving-data.ts'),
       ])
-      const { from, gone, key: keyFile, yes = false, output = 'table' } = options
+      const { from, gone, yes = false, output = 'table' } = options
+      const keyFile = options.key && resolve(cli.io.cwd, options.key)
       if (!yes) {
         const left = await cli.operate(options, (operation) =>
           needsRunningCluster(operation, name, () => findWhatIsLeft(operation, name, from, gone)),
