@@ -22,6 +22,7 @@ const listed: Record<string, Area> = {
   },
   hosts: { also: ['hosts', 'hosts-create'] },
   'hosts-faults': { only: ['hosts-faults'] },
+  package: { also: ['package'] },
   recovery: { only: ['14-recovery-killed'], also: ['13-recover'] },
   up: { only: ['10-host-reboot', '11-up-killed'] },
   upgrade: { only: ['13-upgrade'] },

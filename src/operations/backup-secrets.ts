@@ -38,7 +38,7 @@ export async function lackingSecretsKeys(
     const needed = backup.secretsKeys ?? (await access.source.withSnapshot(backup, keyNamesIn))
     if (!needed.some(isLacking)) return []
     throw new HoldfastError(
-      error.code,
+      error.code === 'backup-key-wrong' ? 'backup-key-wrong' : 'backup-key-missing',
       `The Secrets in backup ${backup.id} need a key that only the backup has. ${error.message}`,
       { remedy: 'Name the file with the private key for backups in --key.', exitCode: 2 },
     )

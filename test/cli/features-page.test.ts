@@ -84,7 +84,7 @@ const lacks = (member: keyof Cloud) => async (kind: Kind) => !(await has(member)
 const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
   'Dead machines are replaced automatically': hasAgent,
   'Damaged etcd members are repaired automatically': hasAgent,
-  'A full etcd is defragmented automatically': hasAgent,
+  'etcd is defragmented automatically': hasAgent,
   'NetworkPolicies are enforced': hasAgent,
   'Certificates are renewed automatically': hasAgent,
   '`scale`': accepts((declaration) => withMasters(declaration, 3)),

@@ -68,7 +68,7 @@ describe('a rolling update of the masters, while a client writes', () => {
   })
 })
 
-test('workers are replaced after one more has started', async () => {
+soak('workers are replaced after one more has started', async () => {
   const before = await idsOf('node')
 
   await mustRun([...rolling, '--force', '--instance-group', 'nodes'])

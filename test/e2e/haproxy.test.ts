@@ -63,6 +63,9 @@ const answers = async (times: number): Promise<Set<string>> => {
   return seen
 }
 
+/** A server that has just come up gets few connections. */
+const reaches = (name: string): Promise<number> => until(async () => (await ask()) === name, 20_000)
+
 describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers', () => {
   let folder: string
   let home: Home
@@ -88,7 +91,7 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
     await rm(folder, { recursive: true, force: true })
   })
 
-  test('spreads connections, moves off a dead server and comes back only when it is ready', async () => {
+  test('spreads connections, moves off a dead server and comes back gradually once it is ready', async () => {
     await ensureBalancer(home, cluster, [one, two])
     await up(['one', 'two'])
 
@@ -112,7 +115,9 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
 
     again.ready = true
     await up(['one', 'two'])
-    expect(await answers(8)).toEqual(new Set(['one', 'two']))
+    const first = await Promise.all(Array.from({ length: 20 }, () => ask()))
+    expect(first.filter((name) => name === 'one').length).toBeLessThan(7)
+    await reaches('one')
   })
 
   test('changes its targets without a reload, without cutting a connection through another', async () => {
@@ -148,7 +153,8 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
     expect(await inFlight).toBe('one')
     expect(await answers(4)).toEqual(new Set(['two']))
     await setTargets(home, cluster, [one, two])
-    expect(await answers(4)).toEqual(new Set(['one', 'two']))
+    await reaches('one')
+    await reaches('two')
   })
 
   test('closes what still goes through a server that is not ready any more, and nothing else', async () => {
