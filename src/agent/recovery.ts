@@ -1,5 +1,6 @@
 import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Surroundings } from '../clouds/surroundings.ts'
 import { HoldfastError } from '../common/errors.ts'
 import { clusterId, memberId } from '../etcd/ids.ts'
@@ -26,6 +27,9 @@ import {
   stampDisk,
   stampFile,
 } from './volumes.ts'
+
+const mountWithinMs = 2 * 60_000
+const mountEveryMs = 1_000
 
 /** A member's data on a disk of this machine. */
 export interface FoundCopy {
@@ -89,8 +93,7 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
   const generationsAhead = Math.max(1, generation - question.formerGeneration)
   return exclusively(async () => {
     const identity = await cloud.identify()
-    const mounted = await mountVolume({ identity, surroundings: cloud }, seat, etcd, question.record, true)
-    if ('waiting' in mounted) throw new HoldfastError('member-not-rebuilt', mounted.waiting)
+    const volumeId = await untilMounted({ identity, surroundings: cloud }, question)
     const url = peerUrl(identity.cluster, etcd, seat)
     const token = etcdToken({ uuid, generation, attempt: 1 })
     const id = memberId([url], token)
@@ -98,7 +101,7 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
       uuid,
       etcd,
       seat,
-      volumeId: mounted.volumeId,
+      volumeId,
       epoch: question.epoch,
       generation,
       attempt: 1,
@@ -134,6 +137,18 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
     await writeDurably(stampFile(etcd, draft), stampFormat.write(stamp))
     return stamp
   })
+}
+
+/** A cloud may not know a new volume for some seconds, or still have it attached to the former machine. */
+async function untilMounted(
+  context: Parameters<typeof mountVolume>[0],
+  { seat, etcd, record }: PrepareQuestion,
+): Promise<string> {
+  for (const deadline = performance.now() + mountWithinMs; ; await sleep(mountEveryMs)) {
+    const mounted = await mountVolume(context, seat, etcd, record, true)
+    if ('volumeId' in mounted) return mounted.volumeId
+    if (performance.now() > deadline) throw new HoldfastError('member-not-rebuilt', mounted.waiting)
+  }
 }
 
 /**
