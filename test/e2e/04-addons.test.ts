@@ -9,10 +9,12 @@ import { slack } from './support/expectations.ts'
 import { askJson, mustRun } from './support/holdfast.ts'
 import { mustKubectl } from './support/kubectl.ts'
 import { cloud, inside, inventory } from './support/machines.ts'
-import { clusterName } from './support/place.ts'
+import { clusterName, isSoak } from './support/place.ts'
 import { deployProbe } from './support/probe.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
+
+const soak = test.runIf(isSoak)
 
 let target: Target
 /** The address of the Service `web`, and the machine that carries it, which will be killed. */
@@ -144,27 +146,30 @@ test('metrics: kubectl top answers, and an autoscaler gets them', async () => {
   })
 })
 
-test('a machine is killed: the address moves within 3 s, and the pod finds its data on another machine', async () => {
-  await attachDisk(target, carrier)
-  const killed = performance.now()
-  await cloud().power(carrier, 'kill')
-  while (!(await ask().catch(() => ''))) await sleep(50)
-  const movedMs = performance.now() - killed
+soak(
+  'a machine is killed: the address moves within 3 s, and the pod finds its data on another machine',
+  async () => {
+    await attachDisk(target, carrier)
+    const killed = performance.now()
+    await cloud().power(carrier, 'kill')
+    while (!(await ask().catch(() => ''))) await sleep(50)
+    const movedMs = performance.now() - killed
 
-  expect(movedMs).toBeLessThan(3_000 * slack)
-  const found = await eventually('the data is there', 60_000, () =>
-    etcdctl('get', 'canary', '--print-value-only'),
-  )
-  expect(found.trim()).toBe('sings')
-  expect((await podOfStore()).spec.nodeName).not.toBe(carrier)
-  // Otherwise it is Kubernetes that frees it, after six minutes.
-  await eventually('its disk is free', 60_000, async () => expect(await holdersOfDisk(target)).toEqual([]))
-})
+    expect(movedMs).toBeLessThan(3_000 * slack)
+    const found = await eventually('the data is there', 60_000, () =>
+      etcdctl('get', 'canary', '--print-value-only'),
+    )
+    expect(found.trim()).toBe('sings')
+    expect((await podOfStore()).spec.nodeName).not.toBe(carrier)
+    // Otherwise it is Kubernetes that frees it, after six minutes.
+    await eventually('its disk is free', 60_000, async () => expect(await holdersOfDisk(target)).toEqual([]))
+  },
+)
 
 test('what a claim stored is deleted with it', async () => {
   await mustKubectl(['delete', 'hpa,deployment,pvc', 'store', '--timeout=30s'])
   await mustKubectl(['delete', 'service', 'web'])
-  await mustKubectl(['delete', 'pvc,pv', 'disk', '--timeout=30s'])
+  await mustKubectl(['delete', 'pvc,pv', 'disk', '--ignore-not-found', '--timeout=30s'])
 
   await eventually('its data is gone', 20_000, async () =>
     expect((await inventory()).claims).toEqual(otherClaims),

@@ -16,7 +16,10 @@ import {
 import type { LocalCluster } from '../../src/clouds/local/types.ts'
 import { identityOf } from '../../src/hosts/process.ts'
 import { type Home, resolveHome } from '../../src/system/home.ts'
+import { isSoak } from './support/place.ts'
 import { type FakeApiserver, fakeApiserver } from './support/tls-server.ts'
+
+const soak = test.runIf(isSoak)
 
 // Loopback addresses of this process's own: others may run the same test at the same time.
 const range = `127.77.${1 + (process.pid % 250)}`
@@ -179,66 +182,72 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
     expect(await fresh).toBe('two')
   })
 
-  test('cuts nothing through a server that is slow for a moment, and all of it through one that stays silent', async () => {
-    await ensureBalancer(home, cluster, [one])
-    await up(['one'])
-    const watch = ask('/watch', 20_000).then(
-      () => 'ended well',
-      () => 'cut',
-    )
-    await sleep(50)
-    await setTargets(home, cluster, [one, two])
-    await up(['one', 'two'])
-    const [first] = servers
-    if (first) first.checkTakesMs = 1_000
-    await up(['two'])
+  soak(
+    'cuts nothing through a server that is slow for a moment, and all of it through one that stays silent',
+    async () => {
+      await ensureBalancer(home, cluster, [one])
+      await up(['one'])
+      const watch = ask('/watch', 20_000).then(
+        () => 'ended well',
+        () => 'cut',
+      )
+      await sleep(50)
+      await setTargets(home, cluster, [one, two])
+      await up(['one', 'two'])
+      const [first] = servers
+      if (first) first.checkTakesMs = 1_000
+      await up(['two'])
 
-    await sleep(1_500)
-    await closeDeadSessions(home, cluster)
-    expect(await Promise.race([watch, sleep(200, 'goes on')])).toBe('goes on')
+      await sleep(1_500)
+      await closeDeadSessions(home, cluster)
+      expect(await Promise.race([watch, sleep(200, 'goes on')])).toBe('goes on')
 
-    await sleep(3_000)
-    await closeDeadSessions(home, cluster)
-    expect(await Promise.race([watch, sleep(1_000, 'goes on')])).toBe('cut')
-  })
+      await sleep(3_000)
+      await closeDeadSessions(home, cluster)
+      expect(await Promise.race([watch, sleep(1_000, 'goes on')])).toBe('cut')
+    },
+  )
 
-  test('goes on to servers that are all too slow for their checks, and cuts nothing; never to one that is not ready', async () => {
-    await ensureBalancer(home, cluster, [one, two])
-    await up(['one', 'two'])
-    for (const server of servers) {
-      server.handshakeTakesMs = 500
-      server.checkTakesMs = 1_000
-    }
-    await up([])
-    // Longer than two of the patient checks.
-    await sleep(4_500)
-    const watch = ask('/watch', 5_000).then(
-      () => 'ended well',
-      () => 'cut',
-    )
+  soak(
+    'goes on to servers that are all too slow for their checks, and cuts nothing; never to one that is not ready',
+    async () => {
+      await ensureBalancer(home, cluster, [one, two])
+      await up(['one', 'two'])
+      for (const server of servers) {
+        server.handshakeTakesMs = 500
+        server.checkTakesMs = 1_000
+      }
+      await up([])
+      // Longer than two of the patient checks.
+      await sleep(4_500)
+      const watch = ask('/watch', 5_000).then(
+        () => 'ended well',
+        () => 'cut',
+      )
 
-    expect(await answers(4)).toEqual(new Set(['one', 'two']))
-    await sleep(1_100)
-    await closeDeadSessions(home, cluster)
-    expect(await Promise.race([watch, sleep(200, 'goes on')])).toBe('goes on')
+      expect(await answers(4)).toEqual(new Set(['one', 'two']))
+      await sleep(1_100)
+      await closeDeadSessions(home, cluster)
+      expect(await Promise.race([watch, sleep(200, 'goes on')])).toBe('goes on')
 
-    const [first, second] = servers
-    if (first) first.ready = false
-    await until(async () => !(await answers(4)).has('one'), 6_000)
+      const [first, second] = servers
+      if (first) first.ready = false
+      await until(async () => !(await answers(4)).has('one'), 6_000)
 
-    if (second) Object.assign(second, { handshakeTakesMs: 0, checkTakesMs: 0 })
-    await up(['two'])
-    expect(await answers(4)).toEqual(new Set(['two']))
-    if (second) second.ready = false
-    await until(
-      () =>
-        ask().then(
-          () => false,
-          () => true,
-        ),
-      6_000,
-    )
-  })
+      if (second) Object.assign(second, { handshakeTakesMs: 0, checkTakesMs: 0 })
+      await up(['two'])
+      expect(await answers(4)).toEqual(new Set(['two']))
+      if (second) second.ready = false
+      await until(
+        () =>
+          ask().then(
+            () => false,
+            () => true,
+          ),
+        6_000,
+      )
+    },
+  )
 
   test('is found again, is started once, keeps its files to itself and leaves nothing', async () => {
     await ensureBalancer(home, cluster, [one])

@@ -6,11 +6,8 @@ import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { killMachine } from '../../src/clouds/local/machine.ts'
 import { type Home, resolveHome } from '../../src/system/home.ts'
-import { isSoak } from './support/place.ts'
 import { startHosts, stopHosts, type TestHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
-
-const soak = test.runIf(isSoak)
 
 const execute = promisify(execFile)
 
@@ -131,7 +128,7 @@ test('the address that masters share moves to another one, and only one has it',
   await before[0]?.host.run(['systemctl', 'start', 'holdfast-gateway'])
 })
 
-soak('a backup replaces the data of all masters, although the command is killed', async () => {
+test('a backup replaces the data of all masters, although the command is killed', async () => {
   await addConfigMap('early')
   const [{ id }] = JSON.parse(await holdfast('etcd', 'backup', 'now', 'farm', '-o', 'json'))
   await addConfigMap('late')
@@ -151,7 +148,7 @@ soak('a backup replaces the data of all masters, although the command is killed'
   ])
 })
 
-soak('one of three masters is enough to recover, once the others are known to be gone', async () => {
+test('one of three masters is enough to recover, once the others are known to be gone', async () => {
   await addConfigMap('last')
   for (const { name, machine } of hosts) if (name !== 'host-a') await killMachine(home, machine)
   await expect(start(['recover', 'farm', '--yes'])).rejects.toMatchObject({

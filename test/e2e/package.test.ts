@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { bundleAgent } from '../../src/assets/agent-bundle.ts'
 import { borrow, gitUrl, installGlobally, installInApp, pack, runIn } from './support/installed.ts'
-import { isSoak, project } from './support/place.ts'
+import { project } from './support/place.ts'
 
 /** What takes no machines. test/soak/package runs the demo and the library on real clusters. */
 const folder = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
@@ -35,7 +35,7 @@ const ways = [
   },
 ]
 
-describe.each(ways.filter(({ above }) => isSoak || above === app))('installed $how', ({ above, install }) => {
+describe.each(ways)('installed $how', ({ above, install }) => {
   const installed = join(above, 'node_modules/holdfast')
   let command: string
   beforeAll(async () => {

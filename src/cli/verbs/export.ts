@@ -70,5 +70,5 @@ export function registerExport(program: Command, cli: Cli): void {
   })
 }
 
-const keepIt = `Keep this key on another computer, apart from the backups. Without it, no backup can bring back a lost cluster. Whoever has
+const keepIt = `Keep this key on another computer, apart from the backups. Without it, no backup can bring back a lost cluster. Anyone with
 the key and a backup can take over the cluster.`

@@ -21,7 +21,7 @@ const implied = ['cloudformation:TagResource', 'cloudformation:UntagResource']
 
 /**
  * What an operator needs: the calls of Holdfast, and those that CloudFormation makes in the operator's name for each
- * kind of resource in the stack. The latter come from AWS's resource schemas and from users' reports. Whoever may
+ * kind of resource in the stack. The latter come from AWS's resource schemas and from users' reports. Anyone who may
  * create roles for machines can give them any permission, so this is an administrator's policy.
  */
 export function operatorPolicy(bucket: string, partition: Partition = 'aws'): Policy {
