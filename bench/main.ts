@@ -9,6 +9,7 @@ import { answers } from './answers.ts'
 import { bringUp } from './bring-up.ts'
 import { changes, components } from './changes.ts'
 import { kills, killsWithVolumes } from './kills.ts'
+import { largeBackups } from './large-backups.ts'
 import { largeCluster } from './large-cluster.ts'
 import type { Measurement } from './measurement.ts'
 import { openBench } from './open-bench.ts'
@@ -34,6 +35,7 @@ const measurements: readonly Measurement[] = [
   killsWithVolumes,
   recovery,
   largeCluster,
+  largeBackups,
 ]
 
 const usage = `Measures Holdfast and asserts the bounds: exit code 1 when one does not hold.

@@ -2,14 +2,16 @@ import type { Check } from '../checks/check.ts'
 import type { AddonName, Declaration } from '../spec/types.ts'
 import { loadBalancerCheck } from './load-balancer/check.ts'
 import { metricsCheck } from './metrics-server/check.ts'
-import { storageCheck } from './storage/check.ts'
+import { claimsCheck, storageCheck } from './storage/check.ts'
 
-const checks: Record<AddonName, Check> = {
-  storage: storageCheck,
-  loadBalancer: loadBalancerCheck,
-  metricsServer: metricsCheck,
+const checks: Record<AddonName, Check[]> = {
+  storage: [storageCheck, claimsCheck],
+  loadBalancer: [loadBalancerCheck],
+  metricsServer: [metricsCheck],
 }
 
 /** Checks for the cluster's add-ons. `up` does not wait for them. */
 export const addonChecks = ({ cluster }: Declaration): Check[] =>
-  (Object.keys(checks) as AddonName[]).filter((name) => cluster.spec.addons[name]).map((name) => checks[name])
+  (Object.keys(checks) as AddonName[])
+    .filter((name) => cluster.spec.addons[name])
+    .flatMap((name) => checks[name])

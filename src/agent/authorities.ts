@@ -1,3 +1,4 @@
+import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { certificateInfo, firstCertificate, isIssuedBy } from '../pki/certificates.ts'
 import type { ClusterPki } from '../pki/cluster-pki.ts'
@@ -7,6 +8,7 @@ import { folders } from './context.ts'
 import { readIfThere, writeIfChanged } from './files.ts'
 
 const served = join(folders.pki, 'apiserver.crt')
+const verifying = join(folders.pki, 'sa.pub')
 
 /** Writes the authorities to a master's disk, as kubeadm expects them. */
 export async function writeAuthorities(pki: ClusterPki): Promise<void> {
@@ -20,8 +22,14 @@ export async function writeAuthorities(pki: ClusterPki): Promise<void> {
     writeIfChanged(join(folders.pki, 'signing-ca.crt'), pki.ca.certPem, 0o644),
     writeIfChanged(join(folders.pki, 'bridges.crt'), pki.ca.bridgesPem, 0o644),
     writeIfChanged(join(folders.pki, 'sa.key'), pki.serviceAccount.privatePem, 0o600),
-    writeIfChanged(join(folders.pki, 'sa.pub'), pki.serviceAccount.publicPem, 0o644),
   ])
+  // Last, because a rotation waits for it.
+  await writeIfChanged(verifying, pki.serviceAccount.publicPem, 0o644)
+}
+
+/** The keys whose tokens this master's apiserver accepts after its next start, and since when they are there. */
+export async function lookAtTokenKeys(): Promise<{ publicPem: string; changedMs: number }> {
+  return { publicPem: await readFile(verifying, 'utf8'), changedMs: (await stat(verifying)).mtimeMs }
 }
 
 /**

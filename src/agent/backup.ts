@@ -3,16 +3,19 @@ import { join } from 'node:path'
 import { type Backup, backupId } from '../backups/backup.ts'
 import type { Surroundings } from '../clouds/surroundings.ts'
 import { HoldfastError } from '../common/errors.ts'
+import { timeLimitMs } from '../common/time-limit.ts'
 import type { EtcdClient, EtcdStatus } from '../etcd/client.ts'
 import { readSecretsKeys } from '../pki/secrets-keys.ts'
 import type { Genesis } from '../quorum/records.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { readGenesis } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
+import { hostLockFile, withHostLock } from '../system/host-lock.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
 import { seatClients } from './etcd-space.ts'
-import { copyTimeoutMs, tryRestoring } from './etcd-standalone.ts'
+import { tryRestoring } from './etcd-standalone.ts'
+import { longestTaskMs } from './task-protocol.ts'
 
 export interface BackupQuestion {
   etcd: EtcdName
@@ -24,7 +27,11 @@ export interface BackupQuestion {
  * holds, and sends it to the cloud.
  * @throws HoldfastError `backup-not-taken`, `backup-damaged`
  */
-export async function takeBackup(cloud: Surroundings, { etcd, manual }: BackupQuestion): Promise<Backup> {
+export const takeBackup = (cloud: Surroundings, question: BackupQuestion): Promise<Backup> =>
+  // An operator may ask for one during an automatic one, and both would use the same files.
+  withHostLock(hostLockFile('backup'), { timeoutMs: longestTaskMs }, () => takeAlone(cloud, question))
+
+async function takeAlone(cloud: Surroundings, { etcd, manual }: BackupQuestion): Promise<Backup> {
   const { cluster, kubernetesVersion } = await cloud.identify()
   const store = cloud.store()
   const genesisOf = async (name: EtcdName): Promise<Genesis> => {
@@ -39,9 +46,10 @@ export async function takeBackup(cloud: Surroundings, { etcd, manual }: BackupQu
   const { client, seat, status } = await chooseMember(cluster, etcd, seats)
   const file = join(folders.state, `backup-${etcd}.db`)
   try {
-    const keysNow = async () => (await readSecretsKeys(store, cluster))?.keys.map(({ name }) => name) ?? []
+    const keysNow = async (): Promise<string[]> =>
+      etcd === 'main' ? ((await readSecretsKeys(store, cluster))?.keys.map(({ name }) => name) ?? []) : []
     const keysBefore = await keysNow()
-    const snapshot = await takeVerified(client, file)
+    const snapshot = await takeVerified(client, file, timeLimitMs(status.dbSizeBytes))
     const secretsKeys = [...new Set([...keysBefore, ...(await keysNow())])]
     const at = new Date()
     const backup: Backup = {
@@ -60,8 +68,7 @@ export async function takeBackup(cloud: Surroundings, { etcd, manual }: BackupQu
       ...(etcd === 'main' && { secretsKeys }),
       manual,
     }
-    await cloud.backups.add(backup, file)
-    return backup
+    return await cloud.backups.add(backup, file)
   } finally {
     client.close()
     await rm(file, { force: true })
@@ -104,16 +111,14 @@ const attempts = 3
  * Takes a snapshot and restores it: then its keys must have the same hash as the member's own at that revision.
  * @throws HoldfastError `backup-damaged`
  */
-async function takeVerified(client: EtcdClient, file: string) {
+async function takeVerified(client: EtcdClient, file: string, timeoutMs: number) {
   for (let attempt = 1; ; attempt++) {
-    const snapshot = await client.snapshot(file, copyTimeoutMs)
-    const status = await command('etcdutl', ['snapshot', 'status', file, '--write-out=json'], {
-      timeoutMs: copyTimeoutMs,
-    })
+    const snapshot = await client.snapshot(file, timeoutMs)
+    const status = await command('etcdutl', ['snapshot', 'status', file, '--write-out=json'], { timeoutMs })
     const { revision, version } = JSON.parse(status) as { revision: number; version?: string }
     const { count } = await client.range('', { countOnly: true, serializable: true, revision })
-    const own = await client.hashKv(revision)
-    const restored = await tryRestoring(file, revision)
+    const own = await client.hashKv(revision, timeoutMs)
+    const restored = await tryRestoring(file, revision, timeoutMs)
     if (own.hash === restored.hash)
       return {
         ...snapshot,

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../common/errors.ts'
 import { compareMembers } from '../etcd/compare.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 import { dataPart } from '../store/heartbeats.ts'
@@ -25,14 +26,17 @@ export async function keepComparing(context: AgentContext, signal: AbortSignal):
       try {
         const difference = await look(context, etcd)
         context.say(dataPart(etcd), difference)
+        context.say(`comparing etcd ${etcd}`, undefined)
         if (difference) pauseMs = againMs
-      } catch {
-        // Other parts report members that do not answer.
+      } catch (error) {
+        // Other parts report members that do not answer, so this fails no check.
+        context.say(`comparing etcd ${etcd}`, messageOf(error))
         pauseMs = againMs
       }
     }
   }
-  for (const etcd of ETCD_NAMES) context.say(dataPart(etcd), undefined)
+  for (const etcd of ETCD_NAMES)
+    for (const part of [dataPart(etcd), `comparing etcd ${etcd}`]) context.say(part, undefined)
 }
 
 async function look(context: AgentContext, etcd: EtcdName): Promise<string | undefined> {

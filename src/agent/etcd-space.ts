@@ -1,6 +1,7 @@
 import { statfs } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../common/errors.ts'
+import { timeLimitMs } from '../common/time-limit.ts'
 import { type EtcdClient, EtcdError, etcdClient } from '../etcd/client.ts'
 import { clientUrl } from '../etcd/names.ts'
 import { isNearlyFull, toDefragment } from '../quorum/space.ts'
@@ -12,7 +13,6 @@ import { readEtcdClientPki } from './etcd-pki.ts'
 import { mountPoint } from './volumes.ts'
 
 const lookEveryMs = 60_000
-const defragmentTimeoutMs = 10 * 60_000
 const lookAtDiskEveryMs = 10_000
 /** etcd writes its log in files of 64 MiB, and ends when there is no space for the next one. */
 const leastFree = 256 * 2 ** 20
@@ -100,11 +100,11 @@ export async function freeSpace(
     })
   const { members } = await leader.client.memberList()
   const follower = answering.find(({ leads }) => !leads)
-  for (const { client, leads } of toDefragment(answering, { members: members.length, isFull })) {
+  for (const { client, leads, sizeBytes } of toDefragment(answering, { members: members.length, isFull })) {
     if (!isFull && (await answeringAmong(clients)).length < members.length) return undefined
     // Writes would wait for the leader. If it has lost the lead meanwhile, this fails and the next look continues.
     if (!isFull && leads && follower) await client.moveLeader(follower.memberId)
-    await client.defragment(defragmentTimeoutMs)
+    await client.defragment(timeLimitMs(sizeBytes))
     const { dbSizeBytes } = await client.status()
     if (isFull && isNearlyFull(dbSizeBytes, quotaBytes)) {
       const [size, quota] = [dbSizeBytes, quotaBytes].map((bytes) => Math.round(bytes / 2 ** 20))

@@ -1,9 +1,10 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, rm } from 'node:fs/promises'
+import { mkdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, messageOf } from '../common/errors.ts'
+import { timeLimitMs } from '../common/time-limit.ts'
 import { type EtcdClient, etcdClient } from '../etcd/client.ts'
 import { tlsFlags } from '../etcd/member-flags.ts'
 import { commitWholeLog } from '../etcd/wal.ts'
@@ -11,9 +12,8 @@ import { hostLockFile, withHostLock } from '../system/host-lock.ts'
 import { command, toolsPath } from './command.ts'
 import { folders } from './context.ts'
 import { readEtcdClientPki } from './etcd-pki.ts'
+import { longestTaskMs } from './task-protocol.ts'
 
-/** Long enough for a database of several gigabytes. */
-export const copyTimeoutMs = 600_000
 /** The first two ports that no member uses. */
 const [peerPort, clientPort] = [2384, 2385]
 
@@ -26,16 +26,14 @@ export interface Restored {
 }
 
 /** Restores a snapshot temporarily and returns the hash of its keys up to `revision`. */
-export async function tryRestoring(snapshot: string, revision: number): Promise<Restored> {
+export async function tryRestoring(snapshot: string, revision: number, timeoutMs: number): Promise<Restored> {
   return inScratch(async (scratch) => {
     const started = performance.now()
     const dir = join(scratch, 'restored')
-    await command('etcdutl', ['snapshot', 'restore', snapshot, `--data-dir=${dir}`], {
-      timeoutMs: copyTimeoutMs,
-    })
-    return runAlone(dir, [], async (client) => {
+    await command('etcdutl', ['snapshot', 'restore', snapshot, `--data-dir=${dir}`], { timeoutMs })
+    return runAlone(dir, [], timeoutMs, async (client) => {
       const ms = Math.round(performance.now() - started)
-      const { hash, compactRevision } = await client.hashKv(revision)
+      const { hash, compactRevision } = await client.hashKv(revision, timeoutMs)
       return { hash, compactRevision, ms }
     })
   })
@@ -46,16 +44,17 @@ export async function tryRestoring(snapshot: string, revision: number): Promise<
  * itself is only read.
  */
 export async function snapshotOf(folder: string, file: string): Promise<void> {
+  const timeoutMs = timeLimitMs((await stat(join(folder, 'member/snap/db'))).size)
   await inScratch(async (scratch) => {
-    await command('cp', ['--recursive', join(folder, 'member'), scratch], { timeoutMs: copyTimeoutMs })
+    await command('cp', ['--recursive', join(folder, 'member'), scratch], { timeoutMs })
     await commitWholeLog(scratch)
-    await runAlone(scratch, ['--force-new-cluster'], (client) => client.snapshot(file, copyTimeoutMs))
+    await runAlone(scratch, ['--force-new-cluster'], timeoutMs, (client) => client.snapshot(file, timeoutMs))
   })
 }
 
 /** Provides a temporary folder. One at a time, because the ports are fixed. */
 async function inScratch<T>(action: (scratch: string) => Promise<T>): Promise<T> {
-  return withHostLock(hostLockFile('etcd-alone'), { timeoutMs: copyTimeoutMs }, async () => {
+  return withHostLock(hostLockFile('etcd-alone'), { timeoutMs: longestTaskMs }, async () => {
     const scratch = join(folders.state, 'etcd-alone')
     await rm(scratch, { recursive: true, force: true })
     await mkdir(scratch, { recursive: true, mode: 0o700 })
@@ -71,6 +70,7 @@ async function inScratch<T>(action: (scratch: string) => Promise<T>): Promise<T>
 async function runAlone<T>(
   dir: string,
   flags: readonly string[],
+  timeoutMs: number,
   action: (client: EtcdClient) => Promise<T>,
 ): Promise<T> {
   const alone = spawn('setpriv', ['--pdeathsig=KILL', 'etcd', ...aloneFlags(dir), ...flags], {
@@ -84,7 +84,7 @@ async function runAlone<T>(
   const ended = once(alone, 'close')
   const client = await openClient()
   try {
-    const until = performance.now() + copyTimeoutMs
+    const until = performance.now() + timeoutMs
     for (;;) {
       try {
         await client.memberList()

@@ -28,6 +28,7 @@ import {
 import { useRotatingCertificate } from './rotating-certificate.ts'
 import { manifestOf } from './static-pod.ts'
 import { isStopped } from './stopped.ts'
+import { trustAuthorities } from './trust-authorities.ts'
 
 const kubeadmConfig = '/etc/holdfast/kubeadm.yaml'
 export const adminConf = '/etc/kubernetes/admin.conf'
@@ -137,7 +138,10 @@ export async function renewCertificates(progress: (reason: string) => void): Pro
     // kubeadm creates it together with the others.
     if (bypass === undefined) await rm(superAdminConf, { force: true })
   }
+  await trustAuthorities(adminConf)
+  const trustedMore = await trustAuthorities(kubeletConf)
   if (removed.includes('kubelet.conf')) await command('systemctl', ['restart', 'kubelet'])
+  else if (trustedMore) await command('systemctl', ['try-restart', 'kubelet'])
   const manifests = await Promise.all(controllers.map((name) => readIfThere(manifestOf(name))))
   if (manifests.some((manifest) => manifest !== undefined)) await startControllers()
 }
@@ -147,6 +151,7 @@ async function makeCertificates(): Promise<void> {
   await kubeadmInit(new Set(['certs', 'kubeconfig']))
   await useRotatingCertificate({ kubeletConf, pem: kubeletPem, authority: join(folders.pki, 'ca.crt') })
   await keepServedCertificate()
+  for (const kubeconfig of [adminConf, kubeletConf]) await trustAuthorities(kubeconfig)
 }
 
 function tellRemoved(names: readonly string[], progress: (reason: string) => void): void {

@@ -1,8 +1,9 @@
-import { rename, rm } from 'node:fs/promises'
+import { rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Surroundings } from '../clouds/surroundings.ts'
 import { HoldfastError } from '../common/errors.ts'
+import { timeLimitMs } from '../common/time-limit.ts'
 import { clusterId, memberId } from '../etcd/ids.ts'
 import { peerUrl } from '../etcd/names.ts'
 import { type LogEnd, readLogEnd } from '../etcd/wal.ts'
@@ -13,9 +14,10 @@ import { hostLockFile, withHostLock } from '../system/host-lock.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
 import { stopEtcd } from './etcd-process.ts'
-import { copyTimeoutMs, snapshotOf } from './etcd-standalone.ts'
+import { snapshotOf } from './etcd-standalone.ts'
 import { readIfThere, writeDurably } from './files.ts'
 import { endStaticPod } from './static-pod.ts'
+import { longestTaskMs } from './task-protocol.ts'
 import {
   asideFolders,
   dataDir,
@@ -128,8 +130,9 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
         `--bump-revision=${generationsAhead * revisionsPerGeneration}`,
         '--mark-compacted',
       ]
-      await command('etcdutl', ['snapshot', 'restore', snapshot, ...words], { timeoutMs: copyTimeoutMs })
-      await command('sync', ['--file-system', draft], { timeoutMs: copyTimeoutMs })
+      const timeoutMs = timeLimitMs((await stat(snapshot)).size)
+      await command('etcdutl', ['snapshot', 'restore', snapshot, ...words], { timeoutMs })
+      await command('sync', ['--file-system', draft], { timeoutMs })
     } finally {
       await rm(own, { force: true })
     }
@@ -195,4 +198,4 @@ const draftFolder = (etcd: EtcdName): string => join(mountPoint(etcd), '.generat
 
 /** A task runs to completion even if its command was killed. */
 const exclusively = <T>(action: () => Promise<T>): Promise<T> =>
-  withHostLock(hostLockFile('recovery'), { timeoutMs: copyTimeoutMs }, action)
+  withHostLock(hostLockFile('recovery'), { timeoutMs: longestTaskMs }, action)

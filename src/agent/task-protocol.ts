@@ -4,6 +4,9 @@ import { isObject, listOf, number, object, optional, type Shape, string } from '
 /** The version of the tasks' questions and answers. The command line passes it after the task's name. */
 export const taskVersion = 1
 
+/** Only a last resort: each step of a task has a limit of its own, which grows with the size of etcd. */
+export const longestTaskMs = 6 * 3_600_000
+
 /** An agent's answer to the task `hello`. Every release keeps this task and its fields. */
 export interface Hello {
   /** The versions of tasks that the agent understands. */

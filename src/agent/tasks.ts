@@ -1,6 +1,7 @@
 import type { Surroundings } from '../clouds/surroundings.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { refuseNewer } from '../common/format.ts'
+import { lookAtTokenKeys } from './authorities.ts'
 import { takeBackup } from './backup.ts'
 import { advance, findCopies, prepareGeneration } from './recovery.ts'
 import { renewKubelet } from './renew-kubelet.ts'
@@ -17,6 +18,7 @@ const tasks = {
   prepare: prepareGeneration,
   advance,
   'renew-kubelet': renewKubelet,
+  'token-keys': lookAtTokenKeys,
 } as const
 
 export type Tasks = typeof tasks

@@ -16,6 +16,7 @@ import { ownApi } from './own-api.ts'
 import { keepOwnNode } from './own-node.ts'
 import { keepRegistered } from './registration.ts'
 import { rejoinWhenExpired } from './rejoin.ts'
+import { trustAuthorities } from './trust-authorities.ts'
 
 const joinConfig = '/etc/holdfast/kubeadm-join.yaml'
 const discoveryFile = '/etc/holdfast/discovery.conf'
@@ -86,6 +87,8 @@ async function joinCluster(context: AgentContext): Promise<void> {
 async function followAuthority({ store, identity }: AgentContext): Promise<void> {
   const { stored } = await store.recall(keys.publicAuthority(identity.cluster, 'ca'))
   if (stored) await writeIfChanged(join(folders.pki, 'ca.crt'), stored.value, 0o644)
+  // It reads its kubeconfig only when it starts.
+  if (await trustAuthorities(kubeletConf)) await command('systemctl', ['try-restart', 'kubelet'])
 }
 
 /** kubeadm writes the flags once, when a node joins, but the machine may return with another address. */

@@ -1,4 +1,4 @@
-import { createReadStream, createWriteStream } from 'node:fs'
+import { createReadStream, createWriteStream, type ReadStream } from 'node:fs'
 import type { IncomingHttpHeaders } from 'node:http'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -7,7 +7,7 @@ import { parseJson } from '../common/format.ts'
 import { isObject } from '../common/shape.ts'
 import { readText, sendRequest } from '../system/http.ts'
 import { awsEndpoint, signingRegion } from './endpoints.ts'
-import { type AwsRequest, type Credentials, isFile, signed } from './sign.ts'
+import { type AwsRequest, type Credentials, type FileBody, isFile, signed } from './sign.ts'
 import { parseXml, textAt } from './xml.ts'
 
 export interface AwsClientOptions {
@@ -96,6 +96,9 @@ export function awsError(text: string): { code: string; message: string } {
   return { code: found ? textAt(found, 'Code') : '', message: found ? textAt(found, 'Message') : '' }
 }
 
+const streamOf = ({ file, start, sizeBytes }: FileBody): ReadStream =>
+  createReadStream(file, start === undefined ? {} : { start, end: start + sizeBytes - 1 })
+
 class NoAnswerError extends Error {}
 
 const isNetwork = (error: unknown): boolean => error instanceof NoAnswerError
@@ -115,7 +118,7 @@ export async function send(
     const response = await sendRequest(new URL(path, url), {
       method,
       headers: isFile(body) ? { ...headers, 'content-length': body.sizeBytes } : headers,
-      body: isFile(body) ? createReadStream(body.file) : body,
+      body: isFile(body) ? streamOf(body) : body,
       signal,
     })
     const answer = { status: response.statusCode ?? 0, headers: response.headers }

@@ -31,6 +31,8 @@ export interface AwsRequest {
 /** A file that is sent as it is read. AWS refuses it if the checksum does not match. */
 export interface FileBody {
   file: string
+  /** For a part of the file. */
+  start?: number
   sizeBytes: number
   /** Hexadecimal. */
   sha256: string

@@ -1,7 +1,7 @@
 import type { HoldfastError } from '../common/errors.ts'
 import { isTooNew, refuseNewer } from '../common/format.ts'
 import { isObject } from '../common/shape.ts'
-import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
+import { ETCD_NAMES, type EtcdName, type Retention } from '../spec/types.ts'
 
 /** What is known about one snapshot of one etcd cluster. */
 export interface Backup {
@@ -34,15 +34,35 @@ export interface Backup {
   secretsKeys?: string[]
   /** Taken on request, so it is never removed automatically. */
   manual: boolean
+  /** What the cluster declared. That of its newest backup counts, also after the cluster is gone. */
+  retention?: Retention | undefined
+  /** The stored snapshot. Missing in version 1, whose snapshots are not encrypted. */
+  encrypted?: Encrypted
+  /** The destination that has a copy. Only lists say this. */
+  copiedTo?: string
 }
 
-const version = 1
+interface Encrypted {
+  sizeBytes: number
+  sha256: string
+  /** The name of the key for Secrets that opens it too. */
+  secretsKey?: string
+}
+
+/** The names of a backup's files. */
+export function filesOf({ id, encrypted }: Backup): Record<'snapshot' | 'state' | 'record', string> {
+  const ending = encrypted ? '.age' : ''
+  return { snapshot: `${id}.db${ending}`, state: `${id}.state${ending}`, record: `${id}.json` }
+}
+
+const version = 2
+const sha256Form = /^[0-9a-f]{64}$/
 
 const forms: Record<string, RegExp> = {
   id: /^(main|events)-\d{8}t\d{6}z$/,
   uuid: /^[0-9a-f-]{36}$/,
   seat: /^[a-z\d][a-z\d.-]{0,252}$/,
-  sha256: /^[0-9a-f]{64}$/,
+  sha256: sha256Form,
   etcdVersion: /^[\w.+-]{1,40}$/,
   kubernetesVersion: /^[\w.+-]{1,40}$/,
 }
@@ -68,6 +88,8 @@ export function parseBackup(
   if (!etcd || !isWhole || Number.isNaN(takenAt.getTime()) || !String(given.id).startsWith(etcd))
     return undefined
   const { storageVersion, secretsKeys } = given
+  const [encrypted, retention] = [parseEncrypted(given.encrypted), parseRetention(given.retention)]
+  if (given.version === version && !encrypted) return undefined
   const known = [...Object.keys(forms), ...counts].map((name) => [name, given[name]])
   return {
     ...(Object.fromEntries(known) as Omit<Backup, 'cluster' | 'etcd' | 'takenAt' | 'manual'>),
@@ -77,12 +99,27 @@ export function parseBackup(
     manual: given.manual === true,
     ...(/^\d+\.\d+\.\d+$/.test(String(storageVersion)) && { storageVersion: String(storageVersion) }),
     ...(Array.isArray(secretsKeys) && { secretsKeys: secretsKeys.map(String) }),
+    ...(retention && { retention }),
+    ...(encrypted && { encrypted }),
   }
+}
+
+const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && Number(value) >= 0
+
+function parseEncrypted(value: unknown): Encrypted | undefined {
+  const { sizeBytes, sha256, secretsKey } = isObject(value) ? value : {}
+  if (!isCount(sizeBytes) || !sha256Form.test(String(sha256))) return undefined
+  return { sizeBytes, sha256: String(sha256), ...(typeof secretsKey === 'string' && { secretsKey }) }
+}
+
+function parseRetention(value: unknown): Retention | undefined {
+  const { hourly, daily, weekly } = isObject(value) ? value : {}
+  return isCount(hourly) && isCount(daily) && isCount(weekly) ? { hourly, daily, weekly } : undefined
 }
 
 /** The text of `ID.json`. */
 export const writeBackup = (backup: Backup): string =>
-  `${JSON.stringify({ version, ...backup }, undefined, 2)}\n`
+  `${JSON.stringify({ version: backup.encrypted ? version : 1, ...backup }, undefined, 2)}\n`
 
 /** A backup that a newer release took. */
 export interface NewerBackup {
@@ -123,9 +160,6 @@ export function parseListed(
 
 export const backupId = (etcd: EtcdName, at: Date): string =>
   `${etcd}-${at.toISOString().slice(0, 19).replaceAll(/[-:]/g, '').toLowerCase()}z`
-
-/** How often masters take automatic backups. */
-export const backupEveryMs = 15 * 60_000
 
 /** Newest first. */
 export const byAge = (one: Pick<Backup, 'takenAt'>, other: Pick<Backup, 'takenAt'>): number =>

@@ -1,252 +1,179 @@
-import { hash } from 'node:crypto'
 import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { type BucketOptions, bucketClient } from '../aws/bucket.ts'
-import { type AwsAnswer, type AwsClient, awsError } from '../aws/client.ts'
+import type { BucketOptions } from '../aws/bucket.ts'
 import type { FileBody } from '../aws/sign.ts'
-import { elementsAt, parseXml, textAt } from '../aws/xml.ts'
-import { HoldfastError, messageOf } from '../common/errors.ts'
 import { parseJson } from '../common/format.ts'
 import { sha256OfFile } from '../hosts/local.ts'
 import { ETCD_NAMES } from '../spec/types.ts'
+import { makeFolder } from '../system/files.ts'
 import {
   type Backup,
   backupId,
   byAge,
   failOnNewer,
+  filesOf,
   ignoreNewer,
   type OnNewer,
   parseListed,
   writeBackup,
 } from './backup.ts'
-import { datedByName, expiredBackups, seriesOf } from './retention.ts'
+import { type BucketObjects, bucketObjects, type StoredObject } from './bucket-objects.ts'
+import { type Dated, datedByName, expiredBackups, newestOfSeries, seriesOf } from './retention.ts'
 import { removableBackups } from './state.ts'
-import { type BackupStore, backupExists, type NeededBackups, refuseDamaged } from './store.ts'
+import {
+  abandonedMs,
+  type BackupStore,
+  backupExists,
+  type NeededBackups,
+  refuseDamagedFile,
+} from './store.ts'
 
-/** S3 takes 5 GB at once. */
-const transferTimeoutMs = 20 * 60_000
 const requestsAtOnce = 32
-/** Of each etcd, for a caller who needs the recent ones. Once expired backups are removed, there are about 40. */
+/** Of each etcd, for a caller who needs the recent ones. With the default retention, there are about 40. */
 const mostRead = 100
-/** By one call of `prune`. Masters take 8 backups an hour. */
+/** By one call of `prune`. Masters take at most 24 backups an hour. */
 const mostRemoved = 200
-/** S3's answers if the content does not have the checksum that was sent with it. */
-const damagedCodes = ['BadDigest', 'XAmzContentSHA256Mismatch']
-/** After this time, an incomplete backup has been abandoned. */
-const abandonedMs = 24 * 3_600_000
 
 /** Where a cluster's backups are in the state store's bucket. The store itself uses no names that begin with a dot. */
 export const backupPrefix = (prefix: string, cluster: string): string => `${rootIn(prefix)}/${cluster}/`
 
 const rootIn = (prefix: string): string => `${prefix ? `${prefix}/` : ''}.holdfast/backups`
 
-interface StoredObject {
-  /** Without the cluster's prefix: `UUID/ID.json`. */
-  name: string
-  modifiedMs: number
-}
+/** Backups next to the state store. @param scratch a folder for snapshots that are in use */
+export const backupBucket = (options: BucketOptions, scratch: string): BackupStore =>
+  backupsInBucket(bucketObjects({ ...options, prefix: rootIn(options.prefix) }), scratch)
 
-/**
- * Backups next to the state store in an S3 bucket, with the same files as a folder has. Objects are never
- * replaced. S3 verifies checksums when it receives an object and keeps them.
- * @param scratch a folder for snapshots that are in use
- */
-export function backupBucket({ bucket, prefix, ...aws }: BucketOptions, scratch: string): BackupStore {
-  const location = `s3://${bucket}/${rootIn(prefix)}`
-  const client = bucketClient(aws)
-  const transfer = bucketClient({ ...aws, timeoutMs: transferTimeoutMs })
+/** Backups with the same files as a folder has. Objects are never replaced. */
+export function backupsInBucket(objects: BucketObjects, scratch: string): BackupStore {
+  const { location } = objects
   /** Records never change, so each is read once. */
   const known = new Map<string, unknown>()
-  const keyOf = ({ cluster, uuid, id }: Backup, ending: string): string =>
-    `${backupPrefix(prefix, cluster)}${uuid}/${id}${ending}`
-
-  const unavailable = (reason: string, cause?: unknown) =>
-    new HoldfastError('backups-unavailable', `The backups in ${location} cannot be used: ${reason}`, {
-      remedy: 'Check that the bucket exists and that you may use it.',
-      cause,
-    })
-
-  async function ask(
-    key: string,
-    request: Omit<Parameters<AwsClient>[0], 'service' | 'path'>,
-    accepted: readonly (number | string)[] = [200],
-    by = client,
-  ): Promise<AwsAnswer> {
-    const path = key ? `/${bucket}/${key}` : `/${bucket}`
-    const answer = await by({ service: 's3', path, ...request }).catch((error: unknown) => {
-      throw error instanceof HoldfastError ? error : unavailable(messageOf(error), error)
-    })
-    const { code, message } = awsError(answer.text)
-    if (accepted.includes(answer.status) || accepted.includes(code)) return answer
-    throw unavailable(`S3 answered ${[answer.status, code, message].filter(Boolean).join(' ')}`)
-  }
-
-  /** @param within, after parts of names without the cluster's prefix */
-  async function objectsOf(cluster: string, within = '', after = ''): Promise<StoredObject[]> {
-    const start = backupPrefix(prefix, cluster)
-    const found: StoredObject[] = []
-    let token = ''
-    do {
-      const from: Record<string, string> = token
-        ? { 'continuation-token': token }
-        : after
-          ? { 'start-after': start + after }
-          : {}
-      const query = { 'list-type': '2', prefix: start + within, ...from }
-      const { text } = await ask('', { method: 'GET', query })
-      const page = parseXml(text)
-      for (const object of elementsAt(page, 'ListBucketResult/Contents')) {
-        const modifiedMs = Date.parse(textAt(object, 'LastModified'))
-        found.push({ name: textAt(object, 'Key').slice(start.length), modifiedMs })
-      }
-      token = textAt(page, 'ListBucketResult/NextContinuationToken')
-    } while (token)
-    return found
-  }
+  const nameOf = (backup: Backup, file: 'snapshot' | 'state' | 'record'): string =>
+    `${backup.cluster}/${backup.uuid}/${filesOf(backup)[file]}`
+  const refuseUnless = (backup: Backup, checksum: string | undefined): void =>
+    refuseDamagedFile(backup, checksum, `${location}/${nameOf(backup, 'snapshot')}`)
 
   async function neededObjects(cluster: string, needed: NeededBackups | undefined): Promise<StoredObject[]> {
-    if (!needed) return objectsOf(cluster)
+    if (!needed) return objects.list(`${cluster}/`)
     if ('id' in needed)
-      return (await objectsOf(cluster)).filter(({ name }) => name.endsWith(`/${needed.id}.json`))
-    const { uuid, since } = needed
+      return (await objects.list(`${cluster}/`)).filter(({ name }) => name.endsWith(`/${needed.id}.json`))
+    const folder = `${cluster}/${needed.uuid}/`
     const lists = ETCD_NAMES.map((etcd) =>
-      objectsOf(cluster, `${uuid}/${etcd}-`, since ? `${uuid}/${backupId(etcd, since)}` : ''),
+      objects.list(`${folder}${etcd}-`, needed.since && folder + backupId(etcd, needed.since)),
     )
-    return (await Promise.all(lists)).flatMap((objects) =>
-      objects.filter(({ name }) => name.endsWith('.json')).slice(-mostRead),
+    return (await Promise.all(lists)).flatMap((some) =>
+      some.filter(({ name }) => name.endsWith('.json')).slice(-mostRead),
     )
   }
 
   async function read(cluster: string, name: string, onNewer: OnNewer): Promise<Backup | undefined> {
-    const key = backupPrefix(prefix, cluster) + name
-    if (!known.has(key)) {
-      const { status, text } = await ask(key, { method: 'GET' }, [200, 404])
-      known.set(key, status === 200 ? parseJson(text) : undefined)
-    }
+    if (!known.has(name)) known.set(name, parseJson((await objects.text(name)) ?? ''))
     const backup = parseListed(
       cluster,
       basename(name, '.json'),
-      known.get(key),
-      `s3://${bucket}/${key}`,
+      known.get(name),
+      `${location}/${name}`,
       onNewer,
     )
-    return backup && name === `${backup.uuid}/${backup.id}.json` ? backup : undefined
+    return backup && name === nameOf(backup, 'record') ? backup : undefined
   }
 
   async function backupsIn(
     cluster: string,
-    objects: readonly Pick<StoredObject, 'name'>[],
-    onNewer: OnNewer,
+    listed: readonly Pick<StoredObject, 'name'>[],
+    onNewer = ignoreNewer,
   ): Promise<Backup[]> {
-    const records = objects.filter(({ name }) => name.endsWith('.json'))
+    const records = listed.filter(({ name }) => name.endsWith('.json'))
     const found = await inBatches(records, ({ name }) => read(cluster, name, onNewer))
     return found.flatMap((backup) => backup ?? []).sort(byAge)
   }
 
-  /** S3's own checksum of an object, hexadecimal; undefined if there is no such object, empty if it has none. */
-  async function checksumOf(key: string): Promise<string | undefined> {
-    const headers = { 'x-amz-checksum-mode': 'ENABLED' }
-    const answer = await ask(key, { method: 'HEAD', headers }, [200, 404])
-    if (answer.status === 404) return undefined
-    return Buffer.from(String(answer.headers['x-amz-checksum-sha256'] ?? ''), 'base64').toString('hex')
-  }
-
-  async function create(backup: Backup, ending: string, body: string | FileBody): Promise<void> {
-    const key = keyOf(backup, ending)
-    const sha256 = typeof body === 'string' ? hash('sha256', body) : body.sha256
-    const headers = {
-      'if-none-match': '*',
-      'x-amz-sdk-checksum-algorithm': 'SHA256',
-      'x-amz-checksum-sha256': Buffer.from(sha256, 'hex').toString('base64'),
-    }
-    const expected = [200, 412, ...damagedCodes]
-    const { status, repeated } = await ask(key, { method: 'PUT', headers, body }, expected, transfer)
-    if (status === 200) return
-    if (status !== 412) refuseDamaged(backup, 'another one', `s3://${bucket}/${key}`)
-    // An earlier attempt without an answer may have succeeded.
-    if (!repeated || (await checksumOf(key)) !== sha256) throw backupExists(backup)
+  async function create(backup: Backup, name: string, body: string | FileBody): Promise<void> {
+    const result = await objects.create(name, body)
+    if (result === 'exists') throw backupExists(backup)
+    if (result === 'damaged') refuseUnless(backup, 'another one')
   }
 
   const withSnapshot: BackupStore['withSnapshot'] = async (backup, use) => {
+    makeFolder(scratch)
     const folder = await mkdtemp(join(scratch, 'backup-'))
-    const file = join(folder, `${backup.id}.db`)
-    const key = keyOf(backup, '.db')
+    const file = join(folder, filesOf(backup).snapshot)
     try {
-      const { status } = await ask(key, { method: 'GET', toFile: file }, [200, 404], transfer)
-      refuseDamaged(backup, status === 200 ? await sha256OfFile(file) : undefined, `s3://${bucket}/${key}`)
+      const isThere = await objects.download(nameOf(backup, 'snapshot'), file, backup.sizeBytes)
+      refuseUnless(backup, isThere ? await sha256OfFile(file) : undefined)
       return await use(file)
     } finally {
       await rm(folder, { recursive: true, force: true })
     }
   }
 
+  /** What names suggest. Only the newest record of each series is read, for its retention. */
+  async function byName(
+    cluster: string,
+    listed: readonly StoredObject[],
+  ): Promise<(Dated & { name: string })[]> {
+    const named = listed.flatMap(({ name }) => {
+      const dated = datedByName(cluster, name.slice(cluster.length + 1))
+      return dated ? [{ ...dated, name }] : []
+    })
+    const newest = await backupsIn(cluster, newestOfSeries(named, Date.now()))
+    const retentions = new Map(newest.map((backup) => [seriesOf(backup), backup.retention]))
+    return named.map((one) => ({ ...one, retention: retentions.get(seriesOf(one)) }))
+  }
+
   /**
    * Each record costs a request, and months of backups may have piled up. So their names choose some that have probably
    * expired, and those that make them expire. A backup that expires among these also expires among all.
    */
-  async function worthReading(cluster: string, objects: readonly StoredObject[]): Promise<Backup[]> {
-    const named = objects.flatMap(({ name }) => {
-      const dated = datedByName(cluster, name)
-      return dated ? [{ ...dated, name }] : []
-    })
+  async function worthReading(cluster: string, listed: readonly StoredObject[]): Promise<Backup[]> {
+    const named = await byName(cluster, listed)
     const expired = new Set(expiredBackups(named, Date.now()))
     const oldestFirst = [...expired].sort(byAge).reverse()
     const automatic: Backup[] = []
     while (oldestFirst.length > 0 && automatic.length < mostRemoved) {
-      const some = await backupsIn(
-        cluster,
-        oldestFirst.splice(0, mostRemoved - automatic.length),
-        ignoreNewer,
-      )
+      const some = await backupsIn(cluster, oldestFirst.splice(0, mostRemoved - automatic.length))
       automatic.push(...some.filter(({ manual }) => !manual))
     }
     const series = new Set(automatic.map(seriesOf))
     const staying = named.filter((one) => !expired.has(one) && series.has(seriesOf(one)))
-    return [...automatic, ...(await backupsIn(cluster, staying, ignoreNewer))]
+    return [...automatic, ...(await backupsIn(cluster, staying))]
   }
 
-  async function stateOf(backup: Backup): Promise<string | undefined> {
-    const { status, text } = await ask(keyOf(backup, '.state'), { method: 'GET' }, [200, 404])
-    return status === 200 ? text : undefined
-  }
+  const state: BackupStore['state'] = (backup) => objects.text(nameOf(backup, 'state'))
 
   return {
     location,
     list: async (cluster, onNewer = failOnNewer, needed) =>
       backupsIn(cluster, await neededObjects(cluster, needed), onNewer),
-    async add(backup, file, state) {
-      await create(backup, '.db', { file, sha256: backup.sha256, sizeBytes: (await stat(file)).size })
-      if (state !== undefined) await create(backup, '.state', state)
+    async add(backup, file, sealed) {
+      const { sha256 } = backup.encrypted ?? backup
+      await create(backup, nameOf(backup, 'snapshot'), { file, sha256, sizeBytes: (await stat(file)).size })
+      if (sealed !== undefined) await create(backup, nameOf(backup, 'state'), sealed)
       // The backup exists once this is written.
-      await create(backup, '.json', writeBackup(backup))
+      await create(backup, nameOf(backup, 'record'), writeBackup(backup))
     },
     async prune(cluster) {
-      const objects = await objectsOf(cluster)
-      const names = new Set(objects.map(({ name }) => name))
-      const removable = await removableBackups(await worthReading(cluster, objects), stateOf)
-      const expired = removable.map(({ uuid, id }) => `${uuid}/${id}`)
+      const listed = await objects.list(`${cluster}/`)
+      const names = new Set(listed.map(({ name }) => name))
       // A machine may have died before it finished a backup. Files of other kinds may belong to a newer release.
-      const abandoned = objects.filter(
-        ({ name, modifiedMs }) =>
-          /\dz\.(db|state)$/.test(name) &&
-          !names.has(name.replace(/\.\w+$/, '.json')) &&
-          Date.now() - modifiedMs > abandonedMs,
-      )
-      const remove = (name: string) =>
-        ask(backupPrefix(prefix, cluster) + name, { method: 'DELETE' }, [200, 204, 404])
-      await inBatches(expired, async (name) => {
-        for (const ending of ['.json', '.state', '.db']) await remove(name + ending)
+      const abandoned = listed.filter(({ name, modifiedMs }) => {
+        const [, backup] = /^(.*\/(?:main|events)-\d{8}t\d{6}z)\.(db|state)(\.age)?$/.exec(name) ?? []
+        return backup && !names.has(`${backup}.json`) && Date.now() - modifiedMs > abandonedMs
       })
-      await inBatches(abandoned, ({ name }) => remove(name))
+      await inBatches(await removableBackups(await worthReading(cluster, listed), state), async (backup) => {
+        for (const file of ['record', 'state', 'snapshot'] as const)
+          await objects.remove(nameOf(backup, file))
+      })
+      await inBatches(abandoned, ({ name }) => objects.remove(name))
     },
     async verify(backup) {
-      const found = await checksumOf(keyOf(backup, '.db'))
+      const found = await objects.checksum(nameOf(backup, 'snapshot'))
       // It was copied here by another program.
       if (found === '') return withSnapshot(backup, async () => {})
-      refuseDamaged(backup, found, `s3://${bucket}/${keyOf(backup, '.db')}`)
+      refuseUnless(backup, found)
     },
     withSnapshot,
-    state: stateOf,
+    state,
   }
 }
 

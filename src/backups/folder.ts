@@ -1,4 +1,4 @@
-import { link, readdir, rm } from 'node:fs/promises'
+import { constants, copyFile, link, readdir, rm, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { HoldfastError, isErrno } from '../common/errors.ts'
 import { parseJson } from '../common/format.ts'
@@ -10,13 +10,14 @@ import {
   type Backup,
   byAge,
   failOnNewer,
+  filesOf,
   ignoreNewer,
   type OnNewer,
   parseListed,
   writeBackup,
 } from './backup.ts'
 import { removableBackups } from './state.ts'
-import { type BackupSource, type BackupStore, backupExists, refuseDamaged } from './store.ts'
+import { abandonedMs, type BackupSource, type BackupStore, backupExists, refuseDamagedFile } from './store.ts'
 
 /** Backups of this home. */
 export interface BackupFolder extends BackupStore {
@@ -32,11 +33,22 @@ interface FoundBackup {
   folder: string
 }
 
-/** Backups in `HOME/backups/CLUSTER/UUID`. */
+/** Backups in `HOME/backups`. */
 export function backupFolder(home: Pick<Home, 'dir'>): BackupFolder {
   const root = join(home.dir, 'backups')
+  const beside = ({ cluster, uuid }: Backup, name: string): string => join(root, cluster, uuid, name)
+  return {
+    ...backupsInFolder(root),
+    addMasterFiles: (backup, archive) => writeDurably(beside(backup, 'etc-kubernetes.tar.gz'), archive),
+    secretsKeys: (backup) => readIfThere(beside(backup, 'secrets.keys')),
+  }
+}
+
+/** Backups in `ROOT/CLUSTER/UUID`. */
+export function backupsInFolder(root: string): BackupStore {
   const folderOf = ({ cluster, uuid }: Backup): string => join(root, cluster, uuid)
-  const fileOf = (backup: Backup, ending: string): string => join(folderOf(backup), backup.id + ending)
+  const fileOf = (backup: Backup, file: 'snapshot' | 'state' | 'record'): string =>
+    join(folderOf(backup), filesOf(backup)[file])
 
   async function list(cluster: string, onNewer?: OnNewer): Promise<Backup[]> {
     const found = await findBackups(join(root, cluster), onNewer)
@@ -46,42 +58,58 @@ export function backupFolder(home: Pick<Home, 'dir'>): BackupFolder {
   }
 
   async function remove(backup: Backup): Promise<void> {
-    for (const ending of ['.json', '.state', '.db']) await rm(fileOf(backup, ending), { force: true })
+    for (const file of ['record', 'state', 'snapshot'] as const)
+      await rm(fileOf(backup, file), { force: true })
   }
+
+  const state: BackupStore['state'] = (backup) => filesIn(folderOf(backup)).state(backup)
 
   return {
     location: root,
     list,
-    async add(backup, file, state) {
+    async add(backup, file, sealed) {
       await verify(backup, file)
-      makeFolder(folderOf(backup))
+      if ((await readIfThere(fileOf(backup, 'record'))) !== undefined) throw backupExists(backup)
       try {
-        await link(file, fileOf(backup, '.db'))
-      } catch (error) {
-        throw isErrno(error, 'EEXIST') ? backupExists(backup) : error
-      }
-      await rm(file)
-      try {
+        makeFolder(folderOf(backup))
+        await linkOrCopy(file, fileOf(backup, 'snapshot'))
         await syncPath(folderOf(backup))
-        if (state !== undefined) await writeDurably(fileOf(backup, '.state'), state)
+        if (sealed !== undefined) await writeDurably(fileOf(backup, 'state'), sealed)
         // The backup exists once this is written.
-        await writeDurably(fileOf(backup, '.json'), writeBackup(backup))
+        await writeDurably(fileOf(backup, 'record'), writeBackup(backup))
       } catch (error) {
-        await remove(backup)
+        if (isErrno(error, 'EEXIST')) throw backupExists(backup)
+        await remove(backup).catch(() => {})
         throw noRoom(root, error) ?? error
       }
     },
     async prune(cluster) {
-      const state = (backup: Backup) => filesIn(folderOf(backup)).state(backup)
-      for (const expired of await removableBackups(await list(cluster, ignoreNewer), state))
-        await remove(expired)
+      const backups = await list(cluster, ignoreNewer)
+      for (const expired of await removableBackups(backups, state)) await remove(expired)
+      for (const folder of new Set(backups.map(folderOf))) await removeAbandoned(folder)
     },
-    addMasterFiles: (backup, archive) =>
-      writeDurably(join(folderOf(backup), 'etc-kubernetes.tar.gz'), archive),
     verify: (backup) => filesIn(folderOf(backup)).verify(backup),
     withSnapshot: (backup, use) => filesIn(folderOf(backup)).withSnapshot(backup, use),
-    state: (backup) => filesIn(folderOf(backup)).state(backup),
-    secretsKeys: (backup) => readIfThere(join(folderOf(backup), 'secrets.keys')),
+    state,
+  }
+}
+
+/** A link needs the same file system, and one that has links. */
+async function linkOrCopy(from: string, to: string): Promise<void> {
+  await link(from, to).catch(async () => {
+    await copyFile(from, to, constants.COPYFILE_EXCL)
+    await syncPath(to)
+  })
+}
+
+/** What a process left that was killed while it added a backup. */
+async function removeAbandoned(folder: string): Promise<void> {
+  const names = await entries(folder)
+  for (const name of names) {
+    const [, id] = /^((?:main|events)-\d{8}t\d{6}z)\.(db|state)\.age$/.exec(name) ?? []
+    if (!id || names.includes(`${id}.json`)) continue
+    const file = join(folder, name)
+    if (Date.now() - (await stat(file)).ctimeMs > abandonedMs) await rm(file, { force: true })
   }
 }
 
@@ -110,14 +138,14 @@ export async function findBackups(
 
 /** Backups whose files are in this folder. */
 export function filesIn(folder: string): BackupSource {
-  const snapshotOf = ({ id }: Backup): string => join(folder, `${id}.db`)
+  const snapshotOf = (backup: Backup): string => join(folder, filesOf(backup).snapshot)
   return {
     verify: (backup) => verify(backup, snapshotOf(backup)),
     async withSnapshot(backup, use) {
       await verify(backup, snapshotOf(backup))
       return use(snapshotOf(backup))
     },
-    state: ({ id }) => readIfThere(join(folder, `${id}.state`)),
+    state: (backup) => readIfThere(join(folder, filesOf(backup).state)),
   }
 }
 
@@ -125,7 +153,7 @@ export function filesIn(folder: string): BackupSource {
 export function noRoom(location: string, error: unknown): HoldfastError | undefined {
   if (!isErrno(error, 'ENOSPC', 'EDQUOT')) return undefined
   return new HoldfastError('backups-full', `A backup does not fit into ${location}: the disk is full`, {
-    remedy: 'Free some space there. Masters try again every minute.',
+    remedy: 'Free some space there, or keep fewer backups with spec.backups.retention.',
     cause: error,
   })
 }
@@ -135,7 +163,7 @@ async function verify(backup: Backup, file: string): Promise<void> {
     if (isErrno(error, 'ENOENT')) return undefined
     throw error
   })
-  refuseDamaged(backup, found, file)
+  refuseDamagedFile(backup, found, file)
 }
 
 async function entries(folder: string): Promise<string[]> {

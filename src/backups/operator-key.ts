@@ -1,10 +1,10 @@
 import { randomUUID } from 'node:crypto'
-import { link, readFile, rm } from 'node:fs/promises'
+import { link, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError, isErrno } from '../common/errors.ts'
 import { readIfThere, writeDurably } from '../system/files.ts'
 import type { Home } from '../system/home.ts'
-import { createSealingKey, publicHalfOf } from './seal.ts'
+import { createSealingKey, parseKeyFile, publicHalfOf, writeKeyFile } from './age.ts'
 
 const privateFile = ({ dir }: Pick<Home, 'dir'>): string => join(dir, 'backup.key')
 const publicFile = ({ dir }: Pick<Home, 'dir'>): string => join(dir, 'backup.pub')
@@ -21,7 +21,7 @@ export async function backupPublicKey(
   const known = await readIfThere(publicFile(home))
   if (known !== undefined) return { pem: known, created: false }
   const draft = `${privateFile(home)}.${randomUUID()}`
-  await writeDurably(draft, former ?? createSealingKey())
+  await writeDurably(draft, await writeKeyFile(former ?? createSealingKey()))
   try {
     // Another process may have created one at the same time. The first one counts.
     await link(draft, privateFile(home)).catch((error: unknown) => {
@@ -30,31 +30,30 @@ export async function backupPublicKey(
   } finally {
     await rm(draft)
   }
-  const pem = publicHalfOf(await readFile(privateFile(home), 'utf8'))
+  const pem = publicHalfOf(await backupPrivateKey(home))
   await writeDurably(publicFile(home), pem)
   return { pem, created: true }
 }
 
 /**
- * The private half, from this home or from a copy.
+ * The private half in PEM, from this home or from a copy.
  * @throws HoldfastError `backup-key-missing`, `backup-key-wrong`
  */
 export async function backupPrivateKey(home: Pick<Home, 'dir'>, copy?: string): Promise<string> {
   const file = copy ?? privateFile(home)
-  const pem = await readIfThere(file)
-  if (pem === undefined) {
+  const text = await readIfThere(file).catch((error: unknown) =>
+    isErrno(error, 'EISDIR') ? '' : Promise.reject(error),
+  )
+  if (text === undefined) {
     throw new HoldfastError('backup-key-missing', `The private key for backups is not in ${file}`, {
       remedy: 'Name the copy that you saved with --key.',
       exitCode: 2,
     })
   }
-  try {
-    publicHalfOf(pem)
-    return pem
-  } catch {
-    throw new HoldfastError('backup-key-wrong', `${file} contains no private key for backups`, {
-      remedy: 'Name the file to which you saved the output of `holdfast export backup-key`.',
-      exitCode: 2,
-    })
-  }
+  const pem = await parseKeyFile(text)
+  if (pem !== undefined) return pem
+  throw new HoldfastError('backup-key-wrong', `${file} contains no private key for backups`, {
+    remedy: 'Name the file to which you saved the output of `holdfast export backup-key`.',
+    exitCode: 2,
+  })
 }

@@ -1,20 +1,24 @@
+import { defaultRetention } from '../spec/backups.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { type Backup, byAge } from './backup.ts'
 
 const hourMs = 3_600_000
 /** An accident is often noticed only after the next backups, which contain it. */
 const allKeptMs = 2 * hourMs
-/** How many hourly, daily and weekly backups are kept. The newest one of each period stays. */
-const kept = [
-  { count: 24, ms: hourMs },
-  { count: 7, ms: 24 * hourMs },
-  { count: 4, ms: 7 * 24 * hourMs },
+/** The newest backup of each period stays. */
+const periods = [
+  { name: 'hourly', ms: hourMs },
+  { name: 'daily', ms: 24 * hourMs },
+  { name: 'weekly', ms: 7 * 24 * hourMs },
 ] as const
 /** Clocks differ by this much without being wrong. */
 const skewMs = 5 * 60_000
 
 /** What decides whether a backup is kept. */
-export type Dated = Pick<Backup, 'cluster' | 'uuid' | 'etcd' | 'takenAt' | 'manual' | 'generation'>
+export type Dated = Pick<
+  Backup,
+  'cluster' | 'uuid' | 'etcd' | 'takenAt' | 'manual' | 'generation' | 'retention'
+>
 
 /** A machine with a wrong clock took it, so it is no proof that there is a recent backup. */
 export const isFromFuture = ({ takenAt }: Pick<Backup, 'takenAt'>, nowMs: number): boolean =>
@@ -38,13 +42,20 @@ export function expiredBackups<T extends Dated>(backups: readonly T[], nowMs: nu
   for (const series of Map.groupBy(past, seriesOf).values()) {
     const newestOfEach = (partOf: (backup: T) => number): T[] =>
       [...Map.groupBy(series.toSorted(byAge), partOf).values()].flatMap((part) => part.slice(0, 1))
-    const ofPeriods = kept.flatMap(({ count, ms }) =>
-      newestOfEach(({ takenAt }) => Math.floor(Date.parse(takenAt) / ms)).slice(0, count),
+    const retention = series.toSorted(byAge)[0]?.retention ?? defaultRetention
+    const ofPeriods = periods.flatMap(({ name, ms }) =>
+      newestOfEach(({ takenAt }) => Math.floor(Date.parse(takenAt) / ms)).slice(0, retention[name]),
     )
     // The last one before each restore or recovery.
     for (const backup of [...ofPeriods, ...newestOfEach(({ generation }) => generation)]) staying.add(backup)
   }
   return past.filter((backup) => !staying.has(backup))
+}
+
+/** The backups whose retention counts. */
+export function newestOfSeries<T extends Dated>(backups: readonly T[], nowMs: number): T[] {
+  const past = backups.filter((backup) => !isFromFuture(backup, nowMs)).sort(byAge)
+  return [...Map.groupBy(past, seriesOf).values()].flatMap((series) => series.slice(0, 1))
 }
 
 export const seriesOf = ({ cluster, uuid, etcd }: Dated): string => [cluster, uuid, etcd].join()

@@ -1,19 +1,10 @@
-import {
-  createCipheriv,
-  createDecipheriv,
-  createPrivateKey,
-  createPublicKey,
-  diffieHellman,
-  generateKeyPairSync,
-  hkdfSync,
-  type KeyObject,
-} from 'node:crypto'
+import { createDecipheriv, createPrivateKey, createPublicKey, diffieHellman, hkdfSync } from 'node:crypto'
 import { parseJson, refuseNewer } from '../common/format.ts'
 import { isObject, object, oneOf, string } from '../common/shape.ts'
 
 /**
- * A text that only the owner of a private key can read, as JSON. docs/backups.md describes the format. Keys are points
- * of X25519, written as in a JWK.
+ * The copy of the state store in a backup of version 1, which is only read. docs/formats.md describes it. Keys are
+ * points of X25519, written as in a JWK.
  */
 interface Sealed {
   format: typeof format
@@ -27,28 +18,7 @@ interface Sealed {
 
 const version = 1
 const format = `holdfast-sealed-${version}` as const
-const cipher = 'aes-256-gcm'
 const [keyBytes, nonceBytes, tagBytes] = [32, 12, 16]
-
-/** In PEM. */
-export const createSealingKey = (): string =>
-  generateKeyPairSync('x25519').privateKey.export({ type: 'pkcs8', format: 'pem' }).toString()
-
-/** @throws if it is no private key. */
-export const publicHalfOf = (privatePem: string): string =>
-  createPublicKey(privatePem).export({ type: 'spki', format: 'pem' }).toString()
-
-/** @param about what the text belongs to: it can only be opened together with the same words. */
-export function seal(publicPem: string, text: string, about: string): string {
-  const to = createPublicKey(publicPem)
-  const own = generateKeyPairSync('x25519')
-  const [from, receiver] = [pointOf(own.publicKey), pointOf(to)]
-  const shared = diffieHellman({ privateKey: own.privateKey, publicKey: to })
-  const { key, nonce } = derive(shared, from, receiver)
-  const sealing = createCipheriv(cipher, key, nonce, { authTagLength: tagBytes }).setAAD(Buffer.from(about))
-  const data = Buffer.concat([sealing.update(text, 'utf8'), sealing.final(), sealing.getAuthTag()])
-  return `${JSON.stringify({ format, to: receiver, from, data: data.toString('base64') } satisfies Sealed)}\n`
-}
 
 /** The text; otherwise `wrong-key`, or `damaged` if anything in it or in `about` has changed. */
 export function unseal(
@@ -59,27 +29,22 @@ export function unseal(
   const given = parse(sealed)
   if (!given) return 'damaged'
   const privateKey = createPrivateKey(privatePem)
-  if (pointOf(createPublicKey(privateKey)) !== given.to) return 'wrong-key'
+  if (privateKey.export({ format: 'jwk' }).x !== given.to) return 'wrong-key'
   try {
     const jwk = { kty: 'OKP', crv: 'X25519', x: given.from }
     const shared = diffieHellman({ privateKey, publicKey: createPublicKey({ key: jwk, format: 'jwk' }) })
-    const { key, nonce } = derive(shared, given.from, given.to)
+    const salt = `${given.from}.${given.to}`
+    const both = Buffer.from(hkdfSync('sha256', shared, salt, format, keyBytes + nonceBytes))
     const data = Buffer.from(given.data, 'base64')
-    const opening = createDecipheriv(cipher, key, nonce, { authTagLength: tagBytes })
+    const opening = createDecipheriv('aes-256-gcm', both.subarray(0, keyBytes), both.subarray(keyBytes), {
+      authTagLength: tagBytes,
+    })
     opening.setAAD(Buffer.from(about)).setAuthTag(data.subarray(-tagBytes))
     return { text: Buffer.concat([opening.update(data.subarray(0, -tagBytes)), opening.final()]).toString() }
   } catch {
     return 'damaged'
   }
 }
-
-/** Each key is used for one text, so the nonce can come from the same source. */
-function derive(shared: Buffer, from: string, to: string): { key: Buffer; nonce: Buffer } {
-  const both = Buffer.from(hkdfSync('sha256', shared, `${from}.${to}`, format, keyBytes + nonceBytes))
-  return { key: both.subarray(0, keyBytes), nonce: both.subarray(keyBytes) }
-}
-
-const pointOf = (key: KeyObject): string => key.export({ format: 'jwk' }).x ?? ''
 
 const sealedShape = object<Sealed>({ format: oneOf(format), to: string, from: string, data: string })
 

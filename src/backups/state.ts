@@ -1,12 +1,12 @@
 import { HoldfastError } from '../common/errors.ts'
-import { checked, parseJson } from '../common/format.ts'
-import { mapOf, string } from '../common/shape.ts'
-import { secretsKeysFormat } from '../pki/secrets-keys.ts'
+import { checked, jsonFormat, parseJson } from '../common/format.ts'
+import { mapOf, object, string } from '../common/shape.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
+import { decryptText, encryptText } from './age.ts'
 import type { Backup } from './backup.ts'
 import { expiredBackups } from './retention.ts'
-import { isNewerSeal, refuseNewerSeal, seal, unseal } from './seal.ts'
+import { isNewerSeal, refuseNewerSeal, unseal } from './seal.ts'
 
 /** A cluster's records in the state store, by key without the cluster's name. */
 export type ClusterState = Record<string, string>
@@ -17,9 +17,13 @@ export type ClusterState = Record<string, string>
  */
 const parts = ['cluster.yaml', 'groups/', 'pki/', 'etcd/', 'seats/']
 
-/** Encrypts a cluster's state for its operator. It can only be opened with this backup, whose snapshot it belongs to. */
-export async function sealState(store: StateStore, backup: Backup, publicPem: string): Promise<string> {
-  const prefix = keys.cluster(backup.cluster)
+/** `backup` ties the copy to one snapshot. */
+const copyFormat = jsonFormat(
+  object<{ backup: string; records: ClusterState }>({ backup: string, records: mapOf(string) }),
+)
+
+export async function readState(store: StateStore, cluster: string): Promise<ClusterState> {
+  const prefix = keys.cluster(cluster)
   const entriesOf = async (part: string) => {
     const key = prefix + part
     if (part.endsWith('/')) return store.entries(key)
@@ -28,30 +32,20 @@ export async function sealState(store: StateStore, backup: Backup, publicPem: st
     return stored ? [{ key, ...stored }] : []
   }
   const found = (await Promise.all(parts.map(entriesOf))).flat()
-  const state: ClusterState = Object.fromEntries(
-    found.map(({ key, value }) => [key.slice(prefix.length), value]),
-  )
-  refuseLostKeys(backup, state)
-  return seal(publicPem, JSON.stringify(state), wordsAbout(backup))
+  return Object.fromEntries(found.map(({ key, value }) => [key.slice(prefix.length), value]))
 }
 
-/** The record with the keys for Secrets. */
-export const secretsKeysIn = (state: ClusterState): string | undefined =>
-  state[keys.secretsKeys('').slice(keys.cluster('').length)]
+/** One record, such as `keys.secretsKeys`. */
+export const recordIn = (state: ClusterState, keyOf: (cluster: string) => string): string | undefined =>
+  state[keyOf('').slice(keys.cluster('').length)]
 
-/** A rotation may end between the snapshot and this copy. The snapshot's Secrets could then never be read. */
-function refuseLostKeys({ id, secretsKeys = [] }: Backup, state: ClusterState): void {
-  const kept = secretsKeysFormat.tryParse(secretsKeysIn(state) ?? '', id)?.keys ?? []
-  if (secretsKeys.every((name) => kept.some((key) => key.name === name))) return
-  throw new HoldfastError('backup-not-taken', `The key for Secrets was replaced while ${id} was taken`, {
-    remedy: 'Take another backup.',
-  })
-}
+/** Encrypts a cluster's state for its operator. It can only be opened with this backup, whose snapshot it belongs to. */
+export const sealState = (records: ClusterState, backup: Backup, publicPem: string): Promise<string> =>
+  encryptText(publicPem, copyFormat.write({ backup: wordsAbout(backup), records }))
 
 /** @throws HoldfastError `backup-key-wrong`, `backup-damaged`, `format-too-new` */
-export function unsealState(sealed: string, backup: Backup, privatePem: string): ClusterState {
-  refuseNewerSeal(sealed, `Backup ${backup.id}`)
-  const opened = unseal(privatePem, sealed, wordsAbout(backup))
+export async function unsealState(sealed: string, backup: Backup, privatePem: string): Promise<ClusterState> {
+  const opened = await (backup.encrypted ? openWithAge : openVersion1)(sealed, backup, privatePem)
   if (opened === 'wrong-key') {
     throw new HoldfastError('backup-key-wrong', `Backup ${backup.id} is encrypted to another key`, {
       remedy:
@@ -66,8 +60,25 @@ export function unsealState(sealed: string, backup: Backup, privatePem: string):
       { remedy: 'Use another copy of this folder, or an older backup with --backup.' },
     )
   }
-  const state = Object.entries(checked(mapOf(string), parseJson(opened.text), `${backup.id}.state`))
-  return Object.fromEntries(state.filter(([key]) => parts.some((part) => key.startsWith(part))))
+  const records = Object.entries(opened)
+  return Object.fromEntries(records.filter(([key]) => parts.some((part) => key.startsWith(part))))
+}
+
+type Opened = ClusterState | 'wrong-key' | 'damaged'
+
+async function openWithAge(sealed: string, backup: Backup, privatePem: string): Promise<Opened> {
+  const opened = await decryptText(privatePem, sealed)
+  if (typeof opened === 'string') return opened
+  const copy = copyFormat.tryParse(opened.text, `Backup ${backup.id}`)
+  return copy?.backup === wordsAbout(backup) ? copy.records : 'damaged'
+}
+
+function openVersion1(sealed: string, backup: Backup, privatePem: string): Opened {
+  refuseNewerSeal(sealed, `Backup ${backup.id}`)
+  const opened = unseal(privatePem, sealed, wordsAbout(backup))
+  return typeof opened === 'string'
+    ? opened
+    : checked(mapOf(string), parseJson(opened.text), `${backup.id}.state`)
 }
 
 /** The expired backups, except those whose copy of the state store comes from a newer release. */
@@ -77,7 +88,7 @@ export async function removableBackups(
 ): Promise<Backup[]> {
   const removable: Backup[] = []
   for (const backup of expiredBackups(backups, Date.now()))
-    if (!isNewerSeal(await stateOf(backup))) removable.push(backup)
+    if (backup.encrypted || !isNewerSeal(await stateOf(backup))) removable.push(backup)
   return removable
 }
 

@@ -3,7 +3,7 @@ import type { Backup, OnNewer } from './backup.ts'
 
 /**
  * Where backups are kept, apart from the cluster and its state store: deleting a cluster leaves them. `CLUSTER/UUID` has
- * three files for each: `ID.db` is the snapshot, `ID.state` the state store, `ID.json` the rest.
+ * three files for each; see `filesOf`. A store neither encrypts nor decrypts them.
  */
 export interface BackupStore {
   /** For people. */
@@ -14,7 +14,7 @@ export interface BackupStore {
    */
   list(cluster: string, onNewer?: OnNewer, needed?: NeededBackups): Promise<Backup[]>
   /**
-   * Takes a file of this host as the snapshot of a backup. It may be gone afterwards.
+   * Takes a file of this host as the snapshot of a backup. The caller may remove the file afterwards, but not change it.
    * @param state the encrypted copy of the state store, see `state.ts`. Without it, the backup cannot bring back a
    * cluster whose state store is lost.
    * @throws HoldfastError `backup-damaged` unless the checksum is right, `backup-exists`, `backups-full`
@@ -24,7 +24,7 @@ export interface BackupStore {
   prune(cluster: string): Promise<void>
   /** Proves that the snapshot is whole. @throws HoldfastError `backup-damaged` */
   verify(backup: Backup): Promise<void>
-  /** Provides the verified snapshot as a file of this host. @throws HoldfastError `backup-damaged` */
+  /** Provides the verified snapshot, as it is stored, as a file of this host. @throws HoldfastError `backup-damaged` */
   withSnapshot<T>(backup: Backup, use: (file: string) => Promise<T>): Promise<T>
   /** The encrypted copy of the state store; undefined for backups of clusters that have none. */
   state(backup: Backup): Promise<string | undefined>
@@ -36,8 +36,15 @@ export type NeededBackups = { id: string } | { uuid: string; since?: Date }
 /** What restoring needs. Copies of backups can be read in the same way. */
 export type BackupSource = Pick<BackupStore, 'verify' | 'withSnapshot' | 'state'>
 
+/** After this time, files without a record have been abandoned. */
+export const abandonedMs = 24 * 3_600_000
+
 export const backupExists = ({ id, cluster }: Backup): HoldfastError =>
   new HoldfastError('backup-exists', `There is already a backup ${id} of ${cluster}`)
+
+/** The same for the stored file, which may be encrypted. */
+export const refuseDamagedFile = (backup: Backup, found: string | undefined, at: string): void =>
+  refuseDamaged({ ...backup, ...backup.encrypted }, found, at)
 
 /** @param found the snapshot's checksum; undefined if there is no snapshot */
 export function refuseDamaged({ id, cluster, sha256 }: Backup, found: string | undefined, at: string): void {

@@ -3,6 +3,7 @@ import { nodeLeasesPath } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
 import { type Blocker, blockerIn, webhookPaths } from '../controlplane/admission.ts'
 import type { KubeObject } from '../controlplane/api.ts'
+import { exemptionName, hasExemption, type WebhookConfiguration } from '../controlplane/exempt-joining.ts'
 import { newKubeletRequest, requestsPath } from '../pki/kubelet-request.ts'
 import { type Check, outcome } from './check.ts'
 import type { CheckContext } from './context.ts'
@@ -56,11 +57,22 @@ export const nothingBlocks: Check = {
       ofControllers(context),
     ])
     const seen = outcome(describe(refusals.flat()), 'nothing is refused')
+    const exempting = seen.ok ? await withExemption(context) : []
+    if (exempting.length > 0) {
+      const reason = `machines join without the webhooks of ${exempting.join(', ')}. If no restore is running, remove their match condition ${exemptionName}`
+      return { ok: true, reason, note: 'warning' }
+    }
     const external = seen.ok ? await behindExternalNames(context) : []
     if (external.length === 0) return seen
     const reason = `new masters cannot call ${external.join(', ')}: a Service of type ExternalName does not work for that. Use a \`url\`, or a Service with an EndpointSlice`
     return { ok: true, reason, note: 'warning' }
   },
+}
+
+/** A restore that was killed leaves it. */
+async function withExemption(context: CheckContext): Promise<string[]> {
+  const lists = await Promise.all(webhookPaths.map((path) => context.objects<WebhookConfiguration>(path)))
+  return lists.flat().flatMap((one) => (hasExemption(one) ? [one.metadata?.name ?? ''] : []))
 }
 
 function describe(refusals: readonly Refusal[]): string[] {

@@ -237,7 +237,8 @@ export interface ChangeHosts {
 }
 
 /** One step of a plan. Steps run one after the other, except those marked `beside`. */
-export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep
+export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep | BackupStep
+type BackupStep = StepWords & { action: 'set-backup-destination' }
 
 /** Moves pods and leadership away, and terminates the machine. */
 export type NodeStep = StepWords & {
@@ -263,7 +264,7 @@ export type EtcdStep = StepWords & {
 export type UncordonStep = StepWords & { action: 'uncordon-node'; node: string }
 
 export const isCloudStep = (step: PlanStep): step is CloudStep =>
-  !['replace-machine', 'remove-member', 'uncordon-node'].includes(step.action)
+  !['replace-machine', 'remove-member', 'uncordon-node', 'set-backup-destination'].includes(step.action)
 
 /** A machine's settings at boot. They contain no secrets. */
 export interface UserData {

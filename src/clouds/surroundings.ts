@@ -68,8 +68,8 @@ export interface Backups {
   list(since: Date): Promise<Backup[]>
   /** Removes expired backups. Missing where the cloud does that. */
   prune?(): Promise<void>
-  /** Sends a file of this machine as the backup's snapshot, with an encrypted copy of the state store. */
-  add(backup: Backup, file: string): Promise<void>
+  /** Keeps a file of this machine as the backup's snapshot; see `keepBackup`. */
+  add(backup: Backup, file: string): Promise<Backup>
 }
 
 export interface Identity extends UserData {

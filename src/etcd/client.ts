@@ -54,7 +54,10 @@ export interface EtcdClient {
   alarms(): Promise<EtcdAlarm[]>
   disarm(alarm: EtcdAlarm): Promise<void>
   /** Hash of all keys up to `revision` (0: all). Members with the same data have the same hash. */
-  hashKv(revision?: number): Promise<{ hash: number; hashRevision: number; compactRevision: number }>
+  hashKv(
+    revision?: number,
+    timeoutMs?: number,
+  ): Promise<{ hash: number; hashRevision: number; compactRevision: number }>
   /** Must be sent to the leader. */
   moveLeader(target: EtcdId): Promise<void>
   /** Blocks the member while it runs. Defragment one member at a time. */
@@ -190,11 +193,11 @@ function maintenance(gateway: Gateway) {
         alarm: alarm.type,
       })
     },
-    async hashKv(revision = 0) {
+    async hashKv(revision = 0, timeoutMs = wholeDatabaseMs) {
       const answer = await gateway.call<{ hash?: number; hash_revision?: string; compact_revision?: string }>(
         '/v3/maintenance/hashkv',
         { revision: String(revision) },
-        wholeDatabaseMs,
+        timeoutMs,
       )
       return {
         hash: answer.hash ?? 0,

@@ -1,11 +1,12 @@
+import { timeLimitMs } from '../common/time-limit.ts'
 import { hasQuorum } from '../quorum/majority.ts'
 
 export interface ComparedMember {
   name: string
   /** An `EtcdClient` of this member alone. */
   client: {
-    status(): Promise<{ revision: number }>
-    hashKv(revision: number): Promise<{ hash: number; compactRevision: number }>
+    status(): Promise<{ revision: number; dbSizeBytes: number }>
+    hashKv(revision: number, timeoutMs: number): Promise<{ hash: number; compactRevision: number }>
   }
 }
 
@@ -20,8 +21,9 @@ export async function compareMembers(members: readonly ComparedMember[]): Promis
   for (let attempt = 1; attempt <= attempts; attempt++) {
     const statuses = await Promise.all(members.map(({ client }) => client.status()))
     const revision = Math.min(...statuses.map((status) => status.revision))
+    const timeoutMs = timeLimitMs(Math.max(...statuses.map(({ dbSizeBytes }) => dbSizeBytes)))
     const found = await Promise.all(
-      members.map(async ({ name, client }) => ({ name, ...(await client.hashKv(revision)) })),
+      members.map(async ({ name, client }) => ({ name, ...(await client.hashKv(revision, timeoutMs)) })),
     )
     if (new Set(found.map(({ compactRevision }) => compactRevision)).size === 1)
       return describeDifference(found)

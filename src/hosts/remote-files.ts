@@ -1,9 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { open } from 'node:fs/promises'
 import { messageOf } from '../common/errors.ts'
+import { timeLimitMs } from '../common/time-limit.ts'
 import { type CommandResult, type Host, HostCommandError, type RunOptions } from './host.ts'
-
-const uploadTimeoutMs = 600_000
 
 /**
  * Writes standard input to $1 through the temporary file $2, so that a kill leaves either the old file or the new
@@ -43,7 +42,9 @@ export function remoteFiles(name: string, run: RunThere): Pick<Host, 'readFile' 
         })
       })
       try {
-        await place(remotePath, options.mode ?? 0o600, { timeoutMs: uploadTimeoutMs }, file.fd)
+        // Several uploads may share one connection.
+        const timeoutMs = 2 * timeLimitMs((await file.stat()).size)
+        await place(remotePath, options.mode ?? 0o600, { timeoutMs }, file.fd)
       } finally {
         await file.close()
       }

@@ -17,6 +17,7 @@ import { seatFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import { StoreConflictError } from '../store/store.ts'
 import { withAdminApi } from './admin-entry.ts'
+import { setDestination } from './backup-destination.ts'
 import { withEtcdMembers } from './etcd-members.ts'
 import { untilSpare } from './health.ts'
 import type { Operation } from './operation.ts'
@@ -47,6 +48,8 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
   if (step.action === 'set-group') await removeSurplus(at, step, progress)
   if (isCloudStep(step)) return cloud.carryOut(cluster, step, operation.report, at.drain)
   switch (step.action) {
+    case 'set-backup-destination':
+      return setDestination(operation, cluster)
     case 'uncordon-node':
       return uncordonNode(at, step.node)
     case 'replace-machine':

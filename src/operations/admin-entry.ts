@@ -3,7 +3,7 @@ import type { Administrator } from '../clouds/cloud.ts'
 import type { KubeApi } from '../controlplane/api.ts'
 import type { CertificatePair } from '../pki/certificates.ts'
 import { type KubeconfigInput, kubeconfigEntryName } from '../pki/kubeconfig.ts'
-import { type AdministratorsOf, administratorsGroup, revokeAdministrators } from './administrators.ts'
+import { type AdministratorsOf, administratorsGroup } from './administrators.ts'
 import {
   clusterNotMade,
   credentialsFolder,
@@ -128,6 +128,3 @@ export const withAdministrators = (
   action: (place: AdministratorsOf) => Promise<void>,
 ): Promise<void> =>
   withAdminApi(operation, cluster, (api) => action({ api, store: operation.store, cluster }))
-
-export const revokeExported = (operation: Operation, cluster: string): Promise<void> =>
-  withAdministrators(operation, cluster, revokeAdministrators)

@@ -2,11 +2,14 @@ import { backupPublicKey } from '../backups/operator-key.ts'
 import type { Cloud } from '../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { ensureClusterPki, startEncrypting } from '../pki/cluster-pki.ts'
+import { destinationOf } from '../spec/backups.ts'
+import { readGenesis } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import type { HeldLock } from '../store/lock.ts'
 import { type StateStore, StoreConflictError } from '../store/store.ts'
 import { actOn } from './act.ts'
 import { pruneBackups } from './backup-store.ts'
+import { backUpAfter } from './backups.ts'
 import { carryOutSteps } from './carry-out.ts'
 import { throwOnProblems } from './create.ts'
 import type { Declared } from './declared.ts'
@@ -21,7 +24,7 @@ import { validateCluster } from './validate.ts'
 /** After this many changes during one run, the command gives up. */
 const planAttempts = 5
 
-export interface ApplyOptions extends Pick<PlanOptions, 'replace' | 'drain'> {
+export interface ApplyOptions extends Pick<PlanOptions, 'replace' | 'drain' | 'keepsDestination'> {
   /** Called with the plan before its first step. */
   show?: (plan: Plan) => void
   /** Ends once every check passes. A plan that replaces machines always waits for them. */
@@ -51,7 +54,7 @@ export async function applyCluster(
 ): Promise<Applied> {
   return withOperationLock(operation, cluster, async (lock) => {
     for (let attempt = 1; ; attempt++) {
-      const plan = await planCluster(operation, cluster, { replace: options.replace, drain: options.drain })
+      const plan = await planCluster(operation, cluster, options)
       throwOnProblems(plan.problems, `The declaration of ${cluster} has errors`)
       options.show?.(plan)
       try {
@@ -60,6 +63,7 @@ export async function applyCluster(
         if (!plan.outdated.some(({ machine }) => machine.role === 'master')) {
           await startEncrypting(operation.store, cluster)
         }
+        await tryDestination(operation, plan)
         return { ...plan, mayBeIncomplete }
       } catch (error) {
         if (!(error instanceof StoreConflictError) || attempt === planAttempts) throw error
@@ -67,6 +71,14 @@ export async function applyCluster(
       }
     }
   })
+}
+
+/** Masters may reach a new destination in another way than the operator. A new cluster takes its first backup soon. */
+async function tryDestination(operation: Operation, { cluster, declared, steps }: Plan): Promise<void> {
+  const isNew = steps.some(({ action }) => action === 'set-backup-destination')
+  if (!isNew || !destinationOf(declared.declaration.cluster.spec)) return
+  if ((await readGenesis(operation.store, cluster, 'events'))?.phase === 'formed')
+    await backUpAfter(operation, cluster, 'The destination has no backup yet')
 }
 
 /** Returns whether checks may still fail. */

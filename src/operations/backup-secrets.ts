@@ -2,7 +2,7 @@ import { createReadStream } from 'node:fs'
 import type { Backup } from '../backups/backup.ts'
 import { backupFolder } from '../backups/folder.ts'
 import { backupPrivateKey } from '../backups/operator-key.ts'
-import { secretsKeysIn, unsealState } from '../backups/state.ts'
+import { recordIn, unsealState } from '../backups/state.ts'
 import type { BackupSource } from '../backups/store.ts'
 import { HoldfastError } from '../common/errors.ts'
 import { ensureClusterPki } from '../pki/cluster-pki.ts'
@@ -66,7 +66,7 @@ async function keysOf(
   const text =
     sealed === undefined
       ? await backupFolder(home).secretsKeys(backup)
-      : secretsKeysIn(unsealState(sealed, backup, await backupPrivateKey(home, keyFile)))
+      : recordIn(await unsealState(sealed, backup, await backupPrivateKey(home, keyFile)), keys.secretsKeys)
   if (text === undefined) return []
   const record = secretsKeysFormat.tryParse(text, `The key for the Secrets in backup ${backup.id}`)
   if (record) return record.keys

@@ -1,12 +1,25 @@
 import type { NewerBackup, OnNewer } from '../backups/backup.ts'
+import { readDestination } from '../backups/destination.ts'
 import { backupFolder } from '../backups/folder.ts'
+import { mirrored } from '../backups/mirrored.ts'
 import type { BackupStore } from '../backups/store.ts'
 import { messageOf } from '../common/errors.ts'
+import { isKey } from '../store/keys.ts'
+import { openAsOperator } from './backup-destination.ts'
 import { tryReadDeclared } from './declared.ts'
 import type { Operation } from './operation.ts'
 
-/** Where a cluster's backups are: in this home, unless its cloud keeps them. */
+/** A cluster's backups, with their copies at its destination. */
 export async function backupsOf(operation: Operation, cluster: string): Promise<BackupStore> {
+  const own = await ownBackupsOf(operation, cluster)
+  const destination = isKey(cluster) ? await readDestination(operation.store, cluster) : undefined
+  return mirrored(own, destination && openAsOperator(operation, destination), (error) =>
+    operation.report({ type: 'warning', message: messageOf(error) }),
+  )
+}
+
+/** In this home, unless its cloud keeps them. */
+async function ownBackupsOf(operation: Operation, cluster: string): Promise<BackupStore> {
   const { home, store } = operation
   const folder = backupFolder(home)
   const declared = await tryReadDeclared(store, cluster)

@@ -47,12 +47,15 @@ export async function takeBackups(
   return taken
 }
 
-/** After a restore or recovery. Until then the newest backup has the data that was given up, and `restore` would take it. */
-export async function backUpNewGeneration(operation: Operation, cluster: string): Promise<void> {
+/**
+ * After a restore, a rotation or a revocation. Until then the newest backup has data or keys that were given up, and
+ * `restore` would take it. A failure is only a warning.
+ */
+export async function backUpAfter(operation: Operation, cluster: string, warning: string): Promise<void> {
   try {
     if (!(await ownEtcdOf(operation, cluster))) await takeBackups(operation, cluster, ['main'], false)
   } catch (error) {
-    const message = `The restored data has no backup yet. Run \`holdfast etcd backup now ${cluster}\`. ${messageOf(error)}`
+    const message = `${warning}. Run \`holdfast etcd backup now ${cluster}\`. ${messageOf(error)}`
     operation.report({ type: 'warning', message })
   }
 }
@@ -76,7 +79,7 @@ export async function listBackups(operation: Operation, cluster: string): Promis
     const sealed = await store.state(backup)
     refuseNewerSeal(sealed, `Backup ${backup.id}`)
     await store.verify(backup)
-    if (sealed !== undefined && privateKey !== undefined) unsealState(sealed, backup, privateKey)
+    if (sealed !== undefined && privateKey !== undefined) await unsealState(sealed, backup, privateKey)
   }
   const warn = warnOfNewer(operation)
   const found: ListedBackup[] = []

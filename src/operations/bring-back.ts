@@ -1,5 +1,4 @@
-import { setTimeout as sleep } from 'node:timers/promises'
-import type { BackupSource, BackupStore } from '../backups/store.ts'
+import type { BackupSource } from '../backups/store.ts'
 import type { Machine } from '../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
@@ -11,19 +10,16 @@ import { changeRecord } from '../store/change-record.ts'
 import { genesisFormat, seatFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import type { HeldLock } from '../store/lock.ts'
-import { withAdministrators } from './admin-entry.ts'
-import { bindRecordedGroup, readAdministrators, recordBoundGroup } from './administrators.ts'
-import { adoptSecretsKeys } from './backup-secrets.ts'
+import { adoptSecretsKeys, type BackupAccess } from './backup-secrets.ts'
+import { withPlainSnapshot } from './backup-snapshot.ts'
 import { backupsOf } from './backup-store.ts'
+import type { Restored } from './finish-restore.ts'
 import { refuseLostLock } from './lock.ts'
 import { runTask } from './machine-task.ts'
-import { type Operation, throwIfStopped } from './operation.ts'
+import type { Operation } from './operation.ts'
 import { rebuildOwn } from './rebuild-own.ts'
 import { checkRestorable, oldestFirst } from './restorable.ts'
 import type { EtcdLeft, LeftCopy, WhatIsLeft } from './surviving-data.ts'
-
-const apiWithinMs = 5 * 60_000
-const askEveryMs = 200
 
 type Rebuilding = EtcdLeft & { decision: Extract<Recovery<LeftCopy>, { from: LeftCopy }> }
 
@@ -58,53 +54,31 @@ export async function checkBackups(
   return lacking
 }
 
-/** Carries out the decisions in `left`. `recover`, `etcd restore` and `restore` all end here. */
+/** Carries out the decisions in `left`. `recover`, `etcd restore` and `restore` all come here, and then call `finishRestore`. */
 export async function bringBack(
   operation: Operation,
   left: WhatIsLeft,
   lock: HeldLock,
   options: BringBackOptions = {},
-): Promise<void> {
+): Promise<Restored> {
   const { cluster, own } = left
-  await adoptSecretsKeys(operation, cluster, await checkBackups(operation, left, options))
-  if (own) await rebuildOwn(operation, left, own, lock)
-  else await nextGeneration(operation, left, lock, options.source ?? (await backupsOf(operation, cluster)))
+  const { keyFile } = options
+  const source = options.source ?? (await backupsOf(operation, cluster))
+  await adoptSecretsKeys(operation, cluster, await checkBackups(operation, left, { source, keyFile }))
+  if (own) await rebuildOwn(operation, left, own, lock, keyFile)
+  else await nextGeneration(operation, left, lock, { source, keyFile })
   const main = left.etcds.filter(isLost).find(({ etcd }) => etcd === 'main')
-  if (!main) return
-  const isCurrent = main.decision.do === 'rebuild' && main.decision.from.kind === 'member'
-  await Promise.all([
-    // A member's data may have a revocation by an earlier release, which the record lacks.
-    keepRevoked(operation, cluster, isCurrent ? recordBoundGroup : bindRecordedGroup),
-    isCurrent || options.hasNewMachines ? undefined : registerNodes(operation, left),
-  ])
+  const isCurrent = !main || (main.decision.do === 'rebuild' && main.decision.from.kind === 'member')
+  if (!isCurrent && !options.hasNewMachines) await registerNodes(operation, left)
+  return { isCurrent, sizeBytes: largestBackupBytes(left) }
 }
 
-/** As soon as the API answers, because until then the restored data decides which kubeconfigs work. */
-async function keepRevoked(
-  operation: Operation,
-  cluster: string,
-  action: typeof bindRecordedGroup,
-): Promise<void> {
-  if (!(await readAdministrators(operation.store, cluster))) return
-  await asStep(operation.report, 'revoked', 'Keep revoked kubeconfigs out', async () => {
-    for (const deadline = performance.now() + apiWithinMs; ; await sleep(askEveryMs)) {
-      throwIfStopped(operation, cluster)
-      try {
-        return await withAdministrators(operation, cluster, action)
-      } catch (error) {
-        if (performance.now() < deadline) continue
-        throw new HoldfastError(
-          'cluster-incomplete',
-          `The data of ${cluster} is in place, but its API does not work: ${messageOf(error)}`,
-          {
-            remedy: `Check \`holdfast validate cluster ${cluster}\`. Revoked kubeconfigs may work until you run \`holdfast certs revoke-kubeconfigs ${cluster}\` again.`,
-            exitCode: 3,
-          },
-        )
-      }
-    }
-  })
-}
+/** An estimate of the data's size. */
+const largestBackupBytes = ({ etcds }: WhatIsLeft): number =>
+  Math.max(
+    0,
+    ...etcds.flatMap(({ copies }) => copies.map((copy) => ('backup' in copy ? copy.backup.sizeBytes : 0))),
+  )
 
 /** kubelet only registers its node when it starts, and the data may not contain the node. Pods keep running. */
 async function registerNodes({ report }: Operation, { cloud, cluster }: WhatIsLeft): Promise<void> {
@@ -127,7 +101,7 @@ async function nextGeneration(
   operation: Operation,
   left: WhatIsLeft,
   lock: HeldLock,
-  { withSnapshot }: BackupSource,
+  access: BackupAccess,
 ): Promise<void> {
   const { cluster, cloud, masters } = left
   const hosts = await Promise.all(masters.map(({ id }) => cloud.host(id)))
@@ -142,7 +116,7 @@ async function nextGeneration(
     for (const etcd of left.etcds.filter(isLost)) {
       const { from } = etcd.decision
       const title = `Prepare etcd ${etcd.etcd} from ${from.where}`
-      stamps.push(await step(`prepare ${etcd.etcd}`, title, () => prepare(left, etcd, withSnapshot)))
+      stamps.push(await step(`prepare ${etcd.etcd}`, title, () => prepare(operation, left, etcd, access)))
     }
     await refuseLostLock(lock, cluster)
     await step('advance', 'Put the new data in place', async () => {
@@ -174,9 +148,10 @@ export async function resumeAgents({ cloud, masters }: WhatIsLeft): Promise<void
 
 /** Data on a machine is rebuilt there. A backup goes to the first of the oldest masters. */
 async function prepare(
+  operation: Operation,
   left: WhatIsLeft,
   { etcd, genesis, decision }: Rebuilding,
-  withSnapshot: BackupStore['withSnapshot'],
+  access: BackupAccess,
 ): Promise<Stamp> {
   const { from } = decision
   if (decision.do === 'finish' && 'found' in from) return from.found.stamp
@@ -199,7 +174,7 @@ async function prepare(
     return runTask(left.cloud, master, 'prepare', { ...question, from: { folder: from.found.folder } })
   if (!('backup' in from)) throw new Error(`${from.where} has no agent`)
   const remote = `/var/lib/holdfast/${from.backup.id}.db`
-  await withSnapshot(from.backup, (file) => host.upload(file, remote))
+  await withPlainSnapshot(operation, from.backup, access, (file) => host.upload(file, remote))
   try {
     return await runTask(left.cloud, master, 'prepare', { ...question, from: { snapshot: remote } })
   } finally {

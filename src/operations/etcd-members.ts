@@ -3,6 +3,7 @@ import type { Cloud, Machine } from '../clouds/cloud.ts'
 import type { Defragmented } from '../clouds/own-etcd.ts'
 import { ports } from '../common/constants.ts'
 import { HoldfastError } from '../common/errors.ts'
+import { timeLimitMs } from '../common/time-limit.ts'
 import { type EtcdClient, EtcdError, type EtcdMember, type EtcdStatus, etcdClient } from '../etcd/client.ts'
 import type { Host } from '../hosts/host.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
@@ -11,7 +12,6 @@ import type { Operation } from './operation.ts'
 
 const answerTimeoutMs = 5_000
 const pollMs = 500
-const defragmentTimeoutMs = 10 * 60_000
 /** etcd refuses to remove a member while another one was connected for less than five seconds. */
 const settleTimeoutMs = 60_000
 /** A database that takes more of its quota would soon be full again. */
@@ -185,7 +185,7 @@ export function etcdMembers(
         progress(machine.id)
         const follower = answers.find((one) => one !== next && !one.status.isLearner)
         if (leads(next) && follower) await client.moveLeader(follower.status.memberId)
-        await client.defragment(defragmentTimeoutMs)
+        await client.defragment(timeLimitMs(status.dbSizeBytes))
         const { dbSizeBytes: afterBytes } = await client.status()
         done.push({ etcd, machine: machine.id, beforeBytes: status.dbSizeBytes, afterBytes })
       }

@@ -98,16 +98,17 @@ async function dropOldest(store: StateStore, cluster: string): Promise<void> {
 }
 
 /** Runs an action, and records how it ended. */
-export async function journalled(
+export async function journalled<T>(
   store: StateStore,
   cluster: string,
   kind: OperationKind,
-  action: () => Promise<void>,
-): Promise<void> {
+  action: () => Promise<T>,
+): Promise<T> {
   const journal = await openJournal(store, cluster, kind)
   try {
-    await action()
+    const result = await action()
     await journal.end()
+    return result
   } catch (error) {
     await journal.end(error).catch(() => {})
     throw error

@@ -1,4 +1,10 @@
-import { type Hello, helloShape, parseTaskAnswer, taskVersion } from '../agent/task-protocol.ts'
+import {
+  type Hello,
+  helloShape,
+  longestTaskMs,
+  parseTaskAnswer,
+  taskVersion,
+} from '../agent/task-protocol.ts'
 import type { Tasks } from '../agent/tasks.ts'
 import type { Cloud, Machine } from '../clouds/cloud.ts'
 import { decodeError } from '../clouds/local/api-wire.ts'
@@ -9,7 +15,7 @@ import { isLegacy, replaceLegacyMachines } from '../plan/legacy-machines.ts'
 
 type Target = Pick<Machine, 'id' | 'userData'>
 
-/** Longer than any task's own limits. */
+const movesData: readonly (keyof Tasks)[] = ['backup', 'prepare']
 const taskTimeoutMs = 25 * 60_000
 const helloTimeoutMs = 2 * 60_000
 
@@ -30,7 +36,12 @@ export async function runTask<Name extends keyof Tasks>(
   question?: Parameters<Tasks[Name]>[1],
 ): Promise<Awaited<ReturnType<Tasks[Name]>>> {
   const host = await meetAgent(cloud, machine, name)
-  return (await ask(host, name, question, taskTimeoutMs)) as Awaited<ReturnType<Tasks[Name]>>
+  return (await ask(
+    host,
+    name,
+    question,
+    movesData.includes(name) ? longestTaskMs : taskTimeoutMs,
+  )) as Awaited<ReturnType<Tasks[Name]>>
 }
 
 /**

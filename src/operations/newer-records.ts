@@ -1,11 +1,13 @@
+import { destinationFormat } from '../backups/destination.ts'
 import { type Format, rethrowTooNew } from '../common/format.ts'
 import { rotationFormat } from '../pki/rotation.ts'
 import { secretsKeysFormat } from '../pki/secrets-keys.ts'
 import { ETCD_NAMES } from '../spec/types.ts'
 import { genesisFormat, readSeatRecords } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
-import { deletionFormat, localHomeFormat, restoringFormat } from '../store/marks.ts'
+import { deletionFormat, localHomeFormat, restoringFormat, undoFormat } from '../store/marks.ts'
 import type { StateStore } from '../store/store.ts'
+import { readAdministrators } from './administrators.ts'
 
 /**
  * Call this before a cluster is changed, so that a change does not stop halfway at a record that it cannot read.
@@ -24,6 +26,9 @@ export async function refuseNewerRecords(store: StateStore, cluster: string): Pr
     look(keys.secretsKeys(cluster), secretsKeysFormat),
     look(keys.deletion(cluster), deletionFormat),
     look(keys.restoring(cluster), restoringFormat),
+    look(keys.undo(cluster), undoFormat),
+    look(keys.backupDestination(cluster), destinationFormat),
+    readAdministrators(store, cluster),
     look(keys.localHome(cluster), localHomeFormat),
   ]
   await Promise.all(looks.map((one) => one.catch(rethrowTooNew)))

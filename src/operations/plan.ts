@@ -13,6 +13,7 @@ import { endedBy } from '../plan/take-back.ts'
 import type { Declaration } from '../spec/types.ts'
 import { validateDeclaration } from '../spec/validate.ts'
 import { readSeatRecords } from '../store/etcd-records.ts'
+import { planDestination } from './backup-destination.ts'
 import { type Declared, readDeclared, refuseUnfinishedDeletion } from './declared.ts'
 import { lookInside } from './health.ts'
 import { currentAgent, type Operation } from './operation.ts'
@@ -40,13 +41,15 @@ export interface PlanOptions {
   drain?: DrainSettings | undefined
   /** Does not look into the running cluster. Its state changes the steps, but causes no error. */
   errorsOnly?: boolean
+  /** Leaves the destination of backups as it is. */
+  keepsDestination?: boolean | undefined
 }
 
 /** Compares the declaration with what exists. Changes nothing. */
 export async function planCluster(
   operation: Operation,
   cluster: string,
-  { replace, change = (same) => same, drain, errorsOnly }: PlanOptions = {},
+  { replace, change = (same) => same, drain, errorsOnly, keepsDestination }: PlanOptions = {},
 ): Promise<Plan> {
   const declared = await readDeclared(operation.store, cluster)
   await refuseUnfinishedDeletion(operation.store, cluster)
@@ -66,7 +69,12 @@ export async function planCluster(
     runs && !errorsOnly ? await lookInside(operation, cluster, { withHealth }) : {}
   const facts = { agentSha256, seats, cordoned, broken: brokenMachines(health) }
   const general = planSteps(declaration, inventory, facts, replace)
-  const steps = (await cloud.ownSteps?.(cluster, general, declaration)) ?? general
+  const copies = keepsDestination ? undefined : await planDestination(operation, declaration.cluster)
+  // First, so that nothing changes if the destination does not work.
+  const steps = [
+    ...(copies?.steps ?? []),
+    ...((await cloud.ownSteps?.(cluster, general, declaration)) ?? general),
+  ]
   const quorum = simulateQuorum(steps, inventory)
   const replaced = new Set(steps.flatMap((step) => ('machine' in step ? [step.machine] : [])))
   const outdated = outdatedMachines(declaration, inventory, agentSha256)
@@ -83,6 +91,7 @@ export async function planCluster(
       ...quorumProblems(steps, quorum),
       ...volumeProblems(seats, inventory.volumes),
       ...found,
+      ...(copies?.problems ?? []),
       ...healthProblems(steps, health),
     ],
     outdated: outdated.filter(({ machine }) => !replaced.has(machine.id)),

@@ -3,6 +3,7 @@ import { backupFolder } from '../backups/folder.ts'
 import type { OwnEtcd } from '../clouds/own-etcd.ts'
 import { HoldfastError } from '../common/errors.ts'
 import type { HeldLock } from '../store/lock.ts'
+import { withPlainSnapshot } from './backup-snapshot.ts'
 import { refuseLostLock } from './lock.ts'
 import type { Operation } from './operation.ts'
 import { fetchBackup } from './own-etcd.ts'
@@ -14,6 +15,7 @@ export async function rebuildOwn(
   left: WhatIsLeft,
   own: OwnEtcd,
   lock: HeldLock,
+  keyFile: string | undefined,
 ): Promise<void> {
   refuseRivals(left)
   for (const { decision } of left.etcds) {
@@ -26,7 +28,7 @@ export async function rebuildOwn(
       const store = backupFolder(operation.home)
       const isHere = (await store.list(left.cluster, ignoreNewer)).some(({ id }) => id === from.backup.id)
       if (!isHere) await fetchBackup(operation, left.cluster, from.backup.id)
-      await store.withSnapshot(from.backup, (file) =>
+      await withPlainSnapshot(operation, from.backup, { source: store, keyFile }, (file) =>
         own.rebuild({ ...from, file }, generation, operation.report),
       )
     }

@@ -1,15 +1,11 @@
 import { HoldfastError } from '../common/errors.ts'
-import { backUpNewGeneration } from './backups.ts'
 import { bringBack, isLost, resumeAgents } from './bring-back.ts'
+import { finishRestore } from './finish-restore.ts'
 import { journalled } from './journal.ts'
 import { withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'
 import { refuseRivals } from './rebuild-own.ts'
 import { findWhatIsLeft, type WhatIsLeft } from './surviving-data.ts'
-import { validateCluster } from './validate.ts'
-
-/** Enough time for every seat to join again, one after the other. */
-export const wholeAgainMs = 10 * 60_000
 
 /**
  * Brings back a cluster whose etcd lost its quorum, as the next generation, from the copy with the most data. It can
@@ -27,16 +23,15 @@ export async function recoverCluster(
     show: (left: WhatIsLeft) => void
   },
 ): Promise<void> {
-  await withOperationLock(operation, cluster, async (lock) => {
+  const restored = await withOperationLock(operation, cluster, async (lock) => {
     const left = await findWhatIsLeft(operation, cluster, options.from, options.gone)
     options.show(left)
     // A restore that was killed early changed nothing, but left the agents paused.
     if (!left.etcds.some(isLost)) await resumeAgents(left)
     refuseIfNeedless(left, options.from)
-    await journalled(operation.store, cluster, 'recover', () => bringBack(operation, left, lock, options))
+    return journalled(operation.store, cluster, 'recover', () => bringBack(operation, left, lock, options))
   })
-  await validateCluster(operation, cluster, { waitMs: wholeAgainMs, mustPass: true })
-  await backUpNewGeneration(operation, cluster)
+  await finishRestore(operation, cluster, restored)
 }
 
 /** @throws HoldfastError if there is nothing to recover, or nothing to recover from. */

@@ -6,6 +6,7 @@ import { HoldfastError } from '../common/errors.ts'
 import type { SecretsKey } from '../pki/secrets-keys.ts'
 import { compareVersions, minorOf, versionFault } from '../spec/kubernetes-version.ts'
 import { type BackupAccess, lackingSecretsKeys } from './backup-secrets.ts'
+import { snapshotKey } from './backup-snapshot.ts'
 import type { Operation } from './operation.ts'
 
 type Master = Pick<Machine, 'id' | 'userData'>
@@ -24,11 +25,10 @@ const etcdOf = (kubernetesVersion: string): string => minorOf(componentVersions(
 /** Older backups do not say. Their data is no newer than the member that it came from, or the master that took it. */
 function storageOf({ storageVersion, etcdVersion, kubernetesVersion }: Backup): string {
   if (storageVersion) return minorOf(storageVersion)
-  const [member, master] = [
-    minorOf(etcdVersion),
-    !versionFault(kubernetesVersion) && etcdOf(kubernetesVersion),
-  ]
-  return master && compareVersions(master, member) < 0 ? master : member
+  const member = minorOf(etcdVersion)
+  if (versionFault(kubernetesVersion)) return member
+  const master = etcdOf(kubernetesVersion)
+  return compareVersions(master, member) < 0 ? master : member
 }
 
 /** @throws HoldfastError `backup-too-new`. Pure. */
@@ -62,5 +62,7 @@ export async function checkRestorable(
   refuseNewerSeal(await access.source.state(backup), `Backup ${backup.id}`)
   refuseNewerEtcd(backup, masters)
   await access.source.verify(backup)
-  return lackingSecretsKeys(operation, backup, access)
+  const lacking = await lackingSecretsKeys(operation, backup, access)
+  await snapshotKey(operation, backup, access)
+  return lacking
 }

@@ -6,18 +6,17 @@ import { undoFormat } from '../store/marks.ts'
 import { withAdministrators } from './admin-entry.ts'
 import { recordBoundGroup } from './administrators.ts'
 import { backupsOf } from './backup-store.ts'
-import { backUpNewGeneration, takeBackups } from './backups.ts'
+import { takeBackups } from './backups.ts'
 import { bringBack } from './bring-back.ts'
 import { clusterNotMade } from './credentials.ts'
+import { finishRestore } from './finish-restore.ts'
 import { journalled } from './journal.ts'
 import { withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'
 import { fetchBackup } from './own-etcd.ts'
 import { refuseRivals } from './rebuild-own.ts'
-import { wholeAgainMs } from './recover.ts'
 import { checkRestorable, refuseNewerEtcd } from './restorable.ts'
 import { copyOfBackup, findWhatIsLeft, type WhatIsLeft } from './surviving-data.ts'
-import { validateCluster } from './validate.ts'
 
 export interface RestoreBackupOptions {
   gone?: readonly string[] | undefined
@@ -97,15 +96,16 @@ export async function restoreBackup(
   options: RestoreBackupOptions = {},
 ): Promise<string | undefined> {
   const { store } = operation
-  const before = await withOperationLock(operation, cluster, async (lock) => {
+  const { before, restored } = await withOperationLock(operation, cluster, async (lock) => {
     const plan = await planRestore(operation, cluster, id, options)
     refuseRivals(plan.left)
     const taken = await rememberPresent(operation, plan, options)
-    await journalled(store, cluster, 'restore', () => bringBack(operation, plan.left, lock, options))
-    return taken
+    const result = await journalled(store, cluster, 'restore', () =>
+      bringBack(operation, plan.left, lock, options),
+    )
+    return { before: taken, restored: result }
   })
-  await validateCluster(operation, cluster, { waitMs: wholeAgainMs, mustPass: true })
-  await backUpNewGeneration(operation, cluster)
+  await finishRestore(operation, cluster, restored)
   await store.delete(keys.undo(cluster))
   return before && restoreCommand(cluster, before)
 }

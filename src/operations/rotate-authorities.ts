@@ -15,13 +15,15 @@ import type { ComponentName } from '../quorum/components.ts'
 import { type AuthorityName, keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
 import { withAdminApi } from './admin-entry.ts'
+import { backUpAfter } from './backups.ts'
 import { type CertificateFile, certificatesOn } from './certificates.ts'
 import { clusterMachines } from './cluster-machines.ts'
 import { type Followers, follow, restartOlder } from './follow.ts'
+import { forgetOldAuthorities } from './forget-old-keys.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
 import { meetAgent, runTask } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
-import { validateCluster } from './validate.ts'
+import { untilComplete } from './validate.ts'
 
 /** What each stage does, for people. */
 export const stageWords: Record<RotationStage, string> = {
@@ -37,7 +39,6 @@ const restarted: readonly ComponentName[] = [
   'kube-apiserver',
   'kube-controller-manager',
 ]
-const completeWithinMs = 5 * 60_000
 
 /** The stages that are still to come. @throws HoldfastError `cluster-not-made`, `cloud-not-there`. */
 export async function stagesLeft(operation: Operation, cluster: string): Promise<RotationStage[]> {
@@ -51,14 +52,14 @@ export async function stagesLeft(operation: Operation, cluster: string): Promise
  * Replaces the cluster's certificate authorities and every certificate while the cluster runs. If it is interrupted, it
  * continues with the stage that the state store names.
  */
-export const rotateAuthorities = (operation: Operation, cluster: string): Promise<void> =>
-  withOperationLock(operation, cluster, async (lock) => {
+export async function rotateAuthorities(operation: Operation, cluster: string): Promise<void> {
+  await withOperationLock(operation, cluster, async (lock) => {
     const { store } = operation
     const { cloud, masters, workers } = await clusterMachines(operation, cluster)
     await Promise.all([...masters, ...workers].map((machine) => meetAgent(cloud, machine, 'renew-kubelet')))
     let rotation = await readRotation(store, cluster)
     if (!rotation || rotation.stage === 'done') {
-      await untilComplete()
+      await untilComplete(operation, cluster)
       const { ca, frontProxyCa, etcdCa } = await ensureClusterPki(store, cluster)
       rotation = await write(await newRotation({ ca, 'front-proxy-ca': frontProxyCa, 'etcd-ca': etcdCa }))
     }
@@ -66,7 +67,7 @@ export const rotateAuthorities = (operation: Operation, cluster: string): Promis
       const { stage } = rotation
       await asStep(operation.report, stage, stageWords[stage], () => carryOut(operation, cluster, stage))
       await refuseLostLock(lock, cluster)
-      await untilComplete()
+      await untilComplete(operation, cluster)
       rotation = await write(nextStage(rotation))
     }
     // Otherwise the old keys would stay in their own records.
@@ -78,10 +79,9 @@ export const rotateAuthorities = (operation: Operation, cluster: string): Promis
       await store.put(keys.rotation(cluster), rotationFormat.write(next))
       return next
     }
-    async function untilComplete(): Promise<void> {
-      await validateCluster(operation, cluster, { waitMs: completeWithinMs, mustPass: true })
-    }
   })
+  await backUpAfter(operation, cluster, 'The newest backup still has the old authorities')
+}
 
 async function carryOut(operation: Operation, cluster: string, stage: RotationStage): Promise<void> {
   const { store, report } = operation
@@ -118,6 +118,7 @@ async function carryOut(operation: Operation, cluster: string, stage: RotationSt
     })
     await withAdminApi(operation, cluster, restartMetricsServer)
   }
+  if (stage === 'retire') await withAdminApi(operation, cluster, (api) => forgetOldAuthorities(api, pki))
 }
 
 /** It connects to kubelets, and reads their authority only when it starts. */

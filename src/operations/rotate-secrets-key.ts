@@ -7,12 +7,14 @@ import { ensureSecretsKeys } from '../pki/cluster-pki.ts'
 import { nextSecretsKeys, type SecretsKeys, secretsKeysFormat } from '../pki/secrets-keys.ts'
 import { keys } from '../store/keys.ts'
 import { withAdminApi } from './admin-entry.ts'
+import { backUpAfter } from './backups.ts'
 import { clusterMachines } from './cluster-machines.ts'
 import { readDeclared } from './declared.ts'
 import { follow, restartOlder } from './follow.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
 import { refuseLegacyAgents } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
+import { untilComplete } from './validate.ts'
 
 const pageSize = 500
 const file = `${apiserverFolder}/encryption.json`
@@ -22,7 +24,13 @@ const file = `${apiserverFolder}/encryption.json`
  * it continues with the stage that the state store names.
  * @returns how many Secrets were written.
  */
-export const rotateSecretsKey = (operation: Operation, cluster: string): Promise<number> =>
+export async function rotateSecretsKey(operation: Operation, cluster: string): Promise<number> {
+  const written = await rotate(operation, cluster)
+  await backUpAfter(operation, cluster, 'The newest backup still has the old key')
+  return written
+}
+
+const rotate = (operation: Operation, cluster: string): Promise<number> =>
   withOperationLock(operation, cluster, async (lock) => {
     const { store, report } = operation
     refuseLegacyAgents((await clusterMachines(operation, cluster)).masters, 'encrypt Secrets')
@@ -34,7 +42,10 @@ export const rotateSecretsKey = (operation: Operation, cluster: string): Promise
       return next
     }
     let record = await ensureSecretsKeys(store, cluster)
-    if (!record.rotation) record = await advance(record)
+    if (!record.rotation) {
+      await untilComplete(operation, cluster)
+      record = await advance(record)
+    }
     if (record.rotation === 'trust') {
       await asStep(report, 'trust', 'Make all apiservers read Secrets with a new key, too', () =>
         useKeys(operation, cluster, record),

@@ -77,6 +77,11 @@ export async function validateCluster(
   }
 }
 
+/** Between the stages of a rotation. @throws HoldfastError `checks-not-passed` */
+export async function untilComplete(operation: Operation, cluster: string): Promise<void> {
+  await validateCluster(operation, cluster, { waitMs: 5 * 60_000, mustPass: true })
+}
+
 /** Legacy masters take no backups and install no add-ons. That is no failure of theirs, but the operator must know. */
 async function lacksAddons({ report }: Operation, cloud: Cloud, cluster: string): Promise<boolean> {
   // The checks report a cloud that does not answer.

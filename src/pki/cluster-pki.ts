@@ -1,5 +1,3 @@
-import { createPublicKey, generateKeyPair } from 'node:crypto'
-import { promisify } from 'node:util'
 import { HoldfastError } from '../common/errors.ts'
 import { readGenesis } from '../store/etcd-records.ts'
 import { type AuthorityName, keys } from '../store/keys.ts'
@@ -14,13 +12,14 @@ import {
   readRotation,
 } from './rotation.ts'
 import { createSecretsKey, type SecretsKeys, secretsKeysFormat } from './secrets-keys.ts'
+import { createTokenKey, keyBlocksIn, parseTokenKeys, type TokenKeys } from './token-keys.ts'
 
 /** Everything that must be the same on all masters. */
 export interface ClusterPki {
   ca: Authority
   frontProxyCa: Authority
   etcdCa: Authority
-  serviceAccount: ServiceAccountKeys
+  serviceAccount: TokenKeys
   secretsKeys: SecretsKeys
 }
 
@@ -57,9 +56,9 @@ export const verifyingKeys = (
 ): Record<'read' | 'ensure', (cluster: string) => Promise<string[]>> => ({
   async read(cluster) {
     const stored = await store.get(keys.publicServiceAccount(cluster))
-    return stored ? [stored.value] : []
+    return keyBlocksIn(stored?.value ?? '')
   },
-  ensure: async (cluster) => [(await ensureServiceAccount(store, cluster)).publicPem],
+  ensure: async (cluster) => keyBlocksIn((await ensureServiceAccount(store, cluster)).publicPem),
 })
 
 async function ensureAuthority(
@@ -82,14 +81,12 @@ async function ensureAuthority(
   return authority
 }
 
-async function ensureServiceAccount(store: StateStore, cluster: string): Promise<ServiceAccountKeys> {
+async function ensureServiceAccount(store: StateStore, cluster: string): Promise<TokenKeys> {
   const key = keys.privateServiceAccount(cluster)
-  const text = await createOnce(store, key, async () => (await createServiceAccountKeys()).privatePem)
-  const privatePem = block(text, 'RSA PRIVATE KEY')
-  if (!privatePem) throw damaged(store, key)
-  const publicPem = publicPemOf(privatePem)
-  await createOnce(store, keys.publicServiceAccount(cluster), async () => publicPem)
-  return { privatePem, publicPem }
+  const found = parseTokenKeys(await createOnce(store, key, createTokenKey))
+  if (!found) throw damaged(store, key)
+  await createOnce(store, keys.publicServiceAccount(cluster), async () => found.publicPem)
+  return found
 }
 
 /** No member of etcd starts before the key exists, so a cluster that has data but no key is older than the key. */
@@ -135,27 +132,7 @@ async function createOnce(store: StateStore, key: string, make: () => Promise<st
   return winner.value
 }
 
-const block = (text: string, label: string): string | undefined =>
-  new RegExp(`-----BEGIN ${label}-----[^-]+-----END ${label}-----\n`).exec(text)?.[0]
-
 const damaged = (store: StateStore, key: string) =>
   new HoldfastError('pki-damaged', `${key} in ${store.location} contains no matching certificate and key`, {
     remedy: 'Restore it from a backup of the store. No machine would trust a new authority.',
   })
-
-/** Keys that sign and verify service account tokens: kubeadm's sa.key and sa.pub. */
-export interface ServiceAccountKeys {
-  /** PKCS#1. */
-  privatePem: string
-  publicPem: string
-}
-
-/** RSA with 2048 bits, as kubeadm creates them. */
-async function createServiceAccountKeys(): Promise<ServiceAccountKeys> {
-  const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: 2048 })
-  const privatePem = privateKey.export({ format: 'pem', type: 'pkcs1' }).toString()
-  return { privatePem, publicPem: publicPemOf(privatePem) }
-}
-
-const publicPemOf = (privatePem: string): string =>
-  createPublicKey(privatePem).export({ format: 'pem', type: 'spki' }).toString()

@@ -10,7 +10,7 @@ export interface Authority extends CertificatePair {
   trustedPem: string
   /**
    * Certificates for this authority by other ones. With them, apiservers convince clients that only know an authority
-   * from before or after a rotation, such as pods that started earlier.
+   * from before a rotation, such as pods that started earlier.
    */
   bridgesPem: string
 }
@@ -41,7 +41,10 @@ interface RunningRotation {
   stage: RotationStage
   present: Records
   next: Records
-  /** The present authority for Kubernetes, signed by the next one. */
+  /**
+   * Always empty, and never used; older agents need the field. A certificate of the next authority for the present one
+   * would keep everything valid that the present one ever signs.
+   */
   back: string
 }
 
@@ -81,12 +84,7 @@ export function duringRotation(
   if (!next) return present
   if (rotation.stage === 'retire') return next
   if (rotation.stage === 'sign') return { ...next, trustedPem: next.certPem + present.certPem }
-  const back = name === 'ca' ? rotation.back : ''
-  return {
-    ...present,
-    trustedPem: present.certPem + next.certPem,
-    bridgesPem: back + present.bridgesPem,
-  }
+  return { ...present, trustedPem: present.certPem + next.certPem }
 }
 
 /** The stage that follows. Pure. */
@@ -134,8 +132,7 @@ export async function newRotation(present: Authorities): Promise<Rotation> {
     'front-proxy-ca': { ...frontProxyCa, bridgesPem: '' },
     'etcd-ca': { ...etcdCa, bridgesPem: '' },
   }
-  const back = await crossSign(ca, present.ca.certPem)
-  return { stage: 'trust', present: recordsOf(present), next: recordsOf(next), back }
+  return { stage: 'trust', present: recordsOf(present), next: recordsOf(next), back: '' }
 }
 
 /** The common names that kubeadm uses. */

@@ -73,6 +73,7 @@ export function clusterWithDefaults(
       ...(spec.dnsZone === undefined ? {} : { dnsZone: spec.dnsZone }),
       cloudLabels: spec.cloudLabels ?? {},
       addons: { storage: true, loadBalancer: true, metricsServer: true, ...given(spec.addons ?? {}) },
+      ...(spec.backups === undefined ? {} : { backups: given(spec.backups) }),
       ...(spec.aws === undefined && uuid === undefined ? {} : { aws: given({ uuid, ...spec.aws }) }),
       ...(spec.hosts === undefined ? {} : { hosts: spec.hosts.map((host) => given(host)) }),
       ...(spec.balancer === undefined ? {} : { balancer: given(spec.balancer) }),

@@ -8,7 +8,7 @@ export const defaultRepairAfter = '5m'
 const shortestMs = 30_000
 const unitsMs: Record<string, number> = { s: 1_000, m: 60_000, h: 3_600_000 }
 
-const durationMs = (text: string): number =>
+export const durationMs = (text: string): number =>
   [...text.matchAll(/(\d+)([smh])/g)].reduce(
     (sum, [, count, unit = '']) => sum + Number(count) * (unitsMs[unit] ?? 0),
     0,

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { defaultBackupInterval, defaultRetention } from './backups.ts'
 import { BALANCER_KINDS } from './balancer.ts'
 import { etcdDefaults, GIB } from './etcd-defaults.ts'
 import { DNS_LABEL, DNS_NAME } from './names.ts'
@@ -6,7 +7,7 @@ import { NETWORKING_KINDS } from './networking.ts'
 import { DURATION, defaultRepairAfter } from './repair.ts'
 import { awsGroupFields, awsSchema } from './schema-aws.ts'
 import { count, text } from './schema-fields.ts'
-import { API_VERSION, type EtcdName } from './types.ts'
+import { API_VERSION, type EtcdName, type Retention } from './types.ts'
 
 /*
  * The file format: structure and types only. `validate.ts` checks how values fit together (ranges, zones,
@@ -20,7 +21,14 @@ const countOrShare = (description: string, preset: number) => {
   return z.union([z.int().nonnegative(), share], { error }).meta({ description, default: preset })
 }
 
-const durationError = 'Write a duration such as 90s, 5m or 1h.'
+const duration = (description: string, preset: string) => {
+  const error = 'Write a duration such as 90s, 5m or 1h.'
+  return z
+    .string({ error })
+    .regex(new RegExp(DURATION), { error })
+    .meta({ description, default: preset })
+    .optional()
+}
 
 const etcd = (name: EtcdName) =>
   z
@@ -39,6 +47,23 @@ const etcd = (name: EtcdName) =>
     .optional()
 
 const addon = (description: string) => z.boolean().meta({ description, default: true }).optional()
+
+const kept = (period: keyof Retention) =>
+  count(`How many ${period} backups are kept.`, { minimum: 0, default: defaultRetention[period] }).optional()
+
+const backups = z
+  .strictObject({
+    interval: duration('How often masters back up etcd: from 5m to 24h.', defaultBackupInterval),
+    retention: z
+      .strictObject({ hourly: kept('hourly'), daily: kept('daily'), weekly: kept('weekly') })
+      .optional(),
+    destination: text(
+      'Gets a copy of each backup: `s3://BUCKET/FOLDER`, or a folder on the local cloud.',
+    ).optional(),
+    endpoint: text("The bucket's server if it is not AWS, such as `https://s3.example.com`.").optional(),
+    region: text("The bucket's region, if its server needs one.", { pattern: '^[\\w-]+$' }).optional(),
+  })
+  .meta({ description: 'Automatic backups. Not on existing hosts.' })
 
 export const clusterSchema = z
   .strictObject({
@@ -139,6 +164,7 @@ export const clusterSchema = z
           })
           .meta({ description: 'Existing hosts always have kube-proxy and CoreDNS, and none of the others.' })
           .optional(),
+        backups: backups.optional(),
         aws: awsSchema.optional(),
         hosts: z
           .array(
@@ -229,14 +255,10 @@ export const instanceGroupSchema = z
             .boolean()
             .meta({ description: 'Whether broken machines are repaired.', default: true })
             .optional(),
-          after: z
-            .string({ error: durationError })
-            .regex(new RegExp(DURATION), { error: durationError })
-            .meta({
-              description: 'How long a machine stays broken before each step; at least 30s.',
-              default: defaultRepairAfter,
-            })
-            .optional(),
+          after: duration(
+            'How long a machine stays broken before each step; at least 30s.',
+            defaultRepairAfter,
+          ),
           replace: z
             .boolean()
             .meta({

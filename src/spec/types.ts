@@ -32,12 +32,28 @@ export interface ClusterSpec {
     cloudLabels: Record<string, string>
     /** What Holdfast installs in the cluster. false removes it. */
     addons: Record<AddonName, boolean> & Partial<Record<CoreAddonName, boolean>>
+    /** Earlier releases refuse this field, so it gets no stored default. */
+    backups?: BackupsSpec
     aws?: AwsSpec
     /** The machines of a cluster with `cloud: hosts`. Their roles take the place of instance groups. */
     hosts?: HostSpec[]
     /** What leads to the Kubernetes API on existing hosts. Default: `per-node`. */
     balancer?: BalancerSpec
   }
+}
+
+/** How many hourly, daily and weekly backups are kept. */
+export type Retention = Record<'hourly' | 'daily' | 'weekly', number>
+
+export interface BackupsSpec {
+  /** Such as `1h`. Default: `15m`. */
+  interval?: string
+  retention?: { [Period in keyof Retention]?: number | undefined }
+  /** Gets a copy of each backup: a folder, or `s3://BUCKET/FOLDER`. */
+  destination?: string
+  /** The bucket's server, if it is not AWS. */
+  endpoint?: string
+  region?: string
 }
 
 /** `per-node`: every node has a load balancer. Otherwise all nodes use the same address. */

@@ -1,4 +1,5 @@
 import type { Problem } from '../common/errors.ts'
+import { backupProblems } from './backups.ts'
 import { balancerProblems } from './balancer.ts'
 import { repairProblems } from './repair.ts'
 import type { Declaration } from './types.ts'
@@ -26,6 +27,7 @@ export function validateDeclaration(declaration: Declaration, circumstances: Cir
     ...rangeProblems(declaration, circumstances.hostRoutes ?? []),
     ...groupProblems(declaration),
     ...repairProblems(declaration.cluster, declaration.groups),
+    ...backupProblems(declaration.cluster),
     ...masterProblems(declaration),
     ...cloudProblems(declaration),
     ...balancerProblems(declaration.cluster.spec),

@@ -76,6 +76,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
         metricsServer: addons.metricsServer,
         ...present({ kubeProxy: addons.kubeProxy, coreDns: addons.coreDns }),
       },
+      backups: spec.backups && present(spec.backups),
       aws: spec.aws && present(spec.aws),
       hosts: spec.hosts?.map(present),
       balancer: spec.balancer && present(spec.balancer),

@@ -23,6 +23,8 @@ export const keys = {
   administrators: (cluster: string) => `${cluster}/pki/private/administrators.json`,
   /** Masters on AWS encrypt their backups to this key. */
   backupKey: (cluster: string) => `${cluster}/pki/public/backup.pem`,
+  /** Where backups are copied, and the key for it. */
+  backupDestination: (cluster: string) => `${cluster}/pki/private/backup-destination.json`,
   publicServiceAccount: (cluster: string) => `${cluster}/pki/public/sa.pub`,
   genesis: (cluster: string, etcd: EtcdName) => `${cluster}/etcd/${etcd}/genesis.json`,
   seat: (cluster: string, seat: string) => `${cluster}/seats/${seat}.json`,

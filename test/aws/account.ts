@@ -1,7 +1,7 @@
 import { type AwsClient, awsClient } from '../../src/aws/client.ts'
 import { textAt } from '../../src/aws/xml.ts'
 import { backupPrefix } from '../../src/backups/bucket.ts'
-import { discoveryPolicy, operatorPolicy } from '../../src/clouds/aws/policy.ts'
+import { destinationPolicy, discoveryPolicy, operatorPolicy } from '../../src/clouds/aws/policy.ts'
 import type { StorePlace } from '../../src/clouds/aws/stack/roles.ts'
 import { sampleBackup } from '../backups/sample.ts'
 import { type AdminCall, adminCall } from './admin.ts'
@@ -27,6 +27,8 @@ export interface Account {
   prepare(bucket: string): Promise<void>
   /** A bucket for `--discovery-store`, and the operator's second policy. */
   addDiscoveryStore(bucket: string, isPublic?: boolean): Promise<void>
+  /** The same for `spec.backups.destination`. */
+  addDestination(bucket: string): Promise<void>
   /** Reads an address of S3 without credentials. */
   readPublic(url: string): Promise<string>
   /** @returns the zone's ID. */
@@ -106,6 +108,7 @@ export async function startAccount(
       if (isPublic)
         await client({ service: 's3', method: 'PUT', path: `/${bucket}`, query: { policy: '' }, body })
     },
+    addDestination: (bucket) => addBucket(bucket, destinationPolicy(bucket)),
     async readPublic(url) {
       const { host, pathname } = new URL(url)
       const answer = await fetch(`${endpoint}/${host.replace(`.s3.${region}.amazonaws.com`, '')}${pathname}`)

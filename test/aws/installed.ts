@@ -50,3 +50,19 @@ export const simulatorFolder = (): string =>
       ...packages,
     ])
   })
+
+/** MinIO and Garage from conda-forge. It needs micromamba. */
+export function s3ServerPrograms(): string {
+  const packages = ['minio-server=2025.01.20.14.49.07', 'garage=2.2.0']
+  const install = (folder: string) =>
+    void execFileSync('micromamba', [
+      'create',
+      '-yq',
+      '-p',
+      join(folder, 'env'),
+      '-c',
+      'conda-forge',
+      ...packages,
+    ])
+  return join(installed('s3-servers-1', install), 'env/bin')
+}

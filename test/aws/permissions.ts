@@ -108,8 +108,10 @@ function inS3({ method, url, headers }: Asked): Permission[] {
       object(method === 'GET' ? 'ListBucket' : 'CreateBucket', path, prefix ? { 's3:prefix': prefix } : {}),
     ]
   }
+  const isMultipart = url.searchParams.has('uploads') || url.searchParams.has('uploadId')
+  if (isMultipart && method === 'DELETE') return [object('AbortMultipartUpload', path)]
   if (method === 'DELETE') return [object('DeleteObject', path)]
-  if (method !== 'PUT') return [object('GetObject', path)]
+  if (method !== 'PUT' && !isMultipart) return [object('GetObject', path)]
   const put = object('PutObject', path, headers['if-none-match'] ? { 's3:if-none-match': '*' } : {})
   if (headers['x-amz-acl']) return [put, object('PutObjectAcl', path)]
   return headers['if-match'] ? [put, object('GetObject', path)] : [put]

@@ -67,9 +67,9 @@ test('what a machine sends counts for its own cluster only, and without what doe
 })
 
 test('a backup is due a quarter of an hour after the last one, whatever the clock of another master said', () => {
-  const dueAfter = (minutes: number): boolean => isDue([backup(minutes)], 'main', now)
+  const dueAfter = (minutes: number): boolean => isDue([backup(minutes)], 'main', now, 15 * 60_000)
 
   expect([1, 14, 15, 60].map(dueAfter)).toEqual([false, false, true, true])
   expect(dueAfter(-400 * 1440)).toBe(true)
-  expect(isDue([backup(1)], 'events', now)).toBe(true)
+  expect(isDue([backup(1)], 'events', now, 15 * 60_000)).toBe(true)
 })

@@ -6,6 +6,7 @@ import { expiredBackups } from '../../src/backups/retention.ts'
 import { scratch } from '../assets/scratch.ts'
 import { type Moto, startMoto, whyNoMoto } from '../aws/moto.ts'
 import { backupConformance, type OpenedBackups, sent } from '../conformance/backups.ts'
+import { partsConformance } from '../conformance/large-backups.ts'
 import { sampleBackup } from './sample.ts'
 
 const why = whyNoMoto()
@@ -43,6 +44,8 @@ describe.skipIf(why)(`backups in a bucket${why ? ` (${why})` : ''}`, () => {
   }
 
   backupConformance('bucket', open)
+  for (const isAws of [true, false])
+    partsConformance(() => ({ bucket: 'state', prefix: `parts-${isAws}`, ...options() }), isAws)
 
   test('what a machine sent of a backup before it died is removed after a day', async () => {
     const { store, damage, files } = await open()

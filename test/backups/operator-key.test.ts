@@ -1,8 +1,8 @@
 import { rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { createSealingKey, publicHalfOf } from '../../src/backups/age.ts'
 import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
-import { createSealingKey, publicHalfOf } from '../../src/backups/seal.ts'
 import { scratch } from '../assets/scratch.ts'
 
 test('commands that start at the same time create one key pair, and only its owner can read it', async () => {

@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest'
-import { createSealingKey, publicHalfOf, seal, unseal } from '../../src/backups/seal.ts'
+import { createSealingKey, publicHalfOf } from '../../src/backups/age.ts'
+import { unseal } from '../../src/backups/seal.ts'
+import { seal } from './version-1.ts'
 
 const key = createSealingKey()
 const sealed = seal(publicHalfOf(key), 'the authorities’ keys', 'backup 1')

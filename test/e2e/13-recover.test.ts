@@ -5,14 +5,11 @@ import type { Backup } from '../../src/backups/backup.ts'
 import { call, ensure, get, type Target, targetOf } from './support/client.ts'
 import { nothingLost, nothingStale, votersOf } from './support/expectations.ts'
 import { askJson, holdfast, mustRun } from './support/holdfast.ts'
-import { mustKubectl } from './support/kubectl.ts'
-import { moveIn } from './support/lived-in.ts'
-import { applicationName } from './support/lived-in-application.ts'
+import { deployApplication } from './support/lived-in-application.ts'
 import { corefileIsEdited, objectsAreThere } from './support/lived-in-objects.ts'
-import { unregisterWebhook } from './support/lived-in-webhook.ts'
 import { loseQuorum } from './support/lost-quorum.ts'
-import { inventory } from './support/machines.ts'
 import { base, clusterName, homeFolder, isSoak } from './support/place.ts'
+import { loadProbeWhileRestoring } from './support/restored.ts'
 import { mustBeWell, readState, sharedCluster, writeState } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
 
@@ -105,8 +102,7 @@ soak(
 
     await Promise.all([
       mustRun(['restore', copy, '--name', clusterName, '--key', key, '--yes'], 400_000),
-      // No node can register while the webhook is down, and its pods need a node. Only an operator may end that.
-      eventually('the webhook is removed', 400_000, () => unregisterWebhook(target), 2_000),
+      loadProbeWhileRestoring(),
     ])
 
     // With the former address, authority and certificate.
@@ -120,9 +116,7 @@ soak(
     await objectsAreThere(target)
     await corefileIsEdited(target)
 
-    // Backups have neither the claims' data nor loaded images, so the application starts over.
-    expect((await inventory()).claims).toBeUndefined()
-    await mustKubectl(['delete', 'namespace', applicationName], { timeoutMs: 120_000 })
-    writeState({ ...readState(), stored: await moveIn() })
+    // Backups do not have the claims' data, so the application starts over.
+    writeState({ ...readState(), stored: await deployApplication(target) })
   },
 )

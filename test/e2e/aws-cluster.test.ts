@@ -3,14 +3,16 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { parseAllDocuments } from 'yaml'
 import type { DrillReport } from '../../src/drills/index.ts'
 import { hasHealed } from '../../src/drills/verdict.ts'
+import type { ListedBackup } from '../../src/operations/backups.ts'
 import type { Fault } from '../aws/api-front.ts'
 import { type Bed, startBed, storePlace } from '../aws/bed.ts'
 import { whyNoMoto } from '../aws/moto.ts'
 import { type Aws, openRealAccount, realSettings } from '../aws/real-account.ts'
 import { type AwsCluster, callsOf, clusterOn, ids } from './support/aws-cluster.ts'
-import { get, nodes } from './support/client.ts'
+import { ensure, get, nodes, remove } from './support/client.ts'
 import { nothingLost, slack } from './support/expectations.ts'
 import { isSoak } from './support/place.ts'
 import { defined, eventually, throughout } from './support/wait.ts'
@@ -231,6 +233,31 @@ describe.skipIf(why)(
       if (reboots)
         expect(reboots.map(({ body }) => new URLSearchParams(body).get('InstanceId.1'))).toEqual([id])
       expect(await cluster.readyNodes()).toContain(id)
+    })
+
+    onBed('masters copy backups to a second bucket with their role, a large one in parts', async () => {
+      await theBed().addDestination('offsite')
+      const documents = parseAllDocuments(await cluster.holdfast('get', 'cluster', name, '-o', 'yaml'))
+      documents[0].setIn(['spec', 'backups'], { destination: 's3://offsite/copies' })
+      const file = join(cluster.computer, 'cluster.yaml')
+      writeFileSync(file, documents.join(''))
+      await cluster.holdfast('replace', '-f', file)
+      const configMaps = '/api/v1/namespaces/default/configmaps'
+      const names = Array.from({ length: 70 }, (_, at) => `filling-${at}`)
+      for (const one of names)
+        await ensure(cluster.client(), configMaps, { metadata: { name: one }, data: { x: 'x'.repeat(1e6) } })
+
+      await cluster.holdfast('update', 'cluster', name, '--yes')
+
+      const listed = JSON.parse(
+        await cluster.holdfast('etcd', 'backups', name, '-o', 'json'),
+      ) as ListedBackup[]
+      const newest = listed.find(({ etcd }) => etcd === 'main')
+      expect(newest).toMatchObject({ copiedTo: 's3://offsite/copies' })
+      expect(newest?.damage).toBeUndefined()
+      expect(newest?.sizeBytes).toBeGreaterThan(64 * 2 ** 20)
+      for (const one of names) await remove(cluster.client(), `${configMaps}/${one}`)
+      await cluster.works()
     })
 
     soak('a rolling update replaces every machine', async () => {

@@ -24,4 +24,4 @@ export const copyHome = (commit: OldCommit, home: string): void =>
   cpSync(fixturePath(commit, 'home'), home, { recursive: true })
 
 /** A record as a later release might write it: another version, and other fields. */
-export const newerRecord = JSON.stringify({ version: 2, everything: 'differs' })
+export const newerRecord = JSON.stringify({ version: 99, everything: 'differs' })

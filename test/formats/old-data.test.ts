@@ -164,7 +164,9 @@ describe('what only dd27bbd stored', () => {
     expect(backups).toEqual(expect.arrayContaining(records))
     for (const backup of backups) {
       const sealed = defined(await backupFolder(home).state(backup), 'state')
-      expect(unsealState(sealed, backup, await backupPrivateKey(home))).toEqual(Object.fromEntries(lasting))
+      expect(await unsealState(sealed, backup, await backupPrivateKey(home))).toEqual(
+        Object.fromEntries(lasting),
+      )
     }
   })
 

@@ -2,11 +2,10 @@ import { createHash } from 'node:crypto'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { createSealingKey } from '../../src/backups/age.ts'
 import type { Backup } from '../../src/backups/backup.ts'
 import { filesIn } from '../../src/backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
-import { createSealingKey } from '../../src/backups/seal.ts'
-import { sealState } from '../../src/backups/state.ts'
 import { checkRestorable, oldestFirst, refuseNewerEtcd } from '../../src/operations/restorable.ts'
 import {
   createSecretsKey,
@@ -16,6 +15,8 @@ import {
 } from '../../src/pki/secrets-keys.ts'
 import { keys } from '../../src/store/keys.ts'
 import { sampleBackup } from '../backups/sample.ts'
+import { take } from '../backups/take.ts'
+import { sealVersion1 } from '../backups/version-1.ts'
 import { testOperation } from './support.ts'
 
 const [former, present] = [createSecretsKey(), createSecretsKey()]
@@ -35,7 +36,7 @@ async function takenWith(change: Partial<Backup>): Promise<Backup> {
   writeFileSync(join(home.dir, `${backup.id}.db`), snapshot)
   writeFileSync(
     join(home.dir, `${backup.id}.state`),
-    await sealState(store, backup, (await backupPublicKey(home)).pem),
+    await sealVersion1(store, backup, (await backupPublicKey(home)).pem),
   )
   return backup
 }
@@ -70,7 +71,9 @@ test.each([{}, { secretsKeys: [former.name] }])(
 test('no backup is stored without the key for its Secrets', async () => {
   await useKey(present)
 
-  await expect(takenWith({ secretsKeys: [former.name] })).rejects.toMatchObject({ code: 'backup-not-taken' })
+  await expect(take(bed.operation, new Date(), 'data', { secretsKeys: [former.name] })).rejects.toMatchObject(
+    { code: 'backup-not-taken' },
+  )
 })
 
 test('a rotation that a restore interrupted still ends with its new key', () => {

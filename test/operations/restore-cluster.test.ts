@@ -1,17 +1,15 @@
-import { cp, readdir, truncate, writeFile } from 'node:fs/promises'
+import { cp, readdir, rm, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { createSealingKey } from '../../src/backups/age.ts'
 import type { Backup } from '../../src/backups/backup.ts'
 import { backupFolder } from '../../src/backups/folder.ts'
-import { backupPublicKey } from '../../src/backups/operator-key.ts'
-import { createSealingKey } from '../../src/backups/seal.ts'
-import { sealState } from '../../src/backups/state.ts'
-import { sha256OfFile } from '../../src/hosts/local.ts'
+import { kubernetes } from '../../src/common/constants.ts'
 import { listBackups } from '../../src/operations/backups.ts'
 import { createCluster } from '../../src/operations/create.ts'
-import { openLostCluster, type RestoreOptions } from '../../src/operations/restore-cluster.ts'
+import { openLostCluster, type RestoreOptions } from '../../src/operations/lost-cluster.ts'
 import { keys } from '../../src/store/keys.ts'
-import { sampleBackup } from '../backups/sample.ts'
+import { take } from '../backups/take.ts'
 import { declare, type TestOperation, testOperation } from './support.ts'
 
 let setup: TestOperation
@@ -24,15 +22,20 @@ beforeEach(() => {
 afterEach(() => setup.remove())
 
 /** Declares a cluster, backs it up, and loses it. */
-async function lose(cluster: string, at: string, { sealed = true } = {}): Promise<Backup> {
+async function lose(
+  cluster: string,
+  at: string,
+  { sealed = true, version = kubernetes.defaultVersion as string, revoked = '' } = {},
+): Promise<Backup> {
   const { operation } = setup
-  const { home, store } = operation
+  const { store } = operation
   await createCluster(operation, declare({ name: cluster, workers: 2 }))
-  const file = join(home.dir, 'snapshot.db')
-  await writeFile(file, `${cluster} at ${at}`)
-  const backup = sampleBackup(new Date(at), { cluster, sha256: await sha256OfFile(file) })
-  const { pem } = await backupPublicKey(home)
-  await backupFolder(home).add(backup, file, sealed ? await sealState(store, backup, pem) : undefined)
+  const declared = (await store.get(keys.clusterSpec(cluster)))?.value ?? ''
+  await store.put(keys.clusterSpec(cluster), declared.replace(kubernetes.defaultVersion, version))
+  if (revoked)
+    await store.put(keys.administrators(cluster), JSON.stringify({ group: 'new', revoked: [revoked] }))
+  const backup = await take(operation, new Date(at), `${cluster} at ${at}`, { cluster })
+  if (!sealed) await rm(join(folder, cluster, backup.uuid, `${backup.id}.state.age`))
   for (const key of await store.list(keys.cluster(cluster))) await store.delete(key)
   return backup
 }
@@ -91,10 +94,10 @@ test('without its own state store or a whole snapshot, a backup is not used', as
 
   const other = await lose('try', '2026-12-17T19:00:00Z')
   const files = join(folder, 'try', other.uuid)
-  await cp(join(files, `${other.id}.state`), join(files, `${without.id}.state`))
+  await cp(join(files, `${other.id}.state.age`), join(files, `${without.id}.state.age`))
   await expect(open({ backup: without.id })).rejects.toThrow('belongs to another backup')
 
-  await truncate(join(files, `${other.id}.db`), 3)
+  await truncate(join(files, `${other.id}.db.age`), 3)
   await expect(open()).rejects.toMatchObject({ code: 'backup-damaged' })
   expect(await readdir(files)).toHaveLength(6)
 })
@@ -102,7 +105,7 @@ test('without its own state store or a whole snapshot, a backup is not used', as
 test('the list of backups shows which ones are damaged', async () => {
   const whole = await lose('try', '2026-12-17T18:00:00Z')
   const damaged = await lose('try', '2026-12-17T19:00:00Z')
-  await truncate(join(folder, 'try', damaged.uuid, `${damaged.id}.state`), 300)
+  await truncate(join(folder, 'try', damaged.uuid, `${damaged.id}.state.age`), 300)
 
   const listed = await listBackups(setup.operation, 'try')
 
@@ -118,4 +121,28 @@ test('another private key does not open it', async () => {
 
   await writeFile(keyFile, 'my notes')
   await expect(open({ keyFile })).rejects.toThrow('contains no private key')
+})
+
+test('an older backup gets the keys and revocations of the newest', async () => {
+  const older = await lose('try', '2026-12-17T18:00:00Z')
+  await lose('try', '2026-12-17T19:00:00Z', { revoked: 'stolen' })
+
+  const { state } = await open({ backup: older.id })
+
+  expect(state['pki/private/administrators.json']).toContain('stolen')
+})
+
+test('a minor version that was dropped is restored with the next one, and no other', async () => {
+  const [oldest] = kubernetes.minorVersions
+  await lose('try', '2026-12-17T18:00:00Z', { version: `1.${Number(oldest.slice(2)) - 1}.9` })
+  const refused = {
+    code: 'kubernetes-version-unsupported',
+    remedy: expect.stringContaining(`${oldest} in --kubernetes-version`),
+  }
+
+  await expect(open()).rejects.toMatchObject(refused)
+  await expect(open({ kubernetesVersion: kubernetes.defaultVersion })).rejects.toMatchObject(refused)
+  const { declaration } = await open({ kubernetesVersion: `${oldest}.1` })
+
+  expect(declaration.cluster.spec.kubernetesVersion).toBe(`${oldest}.1`)
 })

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import { connect, createServer } from 'node:tls'
 import { beforeAll, expect, test } from 'vitest'
-import { isIssuedBy, issueCertificate } from '../../src/pki/certificates.ts'
+import { certificatesIn, isIssuedBy, issueCertificate } from '../../src/pki/certificates.ts'
 import { type ClusterPki, ensureClusterPki } from '../../src/pki/cluster-pki.ts'
 import { newRotation, nextStage, type Rotation } from '../../src/pki/rotation.ts'
 import { createSecretsKey, nextSecretsKeys, secretsKeysFormat } from '../../src/pki/secrets-keys.ts'
@@ -50,9 +50,15 @@ test('at the end only the new authorities are left, and their keys are new', () 
   expect(found.done.serviceAccount).toEqual(found.before.serviceAccount)
 })
 
+test('the new authority vouches for no other at any stage', () => {
+  for (const stage of stages)
+    for (const bridge of certificatesIn(found[stage].ca.bridgesPem))
+      expect(isIssuedBy(bridge, found.done.ca.certPem), stage).toBe(false)
+})
+
 test.each([
   ['only the old authority', 'before', 'done'],
-  ['only the new authority', 'done', 'trust'],
+  ['both', 'sign', 'trust'],
   ['both', 'sign', 'sign'],
 ] as const)('a client that knows %s can verify an apiserver', async (_, client, server) => {
   const { ca } = found[server]

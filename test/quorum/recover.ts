@@ -6,15 +6,16 @@ import { at, type DiskInWorld, machines, type World } from './world.ts'
 /**
  * What `recover` does from outside, as src/operations/recover.ts: the survivor's data becomes the next generation, and
  * every machine that runs sets older data aside. Agents are paused meanwhile.
+ * @param ofRestore the new generation, if `etcd restore` has decided it
  */
-export function rebuild(world: World, name: string): void {
+export function rebuild(world: World, name: string, ofRestore?: number): void {
   const { disk, seat } = at(world, name)
   const before = world.store.genesis?.value
   const record = world.store.seats.get(seat)?.value
   if (!before || !record || !disk.data || !disk.stamp) throw new Error(`${name} has nothing to recover from`)
   const copy = { kind: 'member', where: name, ...disk.stamp, term: 1, index: disk.data.log.length } as const
   const left = { etcd: 'main', genesis: before, voters: 3, answering: 0, quorum: false, copies: [copy] }
-  const decision = decideRecovery(left)
+  const decision = ofRestore ? ({ do: 'rebuild', generation: ofRestore } as const) : decideRecovery(left)
   if (decision.do !== 'rebuild') throw new Error(decision.reason)
   const next: Genesis = { ...before, generation: decision.generation, attempt: 1, founders: [seat] }
   const memberId = founderIdOf(next, seat)

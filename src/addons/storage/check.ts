@@ -1,6 +1,7 @@
 import { type Check, failed, passed } from '../../checks/check.ts'
 import type { KubeObject } from '../../controlplane/api.ts'
 import { isDefaultClass, storageClasses } from '../default-class.ts'
+import { claimsWithoutData, dataLost, type Volume } from './volumes.ts'
 
 export const storageCheck: Check = {
   name: 'storage',
@@ -11,5 +12,24 @@ export const storageCheck: Check = {
     if (names.length > 0) return passed(names.join(', '))
     if (!classes.some(({ metadata }) => metadata?.name === 'standard')) return failed('there is none')
     return { ...passed('there is none, so claims have to name their class'), note: 'warning' }
+  },
+}
+
+/** Only a warning, because the cluster works. */
+export const claimsCheck: Check = {
+  name: 'claims',
+  title: 'Storage: claims have their data',
+  async run(context) {
+    const [volumes, { claims = [] }] = await Promise.all([
+      context.objects<Volume>('/api/v1/persistentvolumes'),
+      context.inventory(),
+    ])
+    const lost = claimsWithoutData(
+      volumes,
+      claims.map(({ id }) => id),
+    )
+    if (lost.length === 0) return passed('none is lost')
+    const remedy = `Delete such a claim, or put its data back and remove the annotation ${dataLost} from its volume`
+    return { ...passed(`the data of ${lost.join(', ')} is gone. ${remedy}`), note: 'warning' }
   },
 }

@@ -1,14 +1,18 @@
+import { existsSync } from 'node:fs'
 import { chmod, mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { command } from '../../agent/command.ts'
 import { type Duty, forEach, runController } from '../../agent/controller.ts'
 import { isErrno } from '../../common/errors.ts'
 import { isKubeReason, type KubeApi, type KubeObject } from '../../controlplane/api.ts'
+import { createWarningEvent } from '../../controlplane/warning-event.ts'
 import type { Addon } from '../addon.ts'
 import { warningEvents } from '../warning-events.ts'
 import { sharedFolder } from './claim-folder.ts'
 import {
   type Claim,
+  dataLost,
+  folderOf,
   folderToDelete,
   provisioner,
   refusalOf,
@@ -52,6 +56,7 @@ function serve(duty: Duty): void {
   )
   runController<Volume>(duty, 'persistentvolumes', (volumes) =>
     forEach(volumes, async (volume) => {
+      if (volume.status?.phase === 'Bound') return replaceLostFolder(duty, volume)
       const folder = folderToDelete(volume)
       if (folder === undefined) return
       // A pod may have left links in it. `rm` never follows them, even if they change in the meantime.
@@ -67,14 +72,38 @@ async function createVolume(api: KubeApi, claim: Claim): Promise<void> {
   const found = await api.get<KubeObject & { provisioner: string; reclaimPolicy?: string }>(classPath)
   if (found.provisioner !== provisioner) return
   const volume = volumeFor(claim, found.reclaimPolicy)
-  // Does not create parent folders: if the machine did not mount the shared folder, the data would be lost with the
-  // machine.
-  await mkdir(volume.spec.local.path).catch((error: unknown) => {
-    if (!isErrno(error, 'EEXIST')) throw error
-  })
-  // Pods can run as any user, and each pod sees only its own claims.
-  await chmod(volume.spec.local.path, 0o777)
+  await createFolder(volume.spec.local.path)
   await api.create('/api/v1/persistentvolumes', volume).catch((error: unknown) => {
     if (!isKubeReason(error, 'AlreadyExists')) throw error
   })
+}
+
+/**
+ * A restore brings back volumes whose folders were deleted. With an empty one, their pods start. The mark comes first, so
+ * that no loss goes unnoticed.
+ */
+async function replaceLostFolder(duty: Duty, volume: Volume): Promise<void> {
+  const folder = folderOf(volume)
+  const claim = volume.spec?.claimRef
+  if (!folder || !claim || existsSync(join(sharedFolder, folder)) || !existsSync(sharedFolder)) return
+  const api = await duty.api()
+  const annotations = { [dataLost]: new Date().toISOString() }
+  await api.patch(`/api/v1/persistentvolumes/${volume.metadata?.name}`, { metadata: { annotations } })
+  await createFolder(join(sharedFolder, folder))
+  await createWarningEvent(api, {
+    about: { kind: 'PersistentVolumeClaim', namespace: claim.namespace, name: claim.name, uid: claim.uid },
+    reason: 'DataLost',
+    message:
+      'The data of this claim is gone, and backups of etcd do not contain it. The volume is empty now.',
+  })
+}
+
+async function createFolder(path: string): Promise<void> {
+  // Does not create parent folders: if the machine did not mount the shared folder, the data would be lost with the
+  // machine.
+  await mkdir(path).catch((error: unknown) => {
+    if (!isErrno(error, 'EEXIST')) throw error
+  })
+  // Pods can run as any user, and each pod sees only its own claims.
+  await chmod(path, 0o777)
 }

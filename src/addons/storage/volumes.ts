@@ -4,6 +4,8 @@ import { claimFolder, parseClaimFolder, sharedFolder } from './claim-folder.ts'
 /** Decides which claims get a volume and which volumes are deleted. Pure. */
 
 export const provisioner = 'holdfast.dev/shared-folder'
+/** On a volume whose data was gone after a restore, until its user removes it. */
+export const dataLost = 'holdfast.dev/data-lost'
 const provisionedBy = 'pv.kubernetes.io/provisioned-by'
 
 export interface Claim extends KubeObject {
@@ -21,7 +23,12 @@ export interface Claim extends KubeObject {
 }
 
 export interface Volume extends KubeObject {
-  spec?: { persistentVolumeReclaimPolicy?: string; local?: { path: string } }
+  spec?: {
+    persistentVolumeReclaimPolicy?: string
+    local?: { path: string }
+    csi?: { volumeHandle?: string }
+    claimRef?: { namespace: string; name: string; uid: string }
+  }
   status?: { phase?: string }
 }
 
@@ -68,11 +75,29 @@ export function volumeFor({ metadata, spec }: Claim, reclaimPolicy = 'Delete') {
 }
 
 /** The folder to delete with a volume; undefined if the volume is in use or must be kept. */
-export function folderToDelete({ metadata, spec, status }: Volume): string | undefined {
-  const isOurs = metadata?.annotations?.[provisionedBy] === provisioner
-  if (!isOurs || status?.phase !== 'Released' || spec?.persistentVolumeReclaimPolicy !== 'Delete')
-    return undefined
-  const [folder = '', ...above] = (spec.local?.path ?? '').split('/').toReversed()
+export const folderToDelete = (volume: Volume): string | undefined =>
+  volume.status?.phase === 'Released' && volume.spec?.persistentVolumeReclaimPolicy === 'Delete'
+    ? folderOf(volume)
+    : undefined
+
+/**
+ * Claims whose data is gone, as `NAMESPACE/NAME`.
+ * @param disks the IDs of what the cloud stores for claims
+ */
+export function claimsWithoutData(volumes: readonly Volume[], disks: readonly string[]): string[] {
+  const isLost = ({ metadata, spec }: Volume): boolean =>
+    metadata?.annotations?.[dataLost] !== undefined ||
+    (metadata?.annotations?.[provisionedBy] === 'ebs.csi.aws.com' &&
+      !disks.includes(spec?.csi?.volumeHandle ?? ''))
+  return volumes
+    .filter((volume) => volume.status?.phase === 'Bound' && isLost(volume))
+    .map(({ spec }) => `${spec?.claimRef?.namespace}/${spec?.claimRef?.name}`)
+}
+
+/** Undefined for a volume that is not ours. */
+export function folderOf({ metadata, spec }: Volume): string | undefined {
+  if (metadata?.annotations?.[provisionedBy] !== provisioner) return undefined
+  const [folder = '', ...above] = (spec?.local?.path ?? '').split('/').toReversed()
   if (above.toReversed().join('/') !== sharedFolder) return undefined
   return parseClaimFolder(folder)?.id
 }

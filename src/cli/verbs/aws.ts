@@ -5,6 +5,7 @@ import type { Cli } from '../context.ts'
 interface PolicyFlags {
   bucket: string
   discoveryStore?: string
+  backupDestination?: string
   region?: string
 }
 
@@ -32,16 +33,30 @@ Examples:
         'print the second policy, for roles of service accounts',
       ).conflicts('bucket'),
     )
+    .addOption(
+      new Option(
+        '--backup-destination <url>',
+        'print the policy for a bucket that gets copies of backups',
+      ).conflicts(['bucket', 'discoveryStore']),
+    )
     .option('--region <region>', 'needed in China and GovCloud (default: AWS_REGION)')
-    .action(async ({ bucket, discoveryStore, region }: PolicyFlags) => {
+    .action(async ({ bucket, discoveryStore, backupDestination, region }: PolicyFlags) => {
       const { AWS_REGION, AWS_DEFAULT_REGION = '' } = cli.io.env
       const partition = partitionOf(region || AWS_REGION || AWS_DEFAULT_REGION)
-      const { discoveryPolicy, operatorPolicy } = await import('../../clouds/aws/policy.ts')
+      const { destinationPolicy, discoveryPolicy, operatorPolicy } = await import(
+        '../../clouds/aws/policy.ts'
+      )
       const { parseBucketUrl } = await import('../../aws/bucket.ts')
-      const policy =
-        discoveryStore === undefined
-          ? operatorPolicy(bucket, partition)
-          : discoveryPolicy(parseBucketUrl(discoveryStore)?.bucket ?? discoveryStore, partition)
+      const place = backupDestination ?? discoveryStore
+      const policyOf = backupDestination
+        ? destinationPolicy
+        : discoveryStore
+          ? discoveryPolicy
+          : operatorPolicy
+      const policy = policyOf(
+        place === undefined ? bucket : (parseBucketUrl(place)?.bucket ?? place),
+        partition,
+      )
       cli.data(`${JSON.stringify(policy, null, 2)}\n`)
     })
 }

@@ -13,7 +13,8 @@ Examples:
   holdfast certs list try
   holdfast certs renew try
   holdfast certs rotate-ca try --yes
-  holdfast certs rotate-secrets-key try --yes`
+  holdfast certs rotate-secrets-key try --yes
+  holdfast certs rotate-service-account-key try --yes`
 
 type RotateOptions = CommonOptions & { yes?: boolean }
 
@@ -99,13 +100,35 @@ ${examples}`,
 
   withCommonOptions(
     certs
+      .command('rotate-service-account-key [NAME]')
+      .description('Replace the key that signs tokens of service accounts. Older tokens stop working.')
+      .option('-y, --yes', 'do it')
+      .addHelpText('after', examples),
+  ).action(async (argument: string | undefined, _: unknown, self: Command) => {
+    const options = optionsOf<RotateOptions>(self)
+    const name = await cli.clusterName(argument, options)
+    if (!options.yes) {
+      cli.io.out(
+        `This restarts the apiservers of ${name} one after the other, three times, and every kubelet. Pods and Secrets get new tokens; copies of them stop working.\nCarry it out with \`holdfast certs rotate-service-account-key ${name} --yes\`.\n`,
+      )
+      return
+    }
+    const { rotateTokenKey } = await import('../../operations/rotate-token-key.ts')
+    await run(options, name, rotateTokenKey)
+    cli.io.out(
+      `Cluster ${cli.colours.bold(name)} signs tokens with a new key, and refuses those of the old one.\n`,
+    )
+  })
+
+  withCommonOptions(
+    certs
       .command('revoke-kubeconfigs [NAME]')
       .description('Revoke every kubeconfig that was exported so far.')
       .addHelpText('after', examples),
   ).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
-    const { revokeExported } = await import('../../operations/admin-entry.ts')
+    const { revokeExported } = await import('../../operations/revoke-kubeconfigs.ts')
     await run(options, name, revokeExported)
     cli.io.out(
       `The exported kubeconfigs of ${cli.colours.bold(name)} are revoked. For a new one: \`holdfast export kubeconfig ${name}\`.\n`,

@@ -186,6 +186,8 @@ function registerMoveLeader(etcd: Command, cli: Cli): void {
 function printBackups(cli: Cli, options: CommonOptions, backups: readonly ListedBackup[]): void {
   const nowMs = Date.now()
   const headings = ['backup', 'age', 'size', 'revision', 'keys', 'restore', 'verified']
+  const hasCopies = backups.some(({ copiedTo }) => copiedTo)
+  if (hasCopies) headings.push('copied')
   printItems(cli, options, backups, headings, (backup) => [
     backup.id,
     inUnits(nowMs - Date.parse(backup.takenAt)),
@@ -194,5 +196,6 @@ function printBackups(cli: Cli, options: CommonOptions, backups: readonly Listed
     String(backup.keys),
     `${(backup.restoreMs / 1000).toFixed(1)} s`,
     backup.damage ? 'DAMAGED' : backup.onMaster ? `on ${backup.onMaster}` : 'yes',
+    ...(hasCopies ? [backup.copiedTo ? 'yes' : 'no'] : []),
   ])
 }

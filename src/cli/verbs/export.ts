@@ -4,7 +4,7 @@ import type { Operation } from '../../operations/operation.ts'
 import { inUnits } from '../../store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { needsRunningCluster } from '../needs-cluster.ts'
-import { durationMs, optionsOf, withCommonOptions } from '../options.ts'
+import { durationMs, keyOption, optionsOf, withCommonOptions } from '../options.ts'
 
 interface ExportOptions extends CommonOptions {
   kubeconfig?: string
@@ -60,12 +60,13 @@ export function registerExport(program: Command, cli: Cli): void {
   })
   const backupKey = parent
     .command('backup-key')
-    .description('Print the private key that opens your backups.')
+    .description('Print the private key that opens your backups, also with age.')
     .addHelpText('after', `\n${keepIt}\n\nExamples:\n  holdfast export backup-key >backup.key`)
-  withCommonOptions(backupKey).action(async () => {
+  withCommonOptions(backupKey.addOption(keyOption())).action(async ({ key }: { key?: string }) => {
+    const { writeKeyFile } = await import('../../backups/age.ts')
     const { backupPrivateKey, backupPublicKey } = await import('../../backups/operator-key.ts')
-    await backupPublicKey(cli.home())
-    cli.data(await backupPrivateKey(cli.home()))
+    if (key === undefined) await backupPublicKey(cli.home())
+    cli.data(await writeKeyFile(await backupPrivateKey(cli.home(), key && resolve(cli.io.cwd, key))))
     cli.io.err(`${keepIt}\n`)
   })
 }

@@ -169,6 +169,17 @@ export interface HoldfastClusterProps {
    * @default - none
    */
   readonly serviceAccounts?: { readonly namespace: string; readonly name: string }[]
+  /**
+   * As `spec.backups` in a declaration. The masters' role may write to the destination.
+   * @default - every 15 minutes, to the bucket of the state store only
+   */
+  readonly backups?: {
+    readonly interval?: string
+    readonly retention?: { readonly hourly?: number; readonly daily?: number; readonly weekly?: number }
+    readonly destination?: string
+    readonly endpoint?: string
+    readonly region?: string
+  }
 }
 
 /**
@@ -277,7 +288,7 @@ const withoutFlags = (
   const { uuid, tokenIssuer, serviceAccounts } = props
   const aws = { ...given({ uuid: uuid?.toLowerCase(), tokenIssuer, serviceAccounts }), ...cluster.spec.aws }
   return {
-    cluster: { ...cluster, spec: { ...cluster.spec, aws } },
+    cluster: { ...cluster, spec: { ...cluster.spec, aws, ...(props.backups && { backups: props.backups }) } },
     groups: groups.map((group) =>
       group.spec.role === 'node' ? { ...group, spec: { ...group.spec, ...ofWorkers } } : group,
     ),

@@ -1,7 +1,8 @@
-import { createPublicKey, hash } from 'node:crypto'
+import { createPublicKey } from 'node:crypto'
 import { type AwsAnswer, type AwsClient, awsError } from '../../aws/client.ts'
 import { HoldfastError, type Problem } from '../../common/errors.ts'
 import { blocker } from '../../common/problems.ts'
+import { keyIdOf } from '../../pki/token-keys.ts'
 import type { Discovery } from '../../spec/service-accounts.ts'
 
 /** S3 as the operator, and as AWS reads a discovery store: without credentials. */
@@ -15,12 +16,12 @@ const keysPath = 'openid/v1/jwks'
 
 /** OpenID Connect's two documents by their paths, as an apiserver serves them. Pure. */
 function discoveryDocuments(issuer: string, publicPems: readonly string[]): Record<string, string> {
-  const keys = publicPems.map((pem) => {
-    const key = createPublicKey(pem)
-    // Tokens name their key by this ID; see `keyIDFromPublicKey` in Kubernetes' pkg/serviceaccount/jwt.go.
-    const kid = hash('sha256', key.export({ type: 'spki', format: 'der' }), 'base64url')
-    return { use: 'sig', alg: 'RS256', kid, ...key.export({ format: 'jwk' }) }
-  })
+  const keys = publicPems.map((pem) => ({
+    use: 'sig',
+    alg: 'RS256',
+    kid: keyIdOf(pem),
+    ...createPublicKey(pem).export({ format: 'jwk' }),
+  }))
   return {
     [keysPath]: JSON.stringify({ keys }),
     '.well-known/openid-configuration': JSON.stringify({

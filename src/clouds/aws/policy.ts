@@ -103,6 +103,19 @@ export const discoveryPolicy = (bucket: string, partition: Partition = 'aws'): P
   ],
 })
 
+/** What an operator also needs for a destination of backups. */
+export const destinationPolicy = (bucket: string, partition: Partition = 'aws'): Policy => ({
+  Version: '2012-10-17',
+  Statement: [
+    {
+      Sid: 'CopiesOfBackups',
+      Effect: 'Allow',
+      Action: ['s3:DeleteObject', 's3:GetObject', 's3:ListBucket', 's3:PutObject'],
+      Resource: [bucket, `${bucket}/*`].map((path) => `arn:${partition}:s3:::${path}`),
+    },
+  ],
+})
+
 /** Whether a pattern such as `ec2:Describe*` includes an action. */
 const covers = (pattern: string, action: string): boolean =>
   pattern.endsWith('*') && action.startsWith(pattern.slice(0, -1))

@@ -1,8 +1,8 @@
-import { backupEveryMs } from '../../backups/backup.ts'
 import { messageOf } from '../../common/errors.ts'
 import { sharedAddress } from '../../plan/api-route.ts'
 import { planConversion } from '../../plan/convert.ts'
 import { type HostNode, isWholeMaster } from '../../plan/host-node.ts'
+import { backupIntervalMs } from '../../spec/backups.ts'
 import type { BalancerSpec } from '../../spec/types.ts'
 import type { CheckResult } from '../check-result.ts'
 import type { Access } from './access.ts'
@@ -97,7 +97,7 @@ function backups({ facts }: SeenCluster): CheckResult {
   const ages = [...facts.values()].flatMap(({ backupAgeMs }) => backupAgeMs ?? [])
   if (ages.length === 0) return result('backups', title, [], 'only by hand, until the first conversion')
   const minutes = Math.round(Math.min(...ages) / 60_000)
-  const isOld = minutes * 60_000 > 2 * backupEveryMs
+  const isOld = minutes * 60_000 > 2 * backupIntervalMs({})
   const fault = `the newest backup is ${minutes} minutes old. See \`journalctl -u holdfast-backup\` on the masters`
   return result('backups', title, isOld ? [fault] : [], 'every 15 minutes, on the masters')
 }

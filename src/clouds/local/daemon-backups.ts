@@ -1,9 +1,12 @@
 import { mkdir, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { operatorAws } from '../../aws/operator.ts'
 import { type Backup, ignoreNewer, parseBackup } from '../../backups/backup.ts'
+import { openDestination, readDestination } from '../../backups/destination.ts'
 import { backupFolder, noRoom } from '../../backups/folder.ts'
+import { keepBackup } from '../../backups/keep.ts'
+import { mirrored } from '../../backups/mirrored.ts'
 import { backupPublicKey } from '../../backups/operator-key.ts'
-import { sealState } from '../../backups/state.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import type { StateStore } from '../../store/store.ts'
 import type { HeldCluster, Runtime } from './daemon-state.ts'
@@ -37,13 +40,12 @@ export function backupCalls(
     async receive({ offset, base64 }: SnapshotPart): Promise<void> {
       refuseWorkers()
       await mkdir(incoming, { recursive: true, mode: 0o700 })
-      // After a kill it may be a backup's snapshot already: that must not be written to.
+      // An earlier release may have left a link to a backup's snapshot.
       if (offset === 0) await rm(draft, { force: true })
       const file = await open(draft, offset === 0 ? 'w' : 'r+', 0o600)
       try {
         const bytes = Buffer.from(base64, 'base64')
         await file.write(bytes, 0, bytes.length, offset)
-        await file.sync()
       } catch (error) {
         // What was sent so far must not keep the disk full.
         await rm(draft, { force: true })
@@ -52,17 +54,23 @@ export function backupCalls(
         await file.close()
       }
     },
-    async add(value: unknown): Promise<void> {
+    async add(value: unknown): Promise<Backup> {
       refuseWorkers()
       const backup = parseBackup(held.name, value)
       if (!backup) throw new HoldfastError('bad-request', `${machineId} sent an incomplete backup`)
+      const state = await openStore()
+      const destination = await readDestination(state, held.name)
+      const backups = mirrored(store, destination && openDestination(destination, operatorAws(), incoming))
       try {
         const { pem } = await backupPublicKey(runtime.home)
-        await store.add(backup, draft, await sealState(await openStore(), backup, pem))
-        // A restore backs up first, and the backup that it uses must not expire in between.
-        if (!backup.manual) await store.prune(held.name)
+        return await keepBackup({ backups, store: state, publicPem: pem }, backup, draft)
+      } catch (error) {
+        throw noRoom(store.location, error) ?? error
       } finally {
         await rm(draft, { force: true })
+        // Also after a failure, which may be a full disk. Not after the backup that a restore takes first: the one that
+        // it uses must not expire in between. `update cluster` and `etcd backup now` report what cannot be removed.
+        if (!backup.manual) await backups.prune(held.name).catch(() => {})
       }
     },
   }

@@ -3,6 +3,7 @@ import { Agent } from 'node:http'
 import type { Backup } from '../../backups/backup.ts'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { isTooNew } from '../../common/format.ts'
+import { timeLimitMs } from '../../common/time-limit.ts'
 import {
   type Entry,
   type PutCondition,
@@ -25,7 +26,7 @@ export interface LocalSurroundingsOptions {
 }
 
 /**
- * The agent's side of the local cloud. Every call ends within `answerTimeoutMs` (default 10 s).
+ * The agent's side of the local cloud. Every call but a backup ends within `answerTimeoutMs` (default 10 s).
  * @throws HoldfastError `cloud-unavailable` if the local cloud's process is not running; the store then throws
  * StoreUnavailableError.
  */
@@ -36,8 +37,8 @@ export function localSurroundings(options: LocalSurroundingsOptions = {}): Surro
     ...bounds
   } = options
   const agent = new Agent({ keepAlive: true })
-  const ask = <T>(method: 'GET' | 'POST' | 'PUT' | 'DELETE', path: string, body?: unknown): Promise<T> =>
-    call<T>({ socketPath, method, path, agent, ...bounds, ...(body === undefined ? {} : { body }) })
+  const ask: Ask = (method, path, body, limit) =>
+    call({ socketPath, method, path, agent, ...bounds, ...limit, ...(body === undefined ? {} : { body }) })
   const store = remoteStore(`the local cloud's socket ${socketPath}`, ask)
   return {
     async identify() {
@@ -64,7 +65,12 @@ export function localSurroundings(options: LocalSurroundingsOptions = {}): Surro
   }
 }
 
-type Ask = <T>(method: 'GET' | 'POST' | 'PUT' | 'DELETE', path: string, body?: unknown) => Promise<T>
+type Ask = <T>(
+  method: 'GET' | 'POST' | 'PUT' | 'DELETE',
+  path: string,
+  body?: unknown,
+  limit?: { answerTimeoutMs: number },
+) => Promise<T>
 
 const partBytes = 4 * 1024 * 1024
 
@@ -77,13 +83,15 @@ const remoteBackups = (ask: Ask): Backups => ({
       for (let offset = 0; ; ) {
         const { bytesRead } = await file.read(part, 0, partBytes, offset)
         if (bytesRead === 0) break
-        await ask('POST', '/backups/parts', { offset, base64: part.toString('base64', 0, bytesRead) })
+        const base64 = part.toString('base64', 0, bytesRead)
+        await ask('POST', '/backups/parts', { offset, base64 }, { answerTimeoutMs: timeLimitMs(bytesRead) })
         offset += bytesRead
       }
     } finally {
       await file.close()
     }
-    await ask('POST', '/backups', backup)
+    // The cloud encrypts it and copies it to the destination.
+    return ask('POST', '/backups', backup, { answerTimeoutMs: 2 * timeLimitMs(backup.sizeBytes) })
   },
 })
 

@@ -29,7 +29,7 @@ describe('permissions', () => {
   const bucket = 's3:::state/clusters'
   const cluster = `${bucket}/try.example.com`
 
-  test('of a master: its seat’s record and volumes, no declaration, and backups that it cannot replace', () => {
+  test('of a master: its seat’s record and volumes, no declaration, and its cluster’s backups', () => {
     const own = (kind: string) =>
       `"aws:${kind}/holdfast/cluster":"try.example.com","aws:${kind}/holdfast/seat":"b"`
     const volumes = 'ec2:<Region>:<AccountId>:volume/*'
@@ -55,8 +55,7 @@ describe('permissions', () => {
       `ec2:AttachVolume\n  ${volumes}\n  ec2:<Region>:<AccountId>:instance/*\n  {"StringEquals":{${own('ResourceTag')}}}`,
       `ec2:CreateVolume\n  ${volumes}\n  {"StringEquals":{${own('RequestTag')}}}`,
       `ec2:CreateTags\n  ${volumes}\n  {"StringEquals":{"ec2:CreateAction":"CreateVolume"}}`,
-      `s3:GetObject s3:DeleteObject\n  s3:::state/${backups}`,
-      `s3:PutObject\n  s3:::state/${backups}\n  {"Null":{"s3:if-none-match":"false"}}`,
+      `s3:GetObject s3:PutObject s3:DeleteObject s3:AbortMultipartUpload\n  s3:::state/${backups}`,
       `s3:ListBucket\n  s3:::state\n  {"StringLikeIfExists":{"s3:prefix":"${backups}"}}`,
     ])
     expect(others.slice(-3, -1)).toEqual(leaving('master-us-east-1b'))

@@ -51,10 +51,11 @@ async function snapshot(megabytes: number): Promise<{ backup: Backup; file: stri
 test('a master sends a snapshot of several parts and finds it in the list', async () => {
   const { backup, file } = await snapshot(9)
 
-  await master.add(backup, file)
+  const kept = await master.add(backup, file)
 
-  expect(await master.list()).toEqual([backup])
-  await backupFolder(bench.home).verify(backup)
+  expect(kept).toMatchObject(backup)
+  expect(await master.list()).toEqual([kept])
+  await backupFolder(bench.home).verify(kept)
 })
 
 test('a backup has the state store, which only the operator can read, and deleting the cluster leaves it', async () => {
@@ -64,12 +65,12 @@ test('a backup has the state store, which only the operator can read, and deleti
   await store.put(keys.lock('c', 'up'), 'somebody')
   await store.put(keys.secretsKeys('other'), 'other keys')
 
-  await master.add(backup, file)
+  const kept = await master.add(backup, file)
   await store.delete(keys.secretsKeys('c'))
 
-  const sealed = (await backupFolder(bench.home).state(backup)) ?? ''
+  const sealed = (await backupFolder(bench.home).state(kept)) ?? ''
   expect(sealed).not.toContain('the keys')
-  const state = unsealState(sealed, backup, await backupPrivateKey(bench.home))
+  const state = await unsealState(sealed, kept, await backupPrivateKey(bench.home))
   expect(state).toEqual({ 'pki/private/secrets-keys.json': 'the keys' })
 })
 

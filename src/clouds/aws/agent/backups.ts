@@ -2,7 +2,9 @@ import { folders } from '../../../agent/context.ts'
 import type { BucketOptions } from '../../../aws/bucket.ts'
 import { ignoreNewer } from '../../../backups/backup.ts'
 import { backupBucket } from '../../../backups/bucket.ts'
-import { sealState } from '../../../backups/state.ts'
+import { openDestination, readDestination } from '../../../backups/destination.ts'
+import { mirrored } from '../../../backups/mirrored.ts'
+import type { BackupStore } from '../../../backups/store.ts'
 import { HoldfastError } from '../../../common/errors.ts'
 import { readGenesis } from '../../../store/etcd-records.ts'
 import { keys } from '../../../store/keys.ts'
@@ -12,12 +14,16 @@ import type { Backups } from '../../surroundings.ts'
 /** Backups in the state store's bucket, where masters can add, read and remove them. */
 export function bucketBackups(options: BucketOptions, store: StateStore, cluster: string): Backups {
   const backups = backupBucket(options, folders.state)
+  async function withCopies(): Promise<BackupStore> {
+    const destination = await readDestination(store, cluster)
+    return mirrored(backups, destination && openDestination(destination, options, folders.state))
+  }
   return {
     async list(since) {
       const genesis = await readGenesis(store, cluster, 'main')
       return genesis ? backups.list(cluster, ignoreNewer, { uuid: genesis.uuid, since }) : []
     },
-    prune: () => backups.prune(cluster),
+    prune: async () => (await withCopies()).prune(cluster),
     async add(backup, file) {
       const publicKey = await store.get(keys.backupKey(cluster))
       if (!publicKey) {
@@ -29,7 +35,8 @@ export function bucketBackups(options: BucketOptions, store: StateStore, cluster
           },
         )
       }
-      await backups.add(backup, file, await sealState(store, backup, publicKey.value))
+      const { keepBackup } = await import('../../../backups/keep.ts')
+      return keepBackup({ backups: await withCopies(), store, publicPem: publicKey.value }, backup, file)
     },
   }
 }

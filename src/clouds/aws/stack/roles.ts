@@ -2,7 +2,8 @@ import { Policy, type PolicyStatement, Role, ServicePrincipal } from 'aws-cdk-li
 import { Aws } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
 import { backupPrefix } from '../../../backups/bucket.ts'
-import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
+import { bucketOfRole } from '../../../spec/backups.ts'
+import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
 import { grantsTo, type StoreOperation } from '../../../store/access.ts'
 import { type Owner, ownerOf, ownerTags, tags } from '../tags.ts'
 import { assetKey } from '../user-data.ts'
@@ -34,7 +35,7 @@ export function machineRole(
     description: `Machines of ${name} in ${owner.cluster}`,
   })
   const ofMaster = seat
-    ? [...volumeStatements(owner, seat), ...backupStatements(owner, store), ...addonStatements(owner)]
+    ? [...volumeStatements(owner, seat), ...backupStatements(cluster, store), ...addonStatements(owner)]
     : []
   for (const statement of [...storeStatements(group, store), ...registryStatements(), ...ofMaster])
     role.addToPolicy(statement)
@@ -94,13 +95,16 @@ const registryStatements = (): PolicyStatement[] => [
 ]
 
 /** Masters remove expired backups. They cannot remove versions, so a bucket with versioning keeps what they delete. */
-function backupStatements({ cluster }: Owner, { bucket, prefix }: StorePlace): PolicyStatement[] {
-  const backups = `${backupPrefix(prefix, cluster)}*`
-  const objects = [inS3(`${bucket}/${backups}`)]
+function backupStatements({ metadata, spec }: ClusterSpec, store: StorePlace): PolicyStatement[] {
+  const copies = bucketOfRole(spec)
+  const places = [
+    { bucket: store.bucket, keys: `${backupPrefix(store.prefix, metadata.name)}*` },
+    ...(copies ? [{ ...copies, keys: `${copies.prefix && `${copies.prefix}/`}${metadata.name}/*` }] : []),
+  ]
+  const objects = places.map(({ bucket, keys }) => inS3(`${bucket}/${keys}`))
   return [
-    allow(['s3:GetObject', 's3:DeleteObject'], objects),
-    allow(['s3:PutObject'], objects, onlyNew),
-    allow(['s3:ListBucket'], [inS3(bucket)], within(backups)),
+    allow(['s3:GetObject', 's3:PutObject', 's3:DeleteObject', 's3:AbortMultipartUpload'], objects),
+    ...places.map(({ bucket, keys }) => allow(['s3:ListBucket'], [inS3(bucket)], within(keys))),
   ]
 }
 

@@ -1,0 +1,187 @@
+import { createHash, hash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { type BucketOptions, bucketClient } from '../aws/bucket.ts'
+import { type AwsAnswer, type AwsClient, awsError } from '../aws/client.ts'
+import type { FileBody } from '../aws/sign.ts'
+import { elementsAt, parseXml, textAt } from '../aws/xml.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import { timeLimitMs } from '../common/time-limit.ts'
+
+/** S3 takes 10,000 parts of at least 5 MiB, and at most 5 GB in one request. */
+const usualPartBytes = 64 * 1024 ** 2
+/** S3's answers if the content does not have the checksum that was sent with it. */
+const damagedCodes = ['BadDigest', 'XAmzContentSHA256Mismatch']
+/** S3 keeps no checksum of a whole object that came in parts, and other servers may keep none at all. */
+const checksumHeader = 'x-amz-meta-sha256'
+
+export interface StoredObject {
+  name: string
+  modifiedMs: number
+}
+
+/** The objects in a folder of a bucket. Every error is `backups-unavailable` or `backups-full`. */
+export interface BucketObjects {
+  readonly location: string
+  /** @param after a name; the list begins behind it */
+  list(start: string, after?: string): Promise<StoredObject[]>
+  /** Undefined if there is no such object. */
+  text(name: string): Promise<string | undefined>
+  /** False if there is no such object. */
+  download(name: string, file: string, sizeBytes: number): Promise<boolean>
+  /** The SHA-256 that the object arrived with; undefined if there is no such object, empty if it has none. */
+  checksum(name: string): Promise<string | undefined>
+  /** Never replaces an object. `damaged`: the file does not have its checksum. */
+  create(name: string, body: string | FileBody): Promise<'created' | 'exists' | 'damaged'>
+  remove(name: string): Promise<void>
+}
+
+type Request = Omit<Parameters<AwsClient>[0], 'service' | 'path'>
+
+/** @param isAws other servers may refuse or ignore conditional writes and S3's checksums, so they get neither */
+export function bucketObjects(
+  { bucket, prefix, ...aws }: BucketOptions,
+  { isAws = true, partBytes = usualPartBytes } = {},
+): BucketObjects {
+  const folder = prefix ? `${prefix}/` : ''
+  const location = `s3://${bucket}/${prefix}`.replace(/\/$/, '')
+  const client = bucketClient(aws)
+  const slowClient = (sizeBytes: number): AwsClient =>
+    bucketClient({ ...aws, timeoutMs: timeLimitMs(sizeBytes) })
+  const onlyNew: Record<string, string> = isAws ? { 'if-none-match': '*' } : {}
+
+  const unavailable = (reason: string, cause?: unknown) =>
+    new HoldfastError('backups-unavailable', `The backups in ${location} cannot be used: ${reason}`, {
+      remedy: 'Check that the server runs, that the bucket exists, and that you may use it.',
+      cause,
+    })
+
+  function refusal({ status, text }: AwsAnswer): HoldfastError {
+    const { code, message } = awsError(text)
+    const reason = `S3 answered ${[status, code, message].filter(Boolean).join(' ')}`
+    if (status !== 507 && !/quota/i.test(code + message)) return unavailable(reason)
+    return new HoldfastError('backups-full', `A backup does not fit into ${location}: ${reason}`, {
+      remedy: 'Free some space there, or keep fewer backups with spec.backups.retention.',
+    })
+  }
+
+  async function ask(
+    name: string,
+    request: Request,
+    accepted: readonly (number | string)[] = [200],
+    by = client,
+  ): Promise<AwsAnswer> {
+    const path = name ? `/${bucket}/${folder}${name}` : `/${bucket}`
+    const answer = await by({ service: 's3', path, ...request }).catch((error: unknown) => {
+      throw error instanceof HoldfastError ? error : unavailable(messageOf(error), error)
+    })
+    if (accepted.includes(answer.status) || accepted.includes(awsError(answer.text).code)) return answer
+    throw refusal(answer)
+  }
+
+  async function checksum(name: string): Promise<string | undefined> {
+    const wanted: Record<string, string> = isAws ? { 'x-amz-checksum-mode': 'ENABLED' } : {}
+    const { status, headers } = await ask(name, { method: 'HEAD', headers: wanted }, [200, 404])
+    if (status === 404) return undefined
+    const own = String(headers['x-amz-checksum-sha256'] ?? '')
+    if (/^[\w+/]{43}=$/.test(own)) return Buffer.from(own, 'base64').toString('hex')
+    return String(headers[checksumHeader] ?? '')
+  }
+
+  function putWhole(name: string, body: string | FileBody, sha256: string): Promise<AwsAnswer> {
+    const checked: Record<string, string> = isAws
+      ? {
+          'x-amz-sdk-checksum-algorithm': 'SHA256',
+          'x-amz-checksum-sha256': Buffer.from(sha256, 'hex').toString('base64'),
+        }
+      : { [checksumHeader]: sha256 }
+    const request = { method: 'PUT', headers: { ...onlyNew, ...checked }, body } as const
+    const by = typeof body === 'string' ? client : slowClient(body.sizeBytes)
+    return ask(name, request, [200, 412, ...damagedCodes], by)
+  }
+
+  /** The server verifies each part by its signature. */
+  async function putParts(name: string, parts: readonly FileBody[], sha256: string): Promise<AwsAnswer> {
+    const headers = { [checksumHeader]: sha256 }
+    const begun = await ask(name, { method: 'POST', query: { uploads: '' }, headers })
+    const uploadId = textAt(parseXml(begun.text), 'InitiateMultipartUploadResult/UploadId')
+    const by = slowClient(partBytes)
+    const abort = () => ask(name, { method: 'DELETE', query: { uploadId } }, [204, 404]).catch(() => {})
+    try {
+      const listed: string[] = []
+      for (const [index, body] of parts.entries()) {
+        const query = { partNumber: String(index + 1), uploadId }
+        const { etag } = (await ask(name, { method: 'PUT', query, body }, [200], by)).headers
+        listed.push(`<Part><PartNumber>${query.partNumber}</PartNumber><ETag>${etag}</ETag></Part>`)
+      }
+      const body = `<CompleteMultipartUpload>${listed.join('')}</CompleteMultipartUpload>`
+      const request = { method: 'POST', query: { uploadId }, headers: onlyNew, body } as const
+      const answer = await ask(name, request, [200, 412, 'NoSuchUpload'], by)
+      // S3 sends its status before it has put the parts together.
+      if (answer.status === 200 && awsError(answer.text).code) throw refusal(answer)
+      if (answer.status === 412) await abort()
+      return answer
+    } catch (error) {
+      await abort()
+      throw error
+    }
+  }
+
+  return {
+    location,
+    checksum,
+    async list(start, after) {
+      const found: StoredObject[] = []
+      for (let from: object | undefined = after ? { 'start-after': folder + after } : {}; from; ) {
+        const query = { 'list-type': '2', prefix: folder + start, ...from }
+        const page = parseXml((await ask('', { method: 'GET', query })).text)
+        for (const object of elementsAt(page, 'ListBucketResult/Contents')) {
+          const modifiedMs = Date.parse(textAt(object, 'LastModified'))
+          found.push({ name: textAt(object, 'Key').slice(folder.length), modifiedMs })
+        }
+        const token = textAt(page, 'ListBucketResult/NextContinuationToken')
+        from = token ? { 'continuation-token': token } : undefined
+      }
+      return found
+    },
+    async text(name) {
+      const { status, text } = await ask(name, { method: 'GET' }, [200, 404])
+      return status === 200 ? text : undefined
+    },
+    download: async (name, toFile, sizeBytes) =>
+      (await ask(name, { method: 'GET', toFile }, [200, 404], slowClient(sizeBytes))).status === 200,
+    async create(name, body) {
+      if (!isAws && (await checksum(name)) !== undefined) return 'exists'
+      const { parts, sha256 } =
+        typeof body === 'string' ? { parts: [], sha256: hash('sha256', body) } : await split(body, partBytes)
+      if (typeof body !== 'string' && sha256 !== body.sha256) return 'damaged'
+      const answer = await (parts.length > 1 ? putParts(name, parts, sha256) : putWhole(name, body, sha256))
+      if (answer.status === 200) return 'created'
+      // An earlier attempt without an answer may have succeeded.
+      if (answer.repeated && (await checksum(name)) === sha256) return 'created'
+      if (answer.status === 404) throw refusal(answer)
+      return answer.status === 412 ? 'exists' : 'damaged'
+    },
+    async remove(name) {
+      await ask(name, { method: 'DELETE' }, [200, 204, 404])
+    },
+  }
+}
+
+/** Reads the file once, for the checksums of its parts and of the whole. */
+async function split(
+  { file, sizeBytes }: FileBody,
+  partBytes: number,
+): Promise<{ parts: FileBody[]; sha256: string }> {
+  const whole = createHash('sha256')
+  const parts: FileBody[] = []
+  for (let start = 0; start < sizeBytes; start += partBytes) {
+    const length = Math.min(partBytes, sizeBytes - start)
+    const part = createHash('sha256')
+    for await (const chunk of createReadStream(file, { start, end: start + length - 1 })) {
+      part.update(chunk)
+      whole.update(chunk)
+    }
+    parts.push({ file, start, sizeBytes: length, sha256: part.digest('hex') })
+  }
+  return { parts, sha256: whole.digest('hex') }
+}

@@ -1,0 +1,66 @@
+import { webhookPaths } from './admission.ts'
+import type { KubeApi, KubeObject } from './api.ts'
+
+interface Webhook {
+  name: string
+  failurePolicy?: string
+  matchConditions?: { name: string; expression: string }[]
+}
+
+export interface WebhookConfiguration extends KubeObject {
+  webhooks?: Webhook[]
+}
+
+export const exemptionName = 'holdfast.dev/restore'
+
+const systemGroups =
+  "['system:nodes', 'system:bootstrappers', 'system:serviceaccounts:kube-system', 'kubeadm:cluster-admins']"
+const bySystem = `request.userInfo.username.startsWith('system:kube-') || request.userInfo.groups.exists(g, g in ${systemGroups})`
+const isToken =
+  "request.resource.resource == 'secrets' && has(request.name) && request.name.startsWith('bootstrap-token-')"
+const forJoining = `request.resource.resource in ['nodes', 'csinodes', 'leases', 'certificatesigningrequests'] || ${isToken}`
+
+/** What Kubernetes and the agents write while a machine becomes a node. Pods stay subject to the webhook. */
+const exemption = { name: exemptionName, expression: `!((${forJoining}) && (${bySystem}))` }
+
+const isExempting = ({ matchConditions = [] }: Webhook): boolean =>
+  matchConditions.some(({ name }) => name === exemptionName)
+
+export const hasExemption = ({ webhooks = [] }: WebhookConfiguration): boolean => webhooks.some(isExempting)
+
+/**
+ * Restored data may know none of today's nodes. A webhook that fails closed could then never run: its pods need a node,
+ * and nodes need the webhook. Kubernetes calls no webhook for this change.
+ * @returns the configurations that it changed
+ */
+export const exemptJoining = (api: KubeApi): Promise<string[]> =>
+  changeWebhooks(api, (webhook) =>
+    webhook.failurePolicy === 'Ignore' || isExempting(webhook)
+      ? undefined
+      : [...(webhook.matchConditions ?? []), exemption],
+  )
+
+export const endExemption = (api: KubeApi): Promise<string[]> =>
+  changeWebhooks(api, (webhook) =>
+    isExempting(webhook) ? webhook.matchConditions?.filter(({ name }) => name !== exemptionName) : undefined,
+  )
+
+/** @param conditionsOf returns undefined to leave a webhook as it is */
+async function changeWebhooks(
+  api: KubeApi,
+  conditionsOf: (webhook: Webhook) => Webhook['matchConditions'],
+): Promise<string[]> {
+  const changed: string[] = []
+  for (const path of webhookPaths)
+    for (const { metadata, webhooks = [] } of (await api.list<WebhookConfiguration>(path)).items) {
+      const patch = webhooks.flatMap((webhook, at) => {
+        const value = conditionsOf(webhook)
+        const test = { op: 'test', path: `/webhooks/${at}/name`, value: webhook.name }
+        return value ? [test, { op: 'add', path: `/webhooks/${at}/matchConditions`, value }] : []
+      })
+      if (patch.length === 0) continue
+      await api.patch(`${path}/${metadata?.name}`, patch, { type: 'json' })
+      changed.push(metadata?.name ?? '')
+    }
+  return changed
+}

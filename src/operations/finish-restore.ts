@@ -1,0 +1,110 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import { asStep } from '../common/events.ts'
+import { timeLimitMs } from '../common/time-limit.ts'
+import type { KubeApi } from '../controlplane/api.ts'
+import { endExemption, exemptionName, exemptJoining } from '../controlplane/exempt-joining.ts'
+import { ensureClusterPki } from '../pki/cluster-pki.ts'
+import { readRotation } from '../pki/rotation.ts'
+import { withAdminApi } from './admin-entry.ts'
+import { bindRecordedGroup, readAdministrators, recordBoundGroup } from './administrators.ts'
+import { backUpAfter } from './backups.ts'
+import { forgetOldAuthorities, replaceOldTokens } from './forget-old-keys.ts'
+import { type Operation, openDeclared, throwIfStopped } from './operation.ts'
+import { ownEtcdOf } from './own-etcd.ts'
+import { validateCluster } from './validate.ts'
+
+const askEveryMs = 200
+
+/** The data that etcd `main` has now. */
+export interface Restored {
+  /** It is a member's own, so it is not older than the machines and keys. */
+  isCurrent: boolean
+  sizeBytes: number
+}
+
+/**
+ * What follows `bringBack`: fits the data to today's keys and machines, waits until the cluster works, and backs it up.
+ * @throws HoldfastError `cluster-incomplete`, `checks-not-passed`
+ */
+export async function finishRestore(
+  operation: Operation,
+  cluster: string,
+  restored: Restored,
+): Promise<void> {
+  const { report, store } = operation
+  const hasAgents = !(await ownEtcdOf(operation, cluster))
+  const orWarn = (warning: string, action: (api: KubeApi) => Promise<unknown>): Promise<unknown> =>
+    withAdminApi(operation, cluster, action).catch((error: unknown) =>
+      report({ type: 'warning', message: `${warning}. ${messageOf(error)}` }),
+    )
+  // At once, because until then the restored data decides which kubeconfigs and authorities work.
+  await asStep(report, 'revoked', 'Wait for the API, and keep out what was revoked', () =>
+    onceItAnswers(operation, cluster, restored, async (api) => {
+      await keepRevoked(operation, cluster, api, restored)
+      if (hasAgents && !restored.isCurrent) await admitNewMachines(operation, cluster, api)
+    }),
+  )
+  try {
+    // The other seats join one after the other, and each gets all data.
+    await validateCluster(operation, cluster, { waitMs: 2 * timeLimitMs(restored.sizeBytes), mustPass: true })
+  } finally {
+    if (hasAgents)
+      await orWarn(`Remove the match condition ${exemptionName} from your webhooks`, endExemption)
+  }
+  if (!hasAgents) return
+  await orWarn('Secrets may have tokens of an old key. Remove `data.token` from them', async (api) =>
+    replaceOldTokens(api, await ensureClusterPki(store, cluster)),
+  )
+  await backUpAfter(operation, cluster, 'The restored data has no backup yet')
+}
+
+async function keepRevoked(
+  { store }: Operation,
+  cluster: string,
+  api: KubeApi,
+  { isCurrent }: Restored,
+): Promise<void> {
+  // A member's data may have a revocation by an earlier release, which the record lacks.
+  if (await readAdministrators(store, cluster))
+    await (isCurrent ? recordBoundGroup : bindRecordedGroup)({ api, store, cluster })
+  if (await readRotation(store, cluster))
+    await forgetOldAuthorities(api, await ensureClusterPki(store, cluster))
+}
+
+async function admitNewMachines(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const unknown = new Set((await cloud.observe(cluster)).machines.map(({ id }) => id))
+  await api.each('/api/v1/nodes', ({ metadata }) => unknown.delete(metadata?.name ?? ''))
+  const changed = unknown.size > 0 ? await exemptJoining(api) : []
+  if (changed.length === 0) return
+  const message = `Until the cluster works, machines join without these webhooks: ${[...new Set(changed)].join(', ')}`
+  operation.report({ type: 'note', message })
+}
+
+async function onceItAnswers(
+  operation: Operation,
+  cluster: string,
+  { sizeBytes }: Restored,
+  action: (api: KubeApi) => Promise<void>,
+): Promise<void> {
+  for (const deadline = performance.now() + 2 * timeLimitMs(sizeBytes); ; await sleep(askEveryMs)) {
+    throwIfStopped(operation, cluster)
+    try {
+      return await withAdminApi(operation, cluster, async (api) => {
+        await api.get('/api/v1/namespaces/kube-system')
+        await action(api)
+      })
+    } catch (error) {
+      if (performance.now() < deadline) continue
+      throw new HoldfastError(
+        'cluster-incomplete',
+        `The data of ${cluster} is in place, but its API does not work: ${messageOf(error)}`,
+        {
+          remedy: `Check \`holdfast validate cluster ${cluster}\`. Revoked kubeconfigs may work until you run \`holdfast certs revoke-kubeconfigs ${cluster}\` again.`,
+          exitCode: 3,
+        },
+      )
+    }
+  }
+}

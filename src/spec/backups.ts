@@ -1,0 +1,87 @@
+import { parseBucketUrl } from '../aws/bucket.ts'
+import type { Problem } from '../common/errors.ts'
+import { error } from '../common/problems.ts'
+import { durationMs } from './repair.ts'
+import type { ClusterSpec, Retention } from './types.ts'
+
+type Spec = Pick<ClusterSpec['spec'], 'backups'>
+
+export const defaultBackupInterval = '15m'
+export const defaultRetention: Retention = { hourly: 24, daily: 7, weekly: 4 }
+/** Masters look once a minute whether a backup is due, and all backups of the last two hours are kept. */
+const shortestInterval = '5m'
+const longestInterval = '24h'
+
+/** How often masters take automatic backups. */
+export const backupIntervalMs = ({ backups }: Spec): number =>
+  durationMs(backups?.interval ?? defaultBackupInterval)
+
+export const retentionOf = ({ backups }: Spec): Retention => ({
+  hourly: backups?.retention?.hourly ?? defaultRetention.hourly,
+  daily: backups?.retention?.daily ?? defaultRetention.daily,
+  weekly: backups?.retention?.weekly ?? defaultRetention.weekly,
+})
+
+export interface DestinationSpec {
+  /** A folder, or `s3://BUCKET/FOLDER`. */
+  url: string
+  endpoint?: string | undefined
+  region?: string | undefined
+}
+
+export const destinationOf = ({ backups }: Spec): DestinationSpec | undefined =>
+  backups?.destination === undefined
+    ? undefined
+    : { url: backups.destination, endpoint: backups.endpoint, region: backups.region }
+
+/** The bucket that masters on AWS write to with their own role. */
+export function bucketOfRole({ cloud, backups }: ClusterSpec['spec']): ReturnType<typeof parseBucketUrl> {
+  return cloud === 'aws' && backups?.endpoint === undefined
+    ? parseBucketUrl(backups?.destination ?? '')
+    : undefined
+}
+
+/** Without wildcards and variables, because it becomes part of an IAM policy. */
+const bucketForm = /^s3:\/\/[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](\/[\w-][\w.-]*)*\/?$/
+
+/** @returns why a text is no address of an S3 server */
+export function endpointFault(endpoint: string): string | undefined {
+  const url = URL.parse(endpoint)
+  if (!url || !/^https?:$/.test(url.protocol)) return 'the endpoint must begin with https:// or http://'
+  return url.href === `${url.origin}/` ? undefined : 'the endpoint must have no path, user or password'
+}
+
+/** Checks the field `backups`. */
+export function backupProblems({ spec }: ClusterSpec): Problem[] {
+  const { cloud, backups } = spec
+  if (!backups) return []
+  const at = (field: string, message: string, remedy: string) =>
+    error(`cluster.spec.backups${field}`, message, remedy)
+  if (cloud === 'hosts')
+    return [
+      at('', 'backups on existing hosts have no settings, because hosts run no agent', 'Remove the field.'),
+    ]
+  const { interval, destination, endpoint, region } = backups
+  const problems: Problem[] = []
+  const everyMs = backupIntervalMs(spec)
+  if (everyMs < durationMs(shortestInterval) || everyMs > durationMs(longestInterval)) {
+    const remedy = `Use a time from ${shortestInterval} to ${longestInterval}.`
+    problems.push(at('.interval', `backups cannot be taken every ${interval}`, remedy))
+  }
+  const isBucket = destination?.startsWith('s3:') === true
+  if (destination !== undefined && !(isBucket ? bucketForm : /^\/[^\0\n]+$/).test(destination)) {
+    const remedy =
+      'Write an absolute path, or s3://BUCKET/FOLDER with only letters, digits, "_", "." and "-".'
+    problems.push(at('.destination', `${destination} is neither a folder nor a bucket`, remedy))
+  } else if (destination !== undefined && !isBucket && cloud === 'aws')
+    problems.push(
+      at('.destination', 'masters on AWS cannot write to a folder of your computer', 'Use a bucket.'),
+    )
+  const fault = endpoint === undefined ? undefined : endpointFault(endpoint)
+  if (fault) problems.push(at('.endpoint', fault, 'Write it like https://s3.example.com:9000.'))
+  if (!isBucket && (endpoint ?? region) !== undefined)
+    problems.push(
+      at('', 'endpoint and region belong to a bucket', 'Set destination to s3://BUCKET, or remove them.'),
+    )
+  return problems
+}

@@ -1,0 +1,76 @@
+import { execFileSync } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { createSealingKey, parseKeyFile, writeKeyFile } from '../../src/backups/age.ts'
+import { backupFolder } from '../../src/backups/folder.ts'
+import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
+import { withPlainSnapshot } from '../../src/operations/backup-snapshot.ts'
+import { ensureSecretsKeys } from '../../src/pki/cluster-pki.ts'
+import { keys } from '../../src/store/keys.ts'
+import { testOperation } from '../operations/support.ts'
+import { take } from './take.ts'
+
+let bed: ReturnType<typeof testOperation>
+const inHome = (...path: string[]) => join(bed.operation.home.dir, ...path)
+const age = (key: string, file: string) => execFileSync('age', ['--decrypt', '--identity', key, file])
+
+beforeEach(async () => {
+  bed = testOperation()
+  await ensureSecretsKeys(bed.operation.store, 'try')
+})
+afterEach(() => bed.remove())
+
+test('age itself opens both files of a backup with the key in the home', async () => {
+  const content = Buffer.concat([Buffer.from('a password'), randomBytes(200_000)])
+
+  const { id, uuid } = await take(bed.operation, new Date(), content)
+
+  const file = (ending: string) => inHome('backups/try', uuid, id + ending)
+  expect(readFileSync(file('.db.age')).includes('a password')).toBe(false)
+  expect(age(inHome('backup.key'), file('.db.age')).equals(content)).toBe(true)
+  const { records } = JSON.parse(age(inHome('backup.key'), file('.state.age')).toString())
+  expect(records['pki/private/secrets-keys.json']).toBe(
+    (await bed.operation.store.get(keys.secretsKeys('try')))?.value,
+  )
+})
+
+test('the key of an earlier release opens new backups, with age once it is converted', async () => {
+  const pem = createSealingKey()
+  await backupPublicKey(bed.operation.home, pem)
+  writeFileSync(inHome('backup.key'), pem)
+  const { id, uuid } = await take(bed.operation, new Date(), 'data')
+
+  writeFileSync(inHome('converted'), await writeKeyFile(await backupPrivateKey(bed.operation.home)))
+
+  expect(age(inHome('converted'), inHome('backups/try', uuid, `${id}.db.age`)).toString()).toBe('data')
+})
+
+test('the cluster opens its own snapshot without that key, and leaves no plain copy', async () => {
+  const backup = await take(bed.operation, new Date(), 'data')
+  rmSync(inHome('backup.key'))
+  const source = backupFolder(bed.operation.home)
+
+  const [file, text] = await withPlainSnapshot(bed.operation, backup, { source }, async (plain) => [
+    plain,
+    readFileSync(plain, 'utf8'),
+  ])
+
+  expect(text).toBe('data')
+  expect(() => readFileSync(file)).toThrow('ENOENT')
+})
+
+test('a key is read as people save it', async () => {
+  const pem = createSealingKey()
+
+  for (const text of [pem, await writeKeyFile(pem)])
+    for (const saved of [
+      text.replaceAll('\n', '\r\n'),
+      `\uFEFF${text.trim()}`,
+      Buffer.from(`\uFEFF${text}`, 'utf16le').toString(),
+    ])
+      expect(await parseKeyFile(saved)).toBe(pem)
+  expect(await parseKeyFile(execFileSync('age-keygen', { stdio: 'pipe' }).toString())).toBeDefined()
+  expect(await parseKeyFile((await writeKeyFile(pem)).slice(0, -3))).toBeUndefined()
+})
