@@ -43,6 +43,8 @@ export interface EtcdKeyValue {
   version: number
 }
 
+type KvHash = Record<'hash' | 'hashRevision' | 'compactRevision', number>
+
 export interface EtcdClient {
   /** With `linearizable: false` only this member answers, so it also works without a quorum. */
   memberList(options?: { linearizable?: boolean }): Promise<{ clusterId: EtcdId; members: EtcdMember[] }>
@@ -54,10 +56,7 @@ export interface EtcdClient {
   alarms(): Promise<EtcdAlarm[]>
   disarm(alarm: EtcdAlarm): Promise<void>
   /** Hash of all keys up to `revision` (0: all). Members with the same data have the same hash. */
-  hashKv(
-    revision?: number,
-    timeoutMs?: number,
-  ): Promise<{ hash: number; hashRevision: number; compactRevision: number }>
+  hashKv(revision?: number, timeoutMs?: number): Promise<KvHash>
   /** Must be sent to the leader. */
   moveLeader(target: EtcdId): Promise<void>
   /** Blocks the member while it runs. Defragment one member at a time. */
