@@ -1,5 +1,6 @@
 import { type EtcdConnection, type Gateway, openGateway } from './gateway.ts'
 import { type EtcdId, idFromWire, idToWire } from './ids.ts'
+import { type KeyValues, keyValues, wholeDatabaseMs } from './key-values.ts'
 import { saveSnapshot } from './snapshot.ts'
 
 export { EtcdError, type EtcdErrorKind } from './errors.ts'
@@ -35,17 +36,9 @@ export interface EtcdAlarm {
   type: 'NONE' | 'NOSPACE' | 'CORRUPT'
 }
 
-export interface EtcdKeyValue {
-  key: string
-  value: string
-  createRevision: number
-  modRevision: number
-  version: number
-}
-
 type KvHash = Record<'hash' | 'hashRevision' | 'compactRevision', number>
 
-export interface EtcdClient {
+export interface EtcdClient extends KeyValues {
   /** With `linearizable: false` only this member answers, so it also works without a quorum. */
   memberList(options?: { linearizable?: boolean }): Promise<{ clusterId: EtcdId; members: EtcdMember[] }>
   memberAdd(member: { peerUrls: string[]; isLearner?: boolean }): Promise<EtcdMember>
@@ -61,28 +54,10 @@ export interface EtcdClient {
   moveLeader(target: EtcdId): Promise<void>
   /** Blocks the member while it runs. Defragment one member at a time. */
   defragment(timeoutMs?: number): Promise<void>
-  compact(revision: number, options?: { physical?: boolean }): Promise<void>
-  put(key: string, value: string): Promise<number>
-  get(key: string, options?: { serializable?: boolean }): Promise<EtcdKeyValue | undefined>
-  /** Keys with this prefix, in order. `count` is the total, regardless of the limit. */
-  range(
-    prefix: string,
-    options?: {
-      limit?: number
-      keysOnly?: boolean
-      countOnly?: boolean
-      serializable?: boolean
-      revision?: number
-    },
-  ): Promise<{ items: EtcdKeyValue[]; count: number; revision: number }>
-  delete(key: string, options?: { prefix?: boolean }): Promise<number>
   /** Writes a snapshot to `path`, atomically and with mode 0600, after checking its checksum. */
   snapshot(path: string, timeoutMs?: number): Promise<{ sizeBytes: number; sha256: string }>
   close(): void
 }
-
-/** For calls that read every key. */
-const wholeDatabaseMs = 5 * 60_000
 
 /** A thin client for etcd's JSON gateway. Every error is an EtcdError. */
 export function etcdClient(connection: EtcdConnection): EtcdClient {
@@ -211,91 +186,5 @@ function maintenance(gateway: Gateway) {
       await gateway.call('/v3/maintenance/defragment', {}, timeoutMs)
     },
     snapshot: (path: string, timeoutMs = 300_000) => saveSnapshot(gateway, path, timeoutMs),
-  }
-}
-
-interface WireKeyValue {
-  key?: string
-  value?: string
-  create_revision?: string
-  mod_revision?: string
-  version?: string
-}
-
-const encode = (text: string): string => Buffer.from(text).toString('base64')
-const decode = (base64: string | undefined): string => Buffer.from(base64 ?? '', 'base64').toString('utf8')
-
-const keyValueFromWire = (item: WireKeyValue): EtcdKeyValue => ({
-  key: decode(item.key),
-  value: decode(item.value),
-  createRevision: Number(item.create_revision ?? 0),
-  modRevision: Number(item.mod_revision ?? 0),
-  version: Number(item.version ?? 0),
-})
-
-/** The first key after all keys with this prefix. `\0` means "no end". */
-function prefixEnd(prefix: string): string {
-  const bytes = Buffer.from(prefix)
-  for (let at = bytes.length - 1; at >= 0; at -= 1) {
-    const byte = bytes[at] ?? 0
-    if (byte === 0xff) continue
-    bytes[at] = byte + 1
-    return bytes.subarray(0, at + 1).toString('base64')
-  }
-  return encode('\0')
-}
-
-function keyValues(gateway: Gateway) {
-  type RangeOptions = Parameters<EtcdClient['range']>[1]
-  const range = async (body: object) => {
-    const answer = await gateway.call<{ header?: WireHeader; kvs?: WireKeyValue[]; count?: string }>(
-      '/v3/kv/range',
-      body,
-    )
-    return {
-      items: (answer.kvs ?? []).map(keyValueFromWire),
-      count: Number(answer.count ?? 0),
-      revision: Number(answer.header?.revision ?? 0),
-    }
-  }
-  return {
-    async put(key: string, value: string) {
-      const answer = await gateway.call<{ header?: WireHeader }>('/v3/kv/put', {
-        key: encode(key),
-        value: encode(value),
-      })
-      return Number(answer.header?.revision ?? 0)
-    },
-    async get(key: string, options: { serializable?: boolean } = {}) {
-      return (await range({ key: encode(key), serializable: options.serializable ?? false })).items[0]
-    },
-    range: (prefix: string, options: RangeOptions = {}) =>
-      range({
-        key: encode(prefix === '' ? '\0' : prefix),
-        range_end: prefixEnd(prefix),
-        limit: String(options.limit ?? 0),
-        keys_only: options.keysOnly ?? false,
-        count_only: options.countOnly ?? false,
-        serializable: options.serializable ?? false,
-        revision: String(options.revision ?? 0),
-        sort_order: 'ASCEND',
-      }),
-    async delete(key: string, options: { prefix?: boolean } = {}) {
-      const answer = await gateway.call<{ deleted?: string }>('/v3/kv/deleterange', {
-        key: encode(key),
-        ...(options.prefix ? { range_end: prefixEnd(key) } : {}),
-      })
-      return Number(answer.deleted ?? 0)
-    },
-    async compact(revision: number, options: { physical?: boolean } = {}) {
-      await gateway.call(
-        '/v3/kv/compaction',
-        {
-          revision: String(revision),
-          physical: options.physical ?? false,
-        },
-        wholeDatabaseMs,
-      )
-    },
   }
 }

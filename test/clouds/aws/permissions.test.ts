@@ -49,7 +49,7 @@ describe('permissions', () => {
     const ofCluster =
       '{"StringEquals":{"aws:ResourceTag/holdfast/cluster":"try.example.com","aws:ResourceTag/holdfast/role":["master","node"]}}'
     // The rest is for add-ons.
-    expect(others.slice(0, 9)).toEqual([
+    expect(others.slice(0, 8)).toEqual([
       ...images,
       'ec2:DescribeVolumes\n  *',
       `ec2:AttachVolume\n  ${volumes}\n  ec2:<Region>:<AccountId>:instance/*\n  {"StringEquals":{${own('ResourceTag')}}}`,
