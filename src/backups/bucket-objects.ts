@@ -35,6 +35,10 @@ export interface BucketObjects {
   remove(name: string): Promise<void>
 }
 
+/** `md5` is in Base64. A bucket with Object Lock refuses an upload without it or another checksum. */
+type Digests = Record<'sha256' | 'md5', string>
+type Part = FileBody & Digests
+
 type Request = Omit<Parameters<AwsClient>[0], 'service' | 'path'>
 
 /** @param isAws other servers may refuse or ignore conditional writes and S3's checksums, so they get neither */
@@ -87,20 +91,20 @@ export function bucketObjects(
     return String(headers[checksumHeader] ?? '')
   }
 
-  function putWhole(name: string, body: string | FileBody, sha256: string): Promise<AwsAnswer> {
+  function putWhole(name: string, body: string | FileBody, { sha256, md5 }: Digests): Promise<AwsAnswer> {
     const checked: Record<string, string> = isAws
       ? {
           'x-amz-sdk-checksum-algorithm': 'SHA256',
           'x-amz-checksum-sha256': Buffer.from(sha256, 'hex').toString('base64'),
         }
-      : { [checksumHeader]: sha256 }
+      : { [checksumHeader]: sha256, 'content-md5': md5 }
     const request = { method: 'PUT', headers: { ...onlyNew, ...checked }, body } as const
     const by = typeof body === 'string' ? client : slowClient(body.sizeBytes)
     return ask(name, request, [200, 412, ...damagedCodes], by)
   }
 
-  /** The server verifies each part by its signature. */
-  async function putParts(name: string, parts: readonly FileBody[], sha256: string): Promise<AwsAnswer> {
+  /** The server verifies each part. */
+  async function putParts(name: string, parts: readonly Part[], sha256: string): Promise<AwsAnswer> {
     const headers = { [checksumHeader]: sha256 }
     const begun = await ask(name, { method: 'POST', query: { uploads: '' }, headers })
     const uploadId = textAt(parseXml(begun.text), 'InitiateMultipartUploadResult/UploadId')
@@ -110,7 +114,9 @@ export function bucketObjects(
       const listed: string[] = []
       for (const [index, body] of parts.entries()) {
         const query = { partNumber: String(index + 1), uploadId }
-        const { etag } = (await ask(name, { method: 'PUT', query, body }, [200], by)).headers
+        const { etag } = (
+          await ask(name, { method: 'PUT', query, body, headers: { 'content-md5': body.md5 } }, [200], by)
+        ).headers
         listed.push(`<Part><PartNumber>${query.partNumber}</PartNumber><ETag>${etag}</ETag></Part>`)
       }
       const body = `<CompleteMultipartUpload>${listed.join('')}</CompleteMultipartUpload>`
@@ -151,10 +157,14 @@ export function bucketObjects(
       (await ask(name, { method: 'GET', toFile }, [200, 404], slowClient(sizeBytes))).status === 200,
     async create(name, body) {
       if (!isAws && (await checksum(name)) !== undefined) return 'exists'
-      const { parts, sha256 } =
-        typeof body === 'string' ? { parts: [], sha256: hash('sha256', body) } : await split(body, partBytes)
+      const { parts, sha256, md5 } =
+        typeof body === 'string'
+          ? { parts: [], sha256: hash('sha256', body), md5: hash('md5', body, 'base64') }
+          : await split(body, partBytes)
       if (typeof body !== 'string' && sha256 !== body.sha256) return 'damaged'
-      const answer = await (parts.length > 1 ? putParts(name, parts, sha256) : putWhole(name, body, sha256))
+      const answer = await (parts.length > 1
+        ? putParts(name, parts, sha256)
+        : putWhole(name, body, { sha256, md5 }))
       if (answer.status === 200) return 'created'
       // An earlier attempt without an answer may have succeeded.
       if (answer.repeated && (await checksum(name)) === sha256) return 'created'
@@ -168,20 +178,28 @@ export function bucketObjects(
 }
 
 /** Reads the file once, for the checksums of its parts and of the whole. */
-async function split(
-  { file, sizeBytes }: FileBody,
-  partBytes: number,
-): Promise<{ parts: FileBody[]; sha256: string }> {
-  const whole = createHash('sha256')
-  const parts: FileBody[] = []
+async function split({ file, sizeBytes }: FileBody, partBytes: number): Promise<Digests & { parts: Part[] }> {
+  const whole = digests()
+  const parts: Part[] = []
   for (let start = 0; start < sizeBytes; start += partBytes) {
     const length = Math.min(partBytes, sizeBytes - start)
-    const part = createHash('sha256')
+    const part = digests()
     for await (const chunk of createReadStream(file, { start, end: start + length - 1 })) {
       part.update(chunk)
       whole.update(chunk)
     }
-    parts.push({ file, start, sizeBytes: length, sha256: part.digest('hex') })
+    parts.push({ file, start, sizeBytes: length, ...part.end() })
   }
-  return { parts, sha256: whole.digest('hex') }
+  return { parts, ...whole.end() }
+}
+
+function digests(): { update(chunk: Buffer): void; end(): Digests } {
+  const [sha256, md5] = [createHash('sha256'), createHash('md5')]
+  return {
+    update(chunk) {
+      sha256.update(chunk)
+      md5.update(chunk)
+    },
+    end: () => ({ sha256: sha256.digest('hex'), md5: md5.digest('base64') }),
+  }
 }

@@ -50,5 +50,8 @@ function backupFaults(
   const isCopied = !destination || recent.length === 0 || recent.some(({ copiedTo }) => copiedTo)
   return isCopied
     ? old
-    : [...old, `no recent backup is in ${destination.url}. \`holdfast etcd backup now\` shows why`]
+    : [
+        ...old,
+        `no recent backup is in ${destination.url}. \`holdfast etcd backup now\` shows why, unless the masters are of an earlier release`,
+      ]
 }

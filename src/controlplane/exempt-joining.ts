@@ -4,6 +4,7 @@ import type { KubeApi, KubeObject } from './api.ts'
 interface Webhook {
   name: string
   failurePolicy?: string
+  clientConfig?: { service?: { namespace: string; name: string } }
   matchConditions?: { name: string; expression: string }[]
 }
 
@@ -39,6 +40,23 @@ export const exemptJoining = (api: KubeApi): Promise<string[]> =>
       ? undefined
       : [...(webhook.matchConditions ?? []), exemption],
   )
+
+/** The Services of exempted webhooks that have no ready pod yet. Without the exemption, they might never get one. */
+export async function unreadyWebhooks(api: KubeApi): Promise<string[]> {
+  type Slice = { endpoints?: { conditions?: { ready?: boolean } }[] }
+  const unready = new Set<string>()
+  for (const path of webhookPaths)
+    for (const { webhooks = [] } of (await api.list<WebhookConfiguration>(path)).items)
+      for (const { namespace, name } of webhooks
+        .filter(isExempting)
+        .flatMap((one) => one.clientConfig?.service ?? [])) {
+        const slices = `/apis/discovery.k8s.io/v1/namespaces/${namespace}/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3D${name}`
+        const endpoints = (await api.list<Slice>(slices)).items.flatMap((slice) => slice.endpoints ?? [])
+        if (!endpoints.some(({ conditions }) => conditions?.ready !== false))
+          unready.add(`${namespace}/${name}`)
+      }
+  return [...unready]
+}
 
 export const endExemption = (api: KubeApi): Promise<string[]> =>
   changeWebhooks(api, (webhook) =>

@@ -1,3 +1,4 @@
+import { ignoreNewer } from '../backups/backup.ts'
 import { backupPublicKey } from '../backups/operator-key.ts'
 import type { Cloud } from '../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
@@ -8,7 +9,7 @@ import { keys } from '../store/keys.ts'
 import type { HeldLock } from '../store/lock.ts'
 import { type StateStore, StoreConflictError } from '../store/store.ts'
 import { actOn } from './act.ts'
-import { pruneBackups } from './backup-store.ts'
+import { backupsOf, pruneBackups } from './backup-store.ts'
 import { backUpAfter } from './backups.ts'
 import { carryOutSteps } from './carry-out.ts'
 import { throwOnProblems } from './create.ts'
@@ -77,8 +78,15 @@ export async function applyCluster(
 async function tryDestination(operation: Operation, { cluster, declared, steps }: Plan): Promise<void> {
   const isNew = steps.some(({ action }) => action === 'set-backup-destination')
   if (!isNew || !destinationOf(declared.declaration.cluster.spec)) return
-  if ((await readGenesis(operation.store, cluster, 'events'))?.phase === 'formed')
-    await backUpAfter(operation, cluster, 'The destination has no backup yet')
+  const genesis = await readGenesis(operation.store, cluster, 'main')
+  if (genesis?.phase !== 'formed') return
+  await backUpAfter(operation, cluster, 'The destination has no backup yet')
+  const backups = await (await backupsOf(operation, cluster)).list(cluster, ignoreNewer, {
+    uuid: genesis.uuid,
+  })
+  if (backups.some(({ copiedTo }) => copiedTo)) return
+  const message = `No backup has reached the destination. Masters of an earlier release copy none: replace them with \`holdfast rolling-update cluster ${cluster} --yes\`.`
+  operation.report({ type: 'warning', message })
 }
 
 /** Returns whether checks may still fail. */

@@ -3,7 +3,12 @@ import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
 import { timeLimitMs } from '../common/time-limit.ts'
 import type { KubeApi } from '../controlplane/api.ts'
-import { endExemption, exemptionName, exemptJoining } from '../controlplane/exempt-joining.ts'
+import {
+  endExemption,
+  exemptionName,
+  exemptJoining,
+  unreadyWebhooks,
+} from '../controlplane/exempt-joining.ts'
 import { ensureClusterPki } from '../pki/cluster-pki.ts'
 import { readRotation } from '../pki/rotation.ts'
 import { withAdminApi } from './admin-entry.ts'
@@ -15,6 +20,7 @@ import { ownEtcdOf } from './own-etcd.ts'
 import { validateCluster } from './validate.ts'
 
 const askEveryMs = 200
+const webhooksWithinMs = 5 * 60_000
 
 /** The data that etcd `main` has now. */
 export interface Restored {
@@ -45,14 +51,13 @@ export async function finishRestore(
       if (hasAgents && !restored.isCurrent) await admitNewMachines(operation, cluster, api)
     }),
   )
-  try {
-    // The other seats join one after the other, and each gets all data.
-    await validateCluster(operation, cluster, { waitMs: 2 * timeLimitMs(restored.sizeBytes), mustPass: true })
-  } finally {
-    if (hasAgents)
-      await orWarn(`Remove the match condition ${exemptionName} from your webhooks`, endExemption)
-  }
+  // The other seats join one after the other, and each gets all data.
+  await validateCluster(operation, cluster, { waitMs: 2 * timeLimitMs(restored.sizeBytes), mustPass: true })
   if (!hasAgents) return
+  await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
+    await untilWebhooksRun(operation, cluster, api)
+    await endExemption(api)
+  })
   await orWarn('Secrets may have tokens of an old key. Remove `data.token` from them', async (api) =>
     replaceOldTokens(api, await ensureClusterPki(store, cluster)),
   )
@@ -80,6 +85,19 @@ async function admitNewMachines(operation: Operation, cluster: string, api: Kube
   if (changed.length === 0) return
   const message = `Until the cluster works, machines join without these webhooks: ${[...new Set(changed)].join(', ')}`
   operation.report({ type: 'note', message })
+}
+
+async function untilWebhooksRun(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
+  if ((await unreadyWebhooks(api)).length === 0) return
+  await asStep(operation.report, 'webhooks', 'Wait for the pods of webhooks', async (progress) => {
+    for (const deadline = performance.now() + webhooksWithinMs; ; await sleep(1_000)) {
+      throwIfStopped(operation, cluster)
+      const unready = (await unreadyWebhooks(api)).join(', ')
+      if (!unready) return
+      if (performance.now() > deadline) throw new Error(`No pod of ${unready} is ready`)
+      progress(unready)
+    }
+  })
 }
 
 async function onceItAnswers(

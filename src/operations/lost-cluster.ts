@@ -69,7 +69,8 @@ export async function openLostCluster(operation: Operation, options: RestoreOpti
   }
   const privateKey = await backupPrivateKey(operation.home, options.keyFile)
   const then = await unsealState(sealed, backup, privateKey)
-  await source.verify(backup)
+  // `verify` would trust a bucket's checksum, and damage would show only once the machines exist.
+  await source.withSnapshot(backup, async () => {})
   const state = { ...then, ...(await newerKeys(operation, found.newer, privateKey)) }
   const store = openMemoryStore()
   for (const [key, value] of Object.entries(state)) await store.put(keys.cluster(backup.cluster) + key, value)

@@ -1,4 +1,4 @@
-import type { Machine } from '../clouds/cloud.ts'
+import type { Cloud, Machine } from '../clouds/cloud.ts'
 import { asStep } from '../common/events.ts'
 import type { KubeApi } from '../controlplane/api.ts'
 import { isIssuedBy } from '../pki/certificates.ts'
@@ -21,7 +21,7 @@ import { clusterMachines } from './cluster-machines.ts'
 import { type Followers, follow, restartOlder } from './follow.ts'
 import { forgetOldAuthorities } from './forget-old-keys.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
-import { meetAgent, runTask } from './machine-task.ts'
+import { isAgentTooOld, meetAgent, runTask } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 import { untilComplete } from './validate.ts'
 
@@ -57,6 +57,7 @@ export async function rotateAuthorities(operation: Operation, cluster: string): 
     const { store } = operation
     const { cloud, masters, workers } = await clusterMachines(operation, cluster)
     await Promise.all([...masters, ...workers].map((machine) => meetAgent(cloud, machine, 'renew-kubelet')))
+    await warnOfOldAgents(operation, cloud, [...masters, ...workers])
     let rotation = await readRotation(store, cluster)
     if (!rotation || rotation.stage === 'done') {
       await untilComplete(operation, cluster)
@@ -81,6 +82,20 @@ export async function rotateAuthorities(operation: Operation, cluster: string): 
     }
   })
   await backUpAfter(operation, cluster, 'The newest backup still has the old authorities')
+}
+
+/** Agents that lack this task also leave the old authority in their kubelet's kubeconfig. */
+async function warnOfOldAgents(
+  { report }: Operation,
+  cloud: Cloud,
+  machines: readonly Machine[],
+): Promise<void> {
+  for (const machine of machines)
+    await meetAgent(cloud, machine, 'token-keys').catch((error: unknown) => {
+      if (!isAgentTooOld(error)) throw error
+      const message = `${machine.id} has an older agent, so it accepts servers of the old authority until it is replaced.`
+      report({ type: 'warning', message })
+    })
 }
 
 async function carryOut(operation: Operation, cluster: string, stage: RotationStage): Promise<void> {

@@ -107,7 +107,9 @@ async function look(
     const recorded = seats.filter((seat) => seat.members[etcd].state !== 'unused').length
     const copies = rankCopies([
       ...found.flat().filter((copy) => copy.found.etcd === etcd && copy.found.stamp.uuid === genesis.uuid),
-      ...backups.filter((backup) => backup.etcd === etcd).map(copyOfBackup),
+      ...backups
+        .filter((backup) => backup.etcd === etcd && !isOfTwin(backup, genesis, chosen))
+        .map(copyOfBackup),
     ])
     const left: Left<LeftCopy> = {
       etcd,
@@ -122,6 +124,13 @@ async function look(
   }
   return { cluster, cloud, masters, seats, etcds }
 }
+
+/** A cluster that was restored elsewhere, for example as a drill, has the same UUID and may use the same destination. */
+const isOfTwin = (
+  { id, copiedTo, generation }: Backup,
+  genesis: Genesis,
+  chosen: string | undefined,
+): boolean => copiedTo !== undefined && generation > genesis.generation && id !== chosen
 
 async function copiesOn(cloud: Cloud, machine: Machine): Promise<(LeftCopy & { found: FoundCopy })[]> {
   const { id } = machine

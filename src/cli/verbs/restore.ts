@@ -63,6 +63,9 @@ export function registerRestore(program: Command, cli: Cli): void {
         )
         cli.io.out(`Groups: ${machines.join(', ')}\n`)
         cli.io.out(`Its data is from ${backup.id}, taken ${age} ago, and has ${backup.keys} keys.\n`)
+        const destination = declaration.cluster.spec.backups?.destination
+        if (destination)
+          cli.io.out(`It would add its backups to ${destination}, and remove expired ones there.\n`)
         cli.io.out('To create it, add --yes.\n')
       })
     })

@@ -1,4 +1,4 @@
-import { mkdir, open, rm } from 'node:fs/promises'
+import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { operatorAws } from '../../aws/operator.ts'
 import { type Backup, ignoreNewer, parseBackup } from '../../backups/backup.ts'
@@ -7,6 +7,7 @@ import { backupFolder, noRoom } from '../../backups/folder.ts'
 import { keepBackup } from '../../backups/keep.ts'
 import { mirrored } from '../../backups/mirrored.ts'
 import { backupPublicKey } from '../../backups/operator-key.ts'
+import { abandonedMs } from '../../backups/store.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import type { StateStore } from '../../store/store.ts'
 import type { HeldCluster, Runtime } from './daemon-state.ts'
@@ -61,17 +62,30 @@ export function backupCalls(
       const state = await openStore()
       const destination = await readDestination(state, held.name)
       const backups = mirrored(store, destination && openDestination(destination, operatorAws(), incoming))
+      // An older agent gives up after ten seconds, and may send its next snapshot meanwhile.
+      const file = join(incoming, `${machineId}-${backup.id}.db`)
       try {
+        await rename(draft, file)
         const { pem } = await backupPublicKey(runtime.home)
-        return await keepBackup({ backups, store: state, publicPem: pem }, backup, draft)
+        return await keepBackup({ backups, store: state, publicPem: pem }, backup, file)
       } catch (error) {
         throw noRoom(store.location, error) ?? error
       } finally {
-        await rm(draft, { force: true })
+        await rm(file, { force: true })
+        await removeStale(incoming)
         // Also after a failure, which may be a full disk. Not after the backup that a restore takes first: the one that
         // it uses must not expire in between. `update cluster` and `etcd backup now` report what cannot be removed.
         if (!backup.manual) await backups.prune(held.name).catch(() => {})
       }
     },
+  }
+}
+
+/** What dead machines sent, and what this process left when it was killed. */
+async function removeStale(incoming: string): Promise<void> {
+  for (const name of await readdir(incoming).catch(() => [])) {
+    const file = join(incoming, name)
+    const { mtimeMs = Date.now() } = (await stat(file).catch(() => undefined)) ?? {}
+    if (Date.now() - mtimeMs > abandonedMs) await rm(file, { recursive: true, force: true })
   }
 }
