@@ -14,7 +14,7 @@ import { readRotation } from '../pki/rotation.ts'
 import { withAdminApi } from './admin-entry.ts'
 import { bindRecordedGroup, readAdministrators, recordBoundGroup } from './administrators.ts'
 import { backUpAfter } from './backups.ts'
-import { forgetOldAuthorities, replaceOldTokens } from './forget-old-keys.ts'
+import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from './forget-old-keys.ts'
 import { type Operation, openDeclared, throwIfStopped } from './operation.ts'
 import { ownEtcdOf } from './own-etcd.ts'
 import { validateCluster } from './validate.ts'
@@ -61,6 +61,9 @@ export async function finishRestore(
   await orWarn('Secrets may have tokens of an old key. Remove `data.token` from them', async (api) =>
     replaceOldTokens(api, await ensureClusterPki(store, cluster)),
   )
+  // Its pod may have started with the authority that the restored data had.
+  if (!restored.isCurrent && (await readRotation(store, cluster)))
+    await orWarn('Restart the Deployment metrics-server', restartMetricsServer)
   await backUpAfter(operation, cluster, 'The restored data has no backup yet')
 }
 

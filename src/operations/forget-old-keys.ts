@@ -31,3 +31,13 @@ export async function replaceOldTokens(api: KubeApi, { serviceAccount }: Cluster
       if (!isKubeReason(error, 'NotFound')) throw error
     })
 }
+
+/** It connects to kubelets, and reads their authority only when it starts. */
+export async function restartMetricsServer(api: KubeApi): Promise<void> {
+  const path = '/apis/apps/v1/namespaces/kube-system/deployments/metrics-server'
+  if (!(await api.tryGet(path))) return
+  const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
+  // Under Holdfast's usual name, a Deployment that a user created would look as if agents had installed it.
+  const options = { fieldManager: 'holdfast-rotation' }
+  await api.patch(path, { spec: { template: { metadata: { annotations } } } }, options)
+}

@@ -1,6 +1,5 @@
 import type { Cloud, Machine } from '../clouds/cloud.ts'
 import { asStep } from '../common/events.ts'
-import type { KubeApi } from '../controlplane/api.ts'
 import { isIssuedBy } from '../pki/certificates.ts'
 import { type ClusterPki, ensureClusterPki } from '../pki/cluster-pki.ts'
 import {
@@ -19,7 +18,7 @@ import { backUpAfter } from './backups.ts'
 import { type CertificateFile, certificatesOn } from './certificates.ts'
 import { clusterMachines } from './cluster-machines.ts'
 import { type Followers, follow, restartOlder } from './follow.ts'
-import { forgetOldAuthorities } from './forget-old-keys.ts'
+import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
 import { isAgentTooOld, meetAgent, runTask } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
@@ -134,16 +133,6 @@ async function carryOut(operation: Operation, cluster: string, stage: RotationSt
     await withAdminApi(operation, cluster, restartMetricsServer)
   }
   if (stage === 'retire') await withAdminApi(operation, cluster, (api) => forgetOldAuthorities(api, pki))
-}
-
-/** It connects to kubelets, and reads their authority only when it starts. */
-async function restartMetricsServer(api: KubeApi): Promise<void> {
-  const path = '/apis/apps/v1/namespaces/kube-system/deployments/metrics-server'
-  if (!(await api.tryGet(path))) return
-  const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
-  // Under Holdfast's usual name, a Deployment that a user created would look as if agents had installed it.
-  const options = { fieldManager: 'holdfast-rotation' }
-  await api.patch(path, { spec: { template: { metadata: { annotations } } } }, options)
 }
 
 /** Workers and operators read these. */

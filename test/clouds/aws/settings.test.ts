@@ -118,7 +118,13 @@ test('the policies of each role fit into IAM’s 10,240 characters, with long na
     { maxSize: 9 },
   )
   const template = templateOf(
-    { cluster, groups },
+    {
+      cluster: {
+        ...cluster,
+        spec: { ...cluster.spec, backups: { destination: `s3://${'d'.repeat(30)}/copies` } },
+      },
+      groups,
+    },
     { store: { bucket: 'b'.repeat(30), prefix: 'p'.repeat(10) } },
   )
 
