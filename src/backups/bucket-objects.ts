@@ -62,7 +62,7 @@ export function bucketObjects(
   function refusal({ status, text }: AwsAnswer): HoldfastError {
     const { code, message } = awsError(text)
     const reason = `S3 answered ${[status, code, message].filter(Boolean).join(' ')}`
-    if (status !== 507 && !/quota/i.test(code + message)) return unavailable(reason)
+    if (status !== 507 && !/quota|no space/i.test(code + message)) return unavailable(reason)
     return new HoldfastError('backups-full', `A backup does not fit into ${location}: ${reason}`, {
       remedy: 'Free some space there, or keep fewer backups with spec.backups.retention.',
     })
