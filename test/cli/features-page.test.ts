@@ -94,10 +94,10 @@ const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
   ),
   '`drill kill-master --lose-volumes`': lacks('ownEtcd'),
   'Separate etcd cluster for events': lacks('ownEtcd'),
-  "The cluster's keys in backups are encrypted": has('keepsBackups'),
+  'Backups are encrypted': has('keepsBackups'),
   '`restore` of a lost cluster': has('keepsBackups'),
   'Later machines get loaded images too': has('imagesFolder'),
-  '`certs rotate-ca`, `certs rotate-secrets-key`': lacks('administrator'),
+  '`certs rotate-ca`, `certs rotate-secrets-key`, `certs rotate-service-account-key`': lacks('administrator'),
   ...Object.fromEntries(
     columns
       .flatMap(addonsOf)
