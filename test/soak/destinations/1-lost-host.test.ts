@@ -1,9 +1,10 @@
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { execa } from 'execa'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { parseAllDocuments } from 'yaml'
 import type { Backup } from '../../../src/backups/backup.ts'
+import { scratch } from '../../assets/scratch.ts'
 import { call, ensure, type Target, targetIn, targetOf } from '../../e2e/support/client.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { assets } from '../../e2e/support/kubectl.ts'
@@ -71,12 +72,15 @@ test('the commands of docs/backups.md open a backup without Holdfast', async () 
   )
   const PATH = `${(await assets()).binDir}:${process.env.PATH}`
 
-  await execa('bash', ['-ec', script], { cwd: base, env: { PATH } })
+  const cwd = await scratch()
+  copyFileSync(keyFile, join(cwd, 'backup.key'))
+
+  await execa('bash', ['-ec', script], { cwd, env: { PATH } })
 
   expect(
-    readFileSync(join(base, 'etcd-data/member/snap/db')).includes('/registry/secrets/default/treasure'),
+    readFileSync(join(cwd, 'etcd-data/member/snap/db')).includes('/registry/secrets/default/treasure'),
   ).toBe(true)
-  const { resources } = JSON.parse(readFileSync(join(base, 'encryption.json'), 'utf8'))
+  const { resources } = JSON.parse(readFileSync(join(cwd, 'encryption.json'), 'utf8'))
   expect(resources[0].providers[0].secretbox.keys).toMatchObject(
     backup.secretsKeys?.map((name) => ({ name })) ?? [],
   )
