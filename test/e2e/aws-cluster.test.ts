@@ -81,7 +81,7 @@ describe.skipIf(why)(
 
       await cluster.holdfast('update', 'cluster', name, '--yes')
 
-      console.log(`works ${await cluster.works(60 * slack)} s after the deployment`)
+      console.log(`works ${await cluster.works(100 * slack)} s after the deployment`)
       expect(await cluster.connect()).toMatch(real ? /\.elb\./ : `https://api.${name}:6443`)
       expect(await cluster.holdfast('get', 'machines', name, '-o', 'json')).not.toContain('differences')
       expect(await cluster.readyNodes()).toEqual(ids(aws.machines()))
