@@ -99,12 +99,9 @@ async function boot(home: Home, { name, host, machine }: TestHost, assets: Machi
   await bootPlainHost(home, machine, assets)
   await writeRecord(localPaths(home).machineRecord(machine.cluster, machine.id), machine)
   await joinNetwork(home, machine)
-  await eventually(
-    `${name} is ready`,
-    30_000,
-    () => host.run(['systemctl', 'is-active', 'containerd', 'ssh', 'systemd-user-sessions']),
-    100,
-  )
+  // With several units, `is-active` succeeds as soon as one of them is active.
+  for (const unit of ['containerd', 'ssh', 'systemd-user-sessions'])
+    await eventually(`${unit} runs on ${name}`, 30_000, () => host.run(['systemctl', 'is-active', unit]), 100)
 }
 
 /** Pulls the plug and boots the host on its own disk. */
