@@ -25,7 +25,6 @@ import type { Home } from '../../src/system/home.ts'
 import { askOnce, stateOf, type ThreeMachines, threeMachines } from '../clouds/local-acting/three-machines.ts'
 import { hostConformance } from '../conformance/host.ts'
 import { selfSigned } from './support/tls-server.ts'
-import { eventually } from './support/wait.ts'
 
 const pauseImage = 'registry.k8s.io/pause:3.10.2'
 
@@ -82,8 +81,7 @@ describe('three machines on a bridge', () => {
   test('have containerd with the images, run pause, the agent, and empty manifests on tmpfs', async () => {
     for (const machine of machines) {
       const inside = host(machine)
-      for (const unit of ['containerd', 'holdfast-agent'])
-        await eventually(`${unit} runs`, 30_000, () => inside.run(['systemctl', 'is-active', unit]))
+      for (const unit of ['containerd', 'holdfast-agent']) await inside.run(['systemctl', 'is-active', unit])
       const images = await inside.run(['ctr', '-n', 'k8s.io', 'images', 'ls', '-q'])
       expect(images.stdout).toContain(`registry.k8s.io/kube-apiserver:v${kubernetes.defaultVersion}`)
       await inside.run(['ctr', '-n', 'k8s.io', 'run', '--detach', pauseImage, 'try'])
