@@ -2,9 +2,9 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { timeLimitMs } from '../common/time-limit.ts'
+import { retry } from '../common/until.ts'
 import { type EtcdClient, etcdClient } from '../etcd/client.ts'
 import { tlsFlags } from '../etcd/member-flags.ts'
 import { commitWholeLog } from '../etcd/wal.ts'
@@ -84,20 +84,11 @@ async function runAlone<T>(
   const ended = once(alone, 'close')
   const client = await openClient()
   try {
-    const until = performance.now() + timeoutMs
-    for (;;) {
-      try {
-        await client.memberList()
-        break
-      } catch (error) {
-        const hasEnded = alone.exitCode !== null
-        if (hasEnded || performance.now() > until) {
-          const why = hasEnded ? words : messageOf(error)
-          throw new HoldfastError('etcd-copy-broken', `etcd does not start from a copy of its data: ${why}`)
-        }
-        await sleep(50)
-      }
-    }
+    const hasEnded = (): boolean => alone.exitCode !== null
+    await retry(() => client.memberList(), { timeoutMs, everyMs: 50 }, hasEnded).catch((error: unknown) => {
+      const why = hasEnded() ? words : messageOf(error)
+      throw new HoldfastError('etcd-copy-broken', `etcd does not start from a copy of its data: ${why}`)
+    })
     return await action(client)
   } finally {
     client.close()

@@ -1,9 +1,9 @@
 import { chmod, mkdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { parseDocument } from 'yaml'
 import { ports } from '../common/constants.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
+import { untilClear } from '../common/until.ts'
 import { apiserverFolder, auditFolder, renderApiserverFiles } from '../controlplane/apiserver-files.ts'
 import {
   controlPlanePatches,
@@ -244,22 +244,15 @@ export async function waitForApiserver(
     key: key ?? '',
     timeoutMs: 2_000,
   })
-  const deadline = performance.now() + timeoutMs
-  let reason = ''
-  try {
-    while (performance.now() < deadline) {
-      try {
-        await api.rawGet(`/readyz?${healthExclusions}`)
-        return
-      } catch (error) {
-        reason = messageOf(error).split('\n')[0] ?? ''
-        progress(`the apiserver does not answer yet: ${reason}`)
-      }
-      await sleep(200)
-    }
-  } finally {
-    api.close()
-  }
+  const reason = await untilClear(
+    () =>
+      api.rawGet(`/readyz?${healthExclusions}`).then(
+        () => undefined,
+        (error: unknown) => messageOf(error).split('\n')[0] ?? '',
+      ),
+    { timeoutMs, everyMs: 200, progress: (why) => progress(`the apiserver does not answer yet: ${why}`) },
+  ).finally(() => api.close())
+  if (reason === undefined) return
   throw new HoldfastError(
     'apiserver-not-ready',
     `the apiserver at ${address} was not ready within ${timeoutMs / 1000} s: ${reason}`,

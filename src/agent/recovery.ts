@@ -1,9 +1,9 @@
 import { rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Surroundings } from '../clouds/surroundings.ts'
 import { HoldfastError } from '../common/errors.ts'
 import { timeLimitMs } from '../common/time-limit.ts'
+import { until } from '../common/until.ts'
 import { clusterId, memberId } from '../etcd/ids.ts'
 import { peerUrl } from '../etcd/names.ts'
 import { type LogEnd, readLogEnd } from '../etcd/wal.ts'
@@ -147,11 +147,16 @@ async function untilMounted(
   context: Parameters<typeof mountVolume>[0],
   { seat, etcd, record }: PrepareQuestion,
 ): Promise<string> {
-  for (const deadline = performance.now() + mountWithinMs; ; await sleep(mountEveryMs)) {
-    const mounted = await mountVolume(context, seat, etcd, record, true)
-    if ('volumeId' in mounted) return mounted.volumeId
-    if (performance.now() > deadline) throw new HoldfastError('member-not-rebuilt', mounted.waiting)
-  }
+  const mounted = await until(
+    async (isLast) => {
+      const now = await mountVolume(context, seat, etcd, record, true)
+      if ('volumeId' in now) return now.volumeId
+      if (isLast) throw new HoldfastError('member-not-rebuilt', now.waiting)
+      return undefined
+    },
+    { timeoutMs: mountWithinMs, everyMs: mountEveryMs },
+  )
+  return mounted as string
 }
 
 /**

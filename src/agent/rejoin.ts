@@ -1,6 +1,7 @@
 import { rename, rm, symlink } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../common/errors.ts'
+import { until } from '../common/until.ts'
 import { admissionTimeoutMs } from '../controlplane/admission.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../controlplane/api.ts'
 import { certificateInfo, firstCertificate, verifyPair } from '../pki/certificates.ts'
@@ -54,12 +55,12 @@ async function rejoin(context: AgentContext, formerPem?: string): Promise<void> 
 
 async function signed(api: KubeApi, request: object): Promise<string> {
   const name = (await api.create(requestsPath, request)).metadata?.name
-  for (const end = performance.now() + signingMs; performance.now() < end; await sleep(500)) {
-    const { status } = await api.get<KubeObject & { status?: { certificate?: string } }>(
-      `${requestsPath}/${name}`,
-    )
-    if (status?.certificate) return Buffer.from(status.certificate, 'base64').toString('utf8')
-  }
+  const path = `${requestsPath}/${name}`
+  const certificate = await until(
+    async () => (await api.get<KubeObject & { status?: { certificate?: string } }>(path)).status?.certificate,
+    { timeoutMs: signingMs, everyMs: 500 },
+  )
+  if (certificate) return Buffer.from(certificate, 'base64').toString('utf8')
   throw new Error(
     `the request ${name} was not signed; if you delete this machine's Node, its token is enough`,
   )

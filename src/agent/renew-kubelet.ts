@@ -2,6 +2,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../common/errors.ts'
+import { until } from '../common/until.ts'
 import { firstCertificate, isIssuedBy } from '../pki/certificates.ts'
 import { parseKubeconfig, renderKubeconfig } from '../pki/kubeconfig.ts'
 import { command } from './command.ts'
@@ -30,16 +31,13 @@ export async function renewKubelet(): Promise<void> {
   if (renewsClient) await askWithPresentCertificate()
   if (renewsServer) await rm(serverPem, { force: true })
   await command('systemctl', ['restart', 'kubelet'])
-  const end = performance.now() + timeoutMs
-  while ((await isOld(kubeletPem)) || (await isOld(serverPem))) {
-    if (performance.now() > end) {
-      throw new HoldfastError(
-        'kubelet-not-renewed',
-        `kubelet got no new certificate within ${timeoutMs / 1000} s`,
-        { remedy: 'Check `holdfast kubectl get csr`, then run the same command again.' },
-      )
-    }
-    await sleep(200)
+  const isRenewed = async (): Promise<boolean> => !(await isOld(kubeletPem)) && !(await isOld(serverPem))
+  if (!(await until(isRenewed, { timeoutMs, everyMs: 200 }))) {
+    throw new HoldfastError(
+      'kubelet-not-renewed',
+      `kubelet got no new certificate within ${timeoutMs / 1000} s`,
+      { remedy: 'Check `holdfast kubectl get csr`, then run the same command again.' },
+    )
   }
   await rm(bootstrapConf, { force: true })
 }

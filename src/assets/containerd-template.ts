@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../common/errors.ts'
+import { retry } from '../common/until.ts'
 import { runCommand } from './command.ts'
 import type { Making } from './recipe.ts'
 
@@ -87,23 +88,17 @@ async function untilAnswers(
   ctr: (...args: string[]) => Promise<string>,
   written: () => string,
 ): Promise<void> {
-  const deadline = performance.now() + startTimeoutMs
-  for (;;) {
-    const reason = await ctr('version').then(
-      () => undefined,
-      (error: Error) => error.message,
-    )
-    if (reason === undefined) return
-    const gone = child.exitCode !== null || child.signalCode !== null || child.pid === undefined
-    if (gone || performance.now() > deadline) {
+  const hasEnded = (): boolean =>
+    child.exitCode !== null || child.signalCode !== null || child.pid === undefined
+  await retry(() => ctr('version'), { timeoutMs: startTimeoutMs, everyMs: 100 }, hasEnded).catch(
+    (error: Error) => {
       throw new HoldfastError(
         'containerd-not-started',
-        `containerd ${gone ? 'ended' : 'did not answer'} while images were imported: ${written() || reason}`,
+        `containerd ${hasEnded() ? 'ended' : 'did not answer'} while images were imported: ${written() || error.message}`,
         { remedy: 'Run the command as root on a file system that overlayfs accepts (ext4, xfs).' },
       )
-    }
-    await sleep(100)
-  }
+    },
+  )
 }
 
 async function end(child: ChildProcess): Promise<void> {

@@ -1,7 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { CheckResult } from '../clouds/check-result.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep, type Report } from '../common/events.ts'
+import { until, untilClear } from '../common/until.ts'
 import type { Check } from './check.ts'
 import type { CheckContext } from './context.ts'
 
@@ -45,28 +45,26 @@ export async function waitForChecks(
   context: CheckContext,
   options: WaitOptions,
 ): Promise<CheckResult[]> {
-  const deadline = performance.now() + options.timeoutMs
-  return asWait(options.report, async (progress) => {
+  const { timeoutMs, pauseMs = pollMs, report, mustPass, between } = options
+  return asWait(report, async (progress) => {
     let from = 0
-    for (;;) {
+    let results: CheckResult[] = []
+    const passes = async (isLast: boolean): Promise<boolean> => {
       context.nextRound()
       const missing = await firstMissing(checks.slice(from), context)
       if (missing) {
         from = checks.findIndex(({ name }) => name === missing.name)
         progress(`${missing.title} (${from} of ${checks.length}): ${inOneLine(missing.reason)}`)
       }
-      await options.between?.()
-      const isOver = performance.now() + pollMs > deadline
-      if (!missing || isOver) {
-        const results = await runChecks(checks, context)
-        const left = results.filter(isMissing)
-        if (left.length === 0) return results
-        if (isOver && !options.mustPass) return results
-        if (isOver) throw notPassed(left, options.timeoutMs)
-        from = 0
-      }
-      await sleep(options.pauseMs ?? pollMs)
+      await between?.()
+      if (missing && !isLast) return false
+      results = await runChecks(checks, context)
+      from = 0
+      return !results.some(isMissing)
     }
+    const hasPassed = await until(passes, { timeoutMs, everyMs: pauseMs })
+    if (!hasPassed && mustPass) throw notPassed(results.filter(isMissing), timeoutMs)
+    return results
   })
 }
 
@@ -75,21 +73,17 @@ export async function waitForResults(
   look: () => Promise<CheckResult[]>,
   { timeoutMs, pauseMs = pollMs, report, mustPass, between }: WaitOptions,
 ): Promise<CheckResult[]> {
-  const deadline = performance.now() + timeoutMs
   return asWait(report, async (progress) => {
-    for (;;) {
-      const results = await look()
-      const left = results.filter(isMissing)
-      const [first] = left
-      if (!first) return results
-      progress(`${first.title}: ${inOneLine(first.reason)}`)
-      await between?.()
-      if (performance.now() + pollMs > deadline) {
-        if (mustPass) throw notPassed(left, timeoutMs)
-        return results
-      }
-      await sleep(pauseMs)
+    let results: CheckResult[] = []
+    const obstacle = async (): Promise<string | undefined> => {
+      results = await look()
+      const first = results.find(isMissing)
+      if (first) await between?.()
+      return first && `${first.title}: ${inOneLine(first.reason)}`
     }
+    const reason = await untilClear(obstacle, { timeoutMs, everyMs: pauseMs, progress })
+    if (reason !== undefined && mustPass) throw notPassed(results.filter(isMissing), timeoutMs)
+    return results
   })
 }
 

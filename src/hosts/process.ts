@@ -11,8 +11,8 @@ import {
 } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { basename } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, isErrno } from '../common/errors.ts'
+import { until } from '../common/until.ts'
 import { bootId, startTimeOf } from '../system/process-identity.ts'
 
 /** Identifies a process, so that it cannot be confused with a later one that has the same PID. */
@@ -150,21 +150,6 @@ function setAsideLongLog(path: string): void {
   renameSync(path, `${path}.1`)
 }
 
-/** Calls `look` every `everyMs` until it returns something; undefined if the time runs out. */
-export async function waitFor<T>(
-  look: () => Promise<T | undefined | false>,
-  timeoutMs: number,
-  everyMs = 20,
-): Promise<T | undefined> {
-  const end = performance.now() + timeoutMs
-  for (;;) {
-    const seen = await look()
-    if (seen !== undefined && seen !== false) return seen
-    if (performance.now() >= end) return undefined
-    await sleep(everyMs)
-  }
-}
-
 /** Sends SIGKILL and waits until the process has ended. Returns false if it is still running after `timeoutMs`. */
 export async function killProcess(identity: ProcessIdentity, timeoutMs = 5_000): Promise<boolean> {
   if (await isRunning(identity)) {
@@ -174,5 +159,5 @@ export async function killProcess(identity: ProcessIdentity, timeoutMs = 5_000):
       // It has ended in the meantime.
     }
   }
-  return (await waitFor(async () => !(await isRunning(identity)), timeoutMs)) ?? false
+  return (await until(async () => !(await isRunning(identity)), { timeoutMs, everyMs: 20 })) ?? false
 }

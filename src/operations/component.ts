@@ -1,7 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Machine } from '../clouds/cloud.ts'
 import { HoldfastError } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
+import { untilClear } from '../common/until.ts'
 import { type ComponentName, planChange } from '../quorum/components.ts'
 import { mayStop } from '../quorum/may-stop.ts'
 import { type ChangedComponent, type ComponentAction, changeMachine } from './component-change.ts'
@@ -132,17 +132,16 @@ const refused = (action: 'stop' | 'restart', reason: string, several: boolean): 
 /** The next master's turn comes once the load balancer uses this one again. */
 async function untilBalanced({ cloud, cluster }: Place, changed: readonly ChangedComponent[]): Promise<void> {
   const apiservers = changed.filter(({ component }) => component === 'kube-apiserver')
-  const end = performance.now() + balancedTimeoutMs
-  for (;;) {
-    const targets = (await cloud.endpointTargets?.(cluster)) ?? []
-    const down = targets.filter(({ name, up }) => !up && apiservers.some(({ machine }) => machine === name))
-    if (down.length === 0) return
-    if (performance.now() > end) {
-      const names = down.map(({ name }) => name).join(', ')
-      throw new HoldfastError('component-not-changed', `The load balancer does not reach ${names}`, {
-        remedy: `Check \`holdfast component status --on ${names}\`.`,
-      })
-    }
-    await sleep(100)
-  }
+  const names = await untilClear(
+    async () => {
+      const targets = (await cloud.endpointTargets?.(cluster)) ?? []
+      const down = targets.filter(({ name, up }) => !up && apiservers.some(({ machine }) => machine === name))
+      return down.map(({ name }) => name).join(', ') || undefined
+    },
+    { timeoutMs: balancedTimeoutMs, everyMs: 100 },
+  )
+  if (names === undefined) return
+  throw new HoldfastError('component-not-changed', `The load balancer does not reach ${names}`, {
+    remedy: `Check \`holdfast component status --on ${names}\`.`,
+  })
 }

@@ -1,7 +1,7 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
 import { timeLimitMs } from '../common/time-limit.ts'
+import { retry, untilClear } from '../common/until.ts'
 import type { KubeApi } from '../controlplane/api.ts'
 import {
   endExemption,
@@ -93,13 +93,14 @@ async function admitNewMachines(operation: Operation, cluster: string, api: Kube
 async function untilWebhooksRun(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
   if ((await unreadyWebhooks(api)).length === 0) return
   await asStep(operation.report, 'webhooks', 'Wait for the pods of webhooks', async (progress) => {
-    for (const deadline = performance.now() + webhooksWithinMs; ; await sleep(1_000)) {
-      throwIfStopped(operation, cluster)
-      const unready = (await unreadyWebhooks(api)).join(', ')
-      if (!unready) return
-      if (performance.now() > deadline) throw new Error(`No pod of ${unready} is ready`)
-      progress(unready)
-    }
+    const unready = await untilClear(
+      async () => {
+        throwIfStopped(operation, cluster)
+        return (await unreadyWebhooks(api)).join(', ') || undefined
+      },
+      { timeoutMs: webhooksWithinMs, everyMs: 1_000, progress },
+    )
+    if (unready) throw new Error(`No pod of ${unready} is ready`)
   })
 }
 
@@ -109,23 +110,21 @@ async function onceItAnswers(
   { sizeBytes }: Restored,
   action: (api: KubeApi) => Promise<void>,
 ): Promise<void> {
-  for (const deadline = performance.now() + 2 * timeLimitMs(sizeBytes); ; await sleep(askEveryMs)) {
+  const attempt = (): Promise<void> =>
+    withAdminApi(operation, cluster, async (api) => {
+      await api.get('/api/v1/namespaces/kube-system')
+      await action(api)
+    })
+  const patience = { timeoutMs: 2 * timeLimitMs(sizeBytes), everyMs: askEveryMs }
+  await retry(attempt, patience, () => operation.stop.aborted).catch((error: unknown) => {
     throwIfStopped(operation, cluster)
-    try {
-      return await withAdminApi(operation, cluster, async (api) => {
-        await api.get('/api/v1/namespaces/kube-system')
-        await action(api)
-      })
-    } catch (error) {
-      if (performance.now() < deadline) continue
-      throw new HoldfastError(
-        'cluster-incomplete',
-        `The data of ${cluster} is in place, but its API does not work: ${messageOf(error)}`,
-        {
-          remedy: `Check \`holdfast validate cluster ${cluster}\`. Revoked kubeconfigs may work until you run \`holdfast certs revoke-kubeconfigs ${cluster}\` again.`,
-          exitCode: 3,
-        },
-      )
-    }
-  }
+    throw new HoldfastError(
+      'cluster-incomplete',
+      `The data of ${cluster} is in place, but its API does not work: ${messageOf(error)}`,
+      {
+        remedy: `Check \`holdfast validate cluster ${cluster}\`. Revoked kubeconfigs may work until you run \`holdfast certs revoke-kubeconfigs ${cluster}\` again.`,
+        exitCode: 3,
+      },
+    )
+  })
 }

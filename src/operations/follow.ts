@@ -1,6 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cloud, Machine } from '../clouds/cloud.ts'
 import { HoldfastError } from '../common/errors.ts'
+import { untilClear } from '../common/until.ts'
 import type { ComponentName } from '../quorum/components.ts'
 import { changeInTurn } from './component.ts'
 import { lookAtComponents } from './component-look.ts'
@@ -28,22 +28,15 @@ export async function follow(
   missing: () => Promise<string | undefined>,
   progress: (detail: string) => void,
 ): Promise<void> {
-  let reason = await missing()
-  if (reason === undefined) return
+  if ((await missing()) === undefined) return
   await (await cloud.host(id)).run(['systemctl', 'restart', 'holdfast-agent'])
-  const end = performance.now() + followTimeoutMs
-  while (reason !== undefined) {
-    progress(reason)
-    if (performance.now() > end) {
-      throw new HoldfastError(
-        'machine-not-following',
-        `${id} did not apply the change within ${followTimeoutMs / 1000} s: ${reason}`,
-        { remedy: `Check \`holdfast logs ${id}\`, then run the same command again to continue.` },
-      )
-    }
-    await sleep(pollMs)
-    reason = await missing()
-  }
+  const reason = await untilClear(missing, { timeoutMs: followTimeoutMs, everyMs: pollMs, progress })
+  if (reason === undefined) return
+  throw new HoldfastError(
+    'machine-not-following',
+    `${id} did not apply the change within ${followTimeoutMs / 1000} s: ${reason}`,
+    { remedy: `Check \`holdfast logs ${id}\`, then run the same command again to continue.` },
+  )
 }
 
 /** Restarts those components of a master that started before `changedMs`. Others have read the files already. */

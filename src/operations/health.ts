@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { CheckContext } from '../checks/context.ts'
 import { lookAtEtcd, lookAtHealth } from '../checks/health.ts'
 import { waitForResults } from '../checks/run.ts'
@@ -7,6 +6,7 @@ import type { CheckResult } from '../clouds/check-result.ts'
 import type { Cloud, PlanStep } from '../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { rethrowTooNew } from '../common/format.ts'
+import { untilClear } from '../common/until.ts'
 import { type Health, whyNeeded } from '../plan/health.ts'
 import { afterLook, afterSteps, mayHeal, type Obstacle, obstacles, type Roll } from '../plan/roll.ts'
 import { refuseDeleted } from './declared.ts'
@@ -44,22 +44,21 @@ export const untilSpare = (
   { timeoutMs, progress }: { timeoutMs: number; progress: (detail: string) => void },
 ): Promise<void> =>
   withContext(operation, cluster, async (context) => {
-    const deadline = performance.now() + timeoutMs
-    for (;;) {
-      context.nextRound()
-      const [{ machines }, etcd] = await Promise.all([context.inventory(), lookAtEtcd(context)])
-      const reason = whyNeeded({ machines, etcd }, machine)
-      if (reason === undefined) return
-      progress(reason)
-      throwIfStopped(operation, cluster)
-      if (performance.now() > deadline) {
-        throw new HoldfastError('cluster-incomplete', `${machine} is not replaced: ${reason}`, {
-          remedy: `See \`holdfast etcd status ${cluster}\`, then run the same command again.`,
-          exitCode: 3,
-        })
-      }
-      await sleep(pauseMs)
-    }
+    const reason = await untilClear(
+      async () => {
+        context.nextRound()
+        const [{ machines }, etcd] = await Promise.all([context.inventory(), lookAtEtcd(context)])
+        const why = whyNeeded({ machines, etcd }, machine)
+        if (why !== undefined) throwIfStopped(operation, cluster)
+        return why
+      },
+      { timeoutMs, everyMs: pauseMs, progress },
+    )
+    if (reason === undefined) return
+    throw new HoldfastError('cluster-incomplete', `${machine} is not replaced: ${reason}`, {
+      remedy: `See \`holdfast etcd status ${cluster}\`, then run the same command again.`,
+      exitCode: 3,
+    })
   })
 
 /** What a plan needs from the running cluster. A cluster that does not answer can still be planned. */

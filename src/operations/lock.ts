@@ -1,7 +1,7 @@
 import { hostname } from 'node:os'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../common/errors.ts'
 import { rethrowTooNew } from '../common/format.ts'
+import { until } from '../common/until.ts'
 import { keys } from '../store/keys.ts'
 import { type HeldLock, openLock } from '../store/lock.ts'
 import { StoreConflictError } from '../store/store.ts'
@@ -76,31 +76,26 @@ async function waitForLock(
     termMs,
     stateOf: (holder) => stateOf(holder, operation.store.location.startsWith('s3:')),
   })
-  const deadline = performance.now() + waitMs
-  for (let said = false; ; ) {
-    const outcome = await lock.acquire()
-    if (outcome.acquired) return outcome.lock
-    if (!said) {
-      operation.report({
-        type: 'note',
-        message: `Waiting for another operation on ${cluster}: ${describeHolder(outcome.heldBy)}`,
-      })
-      said = true
-    }
-    throwIfStopped(operation, cluster)
-    if (performance.now() > deadline) {
-      throw new HoldfastError(
-        'operation-busy',
-        `Another operation on ${cluster} does not finish: ${describeHolder(outcome.heldBy)}`,
-        {
-          remedy: 'Check what that process is doing. Commands continue as soon as it has finished.',
-          exitCode: 4,
-        },
-      )
-    }
-    await onPoll?.()
-    await sleep(pollMs)
-  }
+  let holder: string | undefined
+  const held = await until(
+    async () => {
+      const outcome = await lock.acquire()
+      if (outcome.acquired) return outcome.lock
+      const isFirst = holder === undefined
+      holder = describeHolder(outcome.heldBy)
+      if (isFirst)
+        operation.report({ type: 'note', message: `Waiting for another operation on ${cluster}: ${holder}` })
+      throwIfStopped(operation, cluster)
+      await onPoll?.()
+      return undefined
+    },
+    { timeoutMs: waitMs, everyMs: pollMs },
+  )
+  if (held) return held
+  throw new HoldfastError('operation-busy', `Another operation on ${cluster} does not finish: ${holder}`, {
+    remedy: 'Check what that process is doing. Commands continue as soon as it has finished.',
+    exitCode: 4,
+  })
 }
 
 /** `process PID START HOST BOOT`: enough to find out whether the process is still running. */

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { FoundCopy } from '../agent/recovery.ts'
 import type { Backup } from '../backups/backup.ts'
 import { backupFolder } from '../backups/folder.ts'
@@ -8,6 +7,7 @@ import type { OwnEtcd } from '../clouds/own-etcd.ts'
 import { messageOf } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
 import { isTooNew } from '../common/format.ts'
+import { until } from '../common/until.ts'
 import type { Genesis, SeatRecord } from '../quorum/records.ts'
 import { type Copy, decideRecovery, type Left, type Recovery, rankCopies } from '../quorum/recovery.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
@@ -62,9 +62,8 @@ export async function findWhatIsLeft(
   const context = await openCheckContext(operation, cluster)
   try {
     return await asStep(operation.report, 'left', `Look for what is left of ${cluster}`, async (progress) => {
-      const until = performance.now() + (cloud.returnsWithinMs ?? settleMs)
-      for (;;) {
-        const isLast = performance.now() > until
+      const judge = async (isLast: boolean): Promise<WhatIsLeft | undefined> => {
+        context.nextRound()
         try {
           const left = await look(operation, context, cluster, chosen)
           const why = await whyNotYet(context, left)
@@ -75,9 +74,12 @@ export async function findWhatIsLeft(
           if (isLast || isTooNew(error) || isAgentTooOld(error)) throw error
           progress(messageOf(error))
         }
-        await sleep(lookEveryMs)
-        context.nextRound()
+        return undefined
       }
+      return (await until(judge, {
+        timeoutMs: cloud.returnsWithinMs ?? settleMs,
+        everyMs: lookEveryMs,
+      })) as WhatIsLeft
     })
   } finally {
     context.close()

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { link, open, readFile, rename, unlink } from 'node:fs/promises'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, isErrno } from '../common/errors.ts'
+import { until } from '../common/until.ts'
 import { startTimeOf, stateOfProcess } from '../system/process-identity.ts'
 
 /**
@@ -16,15 +16,12 @@ export async function withKubeconfigLock<T>(
 ): Promise<T> {
   const path = `${file}.lock`
   const mine = `holdfast ${process.pid} ${(await startTimeOf(process.pid)) ?? 0} ${randomBytes(6).toString('hex')}\n`
-  const until = performance.now() + timeoutMs
-  while (!(await tryTake(path, mine))) {
-    if (await removeIfDead(path)) continue
-    if (performance.now() > until) {
-      throw new HoldfastError('kubeconfig-locked', `${path} is still locked after ${timeoutMs} ms`, {
-        remedy: `If no kubectl or kind is changing ${file} now, remove ${path} and try again.`,
-      })
-    }
-    await sleep(20)
+  const take = async (): Promise<boolean> =>
+    (await tryTake(path, mine)) || ((await removeIfDead(path)) && tryTake(path, mine))
+  if (!(await until(take, { timeoutMs, everyMs: 20 }))) {
+    throw new HoldfastError('kubeconfig-locked', `${path} is still locked after ${timeoutMs} ms`, {
+      remedy: `If no kubectl or kind is changing ${file} now, remove ${path} and try again.`,
+    })
   }
   try {
     return await action()

@@ -19,8 +19,8 @@ import { localPaths } from '../../src/clouds/local/records.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from '../../src/clouds/local/types.ts'
 import { attachments, attachVolume, createVolume, deleteVolume } from '../../src/clouds/local/volume.ts'
 import { kubernetes } from '../../src/common/constants.ts'
+import { until } from '../../src/common/until.ts'
 import { nspawnHost } from '../../src/hosts/nspawn.ts'
-import { waitFor } from '../../src/hosts/process.ts'
 import type { Home } from '../../src/system/home.ts'
 import { askOnce, stateOf, type ThreeMachines, threeMachines } from '../clouds/local-acting/three-machines.ts'
 import { hostConformance } from '../conformance/host.ts'
@@ -182,7 +182,7 @@ describe('the balancer before machines', () => {
     await ensureBalancer(home, cluster, targets, { machineRoot: assets.machineRoot })
     const state = async () =>
       (await balancerState(home, cluster))?.servers.filter((each) => each.state === 'up').length
-    expect(await waitFor(async () => (await state()) === 3, 10_000)).toBe(true)
+    expect(await until(async () => (await state()) === 3, { timeoutMs: 10_000, everyMs: 20 })).toBe(true)
 
     let killed = 0
     const asked: Promise<{ ok: boolean; startedAt: number; tookMs: number }>[] = []
@@ -202,7 +202,7 @@ describe('the balancer before machines', () => {
       await sleep(50)
     }
     const results = await Promise.all(asked)
-    const out = await waitFor(async () => (await state()) === 2, 1_000)
+    const out = await until(async () => (await state()) === 2, { timeoutMs: 1_000, everyMs: 20 })
 
     expect(out).toBe(true)
     const failed = results.filter(({ ok }) => !ok)

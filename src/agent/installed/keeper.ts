@@ -2,6 +2,7 @@ import { setMaxListeners } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { installedLabel } from '../../common/constants.ts'
 import { messageOf } from '../../common/errors.ts'
+import { until } from '../../common/until.ts'
 import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
 import { decideObject, fingerprintOf, isTakenOver, mayDelete, type Wanted } from './decide.ts'
@@ -173,14 +174,11 @@ export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPac
   }
 
   async function isSettled(withinMs: number, component?: string): Promise<boolean> {
-    const deadline = performance.now() + withinMs
     const isOpen = ({ wanted, isBusy, isDue }: Slot): boolean =>
       (component ?? wanted.component) === wanted.component && (isBusy || isDue)
-    while ([...slots.values()].some(isOpen)) {
-      if (signal.aborted || performance.now() >= deadline) return false
-      await pause(25)
-    }
-    return true
+    const isDone = (): boolean => ![...slots.values()].some(isOpen)
+    await until(() => isDone() || signal.aborted, { timeoutMs: withinMs, everyMs: 25 })
+    return isDone()
   }
 
   return { keep, isSettled }

@@ -1,6 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { elementsAt, textAt, type Xml } from '../../aws/xml.ts'
 import { HoldfastError } from '../../common/errors.ts'
+import { until, untilClear } from '../../common/until.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { ObservedGroup } from '../cloud.ts'
 import { type AwsApi, filters, type Parameters, tagsOf } from './api.ts'
@@ -28,19 +28,15 @@ export async function resizeGroup(
   const AutoScalingGroupName = textAt(await find(), 'AutoScalingGroupName')
   const sizes = { MinSize: String(size), MaxSize: String(size) }
   await api.call('autoscaling', 'UpdateAutoScalingGroup', { AutoScalingGroupName, ...sizes })
-  const deadline = performance.now() + startWithinMs
   const running = async () =>
     elementsAt(await find(), 'Instances/member').filter(
       (one) => textAt(one, 'LifecycleState') === 'InService',
     )
-  while ((await running()).length < size) {
-    if (performance.now() > deadline) {
-      throw new HoldfastError('aws-refused', `Group ${group} did not get ${size} machines in time`, {
-        remedy: `\`holdfast get machines ${owner.cluster}\` shows the reason.`,
-      })
-    }
-    await sleep(lookEveryMs)
-  }
+  const patience = { timeoutMs: startWithinMs, everyMs: lookEveryMs }
+  if (await until(async () => (await running()).length >= size, patience)) return
+  throw new HoldfastError('aws-refused', `Group ${group} did not get ${size} machines in time`, {
+    remedy: `\`holdfast get machines ${owner.cluster}\` shows the reason.`,
+  })
 }
 
 /**
@@ -86,18 +82,22 @@ export async function untilEnded(
   machine: string,
   onProgress: (detail: string) => void,
 ): Promise<void> {
-  const deadline = performance.now() + endWithinMs
   const wanted = filters({ 'instance-id': machine })
-  for (;;) {
-    const [found] = await api.all('ec2', 'DescribeInstances', 'reservationSet/item/instancesSet/item', wanted)
-    const state = found ? textAt(found, 'instanceState/name') : 'terminated'
-    if (state === 'terminated') return
-    if (performance.now() > deadline) {
-      throw new HoldfastError('aws-refused', `${machine} did not terminate in time: it is still ${state}`, {
-        remedy: 'Check the activities of its auto scaling group, then run the same command again.',
-      })
-    }
-    onProgress(`it is still ${state}`)
-    await sleep(lookEveryMs)
-  }
+  const reason = await untilClear(
+    async () => {
+      const [found] = await api.all(
+        'ec2',
+        'DescribeInstances',
+        'reservationSet/item/instancesSet/item',
+        wanted,
+      )
+      const state = found ? textAt(found, 'instanceState/name') : 'terminated'
+      return state === 'terminated' ? undefined : `it is still ${state}`
+    },
+    { timeoutMs: endWithinMs, everyMs: lookEveryMs, progress: onProgress },
+  )
+  if (reason === undefined) return
+  throw new HoldfastError('aws-refused', `${machine} did not terminate in time: ${reason}`, {
+    remedy: 'Check the activities of its auto scaling group, then run the same command again.',
+  })
 }

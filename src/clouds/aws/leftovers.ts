@@ -1,5 +1,5 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { elementsAt, textAt, type Xml } from '../../aws/xml.ts'
+import { retry } from '../../common/until.ts'
 import { type AwsApi, AwsRefusedError, filters, tagsOf } from './api.ts'
 import { targetGroupsOfServices } from './balancers.ts'
 import { ownNetwork } from './observe.ts'
@@ -45,16 +45,9 @@ async function revoke(api: AwsApi, from: string, rule: Xml, named: string): Prom
 
 /** Retries while the resource is still in use. Succeeds if it is already gone. */
 export async function untilFree(remove: () => Promise<unknown>): Promise<void> {
-  const deadline = performance.now() + longestMs
-  for (;;) {
-    try {
-      await remove()
-      return
-    } catch (error) {
-      const reason = error instanceof AwsRefusedError ? error.reason : undefined
-      if (reason?.endsWith('.NotFound')) return
-      if (!inUse.includes(reason ?? '') || performance.now() > deadline) throw error
-      await sleep(pauseMs)
-    }
-  }
+  const reasonOf = (error: unknown): string => (error instanceof AwsRefusedError ? (error.reason ?? '') : '')
+  const isFinal = (error: unknown): boolean => !inUse.includes(reasonOf(error))
+  await retry(remove, { timeoutMs: longestMs, everyMs: pauseMs }, isFinal).catch((error: unknown) => {
+    if (!reasonOf(error).endsWith('.NotFound')) throw error
+  })
 }

@@ -11,7 +11,7 @@ import {
 } from '../../balancer/render.ts'
 import { ports } from '../../common/constants.ts'
 import { HoldfastError } from '../../common/errors.ts'
-import { waitFor } from '../../hosts/process.ts'
+import { until } from '../../common/until.ts'
 import { writeDurably } from '../../system/files.ts'
 
 /** How long requests in flight may take before a removed master's connections are closed. */
@@ -78,11 +78,16 @@ export async function untilIdle(
   timeoutMs: number,
 ): Promise<number> {
   let left = 0
-  await waitFor(async () => {
-    const states = await slotStates(socket)
-    left = states.filter(({ slot }) => which.includes(slot)).reduce((sum, { sessions }) => sum + sessions, 0)
-    return left === 0
-  }, timeoutMs)
+  await until(
+    async () => {
+      const states = await slotStates(socket)
+      left = states
+        .filter(({ slot }) => which.includes(slot))
+        .reduce((sum, { sessions }) => sum + sessions, 0)
+      return left === 0
+    },
+    { timeoutMs, everyMs: 20 },
+  )
   return left
 }
 

@@ -12,6 +12,7 @@ import {
 } from '../../balancer/render.ts'
 import { ports } from '../../common/constants.ts'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { until } from '../../common/until.ts'
 import {
   allPids,
   identityOf,
@@ -19,7 +20,6 @@ import {
   killProcess,
   type ProcessIdentity,
   spawnDetached,
-  waitFor,
 } from '../../hosts/process.ts'
 import { writeDurably } from '../../system/files.ts'
 import type { Home } from '../../system/home.ts'
@@ -128,16 +128,19 @@ const withoutServers = (config: string): string =>
 
 async function untilAnswers(started: ProcessIdentity, folders: ReturnType<typeof foldersOf>): Promise<void> {
   let last = 'no admin socket'
-  const end = await waitFor(async () => {
-    if (!(await isRunning(started))) return 'ended' as const
-    return slotStates(folders.socket).then(
-      () => 'answers' as const,
-      (error: unknown) => {
-        last = messageOf(error)
-        return undefined
-      },
-    )
-  }, startTimeoutMs)
+  const end = await until(
+    async () => {
+      if (!(await isRunning(started))) return 'ended' as const
+      return slotStates(folders.socket).then(
+        () => 'answers' as const,
+        (error: unknown) => {
+          last = messageOf(error)
+          return undefined
+        },
+      )
+    },
+    { timeoutMs: startTimeoutMs, everyMs: 20 },
+  )
   if (end === 'answers') return
   await killProcess(started)
   const log = (await readFile(folders.log, 'utf8').catch(() => '')).trim().slice(-1000)

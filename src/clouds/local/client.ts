@@ -4,6 +4,7 @@ import { dirname, extname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../../common/errors.ts'
 import { refuseNewer } from '../../common/format.ts'
+import { until } from '../../common/until.ts'
 import { version } from '../../common/version.ts'
 import { isRunning, type ProcessIdentity, spawnDetached } from '../../hosts/process.ts'
 import type { Home } from '../../system/home.ts'
@@ -75,26 +76,21 @@ export function daemonClient(home: Home): DaemonClient {
   }
 
   async function start(): Promise<void> {
-    const until = performance.now() + startTimeoutMs
     let daemon = await spawnDaemon(home)
-    for (;;) {
-      if (existsSync(paths.socket) && (await status())) return
-      if (!(await isRunning(daemon))) {
-        // Another process may be about to end, or may have just been started by someone else.
-        await sleep(100)
-        if (!(await status())) daemon = await spawnDaemon(home)
-      }
-      if (performance.now() > until) {
-        throw new HoldfastError(
-          'local-cloud-not-started',
-          `The local cloud did not start within ${startTimeoutMs / 1000} s`,
-          {
-            remedy: `See ${paths.log}.`,
-          },
-        )
-      }
-      await sleep(20)
+    const answers = async (): Promise<boolean> => {
+      if (existsSync(paths.socket) && (await status())) return true
+      if (await isRunning(daemon)) return false
+      // Another process may be about to end, or may have just been started by someone else.
+      await sleep(100)
+      if (!(await status())) daemon = await spawnDaemon(home)
+      return false
     }
+    if (await until(answers, { timeoutMs: startTimeoutMs, everyMs: 20 })) return
+    throw new HoldfastError(
+      'local-cloud-not-started',
+      `The local cloud did not start within ${startTimeoutMs / 1000} s`,
+      { remedy: `See ${paths.log}.` },
+    )
   }
 
   async function stop(options: { ifEmpty?: boolean } = {}): Promise<void> {
@@ -105,19 +101,15 @@ export function daemonClient(home: Home): DaemonClient {
       call<{ stops: boolean }>({ socketPath, method: 'POST', path: '/stop', body }),
     )
     met = false
-    const until = performance.now() + stopTimeoutMs
-    while (stops && existsSync(`/proc/${found.pid}`)) {
-      if (performance.now() > until) {
-        throw new HoldfastError(
-          'local-cloud-not-stopped',
-          `Process ${found.pid} of the local cloud does not exit`,
-          {
-            remedy: `Kill it: kill -9 ${found.pid}. Machines keep running.`,
-          },
-        )
-      }
-      await sleep(10)
-    }
+    const hasEnded = (): boolean => !existsSync(`/proc/${found.pid}`)
+    if (!stops || (await until(hasEnded, { timeoutMs: stopTimeoutMs, everyMs: 10 }))) return
+    throw new HoldfastError(
+      'local-cloud-not-stopped',
+      `Process ${found.pid} of the local cloud does not exit`,
+      {
+        remedy: `Kill it: kill -9 ${found.pid}. Machines keep running.`,
+      },
+    )
   }
 
   return { ask, status, stop }

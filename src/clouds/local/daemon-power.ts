@@ -1,5 +1,5 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../../common/errors.ts'
+import { until } from '../../common/until.ts'
 import { recordAddress, takeAddress } from './daemon-addresses.ts'
 import { type HeldCluster, type Runtime, updateMachine } from './daemon-state.ts'
 import type { LocalMachine } from './types.ts'
@@ -68,19 +68,19 @@ async function beginReboot(
 }
 
 async function untilRebooted(held: HeldCluster, id: string): Promise<void> {
-  const until = performance.now() + rebootTimeoutMs
-  for (;;) {
-    const now = held.machines.get(id)
-    if (!now) throw new HoldfastError('machine-missing', `${id} disappeared during its reboot`)
-    if (now.state === 'running' && !now.restart) return
-    if (performance.now() > until) {
+  await until(
+    (isLast) => {
+      const now = held.machines.get(id)
+      if (!now) throw new HoldfastError('machine-missing', `${id} disappeared during its reboot`)
+      if (now.state === 'running' && !now.restart) return true
+      if (!isLast) return false
       throw new HoldfastError(
         'machine-not-rebooted',
         `${id} is ${now.state} ${rebootTimeoutMs / 1000} s after its reboot: ${now.trouble ?? 'reason unknown'}`,
       )
-    }
-    await sleep(10)
-  }
+    },
+    { timeoutMs: rebootTimeoutMs, everyMs: 10 },
+  )
 }
 
 export const releaseVolumes = (runtime: Runtime, held: HeldCluster, id: string): Promise<void> =>

@@ -1,7 +1,7 @@
 import { access } from 'node:fs/promises'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { MachineAssets } from '../../assets/machine-assets.ts'
 import { HoldfastError } from '../../common/errors.ts'
+import { until } from '../../common/until.ts'
 import type { CloudStep } from '../cloud.ts'
 import { ensureBalancer, sendElsewhere, stopBalancer } from './daemon-balancer.ts'
 import { deleteClaim } from './daemon-claims.ts'
@@ -260,25 +260,19 @@ async function assertThere(assets: MachineAssets): Promise<void> {
  * @throws HoldfastError `machine-not-gone`.
  */
 async function untilGone(runtime: Runtime, held: HeldCluster, which: () => string[]): Promise<void> {
-  const until = performance.now() + goneTimeoutMs
+  const left = (): string[] => which().filter((id) => held.machines.has(id))
   runtime.wake()
-  for (;;) {
-    const left = which().filter((id) => held.machines.has(id))
-    if (left.length === 0) return
-    if (performance.now() > until) {
-      const states = left.map(
-        (id) => `${id} (${held.machines.get(id)?.trouble ?? held.busy.get(id) ?? 'not begun'})`,
-      )
-      throw new HoldfastError(
-        'machine-not-gone',
-        `Still there after ${goneTimeoutMs / 1000} s: ${states.join(', ')}`,
-        {
-          remedy: 'Run the command again. The local cloud’s log has details.',
-        },
-      )
-    }
-    await sleep(10)
-  }
+  if (await until(() => left().length === 0, { timeoutMs: goneTimeoutMs, everyMs: 10 })) return
+  const states = left().map(
+    (id) => `${id} (${held.machines.get(id)?.trouble ?? held.busy.get(id) ?? 'not begun'})`,
+  )
+  throw new HoldfastError(
+    'machine-not-gone',
+    `Still there after ${goneTimeoutMs / 1000} s: ${states.join(', ')}`,
+    {
+      remedy: 'Run the command again. The local cloud’s log has details.',
+    },
+  )
 }
 
 function assertName(name: string): void {

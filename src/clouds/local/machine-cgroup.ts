@@ -2,7 +2,8 @@ import { existsSync } from 'node:fs'
 import { readdir, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isErrno } from '../../common/errors.ts'
-import { readIfThere, waitFor } from '../../hosts/process.ts'
+import { until } from '../../common/until.ts'
+import { readIfThere } from '../../hosts/process.ts'
 
 const mountpoint = '/sys/fs/cgroup'
 
@@ -98,16 +99,19 @@ export async function removeGroup(
   group: string,
   options: { timeoutMs: number; below?: boolean },
 ): Promise<boolean> {
-  const done = await waitFor(async () => {
-    for (const folder of await foldersOf(group)) {
-      for (const each of options.below === false ? [folder] : (await tree(folder)).reverse()) {
-        await rmdir(each).catch((error: unknown) => {
-          if (!isErrno(error, 'EBUSY', 'ENOENT', 'ENOTEMPTY')) throw error
-        })
+  const done = await until(
+    async () => {
+      for (const folder of await foldersOf(group)) {
+        for (const each of options.below === false ? [folder] : (await tree(folder)).reverse()) {
+          await rmdir(each).catch((error: unknown) => {
+            if (!isErrno(error, 'EBUSY', 'ENOENT', 'ENOTEMPTY')) throw error
+          })
+        }
       }
-    }
-    return (await foldersOf(group)).length === 0
-  }, options.timeoutMs)
+      return (await foldersOf(group)).length === 0
+    },
+    { timeoutMs: options.timeoutMs, everyMs: 20 },
+  )
   return done ?? false
 }
 

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { MachineAssets } from '../../assets/machine-assets.ts'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { until } from '../../common/until.ts'
 import { localHost } from '../../hosts/local.ts'
 import {
   allPids,
@@ -15,7 +16,6 @@ import {
   type ProcessIdentity,
   readIfThere,
   spawnDetached,
-  waitFor,
 } from '../../hosts/process.ts'
 import type { Home } from '../../system/home.ts'
 import { withHostLock } from '../../system/host-lock.ts'
@@ -90,13 +90,12 @@ const linkIsThere = (device: string): boolean => existsSync(`/sys/class/net/${de
 
 /** The host's end of the veth appears once nspawn has created the machine's namespaces. */
 async function joinBridge(started: ProcessIdentity, device: string, bridge: string): Promise<void> {
-  const first = await waitFor(
+  const first = await until(
     async () => {
       if (!(await isRunning(started))) throw new Error('systemd-nspawn ended')
       return linkIsThere(device) && (await initOf(started.pid))
     },
-    bootTimeoutMs,
-    10,
+    { timeoutMs: bootTimeoutMs, everyMs: 10 },
   )
   if (!first) throw new Error(`no first process and no device ${device} within ${bootTimeoutMs} ms`)
   await localHost().run(['ip', 'link', 'set', device, 'master', bridge, 'up'])
@@ -171,10 +170,13 @@ async function end(
   for (const group of groups) await thawGroup(group)
   for (const each of processes) await pullPlug(each)
   let left: string | undefined
-  const ended = await waitFor(async () => {
-    left = await leftovers(machine.device, processes, groups)
-    return left === undefined
-  }, timeoutMs)
+  const ended = await until(
+    async () => {
+      left = await leftovers(machine.device, processes, groups)
+      return left === undefined
+    },
+    { timeoutMs, everyMs: 20 },
+  )
   if (ended) return
   throw new HoldfastError('machine-not-dead', `${machine.id} is not gone: ${left}`, {
     remedy: 'Run the command again. If it still fails, check the process named above.',
@@ -209,7 +211,7 @@ async function pullPlug(started: ProcessIdentity): Promise<void> {
   } catch {
     // It has ended in the meantime.
   }
-  await waitFor(async () => !(await isRunning(started)), 2_000, 5)
+  await until(async () => !(await isRunning(started)), { timeoutMs: 2_000, everyMs: 5 })
 }
 
 /** Ends whatever is left and describes what still remains; undefined if nothing does. */

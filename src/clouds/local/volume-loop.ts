@@ -2,8 +2,9 @@ import { constants } from 'node:fs'
 import { open, readdir, realpath } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { isErrno } from '../../common/errors.ts'
+import { until } from '../../common/until.ts'
 import { localHost } from '../../hosts/local.ts'
-import { readIfThere, waitFor } from '../../hosts/process.ts'
+import { readIfThere } from '../../hosts/process.ts'
 
 /** A loop device as the kernel shows it in /sys/block. */
 export interface LoopDevice {
@@ -49,7 +50,7 @@ export async function ensureLoop(file: string): Promise<LoopDevice> {
   if (present) return present
   await localHost().run(['losetup', '--find', '--nooverlap', '--', file])
   // udev and other programs may lock the devices for a moment.
-  const made = await waitFor(() => loopOf(file), 3_000)
+  const made = await until(() => loopOf(file), { timeoutMs: 3_000, everyMs: 20 })
   if (!made) throw new Error(`losetup created no loop device for ${file}`)
   return made
 }
@@ -71,15 +72,18 @@ export async function isFree(device: Pick<LoopDevice, 'path'>): Promise<boolean>
 
 /** Detaches the device and waits until the kernel has done so. Returns false if it takes longer than `timeoutMs`. */
 export async function freeLoop(file: string, timeoutMs: number): Promise<boolean> {
-  const done = await waitFor(async () => {
-    const device = await loopOf(file)
-    if (!device) return true
-    // Never detach a mounted device: the kernel would only mark it and free it later, unnoticed.
-    if (await isFree(device))
-      await localHost()
-        .run(['losetup', '--detach', device.path])
-        .catch(() => {})
-    return (await loopOf(file)) === undefined
-  }, timeoutMs)
+  const done = await until(
+    async () => {
+      const device = await loopOf(file)
+      if (!device) return true
+      // Never detach a mounted device: the kernel would only mark it and free it later, unnoticed.
+      if (await isFree(device))
+        await localHost()
+          .run(['losetup', '--detach', device.path])
+          .catch(() => {})
+      return (await loopOf(file)) === undefined
+    },
+    { timeoutMs, everyMs: 20 },
+  )
   return done ?? false
 }

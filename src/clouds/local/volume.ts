@@ -2,8 +2,8 @@ import type { Stats } from 'node:fs'
 import { lstat, mkdir, open, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError, isErrno } from '../../common/errors.ts'
+import { until } from '../../common/until.ts'
 import { localHost } from '../../hosts/local.ts'
-import { waitFor } from '../../hosts/process.ts'
 import { syncPath } from '../../system/files.ts'
 import type { Home } from '../../system/home.ts'
 import { withHostLock } from '../../system/host-lock.ts'
@@ -89,7 +89,7 @@ export async function attachVolume(
     const there = await lstat(path).catch(() => undefined)
     if (there && isNodeOf(there, loop)) return { device: volumeDevice(volume.id) }
     // No machine has it. If it is still mounted, then by a dying machine's namespace or by the host itself.
-    if (!(await waitFor(() => isFree(loop), releaseTimeoutMs)))
+    if (!(await until(() => isFree(loop), { timeoutMs: releaseTimeoutMs, everyMs: 20 })))
       throw busy(volume, `a mount of ${loop.path} on this host`)
     if (there) await rm(path)
     await localHost().run(['mknod', '--mode=0600', path, 'b', String(loop.major), String(loop.minor)])

@@ -5,13 +5,13 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { hostActions } from '../../../src/clouds/local/daemon-host.ts'
+import { until } from '../../../src/common/until.ts'
 import {
   identityOf,
   isRunning,
   killProcess,
   type ProcessIdentity,
   spawnDetached,
-  waitFor,
 } from '../../../src/hosts/process.ts'
 
 let folder: string
@@ -32,7 +32,10 @@ describe('detached processes', () => {
     })
 
     try {
-      await waitFor(async () => (await readFile(logFile, 'utf8')) === 'hello\n', 2_000)
+      await until(async () => (await readFile(logFile, 'utf8')) === 'hello\n', {
+        timeoutMs: 2_000,
+        everyMs: 20,
+      })
       expect(await readFile(logFile, 'utf8')).toBe('hello\n')
       expect((await stat(`${logFile}.1`)).size).toBe(1024 * 1024 + 1)
       const fields = (await readFile(`/proc/${started.pid}/stat`, 'utf8')).split(') ')[1]?.split(' ')

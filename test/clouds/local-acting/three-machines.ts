@@ -11,9 +11,10 @@ import { localPaths, writeRecord } from '../../../src/clouds/local/records.ts'
 import type { LocalCluster, LocalMachine } from '../../../src/clouds/local/types.ts'
 import { kubernetes } from '../../../src/common/constants.ts'
 import { silent } from '../../../src/common/events.ts'
+import { until } from '../../../src/common/until.ts'
 import type { Host } from '../../../src/hosts/host.ts'
 import { localHost, sha256OfFile } from '../../../src/hosts/local.ts'
-import { allPids, commandLine, waitFor } from '../../../src/hosts/process.ts'
+import { allPids, commandLine } from '../../../src/hosts/process.ts'
 import { type Home, resolveHome } from '../../../src/system/home.ts'
 
 export interface ThreeMachines {
@@ -99,13 +100,13 @@ async function visible(home: Home): Promise<string> {
 
 /** What systemd says of the machine once its boot is over. */
 export const stateOf = (host: Host): Promise<string | undefined> =>
-  waitFor(
+  until(
     () =>
       host.run(['systemctl', 'is-system-running', '--wait'], { timeoutMs: 20_000 }).then(
         ({ stdout }) => stdout.trim(),
         () => undefined,
       ),
-    20_000,
+    { timeoutMs: 20_000, everyMs: 20 },
   )
 
 /** On a new connection, at most a second. */

@@ -6,8 +6,9 @@ import { linksOf, tablesOf } from '../../../scripts/leftovers.ts'
 import { initPid } from '../../../src/clouds/local/machine.ts'
 import { cgroupVersion, enterCgroupScript, removeGroup } from '../../../src/clouds/local/machine-cgroup.ts'
 import { prepareKernel } from '../../../src/clouds/local/network-kernel.ts'
+import { until } from '../../../src/common/until.ts'
 import { localHost } from '../../../src/hosts/local.ts'
-import { hostHasSystemd, isRunning, killProcess, spawnDetached, waitFor } from '../../../src/hosts/process.ts'
+import { hostHasSystemd, isRunning, killProcess, spawnDetached } from '../../../src/hosts/process.ts'
 import {
   checkout,
   installDebian13,
@@ -83,14 +84,14 @@ export async function startOtherComputer(options: OtherComputerOptions): Promise
   const stop = async (): Promise<void> => {
     const first = await initPid({ process: started })
     if (first) process.kill(first, 'SIGKILL')
-    await waitFor(async () => !(await isRunning(started)), 30_000)
+    await until(async () => !(await isRunning(started)), { timeoutMs: 30_000, everyMs: 20 })
     await killProcess(started)
     await removeGroup(name, { timeoutMs: 10_000 })
     for (const file of globSync(join(root, home, 'local/clusters/*/volumes/*.img'))) await detach(file)
     if (options.online) await removeNetworks()
   }
   try {
-    const first = await waitFor(() => initPid({ process: started }), 60_000)
+    const first = await until(() => initPid({ process: started }), { timeoutMs: 60_000, everyMs: 20 })
     if (!first)
       throw new Error(`Debian 13 did not start:\n${await readFile(join(dir, 'console.log'), 'utf8')}`)
     const enter = ['env', '-i', 'PATH=/usr/sbin:/usr/bin', 'nsenter', '--all', `--target=${first}`] as const

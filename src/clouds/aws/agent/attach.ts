@@ -1,6 +1,6 @@
 import { access } from 'node:fs/promises'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../../../common/errors.ts'
+import { until } from '../../../common/until.ts'
 import { type Ec2, Ec2Error } from './ec2.ts'
 
 /** Names that AWS recommends for volumes of data; each takes one volume. */
@@ -24,11 +24,11 @@ export async function attachOwn(
   const asked = await ask(api, machineId, volumeId)
   // Xen shows `/dev/sdf` as `/dev/xvdf`.
   const xen = asked.replace('/dev/sd', `${root}/xvd`)
-  const deadline = performance.now() + appearsWithinMs
-  while (performance.now() < deadline) {
-    for (const device of [nitro, xen]) if (await exists(device)) return device
-    await sleep(200)
-  }
+  const device = await until(async () => ((await exists(nitro)) ? nitro : (await exists(xen)) && xen), {
+    timeoutMs: appearsWithinMs,
+    everyMs: 200,
+  })
+  if (device) return device
   throw new HoldfastError(
     'volume-busy',
     `EC2 attached ${volumeId} as ${asked}, but the kernel does not show it after ${appearsWithinMs / 1000} s`,
