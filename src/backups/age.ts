@@ -1,9 +1,7 @@
 import { createPrivateKey, createPublicKey, generateKeyPairSync, hkdfSync } from 'node:crypto'
-import { createReadStream, createWriteStream } from 'node:fs'
-import { rm } from 'node:fs/promises'
-import { Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
+import { type FileHandle, open, rm } from 'node:fs/promises'
 import type { Decrypter, Encrypter } from 'age-encryption'
+import { decryptPayload, encryptPayload, payloadKey, payloadNonceBytes } from './age-payload.ts'
 
 /*
  * Encryption with age (https://age-encryption.org/v1). Its keys are X25519 keys. Holdfast passes them around in PEM,
@@ -97,19 +95,59 @@ export async function decryptText(
 
 /** Any one of the keys opens it. Only a small part is in memory at a time. */
 export async function encryptFile(publicPems: readonly string[], from: string, to: string): Promise<void> {
-  await save(await (await encrypterTo(publicPems)).encrypt(streamOf(from)), to)
+  const encrypter = await encrypterTo(publicPems)
+  const fileKeys: Uint8Array[] = []
+  // This recipient adds nothing to the header. It only learns the file's key.
+  encrypter.addRecipient({
+    wrapFileKey(fileKey) {
+      fileKeys.push(fileKey)
+      return []
+    },
+  })
+  const empty = Buffer.from(await encrypter.encrypt(''))
+  const { header, nonce } = splitStart(empty)
+  await transform(from, to, async (plain, encrypted) => {
+    await encrypted.writeFile(Buffer.concat([header, nonce]))
+    await encryptPayload(payloadKey(fileKeys[0] as Uint8Array, nonce), plain, encrypted)
+  })
 }
 
 /** @throws if the key is wrong or the file was changed. */
 export async function decryptFile(privatePem: string, from: string, to: string): Promise<void> {
-  await save(await (await decrypterWith(privatePem)).decrypt(streamOf(from)), to)
+  const decrypter = await decrypterWith(privatePem)
+  await transform(from, to, async (encrypted, plain) => {
+    const { buffer } = await encrypted.read(Buffer.alloc(longestHeaderBytes), 0, longestHeaderBytes, 0)
+    const { header, nonce } = splitStart(buffer)
+    const key = payloadKey(await decrypter.decryptHeader(header), nonce)
+    await decryptPayload(key, encrypted, header.length + nonce.length, plain)
+  })
 }
 
-/** `Readable.toWeb` would count its buffer in chunks instead of bytes, and read far ahead. */
-const streamOf = (file: string): ReadableStream<Uint8Array> => ReadableStream.from(createReadStream(file))
+/** Enough for several hundred recipients. */
+const longestHeaderBytes = 64 * 1024
 
-async function save(stream: ReadableStream<Uint8Array>, file: string): Promise<void> {
+/** The header's last line starts with three dashes. */
+function splitStart(start: Buffer): { header: Buffer; nonce: Buffer } {
+  const lastLine = start.indexOf('\n--- ')
+  if (lastLine < 0) throw new Error('the file has no header of age')
+  const end = start.indexOf('\n', lastLine + 1) + 1
+  return { header: start.subarray(0, end), nonce: start.subarray(end, end + payloadNonceBytes) }
+}
+
+async function transform(
+  from: string,
+  to: string,
+  action: (source: FileHandle, target: FileHandle) => Promise<void>,
+): Promise<void> {
   // After a kill, the file may be a link to a stored backup.
-  await rm(file, { force: true })
-  await pipeline(Readable.from(stream), createWriteStream(file, { mode: 0o600, flush: true }))
+  await rm(to, { force: true })
+  const source = await open(from)
+  try {
+    const target = await open(to, 'wx', 0o600)
+    await action(source, target)
+      .then(() => target.sync())
+      .finally(() => target.close())
+  } finally {
+    await source.close()
+  }
 }

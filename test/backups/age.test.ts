@@ -3,7 +3,14 @@ import { randomBytes } from 'node:crypto'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { createSealingKey, parseKeyFile, writeKeyFile } from '../../src/backups/age.ts'
+import {
+  createSealingKey,
+  decryptFile,
+  encryptFile,
+  parseKeyFile,
+  publicHalfOf,
+  writeKeyFile,
+} from '../../src/backups/age.ts'
 import { backupFolder } from '../../src/backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
 import { withPlainSnapshot } from '../../src/operations/backup-snapshot.ts'
@@ -14,7 +21,8 @@ import { take } from './take.ts'
 
 let bed: ReturnType<typeof testOperation>
 const inHome = (...path: string[]) => join(bed.operation.home.dir, ...path)
-const age = (key: string, file: string) => execFileSync('age', ['--decrypt', '--identity', key, file])
+const age = (key: string, file: string) =>
+  execFileSync('age', ['--decrypt', '--identity', key, file], { maxBuffer: 2 ** 25 })
 
 beforeEach(async () => {
   bed = testOperation()
@@ -73,4 +81,45 @@ test('a key is read as people save it', async () => {
       expect(await parseKeyFile(saved)).toBe(pem)
   expect(await parseKeyFile(execFileSync('age-keygen', { stdio: 'pipe' }).toString())).toBeDefined()
   expect(await parseKeyFile((await writeKeyFile(pem)).slice(0, -3))).toBeUndefined()
+})
+
+const chunk = 65_536
+
+test.each([0, 1, chunk, chunk + 1, 16 * chunk, 300 * chunk - 1])(
+  'age and Holdfast open each other’s files of %i bytes',
+  async (size) => {
+    const pem = createSealingKey()
+    const content = randomBytes(size)
+    const [key, plain, ours, theirs] = ['key', 'plain', 'ours', 'theirs'].map((name) => inHome(name))
+    writeFileSync(key, await writeKeyFile(pem))
+    writeFileSync(plain, content)
+
+    await encryptFile([publicHalfOf(pem)], plain, ours)
+    execFileSync('age', ['--encrypt', '--identity', key, '--output', theirs, plain])
+    await decryptFile(pem, theirs, plain)
+
+    expect(age(key, ours).equals(content)).toBe(true)
+    expect(readFileSync(plain).equals(content)).toBe(true)
+  },
+)
+
+test('a file that was cut at a chunk, extended or changed does not open', async () => {
+  const pem = createSealingKey()
+  const [plain, file] = [inHome('plain'), inHome('file')]
+  writeFileSync(plain, randomBytes(2 * chunk))
+  await encryptFile([publicHalfOf(pem)], plain, file)
+  const whole = readFileSync(file)
+  const changed = Buffer.from(whole)
+  changed[chunk] ^= 1
+
+  for (const damaged of [
+    whole.subarray(0, -(chunk + 16)),
+    whole.subarray(0, -2 * (chunk + 16)),
+    Buffer.concat([whole, Buffer.alloc(1)]),
+    changed,
+    Buffer.from('text'),
+  ]) {
+    writeFileSync(file, damaged)
+    await expect(decryptFile(pem, file, plain)).rejects.toThrow()
+  }
 })
