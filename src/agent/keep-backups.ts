@@ -8,7 +8,7 @@ import { keys } from '../store/keys.ts'
 import { command } from './command.ts'
 import type { AgentContext } from './context.ts'
 import { forEach } from './controller.ts'
-import { longestTaskMs, parseTaskAnswer } from './task-protocol.ts'
+import { longestTaskMs, parseTaskAnswer, taskNodeFlags } from './task-protocol.ts'
 
 /** A starting cluster needs its CPUs for other things. */
 const firstMs = 60_000
@@ -64,7 +64,7 @@ export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number,
 async function runApart(task: 'backup' | 'prune-backups', question: object): Promise<void> {
   const input = JSON.stringify(question)
   const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']
-  const program = [process.execPath, process.argv[1] ?? '', task]
+  const program = [process.execPath, ...taskNodeFlags, process.argv[1] ?? '', task]
   const answer = await command('systemd-run', [...unit, ...program], { input, timeoutMs: longestTaskMs })
   const said = parseTaskAnswer(answer, task)
   if ('error' in said) throw new Error(said.error.message)

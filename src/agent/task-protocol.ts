@@ -4,6 +4,9 @@ import { isObject, listOf, number, object, optional, type Shape, string } from '
 /** The version of the tasks' questions and answers. The command line passes it after the task's name. */
 export const taskVersion = 1
 
+/** Node's flags for a task. With frequent collections, its memory does not grow with the data that it streams. */
+export const taskNodeFlags = ['--max-semi-space-size=1', '--optimize-for-size'] as const
+
 /** Only a last resort: each step of a task has a limit of its own, which grows with the size of etcd. */
 export const longestTaskMs = 6 * 3_600_000
 

@@ -3,6 +3,7 @@ import {
   helloShape,
   longestTaskMs,
   parseTaskAnswer,
+  taskNodeFlags,
   taskVersion,
 } from '../agent/task-protocol.ts'
 import type { Tasks } from '../agent/tasks.ts'
@@ -94,7 +95,7 @@ async function helloOf(host: Host): Promise<Hello> {
 
 async function ask(host: Host, name: string, question: unknown, timeoutMs: number): Promise<unknown> {
   const { stdout } = await host.run(
-    ['/opt/holdfast/node', '/opt/holdfast/agent.cjs', name, String(taskVersion)],
+    ['/opt/holdfast/node', ...taskNodeFlags, '/opt/holdfast/agent.cjs', name, String(taskVersion)],
     {
       input: JSON.stringify(question ?? null),
       timeoutMs,
