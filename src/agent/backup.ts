@@ -104,31 +104,25 @@ async function chooseMember(cluster: string, etcd: EtcdName, seats: readonly str
 const notTaken = (etcd: EtcdName, why: string) =>
   new HoldfastError('backup-not-taken', `etcd ${etcd} cannot be backed up: ${why}`)
 
-/** The member may be compacted between the snapshot and the look at its hash. */
+/** The member may be compacted between its hash and the start of the snapshot. */
 const attempts = 3
 
 /**
- * Takes a snapshot and restores it: then its keys must have the same hash as the member's own at that revision.
+ * Takes a snapshot and restores it: then its keys must have the same hash as the member's own. The member is asked first,
+ * because an apiserver compacts it every five minutes. It is asked for its newest revision, because for the revision of
+ * a compaction it would answer with the hash from before that (etcd server/storage/mvcc/hash.go, HashByRev).
  * @throws HoldfastError `backup-damaged`
  */
 async function takeVerified(client: EtcdClient, file: string, timeoutMs: number) {
-  for (let attempt = 1; ; attempt++) {
+  for (let attempt = 1; attempt <= attempts; attempt++) {
+    const own = await client.hashKv(0, timeoutMs)
     const snapshot = await client.snapshot(file, timeoutMs)
     const status = await command('etcdutl', ['snapshot', 'status', file, '--write-out=json'], { timeoutMs })
     const { revision, version } = JSON.parse(status) as { revision: number; version?: string }
-    const { count } = await client.range('', { countOnly: true, serializable: true, revision })
-    const own = await client.hashKv(revision, timeoutMs)
-    const restored = await tryRestoring(file, revision, timeoutMs)
-    if (own.hash === restored.hash)
-      return {
-        ...snapshot,
-        revision,
-        keys: count,
-        restoreMs: restored.ms,
-        ...(version && { storageVersion: version }),
-      }
-    if (own.compactRevision === restored.compactRevision || attempt === attempts) {
-      throw new HoldfastError('backup-damaged', 'the snapshot differs from the member that it was taken from')
-    }
+    const { hash, keys, ms } = await tryRestoring(file, own.hashRevision, timeoutMs)
+    if (hash?.compactRevision !== own.compactRevision) continue
+    if (hash.hash !== own.hash) break
+    return { ...snapshot, revision, keys, restoreMs: ms, ...(version && { storageVersion: version }) }
   }
+  throw new HoldfastError('backup-damaged', 'the snapshot differs from the member that it was taken from')
 }

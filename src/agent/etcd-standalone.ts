@@ -5,7 +5,8 @@ import { join } from 'node:path'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { timeLimitMs } from '../common/time-limit.ts'
 import { retry } from '../common/until.ts'
-import { type EtcdClient, etcdClient } from '../etcd/client.ts'
+import { type EtcdClient, etcdClient, type KvHash } from '../etcd/client.ts'
+import { EtcdError } from '../etcd/errors.ts'
 import { tlsFlags } from '../etcd/member-flags.ts'
 import { commitWholeLog } from '../etcd/wal.ts'
 import { hostLockFile, withHostLock } from '../system/host-lock.ts'
@@ -19,8 +20,9 @@ const [peerPort, clientPort] = [2384, 2385]
 
 /** What a restored snapshot contains. */
 export interface Restored {
-  hash: number
-  compactRevision: number
+  /** Undefined if the revision is compacted. */
+  hash: KvHash | undefined
+  keys: number
   /** From the snapshot to an etcd that serves it. */
   ms: number
 }
@@ -33,8 +35,12 @@ export async function tryRestoring(snapshot: string, revision: number, timeoutMs
     await command('etcdutl', ['snapshot', 'restore', snapshot, `--data-dir=${dir}`], { timeoutMs })
     return runAlone(dir, [], timeoutMs, async (client) => {
       const ms = Math.round(performance.now() - started)
-      const { hash, compactRevision } = await client.hashKv(revision, timeoutMs)
-      return { hash, compactRevision, ms }
+      const { count } = await client.range('', { countOnly: true, serializable: true })
+      const hash = await client.hashKv(revision, timeoutMs).catch((error: unknown) => {
+        if (error instanceof EtcdError && error.kind === 'compacted') return undefined
+        throw error
+      })
+      return { hash, keys: count, ms }
     })
   })
 }

@@ -1,4 +1,4 @@
-import { rename, rm, stat } from 'node:fs/promises'
+import { rename, rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Surroundings } from '../clouds/surroundings.ts'
 import { HoldfastError } from '../common/errors.ts'
@@ -130,9 +130,15 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
         `--bump-revision=${generationsAhead * revisionsPerGeneration}`,
         '--mark-compacted',
       ]
-      const timeoutMs = timeLimitMs((await stat(snapshot)).size)
+      const { size } = await stat(snapshot)
+      await refuseFullVolume(etcd, identity.machineId, size)
+      const timeoutMs = timeLimitMs(size)
       await command('etcdutl', ['snapshot', 'restore', snapshot, ...words], { timeoutMs })
       await command('sync', ['--file-system', draft], { timeoutMs })
+    } catch (error) {
+      // The present member may still run on this volume.
+      await rm(draft, { recursive: true, force: true })
+      throw error
     } finally {
       await rm(own, { force: true })
     }
@@ -140,6 +146,26 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
     await writeDurably(stampFile(etcd, draft), stampFormat.write(stamp))
     return stamp
   })
+}
+
+/** Two segments of the new member's log. */
+const logBytes = 2 * 64e6
+
+async function refuseFullVolume(etcd: EtcdName, machine: string, sizeBytes: number): Promise<void> {
+  const { bsize, bavail } = await statfs(mountPoint(etcd))
+  const lackingMb = Math.ceil((sizeBytes + logBytes - bsize * bavail) / 1e6)
+  if (lackingMb <= 0) return
+  const older = await asideFolders(etcd)
+  throw new HoldfastError(
+    'member-not-rebuilt',
+    `The volume of etcd ${etcd} on ${machine} lacks ${lackingMb} MB for the new data`,
+    {
+      remedy:
+        older.length > 0
+          ? `On every master, delete old data that you no longer need. This one has ${older.join(', ')}.`
+          : 'Run `holdfast etcd defrag`, or use a smaller backup.',
+    },
+  )
 }
 
 /** A cloud may not know a new volume for some seconds, or still have it attached to the former machine. */

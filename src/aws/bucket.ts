@@ -10,16 +10,23 @@ export interface BucketOptions extends Omit<AwsClientOptions, 'region'> {
 }
 
 /** Sends requests to the bucket's own region, which S3 names if it was asked in another one. */
-export function bucketClient({ region, ...aws }: Omit<BucketOptions, 'bucket' | 'prefix'>): AwsClient {
+export function bucketClient({
+  region,
+  ...aws
+}: Omit<BucketOptions, 'bucket' | 'prefix'>): (
+  request: Parameters<AwsClient>[0],
+  timeoutMs?: number,
+) => ReturnType<AwsClient> {
   let home = region ?? 'us-east-1'
-  return async (request) => {
+  return async (request, timeoutMs) => {
+    const options = { ...aws, ...(timeoutMs && { timeoutMs }) }
     // Another request may change `home` before this one is answered.
     const asked = home
-    const answer = await awsClient({ ...aws, region: asked })(request)
+    const answer = await awsClient({ ...options, region: asked })(request)
     const named = answer.headers['x-amz-bucket-region']
     if (answer.status < 300 || typeof named !== 'string' || named === asked) return answer
     home = named
-    return awsClient({ ...aws, region: named })(request)
+    return awsClient({ ...options, region: named })(request)
   }
 }
 

@@ -49,8 +49,6 @@ export function bucketObjects(
   const folder = prefix ? `${prefix}/` : ''
   const location = `s3://${bucket}/${prefix}`.replace(/\/$/, '')
   const client = bucketClient(aws)
-  const slowClient = (sizeBytes: number): AwsClient =>
-    bucketClient({ ...aws, timeoutMs: timeLimitMs(sizeBytes) })
   const onlyNew: Record<string, string> = isAws ? { 'if-none-match': '*' } : {}
 
   const unavailable = (reason: string, cause?: unknown) =>
@@ -72,10 +70,10 @@ export function bucketObjects(
     name: string,
     request: Request,
     accepted: readonly (number | string)[] = [200],
-    by = client,
+    timeoutMs?: number,
   ): Promise<AwsAnswer> {
     const path = name ? `/${bucket}/${folder}${name}` : `/${bucket}`
-    const answer = await by({ service: 's3', path, ...request }).catch((error: unknown) => {
+    const answer = await client({ service: 's3', path, ...request }, timeoutMs).catch((error: unknown) => {
       throw error instanceof HoldfastError ? error : unavailable(messageOf(error), error)
     })
     if (accepted.includes(answer.status) || accepted.includes(awsError(answer.text).code)) return answer
@@ -91,7 +89,11 @@ export function bucketObjects(
     return String(headers[checksumHeader] ?? '')
   }
 
-  function putWhole(name: string, body: string | FileBody, { sha256, md5 }: Digests): Promise<AwsAnswer> {
+  async function putWhole(
+    name: string,
+    body: string | FileBody,
+    { sha256, md5 }: Digests,
+  ): Promise<AwsAnswer> {
     const checked: Record<string, string> = isAws
       ? {
           'x-amz-sdk-checksum-algorithm': 'SHA256',
@@ -99,8 +101,10 @@ export function bucketObjects(
         }
       : { [checksumHeader]: sha256, 'content-md5': md5 }
     const request = { method: 'PUT', headers: { ...onlyNew, ...checked }, body } as const
-    const by = typeof body === 'string' ? client : slowClient(body.sizeBytes)
-    return ask(name, request, [200, 412, ...damagedCodes], by)
+    // This finds the bucket's region. In another one, S3 may end the connection in the middle of a large body.
+    if (isAws && typeof body !== 'string') await ask(name, { method: 'HEAD' }, [200, 403, 404])
+    const timeoutMs = typeof body === 'string' ? undefined : timeLimitMs(body.sizeBytes)
+    return ask(name, request, [200, 412, ...damagedCodes], timeoutMs)
   }
 
   /** The server verifies each part. */
@@ -108,20 +112,25 @@ export function bucketObjects(
     const headers = { [checksumHeader]: sha256 }
     const begun = await ask(name, { method: 'POST', query: { uploads: '' }, headers })
     const uploadId = textAt(parseXml(begun.text), 'InitiateMultipartUploadResult/UploadId')
-    const by = slowClient(partBytes)
+    const limitMs = timeLimitMs(partBytes)
     const abort = () => ask(name, { method: 'DELETE', query: { uploadId } }, [204, 404]).catch(() => {})
     try {
       const listed: string[] = []
       for (const [index, body] of parts.entries()) {
         const query = { partNumber: String(index + 1), uploadId }
         const { etag } = (
-          await ask(name, { method: 'PUT', query, body, headers: { 'content-md5': body.md5 } }, [200], by)
+          await ask(
+            name,
+            { method: 'PUT', query, body, headers: { 'content-md5': body.md5 } },
+            [200],
+            limitMs,
+          )
         ).headers
         listed.push(`<Part><PartNumber>${query.partNumber}</PartNumber><ETag>${etag}</ETag></Part>`)
       }
       const body = `<CompleteMultipartUpload>${listed.join('')}</CompleteMultipartUpload>`
       const request = { method: 'POST', query: { uploadId }, headers: onlyNew, body } as const
-      const answer = await ask(name, request, [200, 412, 'NoSuchUpload'], by)
+      const answer = await ask(name, request, [200, 412, 'NoSuchUpload'], limitMs)
       // S3 sends its status before it has put the parts together.
       if (answer.status === 200 && awsError(answer.text).code) throw refusal(answer)
       if (answer.status === 412) await abort()
@@ -154,7 +163,7 @@ export function bucketObjects(
       return status === 200 ? text : undefined
     },
     download: async (name, toFile, sizeBytes) =>
-      (await ask(name, { method: 'GET', toFile }, [200, 404], slowClient(sizeBytes))).status === 200,
+      (await ask(name, { method: 'GET', toFile }, [200, 404], timeLimitMs(sizeBytes))).status === 200,
     async create(name, body) {
       if (!isAws && (await checksum(name)) !== undefined) return 'exists'
       const { parts, sha256, md5 } =

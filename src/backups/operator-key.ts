@@ -57,3 +57,9 @@ export async function backupPrivateKey(home: Pick<Home, 'dir'>, copy?: string): 
     exitCode: 2,
   })
 }
+
+/** Whether this private key would not open the home's new backups. */
+export async function usesOtherKey(home: Pick<Home, 'dir'>, privatePem: string): Promise<boolean> {
+  const known = await readIfThere(publicFile(home))
+  return known !== undefined && known !== publicHalfOf(privatePem)
+}

@@ -36,7 +36,7 @@ export interface EtcdAlarm {
   type: 'NONE' | 'NOSPACE' | 'CORRUPT'
 }
 
-type KvHash = Record<'hash' | 'hashRevision' | 'compactRevision', number>
+export type KvHash = Record<'hash' | 'hashRevision' | 'compactRevision', number>
 
 export interface EtcdClient extends KeyValues {
   /** With `linearizable: false` only this member answers, so it also works without a quorum. */
@@ -168,14 +168,16 @@ function maintenance(gateway: Gateway) {
       })
     },
     async hashKv(revision = 0, timeoutMs = wholeDatabaseMs) {
-      const answer = await gateway.call<{ hash?: number; hash_revision?: string; compact_revision?: string }>(
-        '/v3/maintenance/hashkv',
-        { revision: String(revision) },
-        timeoutMs,
-      )
+      const answer = await gateway.call<{
+        header?: { revision?: string }
+        hash?: number
+        hash_revision?: string
+        compact_revision?: string
+      }>('/v3/maintenance/hashkv', { revision: String(revision) }, timeoutMs)
       return {
         hash: answer.hash ?? 0,
-        hashRevision: Number(answer.hash_revision ?? 0),
+        // etcd 3.5 does not repeat it.
+        hashRevision: Number(answer.hash_revision ?? (revision || answer.header?.revision) ?? 0),
         compactRevision: Number(answer.compact_revision ?? 0),
       }
     },

@@ -10,10 +10,11 @@ import { changeRecord } from '../store/change-record.ts'
 import { genesisFormat, seatFormat } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
 import type { HeldLock } from '../store/lock.ts'
+import { type Restored, rebuiltFormat } from '../store/marks.ts'
 import { adoptSecretsKeys, type BackupAccess } from './backup-secrets.ts'
 import { withPlainSnapshot } from './backup-snapshot.ts'
 import { backupsOf } from './backup-store.ts'
-import type { Restored } from './finish-restore.ts'
+import { readUnfinished } from './finish-restore.ts'
 import { refuseLostLock } from './lock.ts'
 import { runTask } from './machine-task.ts'
 import type { Operation } from './operation.ts'
@@ -65,12 +66,18 @@ export async function bringBack(
   const { keyFile } = options
   const source = options.source ?? (await backupsOf(operation, cluster))
   await adoptSecretsKeys(operation, cluster, await checkBackups(operation, left, { source, keyFile }))
-  if (own) await rebuildOwn(operation, left, own, lock, keyFile)
-  else await nextGeneration(operation, left, lock, { source, keyFile })
   const main = left.etcds.filter(isLost).find(({ etcd }) => etcd === 'main')
-  const isCurrent = !main || (main.decision.do === 'rebuild' && main.decision.from.kind === 'member')
+  const isOwnData = !main || (main.decision.do === 'rebuild' && main.decision.from.kind === 'member')
+  // A member may have the data of an interrupted restore.
+  const isCurrent = isOwnData && (await readUnfinished(operation, cluster))?.isCurrent !== false
+  const restored = { isCurrent, sizeBytes: largestBackupBytes(left) }
+  if (left.etcds.some(isLost)) {
+    await operation.store.put(keys.rebuilt(cluster), rebuiltFormat.write(restored))
+    if (own) await rebuildOwn(operation, left, own, lock, keyFile)
+    else await nextGeneration(operation, left, lock, { source, keyFile })
+  }
   if (!isCurrent && !options.hasNewMachines) await registerNodes(operation, left)
-  return { isCurrent, sizeBytes: largestBackupBytes(left) }
+  return restored
 }
 
 /** An estimate of the data's size. */
@@ -120,6 +127,8 @@ async function nextGeneration(
     }
     await refuseLostLock(lock, cluster)
     await step('advance', 'Put the new data in place', async () => {
+      // A slow upload may have outlasted the pause.
+      await Promise.all(hosts.map((host) => host.run(pauseAgent)))
       const generations = Object.fromEntries(stamps.map(({ etcd, generation }) => [etcd, generation]))
       const seats = Object.fromEntries(stamps.map(({ etcd, seat }) => [etcd, seat]))
       const rebuilt = left.seats.filter(({ seat }) => stamps.some((stamp) => stamp.seat === seat))

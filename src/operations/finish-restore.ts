@@ -11,6 +11,8 @@ import {
 } from '../controlplane/exempt-joining.ts'
 import { ensureClusterPki } from '../pki/cluster-pki.ts'
 import { readRotation } from '../pki/rotation.ts'
+import { keys } from '../store/keys.ts'
+import { type Restored, rebuiltFormat } from '../store/marks.ts'
 import { withAdminApi } from './admin-entry.ts'
 import { bindRecordedGroup, readAdministrators, recordBoundGroup } from './administrators.ts'
 import { backUpAfter } from './backups.ts'
@@ -22,11 +24,10 @@ import { validateCluster } from './validate.ts'
 const askEveryMs = 200
 const webhooksWithinMs = 5 * 60_000
 
-/** The data that etcd `main` has now. */
-export interface Restored {
-  /** It is a member's own, so it is not older than the machines and keys. */
-  isCurrent: boolean
-  sizeBytes: number
+/** Undefined unless a restore or recovery has not finished. */
+export async function readUnfinished({ store }: Operation, cluster: string): Promise<Restored | undefined> {
+  const stored = await store.get(keys.rebuilt(cluster))
+  return stored && rebuiltFormat.parse(stored.value, keys.rebuilt(cluster))
 }
 
 /**
@@ -53,7 +54,7 @@ export async function finishRestore(
   )
   // The other seats join one after the other, and each gets all data.
   await validateCluster(operation, cluster, { waitMs: 2 * timeLimitMs(restored.sizeBytes), mustPass: true })
-  if (!hasAgents) return
+  if (!hasAgents) return store.delete(keys.rebuilt(cluster))
   await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
     await untilWebhooksRun(operation, cluster, api)
     await endExemption(api)
@@ -65,6 +66,7 @@ export async function finishRestore(
   if (!restored.isCurrent && (await readRotation(store, cluster)))
     await orWarn('Restart the Deployment metrics-server', restartMetricsServer)
   await backUpAfter(operation, cluster, 'The restored data has no backup yet')
+  await store.delete(keys.rebuilt(cluster))
 }
 
 async function keepRevoked(

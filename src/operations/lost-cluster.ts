@@ -1,7 +1,7 @@
 import { parseBucketUrl } from '../aws/bucket.ts'
 import { type Backup, filesOf, type NewerBackup } from '../backups/backup.ts'
 import { backupFolder, filesIn, findBackups } from '../backups/folder.ts'
-import { backupPrivateKey } from '../backups/operator-key.ts'
+import { backupPrivateKey, usesOtherKey } from '../backups/operator-key.ts'
 import { isFromFuture } from '../backups/retention.ts'
 import { type ClusterState, unsealState } from '../backups/state.ts'
 import type { BackupSource, BackupStore } from '../backups/store.ts'
@@ -9,7 +9,7 @@ import { HoldfastError, InvalidInputError, messageOf } from '../common/errors.ts
 import { endpointFault } from '../spec/backups.ts'
 import { withVersion } from '../spec/change.ts'
 import { minorOf, versionFault, versionNumbers } from '../spec/kubernetes-version.ts'
-import type { Declaration } from '../spec/types.ts'
+import { type Declaration, runsOnThisHost } from '../spec/types.ts'
 import { keys } from '../store/keys.ts'
 import { restoringFormat } from '../store/marks.ts'
 import { openMemoryStore } from '../store/memory.ts'
@@ -51,6 +51,8 @@ export interface LostCluster extends FoundBackup {
   declaration: Declaration
   privateKey: string
   keyFile: string | undefined
+  /** Of all its backups. If the cluster counted to it again, a recovery could take them for its own. */
+  newestGeneration: number
 }
 
 /**
@@ -79,7 +81,16 @@ export async function openLostCluster(operation: Operation, options: RestoreOpti
     (await readDeclared(store, backup.cluster)).declaration,
     options.kubernetesVersion,
   )
-  return { backup, source, state, declaration, privateKey, keyFile: options.keyFile }
+  if (runsOnThisHost(declaration.cluster.spec)) await warnOfOtherKey(operation, privateKey)
+  const newestGeneration = Math.max(...[found, ...found.newer].map((one) => one.backup.generation))
+  return { backup, source, state, declaration, privateKey, keyFile: options.keyFile, newestGeneration }
+}
+
+async function warnOfOtherKey({ home, report }: Operation, privateKey: string): Promise<void> {
+  if (!(await usesOtherKey(home, privateKey))) return
+  const message =
+    'This home already has another key for backups, and only that one will open new ones. Save it, too: `holdfast export backup-key`.'
+  report({ type: 'warning', message })
 }
 
 /** Keys do not go back in time: what was rotated or revoked before the newest backup stays so. */

@@ -5,7 +5,13 @@ import { secretsKeysFormat } from '../pki/secrets-keys.ts'
 import { ETCD_NAMES } from '../spec/types.ts'
 import { genesisFormat, readSeatRecords } from '../store/etcd-records.ts'
 import { keys } from '../store/keys.ts'
-import { deletionFormat, localHomeFormat, restoringFormat, undoFormat } from '../store/marks.ts'
+import {
+  deletionFormat,
+  localHomeFormat,
+  rebuiltFormat,
+  restoringFormat,
+  undoFormat,
+} from '../store/marks.ts'
 import type { StateStore } from '../store/store.ts'
 import { readAdministrators } from './administrators.ts'
 
@@ -26,6 +32,7 @@ export async function refuseNewerRecords(store: StateStore, cluster: string): Pr
     look(keys.secretsKeys(cluster), secretsKeysFormat),
     look(keys.deletion(cluster), deletionFormat),
     look(keys.restoring(cluster), restoringFormat),
+    look(keys.rebuilt(cluster), rebuiltFormat),
     look(keys.undo(cluster), undoFormat),
     look(keys.backupDestination(cluster), destinationFormat),
     readAdministrators(store, cluster),

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../common/errors.ts'
 import { bringBack, isLost, resumeAgents } from './bring-back.ts'
-import { finishRestore } from './finish-restore.ts'
+import { finishRestore, readUnfinished } from './finish-restore.ts'
 import { journalled } from './journal.ts'
 import { withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'
@@ -28,14 +28,14 @@ export async function recoverCluster(
     options.show(left)
     // A restore that was killed early changed nothing, but left the agents paused.
     if (!left.etcds.some(isLost)) await resumeAgents(left)
-    refuseIfNeedless(left, options.from)
+    await refuseIfNeedless(operation, left, options.from)
     return journalled(operation.store, cluster, 'recover', () => bringBack(operation, left, lock, options))
   })
   await finishRestore(operation, cluster, restored)
 }
 
 /** @throws HoldfastError if there is nothing to recover, or nothing to recover from. */
-export function refuseIfNeedless(left: WhatIsLeft, from?: string): void {
+export async function refuseIfNeedless(operation: Operation, left: WhatIsLeft, from?: string): Promise<void> {
   const { cluster, etcds } = left
   if (from !== undefined && !etcds.some(({ copies }) => copies.some(({ where }) => where === from))) {
     throw new HoldfastError('copy-not-found', `Nothing of ${cluster} is left in ${from}`, {
@@ -52,6 +52,11 @@ export function refuseIfNeedless(left: WhatIsLeft, from?: string): void {
   }
   refuseRivals(left)
   if (etcds.some(({ decision }) => decision.do === 'rebuild' || decision.do === 'finish')) return
+  if (from === undefined && (await readUnfinished(operation, cluster)))
+    return operation.report({
+      type: 'note',
+      message: 'etcd has a quorum, but the last restore or recovery has not finished.',
+    })
   throw new HoldfastError('quorum-exists', `${cluster} needs no recovery: ${reasons}`, {
     remedy: `\`holdfast validate cluster ${cluster}\` shows what is missing.`,
     exitCode: 2,

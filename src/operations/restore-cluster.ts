@@ -48,7 +48,7 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
     if (main?.decision.do === 'nothing') return
     // An earlier attempt has put the data in place.
     const isThere = main?.copies.some(({ kind }) => kind !== 'backup') === true
-    const wanted = isThere ? { ...left, etcds: [main] } : rebuildFrom(left, backup)
+    const wanted = isThere ? { ...left, etcds: [main] } : rebuildFrom(left, backup, lost.newestGeneration)
     await bringBack(operation, wanted, lock, { source, keyFile: lost.keyFile, hasNewMachines: true })
   })
   await finishRestore(operation, cluster, { isCurrent: false, sizeBytes: backup.sizeBytes })

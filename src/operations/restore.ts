@@ -74,11 +74,12 @@ export async function planRestore(
 }
 
 /** The same state, with the decision to rebuild one etcd cluster from a backup, whatever else is left. */
-export function rebuildFrom(left: WhatIsLeft, backup: Backup): WhatIsLeft {
+export function rebuildFrom(left: WhatIsLeft, backup: Backup, afterGeneration = 0): WhatIsLeft {
   const present = left.etcds.find(({ etcd }) => etcd === backup.etcd)
   if (!present) throw clusterNotMade(left.cluster)
   const generation =
-    Math.max(present.genesis.generation, ...present.copies.map((copy) => copy.generation)) + 1
+    Math.max(afterGeneration, present.genesis.generation, ...present.copies.map((copy) => copy.generation)) +
+    1
   const reason = `etcd ${backup.etcd} is restored from ${backup.id}`
   const decision = { do: 'rebuild', from: copyOfBackup(backup), generation, reason } as const
   return { ...left, etcds: [{ ...present, decision }] }

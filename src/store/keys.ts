@@ -45,6 +45,8 @@ export const keys = {
   restoring: (cluster: string) => `${cluster}/restoring.json`,
   /** Exists until a cluster works after `etcd restore`. */
   undo: (cluster: string) => `${cluster}/undo.json`,
+  /** Exists from the start of a restore or recovery until the cluster fits its data. */
+  rebuilt: (cluster: string) => `${cluster}/rebuilt.json`,
   /** The home of the local cloud that has its machines. */
   localHome: (cluster: string) => `${cluster}/local-home.json`,
   operation: (cluster: string, id: string) => `${cluster}/operations/${id}.json`,

@@ -1,5 +1,5 @@
 import { type Format, jsonFormat } from '../common/format.ts'
-import { object, optional, string } from '../common/shape.ts'
+import { boolean, number, object, optional, string } from '../common/shape.ts'
 
 /** `CLUSTER/deletion.json`. Only its existence matters. */
 export const deletionFormat: Format<object> = jsonFormat(object<object>({}))
@@ -10,6 +10,18 @@ export const restoringFormat: Format<{ backup: string }> = jsonFormat(object({ b
 /** `CLUSTER/undo.json`: the backup that `etcd restore` is putting in place, and the one that it took before. */
 export const undoFormat: Format<{ backup: string; before?: string | undefined }> = jsonFormat(
   object<{ backup: string; before?: string | undefined }>({ backup: string, before: optional(string) }),
+)
+
+/** The data that a restore or recovery gives etcd `main`. */
+export interface Restored {
+  /** It is a member's own, so it is not older than the machines and keys. */
+  isCurrent: boolean
+  sizeBytes: number
+}
+
+/** `CLUSTER/rebuilt.json`. */
+export const rebuiltFormat: Format<Restored> = jsonFormat(
+  object<Restored>({ isCurrent: boolean, sizeBytes: number }),
 )
 
 /** `CLUSTER/local-home.json`: the home whose local cloud has the machines. */

@@ -43,8 +43,7 @@ describe.each(steps)('killed at the step %s, the same command completes', (step)
     await killAt(step, words)
     const again = await holdfast(words, 280_000)
 
-    // Exit code 2: the first one had done everything but wait.
-    expect([0, 2], again.err).toContain(again.code)
+    expect(again.code, again.err).toBe(0)
     await mustBeWell()
     nothingLost(await kept.stop(), 30)
     for (const etcd of ['main', 'events'] as const) await votersOf(etcd)

@@ -76,6 +76,10 @@ test('one that is full of data says so, and takes writes again once some of it i
   // Defragmenting shrinks the file, so more than half of the quota counts as full.
   expect(await freeSpace([client], quotaBytes / 2)).toContain('it refuses writes')
   await expect(client.put('still', 'full')).rejects.toMatchObject({ kind: 'no-space' })
+  // Backups rely on it: for the revision of a compaction, only this question gets a fresh hash.
+  const { hashRevision, compactRevision } = await client.hashKv(0)
+  expect(compactRevision).toBe(hashRevision)
+  expect((await client.hashKv(hashRevision)).compactRevision).toBeLessThan(hashRevision)
   await client.delete('key-', { prefix: true })
   expect(await freeSpace([client], quotaBytes)).toBeUndefined()
 

@@ -1,9 +1,10 @@
 import { cp, readdir, rm, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { createSealingKey } from '../../src/backups/age.ts'
 import type { Backup } from '../../src/backups/backup.ts'
 import { backupFolder } from '../../src/backups/folder.ts'
+import { backupPublicKey } from '../../src/backups/operator-key.ts'
 import { kubernetes } from '../../src/common/constants.ts'
 import { listBackups } from '../../src/operations/backups.ts'
 import { createCluster } from '../../src/operations/create.ts'
@@ -145,4 +146,19 @@ test('a minor version that was dropped is restored with the next one, and no oth
   const { declaration } = await open({ kubernetesVersion: `${oldest}.1` })
 
   expect(declaration.cluster.spec.kubernetesVersion).toBe(`${oldest}.1`)
+})
+
+test('a home that has another key for backups says so', async () => {
+  await lose('try', '2026-12-17T18:00:00Z')
+  const [other, warnings] = [testOperation(), []]
+  onTestFinished(() => other.remove())
+  const operation = { ...other.operation, report: (event) => warnings.push(event.message) }
+  const options = { folder, keyFile: join(setup.operation.home.dir, 'backup.key') }
+
+  await openLostCluster(operation, options)
+  expect(warnings).toEqual([])
+  await backupPublicKey(operation.home)
+  await openLostCluster(operation, options)
+
+  expect(warnings).toEqual([expect.stringContaining('export backup-key')])
 })

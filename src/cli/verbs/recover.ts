@@ -46,9 +46,11 @@ export function registerRecover(program: Command, cli: Cli): void {
         )
         if (output !== 'table') return printData(cli, leftData(left), output)
         cli.io.out(leftTable(left))
-        refuseIfNeedless(left, from)
         const { checkBackups } = await import('../../operations/bring-back.ts')
-        await cli.operate(options, (operation) => checkBackups(operation, left, { keyFile }))
+        await cli.operate(options, async (operation) => {
+          await refuseIfNeedless(operation, left, from)
+          await checkBackups(operation, left, { keyFile })
+        })
         cli.io.out(`\nTo recover ${name}, add --yes.\n`)
         return
       }

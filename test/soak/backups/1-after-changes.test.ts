@@ -4,7 +4,7 @@ import { beforeAll, expect, test } from 'vitest'
 import type { Backup } from '../../../src/backups/backup.ts'
 import { call, ensure, get, type Target, targetIn, targetOf } from '../../e2e/support/client.ts'
 import { votersOf } from '../../e2e/support/expectations.ts'
-import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
+import { askJson, followHoldfast, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { loseQuorum } from '../../e2e/support/lost-quorum.ts'
 import { base, clusterName, homeFolder } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
@@ -61,9 +61,15 @@ test('with it, Secrets are readable, what was revoked stays revoked, and watches
   expect((await call(target, 'GET', watch)).body).toContain('"code":410')
 })
 
-test('the command that it printed undoes the restore, and needs no key', async () => {
-  await mustRun(undo, limitMs)
+test('the command that it printed undoes the restore without a key, and `recover` finishes it after a kill', async () => {
+  const running = followHoldfast(undo)
+  running.onLine((line) => line.includes('Wait for the API') && running.child.kill('SIGKILL'))
+  expect((await running.done).code).toBeNull()
+  await eventually('the API answers', 120_000, () => get(target, secrets))
 
+  await mustRun(['recover', clusterName, '--yes'], limitMs)
+
+  expect((await holdfast(['recover', clusterName, '--yes'])).code).toBe(2)
   expect([await statusOf(target, 'after'), await statusOf(revoked, 'after')]).toEqual([200, 403])
 })
 
