@@ -4,6 +4,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Backup } from '../src/backups/backup.ts'
+import { retry } from '../src/common/until.ts'
 import type { Bench, Figure, Measurement } from './measurement.ts'
 
 const [smallMb, largeMb] = [100, 1_000]
@@ -91,7 +92,18 @@ async function fill(bench: Bench, fromMb: number, toMb: number): Promise<void> {
       binaryData: { filling: randomBytes(objectBytes).toString('base64') },
     }))
     writeFileSync(file, JSON.stringify({ apiVersion: 'v1', kind: 'List', items }))
-    await bench.holdfast(['--name', bench.cluster, 'kubectl', 'create', '--validate=false', '-f', file])
+    // On a busy host, so much data makes an apiserver miss a health check now and then.
+    const apply = [
+      '--name',
+      bench.cluster,
+      'kubectl',
+      'apply',
+      '--server-side',
+      '--validate=false',
+      '-f',
+      file,
+    ]
+    await retry(() => bench.holdfast(apply), { timeoutMs: 5 * 60_000, everyMs: 2_000 })
   }
   rmSync(file)
 }
