@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { messageOf } from '../common/errors.ts'
+import { retry } from '../common/until.ts'
 import { readText, sendRequest } from '../system/http.ts'
 import type { HttpAnswer } from './api-client.ts'
-import { nowMs, sleep } from './clock.ts'
 import type { MasterReadBack } from './readback.ts'
 import { type Verdict, verdict } from './verdict.ts'
 import { runSchedule, type Writer } from './workload.ts'
@@ -59,17 +59,15 @@ export async function whatClientsNoticed(
 }
 
 async function readEntries(url: string, timeoutMs: number): Promise<MasterReadBack> {
-  const deadline = nowMs() + timeoutMs
-  for (;;) {
-    try {
-      const { status, body } = await askApplication(url, 'GET', 'all', readTimeoutMs)
-      if (status !== 200) throw new Error(`status ${status}`)
-      return { master: url, names: new Set(body.split('\n')) }
-    } catch (error) {
-      if (nowMs() >= deadline) return { master: url, error: messageOf(error) }
-      await sleep(500)
-    }
+  const read = async (): Promise<MasterReadBack> => {
+    const { status, body } = await askApplication(url, 'GET', 'all', readTimeoutMs)
+    if (status !== 200) throw new Error(`status ${status}`)
+    return { master: url, names: new Set(body.split('\n')) }
   }
+  return retry(read, { timeoutMs, everyMs: 500 }).catch((error: unknown) => ({
+    master: url,
+    error: messageOf(error),
+  }))
 }
 
 /** One sentence for each way in which the application was harmed for good. Failed requests have no limit. Pure. */

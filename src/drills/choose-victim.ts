@@ -1,6 +1,6 @@
 import type { Machine, Volume } from '../clouds/cloud.ts'
 import { HoldfastError } from '../common/errors.ts'
-import { nowMs, sleep } from './clock.ts'
+import { until } from '../common/until.ts'
 import { type DrillContext, timingOf } from './drill.ts'
 import { wantedMasters } from './look.ts'
 import type { Observation } from './observation.ts'
@@ -22,16 +22,18 @@ export interface Victim {
 export async function refuseWhenWeak(context: DrillContext): Promise<void> {
   if (context.force) return
   const { leasesTimeoutMs, observeEveryMs } = timingOf(context)
-  const deadline = nowMs() + leasesTimeoutMs
-  for (;;) {
+  const strong = async (isLast: boolean): Promise<Observation | undefined> => {
     const observation = await context.observer.observe()
     const expected = { masters: wantedMasters(observation) }
     const missing = missingStrength(observation, expected)
-    if (missing.length === 0) return refuseTooFew(context, observation)
-    if (!lacksOnlyLeases(observation, expected) || nowMs() > deadline)
-      throw refusal(context, `it is not at full strength (${missing.join('; ')})`)
-    await sleep(observeEveryMs)
+    if (missing.length === 0) return observation
+    if (lacksOnlyLeases(observation, expected) && !isLast) return undefined
+    throw refusal(context, `it is not at full strength (${missing.join('; ')})`)
   }
+  refuseTooFew(
+    context,
+    (await until(strong, { timeoutMs: leasesTimeoutMs, everyMs: observeEveryMs })) as Observation,
+  )
 }
 
 function refuseTooFew(context: DrillContext, observation: Observation): void {

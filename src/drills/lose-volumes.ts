@@ -1,7 +1,7 @@
 import type { Cloud, Volume } from '../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import type { Report } from '../common/events.ts'
-import { nowMs, sleep } from './clock.ts'
+import { retry } from '../common/until.ts'
 
 const retryMs = 50
 
@@ -17,7 +17,6 @@ export async function loseVolumes(
   report: Report,
   timeoutMs = 10_000,
 ): Promise<void> {
-  const deadline = nowMs() + timeoutMs
   await Promise.all(
     volumes.map(async (volume) => {
       const step = {
@@ -26,23 +25,18 @@ export async function loseVolumes(
         action: 'delete-volume',
         volume: volume.id,
       } as const
-      for (;;) {
-        try {
-          return await cloud.carryOut(cluster, step, report)
-        } catch (error) {
-          if (nowMs() + retryMs <= deadline) await sleep(retryMs)
-          else {
-            throw new HoldfastError(
-              'volumes-not-lost',
-              `${volume.id} could not be deleted: ${messageOf(error)}`,
-              {
-                remedy: 'The replacement machine attached it first. Run the drill again.',
-                cause: error,
-              },
-            )
-          }
-        }
-      }
+      await retry(() => cloud.carryOut(cluster, step, report), { timeoutMs, everyMs: retryMs }).catch(
+        (error: unknown) => {
+          throw new HoldfastError(
+            'volumes-not-lost',
+            `${volume.id} could not be deleted: ${messageOf(error)}`,
+            {
+              remedy: 'The replacement machine attached it first. Run the drill again.',
+              cause: error,
+            },
+          )
+        },
+      )
     }),
   )
 }

@@ -1,8 +1,8 @@
 import { z } from 'zod'
 import { HoldfastError, messageOf } from '../common/errors.ts'
+import { retry, untilClear } from '../common/until.ts'
 import type { ApiTarget } from './api-client.ts'
 import { type ApiClient, apiClient } from './api-client.ts'
-import { nowMs, sleep } from './clock.ts'
 import { drillNamespacePrefix } from './workload.ts'
 
 export interface ReadBackMaster {
@@ -44,18 +44,10 @@ export async function readBack(
   // One after another, because three full lists at once would slow each other down.
   for (const { name, address, port } of masters) {
     const client = apiClient({ ...target, host: address, port })
-    const deadline = nowMs() + timeoutMs
-    let result: MasterReadBack = { master: name, error: 'not asked' }
-    for (;;) {
-      try {
-        result = { master: name, names: await listNames(client, namespace) }
-        break
-      } catch (error) {
-        result = { master: name, error: `${address}:${port}: ${messageOf(error)}` }
-        if (nowMs() + 500 > deadline) break
-        await sleep(500)
-      }
-    }
+    const result = await retry(() => listNames(client, namespace), { timeoutMs, everyMs: 500 }).then(
+      (names) => ({ master: name, names }),
+      (error: unknown) => ({ master: name, error: `${address}:${port}: ${messageOf(error)}` }),
+    )
     results.push(result)
   }
   return results
@@ -89,19 +81,16 @@ export async function deleteNamespace(
 ): Promise<void> {
   if (!namespace.startsWith(drillNamespacePrefix)) throw new Error(`${namespace} does not belong to a drill`)
   const client = apiClient(target)
-  const deadline = nowMs() + timeoutMs
-  let reason = ''
-  while (nowMs() < deadline) {
-    try {
-      const path = `/api/v1/namespaces/${namespace}`
-      const answer = await client.call({ method: 'DELETE', path, timeoutMs: pageTimeoutMs })
-      if ([200, 202, 404, 409].includes(answer.status)) return
-      reason = `status ${answer.status}`
-    } catch (error) {
-      reason = messageOf(error)
-    }
-    await sleep(500)
+  const obstacle = async (): Promise<string | undefined> => {
+    const { status } = await client.call({
+      method: 'DELETE',
+      path: `/api/v1/namespaces/${namespace}`,
+      timeoutMs: pageTimeoutMs,
+    })
+    return [200, 202, 404, 409].includes(status) ? undefined : `status ${status}`
   }
+  const reason = await untilClear(() => obstacle().catch(messageOf), { timeoutMs, everyMs: 500 })
+  if (reason === undefined) return
   throw new HoldfastError(
     'drill-namespace-left',
     `The drill's namespace ${namespace} is still there: ${reason}`,

@@ -1,7 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { HoldfastError, messageOf } from '../common/errors.ts'
+import { untilClear } from '../common/until.ts'
 import { type ApiClient, apiClient, apiTarget, type HttpAnswer, type KubeconfigSource } from './api-client.ts'
-import { nowMs, sleep } from './clock.ts'
+import { nowMs } from './clock.ts'
 
 export interface WorkloadOptions {
   kubeconfig: KubeconfigSource
@@ -170,20 +171,19 @@ export function runSchedule(
 }
 
 async function createNamespace(client: ApiClient, name: string): Promise<void> {
-  const deadline = nowMs() + setupTimeoutMs
   const body = { apiVersion: 'v1', kind: 'Namespace', metadata: { name } }
-  let reason = ''
-  while (nowMs() < deadline) {
-    try {
-      const answer = await client.call({ method: 'POST', path: '/api/v1/namespaces', body, timeoutMs: 3000 })
-      // An earlier attempt that timed out may have created it. The name is random, so it must be ours.
-      if (answer.status === 201 || answer.status === 409) return
-      reason = `status ${answer.status}: ${answer.body.slice(0, 200)}`
-    } catch (error) {
-      reason = messageOf(error)
-    }
-    await sleep(250)
+  const obstacle = async (): Promise<string | undefined> => {
+    const answer = await client.call({ method: 'POST', path: '/api/v1/namespaces', body, timeoutMs: 3000 })
+    // An earlier attempt that timed out may have created it. The name is random, so it must be ours.
+    return [201, 409].includes(answer.status)
+      ? undefined
+      : `status ${answer.status}: ${answer.body.slice(0, 200)}`
   }
+  const reason = await untilClear(() => obstacle().catch(messageOf), {
+    timeoutMs: setupTimeoutMs,
+    everyMs: 250,
+  })
+  if (reason === undefined) return
   throw new HoldfastError(
     'workload-no-namespace',
     `The drill's namespace ${name} could not be created: ${reason}`,
