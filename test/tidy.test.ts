@@ -71,7 +71,7 @@ describe('the core is pure', () => {
 describe('who may do what', () => {
   test('only the command line, and processes of their own, print or exit', () => {
     const own = [
-      'src/agent/main.ts',
+      'src/agent/program.ts',
       'src/agent/certificate-process.ts',
       'src/clouds/aws/tunnel.ts',
       'src/clouds/local/main.ts',
@@ -174,7 +174,11 @@ describe('size and dead code', () => {
   })
 
   test('every file is reached from an entry point', () => {
-    const agents = ['src/clouds/local/agent-main.ts', 'src/clouds/aws/agent/main.ts']
+    const agents = [
+      'src/clouds/local/agent-main.ts',
+      'src/clouds/aws/agent/main.ts',
+      'src/clouds/hosts/agent/main.ts',
+    ]
     const sent = ['src/operations/component-probe.ts']
     const own = ['src/clouds/local/main.ts', 'src/clouds/aws/tunnel.ts']
     const entries = [

@@ -85,7 +85,7 @@ export const policies: readonly Item[] = [
   ['5.2.10', 'No Windows host processes', 'There are no Windows nodes.'],
   ['5.2.11', 'No volumes with the host’s files', podSecurity],
   ['5.2.12', 'No containers with the host’s ports', podSecurity],
-  ['5.3.1', 'The network supports NetworkPolicies', 'Machines enforce them, except on existing hosts.'],
+  ['5.3.1', 'The network supports NetworkPolicies', 'Machines enforce them.'],
   ['5.3.2', 'Every namespace has NetworkPolicies', yours],
   ['5.4.1', 'Secrets are files, not variables', yours],
   ['5.4.2', 'Secrets are stored elsewhere', `${yours} Holdfast encrypts them in etcd.`],

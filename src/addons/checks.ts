@@ -1,17 +1,17 @@
-import type { Check } from '../checks/check.ts'
+import type { ApiCheck } from '../checks/check.ts'
 import type { AddonName, Declaration } from '../spec/types.ts'
 import { loadBalancerCheck } from './load-balancer/check.ts'
 import { metricsCheck } from './metrics-server/check.ts'
 import { claimsCheck, storageCheck } from './storage/check.ts'
 
-const checks: Record<AddonName, Check[]> = {
+const checks: Record<AddonName, ApiCheck[]> = {
   storage: [storageCheck, claimsCheck],
   loadBalancer: [loadBalancerCheck],
   metricsServer: [metricsCheck],
 }
 
 /** Checks for the cluster's add-ons. `up` does not wait for them. */
-export const addonChecks = ({ cluster }: Declaration): Check[] =>
+export const addonChecks = ({ cluster }: Declaration): ApiCheck[] =>
   (Object.keys(checks) as AddonName[])
     .filter((name) => cluster.spec.addons[name])
     .flatMap((name) => checks[name])

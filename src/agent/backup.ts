@@ -43,32 +43,49 @@ async function takeAlone(cloud: Surroundings, { etcd, manual }: BackupQuestion):
   const seats = (await store.list(keys.seats(cluster))).map((key) =>
     key.slice(-'a.json'.length, -'.json'.length),
   )
-  const { client, seat, status } = await chooseMember(cluster, etcd, seats)
+  const keysNow = async (): Promise<string[]> =>
+    etcd === 'main' ? ((await readSecretsKeys(store, cluster))?.keys.map(({ name }) => name) ?? []) : []
+  const keysBefore = await keysNow()
+  return withSnapshot(await seatClients(cluster, etcd, seats), etcd, async (snapshot, file) => {
+    const secretsKeys = [...new Set([...keysBefore, ...(await keysNow())])]
+    const about = { cluster, uuid, generation, kubernetesVersion, manual }
+    return cloud.backups.add({ ...snapshot, ...about, ...(etcd === 'main' && { secretsKeys }) }, file)
+  })
+}
+
+/** What etcd itself knows about a backup. */
+type Snapshot = Omit<Backup, 'cluster' | 'uuid' | 'generation' | 'kubernetesVersion' | 'manual'>
+
+type Member = Pick<Chosen, 'client' | 'seat'>
+
+/**
+ * Provides a verified snapshot of one of these members, and closes their clients.
+ * @throws HoldfastError `backup-not-taken`, `backup-damaged`
+ */
+export async function withSnapshot<T>(
+  members: readonly Member[],
+  etcd: EtcdName,
+  use: (snapshot: Snapshot, file: string) => Promise<T>,
+): Promise<T> {
+  const { client, seat, status } = await chooseMember(members, etcd)
   const file = join(folders.state, `backup-${etcd}.db`)
   try {
-    const keysNow = async (): Promise<string[]> =>
-      etcd === 'main' ? ((await readSecretsKeys(store, cluster))?.keys.map(({ name }) => name) ?? []) : []
-    const keysBefore = await keysNow()
-    const snapshot = await takeVerified(client, file, timeLimitMs(status.dbSizeBytes))
-    const secretsKeys = [...new Set([...keysBefore, ...(await keysNow())])]
+    const verified = await takeVerified(client, file, timeLimitMs(status.dbSizeBytes))
     const at = new Date()
-    const backup: Backup = {
-      id: backupId(etcd, at),
-      cluster,
-      uuid,
-      etcd,
-      takenAt: at.toISOString(),
-      seat,
-      generation,
-      term: status.raftTerm,
-      index: status.raftAppliedIndex,
-      ...snapshot,
-      etcdVersion: status.version,
-      kubernetesVersion,
-      ...(etcd === 'main' && { secretsKeys }),
-      manual,
-    }
-    return await cloud.backups.add(backup, file)
+    const { raftTerm: term, raftAppliedIndex: index, version: etcdVersion } = status
+    return await use(
+      {
+        id: backupId(etcd, at),
+        etcd,
+        takenAt: at.toISOString(),
+        seat,
+        term,
+        index,
+        ...verified,
+        etcdVersion,
+      },
+      file,
+    )
   } finally {
     client.close()
     await rm(file, { force: true })
@@ -82,8 +99,7 @@ interface Chosen {
 }
 
 /** A follower has less to do than the leader. */
-async function chooseMember(cluster: string, etcd: EtcdName, seats: readonly string[]): Promise<Chosen> {
-  const members = await seatClients(cluster, etcd, seats)
+async function chooseMember(members: readonly Member[], etcd: EtcdName): Promise<Chosen> {
   const asked = members.map(async ({ client, seat }): Promise<Chosen[]> => {
     // Only a member that answers linearizable reads has everything that was acknowledged.
     const status = await client.memberList().then(
@@ -101,7 +117,7 @@ async function chooseMember(cluster: string, etcd: EtcdName, seats: readonly str
   return best
 }
 
-const notTaken = (etcd: EtcdName, why: string) =>
+export const notTaken = (etcd: EtcdName, why: string) =>
   new HoldfastError('backup-not-taken', `etcd ${etcd} cannot be backed up: ${why}`)
 
 /** The member may be compacted between its hash and the start of the snapshot. */

@@ -1,8 +1,11 @@
 import { execFile } from 'node:child_process'
 import { HostCommandError } from '../hosts/host.ts'
 
+/** On existing hosts, copies of the programs in etcd's image. */
+export const etcdToolsFolder = '/opt/holdfast/etcd'
+
 /** PATH of everything the agent starts. */
-export const toolsPath = '/opt/holdfast/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
+export const toolsPath = `${etcdToolsFolder}:/opt/holdfast/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin`
 
 /**
  * Runs a program on this machine and returns its standard output.

@@ -35,14 +35,16 @@ export function covering(old: string, text: string): string {
   return text + '\n'.repeat(Math.max(0, Buffer.byteLength(old) - Buffer.byteLength(text)))
 }
 
-/** Writes in place, because etcd's pods mount this very file. After a rename they would keep the old one. */
-export async function writeHosts(
+export const writeHosts = (
   cluster: string,
   seats: ReadonlyMap<string, string>,
-  path = '/etc/hosts',
-): Promise<void> {
+  path?: string,
+): Promise<void> => changeHostsFile((text) => withSeats(text, cluster, seats), path)
+
+/** Writes in place, because etcd's pods mount this very file. After a rename they would keep the old one. */
+export async function changeHostsFile(change: (text: string) => string, path = '/etc/hosts'): Promise<void> {
   const before = (await readIfThere(path)) ?? '127.0.0.1 localhost\n'
-  const after = withSeats(before, cluster, seats)
+  const after = change(before)
   if (after === before) return
   const file = await open(path, 'r+').catch(() => open(path, 'w', 0o644))
   try {

@@ -61,7 +61,7 @@ export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number,
 }
 
 /** In a unit of its own, it takes no CPU time from the control plane and does not count as the agent's usage. */
-async function runApart(task: 'backup' | 'prune-backups', question: object): Promise<void> {
+export async function runApart(task: string, question: object): Promise<void> {
   const input = JSON.stringify(question)
   const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']
   const program = [process.execPath, ...taskNodeFlags, process.argv[1] ?? '', task]

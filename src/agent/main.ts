@@ -1,7 +1,6 @@
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Surroundings } from '../clouds/surroundings.ts'
-import { messageOf } from '../common/errors.ts'
 import { isTooNew } from '../common/format.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { parseStoredCluster } from '../store/declarations.ts'
@@ -15,6 +14,7 @@ import { runHeartbeat } from './heartbeat.ts'
 import { loadImages } from './images.ts'
 import { runMaster } from './master.ts'
 import { routeServices } from './pod-network.ts'
+import { collectGarbage, print, printAnswer, runProgram, say, waiting } from './program.ts'
 import { provenMachines } from './proven-machines.ts'
 import { type RememberingStore, rememberingStore } from './remembering-store.ts'
 import { keepStopped } from './stopped.ts'
@@ -22,20 +22,9 @@ import { feedWatchdog } from './watchdog.ts'
 import { runWorker } from './worker.ts'
 import { superviseWorkloads } from './workloads/supervise.ts'
 
-/** The agent is the only process below the command line that prints. Its output goes to the journal. */
-const print = (line: string): void => void process.stdout.write(`${line}\n`)
-
 const tooNewPauseMs = 5_000
 
-const waiting: Record<string, string> = {}
 let seat: string | undefined
-
-function say(part: string, reason: string | undefined): void {
-  if (waiting[part] === reason) return
-  if (reason === undefined) delete waiting[part]
-  else waiting[part] = reason
-  print(reason === undefined ? `${part}: done` : `${part}: ${reason}`)
-}
 
 async function start(open: () => Promise<Surroundings>): Promise<void> {
   feedWatchdog()
@@ -121,25 +110,12 @@ async function work(
   if (task === 'workloads') return (await import('./workloads/run.ts')).runWorkloads(open, extras, print)
   if (task === 'certificates') return answerCertificates()
   if (task === 'registry' && extras.registryCredentials)
-    return process.stdout.write(await extras.registryCredentials(await text(process.stdin)))
+    return printAnswer(await extras.registryCredentials(await text(process.stdin)))
   // Loaded only here, to keep the agent small.
   const { answerTask } = await import('./tasks.ts')
-  return process.stdout.write(await answerTask(task, process.argv[3], await text(process.stdin), open))
-}
-
-/**
- * V8 lets an idle heap grow for a long time before it collects garbage. The agent shares its machine with a control
- * plane, so it collects once a minute, which takes a few milliseconds.
- */
-function collectGarbage(): void {
-  setInterval(() => globalThis.gc?.(), 60_000).unref()
+  return printAnswer(await answerTask(task, process.argv[3], await text(process.stdin), open))
 }
 
 /** Runs the agent. Each cloud has an entry point that calls this. */
-export function runAgent(open: () => Promise<Surroundings>, extras: Extras): void {
-  work(process.argv[2], open, extras).catch((error: unknown) => {
-    const line = `ended: ${messageOf(error)}${error instanceof Error ? `\n${error.stack}` : ''}\n`
-    // Exit, because the heartbeat would keep the process alive, and systemd only restarts processes that ended.
-    process.stderr.write(line, () => process.exit(1))
-  })
-}
+export const runAgent = (open: () => Promise<Surroundings>, extras: Extras): void =>
+  runProgram((task) => work(task, open, extras))

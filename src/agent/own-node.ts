@@ -10,7 +10,7 @@ import { keepPodNetwork } from './pod-network.ts'
  * start the workloads process.
  */
 export function keepOwnNode(
-  context: AgentContext,
+  context: Pick<AgentContext, 'identity' | 'cluster' | 'say' | 'workloads'>,
   kubeconfig: string,
 ): { api: () => Promise<KubeApi>; nodes: () => Objects<Node> | undefined } {
   const api = ownApi(kubeconfig)

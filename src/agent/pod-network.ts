@@ -34,7 +34,7 @@ const pausePerNodeMs = 1
  * too. Only differences are written. The route to a deleted Node stays at least that long.
  */
 export function keepPodNetwork(
-  context: AgentContext,
+  context: Pick<AgentContext, 'identity' | 'cluster' | 'say'>,
   nodes: () => ReadonlyMap<string, Node>,
   lookEveryMs = 30_000,
 ): { nudge(): void } {
@@ -117,7 +117,11 @@ export function keepPodNetwork(
  * kube-proxy redirects packets to Service addresses, but without a route none are sent. Machines without egress have
  * no default route, so their apiservers could not reach webhooks or aggregated APIs.
  */
-export async function routeServices({ cluster, identity, say }: AgentContext): Promise<void> {
+export async function routeServices({
+  cluster,
+  identity,
+  say,
+}: Pick<AgentContext, 'identity' | 'cluster' | 'say'>): Promise<void> {
   const add = async () => {
     const { device } = ownNetwork(identity.address)
     await command('ip', ['route', 'replace', cluster.spec.networking.serviceCidr, 'dev', device])

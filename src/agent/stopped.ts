@@ -17,7 +17,7 @@ const restart = '.restart'
  * What an operator stopped on this machine: an empty file per component, `NAME` or `NAME.restart`. The files are on
  * the machine's own disk. So they survive reboots, and a replacement machine starts everything.
  */
-function readMarks(): Map<ComponentName, Mark> {
+export function readMarks(): Map<ComponentName, Mark> {
   const names = existsSync(stoppedFolder) ? readdirSync(stoppedFolder) : []
   const marks = new Map<ComponentName, Mark>()
   for (const name of names.sort().reverse()) {

@@ -75,9 +75,9 @@ async function decrypterWith(privatePem: string): Promise<Decrypter> {
 }
 
 /** In age's armor, so the result is text too. */
-export async function encryptText(publicPem: string, text: string): Promise<string> {
+export async function encryptText(publicPems: readonly string[], text: string): Promise<string> {
   const { armor } = await import('age-encryption')
-  return armor.encode(await (await encrypterTo([publicPem])).encrypt(text))
+  return armor.encode(await (await encrypterTo(publicPems)).encrypt(text))
 }
 
 export async function decryptText(

@@ -40,6 +40,8 @@ export interface Backup {
   encrypted?: Encrypted
   /** The destination that has a copy. Only lists say this. */
   copiedTo?: string
+  /** The master whose disk has it, if this computer has no copy. Only lists say this. */
+  onMaster?: string
 }
 
 interface Encrypted {

@@ -21,8 +21,6 @@ import { abandonedMs, type BackupSource, type BackupStore, backupExists, refuseD
 
 /** Backups of this home. */
 export interface BackupFolder extends BackupStore {
-  /** Keeps an archive of what else a master needs, next to the backups of its cluster. The newest one counts. */
-  addMasterFiles(backup: Backup, archive: Buffer): Promise<void>
   /** The keys for Secrets, which older backups have in plain text. */
   secretsKeys(backup: Backup): Promise<string | undefined>
 }
@@ -39,7 +37,6 @@ export function backupFolder(home: Pick<Home, 'dir'>): BackupFolder {
   const beside = ({ cluster, uuid }: Backup, name: string): string => join(root, cluster, uuid, name)
   return {
     ...backupsInFolder(root),
-    addMasterFiles: (backup, archive) => writeDurably(beside(backup, 'etc-kubernetes.tar.gz'), archive),
     secretsKeys: (backup) => readIfThere(beside(backup, 'secrets.keys')),
   }
 }

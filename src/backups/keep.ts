@@ -1,7 +1,7 @@
 import { rm, stat } from 'node:fs/promises'
 import { HoldfastError } from '../common/errors.ts'
 import { sha256OfFile } from '../hosts/local.ts'
-import { secretsKeysFormat } from '../pki/secrets-keys.ts'
+import { type SecretsKey, secretsKeysFormat } from '../pki/secrets-keys.ts'
 import { retentionOf } from '../spec/backups.ts'
 import { parseStoredCluster } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
@@ -14,8 +14,10 @@ import { type BackupStore, refuseDamaged } from './store.ts'
 export interface Keeper {
   backups: BackupStore
   store: StateStore
-  /** The operator's key. */
-  publicPem: string
+  /** The operators' keys. */
+  publicPems: readonly string[]
+  /** Takes the place of the key for Secrets, where the state store has none. */
+  clusterKey?: SecretsKey
 }
 
 /**
@@ -25,7 +27,7 @@ export interface Keeper {
  * @throws HoldfastError `backup-not-taken`, and those of `BackupStore.add`
  */
 export async function keepBackup(
-  { backups, store, publicPem }: Keeper,
+  { backups, store, publicPems, clusterKey }: Keeper,
   taken: Backup,
   snapshot: string,
 ): Promise<Backup> {
@@ -43,10 +45,14 @@ export async function keepBackup(
   const declared = recordIn(state, keys.clusterSpec)
   const spec =
     declared === undefined ? undefined : parseStoredCluster(declared, keys.clusterSpec(cluster)).spec
-  const [own] = secretsKeys
+  const [own = clusterKey] = secretsKeys
   const file = `${snapshot}.age`
   try {
-    await encryptFile(own ? [publicPem, publicHalfOf(derivedKey(own.secret))] : [publicPem], snapshot, file)
+    await encryptFile(
+      own ? [...publicPems, publicHalfOf(derivedKey(own.secret))] : publicPems,
+      snapshot,
+      file,
+    )
     const [sha256, { size }] = await Promise.all([sha256OfFile(file), stat(file)])
     const backup: Backup = {
       ...(taken.etcd === 'main' && { secretsKeys: names }),
@@ -54,7 +60,7 @@ export async function keepBackup(
       retention: spec?.backups?.retention && retentionOf(spec),
       encrypted: { sha256, sizeBytes: size, ...(own && { secretsKey: own.name }) },
     }
-    await backups.add(backup, file, await sealState(state, backup, publicPem))
+    await backups.add(backup, file, await sealState(state, backup, publicPems))
     return backup
   } finally {
     await rm(file, { force: true })

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { link, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError, isErrno } from '../common/errors.ts'
+import type { Report } from '../common/events.ts'
 import { readIfThere, writeDurably } from '../system/files.ts'
 import type { Home } from '../system/home.ts'
 import { createSealingKey, parseKeyFile, publicHalfOf, writeKeyFile } from './age.ts'
@@ -18,7 +19,7 @@ export async function backupPublicKey(
   home: Pick<Home, 'dir'>,
   former?: string,
 ): Promise<{ pem: string; created: boolean }> {
-  const known = await readIfThere(publicFile(home))
+  const known = await tryBackupPublicKey(home)
   if (known !== undefined) return { pem: known, created: false }
   const draft = `${privateFile(home)}.${randomUUID()}`
   await writeDurably(draft, await writeKeyFile(former ?? createSealingKey()))
@@ -34,6 +35,19 @@ export async function backupPublicKey(
   await writeDurably(publicFile(home), pem)
   return { pem, created: true }
 }
+
+/** The public half. Tells the operator to save a key that it had to create. */
+export async function announcedBackupKey(home: Pick<Home, 'dir'>, report: Report): Promise<string> {
+  const { pem, created } = await backupPublicKey(home)
+  const message =
+    'Backups of your clusters are encrypted. Save their key on another computer: holdfast export backup-key'
+  if (created) report({ type: 'note', message })
+  return pem
+}
+
+/** The public half, if this home has a key. Creates none. */
+const tryBackupPublicKey = (home: Pick<Home, 'dir'>): Promise<string | undefined> =>
+  readIfThere(publicFile(home))
 
 /**
  * The private half in PEM, from this home or from a copy.

@@ -40,8 +40,11 @@ export const recordIn = (state: ClusterState, keyOf: (cluster: string) => string
   state[keyOf('').slice(keys.cluster('').length)]
 
 /** Encrypts a cluster's state for its operator. It can only be opened with this backup, whose snapshot it belongs to. */
-export const sealState = (records: ClusterState, backup: Backup, publicPem: string): Promise<string> =>
-  encryptText(publicPem, copyFormat.write({ backup: wordsAbout(backup), records }))
+export const sealState = (
+  records: ClusterState,
+  backup: Backup,
+  publicPems: readonly string[],
+): Promise<string> => encryptText(publicPems, copyFormat.write({ backup: wordsAbout(backup), records }))
 
 /** @throws HoldfastError `backup-key-wrong`, `backup-damaged`, `format-too-new` */
 export async function unsealState(sealed: string, backup: Backup, privatePem: string): Promise<ClusterState> {

@@ -26,6 +26,13 @@ export interface BalancerConfig {
   closesSessions?: boolean
   /** Answers HTTP requests on this port of 127.0.0.1 with 200 while this server passes its checks, otherwise with 503. */
   health?: { port: number; address: string }
+  /** Also accepts connections to other ports that the kernel hands over with `tproxy`. */
+  isTransparent?: boolean
+  /**
+   * For apiservers that their administrator may close to anonymous requests. Checks show this file, a certificate with its
+   * key. One that is not let in counts as a success, because it would take out all servers at once.
+   */
+  checkIdentity?: { file: string | undefined }
   /** Relative to the balancer's own root folder. */
   adminSocket: string
   uid: number
@@ -122,7 +129,7 @@ defaults
   timeout queue 5s
 
 frontend endpoint
-  bind ${endpoint.address}:${endpoint.port}
+  bind ${endpoint.address}:${endpoint.port}${config.isTransparent ? ' transparent' : ''}
   option clitcpka
   use_backend ${patientBackend} if { nbsrv(${backend}) eq 0 } { nbsrv(${patientBackend}) gt 0 }
   default_backend ${backend}
@@ -160,6 +167,7 @@ function backendSection(
   { name, connectMs, checkMs, check }: { name: string; connectMs: number; checkMs: number; check: string },
 ): string {
   const times = balancerTimes
+  const { checkIdentity } = config
   return `backend ${name}
   balance roundrobin
   timeout connect ${connectMs}ms
@@ -170,8 +178,8 @@ function backendSection(
   srvtcpka-cnt 2
   option httpchk
   http-check send meth GET uri ${readinessPath} ver HTTP/1.1 hdr Host kubernetes hdr Connection close
-  http-check expect status 200
-  default-server weight 100 slowstart ${times.slowStartSeconds}s check check-ssl verify none ${check} observe layer4 error-limit ${times.connectionErrors} on-error mark-down tcp-ut ${times.unackedTimeoutMs}ms${config.closesSessions ? ' on-marked-down shutdown-sessions' : ''}
+  http-check expect status ${checkIdentity ? '200,401' : '200'}
+  default-server weight 100 slowstart ${times.slowStartSeconds}s check check-ssl verify none ${checkIdentity?.file ? `crt ${checkIdentity.file} ` : ''}${check} observe layer4 error-limit ${times.connectionErrors} on-error mark-down tcp-ut ${times.unackedTimeoutMs}ms${config.closesSessions ? ' on-marked-down shutdown-sessions' : ''}
 ${slots.map((slot) => serverLine(slot, config)).join('\n')}`
 }
 

@@ -2,14 +2,17 @@ import type { CheckOutcome } from '../clouds/check-result.ts'
 import type { CheckContext } from './context.ts'
 
 /** One condition of a working cluster, with a name. */
-export interface Check {
+export interface Check<Context = CheckContext> {
   /** Stable, in kebab-case. */
   name: string
   /** For people. */
   title: string
   /** Does not throw if the cluster does not answer; that is a reason. */
-  run(context: CheckContext): Promise<CheckOutcome>
+  run(context: Context): Promise<CheckOutcome>
 }
+
+/** A check that reads only the Kubernetes API and the cloud's inventory. */
+export type ApiCheck = Check<Pick<CheckContext, 'declaration' | 'inventory' | 'nodes' | 'objects'>>
 
 export const passed = (reason: string): CheckOutcome => ({ ok: true, reason })
 export const failed = (reason: string): CheckOutcome => ({ ok: false, reason })

@@ -4,7 +4,7 @@ import { ports } from '../common/constants.ts'
 import { admissionTimeoutMs } from '../controlplane/admission.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../controlplane/api.ts'
 import { healthExclusions } from '../controlplane/kubeadm-config.ts'
-import { type EtcdClient, type EtcdMember, type EtcdStatus, etcdClient } from '../etcd/client.ts'
+import { type EtcdView, etcdClients, viewEtcd } from '../etcd/view.ts'
 import type { CertificatePair } from '../pki/certificates.ts'
 import type { Genesis } from '../quorum/records.ts'
 import type { Declaration, EtcdName } from '../spec/types.ts'
@@ -63,19 +63,12 @@ export interface CheckContext {
    * @throws KubeApiError
    */
   dryRun(method: 'POST' | 'PATCH', path: string, body: object): Promise<void>
-  etcd(name: EtcdName): Promise<EtcdView>
+  etcd(name: EtcdName): Promise<EtcdView<Machine>>
   /** The balancer's view of each master; undefined if the cloud cannot report it. */
   endpointTargets(): Promise<EndpointTarget[] | undefined>
   /** Forgets all answers but keeps the connections. */
   nextRound(): void
   close(): void
-}
-
-/** One etcd cluster, seen from outside. */
-export interface EtcdView {
-  members: EtcdMember[]
-  /** By machine; undefined if it did not answer. `serves` is true if it answered a linearizable read. */
-  statuses: { machine: Machine; status: EtcdStatus | undefined; serves: boolean }[]
 }
 
 export function createCheckContext({
@@ -88,7 +81,8 @@ export function createCheckContext({
 }: CheckSubject): CheckContext {
   const cluster = declaration.cluster.metadata.name
   const answerTimeoutMs = credentials.proxy ? proxiedTimeoutMs : directTimeoutMs
-  const clients = new Map<string, EtcdClient>()
+  const { etcd, etcdCaPem, proxy } = credentials
+  const clients = etcdClients({ ca: etcdCaPem, cert: etcd.certPem, key: etcd.keyPem, proxy }, answerTimeoutMs)
   const apis = new Map<string, KubeApi>()
   let answers = new Map<string, Promise<unknown>>()
   let sawFounding = false
@@ -102,7 +96,7 @@ export function createCheckContext({
   }
   const inventory = () => once('inventory', () => cloud.observe(cluster))
   const apiAt = (server: string, serverName?: string): KubeApi => {
-    const { admin, caPem, proxy } = credentials
+    const { admin, caPem } = credentials
     const known = apis.get(server)
     if (known) return known
     const made = kubeApi({
@@ -126,43 +120,11 @@ export function createCheckContext({
   const items = <T>(path: string) =>
     once(path, async () => (await (await api()).list<T>(`${path}?resourceVersion=0`)).items)
 
-  const etcdAt = (machine: Machine, name: EtcdName): EtcdClient => {
-    const endpoint = `https://${machine.address}:${ports.etcd[name].client}`
-    const known = clients.get(endpoint)
-    if (known) return known
-    const client = etcdClient({
-      endpoints: [endpoint],
-      ca: credentials.etcdCaPem,
-      cert: credentials.etcd.certPem,
-      key: credentials.etcd.keyPem,
-      proxy: credentials.proxy,
-      timeoutMs: answerTimeoutMs,
-    })
-    clients.set(endpoint, client)
-    return client
-  }
-  const viewEtcd = async (name: EtcdName): Promise<EtcdView> => {
+  const view = async (name: EtcdName): Promise<EtcdView<Machine>> => {
     const masters = (await inventory()).machines.filter(
       ({ role, state }) => role === 'master' && state === 'running',
     )
-    const statuses = await Promise.all(
-      masters.map(async (machine) => {
-        const client = etcdAt(machine, name)
-        const [status, list] = await Promise.all([
-          client.status().catch(() => undefined),
-          client.memberList({ linearizable: true }).catch(() => undefined),
-        ])
-        return { machine, status, serves: list !== undefined, list }
-      }),
-    )
-    const agreed = statuses.find(({ list }) => list !== undefined)?.list
-    if (agreed) return { members: agreed.members, statuses }
-    const leader = statuses.find(({ status }) => status && status.leaderId === status.memberId)
-    const answering = leader ?? statuses.find(({ status }) => status !== undefined)
-    if (!answering) return { members: [], statuses }
-    // Not linearizable, so that it also works without a quorum.
-    const { members } = await etcdAt(answering.machine, name).memberList({ linearizable: false })
-    return { members, statuses }
+    return viewEtcd(clients, masters, name)
   }
 
   return {
@@ -199,14 +161,14 @@ export function createCheckContext({
         const marker = await (await api()).tryGet<KubeObject & { data?: Record<string, string> }>(path)
         return marker?.data?.['phases']?.split('/')[0]
       }),
-    etcd: (name) => once(`etcd ${name}`, () => viewEtcd(name)),
-    endpointTargets: () => once('targets', async () => cloud.endpointTargets?.(cluster)),
+    etcd: (name) => once(`etcd ${name}`, () => view(name)),
+    endpointTargets: () => once('targets', () => cloud.endpointTargets(cluster)),
     nextRound() {
       answers = new Map()
     },
     close() {
       for (const one of apis.values()) one.close()
-      for (const client of clients.values()) client.close()
+      clients.close()
     },
   }
 }

@@ -1,8 +1,8 @@
-import type { EtcdMember } from '../etcd/client.ts'
+import { clusterFaults, type EtcdView, memberFault } from '../etcd/view.ts'
 import { hasQuorum, mayLose } from '../quorum/majority.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { type Check, failed, outcome } from './check.ts'
-import type { CheckContext, EtcdView } from './context.ts'
+import type { CheckContext } from './context.ts'
 import { stoppedMachines, withStopped } from './stopped.ts'
 
 /**
@@ -21,18 +21,16 @@ export const etcdVoters = (name: EtcdName): Check => ({
       spec.size > 0 && !silent.includes(metadata.name)
     const wanted = masters.filter(runs).length
     const stopped = new Set(masters.filter((group) => !runs(group)).map(({ spec }) => spec.seat))
-    const { members, statuses } = await context.etcd(name)
+    const view = await context.etcd(name)
+    const { members } = view
     if (members.length === 0) return failed('no member answers')
     const expected = members.filter((member) => !stopped.has(member.name))
     const voters = expected.filter((member) => !member.isLearner)
     const missing = [
-      ...(await lostQuorum(context, name, { members, statuses })),
-      ...expected.flatMap((member) => faultOf(member, statuses)),
-      ...statuses.flatMap(({ machine, status }) =>
-        (status?.errors ?? []).map((error) => `${machine.id}: ${error}`),
-      ),
+      ...(await lostQuorum(context, name, view)),
+      ...expected.flatMap((member) => memberFault(member, view) ?? []),
       ...(voters.length === wanted ? [] : [`${voters.length} of ${wanted} voters`]),
-      ...(statuses.some(({ status }) => status && status.leaderId === status.memberId) ? [] : ['no leader']),
+      ...clusterFaults(view),
     ]
     const all = members.filter((member) => !member.isLearner).length
     const well = `${voters.length} of ${wanted} voters, ${Math.max(0, mayLose(all, voters.length))} may fail`
@@ -54,15 +52,4 @@ async function lostQuorum(context: CheckContext, name: EtcdName, view: EtcdView)
   if (isEmpty || context.sawFounding()) return ['too few members answer for a quorum yet']
   const { name: cluster } = context.declaration.cluster.metadata
   return [`too few members answer for a quorum; if this lasts, run \`holdfast recover ${cluster}\``]
-}
-
-function faultOf(member: EtcdMember, statuses: EtcdView['statuses']): string[] {
-  const name = member.name || member.id
-  if (member.isLearner) return [`${name} is still a learner`]
-  if (member.name === '') return [`${name} has not started`]
-  const said = statuses.find(({ status }) => status?.memberId === member.id)
-  if (!said) return [`${name} does not answer`]
-  // A member can receive from its leader while the leader cannot receive from it.
-  const alone = !said.serves && statuses.some(({ serves }) => serves)
-  return alone ? [`${name} answers, but serves no linearizable reads`] : []
 }

@@ -1,4 +1,4 @@
-import type { CheckResult } from '../clouds/check-result.ts'
+import type { CheckResult, Waiting } from '../clouds/check-result.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep, type Report } from '../common/events.ts'
 import { until, untilClear } from '../common/until.ts'
@@ -14,24 +14,14 @@ export async function runChecks(checks: readonly Check[], context: CheckContext)
   return Promise.all(checks.map((check) => runCheck(check, context)))
 }
 
-async function runCheck(check: Check, context: CheckContext): Promise<CheckResult> {
+/** An error counts as a failure. */
+export async function runCheck<Context>(check: Check<Context>, context: Context): Promise<CheckResult> {
   const { name, title } = check
   try {
     return { name, title, ...(await check.run(context)) }
   } catch (error) {
     return { name, title, ok: false, reason: messageOf(error) }
   }
-}
-
-export interface WaitOptions {
-  timeoutMs: number
-  /** Between two rounds. */
-  pauseMs?: number
-  report: Report
-  /** Throw after the time limit instead of returning the last results. */
-  mustPass: boolean
-  /** Called between rounds. It can throw to end the wait. */
-  between?: () => Promise<void>
 }
 
 /**
@@ -43,7 +33,7 @@ export interface WaitOptions {
 export async function waitForChecks(
   checks: readonly Check[],
   context: CheckContext,
-  options: WaitOptions,
+  options: Waiting,
 ): Promise<CheckResult[]> {
   const { timeoutMs, pauseMs = pollMs, report, mustPass, between } = options
   return asWait(report, async (progress) => {
@@ -71,7 +61,7 @@ export async function waitForChecks(
 /** The same for checks that are made all at once. */
 export async function waitForResults(
   look: () => Promise<CheckResult[]>,
-  { timeoutMs, pauseMs = pollMs, report, mustPass, between }: WaitOptions,
+  { timeoutMs, pauseMs = pollMs, report, mustPass, between }: Waiting,
 ): Promise<CheckResult[]> {
   return asWait(report, async (progress) => {
     let results: CheckResult[] = []

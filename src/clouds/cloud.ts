@@ -2,85 +2,89 @@ import type { BackupStore } from '../backups/store.ts'
 import type { Problem } from '../common/errors.ts'
 import type { Report } from '../common/events.ts'
 import type { Host } from '../hosts/host.ts'
+import type { ComponentName } from '../quorum/components.ts'
 import type { TokenIssuer } from '../spec/service-accounts.ts'
 import type { ClusterSpec, Declaration, EtcdName, Role } from '../spec/types.ts'
-import type { CheckResult } from './check-result.ts'
-import type { Components } from './components.ts'
-import type { OwnEtcd } from './own-etcd.ts'
 
 /**
  * The operator's side of a cloud. Everything is found by the cluster's name, so an interrupted command can be
  * repeated.
  */
-export interface Cloud {
+export interface Cloud extends Provisioner, MachineAccess, ClusterNetwork, ClusterFiles {
   readonly kind: 'local' | 'aws' | 'hosts'
-  /** Machines back up etcd and encrypt what belongs to it, so they need this home's key. */
-  readonly keepsBackups?: true
-  /** Where its machines keep their backups, if that is not this home. */
-  readonly backups?: BackupStore
+}
+
+/** Plans and changes what a cloud holds. */
+export interface Provisioner {
   /** Problems that would keep this cluster from working here. Changes nothing. */
   check(declaration: Declaration): Promise<Problem[]>
   /** What currently exists of this cluster. */
   observe(cluster: string): Promise<Inventory>
-  /** Names of all clusters that have resources here, if the cloud can list them. */
-  clusters?(): Promise<string[]>
-  /**
-   * The cloud's own steps in place of the general plan's, where it changes several things at once.
-   */
-  ownSteps?(cluster: string, steps: readonly PlanStep[], declaration: Declaration): Promise<PlanStep[]>
+  /** The cloud's version of the general plan. It may change several things at once. */
+  plan(cluster: string, steps: readonly PlanStep[], declaration: Declaration): Promise<readonly PlanStep[]>
   /** The same for the steps that delete a cluster. */
-  ownDeletion?(cluster: string, steps: readonly CloudStep[]): Promise<CloudStep[]>
-  /** The agent that its machines start, if it is not the local cloud's. */
-  agentSha256?(): Promise<string>
+  planDeletion(cluster: string, steps: readonly CloudStep[]): Promise<readonly CloudStep[]>
+  /** The agent that a new machine gets. */
+  agentSha256(): Promise<string>
   /** Carries out one step. Does nothing if the step is already done. */
   carryOut(cluster: string, step: CloudStep, report: Report, drain?: DrainSettings): Promise<void>
   /**
-   * Restores network rules that other programs may have removed. Does nothing if the network does not exist yet. Only
-   * clouds that share a host need this.
-   */
-  refreshNetwork?(cluster: string): Promise<void>
-  /** Runs commands on a machine as root. */
-  host(machineId: string): Promise<Host>
-  /** How many machines can get a large file at the same time, where that is limited. */
-  readonly transfersAtOnce?: number
-  /** The program that runs a command there as root, in the user's terminal. */
-  terminal(machineId: string, command: readonly string[]): Promise<[string, ...string[]]>
-  /** Images in this folder are loaded into machines that are created later. Missing where machines are elsewhere. */
-  imagesFolder?(cluster: string): string
-  /** What a machine wrote to its console, also if it cannot be reached. Missing where there is no such record. */
-  console?(machineId: string): Promise<string>
-  /**
-   * URL of an HTTPS proxy on this host that leads to the machines and the endpoint while this process runs. Missing or
-   * undefined where this host reaches them itself. With `pastMasters`, the way to the endpoint survives a master's death.
-   */
-  proxy?(cluster: string, options?: { pastMasters: boolean }): Promise<string | undefined>
-  /**
-   * An administrator's way to the API, where the masters keep the cluster's keys themselves. Elsewhere the state store
-   * has them.
-   * @param limited makes a new certificate for a while, with the rights of this group
-   */
-  administrator?(cluster: string, limited?: { group: string; lastsMs: number }): Promise<Administrator>
-  /**
-   * Runs an action while no operator on another computer can change the cluster. Missing where all of them use the same
-   * state store, which has a lock.
+   * Runs an action while no operator with another state store can change the cluster.
    * @throws HoldfastError `operation-busy`
    */
-  withOperatorLock?<T>(cluster: string, action: () => Promise<T>): Promise<T>
-  /** Checks in place of the general ones, for clusters that are built differently. */
-  ownChecks?(cluster: string): Promise<CheckResult[]>
-  /** For machines without an agent. */
-  components?: Components
-  /** Looks after etcd where machines run no agent. */
-  ownEtcd?(cluster: string): Promise<OwnEtcd>
+  withOperatorLock<T>(cluster: string, action: () => Promise<T>): Promise<T>
+}
+
+/** Reaches single machines. It works while the cluster does not. */
+export interface MachineAccess {
+  readonly limits: MachineLimits
+  /** The components that a master runs. */
+  readonly masterComponents: readonly ComponentName[]
+  /** Runs commands on a machine as root. */
+  host(machineId: string): Promise<Host>
+  /** The same, once the machine has the agent's files in /opt/holdfast. */
+  agentHost(machineId: string): Promise<Host>
+  /** Lets a machine stop and start components as its marks say. It continues if this process ends. */
+  followMarks(machineId: string): Promise<void>
+  /** The program that runs a command there as root, in the user's terminal. */
+  terminal(machineId: string, command: readonly string[]): Promise<[string, ...string[]]>
+  /** What a machine wrote to its console; undefined if the cloud has no such record. */
+  console(machineId: string): Promise<string | undefined>
   /**
    * Faults and power, for operators and drills. `kill` is like pulling the plug; the group replaces the machine, or it
    * starts again by itself.
    */
   power(machineId: string, action: 'kill' | 'reboot'): Promise<void>
-  /** How long a killed machine or its successor may take to run, where that is minutes rather than seconds. */
-  readonly returnsWithinMs?: number
-  /** Each master's health according to the load balancer, if it reports that. */
-  endpointTargets?(cluster: string): Promise<EndpointTarget[]>
+}
+
+interface MachineLimits {
+  /** How many machines can get a large file at the same time. */
+  transfersAtOnce: number
+  /** How long a killed machine or its successor may take to run. */
+  returnsWithinMs: number
+  /** Machines take minutes, and the cloud should not be asked often. */
+  isSlow: boolean
+}
+
+/** The way from this computer to a cluster. */
+export interface ClusterNetwork {
+  /** Restores network rules that other programs may have removed. Does nothing if the network does not exist yet. */
+  refreshNetwork(cluster: string): Promise<void>
+  /**
+   * URL of an HTTPS proxy on this computer that leads to the machines and the endpoint while this process runs; undefined
+   * if there is none. With `pastMasters`, the way to the endpoint survives a master's death.
+   */
+  proxy(cluster: string, options?: { pastMasters: boolean }): Promise<string | undefined>
+  /** Each master's health according to the load balancer; undefined if the cloud cannot tell. */
+  endpointTargets(cluster: string): Promise<EndpointTarget[] | undefined>
+}
+
+/** Files that outlast a cluster's machines. */
+export interface ClusterFiles {
+  /** Where the cluster's backups are kept. */
+  backups(cluster: string): Promise<BackupStore>
+  /** Images in this folder are loaded into machines that are created later; undefined if machines cannot read one. */
+  imagesFolder(cluster: string): string | undefined
 }
 
 /** How a command drains nodes. */
@@ -90,15 +94,6 @@ export interface DrainSettings {
   /** For each node. */
   timeoutMs?: number | undefined
   stop?: AbortSignal | undefined
-}
-
-export interface Administrator {
-  server: string
-  /** A name in the apiservers' certificates, if it is not the server's. */
-  certificateName?: string
-  caPem: string
-  certPem: string
-  keyPem: string
 }
 
 /** One master behind the endpoint; `name` is its machine's id. */
@@ -229,6 +224,11 @@ export interface ChangeHosts {
     | 'uncordon-hosts'
     | 'check-balancer'
     | 'compare-members'
+    | 'copy-agent'
+    | 'start-agent'
+    | 'restore-endpoint'
+    | 'undo-master'
+    | 'restore-hosts'
   nodes: readonly string[]
   /** Members of etcd that vote after this step. */
   votersAfter: number

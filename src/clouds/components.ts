@@ -1,14 +1,4 @@
-import type { ComponentName, Mark } from '../quorum/components.ts'
-
-/** How `component` looks at machines that have no Node.js, and changes them without an agent. */
-export interface Components {
-  /** What a master has. */
-  ofMasters: readonly ComponentName[]
-  probe(machineId: string, request: ProbeRequest): Promise<Probed[]>
-  /** Shell commands that do what an agent would: stop and start what these marks say. */
-  follow(machineId: string, marks: ReadonlyMap<ComponentName, Mark>): string
-}
-
+/** What `component` asks a machine. */
 export interface ProbeRequest {
   stoppedFolder: string
   components: ComponentFacts[]

@@ -61,9 +61,10 @@ export async function createObserver(options: ObserverOptions): Promise<Observer
       const [etcd, leases, endpoint] = await Promise.all([
         askEtcd(masters).catch(() => ({})),
         readLeases(api).catch(() => undefined),
-        cloud.endpointTargets
-          ? cloud.endpointTargets(cluster).catch(() => undefined)
-          : Promise.all(masters.map((master) => askWhetherReady(target, master))),
+        cloud.endpointTargets(cluster).then(
+          (targets) => targets ?? Promise.all(masters.map((master) => askWhetherReady(target, master))),
+          () => undefined,
+        ),
       ])
       return {
         atMs,

@@ -23,6 +23,8 @@ export interface EtcdStatus {
   version: string
   dbSizeBytes: number
   dbSizeInUseBytes: number
+  /** 0 before etcd 3.6. */
+  quotaBytes: number
   revision: number
   raftTerm: number
   raftIndex: number
@@ -123,6 +125,7 @@ interface WireStatus {
   version?: string
   dbSize?: string
   dbSizeInUse?: string
+  dbSizeQuota?: string
   leader?: string
   raftIndex?: string
   raftTerm?: string
@@ -142,6 +145,7 @@ function maintenance(gateway: Gateway) {
         version: answer.version ?? '',
         dbSizeBytes: Number(answer.dbSize ?? 0),
         dbSizeInUseBytes: Number(answer.dbSizeInUse ?? 0),
+        quotaBytes: Number(answer.dbSizeQuota ?? 0),
         revision: Number(answer.header?.revision ?? 0),
         raftTerm: Number(answer.raftTerm ?? 0),
         raftIndex: Number(answer.raftIndex ?? 0),

@@ -2,12 +2,16 @@ import { spawn } from 'node:child_process'
 import { createServer } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { Duplex } from 'node:stream'
+import { messageOf } from '../common/errors.ts'
 
 /**
- * The program that connects its standard input and output to an address; `direct` if this host reaches it itself,
- * undefined if the proxy must not lead there.
+ * A connection to an address, or the program that connects its standard input and output to it. `direct` if this host
+ * reaches it itself, undefined if the proxy must not lead there.
  */
-type WayTo = (host: string, port: number) => Promise<readonly [string, ...string[]] | 'direct' | undefined>
+type WayTo = (
+  host: string,
+  port: number,
+) => Promise<Duplex | readonly [string, ...string[]] | 'direct' | undefined>
 
 /**
  * An HTTPS proxy on loopback for this process and for programs that it starts. Other users of the host can connect too,
@@ -19,11 +23,15 @@ export async function connectProxy(wayTo: WayTo): Promise<string> {
   server.on('connect', async ({ url = '' }, client: Socket) => {
     client.on('error', () => client.destroy())
     const { hostname, port } = new URL(`http://${url}`)
-    const way = await wayTo(hostname, Number(port)).catch(() => undefined)
+    client.unref()
+    const way = await wayTo(hostname, Number(port)).catch((error: unknown) => new Error(messageOf(error)))
     if (!way) return client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
-    if (client.destroyed || client.readableEnded) return client.destroy()
-    const there = way === 'direct' ? connect(Number(port), hostname) : program(way)
+    // Clients show the status line in their error.
+    if (way instanceof Error) return client.end(`HTTP/1.1 502 ${way.message.split(/[\r\n]/)[0]}\r\n\r\n`)
+    const there =
+      way === 'direct' ? connect(Number(port), hostname) : way instanceof Duplex ? way : program(way)
     there.on('error', () => client.destroy())
+    if (client.destroyed || client.readableEnded) return there.destroy()
     there.on('close', () => client.destroy())
     client.on('close', () => there.destroy())
     client.write('HTTP/1.1 200 Connection established\r\n\r\n')

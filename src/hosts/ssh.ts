@@ -1,12 +1,14 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { Duplex } from 'node:stream'
 import { makeFolder } from '../system/files.ts'
 import { defaultTimeoutMs, type Host, HostCommandError, type RunOptions } from './host.ts'
 import { runCommand } from './local.ts'
 import { remoteFiles } from './remote-files.ts'
 import { afterStart, commandLine, killScript, quote, terminalCommand, wrappedCommand } from './ssh-command.ts'
 import { commandFailed, notStarted } from './ssh-errors.ts'
+import { relayThrough } from './ssh-relay.ts'
 
 export interface SshTarget {
   /** An address, a name or an alias from ~/.ssh/config. */
@@ -35,6 +37,8 @@ export interface SshHost extends Host {
   command(words: readonly string[], tty?: boolean): [string, ...string[]]
   /** The program that connects its standard input and output to an address that the host reaches. */
   connection(address: string, port: number): [string, ...string[]]
+  /** The same as a stream, for protocols in which the client speaks first. The server need not allow forwarding. */
+  relay(address: string, port: number): Promise<Duplex>
 }
 
 const connectTimeoutS = 10
@@ -105,6 +109,10 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
       // A terminal on a connection that this `ssh` moves to the background loses output in OpenSSH 10.
       const terminal = tty ? ['-t', '-o', 'ControlMaster=no'] : ['-T']
       return ['ssh', ...terminal, ...client, '--', target.address, terminalCommand(words)]
+    },
+    relay(address, port) {
+      makeFolder(folder)
+      return relayThrough(['ssh', ...client, '-T', '--', target.address], address, port)
     },
     connection: (address, port) => ['ssh', '-W', `${address}:${port}`, ...client, '--', target.address],
   }

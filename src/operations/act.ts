@@ -18,7 +18,7 @@ import { keys } from '../store/keys.ts'
 import { StoreConflictError } from '../store/store.ts'
 import { withAdminApi } from './admin-entry.ts'
 import { setDestination } from './backup-destination.ts'
-import { withEtcdMembers } from './etcd-members.ts'
+import { withEtcdMembers } from './control-plane.ts'
 import { untilSpare } from './health.ts'
 import type { Operation } from './operation.ts'
 

@@ -1,53 +1,24 @@
-import { join } from 'node:path'
-import type { Administrator } from '../clouds/cloud.ts'
+import type { Administrator } from '../clouds/control-plane.ts'
 import type { KubeApi } from '../controlplane/api.ts'
-import type { CertificatePair } from '../pki/certificates.ts'
 import { type KubeconfigInput, kubeconfigEntryName } from '../pki/kubeconfig.ts'
 import { type AdministratorsOf, administratorsGroup } from './administrators.ts'
-import {
-  clusterNotMade,
-  credentialsFolder,
-  operatorCredentials,
-  pairFormat,
-  readKept,
-  writePrivate,
-} from './credentials.ts'
-import { type Operation, openDeclared } from './operation.ts'
+import { controlPlaneOf } from './control-plane.ts'
+import type { Operation } from './operation.ts'
 
 /** How long an exported kubeconfig works. */
 export const validForMs = 18 * 3600 * 1000
-const dayMs = 24 * 3600 * 1000
 
-interface AdminEntry extends KubeconfigInput {
-  /** For this process and those that it starts. */
-  proxy?: string | undefined
-  /** By a name that survives the endpoint. Holdfast does not use it, because DNS may not know it yet. */
-  lastingServer?: string | undefined
-}
+type AdminEntry = KubeconfigInput & Administrator
 
 /** Holdfast's own way to the API. */
 export async function adminEntry(operation: Operation, cluster: string): Promise<AdminEntry> {
-  const { cloud } = await openDeclared(operation, cluster)
-  if (cloud.administrator) return named(cluster, await cloud.administrator(cluster))
-  const { endpoint } = await cloud.observe(cluster)
-  if (!endpoint) throw clusterNotMade(cluster)
-  const { admin, caPem, proxy } = await operatorCredentials(operation, cluster)
-  const { address, port, certificateName, dnsName } = endpoint
-  const way = { server: `https://${address}:${port}`, ...(certificateName ? { certificateName } : {}) }
-  return {
-    ...named(cluster, { ...way, caPem, ...admin }),
-    proxy,
-    lastingServer: dnsName && `https://${dnsName}:${port}`,
-  }
-}
-
-function named(cluster: string, administrator: Administrator): KubeconfigInput {
   const name = kubeconfigEntryName(cluster)
+  const administrator = await (await controlPlaneOf(operation, cluster)).administrator()
   return { cluster: name, user: name, context: name, ...administrator }
 }
 
 /** How clients of the API present themselves. */
-export const identityOf = ({ caPem, certPem, keyPem, certificateName }: Administrator) => ({
+const identityOf = ({ caPem, certPem, keyPem, certificateName }: Administrator) => ({
   ca: caPem,
   cert: certPem,
   key: keyPem,
@@ -84,41 +55,11 @@ export async function exportedEntry(
 ): Promise<KubeconfigInput> {
   const own = await adminEntry(operation, cluster)
   const group = await withApi(own, (api) => administratorsGroup({ api, store: operation.store, cluster }))
-  const { cloud } = await openDeclared(operation, cluster)
-  if (cloud.administrator) return named(cluster, await cloud.administrator(cluster, { group, lastsMs }))
-  const entry = { ...own, ...(await exportedPair(operation, cluster, group, lastsMs)) }
+  const controlPlane = await controlPlaneOf(operation, cluster)
+  const entry = { ...own, ...(await controlPlane.issueCertificate(group, lastsMs)) }
   if (own.lastingServer === undefined) return entry
   const { certificateName: _, ...withoutName } = entry
   return { ...withoutName, server: own.lastingServer }
-}
-
-/** The last one again while more than half of its time is left, so that a repeated command changes no file. */
-async function exportedPair(
-  { home, store }: Operation,
-  cluster: string,
-  group: string,
-  lastsMs: number,
-): Promise<CertificatePair> {
-  const [{ certificateInfo, isIssuedBy, issueCertificate }, { ensureClusterPki }] = await Promise.all([
-    import('../pki/certificates.ts'),
-    import('../pki/cluster-pki.ts'),
-  ])
-  const { ca } = await ensureClusterPki(store, cluster)
-  const file = join(credentialsFolder(home, cluster), 'exported.json')
-  const kept = await readKept(file, pairFormat)
-  if (kept && isIssuedBy(kept.certPem, ca.certPem)) {
-    const { organizations, notAfter } = certificateInfo(kept.certPem)
-    const leftMs = notAfter.getTime() - Date.now()
-    if (organizations.includes(group) && leftMs > lastsMs / 2 && leftMs <= lastsMs) return kept
-  }
-  const made = await issueCertificate(ca, {
-    commonName: 'kubernetes-admin',
-    organizations: [group],
-    usages: 'client',
-    days: lastsMs / dayMs,
-  })
-  await writePrivate(file, pairFormat.write(made))
-  return made
 }
 
 /** Runs an action on the group of exported kubeconfigs. */

@@ -1,17 +1,15 @@
 import { ignoreNewer } from '../backups/backup.ts'
-import { backupPublicKey } from '../backups/operator-key.ts'
-import type { Cloud } from '../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
-import { ensureClusterPki, startEncrypting } from '../pki/cluster-pki.ts'
+import { startEncrypting } from '../pki/cluster-pki.ts'
 import { destinationOf } from '../spec/backups.ts'
 import { readGenesis } from '../store/etcd-records.ts'
-import { keys } from '../store/keys.ts'
 import type { HeldLock } from '../store/lock.ts'
 import { type StateStore, StoreConflictError } from '../store/store.ts'
 import { actOn } from './act.ts'
 import { backupsOf, pruneBackups } from './backup-store.ts'
 import { backUpAfter } from './backups.ts'
 import { carryOutSteps } from './carry-out.ts'
+import { controlPlaneOf } from './control-plane.ts'
 import { throwOnProblems } from './create.ts'
 import type { Declared } from './declared.ts'
 import { openGate } from './health.ts'
@@ -99,13 +97,9 @@ async function carryOut(
   const { store } = operation
   const { cluster, declared } = plan
   const cloud = await operation.cloud(declared.declaration.cluster.spec.cloud)
-  // Machines read their authorities from the store as soon as they boot.
-  if (!cloud.administrator) await ensureClusterPki(store, cluster)
-  if (cloud.keepsBackups) {
-    await createBackupKey(operation, cloud, cluster)
-    await pruneBackups(operation, cluster)
-  }
-  await cloud.refreshNetwork?.(cluster)
+  await (await controlPlaneOf(operation, cluster)).createKeys()
+  await pruneBackups(operation, cluster)
+  await cloud.refreshNetwork(cluster)
   if (plan.steps.length === 0) return false
   await fetchAssets(operation, declared.declaration.cluster)
   const journal = await openJournal(store, cluster, 'update')
@@ -146,22 +140,6 @@ async function carryOut(
     await journal.end(error).catch(() => {})
     throw error
   }
-}
-
-/**
- * Backups are encrypted to it. Machines that keep their backups outside this home read it from the state store, so there
- * the key of the home that came first counts.
- */
-async function createBackupKey(operation: Operation, { backups }: Cloud, cluster: string): Promise<void> {
-  const { home, store, report } = operation
-  const key = keys.backupKey(cluster)
-  if (backups && (await store.get(key))) return
-  const { pem, created } = await backupPublicKey(home)
-  if (backups) await store.put(key, pem)
-  if (!created) return
-  const message =
-    'Backups of your clusters are encrypted. Save their key on another computer: holdfast export backup-key'
-  report({ type: 'note', message })
 }
 
 /** @throws StoreConflictError if a document has changed since the plan was made. */

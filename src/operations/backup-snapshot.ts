@@ -6,8 +6,8 @@ import { noRoom } from '../backups/folder.ts'
 import { backupPrivateKey } from '../backups/operator-key.ts'
 import { unsealState } from '../backups/state.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
-import { readSecretsKeys } from '../pki/secrets-keys.ts'
 import type { BackupAccess } from './backup-secrets.ts'
+import { controlPlaneOf } from './control-plane.ts'
 import type { Operation } from './operation.ts'
 
 /**
@@ -16,15 +16,16 @@ import type { Operation } from './operation.ts'
  * @throws HoldfastError `backup-key-missing`, `backup-key-wrong`
  */
 export async function snapshotKey(
-  { home, store }: Operation,
+  operation: Operation,
   backup: Backup,
   { source, keyFile }: BackupAccess,
 ): Promise<string | undefined> {
   const { cluster, encrypted } = backup
   if (!encrypted) return undefined
-  const own = (await readSecretsKeys(store, cluster))?.keys.find(({ name }) => name === encrypted.secretsKey)
+  const keys = await (await controlPlaneOf(operation, cluster)).snapshotKeys()
+  const own = keys.find(({ name }) => name === encrypted.secretsKey)
   if (own) return derivedKey(own.secret)
-  const key = await backupPrivateKey(home, keyFile)
+  const key = await backupPrivateKey(operation.home, keyFile)
   // This proves the key without a download of the snapshot.
   const sealed = await source.state(backup)
   if (sealed !== undefined) await unsealState(sealed, backup, key)

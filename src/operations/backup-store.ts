@@ -23,9 +23,11 @@ async function ownBackupsOf(operation: Operation, cluster: string): Promise<Back
   const { home, store } = operation
   const folder = backupFolder(home)
   const declared = await tryReadDeclared(store, cluster)
-  if (declared) return (await operation.cloud(declared.declaration.cluster.spec.cloud)).backups ?? folder
+  if (declared) return (await operation.cloud(declared.declaration.cluster.spec.cloud)).backups(cluster)
   // A deleted cluster may have been on any cloud.
-  const bucket = store.location.startsWith('s3:') ? (await operation.cloud('aws')).backups : undefined
+  const bucket = store.location.startsWith('s3:')
+    ? await (await operation.cloud('aws')).backups(cluster)
+    : undefined
   const newer: NewerBackup[] = []
   const listed = (await bucket?.list(cluster, (one) => newer.push(one))) ?? []
   return bucket && listed.length + newer.length > 0 ? bucket : folder

@@ -5,12 +5,10 @@ import { unsealState } from '../backups/state.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
 import { isTooNew } from '../common/format.ts'
-import { isLegacy } from '../plan/legacy-machines.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 import { backupsOf, pruneBackups, warnOfNewer } from './backup-store.ts'
-import { runTask } from './machine-task.ts'
-import { type Operation, openDeclared } from './operation.ts'
-import { backUpOwn, ownEtcdOf } from './own-etcd.ts'
+import { controlPlaneOf } from './control-plane.ts'
+import type { Operation } from './operation.ts'
 
 /** Takes a backup of both etcd clusters now. It is never removed automatically. */
 export async function backupNow(operation: Operation, cluster: string): Promise<Backup[]> {
@@ -19,30 +17,18 @@ export async function backupNow(operation: Operation, cluster: string): Promise<
   return taken
 }
 
-/** Existing hosts have only `main`. */
+/** Leaves out the etcd clusters that this cluster does not have. */
 export async function takeBackups(
   operation: Operation,
   cluster: string,
   etcds: readonly EtcdName[],
   manual = true,
 ): Promise<Backup[]> {
-  const own = await ownEtcdOf(operation, cluster)
-  if (own) return [await backUpOwn(operation, own, cluster)]
-  const { cloud } = await openDeclared(operation, cluster)
-  const { machines } = await cloud.observe(cluster)
-  const running = machines.filter(({ role, state }) => role === 'master' && state === 'running')
-  const master = running.find((one) => !isLegacy(one)) ?? running[0]
-  if (!master) {
-    throw new HoldfastError('no-machine-runs', `No master of ${cluster} is running`, {
-      remedy: `Check \`holdfast get machines ${cluster}\`.`,
-    })
-  }
+  const controlPlane = await controlPlaneOf(operation, cluster)
   const taken: Backup[] = []
-  for (const etcd of etcds) {
+  for (const etcd of controlPlane.etcdNames.filter((name) => etcds.includes(name))) {
     const title = `Back up etcd ${etcd} of ${cluster}`
-    taken.push(
-      await asStep(operation.report, etcd, title, () => runTask(cloud, master, 'backup', { etcd, manual })),
-    )
+    taken.push(await asStep(operation.report, etcd, title, () => controlPlane.backUp(etcd, manual)))
   }
   return taken
 }
@@ -53,7 +39,7 @@ export async function takeBackups(
  */
 export async function backUpAfter(operation: Operation, cluster: string, warning: string): Promise<void> {
   try {
-    if (!(await ownEtcdOf(operation, cluster))) await takeBackups(operation, cluster, ['main'], false)
+    await takeBackups(operation, cluster, ['main'], false)
   } catch (error) {
     const message = `${warning}. Run \`holdfast etcd backup now ${cluster}\`. ${messageOf(error)}`
     operation.report({ type: 'warning', message })
@@ -63,8 +49,6 @@ export async function backUpAfter(operation: Operation, cluster: string, warning
 export interface ListedBackup extends Backup {
   /** A file does not match its checksum, or is gone. */
   damage?: string
-  /** The master whose disk has it, if there is no copy next to the others. */
-  onMaster?: string
 }
 
 /**
@@ -94,8 +78,5 @@ export async function listBackups(operation: Operation, cluster: string): Promis
       else found.push(hasOtherKey ? backup : { ...backup, damage: messageOf(error) })
     }
   }
-  const own = await ownEtcdOf(operation, cluster)
-  for (const backup of (await own?.backups()) ?? [])
-    if (!found.some(({ id }) => id === backup.id)) found.push({ ...backup, onMaster: backup.seat })
   return found.sort(byAge)
 }

@@ -1,7 +1,7 @@
 import type { Cloud } from '../clouds/cloud.ts'
 import { stoppedFolder } from '../common/constants.ts'
 import { HoldfastError } from '../common/errors.ts'
-import { type ComponentName, type Mark, planChange, unitNames } from '../quorum/components.ts'
+import { type ComponentName, planChange, unitNames } from '../quorum/components.ts'
 import { type ComponentStatus, probeMachine } from './component-look.ts'
 
 export type ComponentAction = 'stop' | 'start' | 'restart'
@@ -81,12 +81,8 @@ async function changeTogether(
   const marks = restarts ? mark.filter((name) => !isUnit(name)).map((name) => `${name}.restart`) : mark
   const host = await cloud.host(machine)
   const words = [stoppedFolder, unmark.join(' '), marks.join(' '), action, units.join(' ')]
-  const marksNow = new Map<ComponentName, Mark>([
-    ...mark.map((name) => [name, restarts ? 'restart' : 'stop'] as const),
-    ...stopped.flatMap((name) => (unmark.includes(name) ? [] : [[name, 'stop'] as const])),
-  ])
-  const follow = cloud.components?.follow(machine, marksNow) ?? ''
-  await host.run(['sh', '-c', `${changeScript}\n${follow}`, 'sh', ...words])
+  await host.run(['sh', '-c', changeScript, 'sh', ...words])
+  await cloud.followMarks(machine)
 
   const former = own.filter(({ component }) => restarts && awaited.includes(component))
   const until = {

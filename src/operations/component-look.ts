@@ -5,7 +5,7 @@ import type { ComponentFacts, Probed, ProbeRequest } from '../clouds/components.
 import { ports, stoppedFolder } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
 import { healthUrls } from '../controlplane/health-urls.ts'
-import { type ComponentName, componentNames, stoppedBy, unitNames } from '../quorum/components.ts'
+import { type ComponentName, stoppedBy, unitNames } from '../quorum/components.ts'
 import type { MasterSeen } from '../quorum/may-stop.ts'
 
 /** TypeScript in the repository, JavaScript in the npm package. */
@@ -63,9 +63,9 @@ export interface ComponentStatus extends Omit<Probed, 'name' | 'stoppedAt'> {
 }
 
 export const componentsOf = (
-  { components }: Pick<Cloud, 'components'>,
+  { masterComponents }: Pick<Cloud, 'masterComponents'>,
   { role }: Pick<Machine, 'role'>,
-): readonly ComponentName[] => (role === 'master' ? (components?.ofMasters ?? componentNames) : unitNames)
+): readonly ComponentName[] => (role === 'master' ? masterComponents : unitNames)
 
 /** Asks the machine itself. @throws HostCommandError */
 export async function probeMachine(
@@ -79,10 +79,9 @@ export async function probeMachine(
     components: components.map((name) => ({ name, ...facts[name], isUnit: unitNames.includes(name) })),
     ...(until ? { until } : {}),
   }
-  if (cloud.components) return cloud.components.probe(machine, request)
   const source = await readFile(probeFile, 'utf8')
   const words = ['--no-warnings', '--input-type=module-typescript', '-', JSON.stringify(request)]
-  const host = await cloud.host(machine)
+  const host = await cloud.agentHost(machine)
   const { stdout } = await host.run(['/opt/holdfast/node', ...words], {
     input: source,
     timeoutMs: answerTimeoutMs + (until?.timeoutMs ?? 0),

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
-import { readdirSync, readFileSync, statSync, writeSync } from 'node:fs'
+import { readdirSync, readFileSync, readlinkSync, statSync, writeSync } from 'node:fs'
 import { get as getHttp } from 'node:http'
 import { get as getHttps } from 'node:https'
 import { basename } from 'node:path'
@@ -28,14 +28,30 @@ function tryRead<T>(read: () => T): T | undefined {
 
 const textOf = (path: string): string => tryRead(() => readFileSync(path, 'utf8')) ?? ''
 
-function findProcess({ program, having }: ComponentFacts): number | undefined {
+/**
+ * Pods of users may run programs with the same name. Only static pods have a UID without dashes, which is part of their
+ * cgroup's name.
+ */
+function findProcess({ name, program, having, isUnit }: ComponentFacts): number | undefined {
+  const shares = (pid: string, kind: string): boolean =>
+    tryRead(() => readlinkSync(`/proc/${pid}/ns/${kind}`)) === readlinkSync(`/proc/self/ns/${kind}`)
   for (const pid of readdirSync('/proc')) {
     if (!/^\d+$/.test(pid)) continue
     const words = textOf(`/proc/${pid}/cmdline`)
-    if (basename(words.split('\0')[0] ?? '') === program && words.includes(having)) return Number(pid)
+    if (basename(words.split('\0')[0] ?? '') !== program || !words.includes(having)) continue
+    const cgroup = textOf(`/proc/${pid}/cgroup`)
+    const isOurs = isUnit
+      ? cgroup.includes(`/${name}.service`)
+      : /pod[0-9a-f]{16}/.test(cgroup) && shares(pid, 'net')
+    if (isOurs || shares(pid, 'mnt')) return Number(pid)
   }
   return undefined
 }
+
+const manifestOf = (pod: string): string => textOf(`/etc/kubernetes/manifests/${pod}.yaml`)
+
+/** kubeadm calls its only etcd just `etcd`. */
+const podOf = (name: string): string => (name === 'etcd-main' && manifestOf('etcd') !== '' ? 'etcd' : name)
 
 /** @throws RangeError when the process has ended since. */
 function startedAt(pid: number): string {
@@ -45,11 +61,20 @@ function startedAt(pid: number): string {
   return new Date(Date.now() - uptimeMs + ticks * 10).toISOString()
 }
 
-function ask(url: string, timeoutMs = answerTimeoutMs): Promise<{ status: number; text: string }> {
+function ask(
+  url: string,
+  timeoutMs = answerTimeoutMs,
+  identity = {},
+): Promise<{ status: number; text: string }> {
   return new Promise((resolve) => {
     const failed = (error: Error) => resolve({ status: 0, text: error.message })
     const get = url.startsWith('https:') ? getHttps : getHttp
-    const options = { rejectUnauthorized: false, agent: false, signal: AbortSignal.timeout(timeoutMs) }
+    const options = {
+      rejectUnauthorized: false,
+      agent: false,
+      ...identity,
+      signal: AbortSignal.timeout(timeoutMs),
+    }
     get(url, options, (answer) => {
       let text = ''
       answer.setEncoding('utf8')
@@ -62,13 +87,23 @@ function ask(url: string, timeoutMs = answerTimeoutMs): Promise<{ status: number
   })
 }
 
+/** On existing hosts, a component may have another port, and refuse anonymous requests. */
+async function askHealth(name: string, health: string, timeoutMs?: number): ReturnType<typeof ask> {
+  const url = new URL(health)
+  url.port = /--secure-port=(\d+)/.exec(manifestOf(name))?.[1] ?? url.port
+  const answer = await ask(url.href, timeoutMs)
+  if (answer.status !== 401) return answer
+  const pair = '/etc/kubernetes/pki/apiserver-kubelet-client'
+  return ask(url.href, timeoutMs, { cert: textOf(`${pair}.crt`), key: textOf(`${pair}.key`) })
+}
+
 async function probe(facts: ComponentFacts, stoppedFolder: string, timeoutMs?: number): Promise<Probed> {
   const { name, health } = facts
   const found = findProcess(facts)
   const since = found && tryRead(() => startedAt(found))
   const pid = since ? found : undefined
   const mark = tryRead(() => statSync(`${stoppedFolder}/${name}`))
-  const answer = pid && health ? await ask(health, timeoutMs) : undefined
+  const answer = pid && health ? await askHealth(name, health, timeoutMs) : undefined
   const ready = pid !== undefined && (answer === undefined || answer.status === 200)
   return {
     name,
@@ -112,10 +147,8 @@ async function describeUnit({ name }: ComponentFacts): Promise<Partial<Probed>> 
 }
 
 async function describePod({ name, metrics }: ComponentFacts): Promise<Partial<Probed>> {
-  const log = newestLog(name)
-  const version = /image"?: "?[^\s"]+:v?(\d+\.\d+\.\d+)/.exec(
-    textOf(`/etc/kubernetes/manifests/${name}.yaml`),
-  )?.[1]
+  const log = newestLog(podOf(name))
+  const version = /image"?: "?[^\s"]+:v?(\d+\.\d+\.\d+)/.exec(manifestOf(podOf(name)))?.[1]
   const said = metrics ? (await ask(metrics)).text : undefined
   const elects = name !== 'kube-apiserver'
   const leads = said === undefined ? /successfully acquired lease/i.test(log?.text() ?? '') : undefined

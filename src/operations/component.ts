@@ -7,7 +7,7 @@ import { mayStop } from '../quorum/may-stop.ts'
 import { type ChangedComponent, type ComponentAction, changeMachine } from './component-change.ts'
 import { componentsOf, lookAtComponents, mastersSeen } from './component-look.ts'
 import type { Place } from './component-place.ts'
-import { withEtcdMembers } from './etcd-members.ts'
+import { withEtcdMembers } from './control-plane.ts'
 import { withOperationLock } from './lock.ts'
 import { refuseLegacyAgents } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
@@ -63,13 +63,13 @@ export async function changeInTurn(
 /** While a leader restarts, every write waits for an election. If it cannot hand over, it restarts nevertheless. */
 async function handOver(
   operation: Operation,
-  { cloud, cluster }: Place,
+  { cluster }: Place,
   machines: readonly Machine[],
   names: readonly ComponentName[],
 ): Promise<void> {
-  if (cloud.ownEtcd || !names.some((name) => name.startsWith('etcd-'))) return
+  if (!names.some((name) => name.startsWith('etcd-'))) return
   for (const { id } of machines) {
-    await withEtcdMembers({ operation, cloud, cluster }, (members) => members.moveLeaders(id)).catch(() => {})
+    await withEtcdMembers({ operation, cluster }, (members) => members.moveLeaders(id)).catch(() => {})
   }
 }
 
@@ -134,7 +134,7 @@ async function untilBalanced({ cloud, cluster }: Place, changed: readonly Change
   const apiservers = changed.filter(({ component }) => component === 'kube-apiserver')
   const names = await untilClear(
     async () => {
-      const targets = (await cloud.endpointTargets?.(cluster)) ?? []
+      const targets = (await cloud.endpointTargets(cluster)) ?? []
       const down = targets.filter(({ name, up }) => !up && apiservers.some(({ machine }) => machine === name))
       return down.map(({ name }) => name).join(', ') || undefined
     },

@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path'
 import { HoldfastError, isErrno } from '../common/errors.ts'
 import { type Format, jsonFormat } from '../common/format.ts'
 import { object, string } from '../common/shape.ts'
-import { type CertificatePair, certificateInfo, issueCertificate } from '../pki/certificates.ts'
+import { type CertificatePair, certificateInfo, isIssuedBy, issueCertificate } from '../pki/certificates.ts'
 import { ensureClusterPki } from '../pki/cluster-pki.ts'
 import { makeFolder, readIfThere, writeDurably } from '../system/files.ts'
 import type { Home } from '../system/home.ts'
@@ -24,13 +24,14 @@ export interface OperatorCredentials {
 
 const pair = object<CertificatePair>({ certPem: string, keyPem: string })
 
-export const pairFormat: Format<CertificatePair> = jsonFormat(pair)
+const pairFormat: Format<CertificatePair> = jsonFormat(pair)
 
 const credentialsFormat = jsonFormat(
   object<Omit<OperatorCredentials, 'proxy'>>({ admin: pair, caPem: string, etcd: pair, etcdCaPem: string }),
 )
 
-const renewBeforeMs = 30 * 24 * 3600 * 1000
+const dayMs = 24 * 3600 * 1000
+const renewBeforeMs = 30 * dayMs
 
 /**
  * Issued once and kept in the home (0600), because issuing takes longer than a check may. Replaced if the authorities
@@ -43,18 +44,8 @@ export async function operatorCredentials(
 ): Promise<OperatorCredentials> {
   const declared = await tryReadDeclared(operation.store, cluster)
   const cloud = declared && (await operation.cloud(declared.declaration.cluster.spec.cloud))
-  if (cloud?.administrator) {
-    throw new HoldfastError(
-      'cloud-not-there',
-      `Holdfast cannot do this yet: the masters of ${cluster} keep its keys`,
-      {
-        remedy: `Use \`holdfast kubectl --name ${cluster}\` or \`holdfast shell MASTER\`.`,
-        exitCode: 2,
-      },
-    )
-  }
   const certificates = await certificatesFor(operation, cluster)
-  return { ...certificates, proxy: await cloud?.proxy?.(cluster) }
+  return { ...certificates, proxy: await cloud?.proxy(cluster) }
 }
 
 async function certificatesFor(
@@ -82,6 +73,31 @@ async function certificatesFor(
     etcdCaPem: pki.etcdCa.trustedPem,
   }
   await writePrivate(file, credentialsFormat.write(made))
+  return made
+}
+
+/** The last one again while more than half of its time is left, so that a repeated command changes no file. */
+export async function exportedPair(
+  { home, store }: Operation,
+  cluster: string,
+  group: string,
+  lastsMs: number,
+): Promise<CertificatePair> {
+  const { ca } = await ensureClusterPki(store, cluster)
+  const file = join(credentialsFolder(home, cluster), 'exported.json')
+  const kept = await readKept(file, pairFormat)
+  if (kept && isIssuedBy(kept.certPem, ca.certPem)) {
+    const { organizations, notAfter } = certificateInfo(kept.certPem)
+    const leftMs = notAfter.getTime() - Date.now()
+    if (organizations.includes(group) && leftMs > lastsMs / 2 && leftMs <= lastsMs) return kept
+  }
+  const made = await issueCertificate(ca, {
+    commonName: 'kubernetes-admin',
+    organizations: [group],
+    usages: 'client',
+    days: lastsMs / dayMs,
+  })
+  await writePrivate(file, pairFormat.write(made))
   return made
 }
 
@@ -117,6 +133,6 @@ const isFresh = (kept: OperatorCredentials): boolean =>
   )
 
 /** Undefined if the file is missing or incomplete. */
-export async function readKept<T>(file: string, format: Format<T>): Promise<T | undefined> {
+async function readKept<T>(file: string, format: Format<T>): Promise<T | undefined> {
   return format.tryParse((await readIfThere(file)) ?? '', file)
 }

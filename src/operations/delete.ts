@@ -42,7 +42,7 @@ async function deletionSteps(
   { keepVolumes }: DeleteOptions,
 ): Promise<CloudStep[]> {
   const steps = keepVolumes ? planDeleteMachines(inventory) : planDelete(inventory)
-  return (await cloud.ownDeletion?.(cluster, steps)) ?? steps
+  return [...(await cloud.planDeletion(cluster, steps))]
 }
 
 /**
@@ -140,11 +140,11 @@ async function cloudOf(operation: Operation, cluster: string): Promise<Cloud> {
   const kind = await declaredKind(operation, cluster)
   if (kind !== undefined) return operation.cloud(kind)
   // Not declared (any more). Whatever an earlier deletion left is found by its name.
-  const local = await operation.cloud('local')
+  const local = await operation.localCloud()
   if (isKey(keys.clusterSpec(cluster))) {
     // An interrupted `up` may have left its lock, and an interrupted declaration its groups.
     if ((await operation.store.list(keys.cluster(cluster))).length > 0) return local
-    const known = (await local.clusters?.())?.includes(cluster)
+    const known = (await local.clusters()).includes(cluster)
     if (known && !((await observeOrRefusal(local, cluster)) instanceof HoldfastError)) return local
   }
   throw await clusterNotFound(operation.store, cluster)

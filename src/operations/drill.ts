@@ -1,5 +1,5 @@
-import type { Cloud } from '../clouds/cloud.ts'
-import type { OwnEtcd } from '../clouds/own-etcd.ts'
+import type { Machine } from '../clouds/cloud.ts'
+import type { EtcdClusters } from '../clouds/control-plane.ts'
 import { HoldfastError } from '../common/errors.ts'
 import type { Report } from '../common/events.ts'
 import {
@@ -11,9 +11,8 @@ import {
   killMasterBounds,
 } from '../drills/index.ts'
 import { type KubeconfigInput, renderKubeconfig } from '../pki/kubeconfig.ts'
-import { ETCD_NAMES } from '../spec/types.ts'
 import { adminEntry } from './admin-entry.ts'
-import { operatorCredentials } from './credentials.ts'
+import { controlPlaneOf } from './control-plane.ts'
 import { withOperationLock } from './lock.ts'
 import { type Operation, openDeclared } from './operation.ts'
 
@@ -43,24 +42,23 @@ export async function drillKillMaster(
   view: DrillView,
 ): Promise<DrillReport> {
   const { cloud } = await openDeclared(operation, cluster)
-  const own = await cloud.ownEtcd?.(cluster)
-  if (own && options.loseVolumes) throw noVolumes(cluster)
+  const controlPlane = await controlPlaneOf(operation, cluster)
+  const { machines, volumes } = await cloud.observe(cluster)
+  if (options.loseVolumes && machines.length > 0 && volumes.length === 0) throw noVolumes(cluster)
   const entry = await adminEntry(operation, cluster)
+  const proxy = await cloud.proxy(cluster, { pastMasters: true })
   const kubeconfig = {
-    content: renderKubeconfig(own ? await pastVictim(entry, { cloud, own, cluster }, options) : entry),
-    proxy: await cloud.proxy?.(cluster, { pastMasters: true }),
+    content: renderKubeconfig(await pastVictim(entry, machines, controlPlane, options)),
+    proxy,
   }
-  const observer = await createObserver({
-    cloud,
-    cluster,
-    kubeconfig,
-    etcds: own ? ['main'] : ETCD_NAMES,
-    etcdIdentity: own ? await own.identity() : await etcdIdentity(operation, cluster),
-  })
+  const { names, identity } = await controlPlane.etcdAccess()
+  // A way through a master would end with the victim.
+  const etcdIdentity = { ...identity, proxy: await cloud.proxy(cluster) }
+  const observer = await createObserver({ cloud, cluster, kubeconfig, etcds: names, etcdIdentity })
   const { force, application, ...kill } = options
   const context = { cloud, cluster, kubeconfig, observer, watch: view.watch, signal: operation.stop }
-  const { returnsWithinMs } = cloud
-  const patience = returnsWithinMs && {
+  const { returnsWithinMs, isSlow } = cloud.limits
+  const patience = isSlow && {
     timing: { fullStrengthTimeoutMs: returnsWithinMs, observeEveryMs, ...(kubeconfig.proxy ? proxied : {}) },
     bounds: { ...killMasterBounds(kill), fullStrengthMs: returnsWithinMs },
   }
@@ -70,23 +68,19 @@ export async function drillKillMaster(
   )
 }
 
-async function etcdIdentity(operation: Operation, cluster: string) {
-  const { etcd, etcdCaPem, proxy } = await operatorCredentials(operation, cluster)
-  return { ca: etcdCaPem, cert: etcd.certPem, key: etcd.keyPem, proxy }
-}
-
 /**
  * Where masters share no address, a client has that of one master. It must not be the victim's, or the drill would only
  * measure how long that machine is gone.
  */
 async function pastVictim(
   entry: KubeconfigInput,
-  { cloud, own, cluster }: { cloud: Cloud; own: OwnEtcd; cluster: string },
+  machines: readonly Machine[],
+  { etcdStatus }: EtcdClusters,
   { which }: KillMasterOptions,
 ): Promise<KubeconfigInput> {
-  const [{ machines }, members] = await Promise.all([cloud.observe(cluster), own.status()])
   const { hostname } = new URL(entry.server)
   if (!machines.some(({ address }) => address === hostname)) return entry
+  const members = await etcdStatus()
   const spared = members.find(({ state }) => state === (which === 'leader' ? 'follower' : 'leader'))
   const address = machines.find(({ id }) => id === spared?.machine)?.address
   return address ? { ...entry, server: entry.server.replace(hostname, address) } : entry

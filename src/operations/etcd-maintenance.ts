@@ -1,24 +1,20 @@
-import type { Defragmented } from '../clouds/own-etcd.ts'
 import { asStep } from '../common/events.ts'
-import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
-import { type EtcdMembers, withEtcdMembers } from './etcd-members.ts'
+import type { Defragmented, EtcdMembers } from '../etcd/members.ts'
+import type { MemberStatus } from '../etcd/view.ts'
+import type { EtcdName } from '../spec/types.ts'
+import { controlPlaneOf, withEtcdMembers } from './control-plane.ts'
 import { withOperationLock } from './lock.ts'
-import { type Operation, openDeclared } from './operation.ts'
-import { ownEtcdOf } from './own-etcd.ts'
+import type { Operation } from './operation.ts'
 
-/** Defragments every member of both etcd clusters, one after the other. */
-export async function defragment(operation: Operation, cluster: string): Promise<Defragmented[]> {
-  const own = await ownEtcdOf(operation, cluster)
-  if (own) {
-    return withOperationLock(operation, cluster, () =>
-      asStep(operation.report, 'main', `Defragment etcd of ${cluster}`, (progress) =>
-        own.defragment(progress),
-      ),
-    )
-  }
-  return withMembers(operation, cluster, async (members) => {
+/** Every member of etcd, seen from this computer. */
+export const etcdStatus = async (operation: Operation, cluster: string): Promise<MemberStatus[]> =>
+  (await controlPlaneOf(operation, cluster)).etcdStatus()
+
+/** Defragments every member, one after the other. */
+export const defragment = (operation: Operation, cluster: string): Promise<Defragmented[]> =>
+  withMembers(operation, cluster, async (members, names) => {
     const done: Defragmented[] = []
-    for (const etcd of ETCD_NAMES) {
+    for (const etcd of names) {
       const title = `Defragment etcd ${etcd} of ${cluster}`
       done.push(
         ...(await asStep(operation.report, etcd, title, (progress) => members.defragment(etcd, progress))),
@@ -26,33 +22,28 @@ export async function defragment(operation: Operation, cluster: string): Promise
     }
     return done
   })
-}
 
-/** Makes the master in this seat the leader of these etcd clusters. Returns those that there are. */
-export async function moveLeader(
+/** Makes the master in this seat the leader of these etcd clusters. Returns those that have their data. */
+export const moveLeader = (
   operation: Operation,
   cluster: string,
   seat: string,
   etcds: readonly EtcdName[],
-): Promise<readonly EtcdName[]> {
-  const own = await ownEtcdOf(operation, cluster)
-  if (own) {
-    await withOperationLock(operation, cluster, () => own.lead(seat))
-    return ['main']
-  }
-  return withMembers(operation, cluster, async (members) => {
-    for (const etcd of etcds) await members.lead(etcd, seat)
-    return etcds
+): Promise<readonly EtcdName[]> =>
+  withMembers(operation, cluster, async (members, names) => {
+    // Without a cluster of their own, events are in `main`.
+    const moved = [...new Set(etcds.map((etcd) => (names.includes(etcd) ? etcd : 'main')))]
+    for (const etcd of moved) await members.lead(etcd, seat)
+    return moved
   })
-}
 
 /** No other operation stops a member meanwhile. */
 const withMembers = <T>(
   operation: Operation,
   cluster: string,
-  action: (members: EtcdMembers) => Promise<T>,
+  action: (members: EtcdMembers, names: readonly EtcdName[]) => Promise<T>,
 ): Promise<T> =>
   withOperationLock(operation, cluster, async () => {
-    const { cloud } = await openDeclared(operation, cluster)
-    return withEtcdMembers({ operation, cloud, cluster }, action)
+    const { etcdNames } = await controlPlaneOf(operation, cluster)
+    return withEtcdMembers({ operation, cluster }, (members) => action(members, etcdNames))
   })

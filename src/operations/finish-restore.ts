@@ -9,7 +9,7 @@ import {
   exemptJoining,
   unreadyWebhooks,
 } from '../controlplane/exempt-joining.ts'
-import { ensureClusterPki } from '../pki/cluster-pki.ts'
+import { ensureClusterPki, readAuthorityCertificate } from '../pki/cluster-pki.ts'
 import { readRotation } from '../pki/rotation.ts'
 import { keys } from '../store/keys.ts'
 import { type Restored, rebuiltFormat } from '../store/marks.ts'
@@ -18,7 +18,6 @@ import { bindRecordedGroup, readAdministrators, recordBoundGroup } from './admin
 import { backUpAfter } from './backups.ts'
 import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from './forget-old-keys.ts'
 import { type Operation, openDeclared, throwIfStopped } from './operation.ts'
-import { ownEtcdOf } from './own-etcd.ts'
 import { validateCluster } from './validate.ts'
 
 const askEveryMs = 200
@@ -31,7 +30,7 @@ export async function readUnfinished({ store }: Operation, cluster: string): Pro
 }
 
 /**
- * What follows `bringBack`: fits the data to today's keys and machines, waits until the cluster works, and backs it up.
+ * What follows `rebuildEtcd`: fits the data to today's keys and machines, waits until the cluster works, and backs it up.
  * @throws HoldfastError `cluster-incomplete`, `checks-not-passed`
  */
 export async function finishRestore(
@@ -40,7 +39,6 @@ export async function finishRestore(
   restored: Restored,
 ): Promise<void> {
   const { report, store } = operation
-  const hasAgents = !(await ownEtcdOf(operation, cluster))
   const orWarn = (warning: string, action: (api: KubeApi) => Promise<unknown>): Promise<unknown> =>
     withAdminApi(operation, cluster, action).catch((error: unknown) =>
       report({ type: 'warning', message: `${warning}. ${messageOf(error)}` }),
@@ -49,19 +47,20 @@ export async function finishRestore(
   await asStep(report, 'revoked', 'Wait for the API, and keep out what was revoked', () =>
     onceItAnswers(operation, cluster, restored, async (api) => {
       await keepRevoked(operation, cluster, api, restored)
-      if (hasAgents && !restored.isCurrent) await admitNewMachines(operation, cluster, api)
+      if (!restored.isCurrent) await admitNewMachines(operation, cluster, api)
     }),
   )
   // The other seats join one after the other, and each gets all data.
   await validateCluster(operation, cluster, { waitMs: 2 * timeLimitMs(restored.sizeBytes), mustPass: true })
-  if (!hasAgents) return store.delete(keys.rebuilt(cluster))
   await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
     await untilWebhooksRun(operation, cluster, api)
     await endExemption(api)
   })
-  await orWarn('Secrets may have tokens of an old key. Remove `data.token` from them', async (api) =>
-    replaceOldTokens(api, await ensureClusterPki(store, cluster)),
-  )
+  // Keys that are not in the state store were not replaced by Holdfast.
+  if (await readAuthorityCertificate(store, cluster, 'ca'))
+    await orWarn('Secrets may have tokens of an old key. Remove `data.token` from them', async (api) =>
+      replaceOldTokens(api, await ensureClusterPki(store, cluster)),
+    )
   // Its pod may have started with the authority that the restored data had.
   if (!restored.isCurrent && (await readRotation(store, cluster)))
     await orWarn('Restart the Deployment metrics-server', restartMetricsServer)

@@ -5,12 +5,11 @@ import { busyboxArchive, obtainBusybox } from '../assets/busybox.ts'
 import { assetContext } from '../assets/resolve.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { asStep } from '../common/events.ts'
+import { retry } from '../common/until.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../controlplane/api.ts'
 import { askApplication } from '../drills/application.ts'
-import { nowMs, sleep } from '../drills/clock.ts'
 import { hasOnlyLegacyMasters } from '../plan/legacy-machines.ts'
 import { adminEntry } from './admin-entry.ts'
-import { operatorCredentials } from './credentials.ts'
 import { loadImage } from './load-image.ts'
 import { type Operation, openDeclared, throwIfStopped } from './operation.ts'
 
@@ -44,13 +43,26 @@ export async function startGuestbook(operation: Operation, cluster: string): Pro
   if (!image) return undefined
   const path = busyboxArchive(image.dir)
   await loadImage(operation, cluster, { source: path, path })
-  const { server } = await adminEntry(operation, cluster)
-  const { admin, caPem } = await operatorCredentials(operation, cluster)
+  const { server, caPem, ...admin } = await adminEntry(operation, cluster)
   const api = kubeApi({ server, ca: caPem, cert: admin.certPem, key: admin.keyPem })
   return asStep(report, 'guestbook', 'Start the guestbook', async (progress) => {
-    const deadline = nowMs() + startTimeoutMs
-    await retry(operation, cluster, { deadline, progress }, () => install(api))
-    return retry(operation, cluster, { deadline, progress }, () => urlOnceReady(api))
+    let isInstalled = false
+    const start = async (): Promise<string> => {
+      try {
+        if (!isInstalled) await install(api)
+        isInstalled = true
+        return await urlOnceReady(api)
+      } catch (error) {
+        progress(messageOf(error))
+        throw error
+      }
+    }
+    return retry(start, { timeoutMs: startTimeoutMs, everyMs: pauseMs }, () => stop.aborted).catch(
+      (error: unknown) => {
+        throwIfStopped(operation, cluster)
+        throw notReady(cluster, error)
+      },
+    )
   }).finally(() => api.close())
 }
 
@@ -88,24 +100,6 @@ async function urlOnceReady(api: KubeApi): Promise<string> {
   }
   if (answering.size < spec.replicas) throw new Error(`${answering.size} of ${spec.replicas} replicas answer`)
   return url
-}
-
-async function retry<T>(
-  operation: Operation,
-  cluster: string,
-  { deadline, progress }: { deadline: number; progress: (detail: string) => void },
-  attempt: () => Promise<T>,
-): Promise<T> {
-  for (;;) {
-    throwIfStopped(operation, cluster)
-    try {
-      return await attempt()
-    } catch (error) {
-      if (nowMs() >= deadline) throw notReady(cluster, error)
-      progress(messageOf(error))
-      await sleep(pauseMs, operation.stop)
-    }
-  }
 }
 
 const notReady = (cluster: string, cause: unknown): HoldfastError =>

@@ -9,10 +9,10 @@ import { rethrowTooNew } from '../common/format.ts'
 import { untilClear } from '../common/until.ts'
 import { type Health, whyNeeded } from '../plan/health.ts'
 import { afterLook, afterSteps, mayHeal, type Obstacle, obstacles, type Roll } from '../plan/roll.ts'
+import { withEtcdMembers } from './control-plane.ts'
 import { refuseDeleted } from './declared.ts'
-import { withEtcdMembers } from './etcd-members.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
-import { openCheckContext } from './validate.ts'
+import { openCheckContext } from './seat-checks.ts'
 
 /** Each look runs every check, while new machines need the processors. */
 const pauseMs = 1_000
@@ -118,7 +118,7 @@ export function openGate(at: { operation: Operation; cloud: Cloud; cluster: stri
         }
         return waitForResults(results, {
           timeoutMs,
-          pauseMs: cloud.returnsWithinMs ? slowPauseMs : pauseMs,
+          pauseMs: cloud.limits.isSlow ? slowPauseMs : pauseMs,
           report: operation.report,
           mustPass: true,
           between: async () => {

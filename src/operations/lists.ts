@@ -6,7 +6,7 @@ import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
 import { type Heartbeat, readHeartbeat, repairsIn } from '../store/heartbeats.ts'
 import type { StateStore } from '../store/store.ts'
 import { declaredClusters, readDeclared } from './declared.ts'
-import { currentAgent, type Operation, openDeclared } from './operation.ts'
+import { type Operation, openDeclared } from './operation.ts'
 
 /**
  * All declared clusters, or the named one.
@@ -69,7 +69,7 @@ export interface ListedMachine extends Machine {
 
 export async function listMachines(operation: Operation, cluster: string): Promise<ListedMachine[]> {
   const { declaration, cloud } = await openDeclared(operation, cluster)
-  const [inventory, agentSha256] = await Promise.all([cloud.observe(cluster), currentAgent(operation, cloud)])
+  const [inventory, agentSha256] = await Promise.all([cloud.observe(cluster), cloud.agentSha256()])
   const outdated = new Map(
     outdatedMachines(declaration, inventory, agentSha256).map((one) => [one.machine.id, one.differences]),
   )

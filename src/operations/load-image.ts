@@ -45,14 +45,14 @@ export async function loadImage(
   }
   const name = tag === undefined ? undefined : fullImageName(tag)
   const isFile = await isArchiveFile(source, path)
-  const kept = cloud.imagesFolder?.(cluster)
+  const kept = cloud.imagesFolder(cluster)
   const folder = kept ?? join(operation.home.dir, 'images')
   const draft = await newDraft(folder)
   const images = new Set<string>()
   const importedBy = new Set<string>()
   const importIntoAll = async (some: readonly Machine[]): Promise<void> => {
     const results: PromiseSettledResult<void>[] = []
-    const atOnce = cloud.transfersAtOnce ?? some.length
+    const atOnce = Math.min(cloud.limits.transfersAtOnce, some.length)
     for (let from = 0; from < some.length; from += atOnce) {
       const attempts = some.slice(from, from + atOnce).map(async ({ id }) => {
         for (const image of await importInto(await cloud.host(id), draft, source, name)) images.add(image)

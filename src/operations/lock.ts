@@ -34,7 +34,7 @@ export async function withOperationLock<T>(
     // A damaged declaration is reported by the action.
     const declared = await tryReadDeclared(operation.store, cluster).catch(rethrowTooNew)
     const cloud = declared && (await operation.cloud(declared.declaration.cluster.spec.cloud))
-    return cloud?.withOperatorLock ? cloud.withOperatorLock(cluster, () => action(lock)) : action(lock)
+    return cloud ? cloud.withOperatorLock(cluster, () => action(lock)) : action(lock)
   })
 }
 

@@ -42,11 +42,11 @@ export async function logsCommand(
     })
   }
   const { cloud, machine } = await findMachine(operation, name, options.cluster)
-  const failure = cloud.console && (await whyClosed(cloud, machine.id))
-  if (failure !== undefined && cloud.console) {
-    const message = `${failure}\nThis is its console instead:`
-    operation.report({ type: 'warning', message })
-    return { console: lastLines(await cloud.console(machine.id), tailLines) }
+  const failure = await whyClosed(cloud, machine.id)
+  const written = failure === undefined ? undefined : await cloud.console(machine.id)
+  if (written !== undefined) {
+    operation.report({ type: 'warning', message: `${failure}\nThis is its console instead:` })
+    return { console: lastLines(written, tailLines) }
   }
   const lines = String(tailLines)
   if (pods.includes(component)) {

@@ -77,11 +77,14 @@ export async function openLostCluster(operation: Operation, options: RestoreOpti
   const store = openMemoryStore()
   for (const [key, value] of Object.entries(state)) await store.put(keys.cluster(backup.cluster) + key, value)
   await refuseNewerRecords(store, backup.cluster)
-  const declaration = inVersion(
-    (await readDeclared(store, backup.cluster)).declaration,
-    options.kubernetesVersion,
-  )
-  if (runsOnThisHost(declaration.cluster.spec)) await warnOfOtherKey(operation, privateKey)
+  const { declaration: declared } = await readDeclared(store, backup.cluster)
+  const { spec } = declared.cluster
+  // Hosts may have any version, also one that their administrator installed without Holdfast.
+  const declaration =
+    spec.hosts && options.kubernetesVersion === undefined
+      ? withVersion(declared, backup.kubernetesVersion)
+      : inVersion(declared, options.kubernetesVersion)
+  if (spec.hosts || runsOnThisHost(spec)) await warnOfOtherKey(operation, privateKey)
   const newestGeneration = Math.max(...[found, ...found.newer].map((one) => one.backup.generation))
   return { backup, source, state, declaration, privateKey, keyFile: options.keyFile, newestGeneration }
 }

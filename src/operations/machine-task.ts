@@ -1,14 +1,6 @@
-import {
-  type Hello,
-  helloShape,
-  longestTaskMs,
-  parseTaskAnswer,
-  taskNodeFlags,
-  taskVersion,
-} from '../agent/task-protocol.ts'
+import { ask, type Hello, helloShape, longestTaskMs, taskVersion } from '../agent/task-protocol.ts'
 import type { Tasks } from '../agent/tasks.ts'
 import type { Cloud, Machine } from '../clouds/cloud.ts'
-import { decodeError } from '../clouds/local/api-wire.ts'
 import { HoldfastError } from '../common/errors.ts'
 import { checked, FormatTooNewError } from '../common/format.ts'
 import { type Host, HostCommandError } from '../hosts/host.ts'
@@ -91,17 +83,4 @@ async function helloOf(host: Host): Promise<Hello> {
       return beforeHello
     throw error
   }
-}
-
-async function ask(host: Host, name: string, question: unknown, timeoutMs: number): Promise<unknown> {
-  const { stdout } = await host.run(
-    ['/opt/holdfast/node', ...taskNodeFlags, '/opt/holdfast/agent.cjs', name, String(taskVersion)],
-    {
-      input: JSON.stringify(question ?? null),
-      timeoutMs,
-    },
-  )
-  const said = parseTaskAnswer(stdout, `${name} from ${host.name}`)
-  if ('answer' in said) return said.answer
-  throw decodeError(said)
 }

@@ -1,6 +1,7 @@
 import { extname, join } from 'node:path'
 import type { MachineAssets } from '../assets/machine-assets.ts'
 import type { Cloud } from '../clouds/cloud.ts'
+import type { HostsCloud } from '../clouds/hosts/cloud.ts'
 import type { LocalCloud, LocalCloudOptions } from '../clouds/local/cloud.ts'
 import { HoldfastError } from '../common/errors.ts'
 import type { Report } from '../common/events.ts'
@@ -21,6 +22,7 @@ export interface Operation {
   readonly acceptNewHostKeys: boolean
   cloud(kind: ClusterSpec['spec']['cloud']): Promise<Cloud>
   localCloud(): Promise<LocalCloud>
+  hostsCloud(): Promise<HostsCloud>
   /** The agent's bundle. Created once. */
   agent(): Promise<{ path: string; sha256: string }>
   /**
@@ -57,6 +59,7 @@ export type Probes = NonNullable<LocalCloudOptions['probes']> & {
 const entryPoint = (name: string): string =>
   join(import.meta.dirname, '..', 'clouds', `${name}${extname(import.meta.filename)}`)
 const agentEntry = entryPoint('local/agent-main')
+const hostsAgentEntry = entryPoint('hosts/agent/main')
 const awsAgentEntry = entryPoint('aws/agent/main')
 
 /** Large modules are only loaded when they are needed. */
@@ -102,7 +105,7 @@ export function openOperation(options: OperationOptions): Operation {
   }
   const localCloud = once(async (): Promise<LocalCloud> => {
     const { openLocalCloud } = await import('../clouds/local/cloud.ts')
-    const cloud = openLocalCloud({ home, storeUrl: store.location, assets, probes })
+    const cloud = openLocalCloud({ home, storeUrl: store.location, assets, agent, probes })
     return {
       ...cloud,
       async endpointTargets(cluster: string) {
@@ -133,7 +136,7 @@ export function openOperation(options: OperationOptions): Operation {
       declared: async (cluster) => (await tryReadDeclared(store, cluster))?.declaration,
       programs: {
         agent: once(() => probes.agent?.() ?? bundleAgent(awsAgentEntry, home.cache)),
-        node: (arch) => ({ sha256: machineNode.sha256[arch], path: () => node(arch) }),
+        node: (arch) => ({ sha256: machineNode.sha256[arch], path: async () => (await node(arch)).path() }),
         archive: (version, arch) => programs(arch, version),
       },
     })
@@ -146,14 +149,20 @@ export function openOperation(options: OperationOptions): Operation {
       },
     }
   })
-  const hostsCloud = once(async (): Promise<Cloud> => {
-    const { openHostsCloud } = await import('../clouds/hosts/cloud.ts')
+  const hostsCloud = once(async (): Promise<HostsCloud> => {
+    const [{ openHostsCloud }, { bundleAgent }] = await Promise.all([
+      import('../clouds/hosts/cloud.ts'),
+      import('../assets/agent-bundle.ts'),
+    ])
     return openHostsCloud({
       home,
+      store,
+      report,
       acceptNewHostKeys,
       declared: async (cluster) => (await tryReadDeclared(store, cluster))?.declaration,
       clusters: () => declaredClusters(store),
       software: await software(),
+      agent: once(() => bundleAgent(hostsAgentEntry, home.cache)),
     })
   })
   const clouds = { local: localCloud, aws: awsCloud, hosts: hostsCloud }
@@ -166,6 +175,7 @@ export function openOperation(options: OperationOptions): Operation {
     acceptNewHostKeys,
     cloud: (kind) => clouds[kind](),
     localCloud,
+    hostsCloud,
     agent,
     assets,
   }
@@ -193,10 +203,6 @@ const interrupted = (remedy: string) =>
     remedy,
     exitCode: 130,
   })
-
-/** The SHA-256 of the agent that a new machine of this cloud gets. */
-export const currentAgent = async (operation: Operation, cloud: Cloud): Promise<string> =>
-  cloud.agentSha256?.() ?? (await operation.agent()).sha256
 
 /** Where to find logs if something does not start. */
 export const logsHint = ({ home }: Operation, cluster: string): string =>

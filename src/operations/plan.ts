@@ -16,7 +16,7 @@ import { readSeatRecords } from '../store/etcd-records.ts'
 import { planDestination } from './backup-destination.ts'
 import { type Declared, readDeclared, refuseUnfinishedDeletion } from './declared.ts'
 import { lookInside } from './health.ts'
-import { currentAgent, type Operation } from './operation.ts'
+import type { Operation } from './operation.ts'
 
 /** The steps of a change, and problems that prevent it. */
 export interface Plan {
@@ -59,7 +59,7 @@ export async function planCluster(
   const [inventory, found, agentSha256] = await Promise.all([
     cloud.observe(cluster),
     cloud.check(declaration),
-    currentAgent(operation, cloud),
+    cloud.agentSha256(),
   ])
   const plain = planSteps(declaration, inventory, { agentSha256, seats }, replace)
   // Only masters with agents have seats.
@@ -71,10 +71,7 @@ export async function planCluster(
   const general = planSteps(declaration, inventory, facts, replace)
   const copies = keepsDestination ? undefined : await planDestination(operation, declaration.cluster)
   // First, so that nothing changes if the destination does not work.
-  const steps = [
-    ...(copies?.steps ?? []),
-    ...((await cloud.ownSteps?.(cluster, general, declaration)) ?? general),
-  ]
+  const steps = [...(copies?.steps ?? []), ...(await cloud.plan(cluster, general, declaration))]
   const quorum = simulateQuorum(steps, inventory)
   const replaced = new Set(steps.flatMap((step) => ('machine' in step ? [step.machine] : [])))
   const outdated = outdatedMachines(declaration, inventory, agentSha256)

@@ -1,11 +1,10 @@
+import { type DataSurvey, isLost } from '../clouds/control-plane.ts'
 import { HoldfastError } from '../common/errors.ts'
-import { bringBack, isLost, resumeAgents } from './bring-back.ts'
 import { finishRestore, readUnfinished } from './finish-restore.ts'
 import { journalled } from './journal.ts'
 import { withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'
-import { refuseRivals } from './rebuild-own.ts'
-import { findWhatIsLeft, type WhatIsLeft } from './surviving-data.ts'
+import { rebuildEtcd, refuseRivals, surveyData } from './rebuild-etcd.ts'
 
 /**
  * Brings back a cluster whose etcd lost its quorum, as the next generation, from the copy with the most data. It can
@@ -20,22 +19,22 @@ export async function recoverCluster(
     from: string | undefined
     gone?: readonly string[] | undefined
     keyFile?: string | undefined
-    show: (left: WhatIsLeft) => void
+    show: (left: DataSurvey) => void
   },
 ): Promise<void> {
   const restored = await withOperationLock(operation, cluster, async (lock) => {
-    const left = await findWhatIsLeft(operation, cluster, options.from, options.gone)
+    const left = await surveyData(operation, cluster, { chosen: options.from, gone: options.gone })
     options.show(left)
     // A restore that was killed early changed nothing, but left the agents paused.
-    if (!left.etcds.some(isLost)) await resumeAgents(left)
+    if (!left.etcds.some(isLost)) await left.resume()
     await refuseIfNeedless(operation, left, options.from)
-    return journalled(operation.store, cluster, 'recover', () => bringBack(operation, left, lock, options))
+    return journalled(operation.store, cluster, 'recover', () => rebuildEtcd(operation, left, lock, options))
   })
   await finishRestore(operation, cluster, restored)
 }
 
 /** @throws HoldfastError if there is nothing to recover, or nothing to recover from. */
-export async function refuseIfNeedless(operation: Operation, left: WhatIsLeft, from?: string): Promise<void> {
+export async function refuseIfNeedless(operation: Operation, left: DataSurvey, from?: string): Promise<void> {
   const { cluster, etcds } = left
   if (from !== undefined && !etcds.some(({ copies }) => copies.some(({ where }) => where === from))) {
     throw new HoldfastError('copy-not-found', `Nothing of ${cluster} is left in ${from}`, {

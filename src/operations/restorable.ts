@@ -4,6 +4,7 @@ import { refuseNewerSeal } from '../backups/seal.ts'
 import type { Machine } from '../clouds/cloud.ts'
 import { HoldfastError } from '../common/errors.ts'
 import type { SecretsKey } from '../pki/secrets-keys.ts'
+import { oldestFirst } from '../plan/versions.ts'
 import { compareVersions, minorOf, versionFault } from '../spec/kubernetes-version.ts'
 import { type BackupAccess, lackingSecretsKeys } from './backup-secrets.ts'
 import { snapshotKey } from './backup-snapshot.ts'
@@ -12,13 +13,6 @@ import type { Operation } from './operation.ts'
 type Master = Pick<Machine, 'id' | 'userData'>
 
 const versionOf = ({ userData }: Master): string => userData?.kubernetesVersion ?? ''
-
-/**
- * During an upgrade, a new generation must start on a master with the older etcd. A member that runs alone raises the
- * cluster's version to its own, and older members could then not join.
- */
-export const oldestFirst = <M extends Master>(masters: readonly M[]): M[] =>
-  masters.toSorted((one, other) => compareVersions(versionOf(one), versionOf(other)))
 
 const etcdOf = (kubernetesVersion: string): string => minorOf(componentVersions(kubernetesVersion).etcd)
 

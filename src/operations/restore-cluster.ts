@@ -12,15 +12,14 @@ import { restoringFormat } from '../store/marks.ts'
 import { checkWritable } from '../store/open.ts'
 import { exportedEntry } from './admin-entry.ts'
 import { applyCluster } from './apply.ts'
-import { bringBack } from './bring-back.ts'
 import { addContext, checkKubeconfig } from './export-kubeconfig.ts'
 import { finishRestore } from './finish-restore.ts'
 import { withOperationLock } from './lock.ts'
 import { type LostCluster, refuseExisting } from './lost-cluster.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 import { checkMachine, fetchAssets } from './prepare.ts'
+import { rebuildEtcd, surveyData } from './rebuild-etcd.ts'
 import { rebuildFrom } from './restore.ts'
-import { findWhatIsLeft } from './surviving-data.ts'
 
 type Networking = ClusterSpec['spec']['networking']
 
@@ -43,15 +42,17 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
   await backupPublicKey(operation.home, lost.privateKey)
   await applyCluster(operation, cluster, { keepsDestination: true })
   await withOperationLock(operation, cluster, async (lock) => {
-    const left = await findWhatIsLeft(operation, cluster)
+    const left = await surveyData(operation, cluster)
     const main = left.etcds.find(({ etcd }) => etcd === 'main')
-    if (main?.decision.do === 'nothing') return
+    if (main?.decision.do === 'nothing' && !left.isPlaceholder) return
+    const hasData = main?.copies.some(({ kind }) => kind !== 'backup') === true
     // An earlier attempt has put the data in place.
-    const isThere = main?.copies.some(({ kind }) => kind !== 'backup') === true
+    const isThere = hasData && !left.isPlaceholder
     const wanted = isThere ? { ...left, etcds: [main] } : rebuildFrom(left, backup, lost.newestGeneration)
-    await bringBack(operation, wanted, lock, { source, keyFile: lost.keyFile, hasNewMachines: true })
+    await rebuildEtcd(operation, wanted, lock, { source, keyFile: lost.keyFile, hasNewMachines: !hasData })
   })
   await finishRestore(operation, cluster, { isCurrent: false, sizeBytes: backup.sizeBytes })
+  await store.delete(keys.masterFiles(cluster))
   await store.delete(keys.restoring(cluster))
   return addContext(operation, await exportedEntry(operation, cluster))
 }

@@ -1,4 +1,5 @@
 import type { Backup, OnNewer } from '../backups/backup.ts'
+import { copyOfBackup, type DataSurvey } from '../clouds/control-plane.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import { rankCopies } from '../quorum/recovery.ts'
 import { keys } from '../store/keys.ts'
@@ -7,16 +8,13 @@ import { withAdministrators } from './admin-entry.ts'
 import { recordBoundGroup } from './administrators.ts'
 import { backupsOf } from './backup-store.ts'
 import { takeBackups } from './backups.ts'
-import { bringBack } from './bring-back.ts'
 import { clusterNotMade } from './credentials.ts'
 import { finishRestore } from './finish-restore.ts'
 import { journalled } from './journal.ts'
 import { withOperationLock } from './lock.ts'
 import type { Operation } from './operation.ts'
-import { fetchBackup } from './own-etcd.ts'
-import { refuseRivals } from './rebuild-own.ts'
+import { rebuildEtcd, refuseRivals, surveyData } from './rebuild-etcd.ts'
 import { checkRestorable, refuseNewerEtcd } from './restorable.ts'
-import { copyOfBackup, findWhatIsLeft, type WhatIsLeft } from './surviving-data.ts'
 
 export interface RestoreBackupOptions {
   gone?: readonly string[] | undefined
@@ -33,7 +31,7 @@ export interface RestorePlan {
   /** Writes since the backup, which would be lost; undefined if there is nothing to compare it with. */
   lostWrites: number | undefined
   /** The state with the backup as the source. */
-  left: WhatIsLeft
+  left: DataSurvey
 }
 
 /**
@@ -51,7 +49,7 @@ export async function planRestore(
     if (newer.id === id) throw newer.error
   }
   const listed = await store.list(cluster, refuseIfMeant, { id })
-  const backup = listed.find((one) => one.id === id) ?? (await fetchBackup(operation, cluster, id))
+  const backup = listed.find((one) => one.id === id)
   if (!backup) {
     throw new HoldfastError('backup-not-found', `There is no backup ${id} of ${cluster}`, {
       remedy: `\`holdfast etcd backups ${cluster}\` lists them.`,
@@ -59,7 +57,7 @@ export async function planRestore(
     })
   }
   await checkRestorable(operation, backup, [], { source: store, keyFile })
-  const left = await findWhatIsLeft(operation, cluster, undefined, gone)
+  const left = await surveyData(operation, cluster, { gone })
   refuseNewerEtcd(backup, left.masters)
   const isOwn = backup.uuid === left.etcds.find(({ etcd }) => etcd === 'main')?.genesis.uuid
   const copies = left.etcds.find(({ etcd }) => etcd === backup.etcd)?.copies ?? []
@@ -74,7 +72,7 @@ export async function planRestore(
 }
 
 /** The same state, with the decision to rebuild one etcd cluster from a backup, whatever else is left. */
-export function rebuildFrom(left: WhatIsLeft, backup: Backup, afterGeneration = 0): WhatIsLeft {
+export function rebuildFrom(left: DataSurvey, backup: Backup, afterGeneration = 0): DataSurvey {
   const present = left.etcds.find(({ etcd }) => etcd === backup.etcd)
   if (!present) throw clusterNotMade(left.cluster)
   const generation =
@@ -102,7 +100,7 @@ export async function restoreBackup(
     refuseRivals(plan.left)
     const taken = await rememberPresent(operation, plan, options)
     const result = await journalled(store, cluster, 'restore', () =>
-      bringBack(operation, plan.left, lock, options),
+      rebuildEtcd(operation, plan.left, lock, options),
     )
     return { before: taken, restored: result }
   })

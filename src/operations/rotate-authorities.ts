@@ -17,11 +17,12 @@ import { withAdminApi } from './admin-entry.ts'
 import { backUpAfter } from './backups.ts'
 import { type CertificateFile, certificatesOn } from './certificates.ts'
 import { clusterMachines } from './cluster-machines.ts'
-import { type Followers, follow, restartOlder } from './follow.ts'
+import { type Followers, follow } from './follow.ts'
 import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
 import { isAgentTooOld, meetAgent, runTask } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
+import { restartOlder } from './restart-older.ts'
 import { untilComplete } from './validate.ts'
 
 /** What each stage does, for people. */

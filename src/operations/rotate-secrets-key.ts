@@ -10,10 +10,11 @@ import { withAdminApi } from './admin-entry.ts'
 import { backUpAfter } from './backups.ts'
 import { clusterMachines } from './cluster-machines.ts'
 import { readDeclared } from './declared.ts'
-import { follow, restartOlder } from './follow.ts'
+import { follow } from './follow.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
 import { refuseLegacyAgents } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
+import { restartOlder } from './restart-older.ts'
 import { untilComplete } from './validate.ts'
 
 const pageSize = 500

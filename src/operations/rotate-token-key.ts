@@ -9,11 +9,12 @@ import { withAdminApi } from './admin-entry.ts'
 import { backUpAfter } from './backups.ts'
 import { clusterMachines } from './cluster-machines.ts'
 import { readDeclared } from './declared.ts'
-import { follow, restartOlder } from './follow.ts'
+import { follow } from './follow.ts'
 import { replaceOldTokens } from './forget-old-keys.ts'
 import { refuseLostLock, withOperationLock } from './lock.ts'
 import { meetAgent, runTask } from './machine-task.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
+import { restartOlder } from './restart-older.ts'
 import { untilComplete } from './validate.ts'
 
 /** Kubernetes' client libraries read a pod's token again once a minute. */

@@ -3,22 +3,28 @@ import type { Architecture } from '../assets/architecture.ts'
 import { sha256OfFile } from '../assets/manifest.ts'
 import type { AssetContext } from '../assets/recipe.ts'
 import type { AssetOptions } from '../assets/resolve.ts'
+import { componentVersions, machineNode } from '../assets/versions.ts'
 import type { Software } from '../clouds/hosts/software.ts'
+
+const lastWithEtcd36 = '1.36.0'
 
 type Where = Pick<AssetOptions, 'cache' | 'report' | 'stop' | 'sites'>
 
-export interface RemoteSoftware extends Software<Architecture> {
-  node(arch: Architecture): Promise<string>
-}
-
 /** What machines on AWS and on hosts get from this computer. Each file is made once, when it is first asked for. */
-export function remoteSoftware(where: Where): RemoteSoftware {
+export function remoteSoftware(where: Where): Software<Architecture> {
   const context = async (): Promise<AssetContext> =>
     (await import('../assets/resolve.ts')).assetContext(where)
   const balancers = () => import('../clouds/hosts/gateway-archive.ts')
   const assets = remembered(async (architecture: Architecture, kubernetesVersion: string) => {
     const { resolvePortableAssets } = await import('../assets/resolve.ts')
     return resolvePortableAssets({ ...where, architecture, kubernetesVersion })
+  })
+  const node = remembered(async (arch: Architecture) => {
+    const [{ obtain }, { nodeRecipe }] = await Promise.all([
+      import('../assets/recipe.ts'),
+      import('../assets/node.ts'),
+    ])
+    return join((await obtain(nodeRecipe(arch), await context())).dir, 'node')
   })
   return {
     assets,
@@ -33,13 +39,17 @@ export function remoteSoftware(where: Where): RemoteSoftware {
       const path = await machineArchive(await assets(arch, kubernetesVersion), where.cache)
       return { path, sha256: await sha256OfFile(path) }
     }),
-    async node(arch) {
-      const [{ obtain }, { nodeRecipe }] = await Promise.all([
+    node: async (arch) => ({ sha256: machineNode.sha256[arch], path: () => node(arch) }),
+    etcdutl: remembered(async (arch: Architecture) => {
+      const [{ obtain }, { etcdRecipe }] = await Promise.all([
         import('../assets/recipe.ts'),
-        import('../assets/node.ts'),
+        import('../assets/catalog.ts'),
       ])
-      return join((await obtain(nodeRecipe(arch), await context())).dir, 'node')
-    },
+      return join(
+        (await obtain(etcdRecipe(componentVersions(lastWithEtcd36, arch)), await context())).dir,
+        'etcdutl',
+      )
+    }),
   }
 }
 

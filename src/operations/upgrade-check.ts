@@ -1,16 +1,8 @@
-import { checkReleased } from '../assets/released.ts'
-import { componentVersions } from '../assets/versions.ts'
-import type { Machine } from '../clouds/cloud.ts'
-import { ports } from '../common/constants.ts'
 import { InvalidInputError, type Problem } from '../common/errors.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../controlplane/api.ts'
-import { compareVersions, etcdUpgradeFault } from '../plan/versions.ts'
-import { versionFault } from '../spec/kubernetes-version.ts'
-import { identityOf } from './admin-entry.ts'
-import { type OperatorCredentials, operatorCredentials } from './credentials.ts'
-import { readDeclared } from './declared.ts'
-import { etcdMembers } from './etcd-members.ts'
-import type { Operation } from './operation.ts'
+import { compareVersions } from '../plan/versions.ts'
+import { controlPlaneOf } from './control-plane.ts'
+import { type Operation, openDeclared } from './operation.ts'
 
 /** An API that a client has used since an apiserver started, and the release that removes it, such as `1.38`. */
 export interface DeprecatedApi {
@@ -46,23 +38,14 @@ export async function refuseUnsafeUpgrade(
   version: string,
   { force }: { force: boolean },
 ): Promise<void> {
-  const { declaration } = await readDeclared(operation.store, cluster)
-  // On existing hosts, an administrator may have installed any version.
-  const fault = declaration.cluster.spec.hosts ? undefined : versionFault(version)
-  if (fault) throw new InvalidInputError(fault.message, [], fault.remedy)
-  if (!declaration.cluster.spec.hosts)
-    await checkReleased({ kubernetesVersion: version, cache: operation.home.cache, stop: operation.stop })
-  const cloud = await operation.cloud(declaration.cluster.spec.cloud)
-  const { machines } = await cloud.observe(cluster)
-  const masters = machines.filter(({ role, state }) => role === 'master' && state === 'running')
-  if (masters.length === 0) return
-  const identity = cloud.administrator
-    ? identityOf(await cloud.administrator(cluster))
-    : await ownIdentity(operation, cluster, masters, version)
+  const controlPlane = await controlPlaneOf(operation, cluster)
+  await controlPlane.checkUpgrade(version)
   if (force) return
+  const { cloud } = await openDeclared(operation, cluster)
+  const { machines } = await cloud.observe(cluster)
   const problems = new Map<string, Problem>()
-  for (const { address } of masters) {
-    const api = kubeApi({ server: `https://${address}:${ports.apiserver}`, ...identity })
+  for (const master of machines.filter(({ role, state }) => role === 'master' && state === 'running')) {
+    const api = kubeApi(await controlPlane.apiserver(master))
     try {
       for (const used of deprecatedApis(await api.rawGet('/metrics'))) {
         if (compareVersions(used.removedIn, version) > 0) continue
@@ -85,36 +68,6 @@ export async function refuseUnsafeUpgrade(
     [...problems.values()],
     'Apiservers remember this until they restart. Use --force if the clients have been updated since.',
   )
-}
-
-async function ownIdentity(
-  operation: Operation,
-  cluster: string,
-  masters: readonly Machine[],
-  version: string,
-) {
-  const credentials = await operatorCredentials(operation, cluster)
-  await refuseOldEtcd(credentials, masters, version)
-  const { admin, caPem, proxy } = credentials
-  return { ca: caPem, cert: admin.certPem, key: admin.keyPem, proxy }
-}
-
-async function refuseOldEtcd(
-  credentials: OperatorCredentials,
-  masters: readonly Machine[],
-  version: string,
-): Promise<void> {
-  const wanted = componentVersions(version).etcd
-  const etcd = etcdMembers(credentials, masters)
-  try {
-    for (const { machine, version: runs } of await etcd.versions()) {
-      const fault = etcdUpgradeFault(runs, wanted)
-      if (fault)
-        throw new InvalidInputError(`${machine}: ${fault}`, [], 'Upgrade to an older Kubernetes first.')
-    }
-  } finally {
-    etcd.close()
-  }
 }
 
 interface Managed extends KubeObject {

@@ -4,7 +4,7 @@ import { type Gateway, type HostNode, type HostsCluster, hasTraces, isMaster } f
 const loopback = '127.0.0.1'
 
 /** How a node reaches the API, and what runs there for that. */
-export interface Way {
+export interface ApiRoute {
   /** Where its hosts file sends the endpoint's name. */
   address: string
   /** What its own load balancer uses. Without any, it has none. */
@@ -33,7 +33,7 @@ export function apiRoute(
   nodes: readonly HostNode[],
   wanted: readonly string[],
   balancer?: BalancerSpec,
-): Way {
+): ApiRoute {
   const serving = nodes.filter((other) => isMaster(other) && !other.unreachable)
   const staying = serving.filter(({ name }) => wanted.includes(name))
   const shared = sharedAddress(balancer, nodes)
@@ -63,7 +63,7 @@ export function apiRoute(
 const gatewayText = (gateway: Gateway | undefined): string =>
   gateway ? [gateway.kind, gateway.address, ...gateway.masters].join() : ''
 
-export const isOnItsWay = (node: HostNode, { address, targets, gateway }: Way): boolean =>
+export const hasRoute = (node: HostNode, { address, targets, gateway }: ApiRoute): boolean =>
   node.endpointAddress === address &&
   node.targets.join() === targets.join() &&
   gatewayText(node.gateway) === gatewayText(gateway)
@@ -74,8 +74,8 @@ export const isOnItsWay = (node: HostNode, { address, targets, gateway }: Way): 
  */
 export const turns = [0, 1, 2, 3] as const
 
-export function turnOf(node: HostNode, way: Way): (typeof turns)[number] {
-  if (way.gateway) return node.gateway ? 0 : 1
+export function turnOf(node: HostNode, route: ApiRoute): (typeof turns)[number] {
+  if (route.gateway) return node.gateway ? 0 : 1
   return node.gateway ? 3 : 2
 }
 

@@ -2,11 +2,12 @@ import type { ChangeHosts, StepWords } from '../clouds/cloud.ts'
 import type { Problem } from '../common/errors.ts'
 import { majority } from '../quorum/majority.ts'
 import type { BalancerSpec } from '../spec/types.ts'
-import { apiRoute, certificateNames, isOnItsWay } from './api-route.ts'
+import { apiRoute, certificateNames, hasRoute } from './api-route.ts'
 import {
   asMaster,
   type HostNode,
   type HostsCluster,
+  hasControlPlane,
   hasTraces,
   isMaster,
   isWholeMaster,
@@ -36,10 +37,17 @@ export function planConversion(
     add({ action: 'retire-master', nodes: [node.name], where: `master ${node.name}`, reason })
   }
   // The rest of a dead master waits until its host is back.
-  for (const node of leaving) if (node.unreachable && node.member) retire(node)
+  const isDead = ({ unreachable, member, memberFault }: HostNode): boolean =>
+    !!member && !!(unreachable ?? memberFault)
+  // etcd takes only one learner at a time.
+  const first = leaving.filter((node) => isDead(node) || (node.member && node.member !== 'voter'))
+  for (const node of first) retire(node)
 
   const joining = nodes.filter(
-    (node) => wanted.includes(node.name) && !isWholeMaster(node) && !isMaster(node),
+    (node) =>
+      wanted.includes(node.name) &&
+      !hasControlPlane(node) &&
+      (!isMaster(node) || !node.manifests.includes('etcd')),
   )
   const unprepared = joining.filter(({ isPrepared }) => !isPrepared)
   if (unprepared.length > 0)
@@ -68,7 +76,7 @@ export function planConversion(
     (node) =>
       !node.unreachable &&
       !leaving.includes(node) &&
-      !isOnItsWay(node, apiRoute(node, nodes, wanted, balancer)),
+      !hasRoute(node, apiRoute(node, nodes, wanted, balancer)),
   )
   if (astray.length > 0)
     add({
@@ -84,9 +92,12 @@ export function planConversion(
       where: `${endpoint.name}:${endpoint.port}`,
       reason: `used by ${cluster.usingOldAddress.join(', ')}`,
     })
-  const voteless = joining.filter(({ member }) => member !== 'voter')
+  // A voter without a manifest has lost its data.
+  const voteless = joining.filter(
+    ({ member, manifests }) => member !== 'voter' || !manifests.includes('etcd'),
+  )
   if (voteless.length > 0) {
-    voters += voteless.length
+    voters += voteless.filter(({ member }) => member !== 'voter').length
     add({
       action: 'add-members',
       nodes: named(voteless),
@@ -110,7 +121,7 @@ export function planConversion(
     (node) =>
       !node.unreachable &&
       !leaving.some(({ name }) => name === node.name) &&
-      !isOnItsWay(node, apiRoute(node, grown, wanted, balancer)),
+      !hasRoute(node, apiRoute(node, grown, wanted, balancer)),
   )
   if (joining.length > 0 && behind.length > 0)
     add({
@@ -119,7 +130,7 @@ export function planConversion(
       where: `load balancers of ${listed(behind)}`,
       reason: `use ${wanted.join(', ')}`,
     })
-  for (const node of leaving.filter(({ unreachable }) => !unreachable).reverse()) retire(node)
+  for (const node of leaving.filter((one) => !one.unreachable && !first.includes(one)).reverse()) retire(node)
   const unguarded = nodes.filter(
     (node) => !node.unreachable && wanted.includes(node.name) && (joining.includes(node) || !node.isGuarded),
   )
@@ -128,8 +139,7 @@ export function planConversion(
       action: 'guard-etcd',
       nodes: named(unguarded),
       where: `etcd's data on ${listed(unguarded)}`,
-      reason:
-        'without it, etcd does not start, instead of founding an empty cluster; backups every 15 minutes',
+      reason: 'without it, etcd does not start, instead of founding an empty cluster',
     })
   const expiring = nodes.filter(
     (node) => !node.unreachable && wanted.includes(node.name) && isMaster(node) && node.expiring.length > 0,
@@ -200,19 +210,35 @@ export function conversionProblems(
     if (unreachable && wanted.includes(name))
       problems.push(error(`${name} cannot be reached: ${unreachable}`, 'Repair it or name another host.'))
   const voters = nodes.filter(({ member }) => member === 'voter')
-  const alive = voters.filter(({ unreachable }) => !unreachable)
+  const alive = voters.filter(({ unreachable, memberFault }) => !unreachable && !memberFault)
   if (alive.length < majority(voters.length))
     problems.push(
       error(
-        `etcd has no quorum: ${alive.length} of ${voters.length} members can be reached`,
+        `etcd has no quorum: ${alive.length} of ${voters.length} members work`,
         'Start the hosts of the other members first.',
       ),
     )
-  if (planConversion(cluster, wanted, balancer).length > 0) problems.push(...stoppedProblems(nodes))
+  const steps = planConversion(cluster, wanted, balancer)
+  if (steps.length > 0) problems.push(...stoppedProblems(nodes))
+  if (steps.some(({ action }) => action === 'add-members' || action === 'retire-master'))
+    problems.push(...silentMemberProblems(nodes.filter(({ name }) => wanted.includes(name))))
   if (!voters.some(({ name, unreachable }) => wanted.includes(name) && !unreachable))
     problems.push(error('none of the current masters would stay', `Keep at least one of ${listed(voters)}.`))
   return problems
 }
+
+/** While one member is silent, the next change could cost the quorum. One that lost its data joins again. */
+export const silentMemberProblems = (nodes: readonly HostNode[]): Problem[] =>
+  nodes
+    .filter(
+      ({ memberFault, unreachable, manifests }) => memberFault && !unreachable && manifests.includes('etcd'),
+    )
+    .map(({ name, memberFault }) => ({
+      severity: 'error',
+      path: name,
+      message: `in etcd, ${memberFault}`,
+      remedy: `Check \`holdfast logs ${name} --component etcd-main\`, or choose other masters.`,
+    }))
 
 /** Changes to masters need all of their components. */
 export const stoppedProblems = (nodes: readonly HostNode[]): Problem[] =>

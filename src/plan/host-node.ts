@@ -17,13 +17,21 @@ export interface Gateway {
 
 export interface HostNode {
   name: string
+  /** In the network of the control plane. */
   address: string
+  /** What its kubelet reports, which may be in another network. */
+  internalIp: string
   /** Undefined if it answers. */
   unreachable?: string
   /** Why Kubernetes does not consider it ready. */
   notReady?: string
   /** Its member of etcd. `unstarted` has been added, but never ran. */
   member?: 'voter' | 'learner' | 'unstarted'
+  memberId?: string
+  /** Why its voter does not work. */
+  memberFault?: string
+  /** Holdfast has begun to make it a master, so it may have the cluster's keys. */
+  wasPromoted?: true
   /** Has the cluster's keys, and certificates and kubeconfigs of its own. */
   isPrepared: boolean
   /** Static pods: `etcd`, `kube-apiserver` and so on. */
@@ -48,7 +56,7 @@ export interface HostNode {
   targets: readonly string[]
   /** Other nodes reach the API through it. */
   gateway?: Gateway
-  /** Does not start etcd if its data is missing, and takes backups. */
+  /** Does not start etcd if its data is missing. */
   isGuarded: boolean
   /** Certificates that expire soon. */
   expiring: readonly string[]
@@ -96,4 +104,11 @@ export function mastersToUntaint(nodes: readonly HostNode[], leaving: readonly s
 
 /** Has anything that only masters have. */
 export const hasTraces = (node: HostNode): boolean =>
-  node.member !== undefined || node.isMarked || masterManifests.some((name) => node.manifests.includes(name))
+  node.member !== undefined ||
+  node.isMarked ||
+  node.wasPromoted === true ||
+  masterManifests.some((name) => node.manifests.includes(name))
+
+/** Whether Holdfast has begun to change the cluster. One that was only adopted is as its administrator made it. */
+export const isManaged = (nodes: readonly HostNode[]): boolean =>
+  nodes.some(({ wasPromoted, targets, isGuarded }) => wasPromoted || targets.length > 0 || isGuarded)

@@ -1,5 +1,5 @@
 import type { Problem } from '../common/errors.ts'
-import { type ConvertStep, stoppedProblems } from './convert.ts'
+import { type ConvertStep, silentMemberProblems, stoppedProblems } from './convert.ts'
 import { type HostNode, type HostsCluster, isMaster } from './host-node.ts'
 import { compareVersions, versionProblems } from './versions.ts'
 
@@ -37,6 +37,7 @@ export function upgradeHostsProblems(cluster: Versioned, wanted: string): Proble
   return [
     ...versionProblems(wanted, [version, ...nodes.filter(isMaster).flatMap(versionsOf)]),
     ...stoppedProblems(nodes),
+    ...silentMemberProblems(nodes),
     ...lost.map(
       ({ name, unreachable }): Problem => ({
         severity: 'error',

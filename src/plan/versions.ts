@@ -1,4 +1,4 @@
-import type { Inventory } from '../clouds/cloud.ts'
+import type { Inventory, Machine } from '../clouds/cloud.ts'
 import type { Problem } from '../common/errors.ts'
 import { compareVersions, versionNumbers } from '../spec/kubernetes-version.ts'
 
@@ -54,3 +54,12 @@ export function etcdUpgradeFault(from: string, to: string): string | undefined {
     return `etcd ${from} has to become ${leastBefore36} before ${to}`
   return undefined
 }
+
+/**
+ * During an upgrade, a new generation must start on a master with the older etcd. A member that runs alone raises the
+ * cluster's version to its own, and older members could then not join.
+ */
+export const oldestFirst = <Master extends Pick<Machine, 'userData'>>(masters: readonly Master[]): Master[] =>
+  masters.toSorted((one, other) =>
+    compareVersions(one.userData?.kubernetesVersion ?? '', other.userData?.kubernetesVersion ?? ''),
+  )

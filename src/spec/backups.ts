@@ -57,10 +57,6 @@ export function backupProblems({ spec }: ClusterSpec): Problem[] {
   if (!backups) return []
   const at = (field: string, message: string, remedy: string) =>
     error(`cluster.spec.backups${field}`, message, remedy)
-  if (cloud === 'hosts')
-    return [
-      at('', 'backups on existing hosts have no settings, because hosts run no agent', 'Remove the field.'),
-    ]
   const { interval, destination, endpoint, region } = backups
   const problems: Problem[] = []
   const everyMs = backupIntervalMs(spec)

@@ -63,7 +63,7 @@ const backups = z
     endpoint: text("The bucket's server if it is not AWS, such as `https://s3.example.com`.").optional(),
     region: text("The bucket's region, if its server needs one.", { pattern: '^[\\w-]+$' }).optional(),
   })
-  .meta({ description: 'Automatic backups. Not on existing hosts.' })
+  .meta({ description: 'Automatic backups.' })
 
 export const clusterSchema = z
   .strictObject({
@@ -112,6 +112,9 @@ export const clusterSchema = z
               { default: '10.96.0.0/12' },
             ).optional(),
             machineCidr: text("The machines' own network; by default a free one is chosen.").optional(),
+            loadBalancerCidr: text(
+              "On existing hosts: free addresses of the hosts' network, for Services of type LoadBalancer.",
+            ).optional(),
             clusterDomain: text('DNS domain inside the cluster.', { default: 'cluster.local' }).optional(),
           })
           .optional(),
@@ -162,7 +165,9 @@ export const clusterSchema = z
             kubeProxy: addon('Makes Services work. Turn it off if your pod network replaces it.'),
             coreDns: addon('DNS for pods. Turn it off to install your own.'),
           })
-          .meta({ description: 'Existing hosts always have kube-proxy and CoreDNS, and none of the others.' })
+          .meta({
+            description: 'Existing hosts always have kube-proxy and CoreDNS. `adopt` turns the others off.',
+          })
           .optional(),
         backups: backups.optional(),
         aws: awsSchema.optional(),

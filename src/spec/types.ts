@@ -21,6 +21,8 @@ export interface ClusterSpec {
       serviceCidr: string
       /** The machines' own network. If it is not set, the local cloud chooses a free one. */
       machineCidr?: string
+      /** Existing hosts only: free addresses of their network, for Services of type LoadBalancer. */
+      loadBalancerCidr?: string
       clusterDomain: string
     }
     egress: 'none' | 'nat'

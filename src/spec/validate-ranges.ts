@@ -16,12 +16,13 @@ const nodePrefix = 24
 const addressesKept = 3
 /** The prefix of the range that the local cloud chooses by default. */
 const chosenPrefix = 24
-const fields = ['podCidr', 'serviceCidr', 'machineCidr'] as const
+const fields = ['podCidr', 'serviceCidr', 'machineCidr', 'loadBalancerCidr'] as const
 type Field = (typeof fields)[number]
 const words: Record<Field, string> = {
   podCidr: "the pods' range",
   serviceCidr: "the services' range",
   machineCidr: "the machines' range",
+  loadBalancerCidr: "the load balancers' range",
 }
 
 /** Possible prefix lengths. For Services, the apiserver supports at most 20 bits, and DNS needs the tenth address. */
@@ -29,6 +30,7 @@ const prefixes: Record<Field, [number, number]> = {
   podCidr: [8, nodePrefix],
   serviceCidr: [12, 28],
   machineCidr: [8, 28],
+  loadBalancerCidr: [22, 32],
 }
 
 const special = [
@@ -45,7 +47,18 @@ export function rangeProblems({ cluster, groups }: Declaration, hostRoutes: read
     problems.push({ severity: 'error', path: `cluster.spec.networking.${field}`, message, remedy })
   const known: { field: Field; text: string; range: Range }[] = []
 
+  const { hosts, networking } = cluster.spec
+  if (!hosts && networking.loadBalancerCidr !== undefined)
+    error(
+      'loadBalancerCidr',
+      'only clusters on existing hosts have a range for load balancers',
+      'Remove the field.',
+    )
+  // There, the administrator's own network decides what the ranges of pods and Services may be.
+  const isOwnNetwork = hosts !== undefined && networking.kind === 'cni'
+
   for (const field of fields) {
+    if (isOwnNetwork && field !== 'loadBalancerCidr' && tryRange(networking[field] ?? '')) continue
     const text = cluster.spec.networking[field]
     if (text === undefined) continue
     const result = parseCidr(text)

@@ -59,6 +59,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
         podCidr: networking.podCidr,
         serviceCidr: networking.serviceCidr,
         machineCidr: networking.machineCidr,
+        loadBalancerCidr: networking.loadBalancerCidr,
         clusterDomain: networking.clusterDomain,
       }),
       egress: spec.egress,

@@ -25,6 +25,8 @@ export const keys = {
   backupKey: (cluster: string) => `${cluster}/pki/public/backup.pem`,
   /** Where backups are copied, and the key for it. */
   backupDestination: (cluster: string) => `${cluster}/pki/private/backup-destination.json`,
+  /** What a master on an existing host had in /etc/kubernetes. Only backups have it, and a `restore` until it ends. */
+  masterFiles: (cluster: string) => `${cluster}/pki/private/master-files.json`,
   publicServiceAccount: (cluster: string) => `${cluster}/pki/public/sa.pub`,
   genesis: (cluster: string, etcd: EtcdName) => `${cluster}/etcd/${etcd}/genesis.json`,
   seat: (cluster: string, seat: string) => `${cluster}/seats/${seat}.json`,
@@ -47,6 +49,8 @@ export const keys = {
   undo: (cluster: string) => `${cluster}/undo.json`,
   /** Exists from the start of a restore or recovery until the cluster fits its data. */
   rebuilt: (cluster: string) => `${cluster}/rebuilt.json`,
+  /** How existing hosts were before the last `convert`. */
+  conversion: (cluster: string) => `${cluster}/conversion.json`,
   /** The home of the local cloud that has its machines. */
   localHome: (cluster: string) => `${cluster}/local-home.json`,
   operation: (cluster: string, id: string) => `${cluster}/operations/${id}.json`,

@@ -51,9 +51,8 @@ export const simulatorFolder = (): string =>
     ])
   })
 
-/** MinIO and Garage from conda-forge. It needs micromamba. */
-export function s3ServerPrograms(): string {
-  const packages = ['minio-server=2025.01.20.14.49.07', 'garage=2.2.0']
+/** It needs micromamba. @returns the folder with their programs. */
+export function condaPackages(name: string, ...packages: string[]): string {
   const install = (folder: string) =>
     void execFileSync('micromamba', [
       'create',
@@ -64,5 +63,8 @@ export function s3ServerPrograms(): string {
       'conda-forge',
       ...packages,
     ])
-  return join(installed('s3-servers-1', install), 'env/bin')
+  return join(installed(name, install), 'env/bin')
 }
+
+export const s3ServerPrograms = (): string =>
+  condaPackages('s3-servers-1', 'minio-server=2025.01.20.14.49.07', 'garage=2.2.0')

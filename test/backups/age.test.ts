@@ -14,9 +14,10 @@ import {
 import { backupFolder } from '../../src/backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
 import { withPlainSnapshot } from '../../src/operations/backup-snapshot.ts'
+import { createCluster } from '../../src/operations/create.ts'
 import { ensureSecretsKeys } from '../../src/pki/cluster-pki.ts'
 import { keys } from '../../src/store/keys.ts'
-import { testOperation } from '../operations/support.ts'
+import { declare, testOperation } from '../operations/support.ts'
 import { take } from './take.ts'
 
 let bed: ReturnType<typeof testOperation>
@@ -26,6 +27,7 @@ const age = (key: string, file: string) =>
 
 beforeEach(async () => {
   bed = testOperation()
+  await createCluster(bed.operation, declare())
   await ensureSecretsKeys(bed.operation.store, 'try')
 })
 afterEach(() => bed.remove())

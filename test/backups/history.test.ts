@@ -13,11 +13,13 @@ import {
 } from '../../src/operations/administrators.ts'
 import { adoptSecretsKeys } from '../../src/operations/backup-secrets.ts'
 import { withPlainSnapshot } from '../../src/operations/backup-snapshot.ts'
-import { checkRestorable, oldestFirst } from '../../src/operations/restorable.ts'
+import { createCluster } from '../../src/operations/create.ts'
+import { checkRestorable } from '../../src/operations/restorable.ts'
 import { ensureSecretsKeys } from '../../src/pki/cluster-pki.ts'
 import { nextSecretsKeys, secretsKeysFormat } from '../../src/pki/secrets-keys.ts'
+import { oldestFirst } from '../../src/plan/versions.ts'
 import { keys } from '../../src/store/keys.ts'
-import { givePki, testOperation } from '../operations/support.ts'
+import { declare, givePki, testOperation } from '../operations/support.ts'
 import { take } from './take.ts'
 
 /*
@@ -50,6 +52,7 @@ async function play(history: readonly [act: string, choice: number][], seen: Set
   const bed = testOperation()
   const { operation } = bed
   const { store, home } = operation
+  await createCluster(operation, declare())
   const keyFile = join(home.dir, 'saved.key')
   let data: Data = { secrets: [] }
   let versions: (keyof typeof etcdOf)[] = ['1.36.3', '1.36.3', '1.36.3']

@@ -21,5 +21,5 @@ export async function take(
   await writeFile(file, content)
   const taken = sampleBackup(at, { sizeBytes: content.length, sha256: await sha256OfFile(file), ...change })
   const backups = await backupsOf(operation, taken.cluster)
-  return keepBackup({ backups, store, publicPem: pem }, taken, file).finally(() => rm(file))
+  return keepBackup({ backups, store, publicPems: [pem] }, taken, file).finally(() => rm(file))
 }

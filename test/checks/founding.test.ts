@@ -36,7 +36,7 @@ test('nor are busy masters of a cluster that was founded during this wait', asyn
   const answers = [undefined]
   const { genesis, sawFounding } = createCheckContext({
     declaration: seen.declaration,
-    credentials: {},
+    credentials: { etcd: {} },
     genesis: async (name) => (answers.length > 0 ? answers.pop() : seen.genesis[name]),
   } as CheckSubject)
   const context = { ...contextOf(seen), genesis, sawFounding }

@@ -27,7 +27,7 @@ test('the page of errors lists exactly the codes of the sources', () => {
 
 test('no code is made from parts, where this test could not find it', () => {
   for (const name of readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })) {
-    if (!name.endsWith('.ts') || name.endsWith('api-wire.ts')) continue
+    if (!name.endsWith('.ts') || name.endsWith('wire-error.ts')) continue
     const text = readFileSync(join(root, 'src', name), 'utf8')
     for (const [, first = ''] of text.matchAll(/new HoldfastError\(\s*([^,]+),/g)) {
       expect(first, name).toMatch(/'[a-z0-9-]+'/)

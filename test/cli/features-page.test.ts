@@ -4,12 +4,16 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import type { Cloud } from '../../src/clouds/cloud.ts'
 import { HoldfastError } from '../../src/common/errors.ts'
 import { silent } from '../../src/common/events.ts'
+import { controlPlaneOf } from '../../src/operations/control-plane.ts'
 import { openOperation } from '../../src/operations/operation.ts'
 import { withBalancer, withHostMasters, withMasters } from '../../src/spec/change.ts'
 import { clusterWithDefaults } from '../../src/spec/defaults.ts'
 import { API_VERSION, type Declaration } from '../../src/spec/types.ts'
+import { writeCluster } from '../../src/spec/write.ts'
+import { keys } from '../../src/store/keys.ts'
 import { openMemoryStore } from '../../src/store/memory.ts'
 import { resolveHome } from '../../src/system/home.ts'
+import { declare } from '../operations/support.ts'
 import { testCli } from './support.ts'
 
 /** docs/features.md says what the code does, as far as the code can tell without machines. */
@@ -32,28 +36,34 @@ afterAll(() => {
   cli.remove()
 })
 
-const cloud = (kind: Kind): Promise<Cloud> =>
-  openOperation({
+async function open(kind: Kind) {
+  const operation = openOperation({
     home: resolveHome({ HOLDFAST_HOME: cli.home, HOLDFAST_CACHE: join(cli.cwd, 'cache') }),
     store: openMemoryStore(),
     report: silent,
     stop: new AbortController().signal,
     kubeconfig: { files: [] },
-  }).cloud(kind)
+  })
+  const { cluster } = kind === 'hosts' ? declarationOn(kind) : declare({ cloud: kind, zones: ['eu-west-1a'] })
+  await operation.store.put(keys.clusterSpec('try'), writeCluster(cluster))
+  return { cloud: await operation.cloud(kind), plane: await controlPlaneOf(operation, 'try') }
+}
 
-/** The entry point of the cloud's agent, if it has one. */
-function agentOf(kind: Kind): string | undefined {
+function sourcesOf(kind: Kind): string {
   const folder = join(root, 'src', 'clouds', kind)
   return readdirSync(folder, { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.ts'))
     .map((name) => readFileSync(join(folder, name), 'utf8'))
-    .find((text) => /^runAgent\(/m.test(text))
+    .join('')
 }
 
-const hasAgent = (kind: Kind): boolean => agentOf(kind) !== undefined
+/** Its machines run the whole agent, with seats. */
+const hasAgent = (kind: Kind): boolean => /^runAgent\(/m.test(sourcesOf(kind))
 
 const addonsOf = (kind: Kind): string[] =>
-  /^const addons = \[(.*)\]/m.exec(agentOf(kind) ?? '')?.[1]?.split(', ') ?? []
+  (/^const addons = \[(.*)\]/m.exec(sourcesOf(kind))?.[1]?.split(', ') ?? []).map((name) =>
+    name.replace(/\(.*/, '').replace('nodeStorage', 'storage'),
+  )
 
 /** Nothing listens there. */
 const hosts = [{ name: 'a', address: '127.0.0.9', port: 9, role: 'master' as const }]
@@ -78,26 +88,23 @@ const accepts = (change: (declaration: Declaration) => unknown) => (kind: Kind) 
   }
 }
 
-const has = (member: keyof Cloud) => async (kind: Kind) => (await cloud(kind))[member] !== undefined
-const lacks = (member: keyof Cloud) => async (kind: Kind) => !(await has(member)(kind))
+const hasEvents = async (kind: Kind) => (await open(kind)).plane.etcdNames.includes('events')
 
 const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
   'Dead machines are replaced automatically': hasAgent,
   'Damaged etcd members are repaired automatically': hasAgent,
   'etcd is defragmented automatically': hasAgent,
-  'NetworkPolicies are enforced': hasAgent,
-  'Certificates are renewed automatically': hasAgent,
   '`scale`': accepts((declaration) => withMasters(declaration, 3)),
   '`convert`, `host`': accepts((declaration) => withHostMasters(declaration, ['a'])),
   "Choice of the API's load balancer": accepts((declaration) =>
     withBalancer(declaration, { kind: 'per-node' }),
   ),
-  '`drill kill-master --lose-volumes`': lacks('ownEtcd'),
-  'Separate etcd cluster for events': lacks('ownEtcd'),
-  'Backups are encrypted': has('keepsBackups'),
-  '`restore` of a lost cluster': has('keepsBackups'),
-  'Later machines get loaded images too': has('imagesFolder'),
-  '`certs rotate-ca`, `certs rotate-secrets-key`, `certs rotate-service-account-key`': lacks('administrator'),
+  '`drill kill-master --lose-volumes`': hasAgent,
+  'Separate etcd cluster for events': hasEvents,
+  'Later machines get loaded images too': async (kind) =>
+    (await open(kind)).cloud.imagesFolder('try') !== undefined,
+  '`certs rotate-ca`, `certs rotate-secrets-key`, `certs rotate-service-account-key`': async (kind) =>
+    accepts((await open(kind)).plane.checkRotation)(kind),
   ...Object.fromEntries(
     columns
       .flatMap(addonsOf)

@@ -15,7 +15,8 @@ import {
 } from './support/client.ts'
 import { askJson, holdfast, mustRun, startHoldfast } from './support/holdfast.ts'
 import { inside, machinesOf, masterOf, tryInside } from './support/machines.ts'
-import { base, clusterName, isSoak } from './support/place.ts'
+import { expectConformance } from './support/operator.ts'
+import { base, clusterName, homeFolder, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
 
@@ -23,6 +24,11 @@ const soak = test.runIf(isSoak)
 
 beforeAll(async () => {
   await sharedCluster()
+})
+
+soak('the cloud and the control plane keep their contracts', async () => {
+  await mustBeWell()
+  await expectConformance(homeFolder, clusterName)
 })
 
 describe('what is there is listed', () => {

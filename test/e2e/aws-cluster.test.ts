@@ -94,6 +94,8 @@ describe.skipIf(why)(
       expect(await cluster.holdfast('shell', cluster.worker().id, 'hostname')).toMatch(/^ip-10-/)
     })
 
+    soak('the cloud and the control plane keep their contracts', () => cluster.conforms())
+
     test('a terminated master is replaced and gets its volumes back', async () => {
       const before = ids(await cluster.volumes())
       const { id } = cluster.masterIn(0)

@@ -1,54 +1,30 @@
-import { execFile } from 'node:child_process'
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { promisify } from 'node:util'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { expect, test } from 'vitest'
+import { assetContext, obtainProbe } from '../../src/assets/resolve.ts'
 import { killMachine } from '../../src/clouds/local/machine.ts'
-import { type Home, resolveHome } from '../../src/system/home.ts'
-import { startHosts, stopHosts, type TestHost } from './support/ssh-hosts.ts'
+import { kubernetes } from '../../src/common/constants.ts'
+import { silent } from '../../src/common/events.ts'
+import { sh, withEtcdctl } from './support/administrator.ts'
+import { ensure, get, isReady, patch, type Target, targetIn } from './support/client.ts'
+import { expectReporting, hostBed } from './support/host-bed.ts'
+import {
+  applicationAnswers,
+  applicationName,
+  applicationPolicies,
+  deployApplication,
+  type Stored,
+} from './support/lived-in-application.ts'
+import { restartHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
 
-const execute = promisify(execFile)
-
-let home: Home
-let mine: string
-let hosts: TestHost[]
+const bed = hostBed('abc')
+const { host } = bed
+const holdfast = (...words: string[]): Promise<string> => bed.run(words)
 /** Masters share it. */
-let shared: string
-
-beforeAll(async () => {
-  const dir = await mkdtemp(join(tmpdir(), 'hf-hosts-'))
-  home = { ...resolveHome({ HOLDFAST_HOME: dir }), cache: resolveHome().cache }
-  mine = await mkdtemp(join(tmpdir(), 'hf-laptop-'))
-  hosts = await startHosts({ names: ['host-a', 'host-b', 'host-c'], home })
-  shared = `${hosts[0]?.address.replace(/\d+$/, '100')}`
-})
-
-afterAll(async () => {
-  if (home) await stopHosts(home)
-  for (const folder of [home?.dir, mine]) if (folder) await rm(folder, { recursive: true, force: true })
-})
-
-async function holdfast(...words: string[]): Promise<string> {
-  return (await start(words)).stdout
-}
-
-/** `killAt`: ends the command as soon as it says this. */
-function start(words: string[], killAt?: string) {
-  const env = {
-    ...process.env,
-    HOLDFAST_HOME: mine,
-    HOLDFAST_CACHE: home.cache,
-    KUBECONFIG: join(mine, 'config'),
-  }
-  const options = { env, timeout: 280_000, maxBuffer: 2 ** 26 }
-  const running = execute(join(import.meta.dirname, '../../holdfast'), words, options)
-  running.child.stderr?.on('data', (text) => {
-    if (killAt && String(text).includes(killAt)) running.child.kill('SIGKILL')
-  })
-  return running
-}
+const shared = (): string => bed.address(100)
+let target: Target
+let stored: Stored
 
 /** Removes containerd and Kubernetes, so that only systemd and sshd are left. */
 const makeBare = `
@@ -59,10 +35,15 @@ for name in containerd containerd-shim-runc-v2 ctr kubeadm kubectl kubelet runc;
 systemctl daemon-reload`
 
 test('three masters are created over SSH, one of them on a host that has nothing but systemd and sshd', async () => {
-  await hosts[2]?.host.run(['sh', '-c', makeBare])
-  const list = hosts.map(({ name, ssh }) => ({ name, role: 'master', ...ssh }))
-  const file = join(mine, 'farm.yaml')
-  const spec = { cloud: 'hosts', hosts: list, balancer: { kind: 'vip', address: shared } }
+  await bed.hosts[2]?.host.run(['sh', '-c', makeBare])
+  const list = bed.hosts.map(({ name, ssh }) => ({ name, role: 'master', ...ssh }))
+  const file = join(bed.computer, 'farm.yaml')
+  const spec = {
+    cloud: 'hosts',
+    hosts: list,
+    balancer: { kind: 'vip', address: shared() },
+    networking: { loadBalancerCidr: `${bed.address(192)}/28` },
+  }
   const cluster = { apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }
   await writeFile(file, JSON.stringify(cluster))
 
@@ -77,15 +58,15 @@ test('three masters are created over SSH, one of them on a host that has nothing
   expect(ready.match(/ Ready +control-plane /g)).toHaveLength(3)
 
   await kubectl('create', 'secret', 'generic', 'x', '--from-literal=word=rumpelstiltskin')
-  const stored = await hosts[1]?.host.run(['sh', '-c', readSecret])
-  expect(stored?.stdout).toContain('k8s:enc:secretbox:v1:')
-  expect(stored?.stdout).not.toContain('rumpelstiltskin')
+  const inEtcd = await withEtcdctl(host('b'), 'etcdctl get /registry/secrets/default/x')
+  expect(inEtcd).toContain('k8s:enc:secretbox:v1:')
+  expect(inEtcd).not.toContain('rumpelstiltskin')
   const read = await kubectl('get', 'secret', 'x', '-o', 'jsonpath={.data.word}')
   expect(Buffer.from(read, 'base64').toString()).toBe('rumpelstiltskin')
 })
 
 test('the bare host got the settings of a real machine, not those of a container', async () => {
-  const onBare = async (...command: [string, ...string[]]) => (await hosts[2]?.host.run(command))?.stdout
+  const onBare = async (...command: [string, ...string[]]) => (await bed.hosts[2]?.host.run(command))?.stdout
   const { status } = JSON.parse(await kubectl('get', 'node', 'host-c', '-o', 'json'))
   const keptKib = Number.parseInt(status.capacity.memory, 10) - Number.parseInt(status.allocatable.memory, 10)
 
@@ -95,10 +76,6 @@ test('the bare host got the settings of a real machine, not those of a container
   expect(await onBare('/opt/holdfast/bin/containerd', 'config', 'dump')).toContain('disable_apparmor = false')
 })
 
-const readSecret = `
-pki=/etc/kubernetes/pki/etcd
-nsenter --target "$(pgrep -o -x etcd)" --mount -- etcdctl --endpoints=https://127.0.0.1:2379 --cacert=$pki/ca.crt \\
-  --cert=$pki/healthcheck-client.crt --key=$pki/healthcheck-client.key get /registry/secrets/default/x`
 const kubectl = (...words: string[]) => holdfast('kubectl', '--name', 'farm', ...words)
 /** On a busy host, single requests fail. */
 const addConfigMap = (name: string) =>
@@ -107,11 +84,68 @@ const addConfigMap = (name: string) =>
     await kubectl('get', 'configmap', name)
   })
 
+test('an application gets storage, an address and metrics, and its NetworkPolicy is enforced', async () => {
+  const probe = await obtainProbe(await assetContext({ cache: bed.home.cache, report: silent }))
+  await holdfast('load', 'image', join(`${probe?.dir}`, 'probe.tar'), '--name', 'farm')
+  target = {
+    ...targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf')),
+    server: `https://${shared()}:6443`,
+  }
+
+  stored = await deployApplication(target)
+
+  await applicationAnswers(stored)
+  await eventually('there are metrics', 180_000, () => kubectl('top', 'nodes'), 3_000)
+  const policy = `${applicationPolicies}/${applicationName}`
+  const ask = () =>
+    kubectl('exec', '--namespace=shop', 'shop-0', '--', '/probe', 'get', `http://${other}:8080/order`, '2s')
+  const other = await kubectl('get', 'pod', '--namespace=shop', 'shop-1', '--output=jsonpath={.status.podIP}')
+  await ask()
+  await patch(target, policy, { spec: { ingress: [{ ports: [{ port: 1 }] }] } })
+  await eventually('the port is closed', 20_000, () => expect(ask()).rejects.toThrow())
+  await patch(target, policy, { spec: { ingress: [{ ports: [{ port: 8080 }] }] } })
+  await eventually('the port is open', 20_000, ask)
+})
+
+test('agents take backups and renew certificates by themselves', async () => {
+  const admin = () =>
+    sh(host('b'), 'kubeadm certs check-expiration --config /root/short.yaml | grep ^scheduler.conf')
+  const short = {
+    apiVersion: 'kubeadm.k8s.io/v1beta4',
+    kind: 'ClusterConfiguration',
+    kubernetesVersion: kubernetes.defaultVersion,
+    certificateValidityPeriod: '48h',
+  }
+  await host('b').host.writeFile('/root/short.yaml', JSON.stringify(short))
+
+  await sh(host('b'), 'kubeadm certs renew scheduler.conf --config /root/short.yaml')
+
+  await eventually(
+    'it lasts a year again',
+    120_000,
+    async () => expect(await admin()).toMatch(/ 36\dd /),
+    3_000,
+  )
+  await eventually(
+    'a master has a backup',
+    120_000,
+    async () =>
+      expect(JSON.parse(await holdfast('etcd', 'backups', 'farm', '-o', 'json'))).toContainEqual(
+        expect.objectContaining({
+          manual: false,
+          onMaster: expect.any(String),
+          encrypted: expect.anything(),
+        }),
+      ),
+    3_000,
+  )
+})
+
 test('the address that masters share moves to another one, and only one has it', async () => {
   const holders = async () => {
-    const addresses = hosts.map(({ host }) => host.run(['ip', '-o', '-4', 'address']))
+    const addresses = bed.hosts.map(({ host }) => host.run(['ip', '-o', '-4', 'address']))
     return (await Promise.all(addresses)).flatMap(({ stdout }, at) =>
-      stdout.includes(` ${shared}/`) ? (hosts[at] ?? []) : [],
+      stdout.includes(` ${shared()}/`) ? (bed.hosts[at] ?? []) : [],
     )
   }
   const before = await holders()
@@ -122,9 +156,9 @@ test('the address that masters share moves to another one, and only one has it',
   await eventually('another master has the address', 10_000, async () => {
     const [now, ...others] = (await holders()).map(({ name }) => name)
     expect(others).toEqual([])
-    expect(hosts.map(({ name }) => name).filter((name) => name !== before[0]?.name)).toContain(now)
+    expect(bed.hosts.map(({ name }) => name).filter((name) => name !== before[0]?.name)).toContain(now)
   })
-  expect(await kubectl('cluster-info')).toContain(`https://${shared}:6443`)
+  expect(await kubectl('cluster-info')).toContain(`https://${shared()}:6443`)
   await before[0]?.host.run(['systemctl', 'start', 'holdfast-gateway'])
 })
 
@@ -133,7 +167,7 @@ test('a backup replaces the data of all masters, although the command is killed'
   const [{ id }] = JSON.parse(await holdfast('etcd', 'backup', 'now', 'farm', '-o', 'json'))
   await addConfigMap('late')
   const words = ['etcd', 'restore', id, '--name', 'farm', '--yes']
-  await expect(start(words, 'Start the control planes')).rejects.toMatchObject({ signal: 'SIGKILL' })
+  await bed.killAt(words, 'Start the control planes')
 
   await holdfast(...words)
 
@@ -148,16 +182,60 @@ test('a backup replaces the data of all masters, although the command is killed'
   ])
 })
 
+test('the application answers after every host has restarted', async () => {
+  await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))
+
+  await expectReporting(target)
+  await eventually('it answers', 180_000, () => applicationAnswers(stored), 1_000)
+  await holdfast('validate', 'cluster', 'farm', '--wait', '3m')
+})
+
 test('one of three masters is enough to recover, once the others are known to be gone', async () => {
   await addConfigMap('last')
-  for (const { name, machine } of hosts) if (name !== 'host-a') await killMachine(home, machine)
-  await expect(start(['recover', 'farm', '--yes'])).rejects.toMatchObject({
+  for (const { name, machine } of bed.hosts) if (name !== 'host-a') await killMachine(bed.home, machine)
+  expect(await bed.start(['recover', 'farm', '--yes'])).toMatchObject({
     code: 4,
-    stderr: expect.stringContaining('--gone host-b,host-c'),
+    said: expect.stringContaining('--gone host-b,host-c'),
   })
 
   await holdfast('recover', 'farm', '--gone', 'host-b,host-c', '--yes')
 
   expect(await kubectl('get', 'configmaps', '-o', 'name')).toContain('last')
   expect(await holdfast('validate', 'cluster', 'farm')).toContain('Cluster farm works')
+})
+
+test('after all hosts are lost, `restore` creates the cluster on new ones from another computer', async () => {
+  await holdfast('host', 'gone', 'host-b', '--yes')
+  await holdfast('host', 'gone', 'host-c', '--yes')
+  await holdfast('etcd', 'backup', 'now', 'farm')
+  const lost = bed.computer
+  await bed.replaceHosts('a')
+  bed.computer = await bed.newFolder()
+
+  await holdfast(
+    'restore',
+    join(lost, 'backups'),
+    `--key=${join(lost, 'backup.key')}`,
+    '--accept-new-host-keys',
+    '--yes',
+  )
+
+  const { data } = await get<{ data: { word: string } }>(target, '/api/v1/namespaces/default/secrets/x')
+  expect(Buffer.from(data.word, 'base64').toString()).toBe('rumpelstiltskin')
+  await expectReporting(target)
+})
+
+test('`release` removes the agent, and pods have their network after a restart', async () => {
+  await holdfast('release', 'farm')
+  await restartHost(bed.home, host('a'))
+
+  await expectReporting(target)
+  await sh(host('a'), '[ ! -e /opt/holdfast/agent.cjs ]; systemctl is-active holdfast-pod-network')
+  await ensure(target, '/api/v1/namespaces/default/pods', {
+    metadata: { name: 'later' },
+    spec: { containers: [{ name: 'one', image: 'registry.k8s.io/pause:3.10.2' }] },
+  })
+  await eventually('a new pod runs', 90_000, async () =>
+    expect(isReady(await get(target, '/api/v1/namespaces/default/pods/later'))).toBe(true),
+  )
 })

@@ -1,46 +1,22 @@
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
 import { killMachine } from '../../src/clouds/local/machine.ts'
-import { type Home, resolveHome } from '../../src/system/home.ts'
 import { apiserverPort, loadBalancer } from '../aws/load-balancer.ts'
 import { type Target, targetIn } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'
+import { convertTo, hostBed } from './support/host-bed.ts'
 import { kubeadmCluster } from './support/kubeadm-cluster.ts'
-import { followAt, type OnLine, runAt } from './support/operator.ts'
-import { allowOnBridge, restartHost, startHosts, stopHosts, type TestHost } from './support/ssh-hosts.ts'
-import { defined, eventually } from './support/wait.ts'
+import { followAt } from './support/operator.ts'
+import { allowOnBridge, restartHost } from './support/ssh-hosts.ts'
+import { eventually } from './support/wait.ts'
 import { startWriter } from './support/writer.ts'
 
 /** Faults during and after the conversion of a kubeadm cluster. `npm run soak` runs them. */
-let home: Home
-let computer: string
-let hosts: TestHost[]
+const bed = hostBed('abcde')
+const { host, address, start, run } = bed
 let old: Target
 
-const host = (letter: string) =>
-  defined(
-    hosts.find(({ name }) => name === `host-${letter}`),
-    letter,
-  )
-const address = (last: number) => host('a').address.replace(/\d+$/, String(last))
-const start = (words: string[], onLine?: OnLine) => runAt(computer, words, { onLine })
-const convert = (letters: string) => [
-  'convert',
-  'shop',
-  '--masters',
-  [...letters].map((one) => host(one).name).join(),
-  '--yes',
-]
 const works = () => run(['validate', 'cluster', 'shop', '--wait', '3m'])
-
-async function run(words: string[]): Promise<string> {
-  const { code, out, said } = await start(words)
-  expect(code, said).toBe(0)
-  return out
-}
 
 async function members(): Promise<string> {
   const found: { machine: string }[] = JSON.parse(await run(['etcd', 'status', 'shop', '-o', 'json']))
@@ -51,19 +27,9 @@ async function members(): Promise<string> {
 }
 
 beforeAll(async () => {
-  const dir = await mkdtemp(join(tmpdir(), 'hf-hosts-'))
-  home = { ...resolveHome({ HOLDFAST_HOME: dir }), cache: resolveHome().cache }
-  computer = await mkdtemp(join(tmpdir(), 'hf-laptop-'))
-  hosts = await startHosts({ names: [...'abcde'].map((letter) => `host-${letter}`), home })
-  await allowOnBridge(home, apiserverPort)
-  old = targetIn(await kubeadmCluster(hosts))
-  const login = [`admin@${host('a').address}`, '--identity', host('a').ssh.identityFile ?? '']
-  await run(['adopt', ...login, '--name', 'shop', '--accept-new-host-keys'])
-})
-
-afterAll(async () => {
-  if (home) await stopHosts(home)
-  for (const folder of [home?.dir, computer]) if (folder) await rm(folder, { recursive: true, force: true })
+  await allowOnBridge(bed.home, apiserverPort)
+  old = targetIn(await kubeadmCluster(bed.hosts))
+  await run(bed.adoption())
 })
 
 test('a conversion is killed in each of its steps, and continues', async () => {
@@ -72,7 +38,7 @@ test('a conversion is killed in each of its steps, and continues', async () => {
 
   for (let code: number | null = null; code !== 0; ) {
     let timer: NodeJS.Timeout | undefined
-    const ran = await start(convert('abc'), (line, kill) => {
+    const ran = await start(convertTo('abc'), (line, kill) => {
       const step = /^ *[\d.]+s {2}([A-Z]\w+ \w+)/.exec(line)?.[1]
       if (timer || !step || killedIn.has(step)) return
       killedIn.add(step)
@@ -130,16 +96,16 @@ test.each(['per-node', 'vip', 'nginx', 'external'] as const)(
 test('three masters become five, although a new one dies halfway, and three again', async () => {
   const writer = await startWriter(old)
   let dying: Promise<unknown> | undefined
-  const broken = await followAt(computer, convert('abcde'), (line) => {
-    if (line.includes('host-d copies the data')) dying ??= killMachine(home, host('d').machine)
+  const broken = await followAt(bed.computer, convertTo('abcde'), (line) => {
+    if (line.includes('host-d copies the data')) dying ??= killMachine(bed.home, host('d').machine)
   })
   await dying
   expect(broken.code, broken.said).toBeGreaterThan(0)
-  await restartHost(home, host('d'))
+  await restartHost(bed.home, host('d'))
 
-  await run(convert('abcde'))
+  await run(convertTo('abcde'))
   expect(await members()).toBe('abcde')
-  await run(convert('abc'))
+  await run(convertTo('abc'))
 
   expect(await members()).toBe('abc')
   nothingLost(await writer.stop(), 100)
@@ -147,7 +113,7 @@ test('three masters become five, although a new one dies halfway, and three agai
 
 test('a dead master is replaced by the host that the operator names', async () => {
   const writer = await startWriter(old)
-  await killMachine(home, host('c').machine)
+  await killMachine(bed.home, host('c').machine)
   await sleep(5_000)
   expect((await start(['validate', 'cluster', 'shop'])).said).toContain('holdfast host replace host-c')
   for (const wrong of ['host-b', 'host-x'])

@@ -1,13 +1,10 @@
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
 import { initPid, killMachine } from '../../src/clouds/local/machine.ts'
 import { kubernetes } from '../../src/common/constants.ts'
 import type { Problem } from '../../src/common/errors.ts'
 import type { DrillReport } from '../../src/drills/index.ts'
 import { hasHealed } from '../../src/drills/verdict.ts'
-import { type Home, resolveHome } from '../../src/system/home.ts'
+import { editConfiguration, kubectl, sh, stateOf } from './support/administrator.ts'
 import {
   ensure,
   get,
@@ -18,40 +15,30 @@ import {
   type Target,
   targetIn,
 } from './support/client.ts'
+import { companyCluster, encryptionFlag } from './support/company-cluster.ts'
 import { checksumOfKeys, createObjects, everyObject } from './support/every-object.ts'
-import { kubeadmCluster } from './support/kubeadm-cluster.ts'
+import { convertTo, expectNoOutage, expectReporting, hostBed } from './support/host-bed.ts'
 import { makeOlder, olderVersion } from './support/older-version.ts'
-import { followAt, type OnLine, runAt, type Said } from './support/operator.ts'
+import { expectConformance, runAt, type Said } from './support/operator.ts'
 import { isSoak } from './support/place.ts'
-import { restartHost, startHosts, stopHosts, type TestHost } from './support/ssh-hosts.ts'
+import { restartHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
-import { startWriter, type Writes } from './support/writer.ts'
+import { startWriter } from './support/writer.ts'
 
 const soak = test.runIf(isSoak)
 
-/** A cluster as kubeadm's documentation builds it: one master and three workers, on hosts that Holdfast did not create. */
-let home: Home
-let hosts: TestHost[]
-/** An administrator's kubeconfig from before Holdfast came, with the master's own address. */
+/** One master and three workers that kubeadm set up, on hosts that Holdfast did not create. */
+const bed = hostBed('abcd')
+const { start, run, host } = bed
+/** An administrator's kubeconfig from before Holdfast came. */
 let old: Target
-/** Homes of two operators, as if on two computers. */
-let mine: string
+/** Another operator's computer. */
 let theirs: string
 
 beforeAll(async () => {
-  const dir = await mkdtemp(join(tmpdir(), 'hf-hosts-'))
-  home = { ...resolveHome({ HOLDFAST_HOME: dir }), cache: resolveHome().cache }
-  mine = await mkdtemp(join(tmpdir(), 'hf-laptop-'))
-  theirs = await mkdtemp(join(tmpdir(), 'hf-laptop-'))
-  hosts = await startHosts({ names: ['host-a', 'host-b', 'host-c', 'host-d'], home })
-  old = targetIn(await kubeadmCluster(hosts))
+  theirs = await bed.newFolder()
+  old = targetIn(await companyCluster(bed.hosts, bed.address(100)))
   await ensure(old, '/apis/apps/v1/namespaces/default/deployments', workload)
-})
-
-afterAll(async () => {
-  if (home) await stopHosts(home)
-  for (const folder of [home?.dir, mine, theirs])
-    if (folder) await rm(folder, { recursive: true, force: true })
 })
 
 const workload = {
@@ -66,21 +53,6 @@ const workload = {
       spec: { containers: [{ name: 'web', image: 'registry.k8s.io/pause:3.10.2' }] },
     },
   },
-}
-
-const start = (words: string[], onLine?: OnLine, computer = mine) => runAt(computer, words, { onLine })
-
-async function run(words: string[]): Promise<string> {
-  const { code, said } = await start(words)
-  expect(code, said).toBe(0)
-  return said
-}
-
-/** Ten requests a second have a second each. On a busy host, single ones may take longer; an outage costs more. */
-function expectNoOutage({ lost, failed, longestGapMs }: Writes): void {
-  expect(lost).toEqual([])
-  expect(failed).toBeLessThanOrEqual(5)
-  expect(longestGapMs).toBeLessThan(3_000)
 }
 
 const webPods = async () => {
@@ -102,53 +74,32 @@ const taintedIn = async (target: Target) =>
     .map(({ metadata }) => metadata.name)
     .sort()
 
-const stateOf = ({ host }: TestHost) =>
-  host.run([
-    'sh',
-    '-c',
-    'find /etc/kubernetes /etc/hosts /var/lib/kubelet/config.yaml -type f | sort | xargs sha256sum',
-  ])
+const throughB = (): Target => ({ ...old, server: `https://${host('b').address}:6443` })
 
 test('adopting a cluster changes nothing on its hosts', async () => {
-  const [first] = hosts
-  if (!first) throw new Error('no host')
-  const before = await Promise.all(hosts.map(stateOf))
-  const key = first.ssh.identityFile ?? ''
+  const before = await stateOf(host('a'), bed.hosts)
+  const words = [...bed.adoption(), ...[...'bc'].map((one) => `--host=host-${one}=${host(one).address}`)]
 
-  const at = [
-    'adopt',
-    `admin@${first.address}`,
-    '--name',
-    'shop',
-    '--identity',
-    key,
-    '--accept-new-host-keys',
-  ]
-  const said = await run(at)
-  expect(await start(at, undefined, theirs)).toMatchObject({ code: 0 })
+  const said = await run(words)
+  expect(await runAt(theirs, words)).toMatchObject({ code: 0 })
 
   expect(said).toContain('holdfast convert shop --masters host-a,host-b,host-c')
-  expect(await Promise.all(hosts.map(stateOf))).toEqual(before)
+  expect(await stateOf(host('a'), bed.hosts)).toEqual(before)
 })
 
 test('one master becomes three, although the command is killed, and clients of the old address notice nothing', async () => {
-  const [first, , third] = hosts
-  if (!first || !third) throw new Error('no host')
+  const [first, third] = [host('a'), host('c')]
   await createObjects(first)
   const objects = await everyObject(old)
   const keys = await checksumOfKeys(first)
   const pods = await webPods()
   const writer = await startWriter(old)
-  const words = ['convert', 'shop', '--masters', 'host-a,host-b,host-c', '--yes']
-  const killed = await followAt(mine, words, (line, kill) => {
-    if (/host-c copies the data/.test(line)) kill()
-  })
-  expect(killed.code, killed.said).toBeNull()
+  const words = convertTo('abc')
+  await bed.killAt(words, 'host-c copies the data')
 
   let other: Promise<Said> | undefined
   const { code, said } = await start(words, (line) => {
-    if (line.includes('✓'))
-      other ??= start(['convert', 'shop', '--masters', 'host-a', '--yes'], undefined, theirs)
+    if (line.includes('✓')) other ??= runAt(theirs, convertTo('a'))
   })
   expect(code, said).toBe(0)
   expect(await other).toMatchObject({
@@ -158,7 +109,7 @@ test('one master becomes three, although the command is killed, and clients of t
 
   expectNoOutage(await writer.stop())
   expect(await mastersOf(old)).toEqual(['host-a', 'host-b', 'host-c'])
-  expect(await taintedIn(old)).toEqual(['host-a', 'host-b', 'host-c'])
+  expect(await taintedIn(old)).toEqual([])
   expect(await webPods()).toEqual(pods)
   // An apiserver that has just started refuses custom resources for a moment.
   await eventually('every object is as before', 20_000, async () => {
@@ -170,17 +121,82 @@ test('one master becomes three, although the command is killed, and clients of t
   expect(await run(['validate', 'cluster', 'shop'])).toContain('works')
 })
 
+test('every master has the patches of the first, and reads its Secrets', async () => {
+  for (const master of [...'abc'].map(host)) {
+    const own = ['--server=https://127.0.0.1:6443', `--tls-server-name=${bed.address(100)}`]
+    expect(
+      await kubectl(master, ...own, 'get', 'secret', 'kept', '--namespace=kept', '--output=name'),
+    ).toContain('kept')
+    await sh(
+      master,
+      'pgrep -f -- "kube-[c]ontroller-manager.*gc-threshold=10" && pgrep -f "kube-[s]cheduler.*/srv/scheduler"',
+    )
+  }
+})
+
+test('validate names a member that hangs', async () => {
+  const signal = (name: string) => sh(host('c'), `pkill -${name} -x etcd`)
+  await signal('STOP')
+
+  const { code, said } = await start(['validate', 'cluster', 'shop']).finally(() => signal('CONT'))
+
+  expect(code).not.toBe(0)
+  expect(said).toMatch(/Every member of etcd votes.*host-c/)
+})
+
+test("a backup is encrypted, and leaves an application's own etcd alone", async () => {
+  const [{ id, encrypted }] = JSON.parse(await run(['etcd', 'backup', 'now', 'shop', '--output=json']))
+
+  expect(encrypted).toBeDefined()
+  expect(await run(['etcd', 'backups', 'shop'])).toContain(id)
+  const restarts = '--output=jsonpath={.status.containerStatuses[0].restartCount}'
+  expect(await kubectl(host('a'), 'get', 'pod', 'own-etcd', restarts)).toBe('0')
+})
+
+soak('the cloud and the control plane keep their contracts', () => expectConformance(bed.computer, 'shop'))
+
+test('agents stay small', async () => {
+  for (const one of bed.hosts) {
+    const status = await sh(
+      one,
+      'cat /proc/$(systemctl show --property=MainPID --value holdfast-agent)/status',
+    )
+    expect(Number(/VmRSS:\s*(\d+)/.exec(status)?.[1])).toBeLessThan(90_000)
+  }
+})
+
+test('after every host has restarted, the old kubeconfig works and kubelets report', async () => {
+  await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))
+
+  await expectReporting(old)
+  await get(old, '/api/v1/namespaces/kept/secrets/kept')
+  await run(['validate', 'cluster', 'shop', '--wait', '3m'])
+})
+
+soak("without its disk, a master's etcd does not start, and joins again on request", async () => {
+  await sh(host('c'), 'sed -i /^mount/d /etc/at-boot.sh')
+  await restartHost(bed.home, host('c'))
+
+  await eventually('validate names it', 120_000, async () =>
+    expect((await start(['validate', 'cluster', 'shop'])).said).toContain('host-c lost its data'),
+  )
+  await sh(host('c'), '[ ! -e /var/lib/etcd/member ]')
+
+  await run(['update', 'cluster', 'shop', '--yes'])
+  await run(['validate', 'cluster', 'shop', '--wait', '2m'])
+})
+
 soak('components stop, also if kubelet restarts, but none that a quorum needs', async () => {
   const component = (...words: string[]) => ['component', ...words, '--name', 'shop']
   await run(component('stop', 'kube-scheduler', '--on', 'host-c'))
   await run(component('stop', 'kubelet', '--on', 'host-d'))
   const isRunning = (index: number, program: string) =>
-    hosts[index]?.host.run(['pgrep', '-x', program]).then(
+    bed.hosts[index]?.host.run(['pgrep', '-x', program]).then(
       () => true,
       () => false,
     )
-  await hosts[2]?.host.run(['systemctl', 'restart', 'kubelet'])
-  await hosts[3]?.host.run(['systemctl', 'start', 'kubelet'])
+  await bed.hosts[2]?.host.run(['systemctl', 'restart', 'kubelet'])
+  await bed.hosts[3]?.host.run(['systemctl', 'start', 'kubelet'])
 
   const refused = await start(component('stop', 'etcd', '--on', 'host-a', '--on', 'host-b'))
 
@@ -194,13 +210,13 @@ soak('components stop, also if kubelet restarts, but none that a quorum needs', 
 soak('a drill restarts the host of the etcd leader, and nothing is lost', async () => {
   const drill = start(['drill', 'kill-master', 'shop', '--leader', '--output', 'json'])
   const down = await eventually('a host is down', 60_000, async () => {
-    const pids = await Promise.all(hosts.map(({ machine }) => initPid(machine)))
-    const found = hosts.find((_, index) => !pids[index])
+    const pids = await Promise.all(bed.hosts.map(({ machine }) => initPid(machine)))
+    const found = bed.hosts.find((_, index) => !pids[index])
     if (!found) throw new Error('all hosts run')
     return found
   })
   // Other hosts would boot by themselves.
-  await restartHost(home, down)
+  await restartHost(bed.home, down)
   const { said } = await drill
 
   expect(said).toContain('verdict')
@@ -210,10 +226,8 @@ soak('a drill restarts the host of the etcd leader, and nothing is lost', async 
 })
 
 soak('the cluster survives its first master, and a worker takes its place', async () => {
-  const [first, second] = hosts
-  if (!first || !second) throw new Error('no host')
-  await killMachine(home, first.machine)
-  const target = { ...old, server: `https://${second.address}:6443` }
+  await killMachine(bed.home, host('a').machine)
+  const target = throughB()
   await eventually('the API works without it', 30_000, () =>
     ensure(target, '/api/v1/namespaces/default/configmaps', { metadata: { name: 'after' } }),
   )
@@ -223,8 +237,6 @@ soak('the cluster survives its first master, and a worker takes its place', asyn
   await run(['convert', 'shop', '--masters', 'host-b,host-c,host-d', '--yes'])
 
   expect(await mastersOf(target)).toEqual(['host-a', 'host-b', 'host-c', 'host-d'])
-  // No worker is left, so the new master must keep running pods.
-  expect(await taintedIn(target)).toEqual(['host-a', 'host-b', 'host-c'])
   await eventually('its node is not ready any more', 90_000, async () => {
     const ready = (await nodes(target)).filter(isReady).map(({ metadata }) => metadata.name)
     expect(ready.sort()).toEqual(['host-b', 'host-c', 'host-d'])
@@ -232,17 +244,14 @@ soak('the cluster survives its first master, and a worker takes its place', asyn
 })
 
 soak('a master that comes back becomes a worker, and three masters become one', async () => {
-  const [first, second] = hosts
-  if (!first || !second) throw new Error('no host')
-  await restartHost(home, first)
-  const target = { ...old, server: `https://${second.address}:6443` }
+  await restartHost(bed.home, host('a'))
+  const target = throughB()
   const writer = await startWriter(target)
 
   await run(['convert', 'shop', '--masters', 'host-b', '--yes'])
 
   expectNoOutage(await writer.stop())
   expect(await mastersOf(target)).toEqual(['host-b'])
-  expect(await taintedIn(target)).toEqual(['host-b'])
   await eventually('all nodes are ready', 60_000, async () =>
     expect((await nodes(target)).filter(isReady)).toHaveLength(4),
   )
@@ -251,21 +260,26 @@ soak('a master that comes back becomes a worker, and three masters become one', 
 soak('a host leaves the cluster, and the others are upgraded', async () => {
   await run(['host', 'reset', 'host-a', '--yes'])
   await run(['host', 'reset', 'host-d', '--yes'])
-  const [, second, third] = hosts
-  if (!second || !third) throw new Error('no host')
-  const target = { ...old, server: `https://${second.address}:6443` }
+  const target = throughB()
   // Only etcd's former data and its backups stay.
   const files =
     'find /etc/kubernetes /var/lib/holdfast -type f ! -path "*/etcd-2*" ! -path "*/etcd-backups/*" 2>/dev/null || :'
-  const left = await hosts[0]?.host.run(['sh', '-c', files])
+  const left = await bed.hosts[0]?.host.run(['sh', '-c', files])
   expect(left?.stdout).toBe('')
-  await makeOlder([second, third])
+  await makeOlder([host('b'), host('c')])
   const versions = async () => (await nodes(target)).map(({ status }) => status.nodeInfo.kubeletVersion)
   await eventually('both nodes are older', 60_000, async () =>
     expect(await versions()).toEqual([`v${olderVersion}`, `v${olderVersion}`]),
   )
 
-  await run(['upgrade', 'cluster', 'shop', '--yes'])
+  const upgrade = ['upgrade', 'cluster', 'shop', '--yes']
+  expect(await start(upgrade)).toMatchObject({ code: 2, said: expect.stringContaining(encryptionFlag.name) })
+  await editConfiguration(host('b'), (one) => ({
+    ...one,
+    apiServer: { ...one.apiServer, extraArgs: [encryptionFlag] },
+  }))
+
+  await run(upgrade)
 
   expect(await versions()).toEqual([`v${kubernetes.defaultVersion}`, `v${kubernetes.defaultVersion}`])
   // What `kubeadm upgrade` wrote is no obstacle to new masters. Only their number is wrong here.

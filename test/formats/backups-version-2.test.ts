@@ -2,9 +2,10 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { withPlainSnapshot } from '../../src/operations/backup-snapshot.ts'
+import { createCluster } from '../../src/operations/create.ts'
 import { openLostCluster } from '../../src/operations/lost-cluster.ts'
 import { keys } from '../../src/store/keys.ts'
-import { testOperation } from '../operations/support.ts'
+import { declare, testOperation } from '../operations/support.ts'
 
 test('a backup of version 2 opens with the operator’s key, and with the cluster’s own', async () => {
   const { operation, remove } = testOperation()
@@ -17,6 +18,7 @@ test('a backup of version 2 opens with the operator’s key, and with the cluste
 
   const { backup, source, state } = await openLostCluster(operation, { folder, keyFile })
 
+  await createCluster(operation, declare())
   const read = (key?: string) =>
     withPlainSnapshot(operation, backup, { source, keyFile: key }, async (file) => readFileSync(file, 'utf8'))
   expect(await read(keyFile)).toBe('a snapshot')

@@ -155,7 +155,7 @@ test.each<[BackupsSpec, string, string]>([
   [{ destination: 's3://backups', endpoint: 'minio:9000' }, 'local', '.endpoint'],
   [{ destination: 's3://backups', endpoint: 'https://me:secret@example.com' }, 'local', '.endpoint'],
   [{ destination: '/mnt', region: 'x' }, 'local', ''],
-  [{ interval: '1h' }, 'hosts', ''],
+  [{ destination: '/mnt' }, 'hosts', '.destination'],
 ])('%j is refused on %s', (backups, cloud, field) => {
   const problems = backupProblems({ ...cluster, spec: { ...cluster.spec, cloud: cloud as 'local', backups } })
 

@@ -20,7 +20,8 @@ const current: UserData = { ...legacy, settings: { nodeLabels: {}, taints: [] } 
 /** Runs the task `copies` against an agent. Returns the outcome, and the tasks that the agent was given. */
 async function askFor(agent: Agent, userData = current): Promise<{ outcome: unknown; asked: string[] }> {
   const asked: string[] = []
-  const run = async ([, , task = '', version]: string[], { input }: { input: string }) => {
+  const run = async (words: string[], { input }: { input: string }) => {
+    const [task = '', version] = words.slice(-2)
     asked.push(task)
     return { stdout: await agent(task, version, input) }
   }

@@ -6,18 +6,20 @@ import { createSealingKey } from '../../src/backups/age.ts'
 import type { Backup } from '../../src/backups/backup.ts'
 import { filesIn } from '../../src/backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
-import { checkRestorable, oldestFirst, refuseNewerEtcd } from '../../src/operations/restorable.ts'
+import { createCluster } from '../../src/operations/create.ts'
+import { checkRestorable, refuseNewerEtcd } from '../../src/operations/restorable.ts'
 import {
   createSecretsKey,
   nextSecretsKeys,
   secretsKeysFormat,
   withAdopted,
 } from '../../src/pki/secrets-keys.ts'
+import { oldestFirst } from '../../src/plan/versions.ts'
 import { keys } from '../../src/store/keys.ts'
 import { sampleBackup } from '../backups/sample.ts'
 import { take } from '../backups/take.ts'
 import { sealVersion1 } from '../backups/version-1.ts'
-import { testOperation } from './support.ts'
+import { declare, testOperation } from './support.ts'
 
 const [former, present] = [createSecretsKey(), createSecretsKey()]
 let bed: ReturnType<typeof testOperation>
@@ -43,6 +45,7 @@ async function takenWith(change: Partial<Backup>): Promise<Backup> {
 
 beforeEach(async () => {
   bed = testOperation()
+  await createCluster(bed.operation, declare())
   await useKey(former)
 })
 afterEach(() => bed.remove())

@@ -2,7 +2,9 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { MachineAssets } from '../../src/assets/machine-assets.ts'
+import { backupFolder } from '../../src/backups/folder.ts'
 import type { Cloud, CloudStep, Inventory } from '../../src/clouds/cloud.ts'
+import { componentNames } from '../../src/clouds/components.ts'
 import type { LocalCloud } from '../../src/clouds/local/cloud.ts'
 import type { ProgressEvent } from '../../src/common/events.ts'
 import type { Operation } from '../../src/operations/operation.ts'
@@ -22,7 +24,7 @@ export interface InstantCloud extends Cloud {
   before: (step: CloudStep, index: number) => void | Promise<void>
 }
 
-export function instantCloud(): InstantCloud {
+export function instantCloud(home = { dir: '/nowhere' }): InstantCloud {
   const done: CloudStep[] = []
   const cloud: InstantCloud = {
     kind: 'local',
@@ -44,6 +46,19 @@ export function instantCloud(): InstantCloud {
     host: () => Promise.reject(new Error('no machine is real here')),
     terminal: () => Promise.reject(new Error('no machine is real here')),
     power: async () => {},
+    plan: async (_, steps) => steps,
+    planDeletion: async (_, steps) => steps,
+    agentSha256: async () => 'a'.repeat(64),
+    withOperatorLock: (_, action) => action(),
+    limits: { transfersAtOnce: 8, returnsWithinMs: 1_000, isSlow: false },
+    masterComponents: componentNames,
+    agentHost: (id) => cloud.host(id),
+    followMarks: async () => {},
+    console: async () => undefined,
+    proxy: async () => undefined,
+    endpointTargets: async () => undefined,
+    backups: async () => backupFolder(home),
+    imagesFolder: () => undefined,
   }
   return cloud
 }
@@ -94,7 +109,7 @@ export interface TestOperation {
 export function testOperation(): TestOperation {
   const base = mkdtempSync(join(tmpdir(), `holdfast-test-${process.pid}-`))
   const home = resolveHome({ HOLDFAST_HOME: join(base, 'home'), HOLDFAST_CACHE: join(base, 'cache') })
-  const cloud = instantCloud()
+  const cloud = instantCloud(home)
   const events: ProgressEvent[] = []
   const stop = new AbortController()
   const store = openMemoryStore()
@@ -106,7 +121,7 @@ export function testOperation(): TestOperation {
     kubeconfig: { files: [join(base, 'kubeconfig')] },
     acceptNewHostKeys: false,
     cloud: async () => cloud,
-    localCloud: () => Promise.reject<LocalCloud>(new Error('no local cloud here')),
+    localCloud: async () => cloud as LocalCloud,
     agent: async () => ({ path: '/nowhere', sha256: 'a'.repeat(64) }),
     assets: async (): Promise<MachineAssets> => ({
       machineRoot: '/nowhere',

@@ -1,7 +1,7 @@
-import { type Check, outcome } from '../../checks/check.ts'
+import { type ApiCheck, outcome } from '../../checks/check.ts'
 import { isOurs, type Service } from './addresses.ts'
 
-export const loadBalancerCheck: Check = {
+export const loadBalancerCheck: ApiCheck = {
   name: 'load-balancer',
   title: 'Services of type LoadBalancer have addresses',
   async run(context) {

@@ -1,5 +1,6 @@
 import { type Duty, forEach, runController } from '../../agent/controller.ts'
 import { ownNetwork } from '../../agent/own-network.ts'
+import type { WorkloadsContext } from '../../agent/workloads/context.ts'
 import { timestamp } from '../../common/timestamp.ts'
 import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
 import type { Addon, Manifest } from '../addon.ts'
@@ -38,30 +39,32 @@ const manifests: readonly Manifest[] = [
   },
 ]
 
-/**
- * Assigns addresses from the machines' network to Services of type LoadBalancer. `carry.ts` adds them to a machine.
- */
-export const loadBalancer: Addon = {
+type Pool = (context: WorkloadsContext) => string[]
+
+const endOfMachineRange: Pool = ({ identity }) => poolOf(ownNetwork(identity.address).cidr)
+
+/** Assigns addresses from the machines' network to Services of type LoadBalancer. `carry.ts` adds them to a machine. */
+export const loadBalancer = (pool = endOfMachineRange): Addon => ({
   name: 'loadBalancer',
   isOn: ({ spec }) => spec.addons.loadBalancer,
   manifests: () => manifests,
-  serve,
+  serve: (duty) => serve(duty, pool),
   async withdraw(api) {
     await forEach(await listServices(api, loadBalancersPath), async (service) => {
       if (addressOf(service) !== undefined) await setAddress(api, service, undefined)
     })
   },
-}
+})
 
-function serve(duty: Duty): void {
-  const { identity, machines } = duty.context
+function serve(duty: Duty, addressesOf: Pool): void {
+  const { machines } = duty.context
   const warn = warningEvents(duty, 'NoAddress')
   const changes = ({ service, address }: Assignment): boolean => (address ?? addressOf(service)) !== undefined
 
   async function assign(watched: readonly Service[]): Promise<void> {
     const api = await duty.api()
     const taken = (await machines()).map(({ address }) => address)
-    const pool = poolOf(ownNetwork(identity.address).cidr)
+    const pool = addressesOf(duty.context)
     let planned = assignments(watched, pool, taken)
     // The watch may not show the address that was given a moment ago.
     if (planned.some(changes)) planned = assignments(await listServices(api, '/api/v1/services'), pool, taken)

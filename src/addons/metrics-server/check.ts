@@ -1,4 +1,4 @@
-import { type Check, failed, passed } from '../../checks/check.ts'
+import { type ApiCheck, failed, passed } from '../../checks/check.ts'
 import { withoutKubeProxy } from '../../checks/components.ts'
 import { type Condition, condition, isTrue } from '../../checks/kube-shapes.ts'
 import type { KubeObject } from '../../controlplane/api.ts'
@@ -10,7 +10,7 @@ interface ApiService extends KubeObject {
 /** Add-ons are installed after `up` has returned. Until then they are not reported as missing. */
 const youngMs = 90_000
 
-export const metricsCheck: Check = {
+export const metricsCheck: ApiCheck = {
   name: 'metrics',
   title: 'Metrics are served',
   async run(context) {

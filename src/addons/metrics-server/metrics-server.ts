@@ -1,4 +1,5 @@
 import { componentVersions, metricsServerReference } from '../../assets/versions.ts'
+import { kubernetes } from '../../common/constants.ts'
 import type { Addon, Manifest } from '../addon.ts'
 
 const name = 'metrics-server'
@@ -12,12 +13,13 @@ const authority = '/var/run/secrets/kubernetes.io/serviceaccount/ca.crt'
 /**
  * Provides the data for `kubectl top` and HorizontalPodAutoscalers. Names and labels are the same as upstream, so
  * that upstream's manifest can be applied over it (kubernetes-sigs/metrics-server, manifests/).
+ * @param verifiesKubelets false where kubelets sign their own certificates, as with kubeadm
  */
-export const metricsServer: Addon = {
+export const metricsServer = ({ verifiesKubelets = true } = {}): Addon => ({
   name: 'metricsServer',
   isOn: ({ spec }) => spec.addons.metricsServer,
   runsPods: true,
-  manifests: ({ spec }) => [
+  manifests: () => [
     { apiVersion: 'v1', kind: 'ServiceAccount', metadata: { name, namespace, labels } },
     ...rights,
     {
@@ -26,7 +28,7 @@ export const metricsServer: Addon = {
       metadata: { name, namespace, labels },
       spec: { selector: labels, ports: [{ name: 'https', port: 443, targetPort: 'https' }] },
     },
-    deployment(componentVersions(spec.kubernetesVersion).metricsServer),
+    deployment(componentVersions(kubernetes.defaultVersion).metricsServer, verifiesKubelets),
     {
       apiVersion: 'apiregistration.k8s.io/v1',
       kind: 'APIService',
@@ -42,7 +44,7 @@ export const metricsServer: Addon = {
       },
     },
   ],
-}
+})
 
 const toReaders = Object.fromEntries(
   ['admin', 'edit', 'view'].map((role) => [`${rbac}/aggregate-to-${role}`, 'true']),
@@ -86,7 +88,7 @@ function binding(kind: string, bindingName: string, roleKind: string, roleName: 
   }
 }
 
-function deployment(version: string): Manifest {
+function deployment(version: string, verifiesKubelets: boolean): Manifest {
   const probe = (path: string) => ({ httpGet: { path, port: 'https', scheme: 'HTTPS' } })
   const container = {
     name,
@@ -96,7 +98,7 @@ function deployment(version: string): Manifest {
       '--cert-dir=/tmp',
       `--secure-port=${port}`,
       '--kubelet-preferred-address-types=InternalIP',
-      `--kubelet-certificate-authority=${authority}`,
+      verifiesKubelets ? `--kubelet-certificate-authority=${authority}` : '--kubelet-insecure-tls',
       '--kubelet-use-node-status-port',
       // It becomes ready after two measurements.
       '--metric-resolution=10s',

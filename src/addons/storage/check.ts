@@ -1,9 +1,9 @@
-import { type Check, failed, passed } from '../../checks/check.ts'
+import { type ApiCheck, failed, passed } from '../../checks/check.ts'
 import type { KubeObject } from '../../controlplane/api.ts'
 import { isDefaultClass, storageClasses } from '../default-class.ts'
 import { claimsWithoutData, dataLost, type Volume } from './volumes.ts'
 
-export const storageCheck: Check = {
+export const storageCheck: ApiCheck = {
   name: 'storage',
   title: 'Storage: there is a default StorageClass',
   async run(context) {
@@ -16,7 +16,7 @@ export const storageCheck: Check = {
 }
 
 /** Only a warning, because the cluster works. */
-export const claimsCheck: Check = {
+export const claimsCheck: ApiCheck = {
   name: 'claims',
   title: 'Storage: claims have their data',
   async run(context) {

@@ -1,12 +1,12 @@
 import { existsSync } from 'node:fs'
-import { chmod, mkdir } from 'node:fs/promises'
+import { chmod, mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { command } from '../../agent/command.ts'
 import { type Duty, forEach, runController } from '../../agent/controller.ts'
 import { isErrno } from '../../common/errors.ts'
 import { isKubeReason, type KubeApi, type KubeObject } from '../../controlplane/api.ts'
 import { createWarningEvent } from '../../controlplane/warning-event.ts'
-import type { Addon } from '../addon.ts'
+import type { Addon, Manifest } from '../addon.ts'
 import { warningEvents } from '../warning-events.ts'
 import { sharedFolder } from './claim-folder.ts'
 import {
@@ -23,25 +23,22 @@ import {
 
 const deleteTimeoutMs = 600_000
 
+export const standardClass = (volumeBindingMode: string): Manifest => ({
+  apiVersion: 'storage.k8s.io/v1',
+  kind: 'StorageClass',
+  metadata: { name: 'standard', annotations: { 'storageclass.kubernetes.io/is-default-class': 'true' } },
+  provisioner,
+  reclaimPolicy: 'Delete',
+  volumeBindingMode,
+})
+
 /**
  * A default StorageClass. Its volumes are folders shared by all machines, so they survive the loss of any machine.
  */
 export const storage: Addon = {
   name: 'storage',
   isOn: ({ spec }) => spec.addons.storage,
-  manifests: () => [
-    {
-      apiVersion: 'storage.k8s.io/v1',
-      kind: 'StorageClass',
-      metadata: {
-        name: 'standard',
-        annotations: { 'storageclass.kubernetes.io/is-default-class': 'true' },
-      },
-      provisioner,
-      reclaimPolicy: 'Delete',
-      volumeBindingMode: 'Immediate',
-    },
-  ],
+  manifests: () => [standardClass('Immediate')],
   serve,
 }
 
@@ -59,20 +56,25 @@ function serve(duty: Duty): void {
       if (volume.status?.phase === 'Bound') return replaceLostFolder(duty, volume)
       const folder = folderToDelete(volume)
       if (folder === undefined) return
-      // A pod may have left links in it. `rm` never follows them, even if they change in the meantime.
-      const path = join(sharedFolder, folder)
-      await command('rm', ['-rf', '--one-file-system', '--', path], { timeoutMs: deleteTimeoutMs })
+      await deleteFolder(folder)
       await (await duty.api()).delete(`/api/v1/persistentvolumes/${volume.metadata?.name}`)
     }),
   )
 }
 
-async function createVolume(api: KubeApi, claim: Claim): Promise<void> {
+/** A pod may have left links in it. `rm` never follows them, even if they change in the meantime. */
+export const deleteFolder = (folder: string): Promise<unknown> =>
+  command('rm', ['-rf', '--one-file-system', '--', join(sharedFolder, folder)], {
+    timeoutMs: deleteTimeoutMs,
+  })
+
+/** @param node the only node that has the folder, and creates it. Default: all share it. */
+export async function createVolume(api: KubeApi, claim: Claim, node?: string): Promise<void> {
   const classPath = `/apis/storage.k8s.io/v1/storageclasses/${claim.spec?.storageClassName}`
   const found = await api.get<KubeObject & { provisioner: string; reclaimPolicy?: string }>(classPath)
   if (found.provisioner !== provisioner) return
-  const volume = volumeFor(claim, found.reclaimPolicy)
-  await createFolder(volume.spec.local.path)
+  const volume = volumeFor(claim, found.reclaimPolicy, node)
+  if (node === undefined) await createFolder(volume.spec.local.path)
   await api.create('/api/v1/persistentvolumes', volume).catch((error: unknown) => {
     if (!isKubeReason(error, 'AlreadyExists')) throw error
   })
@@ -98,12 +100,15 @@ async function replaceLostFolder(duty: Duty, volume: Volume): Promise<void> {
   })
 }
 
-async function createFolder(path: string): Promise<void> {
-  // Does not create parent folders: if the machine did not mount the shared folder, the data would be lost with the
-  // machine.
-  await mkdir(path).catch((error: unknown) => {
+export async function createFolder(path: string): Promise<void> {
+  try {
+    // Does not create parent folders: if the machine did not mount the shared folder, the data would be lost with the
+    // machine. Pods can run as any user, and each pod sees only its own claims.
+    await mkdir(path)
+    await chmod(path, 0o777)
+  } catch (error) {
     if (!isErrno(error, 'EEXIST')) throw error
-  })
-  // Pods can run as any user, and each pod sees only its own claims.
-  await chmod(path, 0o777)
+    // A process was killed between the two. Otherwise the folder's rights are its user's.
+    if ((await readdir(path)).length === 0) await chmod(path, 0o777)
+  }
 }

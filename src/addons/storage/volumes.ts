@@ -6,6 +6,8 @@ import { claimFolder, parseClaimFolder, sharedFolder } from './claim-folder.ts'
 export const provisioner = 'holdfast.dev/shared-folder'
 /** On a volume whose data was gone after a restore, until its user removes it. */
 export const dataLost = 'holdfast.dev/data-lost'
+/** The scheduler's choice for a claim that waited for its first pod. */
+export const selectedNode = 'volume.kubernetes.io/selected-node'
 const provisionedBy = 'pv.kubernetes.io/provisioned-by'
 
 export interface Claim extends KubeObject {
@@ -49,14 +51,18 @@ export function refusalOf({ spec }: Claim): string | undefined {
 }
 
 /**
- * `local` rather than `hostPath`, so that kubelet applies a pod's fsGroup to the files. Every node has the folder.
+ * `local` rather than `hostPath`, so that kubelet applies a pod's fsGroup to the files.
+ * @param node the only node that has the folder. Default: every node has it.
  */
-export function volumeFor({ metadata, spec }: Claim, reclaimPolicy = 'Delete') {
+export function volumeFor({ metadata, spec }: Claim, reclaimPolicy = 'Delete', node?: string) {
   const { namespace = '', name = '', uid = '' } = metadata ?? {}
   return {
     apiVersion: 'v1',
     kind: 'PersistentVolume',
-    metadata: { name: `pvc-${uid}`, annotations: { [provisionedBy]: provisioner } },
+    metadata: {
+      name: `pvc-${uid}`,
+      annotations: { [provisionedBy]: provisioner, ...(node && { [selectedNode]: node }) },
+    },
     spec: {
       accessModes: spec?.accessModes,
       capacity: { storage: spec?.resources?.requests?.storage },
@@ -64,7 +70,15 @@ export function volumeFor({ metadata, spec }: Claim, reclaimPolicy = 'Delete') {
       local: { path: `${sharedFolder}/${claimFolder(namespace, name, uid)}` },
       nodeAffinity: {
         required: {
-          nodeSelectorTerms: [{ matchExpressions: [{ key: 'kubernetes.io/os', operator: 'Exists' }] }],
+          nodeSelectorTerms: [
+            {
+              matchExpressions: [
+                node
+                  ? { key: 'kubernetes.io/hostname', operator: 'In', values: [node] }
+                  : { key: 'kubernetes.io/os', operator: 'Exists' },
+              ],
+            },
+          ],
         },
       },
       persistentVolumeReclaimPolicy: reclaimPolicy,
@@ -73,6 +87,8 @@ export function volumeFor({ metadata, spec }: Claim, reclaimPolicy = 'Delete') {
     },
   }
 }
+
+export const nodeOf = ({ metadata }: Volume): string | undefined => metadata?.annotations?.[selectedNode]
 
 /** The folder to delete with a volume; undefined if the volume is in use or must be kept. */
 export const folderToDelete = (volume: Volume): string | undefined =>

@@ -55,7 +55,7 @@ export function allowReading(
   ]
 }
 
-const nodes = group('system:nodes')
+export const nodes = group('system:nodes')
 /** The group of tokens from `kubeadm token create`. Holdfast's workers are not in it. */
 export const kubeadmTokens: Subject = group('system:bootstrappers:kubeadm:default-node-token')
 
@@ -79,14 +79,16 @@ export const joining: readonly Manifest[] = allow('holdfast:join', group(joinGro
   },
 ])
 
+/** A kubelet may read only its own node; the agent on a worker needs the others' pod ranges. */
+export const ofPodNetwork: readonly Manifest[] = allow('holdfast:pod-network', nodes, [
+  { apiGroups: [''], resources: ['nodes'], verbs: ['get', 'list', 'watch'] },
+])
+
 /** What apiservers, kubelets and agents need. */
 export const ofMachines: readonly Manifest[] = [
   // For logs and exec.
   bind('kubeadm:apiserver-kubelet-client', 'system:kubelet-api-admin', user('kube-apiserver-kubelet-client')),
-  // A kubelet may read only its own node; the agent on a worker needs the others' pod ranges.
-  ...allow('holdfast:pod-network', nodes, [
-    { apiGroups: [''], resources: ['nodes'], verbs: ['get', 'list', 'watch'] },
-  ]),
+  ...ofPodNetwork,
   bind(
     'kubeadm:node-autoapprove-certificate-rotation',
     'system:certificates.k8s.io:certificatesigningrequests:selfnodeclient',

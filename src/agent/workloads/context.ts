@@ -21,6 +21,6 @@ export interface WorkloadsContext {
 export interface WorkloadsExtras {
   /** Keeps the add-ons in the declared state until `signal` is aborted. The coordinating master does this. */
   runAddons(context: WorkloadsContext, api: () => Promise<KubeApi>, signal: AbortSignal): Promise<void>
-  /** Gives this node the addresses of Services that it should have. Missing where load balancers of the cloud have them. */
-  carryAddresses?(context: WorkloadsContext, api: () => Promise<KubeApi>): Promise<void>
+  /** The add-ons' work on every node, such as carrying the addresses of Services. */
+  serveNode?(context: WorkloadsContext, api: () => Promise<KubeApi>): Promise<void>
 }

@@ -9,12 +9,14 @@ import { linkToAgent } from './link.ts'
 import { enforceNetworkPolicies } from './network-policies.ts'
 import type { Orders } from './protocol.ts'
 
+type MachineList = Pick<Surroundings, 'machines'>
+
 /**
  * Runs the workloads process: everything on a machine that reads users' objects. Its memory grows with the cluster, so
  * it is kept apart from the agent, and healing never waits for it. It keeps enforcing policies while the agent is away.
  */
 export function runWorkloads(
-  open: () => Promise<Surroundings>,
+  open: () => Promise<MachineList>,
   extras: WorkloadsExtras,
   print: (line: string) => void,
 ): void {
@@ -46,7 +48,7 @@ export function runWorkloads(
     const api = ownApi(identity.role === 'master' ? adminConf : kubeletConf)
     enforceNetworkPolicies(context, api)
     const release = releaseDeadNodes(api, (reason) => say('pods of dead nodes', reason))
-    void extras.carryAddresses?.(context, api)
+    void extras.serveNode?.(context, api)
 
     function stopCoordinating(): void {
       term?.abort()
@@ -71,8 +73,8 @@ export function runWorkloads(
 }
 
 /** The cloud is opened only if a part asks it. */
-function machinesOf(open: () => Promise<Surroundings>): Surroundings['machines'] {
-  let cloud: Surroundings | undefined
+function machinesOf(open: () => Promise<MachineList>): Surroundings['machines'] {
+  let cloud: MachineList | undefined
   return async () => {
     cloud ??= await open()
     return cloud.machines()

@@ -1,4 +1,4 @@
-import type { Command } from 'commander'
+import { type Command, InvalidArgumentError } from 'commander'
 import type { SeenCluster } from '../../clouds/hosts/look.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { optionsOf, wholeNumber, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
@@ -9,15 +9,19 @@ interface AdoptFlags extends CommonOptions {
   port?: number
   identity?: string
   jump?: string
+  host?: Record<string, string>
+  renewCertificates?: boolean
 }
 
 const examples = `
-HOST is a master. Its nodes are found through the API, and reached with the same SSH settings. Nothing on them changes.
+HOST is a master. Its nodes are found through the API, and reached with the same SSH settings:
+by their names in ~/.ssh/config, by their addresses, or through HOST. Nothing on them changes.
 Run it again on another computer to manage the cluster from there.
 
 Examples:
   holdfast adopt root@10.0.0.1 --name shop
-  holdfast adopt admin@10.0.0.1 --name shop --identity ~/.ssh/shop --jump gate.example.com`
+  holdfast adopt admin@10.0.0.1 --name shop --identity ~/.ssh/shop --jump gate.example.com
+  holdfast adopt master-1 --name shop --host worker-1=203.0.113.7`
 
 export function registerAdopt(program: Command, cli: Cli): void {
   const adopt = program
@@ -30,10 +34,11 @@ export function registerAdopt(program: Command, cli: Cli): void {
     .option('--port <port>', 'the SSH port', wholeNumber)
     .option('--identity <file>', 'the private key for SSH')
     .option('--jump <host>', 'a host to connect through: [user@]host[:port]')
+    .option('--host <node=address>', 'the SSH address of another node; can be repeated', addressOfNode)
+    .option('--renew-certificates', "renew HOST's certificates first if they have expired")
     .action(async (host: string, _: unknown, self: Command) => {
       const options = optionsOf<AdoptFlags>(self)
       const { user, address } = targetOf(host)
-      const cluster = cli.givenName(undefined, options) ?? 'kubernetes'
       const ssh = {
         ...((options.user ?? user) ? { user: options.user ?? user } : {}),
         ...(options.port ? { port: options.port } : {}),
@@ -41,14 +46,28 @@ export function registerAdopt(program: Command, cli: Cli): void {
         ...(options.jump ? { jump: options.jump } : {}),
       }
       const { adoptCluster } = await import('../../operations/adopt.ts')
-      const seen = await cli.operate(options, (operation) =>
-        adoptCluster(operation, { cluster, address, ssh }),
+      const { cluster, seen } = await cli.operate(options, (operation) =>
+        adoptCluster(operation, {
+          cluster: cli.givenName(undefined, options),
+          address,
+          ssh,
+          addresses: options.host ?? {},
+          renewsCertificates: options.renewCertificates ?? false,
+        }),
       )
       const { output = 'table' } = options
       if (output !== 'table') return printData(cli, adoptedData(cluster, seen), output)
-      cli.io.out(adoptedText(cluster, seen))
+      cli.io.out(
+        adoptedText(cluster, seen, options.renewCertificates ? '' : ' Nothing on its hosts was changed.'),
+      )
     })
   registerRelease(program, cli)
+}
+
+function addressOfNode(text: string, others: Record<string, string> = {}): Record<string, string> {
+  const [, node, address] = /^([^=]+)=([^-\s]\S*)$/.exec(text) ?? []
+  if (!node || !address) throw new InvalidArgumentError('Write it like worker-1=203.0.113.7.')
+  return { ...others, [node]: address }
 }
 
 const targetOf = (host: string): { user?: string; address: string } => {
@@ -68,7 +87,7 @@ export const adoptedData = (cluster: string, { configuration, server, nodes }: S
   })),
 })
 
-function adoptedText(cluster: string, seen: SeenCluster): string {
+function adoptedText(cluster: string, seen: SeenCluster, unchanged: string): string {
   const { configuration, server, nodes } = seen
   const rows = nodes.map(({ name, address, member, unreachable }) => [
     name,
@@ -83,18 +102,18 @@ function adoptedText(cluster: string, seen: SeenCluster): string {
     masters.length === 1 && names.length === 3
       ? `It has one master. See how to make it highly available:\n  holdfast convert ${cluster} --masters ${names.join(',')}\n`
       : `Check it with \`holdfast validate cluster ${cluster}\`.\n`
-  return `Kubernetes ${configuration.kubernetesVersion} at ${server}, made by kubeadm:\n${renderTable(['node', 'address', 'role', 'reached'], rows)}\nHoldfast now manages it as ${cluster}. Nothing on its hosts was changed.\n${next}`
+  return `Kubernetes ${configuration.kubernetesVersion} at ${server}, made by kubeadm:\n${renderTable(['node', 'address', 'role', 'reached'], rows)}\nHoldfast now manages it as ${cluster}.${unchanged}\n${next}`
 }
 
 function registerRelease(program: Command, cli: Cli): void {
   const release = program
     .command('release <NAME>')
-    .description('Forget a cluster on existing hosts and stop its automatic backups. It keeps running.')
+    .description('Forget a cluster on existing hosts and remove its agents. It keeps running.')
     .addHelpText('after', '\nExamples:\n  holdfast release shop')
   withCommonOptions(release).action(async (name: string, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const { releaseCluster } = await import('../../operations/adopt.ts')
     await cli.operate(options, (operation) => releaseCluster(operation, name))
-    cli.io.out(`Holdfast no longer manages ${cli.colours.bold(name)}. Its hosts keep running as they are.\n`)
+    cli.io.out(`Holdfast no longer manages ${cli.colours.bold(name)}. Its hosts keep running.\n`)
   })
 }

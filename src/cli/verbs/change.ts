@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { InvalidInputError } from '../../common/errors.ts'
-import type { ChangeOptions } from '../../operations/change.ts'
+import type { ChangeOptions, changeCluster, ShownChange } from '../../operations/change.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
@@ -29,13 +29,13 @@ export const withChangeOptions = (command: Command): Command =>
 export async function planOrChange(
   cli: Cli,
   options: ChangeFlags,
-  { cluster, command, change = (same) => same, replace }: Change,
+  { cluster, command, change = (same) => same, replace, run }: Change,
 ): Promise<void> {
   const { changeCluster } = await import('../../operations/change.ts')
   const carryOut = options.yes ?? false
   const completeWithinMs = options.validationTimeout
   const plan = await cli.operate(options, (operation) =>
-    changeCluster(operation, cluster, change, {
+    (run ?? changeCluster)(operation, cluster, change, {
       carryOut,
       replace,
       completeWithinMs,
@@ -50,6 +50,8 @@ interface Change extends Pick<ChangeOptions, 'replace'> {
   cluster: string
   command: string
   change?: (declaration: Declaration) => Declaration
+  /** Takes the place of `changeCluster`. */
+  run?: (...words: Parameters<typeof changeCluster>) => Promise<ShownChange>
 }
 
 export function registerScale(program: Command, cli: Cli): void {

@@ -38,7 +38,7 @@ function registerStatus(etcd: Command, cli: Cli): void {
     async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<CommonOptions>(self)
       const name = await cli.clusterName(argument, options)
-      const { etcdStatus } = await import('../../operations/etcd-status.ts')
+      const { etcdStatus } = await import('../../operations/etcd-maintenance.ts')
       const members = await cli.operate(options, (operation) =>
         needsRunningCluster(operation, name, () => etcdStatus(operation, name)),
       )

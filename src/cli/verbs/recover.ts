@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import type { Command } from 'commander'
-import type { WhatIsLeft } from '../../operations/surviving-data.ts'
+import type { DataSurvey } from '../../clouds/control-plane.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { needsRunningCluster } from '../needs-cluster.ts'
 import { goneOption, keyOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
@@ -34,19 +34,19 @@ export function registerRecover(program: Command, cli: Cli): void {
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<RecoverOptions>(self)
       const name = await cli.clusterName(argument, options)
-      const [{ recoverCluster, refuseIfNeedless }, { findWhatIsLeft }] = await Promise.all([
+      const [{ recoverCluster, refuseIfNeedless }, { surveyData }] = await Promise.all([
         import('../../operations/recover.ts'),
-        import('../../operations/surviving-data.ts'),
+        import('../../operations/rebuild-etcd.ts'),
       ])
       const { from, gone, yes = false, output = 'table' } = options
       const keyFile = options.key && resolve(cli.io.cwd, options.key)
       if (!yes) {
         const left = await cli.operate(options, (operation) =>
-          needsRunningCluster(operation, name, () => findWhatIsLeft(operation, name, from, gone)),
+          needsRunningCluster(operation, name, () => surveyData(operation, name, { chosen: from, gone })),
         )
         if (output !== 'table') return printData(cli, leftData(left), output)
         cli.io.out(leftTable(left))
-        const { checkBackups } = await import('../../operations/bring-back.ts')
+        const { checkBackups } = await import('../../operations/rebuild-etcd.ts')
         await cli.operate(options, async (operation) => {
           await refuseIfNeedless(operation, left, from)
           await checkBackups(operation, left, { keyFile })
@@ -54,7 +54,7 @@ export function registerRecover(program: Command, cli: Cli): void {
         cli.io.out(`\nTo recover ${name}, add --yes.\n`)
         return
       }
-      const show = (left: WhatIsLeft): void => cli.io.err(leftTable(left))
+      const show = (left: DataSurvey): void => cli.io.err(leftTable(left))
       await cli.operate(options, (operation) =>
         recoverCluster(operation, name, { from, gone, keyFile, show }),
       )
@@ -63,7 +63,7 @@ export function registerRecover(program: Command, cli: Cli): void {
     })
 }
 
-export const leftData = ({ cluster, etcds }: WhatIsLeft) => ({
+export const leftData = ({ cluster, etcds }: DataSurvey) => ({
   cluster,
   etcds: etcds.map(({ etcd, voters, answering, quorum, copies, decision }) => ({
     etcd,
@@ -84,7 +84,7 @@ export const leftData = ({ cluster, etcds }: WhatIsLeft) => ({
 })
 
 /** The best copy first. Log entries are writes, so their number shows how much would be lost. */
-function leftTable({ etcds }: WhatIsLeft): string {
+function leftTable({ etcds }: DataSurvey): string {
   const rows = etcds.flatMap(({ etcd, copies, decision }) =>
     copies.map((copy) => {
       const [best = copy] = copies

@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { inUnits } from '../../store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { keyOption, optionsOf, withCommonOptions } from '../options.ts'
+import { keyOption, optionsOf, withCommonOptions, withHostKeys } from '../options.ts'
 
 interface RestoreOptions extends CommonOptions {
   backup?: string
@@ -27,7 +27,7 @@ export function registerRestore(program: Command, cli: Cli): void {
     .command('restore [FOLDER]')
     .description('Create a lost cluster again from its backups.')
     .addHelpText('after', examples)
-  withCommonOptions(command)
+  withHostKeys(withCommonOptions(command))
     .option('--backup <backup>', 'the backup to use, by default the newest')
     .addOption(keyOption())
     .option('--endpoint <url>', 'the server of the bucket, if it is not AWS')

@@ -2,7 +2,9 @@ import { parseBucketUrl } from '../../aws/bucket.ts'
 import { awsClient } from '../../aws/client.ts'
 import type { Credentials } from '../../aws/sign.ts'
 import { backupBucket } from '../../backups/bucket.ts'
+import { backupFolder } from '../../backups/folder.ts'
 import { HoldfastError, type Problem } from '../../common/errors.ts'
+import { componentNames } from '../../quorum/components.ts'
 import { regionIn } from '../../spec/aws-zones.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { Home } from '../../system/home.ts'
@@ -101,32 +103,34 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
     return seen
   }
 
+  const host: Cloud['host'] = (machineId) => access(homeOf(machineId).region, machineId)
+  const backups = store
+    ? backupBucket({ ...store, credentials, endpoint, region: options.region }, options.home.dir)
+    : backupFolder(options.home)
+
   return {
     kind: 'aws',
-    keepsBackups: true,
     // An EC2 Instance Connect Endpoint carries 20 connections, and slows bulk transfers down.
-    transfersAtOnce: 4,
-    returnsWithinMs: 8 * 60_000,
-    ...(store
-      ? {
-          backups: backupBucket(
-            { ...store, credentials, endpoint, region: options.region },
-            options.home.dir,
-          ),
-        }
-      : {}),
+    limits: { transfersAtOnce: 4, returnsWithinMs: 8 * 60_000, isSlow: true },
+    masterComponents: componentNames,
+    backups: async () => backups,
+    imagesFolder: () => undefined,
+    refreshNetwork: async () => {},
+    withOperatorLock: (_, action) => action(),
+    // Agents follow the marks by themselves.
+    followMarks: async () => {},
     async check(declaration) {
       const problems = store ? await deploymentProblems(deploymentOf(declaration, store)) : [noBucket]
       return [...missingPackages(), ...problems, ...foreignStack(declaration)]
     },
     observe,
-    async ownSteps(cluster, steps, declaration) {
+    async plan(cluster, steps, declaration) {
       if (store)
         return deploymentSteps(deploymentOf(declaration, store), steps, inventories.get(cluster)?.groups)
       const changes = declaration.cluster.spec.aws?.stack ? [] : undefined
       return [uploadStep(), ...foldSteps(declaration, steps, apiOf(declaration).region, changes)]
     },
-    async ownDeletion(cluster, steps) {
+    async planDeletion(cluster, steps) {
       if (!store) return []
       const { api, declaration, owner } = await known(cluster)
       return foldDeletion(declaration.cluster, steps, (await stackStatus(api, owner)) !== undefined)
@@ -178,7 +182,8 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
       if (action === 'kill') return terminate(api, machineId)
       await api.call('ec2', 'RebootInstances', numbered('InstanceId', [machineId]))
     },
-    host: (machineId) => access(homeOf(machineId).region, machineId),
+    host,
+    agentHost: host,
     async terminal(machineId, command) {
       const host = await access(homeOf(machineId).region, machineId)
       // Explains a failed login, which `ssh` in the user's terminal would not do.

@@ -1,6 +1,9 @@
 import { readinessPath } from '../../balancer/render.ts'
 import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
-import { type Host, HostCommandError } from '../../hosts/host.ts'
+import { retry } from '../../common/until.ts'
+import { kubeApi } from '../../controlplane/api.ts'
+import type { Host } from '../../hosts/host.ts'
+import type { SshHost } from '../../hosts/ssh.ts'
 import { apiRoute, sharedAddress } from '../../plan/api-route.ts'
 import { forwardingTo } from '../../plan/convert.ts'
 import { type HostsCluster, isMaster } from '../../plan/host-node.ts'
@@ -9,36 +12,33 @@ import { sharesNetwork } from '../../spec/cidr.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import type { Access } from './access.ts'
-import { gatewayUnit } from './host-facts.ts'
+import { proxyOn } from './clients.ts'
+import { addressesOf } from './host-facts.ts'
 import type { SeenCluster } from './look.ts'
-import { at, retry, type Work } from './work.ts'
-
-/**
- * Only an apiserver of this cluster has a certificate that kubelet trusts, and each has this name. It is asked what the
- * balancers ask it.
- */
-const askScript = `${retry}
-pause=1
-retry "$3" kubectl --kubeconfig=/etc/kubernetes/kubelet.conf --server="https://$1:$2" --tls-server-name=kubernetes \\
-  --request-timeout=3s get --raw '${readinessPath}'`
+import { gatewayUnit } from './paths.ts'
+import { connected, type StepContext } from './step-context.ts'
 
 /** keepalived needs a few seconds until a master has the address. */
-const patientTries = 15
+const patienceMs = { gateway: 15_000, external: 3_000 }
 
-/** Why this host does not reach the API at an address; undefined if it does. */
+/** Why this host does not reach the API at an address; undefined if it does. It is asked what the balancers ask it. */
 async function balancerFault(
-  host: Host,
+  { readyMaster }: Access,
+  host: SshHost,
   address: string,
   port: number,
-  tries = 1,
+  timeoutMs = 0,
 ): Promise<string | undefined> {
-  try {
-    await host.run(['sh', '-c', askScript, 'sh', address, String(port), String(tries)], { timeoutMs: 90_000 })
-    return undefined
-  } catch (error) {
-    const said = error instanceof HostCommandError ? error.stderr.trim().split('\n').at(-1) : undefined
-    return said || messageOf(error)
-  }
+  const { connection } = await readyMaster()
+  const api = kubeApi({
+    ...connection,
+    server: `https://${address}:${port}`,
+    proxy: await proxyOn(host, [port]),
+    timeoutMs: 3_000,
+  })
+  return retry(() => api.rawGet(readinessPath), { timeoutMs, everyMs: 1_000 })
+    .then(() => undefined, messageOf)
+    .finally(() => api.close())
 }
 
 const remedyFor = (
@@ -51,12 +51,13 @@ const remedyFor = (
     : `See \`journalctl -u ${gatewayUnit}\` on ${kind === 'vip' ? 'the masters' : 'its host'}, then try again.`
 
 /** Asks for the API through the shared load balancer. @throws HoldfastError `balancer-not-ready`. */
-export async function checkBalancer({ cluster, wanted }: Work, seen: SeenCluster, host: Host): Promise<void> {
+export async function checkBalancer(context: StepContext, seen: SeenCluster, host: SshHost): Promise<void> {
+  const { cluster, wanted } = context
   const { balancer } = cluster.spec
   const address = sharedAddress(balancer, seen.nodes)
   if (!balancer || !address) return
-  const tries = balancer.kind === 'external' ? 3 : patientTries
-  const fault = await balancerFault(host, address, seen.endpoint.port, tries)
+  const timeoutMs = patienceMs[balancer.kind === 'external' ? 'external' : 'gateway']
+  const fault = await balancerFault(context, host, address, seen.endpoint.port, timeoutMs)
   if (fault)
     throw new HoldfastError(
       'balancer-not-ready',
@@ -71,22 +72,27 @@ export async function sharedAddressFaults(
   { nodes, facts, endpoint }: SeenCluster,
   address: string,
 ): Promise<string[]> {
-  const holders = [...facts].flatMap(([name, { addresses }]) => (addresses.includes(address) ? [name] : []))
+  const holders = [...facts].flatMap(([name, own]) => (addressesOf(own).includes(address) ? [name] : []))
   if (holders.length > 1)
     return [
       `${holders.join(' and ')} have ${address} at the same time. Let them exchange VRRP, IP protocol 112`,
     ]
   const worker = nodes.find((node) => !isMaster(node) && !node.unreachable)
   if (!worker) return []
-  const fault = await balancerFault(access.hostOf(worker.name, worker.address), address, endpoint.port)
+  const fault = await balancerFault(
+    access,
+    access.hostOf(worker.name, worker.address),
+    address,
+    endpoint.port,
+  )
   return fault ? [`${address}, from ${worker.name}: ${fault}`] : []
 }
 
 /** Workers must still reach the API after the masters changed. Nothing on masters uses the load balancer. */
-export async function checkBalancers(work: Work): Promise<void> {
-  const seen = await work.look()
+export async function checkBalancers(context: StepContext): Promise<void> {
+  const seen = await context.look()
   const workers = seen.nodes.filter((node) => !isMaster(node) && !node.unreachable)
-  await Promise.all(workers.map((node) => checkBalancer(work, seen, at(work, node).host)))
+  await Promise.all(workers.map((node) => checkBalancer(context, seen, connected(context, node).host)))
 }
 
 /**
@@ -131,7 +137,7 @@ export async function balancerProblems(
       apiRoute(node, nodes, wanted, balancer).address === address,
   )
   const asked = switching.map(async ({ name, address: own }) => {
-    const fault = await balancerFault(access.hostOf(name, own), address, endpoint.port)
+    const fault = await balancerFault(access, access.hostOf(name, own), address, endpoint.port)
     const message = `${address} does not lead from ${name} to the API of ${metadata.name}: ${fault}`
     return fault ? [error(message, remedyFor(balancer, seen, wanted))] : []
   })

@@ -1,16 +1,28 @@
+import { addonChecks } from '../../addons/checks.ts'
+import { runCheck } from '../../checks/run.ts'
 import { messageOf } from '../../common/errors.ts'
+import { clusterFaults, memberFault } from '../../etcd/view.ts'
 import { sharedAddress } from '../../plan/api-route.ts'
 import { planConversion } from '../../plan/convert.ts'
-import { type HostNode, isWholeMaster } from '../../plan/host-node.ts'
+import { type HostNode, isManaged } from '../../plan/host-node.ts'
 import { backupIntervalMs } from '../../spec/backups.ts'
-import type { BalancerSpec } from '../../spec/types.ts'
+import type { BalancerSpec, ClusterSpec, Declaration } from '../../spec/types.ts'
 import type { CheckResult } from '../check-result.ts'
 import type { Access } from './access.ts'
 import { sharedAddressFaults } from './check-balancer.ts'
 import type { SeenCluster } from './look.ts'
+import { withWorkingAddons } from './settings.ts'
 
-/** What a working cluster on hosts needs, seen through one of its masters. */
-export async function checkHosts(access: Access, balancer?: BalancerSpec): Promise<CheckResult[]> {
+/**
+ * What a working cluster on hosts needs, seen through one of its masters.
+ * @param isThorough includes the add-ons, which may take minutes
+ */
+export async function checkHosts(
+  access: Access,
+  declaration: Declaration,
+  isThorough: boolean,
+): Promise<CheckResult[]> {
+  const { balancer } = declaration.cluster.spec
   let seen: SeenCluster
   try {
     seen = await access.look()
@@ -35,7 +47,7 @@ export async function checkHosts(access: Access, balancer?: BalancerSpec): Promi
     result('masters-ready', 'Masters are ready', faults(masters), masters.map(({ name }) => name).join(', ')),
     // Kubernetes moves the pods of a lost worker. Nothing proves that it will come back.
     asWarning(result('workers-ready', 'Workers are ready', faults(workers), `${workers.length} workers`)),
-    result('etcd', 'Every member of etcd votes', masters.flatMap(memberFault), voters(masters)),
+    result('etcd', 'Every member of etcd votes', etcdFaults(seen), voters(masters)),
     conversion(seen, masters, balancer),
     ...(shared
       ? [
@@ -49,8 +61,10 @@ export async function checkHosts(access: Access, balancer?: BalancerSpec): Promi
       : []),
     ...(stopped.length > 0 ? [asWarning(result('stopped', 'Every component runs', stopped, ''))] : []),
     ...unfinished(nodes),
-    backups(seen),
+    backups(seen, declaration.cluster),
     result('certificates', 'Certificates are valid for 30 more days', expiring(nodes), 'none expires soon'),
+    ...agents(seen),
+    ...(isThorough ? await addons(access, declaration, seen) : []),
   ]
 }
 
@@ -82,24 +96,68 @@ const expiring = (nodes: readonly HostNode[]): string[] =>
     files.length > 0 ? [`${name}: ${files.join(', ')}. Run \`holdfast update cluster\``] : [],
   )
 
-function memberFault({ name, member, unreachable, manifests }: HostNode): string[] {
-  if (member !== 'voter') return [`${name} does not vote yet`]
-  if (unreachable) return [`${name} cannot be reached`]
-  return manifests.includes('etcd') ? [] : [`${name} lost its data`]
+/** A member that an operator stopped may be silent. */
+function etcdFaults({ etcd, nodes }: SeenCluster): string[] {
+  const faults = etcd.members.flatMap((member) => {
+    const node = nodes.find(({ memberId }) => memberId === member.id)
+    if (node?.stopped?.includes('etcd-main')) return []
+    if (node && !node.unreachable && !member.isLearner && !node.manifests.includes('etcd'))
+      return `${node.name} lost its data`
+    return memberFault(member, etcd) ?? []
+  })
+  return [...faults, ...clusterFaults(etcd)]
+}
+
+/** Only a warning, because the cluster works without them. */
+function agents({ nodes, facts }: SeenCluster): CheckResult[] {
+  if (!isManaged(nodes)) return []
+  const faults = [...facts].flatMap(([name, { settings, waiting }]) => {
+    if (!waiting)
+      return `${name} ${settings ? 'has stopped its agent' : 'has no agent'}. Run \`holdfast update cluster\``
+    return Object.entries(waiting).map(([part, why]) => `${name}: ${part}: ${why}`)
+  })
+  return [asWarning(result('agents', 'Agents work', faults, `${facts.size} agents`))]
+}
+
+async function addons(
+  { api }: Access,
+  { cluster, groups }: Declaration,
+  { facts }: SeenCluster,
+): Promise<CheckResult[]> {
+  if (![...facts.values()].some(({ settings }) => settings?.hasAddons)) return []
+  const declaration = { cluster: withWorkingAddons(cluster), groups }
+  const objects = async <T>(path: string): Promise<T[]> =>
+    (await (await api()).list<T>(`${path}?resourceVersion=0`)).items
+  const context = {
+    declaration,
+    objects,
+    nodes: () => objects<never>('/api/v1/nodes'),
+    inventory: async () => ({ groups: [], machines: [], volumes: [] }),
+  }
+  return Promise.all(addonChecks(declaration).map((check) => runCheck(check, context)))
 }
 
 const voters = (masters: readonly HostNode[]): string =>
   masters.length === 1 ? '1 member, and the API stops without it' : `${masters.length} members`
 
 /** Followers take backups, so the leader's own may be old. One missed backup is tolerated. */
-function backups({ facts }: SeenCluster): CheckResult {
+function backups({ facts }: SeenCluster, { spec }: ClusterSpec): CheckResult {
   const title = 'etcd is backed up'
   const ages = [...facts.values()].flatMap(({ backupAgeMs }) => backupAgeMs ?? [])
   if (ages.length === 0) return result('backups', title, [], 'only by hand, until the first conversion')
+  const everyMs = backupIntervalMs(spec)
   const minutes = Math.round(Math.min(...ages) / 60_000)
-  const isOld = minutes * 60_000 > 2 * backupIntervalMs({})
-  const fault = `the newest backup is ${minutes} minutes old. See \`journalctl -u holdfast-backup\` on the masters`
-  return result('backups', title, isOld ? [fault] : [], 'every 15 minutes, on the masters')
+  const isOld = minutes * 60_000 > everyMs + Math.max(everyMs, backupIntervalMs({}))
+  const faults = [...facts].flatMap(([name, { waiting }]) =>
+    waiting?.['backups'] ? [`${name}: ${waiting['backups']}`] : [],
+  )
+  const fault = `the newest backup is ${minutes} minutes old. See \`holdfast logs MASTER\``
+  return result(
+    'backups',
+    title,
+    isOld ? [fault, ...faults] : [],
+    `every ${everyMs / 60_000} minutes, on the masters`,
+  )
 }
 
 /** A conversion that was interrupted leaves steps. A cluster that was never converted is no problem. */
@@ -107,10 +165,14 @@ function conversion(seen: SeenCluster, masters: readonly HostNode[], balancer?: 
   const title = 'Masters are complete'
   const names = masters.map(({ name }) => name)
   // What a silent master has is unknown.
-  const begun =
-    !masters.some(({ unreachable }) => unreachable) && (masters.length > 1 || masters.some(isWholeMaster))
+  const begun = !masters.some(({ unreachable }) => unreachable) && isManaged(seen.nodes)
   const left = begun ? planConversion(seen, names, balancer) : []
   const [next] = left
   if (!next) return result('masters', title, [], names.join(', '))
-  return result('masters', title, [`${next.where}: ${next.reason}. Run \`holdfast convert\` again`], '')
+  return result(
+    'masters',
+    title,
+    [`${next.where}: ${next.reason}. Run \`holdfast convert\` again, or with --undo`],
+    '',
+  )
 }

@@ -1,266 +1,249 @@
 import type { Architecture } from '../../assets/architecture.ts'
 import { ports } from '../../common/constants.ts'
 import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
-import { sharedAddress } from '../../plan/api-route.ts'
+import type { Report } from '../../common/events.ts'
+import type { SshHost } from '../../hosts/ssh.ts'
 import type { ConvertStep } from '../../plan/convert.ts'
 import { planUncordonHosts } from '../../plan/take-back.ts'
 import { versionProblems } from '../../plan/versions.ts'
+import { componentNames } from '../../quorum/components.ts'
 import { hostsZone } from '../../spec/defaults.ts'
 import { hostGroups, mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, Declaration, HostSpec } from '../../spec/types.ts'
+import type { StateStore } from '../../store/store.ts'
 import type { Home } from '../../system/home.ts'
 import type { Cloud, Machine } from '../cloud.ts'
+import type { ControlPlane } from '../control-plane.ts'
 import { type Access, type AccessOptions, openAccess } from './access.ts'
+import { readWishes } from './agent-settings.ts'
+import { type Agents, openAgents } from './agents.ts'
+import { backupsOfHosts } from './backups.ts'
 import { changeHosts } from './change-hosts.ts'
 import { balancerProblems } from './check-balancer.ts'
-import { checkHosts } from './checks.ts'
-import { componentsOnHosts } from './components.ts'
-import { examineHost, hostProblems } from './examine.ts'
-import { foundingMark, type HostFacts, readHostFacts } from './host-facts.ts'
-import { administratorIn, limitedPair, throughAddress } from './kubeconfig.ts'
-import { kubectl, type SeenCluster } from './look.ts'
+import { examineNewcomers, type HostsLook, lookAtHosts, takeoverProblems } from './check-hosts.ts'
+import { kubeadmControlPlane } from './control-plane.ts'
 import { withOperatorLock } from './operator-lock.ts'
-import { openOwnEtcd } from './own-etcd.ts'
-import { planHosts } from './plan.ts'
+import { manifestsFolder } from './paths.ts'
+import { planHosts, withAgents } from './plan.ts'
 import { refusals } from './refusals.ts'
 import { silentHosts } from './silent-hosts.ts'
 import { type Software, softwareOfHosts } from './software.ts'
+import type { StepContext } from './step-context.ts'
 import { unsupported, upgradePlan } from './upgrade.ts'
-import type { Work } from './work.ts'
 
 export interface HostsCloudOptions extends AccessOptions {
   home: Home
+  store: StateStore
+  report: Report
   declared(cluster: string): Promise<Declaration | undefined>
   clusters(): Promise<string[]>
   software: Software<Architecture>
+  /** The bundle of the hosts' agent. */
+  agent(): Promise<{ path: string; sha256: string }>
 }
 
-/** What is known about the hosts of one cluster. `seen` is undefined until it has been founded. */
-interface Look {
-  seen: SeenCluster | undefined
-  facts: ReadonlyMap<string, HostFacts>
-  unreachable: ReadonlyMap<string, string>
+export interface HostsCloud extends Cloud {
+  readonly agents: Agents
+  controlPlane(cluster: string): Promise<ControlPlane>
+  /** Connections to the hosts of a declaration. */
+  access(cluster: ClusterSpec): Access
 }
 
 /** Clusters on existing hosts, where kubeadm keeps the configuration. Holdfast never deletes these machines. */
-export function openHostsCloud(given: HostsCloudOptions): Cloud {
+export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
   const options = { ...given, silent: silentHosts() }
-  const { declared, clusters, software } = options
-  const hostsIn = async (cluster: string): Promise<readonly HostSpec[]> =>
-    (await declared(cluster))?.cluster.spec.hosts ?? []
-  /** A plan needs the same look several times. */
-  const looks = new Map<string, Promise<Look>>()
+  const { home, store, report, declared, clusters } = options
+  const software = softwareOfHosts(options.software)
+  const agents = openAgents(software, options.agent)
+  const accesses = new Map<string, Access>()
+  /** A plan needs the same look twice. */
+  const looks = new WeakMap<ClusterSpec, Promise<HostsLook>>()
 
-  function lookOnce({ metadata, spec }: ClusterSpec): Promise<Look> {
-    const known = looks.get(metadata.name)
-    if (known) return known
-    const look = lookAt(openAccess(metadata.name, spec.hosts ?? [], options), spec.hosts ?? [])
-    looks.set(metadata.name, look)
-    return look
+  function access({ metadata, spec }: ClusterSpec, isImpatient = false): Access {
+    const key = JSON.stringify([metadata.name, spec.hosts, isImpatient])
+    const found =
+      accesses.get(key) ?? openAccess(metadata.name, spec.hosts ?? [], { ...options, isImpatient })
+    accesses.set(key, found)
+    return found
   }
 
-  /** Looks closer at hosts that get their first part in the cluster, or their first as a master. */
-  async function examineNew({ metadata, spec }: ClusterSpec, { seen, facts }: Look): Promise<Problem[]> {
-    const hosts = spec.hosts ?? []
-    const { hostOf } = openAccess(metadata.name, hosts, options)
-    const untouched = hosts.flatMap(({ name, address, role }) => {
-      const node = seen?.nodes.find((one) => one.name === name)
-      const willBeMaster = role === 'master'
-      const isNew = !node && facts.get(name)?.files.includes('kubelet.conf') === false
-      const isKnown = node?.member || node?.manifests.includes('etcd')
-      const becomesMaster = willBeMaster && node && !node.unreachable && !isKnown
-      return isNew || becomesMaster ? [{ name, address, willBeMaster, isNew }] : []
-    })
-    const examined = untouched.map((host) => examineHost(hostOf(host.name, host.address), host))
-    return hostProblems(await Promise.all(examined), spec)
+  async function read(cluster: string): Promise<Declaration> {
+    const declaration = await declared(cluster)
+    if (!declaration) throw new HoldfastError('cluster-not-found', `There is no cluster ${cluster}`)
+    return declaration
   }
 
-  async function upgradeProblems({ metadata, spec }: ClusterSpec, seen: SeenCluster): Promise<Problem[]> {
-    const { kubernetesVersion: wanted, hosts = [] } = spec
-    const before = (await declared(metadata.name))?.cluster.spec.kubernetesVersion
-    const { steps, problems } = await upgradePlan(openAccess(metadata.name, hosts, options), seen, wanted)
-    // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
-    const isAsked = steps.length === 0 && before !== wanted
-    return [...(isAsked ? versionProblems(wanted, [seen.version]) : []), ...problems]
+  const mastersOf = async (cluster: string): Promise<readonly SshHost[]> => {
+    const declaration = await declared(cluster)
+    return declaration ? access(declaration.cluster).masters : []
   }
 
-  async function stepsTo(cluster: ClusterSpec): Promise<ConvertStep[]> {
-    const { seen, facts } = await lookOnce(cluster)
-    const { kubernetesVersion, hosts = [] } = cluster.spec
-    const access = openAccess(cluster.metadata.name, hosts, options)
-    const upgrade = seen ? await upgradePlan(access, seen, kubernetesVersion) : { steps: [] }
-    return [
+  const contextOf = (cluster: ClusterSpec): StepContext => ({
+    ...access(cluster),
+    ...software,
+    cluster,
+    wanted: mastersAmong(cluster.spec.hosts ?? []).map(({ name }) => name),
+    agents,
+    store,
+    drain: {},
+    progress: () => {},
+  })
+
+  async function planOf(
+    cluster: ClusterSpec,
+  ): Promise<{ look: HostsLook; steps: ConvertStep[]; problems: Problem[] }> {
+    const { kubernetesVersion: wanted, hosts = [] } = cluster.spec
+    const looking = looks.get(cluster) ?? lookAtHosts(access(cluster), hosts)
+    looks.set(cluster, looking)
+    const look = await looking
+    const { seen, facts } = look
+    const upgrade = seen ? await upgradePlan(access(cluster), seen, wanted) : { steps: [], problems: [] }
+    const steps = [
       ...planUncordonHosts(seen?.nodes ?? [], upgrade.steps),
       ...upgrade.steps,
       ...planHosts(cluster, seen, facts),
     ]
+    const before = (await declared(cluster.metadata.name))?.cluster.spec.kubernetesVersion
+    // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
+    const downgrade =
+      seen && upgrade.steps.length === 0 && before !== wanted ? versionProblems(wanted, [seen.version]) : []
+    const wishes = await readWishes(store, cluster, await agents.sha256())
+    return {
+      look,
+      steps: withAgents(steps, wishes, seen, facts),
+      problems: [...downgrade, ...upgrade.problems],
+    }
   }
 
-  async function connect(machineId: string) {
-    for (const cluster of await clusters()) {
-      const hosts = await hostsIn(cluster)
-      const found = hosts.find(({ name }) => name === machineId)
-      if (found) return openAccess(cluster, hosts, options).hostOf(found.name, found.address)
+  async function connect(machineId: string): Promise<SshHost> {
+    for (const name of await clusters()) {
+      const cluster = (await declared(name))?.cluster
+      const found = cluster?.spec.hosts?.find((host) => host.name === machineId)
+      if (cluster && found) return access(cluster).hostOf(found.name, found.address)
     }
     throw new HoldfastError('machine-not-found', `There is no machine "${machineId}"`, { exitCode: 2 })
   }
 
-  async function machineOf({ hostOf }: Access, { name, address, role }: HostSpec): Promise<Machine> {
-    const group = role === 'master' ? `master ${name}` : 'nodes'
-    const common = { id: name, group, role, zone: hostsZone, address }
-    try {
-      const { stdout } = await hostOf(name, address).run(['sh', '-c', startTime])
-      return { ...common, state: 'running', bootedAt: new Date(Number(stdout) * 1000).toISOString() }
-    } catch (error) {
-      return { ...common, state: 'stopped', bootedAt: new Date(0).toISOString(), trouble: messageOf(error) }
-    }
-  }
-
-  async function workOn(
-    cluster: string,
-    progress: Work['progress'],
-    drain: Work['drain'] = {},
-  ): Promise<Work & Access> {
-    const declaration = await declared(cluster)
-    if (!declaration) throw new HoldfastError('cluster-not-found', `There is no cluster ${cluster}`)
-    const { spec } = declaration.cluster
-    const hosts = spec.hosts ?? []
-    return {
-      ...openAccess(cluster, hosts, options),
-      cluster: declaration.cluster,
-      wanted: mastersAmong(hosts).map(({ name }) => name),
-      ...softwareOfHosts(software),
-      drain,
-      progress,
-    }
-  }
-
   return {
     kind: 'hosts',
-    async administrator(cluster, limited) {
-      const { hosts = [], balancer } = (await declared(cluster))?.cluster.spec ?? {}
-      const access = openAccess(cluster, hosts, options)
-      return access.atMaster(async (host, { address }) => {
-        await kubectl(host, ['get', '--raw', '/readyz'])
-        const own = administratorIn(await host.readFile('/etc/kubernetes/admin.conf'), address)
-        const administrator = await throughAddress(own, sharedAddress(balancer, hosts))
-        return limited ? { ...administrator, ...(await limitedPair(host, limited)) } : administrator
+    agents,
+    access,
+    async controlPlane(name) {
+      const declaration = await read(name)
+      const { cluster } = declaration
+      return kubeadmControlPlane({
+        context: contextOf(cluster),
+        declaration,
+        impatient: access(cluster, true),
+        home,
+        report,
       })
     },
     async check({ cluster }) {
-      const { hosts } = cluster.spec
-      if (!hosts) return [noHosts]
-      const look = await lookOnce(cluster)
+      if (!cluster.spec.hosts) return [noHosts]
+      const { look, steps, problems } = await planOf(cluster)
       const { seen, unreachable } = look
-      const problems = [...unreachable].map(
-        ([name, reason]): Problem => ({ severity: 'warning', path: name, message: reason }),
-      )
-      const isBare = [...look.facts.values()].some(({ hasKubeadm }) => !hasKubeadm)
-      const found = [
-        ...(await examineNew(cluster, look)),
-        ...(isBare || !seen ? unsupported(cluster.spec.kubernetesVersion) : []),
-      ]
-      const access = openAccess(cluster.metadata.name, hosts, options)
-      found.push(...(await balancerProblems(access, cluster, seen)))
-      if (!seen) return [...errorsIn(problems), ...found]
+      const severity = seen ? 'warning' : 'error'
       return [
+        ...[...unreachable].map(([path, message]): Problem => ({ severity, path, message })),
+        ...(seen ? await refusals(access(cluster), cluster, seen, steps) : []),
         ...problems,
-        ...(await refusals(access, cluster, seen, await stepsTo(cluster))),
-        ...(await upgradeProblems(cluster, seen)),
-        ...found,
+        ...takeoverProblems(cluster, look),
+        ...(await examineNewcomers(access(cluster), cluster, look, steps)),
+        ...(steps.some(({ action }) => action === 'install-programs')
+          ? unsupported(cluster.spec.kubernetesVersion)
+          : []),
+        ...(await balancerProblems(access(cluster), cluster, seen)),
       ]
     },
-    async observe(cluster) {
-      const hosts = await hostsIn(cluster)
-      const access = openAccess(cluster, hosts, options)
+    async observe(name) {
+      const cluster = (await declared(name))?.cluster
+      const hosts = cluster?.spec.hosts ?? []
       const [first] = mastersAmong(hosts)
       return {
         ...(first ? { endpoint: { address: first.address, port: ports.apiserver } } : {}),
-        groups: hostGroups(cluster, hosts).map(({ metadata, spec }) => ({ name: metadata.name, ...spec })),
-        machines: await Promise.all(hosts.map((host) => machineOf(access, host))),
+        groups: hostGroups(name, hosts).map(({ metadata, spec }) => ({ name: metadata.name, ...spec })),
+        machines: cluster ? await Promise.all(hosts.map((host) => machineOf(access(cluster), host))) : [],
         volumes: [],
       }
     },
-    // Its machines run no agent.
-    agentSha256: async () => '',
-    ownSteps: (_, _steps, { cluster }) => stepsTo(cluster),
-    async ownDeletion(cluster) {
-      if ((await hostsIn(cluster)).length === 0) return []
+    plan: async (_, _steps, { cluster }) => (await planOf(cluster)).steps,
+    async planDeletion(cluster) {
+      if ((await mastersOf(cluster)).length === 0) return []
       throw new HoldfastError(
         'hosts-not-ours',
         `Holdfast did not create the hosts of ${cluster} and deletes nothing there`,
-        { remedy: `To forget the cluster: \`holdfast release ${cluster}\`.`, exitCode: 2 },
+        {
+          remedy: `To forget the cluster: \`holdfast release ${cluster}\`.`,
+          exitCode: 2,
+        },
       )
     },
-    async ownChecks(cluster) {
-      const { hosts = [], balancer } = (await declared(cluster))?.cluster.spec ?? {}
-      return checkHosts(openAccess(cluster, hosts, options), balancer)
-    },
-    async carryOut(cluster, step, report, drain) {
-      looks.delete(cluster)
+    // A new agent is a step of the plan. No host is replaced for it.
+    agentSha256: async () => '',
+    async carryOut(cluster, step, reportStep, drain = {}) {
       if (!('votersAfter' in step)) throw notHere()
-      const id = `${step.action} ${step.where}`
-      const progress = (detail: string) => report({ type: 'step-progress', id, detail })
-      await changeHosts(await workOn(cluster, progress, drain), step)
+      const progress = (detail: string): void =>
+        reportStep({ type: 'step-progress', id: `${step.action} ${step.where}`, detail })
+      await changeHosts({ ...contextOf((await read(cluster)).cluster), progress, drain }, step)
     },
-    async withOperatorLock(cluster, action) {
-      const hosts = await hostsIn(cluster)
-      const { hostOf } = openAccess(cluster, hosts, options)
-      const masters = mastersAmong(hosts).map(({ name, address }) => hostOf(name, address))
-      return withOperatorLock(cluster, masters, action)
+    withOperatorLock: async (cluster, action) => withOperatorLock(cluster, await mastersOf(cluster), action),
+    limits: { transfersAtOnce: 8, returnsWithinMs: 9 * 60_000, isSlow: true },
+    masterComponents: componentNames.filter((name) => name !== 'etcd-events'),
+    host: connect,
+    async agentHost(machineId) {
+      const host = await connect(machineId)
+      await agents.install(host)
+      return host
     },
-    ownEtcd: async (cluster) => openOwnEtcd(await workOn(cluster, () => {})),
-    returnsWithinMs: 9 * 60_000,
+    followMarks: async (machineId) => agents.run(await connect(machineId), 'follow-marks'),
+    terminal: async (machineId, command) => (await connect(machineId)).command(command, true),
+    console: async () => undefined,
     async power(machineId, action) {
       // `--force --force` skips the clean shutdown. The command must return before the connection drops.
-      const force = action === 'kill' ? '--force --force' : ''
-      const restart = `sleep 0.3; systemctl reboot ${force}`
+      const restart = `sleep 0.3; systemctl reboot ${action === 'kill' ? '--force --force' : ''}`
       await (await connect(machineId)).run(['systemd-run', '--quiet', 'sh', '-c', restart])
     },
-    host: connect,
-    components: componentsOnHosts(connect),
-    terminal: async (machineId, command) => (await connect(machineId)).command(command, true),
+    refreshNetwork: async () => {},
+    proxy: async () => undefined,
+    endpointTargets: async () => undefined,
+    backups: async (cluster) => backupsOfHosts(home, await mastersOf(cluster)),
+    imagesFolder: () => undefined,
   }
 }
 
-/** When the first process of the machine started, in seconds. In a container, that is not when the kernel booted. */
-const startTime = `
+/**
+ * When the first process of the machine started, in seconds; in a container, that is not when the kernel booted. Then the
+ * address of its apiserver, because SSH may use an alias or another network.
+ */
+const machineScript = `
 booted=$(sed -n 's/^btime //p' /proc/stat)
 set -- $(sed 's/.*) //' /proc/1/stat)
-echo $((booted + \${20} / 100))`
+echo $((booted + \${20} / 100))
+sed -n 's/^ *- --advertise-address=//p' ${manifestsFolder}/kube-apiserver.yaml 2>/dev/null || :`
 
-/** A cluster exists as soon as one of its masters has an apiserver. Hosts that are not nodes yet are asked directly. */
-async function lookAt(access: Access, hosts: readonly HostSpec[]): Promise<Look> {
-  let failure: unknown
-  const looked = await access.look().catch((error: unknown) => {
-    failure = error
-    return undefined
-  })
-  const isHalf = (own: HostFacts) => own.files.includes(foundingMark)
-  const seen = looked && [...looked.facts.values()].some(isHalf) ? undefined : looked
-  const facts = new Map<string, HostFacts>()
-  const unreachable = new Map(
-    seen?.nodes.flatMap(({ name, unreachable: why }) => (why ? [[name, why]] : [])) as [string, string][],
-  )
-  await Promise.all(
-    hosts.map(async ({ name, address }) => {
-      if (seen?.nodes.some((node) => node.name === name)) return
-      try {
-        facts.set(name, await readHostFacts(access.hostOf(name, address)))
-      } catch (error) {
-        unreachable.set(name, messageOf(error))
-      }
-    }),
-  )
-  const isFounded = [...facts.values()].some(
-    (own) => own.manifests.includes('kube-apiserver') && !isHalf(own),
-  )
-  if (isFounded) throw failure
-  return { seen, facts, unreachable }
+async function machineOf({ hostOf }: Access, { name, address, role }: HostSpec): Promise<Machine> {
+  const common = {
+    id: name,
+    group: role === 'master' ? `master ${name}` : 'nodes',
+    role,
+    zone: hostsZone,
+    address,
+  }
+  try {
+    const [seconds, advertised] = (await hostOf(name, address).run(['sh', '-c', machineScript])).stdout.split(
+      '\n',
+    )
+    return {
+      ...common,
+      address: advertised || address,
+      state: 'running',
+      bootedAt: new Date(Number(seconds) * 1000).toISOString(),
+    }
+  } catch (error) {
+    return { ...common, state: 'stopped', bootedAt: new Date(0).toISOString(), trouble: messageOf(error) }
+  }
 }
-
-const errorsIn = (problems: readonly Problem[]): Problem[] =>
-  problems.map((problem) => ({ ...problem, severity: 'error' }))
 
 const noHosts: Problem = {
   severity: 'error',

@@ -1,5 +1,6 @@
 import { parse, stringify } from 'yaml'
 import { HoldfastError } from '../../common/errors.ts'
+import type { Component } from './static-pod.ts'
 
 interface Argument {
   name: string
@@ -24,6 +25,8 @@ export interface ClusterConfiguration {
   kind: 'ClusterConfiguration'
   kubernetesVersion: string
   clusterName?: string
+  certificatesDir?: string
+  certificateValidityPeriod?: string
   controlPlaneEndpoint?: string
   apiServer?: ComponentSettings & { certSANs?: string[] }
   controllerManager?: ComponentSettings
@@ -43,8 +46,6 @@ export const sections = {
   'kube-scheduler': 'scheduler',
 } as const
 
-export type Component = keyof typeof sections
-
 export function settingsOf(
   configuration: ClusterConfiguration,
   component: Component,
@@ -59,13 +60,19 @@ export function settingsOf(
 export const editCommand = '`kubectl -n kube-system edit configmap kubeadm-config`'
 
 /** @throws HoldfastError `cluster-not-supported` for older formats. */
-export function parseClusterConfiguration(text: string): ClusterConfiguration {
+export function parseClusterConfiguration(text: string | undefined): ClusterConfiguration {
+  if (text === undefined) {
+    throw new HoldfastError('cluster-not-supported', 'The cluster has no ConfigMap kubeadm-config', {
+      remedy: 'Holdfast can only take over clusters made with kubeadm.',
+      exitCode: 2,
+    })
+  }
   const parsed = parse(text) as ClusterConfiguration
   if (parsed.apiVersion === 'kubeadm.k8s.io/v1beta4') return parsed
   throw new HoldfastError(
     'cluster-not-supported',
     `kubeadm's configuration of this cluster has the format ${parsed.apiVersion}, and Holdfast needs v1beta4`,
-    { remedy: 'Upgrade the cluster to Kubernetes 1.34 or later first.', exitCode: 2 },
+    { remedy: 'Upgrade the cluster to Kubernetes 1.32 or later first.', exitCode: 2 },
   )
 }
 
@@ -102,32 +109,62 @@ export const isForMasters = (
 
 const existing: Argument = { name: 'initial-cluster-state', value: 'existing' }
 
+/** The fields that `withMasters` changes. */
+export interface EndpointFields {
+  controlPlaneEndpoint?: string | undefined
+  certSANs?: string[] | undefined
+  clusterState?: string | undefined
+}
+
+export const endpointFieldsOf = ({
+  controlPlaneEndpoint,
+  apiServer,
+  etcd,
+}: ClusterConfiguration): EndpointFields => ({
+  controlPlaneEndpoint,
+  certSANs: apiServer?.certSANs,
+  clusterState: etcd?.local?.extraArgs?.find(({ name }) => name === existing.name)?.value,
+})
+
+/** Undoes `withMasters`, and keeps what an administrator has changed since. */
+export function withEndpointFields(
+  { controlPlaneEndpoint: _, ...configuration }: ClusterConfiguration,
+  { controlPlaneEndpoint, certSANs, clusterState }: EndpointFields,
+): ClusterConfiguration {
+  const { certSANs: _names, ...apiServer } = configuration.apiServer ?? {}
+  const { extraArgs: flags = [], ...local } = configuration.etcd?.local ?? {}
+  const extraArgs = [
+    ...flags.filter(({ name }) => name !== existing.name),
+    ...(clusterState ? [{ ...existing, value: clusterState }] : []),
+  ]
+  return {
+    ...configuration,
+    ...(controlPlaneEndpoint && { controlPlaneEndpoint }),
+    apiServer: { ...apiServer, ...(certSANs && { certSANs }) },
+    etcd: { ...configuration.etcd, local: { ...local, ...(extraArgs.length > 0 && { extraArgs }) } },
+  }
+}
+
 export interface NodeIdentity {
   name: string
   address: string
   port: number
-  /** Members of etcd for its first start: `a=https://10.0.0.1:2380,…`. */
-  initialCluster?: string
+  criSocket?: string | undefined
 }
 
 /** The configuration with which `kubeadm init phase …` makes the files of one master. */
 export function nodeConfiguration(
   configuration: ClusterConfiguration,
-  { name, address, port, initialCluster }: NodeIdentity,
+  { name, address, port, criSocket }: NodeIdentity,
 ): string {
-  const { etcd } = configuration
-  const extraArgs = [
-    ...(etcd?.local?.extraArgs ?? []),
-    ...(initialCluster ? [{ name: 'initial-cluster', value: initialCluster }] : []),
-  ]
   const documents = [
     {
       apiVersion: configuration.apiVersion,
       kind: 'InitConfiguration',
       localAPIEndpoint: { advertiseAddress: address, bindPort: port },
-      nodeRegistration: { name, taints: [] },
+      nodeRegistration: { name, taints: [], criSocket },
     },
-    { ...configuration, etcd: { ...etcd, local: { ...etcd?.local, extraArgs } } },
+    configuration,
   ]
   return documents.map((document) => JSON.stringify(document)).join('\n---\n')
 }

@@ -1,4 +1,5 @@
-import { componentVersions } from '../../assets/versions.ts'
+import { parse } from 'yaml'
+import { until } from '../../common/until.ts'
 import { apiserverFolder, renderApiserverFiles } from '../../controlplane/apiserver-files.ts'
 import { hardened } from '../../controlplane/kubeadm-config.ts'
 import { reservedResources } from '../../controlplane/machine-limits.ts'
@@ -8,12 +9,16 @@ import { certificateNames } from '../../plan/api-route.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { imagesService } from '../machine-archive.ts'
 import { containerdConfig, kubeletUnit } from '../machine-services.ts'
-import { nameEndpoint } from './endpoint.ts'
-import { foundingMark } from './host-facts.ts'
-import { kubectl, type SeenCluster } from './look.ts'
-import { endpointName } from './plan.ts'
-import { connectPods } from './pod-network.ts'
-import { hostsNamed, kubeadmFile, type Work, workingMaster } from './work.ts'
+import { endpointName } from './endpoint-choice.ts'
+import { ownAddress } from './examine.ts'
+import { placeFormerMaster, readFormerMaster } from './former-master.ts'
+import type { SeenCluster } from './look.ts'
+import { nodePath } from './nodes.ts'
+import { foundingMark, kubeadmFile } from './paths.ts'
+import { startAgents } from './start-agents.ts'
+import { apiPortIn } from './static-pod.ts'
+import { hostsNamed, type StepContext, workingMaster } from './step-context.ts'
+import { etcdImageTag } from './upgrade.ts'
 
 const installTimeoutMs = 15 * 60_000
 const kubeadmTimeoutMs = 5 * 60_000
@@ -24,7 +29,7 @@ const kubeadmTimeoutMs = 5 * 60_000
  */
 const installScript = `
 set -e
-if [ -n "$(ls -A /var/lib/containerd 2>/dev/null)" ] && [ ! -e /opt/holdfast ]; then
+if [ -n "$(ls -A /var/lib/containerd 2>/dev/null)" ] && [ ! -e /opt/holdfast/bin ]; then
   echo "this host has a container runtime already: install kubeadm, kubelet and kubectl $3 next to it, or remove it" >&2
   exit 1
 fi
@@ -44,12 +49,12 @@ systemctl start ${imagesService}
 mv /opt/holdfast/bin/.kubeadm /opt/holdfast/bin/kubeadm`
 
 /** Copies Kubernetes to bare hosts, which need no internet access. */
-export async function installPrograms(work: Work, names: readonly string[]): Promise<void> {
-  const { kubernetesVersion } = work.cluster.spec
+export async function installPrograms(context: StepContext, names: readonly string[]): Promise<void> {
+  const { kubernetesVersion } = context.cluster.spec
   const archive = '/var/lib/holdfast/machine.tar.gz'
-  for (const { name, host } of hostsNamed(work, names)) {
-    const { path, sha256 } = await work.programs(host, kubernetesVersion)
-    work.progress(`copying to ${name}`)
+  for (const { name, host } of hostsNamed(context, names)) {
+    const { path, sha256 } = await context.programs(host, kubernetesVersion)
+    context.progress(`copying to ${name}`)
     await host.upload(path, archive)
     const words = [archive, sha256, kubernetesVersion]
     await host.run(['sh', '-c', installScript, 'sh', ...words], { timeoutMs: installTimeoutMs })
@@ -66,31 +71,27 @@ async function cgroupVersion(host: Host): Promise<1 | 2> {
   return stdout.trim() === 'cgroup2fs' ? 2 : 1
 }
 
-/** The address of the host in its own network, which may be another one than SSH's. */
-async function ownAddress(host: Host, address: string): Promise<string> {
-  const script = `ip -o -4 address | grep -qF " $1/" && echo "$1" || ip route get 192.0.2.1 | sed -n 's/.* src \\([0-9.]*\\).*/\\1/p'`
-  const { stdout } = await host.run(['sh', '-c', script, 'sh', address])
-  return stdout.trim()
-}
-
 const foundScript = `
 set -e
-if [ -e /var/lib/etcd/member ] && [ ! -e /etc/kubernetes/${foundingMark} ]; then
+if [ -e /var/lib/etcd/member ] && [ ! -e ${foundingMark} ]; then
   echo "/var/lib/etcd has data of another cluster: move it away first" >&2
   exit 1
 fi
-: >/etc/kubernetes/${foundingMark}
-kubeadm init --skip-phases=preflight --skip-token-print --config "$1" >/dev/null`
+: >${foundingMark}`
 
 /** Creates a cluster with one master. Can be repeated until it is complete. */
-export async function foundCluster(work: Work, names: readonly string[]): Promise<void> {
-  const [first] = hostsNamed(work, names)
+export async function foundCluster(context: StepContext, names: readonly string[]): Promise<void> {
+  const [first] = hostsNamed(context, names)
   if (!first) return
   const { host, name } = first
-  const { metadata, spec } = work.cluster
-  const endpoint = { name: endpointName(metadata.name), port: spec.api.port }
+  const { metadata, spec } = context.cluster
+  const former = await readFormerMaster(context)
+  const endpoint = {
+    name: endpointName(metadata.name),
+    port: former ? apiPortIn(former.pods) : spec.api.port,
+  }
   const address = await ownAddress(host, first.address)
-  await nameEndpoint(host, endpoint.name, '127.0.0.1')
+  await context.agents.run(host, 'name-endpoint', { name: endpoint.name, address: '127.0.0.1' })
   const version = await cgroupVersion(host)
   const documents = [
     {
@@ -111,10 +112,15 @@ export async function foundCluster(work: Work, names: readonly string[]): Promis
         dnsDomain: spec.networking.clusterDomain,
       },
       // The images that `install-programs` copies. kubeadm itself may name an older patch.
-      etcd: { local: { imageTag: `${componentVersions(spec.kubernetesVersion).etcd}-0` } },
+      etcd: { local: { imageTag: etcdImageTag(spec.kubernetesVersion) } },
       apiServer: {
         ...hardened.apiServer,
-        certSANs: certificateNames({ endpoint, nodes: [] }, [], spec.balancer),
+        certSANs: [
+          ...new Set([
+            ...certificateNames({ endpoint, nodes: [] }, [], spec.balancer),
+            ...(former?.certificateNames ?? []).map((one) => one.toLowerCase()),
+          ]),
+        ],
       },
       controllerManager: hardened.controllerManager,
       scheduler: hardened.scheduler,
@@ -136,10 +142,17 @@ export async function foundCluster(work: Work, names: readonly string[]): Promis
   ]
   const text = documents.map((document) => JSON.stringify(document)).join('\n---\n')
   await host.writeFile(kubeadmFile, text)
-  await writeApiserverFiles(host, work.cluster)
-  await host.run(['sh', '-c', foundScript, 'sh', kubeadmFile], { timeoutMs: kubeadmTimeoutMs })
-  await connectPods(work)
-  await host.run(['rm', '-f', `/etc/kubernetes/${foundingMark}`])
+  await host.run(['sh', '-c', foundScript])
+  await (former
+    ? placeFormerMaster(context, host, address, former)
+    : writeApiserverFiles(host, context.cluster))
+  const skipped = ['preflight', ...(former ? ['control-plane', 'etcd'] : [])]
+  await host.run(
+    ['kubeadm', 'init', `--skip-phases=${skipped}`, '--skip-token-print', `--config=${kubeadmFile}`],
+    { timeoutMs: kubeadmTimeoutMs },
+  )
+  await startAgents(context, names)
+  await host.run(['rm', '-f', foundingMark])
 }
 
 /** `kubeadm join` looks for the cluster here before it uses its token. */
@@ -165,47 +178,62 @@ const joinFile = '/etc/kubernetes/holdfast-join.yaml'
 const discoveryFile = '/etc/kubernetes/holdfast-discovery.conf'
 
 /** Makes hosts nodes of the cluster. The token is valid for this only. */
-export async function joinHosts(work: Work, names: readonly string[]): Promise<void> {
-  const seen = await work.look()
-  const { host: master, node } = workingMaster(work, seen)
-  const info = [
-    '--namespace=kube-public',
-    'get',
-    'configmap',
-    'cluster-info',
-    '-o',
-    'jsonpath={.data.kubeconfig}',
-  ]
-  const discovery = await kubectl(master, info)
+export async function joinHosts(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  const { host: master, node } = workingMaster(context, seen)
   const { stdout } = await master.run(['kubeadm', 'token', 'create', '--ttl=15m'], { timeoutMs: 60_000 })
   const token = stdout.trim()
   try {
     await Promise.all(
-      hostsNamed(work, names).map(({ name, address, host }) =>
-        joinHost(host, { name, address, token, discovery, seen, via: node.address }),
+      hostsNamed(context, names).map(({ name, address, host }) =>
+        joinHost(context, host, { name, address, token, seen, via: node.address }),
       ),
     )
   } finally {
     const [id = ''] = token.split('.')
     await master.run(['kubeadm', 'token', 'delete', id], { timeoutMs: 60_000 })
   }
-  await connectPods(work)
+  // kubeadm may end before a kubelet has registered its node.
+  const api = await context.api()
+  for (const name of names) await until(() => api.tryGet(nodePath(name)), { timeoutMs: 60_000, everyMs: 200 })
+  await startAgents(context, names)
+}
+
+/** With a user, because the apiserver may refuse anonymous requests. */
+function discoveryWith({ configMaps, endpoint }: SeenCluster, token: string): string {
+  const { clusters } = parse(configMaps['cluster-info']['kubeconfig'] ?? '') as {
+    clusters: { cluster: object }[]
+  }
+  const name = 'join'
+  return JSON.stringify({
+    apiVersion: 'v1',
+    kind: 'Config',
+    clusters: [
+      { name, cluster: { ...clusters[0]?.cluster, server: `https://${endpoint.name}:${endpoint.port}` } },
+    ],
+    users: [{ name, user: { token } }],
+    contexts: [{ name, context: { cluster: name, user: name } }],
+    'current-context': name,
+  })
 }
 
 interface Join {
   name: string
   address: string
   token: string
-  discovery: string
   seen: SeenCluster
   /** The address of a master. */
   via: string
 }
 
-async function joinHost(host: Host, { name, address, token, discovery, seen, via }: Join): Promise<void> {
-  await nameEndpoint(host, seen.endpoint.name, via)
+async function joinHost(
+  { agents }: StepContext,
+  host: Host,
+  { name, address, token, seen, via }: Join,
+): Promise<void> {
+  await agents.run(host, 'name-endpoint', { name: seen.endpoint.name, address: via })
   const own = await ownAddress(host, address)
-  await host.writeFile(discoveryFile, discovery)
+  await host.writeFile(discoveryFile, discoveryWith(seen, token))
   const configuration = {
     apiVersion: seen.configuration.apiVersion,
     kind: 'JoinConfiguration',

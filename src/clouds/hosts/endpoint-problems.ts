@@ -1,56 +1,28 @@
 import { isIP } from 'node:net'
 import type { Problem } from '../../common/errors.ts'
+import { error } from '../../common/problems.ts'
+import { apiRoute } from '../../plan/api-route.ts'
 import { isMaster } from '../../plan/host-node.ts'
 import { andList } from '../../spec/nearest.ts'
-import { editCommand, settingsOf } from './cluster-configuration.ts'
-import { entriesFor } from './host-facts.ts'
+import type { BalancerSpec } from '../../spec/types.ts'
+import { masterPort } from './balancer.ts'
 import type { SeenCluster } from './look.ts'
+import { usesProxy } from './no-proxy.ts'
+import { flagIn } from './static-pod.ts'
 
-type Seen = Pick<
-  SeenCluster,
-  'configuration' | 'endpoint' | 'apiserverPort' | 'nodes' | 'facts' | 'usingOldAddress'
->
+type Seen = Pick<SeenCluster, 'endpoint' | 'nodes' | 'facts' | 'usingOldAddress'>
 
-const error = (path: string, message: string, remedy: string): Problem => ({
-  severity: 'error',
-  path,
-  message,
-  remedy,
-})
-
-const dropEndpoint = `Remove \`controlPlaneEndpoint\` with ${editCommand}. Nodes then get a name of Holdfast's, and other clients can keep using the old one.`
-
-/** Balancers and new apiservers listen on the endpoint's port. Pure. */
-export function endpointPortProblems({ endpoint, apiserverPort }: Seen): Problem[] {
-  if (endpoint.port === apiserverPort) return []
-  const message = `the endpoint ${endpoint.name} has port ${endpoint.port}, but the apiserver listens on ${apiserverPort}, and Holdfast needs one port for both`
-  return [error('kubeadm-config', message, dropEndpoint)]
-}
-
-/** On every node, the endpoint's name will lead to a load balancer. So it must mean nothing but the API. Pure. */
-export function endpointNameProblems({ endpoint, nodes, facts }: Seen): Problem[] {
-  const { name } = endpoint
-  const isHoldfasts = /^api\..+\.internal$/.test(name)
-  const owner = nodes.find((node) =>
-    [node.name, facts.get(node.name)?.hostname ?? '', 'localhost'].some(
-      (own) => own === name || (!isHoldfasts && isSameHost(own, name)),
-    ),
-  )
-  if (owner) {
-    const message = `the endpoint ${name} is also the name of the host ${owner.name}, and on other nodes it would no longer lead there`
-    return [error('kubeadm-config', message, dropEndpoint)]
-  }
-  return nodes.flatMap((node) => {
-    const entries = entriesFor(facts.get(node.name)?.hostsFile ?? '', name)
-    const others = entries.flatMap(({ names }) => names).filter((other) => other !== name)
-    if (others.length === 0) return []
+/** A master's balancer reaches the apiserver next to it over loopback. Pure. */
+export const bindingProblems = ({ nodes, facts }: Seen): Problem[] =>
+  nodes.filter(isMaster).flatMap(({ name }) => {
+    const bound = flagIn(facts.get(name)?.pods ?? {}, 'kube-apiserver', 'bind-address') ?? '0.0.0.0'
+    if (['0.0.0.0', '::'].includes(bound)) return []
     return error(
-      `nodes.${node.name}`,
-      `in /etc/hosts on ${node.name}, the endpoint ${name} shares a line with ${andList(others)}, but it would lead to a load balancer`,
-      `If only clients of the API use ${name}, give it a line of its own. Otherwise: ${dropEndpoint}`,
+      `nodes.${name}`,
+      `the apiserver on ${name} listens only on ${bound}, so its load balancer could not reach it`,
+      'Remove `--bind-address` from its manifest and from kubeadm-config.',
     )
   })
-}
 
 /** kube-proxy restarts with the endpoint's name on every node, so every node that works must learn it first. Pure. */
 export const unreachedProblems = ({ endpoint, nodes, usingOldAddress }: Seen): Problem[] =>
@@ -64,12 +36,6 @@ export const unreachedProblems = ({ endpoint, nodes, usingOldAddress }: Seen): P
       ),
     )
 
-/** `master` and `master.example.com` are the same host. */
-function isSameHost(one: string, other: string): boolean {
-  const [a, b] = [one.toLowerCase(), other.toLowerCase()]
-  return a === b || a.startsWith(`${b}.`) || b.startsWith(`${a}.`)
-}
-
 const servedCertificate = '/etc/kubernetes/pki/apiserver.crt'
 
 /** What kubeadm accepts in `certSANs`. */
@@ -77,20 +43,14 @@ const canCertify = (name: string): boolean =>
   isIP(name) !== 0 || /^(\*\.)?[a-z\d]([a-z\d-]*[a-z\d])?(\.[a-z\d]([a-z\d-]*[a-z\d])?)*$/i.test(name)
 
 /** kubeadm issues the certificates of these masters again. Clients must accept the new ones. Pure. */
-export function certificateProblems(
-  { configuration, nodes, facts }: Seen,
-  certified: readonly string[],
-): Problem[] {
+export function certificateProblems({ nodes, facts }: Seen, certified: readonly string[]): Problem[] {
   const reissue = `move apiserver.crt and apiserver.key away, and run \`kubeadm init phase certs apiserver\` with the cluster's configuration`
   const useSni = `Serve your own certificate with the apiserver's \`--tls-sni-cert-key\` instead`
   return nodes
     .filter((node) => isMaster(node) && certified.includes(node.name))
     .flatMap(({ name, certificateNames }) => {
-      const { foreignIssuer, apiserverManifest = '' } = facts.get(name) ?? {}
-      const configured = settingsOf(configuration, 'kube-apiserver').extraArgs.find(
-        (flag) => flag.name === 'tls-cert-file',
-      )
-      const file = /^[^#\n]*--tls-cert-file=([^\s"']+)/m.exec(apiserverManifest)?.[1] ?? configured?.value
+      const { foreignIssuer, pods = {} } = facts.get(name) ?? {}
+      const file = flagIn(pods, 'kube-apiserver', 'tls-cert-file')
       const path = `nodes.${name}`
       if (file !== undefined && file !== servedCertificate)
         return error(
@@ -113,3 +73,36 @@ export function certificateProblems(
       )
     })
 }
+
+/** The ports that load balancers and new apiservers take. Pure. */
+export function portProblems(
+  { endpoint, nodes, facts }: Seen,
+  wanted: readonly string[],
+  balancer?: BalancerSpec,
+): Problem[] {
+  return nodes.flatMap((node) => {
+    const { name, manifests, targets, gateway } = node
+    if (targets.length > 0 || gateway) return []
+    const route = apiRoute(node, nodes, wanted, balancer)
+    const listens = wanted.includes(name) || route.targets.length > 0 || route.gateway
+    const port = manifests.includes('kube-apiserver') ? masterPort : endpoint.port
+    if (!listens || !facts.get(name)?.ports.includes(port)) return []
+    return error(
+      `nodes.${name}`,
+      `a program on ${name} listens on port ${port}, which the API needs there`,
+      'Stop it, or move it to another port. `ss -ltnp` names it.',
+    )
+  })
+}
+
+/** kubelets that are about to use the endpoint's name. Pure. */
+export const kubeletProxyProblems = ({ endpoint, facts, usingOldAddress }: Seen): Problem[] =>
+  [...facts]
+    .filter(([name, { noProxy }]) => usingOldAddress.includes(name) && usesProxy(noProxy, endpoint.name))
+    .map(([name]) =>
+      error(
+        `nodes.${name}`,
+        `kubelet on ${name} would ask its proxy for ${endpoint.name}`,
+        'Add that name to its NO_PROXY, and restart it.',
+      ),
+    )

@@ -5,6 +5,7 @@ import { minorOf } from '../../plan/versions.ts'
 import { overlap, tryRange } from '../../spec/cidr.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { masterPort } from './balancer.ts'
+import { manifestsFolder, normalPath } from './paths.ts'
 
 /** What matters before a host gets a new part in a cluster. */
 export interface Examination {
@@ -26,14 +27,19 @@ export interface Examination {
   syncMs: number
   /** How far its clock is ahead of this one's. */
   clockMs: number
+  enforcesSelinux: boolean
+  /** Its kubelet would not start a control plane. */
+  ignoresManifests: boolean
+  /** Its firewall drops what it would forward, as ufw does. */
+  dropsForwarded: boolean
 }
 
-const tools = ['systemctl', 'tar', 'base64', 'awk', 'ip', 'nft', 'ss', 'nsenter', 'mount']
+const tools = ['systemctl', 'tar', 'base64', 'awk', 'ip', 'nft', 'ss', 'bash', 'mount']
 const syncs = 20
 
 const script = `
 say() { printf '%s %s\\n' "$1" "$2"; }
-say clock "$(date +%s%3N)"
+say clock "$(date +%s)"
 say processors "$(nproc)"
 say memory "$(awk '/^MemTotal/ { print int($2 / 1024) }' /proc/meminfo)"
 say swap "$(awk 'NR > 1' /proc/swaps | wc -l)"
@@ -44,10 +50,14 @@ for program in kubeadm kubelet; do
 done
 ss -Hltn | awk '{ sub(/.*:/, "", $4); print "port " $4 }' | sort -u
 ip -4 route show table main | awk '$1 != "default" { print "route " $1 }'
+say selinux "$(getenforce 2>/dev/null)"
+say staticPods "$(sed -n 's/^ *"*staticPodPath"*: *"*\\([^",]*\\).*/\\1/p' /var/lib/kubelet/config.yaml 2>/dev/null)"
+say kubeletConfig "$(grep -c '^kind: KubeletConfiguration' /var/lib/kubelet/config.yaml 2>/dev/null)"
+say forward "$(iptables -S FORWARD 2>/dev/null | grep -c -e '-P FORWARD DROP')"
 file=$(mktemp /var/lib/.holdfast-XXXXXX)
-begun=$(date +%s%3N)
+say uptime "$(cut -d ' ' -f 1 /proc/uptime)"
 dd if=/dev/zero of="$file" bs=2300 count=${syncs} oflag=dsync 2>/dev/null
-say sync "$(($(date +%s%3N) - begun))"
+say uptime "$(cut -d ' ' -f 1 /proc/uptime)"
 rm -f "$file"`
 
 const answerTimeoutMs = 20_000
@@ -72,10 +82,22 @@ export async function examineHost(
     installed: all('installed'),
     ports: all('port').map(Number),
     routes: all('route').map((range) => (range.includes('/') ? range : `${range}/32`)),
-    syncMs: number('sync') / syncs,
+    syncMs: ((Number(all('uptime')[1]) - number('uptime')) * 1000) / syncs,
+    enforcesSelinux: all('selinux').includes('Enforcing'),
+    ignoresManifests:
+      number('kubeletConfig') > 0 && normalPath(all('staticPods')[0] ?? '') !== manifestsFolder,
+    dropsForwarded: number('forward') > 0,
     // The clock is read first, so only the way there counts.
-    clockMs: number('clock') - asked,
+    clockMs: number('clock') * 1000 - asked,
   }
+}
+
+/** The address of a host in its own network, which may be another one than SSH's. */
+export async function ownAddress(host: Host, login: string): Promise<string> {
+  const script = `ip -o -4 address; ip route get 192.0.2.1 2>/dev/null; ip -o -4 address show scope global`
+  const { stdout } = await host.run(['sh', '-c', script])
+  if (stdout.includes(` ${login}/`)) return login
+  return (/ src (\S+)/.exec(stdout) ?? /inet ([\d.]+)\S* .*scope global/.exec(stdout))?.[1] ?? login
 }
 
 /** kubeadm's own limits: https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/ */
@@ -95,7 +117,11 @@ const masterPorts = [ports.etcd.main.client, ports.etcd.main.peer, 10257, 10259,
 /** Everything that is wrong with these hosts, all at once. Pure. */
 export function hostProblems(
   hosts: readonly Examination[],
-  { kubernetesVersion, networking }: Pick<ClusterSpec['spec'], 'kubernetesVersion' | 'networking'>,
+  {
+    kubernetesVersion,
+    networking,
+    clusterVersion = kubernetesVersion,
+  }: Pick<ClusterSpec['spec'], 'kubernetesVersion' | 'networking'> & { clusterVersion?: string | undefined },
 ): Problem[] {
   return hosts.flatMap((host) => {
     const { name, willBeMaster, isNew } = host
@@ -111,6 +137,35 @@ export function hostProblems(
         'error',
         `has kubeadm and kubelet ${others[0]}, but the cluster gets Kubernetes ${kubernetesVersion}`,
         `Install their packages of version ${kubernetesVersion} there, or change kubernetesVersion.`,
+      )
+    const versions = [kubernetesVersion, clusterVersion].map(minorOf)
+    if (
+      willBeMaster &&
+      !isNew &&
+      (host.installed.length < 2 || host.installed.some((one) => !versions.includes(minorOf(one))))
+    )
+      say(
+        'error',
+        `needs kubeadm and kubelet ${minorOf(clusterVersion)} to become a master, but has ${host.installed.join(' and ') || 'none'}`,
+        'Upgrade this node first, or choose another one.',
+      )
+    if (willBeMaster && host.ignoresManifests)
+      say(
+        'error',
+        `does not run the static pods in ${manifestsFolder}`,
+        'Set `staticPodPath` to that folder in /var/lib/kubelet/config.yaml, and restart kubelet.',
+      )
+    if (host.enforcesSelinux)
+      say(
+        'warning',
+        "enforces SELinux, which may forbid the load balancer's programs in /var/lib/holdfast",
+        'If the load balancer does not start, run `setenforce 0`, as kubeadm asks.',
+      )
+    if (isNew && networking.kind !== 'cni' && host.dropsForwarded)
+      say(
+        'warning',
+        'drops forwarded packets, so pods may not reach each other',
+        `Allow forwarding from and to ${networking.podCidr}.`,
       )
     const needed = [...(isNew ? [ports.kubelet] : []), ...(willBeMaster ? masterPorts : [])]
     const taken = needed.filter((port) => host.ports.includes(port))

@@ -2,9 +2,11 @@ import { renderKeepalived } from '../../balancer/keepalived.ts'
 import { renderNginx } from '../../balancer/nginx.ts'
 import type { Host } from '../../hosts/host.ts'
 import type { Gateway } from '../../plan/host-node.ts'
-import { healthPort } from './balancer.ts'
-import { gatewayFolder as folder, gatewayConfig, gatewayUnit as unit } from './host-facts.ts'
+import { gatewayFolder as folder, gatewayConfig, gatewayUnit as unit } from './paths.ts'
+import { removeUnits } from './units.ts'
 
+/** Where HAProxy tells whether the apiserver next to it is ready. */
+export const healthPort = 16444
 const check = '/etc/check-apiserver'
 const checkScript = `#!/bin/bash
 exec 3<>/dev/tcp/127.0.0.1/${healthPort} || exit 1
@@ -78,12 +80,8 @@ export async function startGateway(
 }
 
 /** Other masters take over the address at once. */
-export async function stopGateway(host: Host): Promise<void> {
-  const script = `
-[ ! -f /etc/systemd/system/${unit} ] || systemctl disable --now --quiet ${unit}
-rm -rf /etc/systemd/system/${unit} ${folder}`
-  await host.run(['sh', '-c', script])
-}
+export const stopGateway = (host: Host): Promise<void> =>
+  removeUnits(host, { remove: [unit], files: [folder] })
 
 /** What a configuration made by `startGateway` does. */
 export function gatewayIn(config = ''): Gateway | undefined {

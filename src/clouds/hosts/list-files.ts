@@ -1,5 +1,4 @@
 import type { Host } from '../../hosts/host.ts'
-import { isWithin, normalPath } from './paths.ts'
 
 /** A path to look at. `isWhole` includes everything below it. */
 export interface Wanted {
@@ -7,14 +6,13 @@ export interface Wanted {
   isWhole: boolean
 }
 
+/** What a symbolic link leads to counts, not the link. */
 export interface ListedFile {
-  /** After symbolic links. */
   kind: 'file' | 'folder' | 'socket'
   /** SHA-256 of a file. */
   digest: string
-  /** Where a symbolic link leads. */
-  target?: string
-  /** Paths that a file names in the folders that kubeadm always mounts. */
+  sizeBytes: number
+  /** Paths that its text names. */
   references: readonly string[]
 }
 
@@ -23,60 +21,45 @@ export type Listing = ReadonlyMap<string, ListedFile>
 
 /** Contents stay on the host, because they may be keys. Each entry has five fields that end with a zero byte. */
 const describe = `
-for path in "$@"; do
-  kind= digest= target= references=
+for path; do
+  kind= digest= references=
   if [ -f "$path" ]; then
     kind=file
     digest=$(sha256sum <"$path")
-    references=$(grep -IoE '^[^#]*' "$path" | grep -oE '/etc/(kubernetes/pki|ssl/certs)/[[:alnum:]_./-]+')
+    references=$(head -c 1000000 "$path" | grep -IoE '^[^#]*' | grep -oE "$PATHS")
   fi
   [ ! -d "$path" ] || kind=folder
   [ ! -S "$path" ] || kind=socket
-  [ ! -L "$path" ] || target=$(readlink -f "$path")
-  [ -z "$kind" ] || printf '%s\\0' "$path" "$kind" "$digest" "$target" "$references"
+  [ -z "$kind" ] || printf '%s\\0' "$path" "$kind" "$digest" "$(stat -Lc %s "$path")" "$references"
 done`
 
 const script = `
 while read -r depth path; do
-  [ ! -e "$path" ] || find -H "$path" -maxdepth "$depth" -exec sh -c "$1" sh {} + || exit
+  [ ! -e "$path" ] || find -L "$path" -maxdepth "$depth" -exec sh -c "$1" sh {} + || exit
 done`
 
 const deepest = 20
 
-export async function listFiles(host: Host, wanted: readonly Wanted[]): Promise<Listing> {
+/** @param folders only paths below these count as references */
+export async function listFiles(
+  host: Host,
+  wanted: readonly Wanted[],
+  folders: readonly string[] = [],
+): Promise<Listing> {
   const input = wanted.map(({ path, isWhole }) => `${isWhole ? deepest : 0} ${path}\n`).join('')
-  const { stdout } = await host.run(['sh', '-c', script, 'sh', describe], { input })
+  const escaped = folders.map((folder) => folder.replaceAll(/[.*+?^$(){}|[\]\\]/g, '\\$&'))
+  const env = { PATHS: folders.length > 0 ? `(${escaped.join('|')})[[:alnum:]_./-]*` : '^$' }
+  const { stdout } = await host.run(['sh', '-c', script, 'sh', describe], { input, env })
   const fields = stdout.split('\0')
   const listing = new Map<string, ListedFile>()
   for (let at = 0; at + 5 < fields.length; at += 5) {
-    const [path = '', kind, digest = '', target, references = ''] = fields.slice(at, at + 5)
+    const [path = '', kind, digest = '', size, references = ''] = fields.slice(at, at + 5)
     listing.set(path, {
       kind: kind as ListedFile['kind'],
       digest,
-      ...(target ? { target } : {}),
+      sizeBytes: Number(size),
       references: references.split('\n').filter(Boolean),
     })
   }
   return listing
-}
-
-/** A flag names the admission settings, which name a kubeconfig, which names a link to a certificate. */
-const longestChain = 4
-
-/** The same, and also the files that these link to or name. */
-export async function listFilesWithReferences(host: Host, wanted: readonly Wanted[]): Promise<Listing> {
-  const all = new Map<string, ListedFile>()
-  let next = wanted
-  for (let round = 0; round < longestChain && next.length > 0; round++) {
-    const found = await listFiles(host, next)
-    for (const [path, file] of found) all.set(path, file)
-    const wholes = next.filter(({ isWhole }) => isWhole)
-    next = [...found]
-      .flatMap(([link, { target, references }]) => [
-        ...references.map((path) => ({ path: normalPath(path), isWhole: false })),
-        ...(target ? [{ path: target, isWhole: wholes.some(({ path }) => isWithin(link, path)) }] : []),
-      ])
-      .filter(({ path }) => !all.has(path))
-  }
-  return all
 }

@@ -1,17 +1,26 @@
-import { ports } from '../../common/constants.ts'
+import { isIPv4 } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { isTooNew } from '../../common/format.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
 import { isCordonedByHoldfast } from '../../controlplane/cordon.ts'
+import type { EtcdMember } from '../../etcd/client.ts'
+import { type EtcdView, memberFault, viewEtcd } from '../../etcd/view.ts'
 import type { Host } from '../../hosts/host.ts'
 import type { HostNode, HostsCluster } from '../../plan/host-node.ts'
+import { parseIpv4, sharesNetwork, tryRange } from '../../spec/cidr.ts'
+import type { Clients } from './clients.ts'
 import {
   type ClusterConfiguration,
   isForMasters,
   parseClusterConfiguration,
 } from './cluster-configuration.ts'
-import { etcdMembers, type Member, memberAt } from './etcdctl.ts'
+import { chooseEndpoint } from './endpoint-choice.ts'
 import { gatewayIn } from './gateway.ts'
-import { addressIn, type HostFacts, readHostFacts } from './host-facts.ts'
-import { endpointName } from './plan.ts'
+import { addressesOf, type HostFacts, readHostFacts } from './host-facts.ts'
+import { addressIn } from './hosts-file.ts'
+import { addressOfType, listNodes, marksOf, type NodeObject, nameOf, whyNotReady } from './nodes.ts'
+import { apiPortIn, flagIn, hostIn } from './static-pod.ts'
 
 /** A cluster that kubeadm made, seen over SSH. */
 export interface SeenCluster extends HostsCluster {
@@ -20,203 +29,205 @@ export interface SeenCluster extends HostsCluster {
   configuration: ClusterConfiguration
   /** `https://10.0.0.1:6443`: what the masters' administrators use now. */
   server: string
-  /** Where the apiservers listen. The endpoint may have another port. */
-  apiserverPort: number
-  members: readonly Member[]
+  /** The data of kubeadm's ConfigMaps that lead nodes to the API. */
+  configMaps: Record<'cluster-info' | 'kube-proxy', Record<string, string>>
+  etcd: EtcdView
   facts: ReadonlyMap<string, HostFacts>
 }
 
-/** Where to look. `via` is a host with an apiserver and /etc/kubernetes/admin.conf. */
-export interface Lookout {
-  via: Host
-  /** Connects to another node. Called with each node's name and address. */
+export interface Lookout extends Pick<Clients, 'api' | 'etcd'> {
+  /** Connects to a node. Called with each node's name and InternalIP. */
   hostOf(name: string, address: string): Host
   /** Names the endpoint if the cluster has none yet. */
   cluster: string
+  /** Does not wait for SSH to give up on a host that etcd or Kubernetes has given up on. */
+  isImpatient: boolean
 }
 
-interface KubeList<T> {
-  items: T[]
-}
-export interface NodeObject {
-  kind: 'Node'
-  metadata: { name: string; uid: string; labels?: Record<string, string> }
-  spec: { podCIDR?: string; unschedulable?: boolean; taints?: { key: string; effect: string }[] }
-  status: {
-    addresses: { type: string; address: string }[]
-    nodeInfo: { kubeletVersion: string }
-    conditions?: { type: string; status: string; message?: string }[]
-  }
-}
-interface ConfigMap {
-  kind: 'ConfigMap'
-  metadata: { name: string }
-  data?: Record<string, string>
-}
+export const configMapPath = (name: string): string =>
+  `/api/v1/namespaces/${name === 'cluster-info' ? 'kube-public' : 'kube-system'}/configmaps/${name}`
 
-export const masterLabel = 'node-role.kubernetes.io/control-plane'
-const readTimeoutMs = 20_000
+const readConfigMap = async (api: KubeApi, name: string): Promise<Record<string, string>> =>
+  (await api.tryGet<{ data?: Record<string, string> }>(configMapPath(name)))?.data ?? {}
 
-/** Runs kubectl on a master, with its own kubeconfig. */
-export async function kubectl(
-  host: Host,
-  words: readonly string[],
-  options: { input?: string; timeoutMs?: number } = {},
-): Promise<string> {
-  const command = ['kubectl', '--kubeconfig=/etc/kubernetes/admin.conf', ...words] as const
-  const { stdout } = await host.run(command, { timeoutMs: readTimeoutMs, ...options })
-  return stdout
-}
+const impatienceMs = 3_000
 
-const read = async <T>(host: Host, ...words: string[]): Promise<T> =>
-  JSON.parse(await kubectl(host, ['get', ...words, '-o', 'json'])) as T
-
-/** @throws HoldfastError `cluster-not-supported`, HostCommandError. */
-export async function lookAtCluster({ via, hostOf, cluster }: Lookout): Promise<SeenCluster> {
-  // Each kubectl takes a quarter of a second on a processor that a small master needs for its clients.
-  const [objects, info, members] = await Promise.all([
-    read<KubeList<NodeObject | ConfigMap>>(
-      via,
-      'nodes,configmaps',
-      '--namespace=kube-system',
-      '--show-managed-fields',
-    ),
-    read<ConfigMap>(via, 'configmap', 'cluster-info', '--namespace=kube-public', '--ignore-not-found').catch(
-      () => undefined,
-    ),
-    etcdMembers(via),
+/** @throws HoldfastError `cluster-not-supported`, `no-master` */
+export async function lookAtCluster(lookout: Lookout): Promise<SeenCluster> {
+  const viewing = lookout.etcd().then(({ clients, masters }) => viewEtcd(clients, masters, 'main'))
+  const patience = sleep(impatienceMs, undefined, { ref: false })
+  viewing.catch(() => {})
+  const api = await lookout.api()
+  const [objects, kubeadm, info, proxy] = await Promise.all([
+    listNodes(api),
+    readConfigMap(api, 'kubeadm-config'),
+    readConfigMap(api, 'cluster-info'),
+    readConfigMap(api, 'kube-proxy'),
   ])
-  const nodes = objects.items.filter((object): object is NodeObject => object.kind === 'Node')
-  const configMaps = objects.items.filter((object): object is ConfigMap => object.kind === 'ConfigMap')
-  const dataOf = (name: string) => configMaps.find(({ metadata }) => metadata.name === name)?.data
-  const kubeadm = dataOf('kubeadm-config')?.['ClusterConfiguration']
-  if (!kubeadm) {
-    throw new HoldfastError('cluster-not-supported', 'The cluster has no ConfigMap kubeadm-config', {
-      remedy: 'Holdfast can only take over clusters made with kubeadm.',
-      exitCode: 2,
-    })
-  }
-  const configuration = parseClusterConfiguration(kubeadm)
-  const facts = new Map<string, HostFacts>()
-  const addresses = new Map(nodes.map((node) => [node.metadata.name, internalAddress(node)]))
-  const seen = await Promise.all(
-    [...addresses].map(async ([name, address]): Promise<[string, string | undefined]> => {
-      try {
-        facts.set(name, await readHostFacts(hostOf(name, address)))
-        return [name, undefined]
-      } catch (error) {
-        return [name, messageOf(error)]
-      }
+  const configuration = parseClusterConfiguration(kubeadm['ClusterConfiguration'])
+  if (configuration.etcd?.external) throw externalEtcd()
+  const answers = await Promise.all(
+    objects.map((object) => {
+      const asked = askHost(lookout, object)
+      if (!lookout.isImpatient) return asked
+      const givenUp = Promise.all([viewing, patience]).then(([view]) =>
+        isDown(object, view) ? 'SSH does not answer' : asked,
+      )
+      return Promise.race([asked, givenUp])
     }),
   )
-  const unreachable = new Map(seen)
-  const port = apiserverPort([...facts.values()])
-  const endpoint = endpointOf(configuration, cluster, port)
-  const nodesSeen = nodes.map((node): HostNode => {
-    const { name } = node.metadata
-    const address = addresses.get(name) ?? ''
-    const own = facts.get(name)
-    const member = memberAt(members, address)
-    const endpointAddress = own && addressIn(own.hostsFile, endpoint.name)
-    const why = unreachable.get(name)
-    const gateway = gatewayIn(own?.gateway)
-    return {
-      name,
-      address,
-      isPrepared: masterFiles.every((file) => own?.files.includes(file)),
-      manifests: own?.manifests ?? [],
-      stopped: own?.stopped ?? [],
-      versions: [node.status.nodeInfo.kubeletVersion.replace(/^v/, ''), ...(own?.versions ?? [])],
-      ...marksOf(node, member !== undefined),
-      certificateNames: own?.certificateNames ?? [],
-      targets: balancerTargets(own?.balancer),
-      isGuarded: own?.isGuarded ?? false,
-      ...(gateway ? { gateway } : {}),
-      expiring: own?.expiring ?? [],
-      ...whyNotReady(node),
-      ...(isCordonedByHoldfast(node) ? { isDrained: true } : {}),
-      ...(why === undefined ? {} : { unreachable: why }),
-      ...(member
-        ? { member: member.name === '' ? 'unstarted' : member.isLearner ? 'learner' : 'voter' }
-        : {}),
-      ...(endpointAddress ? { endpointAddress } : {}),
-    }
+  const hosts = objects.map((object, at) => ({ object, answer: answers[at] ?? '' }))
+  return describeCluster(
+    lookout.cluster,
+    { configuration, configMaps: { 'cluster-info': info, 'kube-proxy': proxy }, etcd: await viewing },
+    hosts,
+  )
+}
+
+const externalEtcd = (): HoldfastError =>
+  new HoldfastError('cluster-not-supported', "The cluster's etcd was not set up by kubeadm", {
+    remedy: 'Holdfast can only manage etcd as a static pod of kubeadm.',
+    exitCode: 2,
   })
+
+const isDown = (object: NodeObject, { statuses }: EtcdView): boolean =>
+  whyNotReady(object) !== undefined ||
+  statuses.some(({ machine, status }) => !status && machine.id === nameOf(object))
+
+/** @returns the host's facts, or why there are none */
+async function askHost({ hostOf }: Lookout, object: NodeObject): Promise<HostFacts | string> {
+  const name = nameOf(object)
+  try {
+    const facts = await readHostFacts(hostOf(name, addressOfType(object, 'InternalIP') ?? name))
+    if ((facts.nodeName ?? name) === name) return facts
+    return `SSH leads to the node ${facts.nodeName} instead. Correct the address of ${name} with \`holdfast edit cluster\``
+  } catch (error) {
+    if (isTooNew(error)) throw error
+    return messageOf(error)
+  }
+}
+
+interface AskedHost {
+  object: NodeObject
+  answer: HostFacts | string
+}
+
+/** Pure. */
+export function describeCluster(
+  cluster: string,
+  found: Pick<SeenCluster, 'configuration' | 'configMaps' | 'etcd'>,
+  hosts: readonly AskedHost[],
+): SeenCluster {
+  const { configuration, configMaps, etcd } = found
+  const facts = new Map(
+    hosts.flatMap(({ object, answer }) =>
+      typeof answer === 'string' ? [] : [[nameOf(object), answer] as const],
+    ),
+  )
+  const port = apiPortIn([...facts.values()].find(({ pods }) => pods['kube-apiserver'])?.pods ?? {})
+  const endpoint = chooseEndpoint(
+    cluster,
+    configuration,
+    port,
+    hosts.map(({ object }) => nameOf(object)),
+    facts,
+  )
+  const nodes = hosts.map((host) => describeNode(host, etcd, endpoint.name))
   const url = `https://${endpoint.name}:${endpoint.port}`
-  const kubeProxy = dataOf('kube-proxy')?.['kubeconfig.conf']
   const usingOldAddress = [
     ...(isForMasters(configuration, endpoint) ? [] : ['kubeadm']),
-    ...(info?.data?.['kubeconfig']?.includes(url) === false ? ['cluster-info'] : []),
-    ...(kubeProxy?.includes(url) === false ? ['kube-proxy'] : []),
-    ...[...facts].flatMap(([name, { kubeletServer, adminServer, manifests }]) => {
+    ...(configMaps['cluster-info']['kubeconfig']?.includes(url) === false ? ['cluster-info'] : []),
+    ...(configMaps['kube-proxy']['kubeconfig.conf']?.includes(url) === false ? ['kube-proxy'] : []),
+    ...nodes.flatMap(({ name, address, manifests }) => {
       // kubeadm lets masters use their own address, which leads to their balancer.
-      const own = manifests.includes('kube-apiserver') ? `https://${addresses.get(name)}:${port}` : url
-      return [kubeletServer, adminServer].some((server) => server && ![url, own].includes(server))
+      const own = manifests.includes('kube-apiserver') ? `https://${address}:${port}` : url
+      return Object.values(facts.get(name)?.servers ?? {}).some((server) => ![url, own].includes(server))
         ? [name]
         : []
     }),
   ]
-  const [first] = [...facts.values()].flatMap(({ adminServer }) => adminServer ?? [])
-  return {
-    configuration,
-    version: configuration.kubernetesVersion.replace(/^v/, ''),
-    server: first ?? url,
-    apiserverPort: port,
-    members,
-    facts,
-    endpoint,
-    usingOldAddress,
-    nodes: nodesSeen,
-  }
+  const [server = url] = [...facts.values()].flatMap(({ servers }) => servers['admin.conf'] ?? [])
+  const version = configuration.kubernetesVersion.replace(/^v/, '')
+  return { ...found, version, server, facts, endpoint, usingOldAddress, nodes }
 }
 
-/** A node that has just joined has this taint until its network works. */
-const notReadyTaint = 'node.kubernetes.io/not-ready'
-
-/** What a node's label and taints say. */
-export function marksOf(
-  { metadata, spec }: Pick<NodeObject, 'metadata' | 'spec'>,
-  isMember: boolean,
-): Pick<HostNode, 'isMarked' | 'isTainted' | 'isReserved'> {
-  const taints = (spec.taints ?? [])
-    .filter(({ effect }) => effect !== 'PreferNoSchedule')
-    .map(({ key }) => key)
-  const isTainted = taints.includes(masterLabel)
+function describeNode({ object, answer }: AskedHost, etcd: EtcdView, endpoint: string): HostNode {
+  const own = typeof answer === 'string' ? undefined : answer
+  const internalIp = addressOfType(object, 'InternalIP') ?? ''
+  const member = memberOf(nameOf(object), own ? addressesOf(own) : [internalIp], etcd.members)
+  const fault = member && !member.isLearner ? memberFault(member, etcd) : undefined
+  const [notReady, gateway] = [whyNotReady(object), gatewayIn(own?.gateway)]
+  const endpointAddress = own && addressIn(own.hostsFile, endpoint)
   return {
-    isMarked: masterLabel in (metadata.labels ?? {}) && (isTainted || isMember),
-    isTainted,
-    isReserved: !!spec.unschedulable || taints.some((key) => key !== masterLabel && key !== notReadyTaint),
+    name: nameOf(object),
+    address: controlPlaneAddress(internalIp, own, member, etcd.members),
+    internalIp,
+    isPrepared: masterFiles.every((file) => own?.files.includes(file)),
+    manifests: own?.manifests ?? [],
+    stopped: own?.stopped ?? [],
+    versions: [(object.status?.nodeInfo?.kubeletVersion ?? '').replace(/^v/, ''), ...(own?.versions ?? [])],
+    ...marksOf(object, member !== undefined),
+    certificateNames: own?.certificateNames ?? [],
+    targets: balancerTargets(own?.balancer),
+    isGuarded: own?.isGuarded ?? false,
+    expiring: own?.expiring ?? [],
+    ...(own?.files.includes('holdfast-kubeadm.yaml') && { wasPromoted: true }),
+    ...(gateway && { gateway }),
+    ...(notReady && { notReady }),
+    ...(isCordonedByHoldfast(object) && { isDrained: true }),
+    ...(typeof answer === 'string' && { unreachable: answer }),
+    ...(member && {
+      member: member.name === '' ? 'unstarted' : member.isLearner ? 'learner' : 'voter',
+      memberId: member.id,
+    }),
+    ...(fault && { memberFault: fault }),
+    ...(endpointAddress && { endpointAddress }),
   }
-}
-
-function whyNotReady({ status }: NodeObject): { notReady?: string } {
-  const ready = status.conditions?.find(({ type }) => type === 'Ready')
-  return ready?.status === 'True' ? {} : { notReady: ready?.message ?? 'it has not reported yet' }
 }
 
 /** What `prepare-masters` creates last. */
 const masterFiles = ['pki/ca.key', 'pki/etcd/ca.key', 'pki/apiserver.crt', 'admin.conf', 'scheduler.conf']
 
-const internalAddress = ({ status }: NodeObject): string =>
-  status.addresses.find(({ type }) => type === 'InternalIP')?.address ?? ''
+export const peerAddress = ({ peerUrls }: EtcdMember): string => hostIn(peerUrls[0])
 
-const apiserverPort = (facts: readonly HostFacts[]): number => {
-  for (const { apiserverManifest = '' } of facts) {
-    const port = /--secure-port=(\d+)/.exec(apiserverManifest)?.[1]
-    if (port) return Number(port)
-  }
-  return ports.apiserver
+/** A member has no name until it has started. */
+const memberOf = (
+  node: string,
+  addresses: readonly string[],
+  members: readonly EtcdMember[],
+): EtcdMember | undefined =>
+  members.find((member) => addresses.includes(peerAddress(member))) ??
+  members.find(({ name }) => name === node)
+
+/**
+ * The address at which other masters reach a node. With two network cards, kubelet often reports the one that the control
+ * plane does not use.
+ */
+function controlPlaneAddress(
+  internalIp: string,
+  own: HostFacts | undefined,
+  member: EtcdMember | undefined,
+  members: readonly EtcdMember[],
+): string {
+  if (member && isIPv4(peerAddress(member))) return peerAddress(member)
+  if (member) return flagIn(own?.pods ?? {}, 'kube-apiserver', 'advertise-address') ?? internalIp
+  const networks = (own?.networks ?? []).filter((network) =>
+    members.some((one) => sharesNetwork(peerAddress(one), network)),
+  )
+  const addresses = addressesOf({ networks })
+  return addresses.includes(internalIp)
+    ? internalIp
+    : (addresses[0] ?? routedFrom(own, members) ?? internalIp)
 }
 
-/** An existing DNS name stays. An address cannot lead to another master. */
-function endpointOf(
-  { controlPlaneEndpoint = '' }: ClusterConfiguration,
-  cluster: string,
-  port: number,
-): HostsCluster['endpoint'] {
-  const [, host = '', given] = /^(.*?)(?::(\d+))?$/.exec(controlPlaneEndpoint) ?? []
-  const isName = /[a-z]/i.test(host) && !host.includes(':')
-  return isName ? { name: host, port: Number(given ?? port) } : { name: endpointName(cluster), port }
+/** etcd refuses a peer that connects from an address which its certificate lacks. */
+function routedFrom(own: HostFacts | undefined, [member]: readonly EtcdMember[]): string | undefined {
+  const peer = member && parseIpv4(peerAddress(member))
+  const fitting = (own?.routes ?? []).flatMap(({ range, source }) => {
+    const { first = 1, last = 0 } = tryRange(range) ?? {}
+    return peer !== undefined && first <= peer && peer <= last ? { source, size: last - first } : []
+  })
+  return fitting.toSorted((one, other) => one.size - other.size)[0]?.source
 }
 
 /** Addresses of the servers in HAProxy's configuration. */

@@ -1,23 +1,17 @@
 import type { Problem } from '../../common/errors.ts'
 import { isMaster, masterManifests } from '../../plan/host-node.ts'
-import {
-  type ClusterConfiguration,
-  type Component,
-  editCommand,
-  sections,
-  settingsOf,
-} from './cluster-configuration.ts'
+import { type ClusterConfiguration, editCommand, sections, settingsOf } from './cluster-configuration.ts'
+import { addressesOf } from './host-facts.ts'
 import type { SeenCluster } from './look.ts'
 import { podSettings, type SettingKind } from './pod-settings.ts'
 import type { ManifestPair } from './read-manifests.ts'
+import type { Component } from './static-pod.ts'
 
 export interface ComparedMaster {
   name: string
   address: string
   manifests: readonly ManifestPair[]
   configuration: ClusterConfiguration
-  /** Then a lost master must be replaced without restarting the others. */
-  isHighlyAvailable: boolean
   /** Its images are about to change anyway. */
   isUpgraded: boolean
 }
@@ -31,18 +25,22 @@ interface Difference {
 }
 
 /**
- * New masters get what kubeadm renders from its configuration. Edits and patches of a master's manifests would not
- * reach them: without the flag for encryption, for example, an apiserver cannot read Secrets. Pure.
+ * Edits and patches of a master's manifests that kubeadm's configuration lacks. New masters get them, but `kubeadm upgrade`
+ * drops them. Its users know that, so it is an error only if Secrets could no longer be read. Pure.
  */
 export function driftProblems(master: ComparedMaster): Problem[] {
   return master.manifests.flatMap((pair) => {
     const found = differences(pair).filter((one) => !isHarmless(one, pair.component, master))
     if (found.length === 0) return []
-    const isTuning = found.every(({ kind, name }) => kind === 'field' && /^resources$|Probe$/.test(name))
+    const losesKey =
+      master.isUpgraded && found.some(({ name, live }) => name === 'encryption-provider-config' && live)
+    const effect = master.isUpgraded
+      ? 'the upgrade drops that'
+      : 'new masters get that too, but `kubeadm upgrade` would drop it'
     return {
-      severity: isTuning && master.isHighlyAvailable ? 'warning' : 'error',
+      severity: losesKey ? 'error' : 'warning',
       path: `nodes.${master.name}`,
-      message: `/etc/kubernetes/manifests/${pair.component}.yaml on ${master.name} differs from kubeadm-config, from which ${master.isUpgraded ? 'the upgrade writes it again' : 'new masters get theirs'}: ${found.map(describe).join('; ')}`,
+      message: `/etc/kubernetes/manifests/${pair.component}.yaml on ${master.name} differs from kubeadm-config, and ${effect}: ${found.map(describe).join('; ')}`,
       remedy: remedyFor(found, pair.component, master.address),
     }
   })
@@ -128,13 +126,13 @@ function remedyFor(found: readonly Difference[], component: Component, address: 
   const edited = rest.filter(({ live }) => live !== undefined)
   return [
     settable.length > 0 &&
-      `Put the same into ${settable.join(' and ')} with ${editCommand}, or undo it in the manifest.`,
+      `Put the same into ${settable.join(' and ')} with ${editCommand} before the next upgrade.`,
     lacking.length > 0 &&
       `Add ${names(lacking)} to the manifest, or remove it from kubeadm-config if it is set there.`,
     found.some(isProxy) &&
       'kubeadm copies proxy variables from the login environment, usually /etc/environment. Remove those that the control plane should not have from there, on all masters.',
     edited.length > 0 &&
-      `kubeadm-config cannot set ${names(edited)} like this for all masters: undo the edit or patch in the manifest, and repeat it on each master afterwards if you need it.`,
+      `kubeadm-config cannot set ${names(edited)} like this for all masters: repeat the edit or patch on each master after an upgrade.`,
   ]
     .filter(Boolean)
     .join(' ')
@@ -155,7 +153,7 @@ export function hostSpecificProblems({
 }: Pick<SeenCluster, 'configuration' | 'nodes' | 'facts'>): Problem[] {
   const addresses = nodes
     .filter(isMaster)
-    .flatMap(({ name, address }) => [name, address, ...(facts.get(name)?.addresses ?? [])])
+    .flatMap(({ name, address }) => [name, address, ...addressesOf(facts.get(name) ?? { networks: [] })])
     .filter((address) => !address.startsWith('127.'))
   return masterManifests.flatMap((component) =>
     settingsOf(configuration, component)
@@ -168,8 +166,8 @@ export function hostSpecificProblems({
         ({ name, value }): Problem => ({
           severity: 'error',
           path: 'kubeadm-config',
-          message: `\`${sections[component]}.extraArgs\` has --${name}=${value}, which suits one master, but all would get it`,
-          remedy: `Remove it with ${editCommand}${/^(bind|listen)-/.test(name) ? ', or use 0.0.0.0' : ''}. The next plan shows whether the manifest has to change too.`,
+          message: `\`${sections[component]}.extraArgs\` has --${name}=${value}, which suits one master, but an upgrade would give it to all`,
+          remedy: `Remove it with ${editCommand}${/^(bind|listen)-/.test(name) ? ', or use 0.0.0.0' : ''}.`,
         }),
       ),
   )

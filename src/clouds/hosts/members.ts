@@ -1,144 +1,121 @@
-import { namesToCertify } from '../../plan/api-route.ts'
-import { installBackups } from './backups.ts'
-import { nodeConfiguration, withMasters } from './cluster-configuration.ts'
-import { etcdMembers, type Member, withEtcdctl } from './etcdctl.ts'
-import { guardFile } from './host-facts.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { retry } from '../../common/until.ts'
+import type { EtcdClient, EtcdMember } from '../../etcd/client.ts'
+import { compareMembers } from '../../etcd/compare.ts'
+import { endConnections } from '../../etcd/members.ts'
+import type { HostNode } from '../../plan/host-node.ts'
 import type { SeenCluster } from './look.ts'
-import { type At, kubeadmFile, nodesNamed, retry, type Work, workingMaster } from './work.ts'
+import { followModel } from './masters.ts'
+import { peerUrl } from './new-manifests.ts'
+import {
+  type ConnectedNode,
+  connected,
+  hostsNamed,
+  nodesNamed,
+  type StepContext,
+  workingMaster,
+} from './step-context.ts'
 
-const joinTimeoutMs = 5 * 60_000
+/** etcd refuses changes while a member is not connected, so each is tried for a while. */
+const changing = { timeoutMs: 60_000, everyMs: 200 }
+/** The image may have to be pulled, and the database may be large. */
+const joining = { timeoutMs: 10 * 60_000, everyMs: 200 }
 
 /**
  * While two members vote, losing either stops all writes. etcd accepts another member only if all voters have been
  * connected for five seconds. So each learner waits that long before it votes, and the next one joins at once.
  */
-const settleSeconds = 6
+const settleMs = 6_000
+
+/** The member of a master that works, other than this node's. */
+async function otherMember(context: StepContext, seen: SeenCluster, node: HostNode): Promise<EtcdClient> {
+  const { memberId } = workingMaster(context, seen, node.name).node
+  const { clients, masters, members } = await context.etcd()
+  const name = members.find(({ id }) => id === memberId)?.name
+  return clients.of(masters.find(({ seat }) => seat === name) ?? { address: '' }, 'main')
+}
 
 /** Adds one member after the other: as a learner that copies the data first, then with a vote. */
-export async function addMembers(work: Work, names: readonly string[]): Promise<void> {
-  const seen = await work.look()
-  const joining = nodesNamed(work, seen, names)
-  for (const [index, { node, host }] of joining.entries()) {
-    const { host: master } = workingMaster(work, seen, node.name)
-    work.progress(`${node.name} copies the data`)
-    const url = `https://${node.address}:2380`
-    const members = await etcdMembers(master)
-    let own = members.find(({ peerUrls }) => peerUrls.includes(url))
-    // A voter without a manifest has lost its data, and must not come back under the same ID.
-    if (own && !own.isLearner && !node.manifests.includes('etcd')) {
-      await withEtcdctl(master, removeScript, [own.id], joinTimeoutMs)
-      own = undefined
-    }
-    if (!own) {
-      await withEtcdctl(master, addScript, [node.name, url], joinTimeoutMs)
-      own = (await etcdMembers(master)).find(({ peerUrls }) => peerUrls.includes(url))
-    }
-    if (!own) throw new Error(`etcd does not list ${url} after it was added`)
-    if (own.name === '') await startMember(work, seen, { node, host }, await etcdMembers(master))
-    const waits = index < joining.length - 1 ? settleSeconds : 0
-    await withEtcdctl(master, promoteScript, [own.id, String(waits)], joinTimeoutMs)
-  }
+export async function addMembers(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  const nodes = nodesNamed(context, seen, names)
+  // A learner of an interrupted command comes first, because etcd takes only one at a time.
+  nodes.sort((one, other) => Number(!!other.node.member) - Number(!!one.node.member))
+  for (const next of nodes) await addMember(context, seen, next, next === nodes.at(-1) ? 0 : settleMs)
 }
 
-/** Moves the data of a member that has left to another folder. */
-export const keepData = `
-keep_data() {
-  [ -d "$1/member" ] || return 0
-  mkdir -p /var/lib/holdfast
-  mv "$1" "/var/lib/holdfast/etcd-$(date +%Y%m%dt%H%M%S)"
-}
-`
-
-/**
- * Data of an earlier member would keep this one from starting. If its host was away while etcd was rebuilt, that member
- * still runs, and an apiserver serves its old data.
- */
-const startScript = `
-set -e
-${keepData}
-cd /etc/kubernetes/manifests
-if [ -f etcd.yaml ]; then
-  rm -f etcd.yaml kube-apiserver.yaml kube-controller-manager.yaml kube-scheduler.yaml
-  for try in $(seq 300); do
-    pgrep -x 'etcd|kube-apiserver' >/dev/null || break
-    sleep 0.2
-  done
-fi
-keep_data "$2"
-kubeadm init phase etcd local --config "$1" >/dev/null`
-
-async function startMember(work: Work, seen: SeenCluster, { node, host }: At, members: readonly Member[]) {
-  const initialCluster = members
-    .flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name || node.name}=${url}`))
-    .join(',')
-  await writeConfiguration(work, seen, { node, host }, initialCluster)
-  await host.run(['sh', '-c', startScript, 'sh', kubeadmFile, dataFolder(seen)], { timeoutMs: 60_000 })
-}
-
-export const dataFolder = ({ configuration }: SeenCluster): string =>
-  configuration.etcd?.local?.dataDir ?? '/var/lib/etcd'
-
-/** Writes kubeadm's configuration for this node. */
-export async function writeConfiguration(
-  work: Work,
+async function addMember(
+  context: StepContext,
   seen: SeenCluster,
-  { node, host }: At,
-  initialCluster?: string,
+  { node, host }: ConnectedNode,
+  pauseMs: number,
 ): Promise<void> {
-  const names = namesToCertify(seen, work.wanted, work.cluster.spec.balancer)
-  const { name, address } = node
-  const identity = { name, address, port: seen.endpoint.port, ...(initialCluster ? { initialCluster } : {}) }
-  const text = nodeConfiguration(withMasters(seen.configuration, seen.endpoint, names), identity)
-  await host.writeFile(kubeadmFile, text)
-}
-
-/** etcd refuses changes while a member is not connected, so each is tried for a while. */
-const addScript = `${retry}
-retry 150 etcdctl member add "$1" --learner --peer-urls="$2"`
-
-export const removeScript = `${retry}
-retry 150 etcdctl member remove "$1"`
-
-const promoteScript = `${retry}
-started() { etcdctl member list --hex | grep "^$1, started"; }
-retry 600 started "$1"
-sleep "$2"
-retry 600 etcdctl member promote "$1"`
-
-const compareScript = `${retry}
-equal() {
-  rev=$(etcdctl endpoint status -w fields | sed -n 's/^"Revision" : //p')
-  hashes=$(etcdctl endpoint hashkv --cluster --rev="$rev" -w fields | sed -n 's/^"Hash" : //p')
-  echo "hashes at revision $rev:" $hashes
-  [ "$(echo "$hashes" | wc -l)" = "$1" ] && [ "$(echo "$hashes" | sort -u | wc -l)" = 1 ]
-}
-retry 50 equal "$1"`
-
-/** @throws HostCommandError with all hashes if members have different data. */
-export async function compareMembers(work: Work): Promise<void> {
-  const seen = await work.look()
-  const voters = seen.nodes.filter(({ member }) => member === 'voter').length
-  await withEtcdctl(workingMaster(work, seen).host, compareScript, [String(voters)], 60_000)
-}
-
-/**
- * kubeadm's etcd starts with whatever is in its folder. If its disk is not mounted, an empty member would take part in
- * elections, or even found an empty cluster. This runs before kubelet starts and sets the manifest aside. Backups on the
- * masters' own disks help if all members lose their data.
- */
-export async function guardEtcd(work: Work, names: readonly string[]): Promise<void> {
-  const seen = await work.look()
-  const manifest = '/etc/kubernetes/manifests/etcd.yaml'
-  const member = `${dataFolder(seen)}/member`
-  const aside = '/etc/kubernetes/etcd-without-data.yaml'
-  const dropIn = `# Written by Holdfast. Without its data, etcd must not start; see \`holdfast validate cluster\`.
-[Service]
-ExecStartPre=-/bin/sh -c '[ ! -f ${manifest} ] || [ -d ${member} ] || mv ${manifest} ${aside}'
-`
-  await Promise.all(
-    nodesNamed(work, seen, names).map(async ({ host }) => {
-      await host.writeFile(guardFile, dropIn, { mode: 0o644 })
-      await installBackups(host)
-    }),
+  context.progress(`${node.name} copies the data`)
+  const etcd = await otherMember(context, seen, node)
+  const list = async (): Promise<EtcdMember[]> => (await etcd.memberList()).members
+  const own = async (): Promise<EtcdMember | undefined> =>
+    (await list()).find(({ peerUrls }) => peerUrls.includes(peerUrl(node)))
+  // A member without a manifest has lost its data, and must not come back under the same ID.
+  if (node.member && node.member !== 'unstarted' && !node.manifests.includes('etcd'))
+    await removeMember(context, seen, node)
+  const { id, name } = await retry(
+    async () => (await own()) ?? etcd.memberAdd({ peerUrls: [peerUrl(node)], isLearner: true }),
+    changing,
   )
+  if (name === '') {
+    const peers = (await retry(list, changing)).flatMap((member) =>
+      member.peerUrls.map((url) => `${member.name || node.name}=${url}`),
+    )
+    const { etcd: manifest } = await followModel(context, seen, { node, host }, peers.join(','))
+    await context.agents.run(host, 'start-member', { manifest })
+  }
+  await retry(async () => {
+    if (!(await own())?.name)
+      throw new Error(
+        `etcd does not start on ${node.name}. Check \`holdfast logs ${node.name} --component etcd-main\``,
+      )
+  }, joining)
+  await sleep(pauseMs)
+  await retry(async () => (await own())?.isLearner && etcd.memberPromote(id), joining)
+}
+
+/** If the leader left, writes would wait for an election. */
+export async function handOver(context: StepContext, seen: SeenCluster, node: HostNode): Promise<void> {
+  const own = seen.etcd.statuses.find(({ status }) => status && status.memberId === node.memberId)
+  const { memberId } = workingMaster(context, seen, node.name).node
+  if (!own || !memberId) return
+  const client = (await context.etcd()).clients.of(own.machine, 'main')
+  await retry(
+    async () => (await client.status()).leaderId === node.memberId && client.moveLeader(memberId),
+    changing,
+  )
+}
+
+export async function removeMember(context: StepContext, seen: SeenCluster, node: HostNode): Promise<void> {
+  const { memberId } = node
+  if (!memberId) return
+  const etcd = await otherMember(context, seen, node)
+  const leaderId = seen.etcd.statuses.find(({ serves }) => serves)?.status?.leaderId
+  const leader = seen.nodes.find((one) => one.memberId === leaderId && !one.unreachable)
+  // Not every kernel can do that, and it only saves seconds.
+  if (node.memberFault && leader)
+    await endConnections(connected(context, leader).host, 'main', node.address).catch(() => {})
+  await retry(
+    async () =>
+      (await etcd.memberList()).members.some(({ id }) => id === memberId) && etcd.memberRemove(memberId),
+    changing,
+  )
+}
+
+/** @throws Error if members have different data. */
+export async function compareData(context: StepContext): Promise<void> {
+  const difference = await retry(async () => {
+    const { clients, masters } = await context.etcd()
+    return compareMembers(masters.map((master) => ({ name: master.id, client: clients.of(master, 'main') })))
+  }, changing)
+  if (difference) throw new Error(`In etcd, ${difference}`)
+}
+
+export async function guardEtcd(context: StepContext, names: readonly string[]): Promise<void> {
+  await Promise.all(hostsNamed(context, names).map(({ host }) => context.agents.run(host, 'guard-etcd')))
 }

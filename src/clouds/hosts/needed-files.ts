@@ -1,101 +1,120 @@
-import { posix } from 'node:path'
 import type { Problem } from '../../common/errors.ts'
+import { error } from '../../common/problems.ts'
+import type { Host } from '../../hosts/host.ts'
 import { masterManifests } from '../../plan/host-node.ts'
+import { type ListedFile, type Listing, listFiles, type Wanted } from './list-files.ts'
+import { inKubernetes, isWithin } from './paths.ts'
 import {
-  type ClusterConfiguration,
-  type ExtraVolume,
-  editCommand,
-  settingsOf,
-} from './cluster-configuration.ts'
-import type { ListedFile, Listing, Wanted } from './list-files.ts'
-import { isWithin, normalPath } from './paths.ts'
+  containersOf,
+  flagsOf,
+  type Manifests,
+  type Mount,
+  mountsOf,
+  onHost,
+  parsePod,
+} from './static-pod.ts'
 
-const inKubernetes = (names: readonly string[]): string[] => names.map((name) => `/etc/kubernetes/${name}`)
+/** Finds the files that a master's control plane reads, and decides which of them a new master gets. */
+
 const pairs = (...names: string[]): string[] =>
   names.flatMap((name) => [`pki/${name}.crt`, `pki/${name}.key`])
 
 /** The same on every master. New ones get copies. */
-export const clusterKeys = inKubernetes([
-  ...pairs('ca', 'front-proxy-ca', 'etcd/ca'),
-  'pki/sa.key',
-  'pki/sa.pub',
-])
+export const clusterKeys = [...pairs('ca', 'front-proxy-ca', 'etcd/ca'), 'pki/sa.key', 'pki/sa.pub'].map(
+  inKubernetes,
+)
 
-/** kubeadm makes these for each host. */
-const hostFiles = inKubernetes([
-  ...['kubelet', 'admin', 'controller-manager', 'scheduler'].map((name) => `${name}.conf`),
+/** kubeadm makes these for each master. */
+export const masterFiles = [
+  ...['admin', 'super-admin', 'controller-manager', 'scheduler'].map((name) => `${name}.conf`),
   ...pairs('apiserver', 'apiserver-kubelet-client', 'apiserver-etcd-client', 'front-proxy-client'),
   ...pairs('etcd/server', 'etcd/peer', 'etcd/healthcheck-client'),
-  ...masterManifests.map((name) => `manifests/${name}.yaml`),
-])
+].map(inKubernetes)
 
 /** Every host has its own, whatever they contain at the moment. */
-const systemFiles = ['/etc/hosts', '/etc/hostname', '/etc/machine-id', '/etc/resolv.conf']
+const hostFiles = [
+  ...masterFiles,
+  ...['kubelet.conf', 'manifests'].map(inKubernetes),
+  ...['hosts', 'hostname', 'machine-id', 'resolv.conf', 'localtime', 'timezone', 'passwd', 'group'].map(
+    (name) => `/etc/${name}`,
+  ),
+]
 
-/** What new masters get besides the cluster's keys: the apiserver's volumes below /etc. */
-export const copiedVolumes = (configuration: ClusterConfiguration): string[] =>
-  settingsOf(configuration, 'kube-apiserver')
-    .extraVolumes.map(({ hostPath }) => normalPath(hostPath))
-    .filter((path) => path.startsWith('/etc/') && !systemFiles.includes(path))
-
-/** Volumes whose copy would give new masters the identity of the first. Pure. */
-export const volumeProblems = (configuration: ClusterConfiguration): Problem[] =>
-  copiedVolumes(configuration).flatMap((volume) => {
-    const own = hostFiles.find((file) => isWithin(file, volume))
-    if (!own) return []
-    return {
-      severity: 'error',
-      path: 'kubeadm-config',
-      message: `\`apiServer.extraVolumes\` has ${volume}, which new masters would get a copy of, but each needs its own ${own}`,
-      remedy: `Mount only the files that the apiserver needs, or a folder that has nothing else, both with ${editCommand} and in its manifest. kubeadm mounts /etc/kubernetes/pki anyway.`,
-    }
-  })
+/** What the system keeps there is not copied, unless a flag names it. */
+const systemFolders = [
+  '/usr',
+  '/lib',
+  '/etc/ssl/certs',
+  '/etc/pki/ca-trust',
+  '/etc/pki/tls/certs',
+  '/etc/ca-certificates',
+  '/var/log',
+  '/var/lib/kubelet',
+  '/var/run',
+  '/run',
+  '/tmp',
+  '/proc',
+  '/sys',
+  '/dev',
+]
 
 /** Components write there. */
-const outputFlags = /^(audit-log-path|log-(file|dir|outputs)|(data|wal|cert)-dir)$/
+const outputFlags = /^(audit-log-path|log-(file|dir|outputs)|(data|wal|cert)-dir|flex-volume-plugin-dir)$/
 
-const volumesOf = (configuration: ClusterConfiguration): ExtraVolume[] =>
-  masterManifests.flatMap((component) => settingsOf(configuration, component).extraVolumes)
+export interface Needs {
+  wanted: Wanted[]
+  mounts: Mount[]
+}
 
-/** Paths on the host that flags name: `/a`, `/a,/b:name` or `unix:///a`. */
-function flagPaths(configuration: ClusterConfiguration): { path: string; isOutput: boolean }[] {
-  return masterManifests.flatMap((component) => {
-    const { extraArgs, extraVolumes } = settingsOf(configuration, component)
-    return extraArgs.flatMap(({ name, value }) =>
-      [...String(value).matchAll(/(?:^|,)(?:unix:\/\/)?(\/[^,:]+)/g)].flatMap(([, inPod = '']) => {
-        const path = onHost(normalPath(inPod), extraVolumes)
+/** Volumes, and paths that flags name: `/a`, `/a,/b:name` or `unix:///a`. Pure. */
+export function needsOf(manifests: Manifests): Needs {
+  const containers = masterManifests.flatMap((component) => {
+    const pod = parsePod(manifests[component] ?? '')
+    return containersOf(pod).map((container) => ({
+      flags: flagsOf(container),
+      mounts: mountsOf(pod, container),
+    }))
+  })
+  const named = containers.flatMap(({ flags, mounts }) =>
+    flags.flatMap(({ name, value }) =>
+      [...value.matchAll(/(?:^|,)(?:unix:\/\/)?(\/[^,:]+)/g)].flatMap(([, inPod = '']) => {
+        const path = onHost(inPod, mounts)
         return path ? [{ path, isOutput: outputFlags.test(name) }] : []
       }),
-    )
-  })
-}
-
-/** Without a volume, a pod sees only these of the host's folders. */
-const alwaysMounted =
-  /^\/(etc\/(kubernetes\/pki|ssl\/certs|pki|ca-certificates)|usr(\/local)?\/share\/ca-certificates)\//
-
-function onHost(inPod: string, volumes: readonly ExtraVolume[]): string | undefined {
-  const [volume] = volumes
-    .filter(({ mountPath }) => isWithin(inPod, normalPath(mountPath)))
-    .toSorted((one, other) => other.mountPath.length - one.mountPath.length)
-  if (volume) return posix.resolve(volume.hostPath, posix.relative(normalPath(volume.mountPath), inPod))
-  return alwaysMounted.test(inPod) ? inPod : undefined
-}
-
-/** What to compare on a master and a new one. Of a folder with logs or kubeadm's files, only what flags name. Pure. */
-export function neededPaths(configuration: ClusterConfiguration): Wanted[] {
-  const named = flagPaths(configuration)
-  const notCompared = [...hostFiles, ...named.filter(({ isOutput }) => isOutput).map(({ path }) => path)]
-  const copied = copiedVolumes(configuration)
-  const volumes = volumesOf(configuration).map(({ hostPath }) => {
-    const path = normalPath(hostPath)
-    const isMixed = isWithin(path, '/var/log') || notCompared.some((other) => isWithin(other, path))
-    return { path, isWhole: copied.includes(path) || !isMixed }
-  })
-  return [
-    ...volumes,
-    ...named.filter(({ isOutput }) => !isOutput).map(({ path }) => ({ path, isWhole: false })),
+    ),
+  )
+  const outputs = named.filter(({ isOutput }) => isOutput).map(({ path }) => path)
+  const isMixed = (path: string): boolean =>
+    [...hostFiles, ...outputs, ...systemFolders].some((other) => isWithin(other, path)) ||
+    systemFolders.some((folder) => isWithin(path, folder))
+  const mounts = containers.flatMap((container) => container.mounts)
+  const wanted = [
+    ...mounts.map(({ hostPath: path }) => ({ path, isWhole: !isMixed(path) })),
+    ...named.map(({ path }) => ({ path, isWhole: false })),
   ]
+  return { wanted: wanted.filter(({ path }) => !outputs.includes(path) && !isNotCompared(path)), mounts }
+}
+
+const isNotCompared = (path: string): boolean =>
+  [...hostFiles, ...clusterKeys].some((own) => isWithin(path, own))
+
+/** A flag names the admission settings, which name a kubeconfig, which names a certificate. */
+const longestChain = 4
+
+/** What a master has of its control plane's needs, and the files that these name. */
+export async function listNeeded(host: Host, { wanted, mounts }: Needs): Promise<Listing> {
+  const all = new Map<string, ListedFile>()
+  const folders = [...new Set(mounts.map(({ mountPath }) => mountPath))].filter((path) => path !== '/')
+  let next = wanted
+  for (let round = 0; round < longestChain && next.length > 0; round++) {
+    const found = await listFiles(host, next, folders)
+    for (const [path, file] of found) all.set(path, file)
+    next = [...found.values()]
+      .flatMap(({ references }) => references.flatMap((reference) => onHost(reference, mounts) ?? []))
+      .filter((path) => !all.has(path) && !isNotCompared(path))
+      .map((path) => ({ path, isWhole: false }))
+  }
+  return all
 }
 
 export interface FilesOn {
@@ -103,63 +122,65 @@ export interface FilesOn {
   files: Listing
 }
 
-/** Files that a new master would lack, and files of its own that are in the way of copies. Pure. */
-export function fileProblems(
-  configuration: ClusterConfiguration,
+const mostBytes = 8 * 2 ** 20
+
+/**
+ * What a new master has to get, and what prevents that. A file of its own is never overwritten. Pure.
+ * @param copied what it got from an earlier attempt
+ */
+export function planCopies(
+  { mounts }: Needs,
   master: FilesOn,
   next: FilesOn,
-  getsCopies: boolean,
-): Problem[] {
-  const copied = getsCopies ? copiedVolumes(configuration) : []
-  const logs = flagPaths(configuration).filter(({ isOutput }) => isOutput)
-  const [lacking, conflicting]: [string[], string[]] = [[], []]
+  copied: readonly string[],
+): { copies: string[]; problems: Problem[] } {
+  const [copies, sockets, conflicts]: [string[], string[], string[]] = [[], [], []]
   for (const [path, file] of master.files) {
-    if ([...clusterKeys, ...hostFiles, ...systemFiles].includes(path)) continue
     const there = next.files.get(path)
-    const isAnyLog = logs.some((log) => isLog(path, log.path))
-    if (isAnyLog && (there || !mustExist(path, file, configuration))) continue
     if (there?.kind === file.kind && there.digest === file.digest) continue
-    if (willBeCopied(path, file, copied, master.files)) {
-      if (there) conflicting.push(path)
-    } else if (file.kind !== 'folder' || mustExist(path, file, configuration)) lacking.push(path)
+    if (file.kind === 'socket') sockets.push(path)
+    else if (there && !copied.includes(path)) conflicts.push(path)
+    else if (file.kind === 'file' || !isCreated(path, mounts)) copies.push(path)
   }
+  const sizeBytes = copies.reduce((sum, path) => sum + (master.files.get(path)?.sizeBytes ?? 0), 0)
   const problem = (paths: readonly string[], message: string, remedy: string): Problem[] =>
-    paths.length === 0
-      ? []
-      : [{ severity: 'error', path: `nodes.${next.name}`, message: `${message}: ${someOf(paths)}`, remedy }]
-  const hasSocket = lacking.some((path) => master.files.get(path)?.kind === 'socket')
-  return [
+    paths.length === 0 ? [] : [error(`nodes.${next.name}`, `${message}: ${someOf(paths)}`, remedy)]
+  const problems = [
     ...problem(
-      lacking,
-      `the control plane needs files of ${master.name} that Holdfast does not copy, and that are missing or different on ${next.name}`,
-      `Copy them from ${master.name} to the same paths on ${next.name}.${hasSocket ? ' For a socket, start the program that listens on it there.' : ''}`,
+      sockets,
+      `the control plane of ${master.name} uses sockets that ${next.name} lacks`,
+      `Start the programs that listen on them on ${next.name}.`,
     ),
     ...problem(
-      conflicting,
-      `copies of the apiserver's volumes on ${master.name} conflict with other files on ${next.name}`,
-      `Move them away on ${next.name}, or make them equal. If it needs them as they are, mount less in \`apiServer.extraVolumes\` and in the manifest.`,
+      conflicts,
+      `the control plane of ${master.name} uses files that are different on ${next.name}`,
+      `Move them away on ${next.name}, or make them equal.`,
+    ),
+    ...problem(
+      sizeBytes > mostBytes ? copies : [],
+      `the control plane of ${master.name} mounts more than ${mostBytes / 2 ** 20} MiB that ${next.name} lacks`,
+      `Copy them to the same paths on ${next.name}.`,
     ),
   ]
+  return { copies, problems }
 }
 
-/** Old logs are called `audit-TIME.log`. */
-function isLog(path: string, log: string): boolean {
-  const { dir, name } = posix.parse(log)
-  return path === log || (path.startsWith(`${dir}/${name}-`) && /-\d{4}-\d\d-\d\dT/.test(path))
-}
+/** Whether kubelet or the runtime creates this folder as a volume. */
+const isCreated = (path: string, mounts: readonly Mount[]): boolean =>
+  mounts.some(({ hostPath, type }) => hostPath === path && ['', 'DirectoryOrCreate'].includes(type))
 
-/** tar skips sockets, and copies a link without what is behind it. */
-function willBeCopied(path: string, { kind }: ListedFile, copied: readonly string[], all: Listing): boolean {
-  const reaches = (volume: string) => path === volume || (isWithin(path, volume) && !all.get(volume)?.target)
-  return kind !== 'socket' && copied.some(reaches)
-}
-
-/** Whether it is a volume that would not be created. One without a type becomes a folder. */
-function mustExist(path: string, { kind }: ListedFile, configuration: ClusterConfiguration): boolean {
-  const created = kind === 'folder' ? ['', 'DirectoryOrCreate'] : ['FileOrCreate']
-  return volumesOf(configuration).some(
-    ({ hostPath, pathType = '' }) => normalPath(hostPath) === path && !created.includes(pathType),
+/** Compares a new master with a present one. Changes nothing. */
+export async function compareFiles(
+  needs: Needs,
+  master: FilesOn,
+  host: Host,
+  copied: readonly string[],
+): Promise<ReturnType<typeof planCopies>> {
+  const files = await listFiles(
+    host,
+    [...master.files.keys()].map((path) => ({ path, isWhole: false })),
   )
+  return planCopies(needs, master, { name: host.name, files }, copied)
 }
 
 const shownPaths = 8

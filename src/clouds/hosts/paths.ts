@@ -6,3 +6,61 @@ export const normalPath = (path: string): string => posix.resolve('/', path)
 /** Whether a path is this folder or below it. Both must be normal. */
 export const isWithin = (path: string, folder: string): boolean =>
   path === folder || path.startsWith(folder === '/' ? '/' : `${folder}/`)
+
+export const kubernetesFolder = '/etc/kubernetes'
+export const inKubernetes = (name: string): string => `${kubernetesFolder}/${name}`
+
+/** kubelet runs the manifests in this folder. */
+export const manifestsFolder = inKubernetes('manifests')
+/** Manifests of components that an operator stopped. */
+export const stoppedManifests = inKubernetes('holdfast-stopped')
+/** Manifests that a running or interrupted recovery has set aside. */
+export const recoveryManifests = inKubernetes('holdfast-recovery')
+/** etcd's manifest, if its data was missing when kubelet started. */
+export const manifestWithoutData = inKubernetes('etcd-without-data.yaml')
+
+/** Where a component's manifest may be. The first that exists counts. */
+export const manifestPlaces = (component: string): string[] => [
+  ...[manifestsFolder, recoveryManifests, stoppedManifests].map((folder) => `${folder}/${component}.yaml`),
+  ...(component === 'etcd' ? [manifestWithoutData] : []),
+]
+
+/** kubeadm's configuration for the master on this host. Holds no secrets. */
+export const kubeadmFile = inKubernetes('holdfast-kubeadm.yaml')
+/** Lists the files that Holdfast copied from another master, one per line. */
+export const copiedList = inKubernetes('holdfast-copied')
+/** The endpoint's line of /etc/hosts. */
+export const endpointFile = inKubernetes('holdfast-endpoint')
+/** Exists until a new cluster does. Without it, data of etcd belongs to another cluster. */
+export const foundingMark = inKubernetes('holdfast-founding')
+/** Exists until a cluster that `restore` founded has the backup's data. */
+export const placeholderMark = inKubernetes('holdfast-placeholder')
+
+export const stateFolder = '/var/lib/holdfast'
+export const backupsFolder = `${stateFolder}/etcd-backups`
+/** What a recovery makes the new data from. */
+export const recoverySnapshot = `${stateFolder}/etcd-rebuild.db`
+/** A master's /etc/kubernetes before Holdfast first changed it. */
+export const originalFolder = `${stateFolder}/kubernetes-before`
+export const balancerFolder = `${stateFolder}/balancer`
+export const balancerConfig = `${balancerFolder}/etc/haproxy.cfg`
+export const gatewayFolder = `${stateFolder}/gateway`
+export const gatewayConfig = `${gatewayFolder}/etc/gateway.conf`
+
+export const settingsFile = '/etc/holdfast/host.json'
+/** The checksums of the agent's files. It is written after them. */
+export const installedFile = '/opt/holdfast/installed'
+/** What the running agent waits for. */
+export const statusFile = '/run/holdfast/agent.json'
+
+export const unitFile = (name: string): string => `/etc/systemd/system/${name}`
+export const agentUnit = 'holdfast-agent.service'
+export const balancerUnit = 'holdfast-balancer.service'
+export const gatewayUnit = 'holdfast-gateway.service'
+/** Connect pods on a host that has no agent. */
+export const frozenNetwork = {
+  unit: 'holdfast-pod-network.service',
+  script: inKubernetes('holdfast-pod-network.sh'),
+} as const
+export const guardFile = unitFile('kubelet.service.d/20-holdfast-etcd.conf')
+export const endpointDropIn = unitFile('kubelet.service.d/25-holdfast-endpoint.conf')

@@ -3,9 +3,9 @@ import { type ConvertStep, planConversion } from '../../plan/convert.ts'
 import { type HostNode, type HostsCluster, masterManifests } from '../../plan/host-node.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
+import { isSameSettings, settingsFor, type Wishes } from './agent-settings.ts'
+import { endpointName } from './endpoint-choice.ts'
 import type { HostFacts } from './host-facts.ts'
-
-export const endpointName = (cluster: string): string => `api.${cluster}.internal`
 
 /**
  * The steps that lead to the declared masters and nodes. A new cluster is founded with one master and grows like any
@@ -50,6 +50,53 @@ export function planHosts(
   return [...steps, ...planConversion({ ...later, nodes }, wanted, spec.balancer)]
 }
 
+/**
+ * Puts the agent around a plan. Its files come first, because steps use them. It starts last, with the roles that the
+ * hosts have then. Pure.
+ * @param facts of every host that answers
+ */
+export function withAgents(
+  steps: readonly ConvertStep[],
+  wishes: Wishes,
+  seen: HostsCluster | undefined,
+  facts: ReadonlyMap<string, HostFacts>,
+): ConvertStep[] {
+  const hosts = (wishes.cluster.spec.hosts ?? []).filter(({ name }) => facts.has(name))
+  const behind = hosts.filter(({ name, role }) => {
+    const internalIp = seen?.nodes.find((node) => node.name === name)?.internalIp ?? ''
+    const { settings, waiting } = facts.get(name) ?? {}
+    const lacksKey = role === 'master' && wishes.backupKey === undefined
+    return (
+      !waiting ||
+      lacksKey ||
+      !isSameSettings(settingsFor(wishes, { name, internalIp, role }, facts), settings)
+    )
+  })
+  const lacking = hosts.filter(({ name }) => !facts.get(name)?.hasAgentFiles)
+  const voters = seen?.nodes.filter(({ member }) => member === 'voter').length ?? 0
+  const step = (
+    action: ConvertStep['action'],
+    some: readonly HostSpec[],
+    reason: string,
+    votersAfter: number,
+  ): ConvertStep[] => {
+    const nodes = some.map(({ name }) => name)
+    return nodes.length > 0
+      ? [{ action, nodes, where: `agent on ${nodes.join(', ')}`, reason, votersAfter }]
+      : []
+  }
+  return [
+    ...step('copy-agent', lacking, 'its files in /opt/holdfast', voters),
+    ...steps,
+    ...step(
+      'start-agent',
+      behind,
+      'it renews certificates, takes backups, and keeps the network and add-ons',
+      steps.at(-1)?.votersAfter ?? voters,
+    ),
+  ]
+}
+
 /** What `found-cluster` leaves. */
 function founded(cluster: string, { api, balancer }: ClusterSpec['spec'], first: HostSpec): HostsCluster {
   const endpoint = { name: endpointName(cluster), port: api.port }
@@ -73,6 +120,7 @@ function founded(cluster: string, { api, balancer }: ClusterSpec['spec'], first:
 export const newNode = ({ name, address }: Pick<HostNode, 'name' | 'address'>): HostNode => ({
   name,
   address,
+  internalIp: address,
   isPrepared: false,
   manifests: [],
   isMarked: false,

@@ -1,5 +1,5 @@
-import { parse } from 'yaml'
 import { normalPath } from './paths.ts'
+import { flagsOf, mainContainer, parsePod } from './static-pod.ts'
 
 /** What a static pod's manifest says, in a form in which order and spelling do not matter. */
 export type PodSettings = Record<SettingKind, ReadonlyMap<string, string>>
@@ -7,33 +7,22 @@ export type PodSettings = Record<SettingKind, ReadonlyMap<string, string>>
 /** `field` is everything else in the pod's `spec`, which kubeadm's configuration cannot set. */
 export type SettingKind = 'flag' | 'variable' | 'volume' | 'image' | 'field'
 
-interface Container {
-  name?: string
-  image?: string
-  command?: unknown[]
-  args?: unknown[]
-  env?: { name: string }[]
-  volumeMounts?: { name: string; mountPath: string; readOnly?: boolean }[]
-  ports?: unknown
-}
-
-interface PodSpec {
-  containers?: Container[]
-  volumes?: { name: string; hostPath?: { path: string } }[]
-}
-
 /** @throws if the text is not YAML. */
 export function podSettings(manifest: string, component: string): PodSettings {
-  // Errors of the parser would quote the manifest, which may have a password in a variable.
-  const pod = parse(manifest, { uniqueKeys: false, prettyErrors: false }) as { spec?: PodSpec } | null
-  const { containers = [], volumes, ...podFields } = pod?.spec ?? {}
-  const main = containers.find(({ name }) => name === component) ?? containers[0] ?? {}
+  const pod = parsePod(manifest)
+  const { containers = [], volumes, ...podFields } = pod.spec ?? {}
+  const main = mainContainer(pod, component)
   const { name: _name, ports: _ports, image = '', command, args, env, volumeMounts, ...fields } = main
-  const [program, ...words] = [...(command ?? []), ...(args ?? [])].map(String)
+  const [program] = [...(command ?? []), ...(args ?? [])].map(String)
   const sidecars = containers.filter((one) => one !== main).map((one) => [`container ${one.name}`, one])
   const others = [...Object.entries({ ...podFields, ...fields, program }), ...sidecars]
   return {
-    flag: flagsIn(words),
+    flag: new Map(
+      [...Map.groupBy(flagsOf(main), ({ name }) => name)].map(([name, all]) => [
+        name,
+        all.map(({ value }) => value).join('\n'),
+      ]),
+    ),
     variable: new Map((env ?? []).map(({ name, ...value }) => [name, canonical(value)])),
     volume: new Map(
       (volumeMounts ?? []).map(({ name, mountPath, readOnly, ...more }) => {
@@ -50,17 +39,6 @@ export function podSettings(manifest: string, component: string): PodSettings {
         .filter(([, value]) => value !== ''),
     ),
   }
-}
-
-/** `--a=1`, `--a 1` and `--a`. The values of a repeated flag are joined by line breaks. */
-function flagsIn(words: readonly string[]): Map<string, string> {
-  const flags = new Map<string, string>()
-  for (let at = 0; at < words.length; at++) {
-    const [, name = '', given] = /^-*([^=]*)(?:=(.*))?$/s.exec(words[at] ?? '') ?? []
-    const value = given ?? (words[at + 1]?.startsWith('-') === false ? words[++at] : undefined) ?? 'true'
-    flags.set(name, flags.has(name) ? `${flags.get(name)}\n${value}` : value)
-  }
-  return flags
 }
 
 /** kubeadm derives a probe's target from flags, and its patience at the start from a timeout that it does not store. */

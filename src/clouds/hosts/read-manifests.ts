@@ -1,11 +1,7 @@
 import { type Host, HostCommandError } from '../../hosts/host.ts'
 import { masterManifests } from '../../plan/host-node.ts'
-import {
-  type ClusterConfiguration,
-  type Component,
-  type NodeIdentity,
-  nodeConfiguration,
-} from './cluster-configuration.ts'
+import { type ClusterConfiguration, type NodeIdentity, nodeConfiguration } from './cluster-configuration.ts'
+import type { Component } from './static-pod.ts'
 
 /** The text of a master's manifest, and what kubeadm would write there. */
 export interface ManifestPair {

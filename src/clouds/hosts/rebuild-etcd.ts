@@ -2,159 +2,161 @@ import { randomBytes } from 'node:crypto'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { asStep, type Report } from '../../common/events.ts'
-import { commitWholeLog } from '../../etcd/wal.ts'
+import { retry } from '../../common/until.ts'
 import { download } from '../../hosts/download.ts'
-import type { Host } from '../../hosts/host.ts'
+import type { SshHost } from '../../hosts/ssh.ts'
 import { planConversion } from '../../plan/convert.ts'
 import { revisionsPerGeneration } from '../../quorum/records.ts'
-import type { FolderCopy, OwnSource } from '../own-etcd.ts'
+import type { DataCopy, LostEtcd, RebuildMeans } from '../control-plane.ts'
+import type { MemberFiles } from './agent/recovery.ts'
 import { changeHosts } from './change-hosts.ts'
-import { restartKubelet } from './endpoint.ts'
-import { runningTools } from './etcd-tools.ts'
 import type { SeenCluster } from './look.ts'
-import { compareMembers } from './members.ts'
-import * as scripts from './rebuild-scripts.ts'
-import { type Seat, withLog } from './surviving-data.ts'
-import { retry, type Work } from './work.ts'
+import { compareData } from './members.ts'
+import { manifestsFolder, recoverySnapshot } from './paths.ts'
+import { readFiles } from './read-files.ts'
+import type { Component } from './static-pod.ts'
+import { type StepContext, untilReady } from './step-context.ts'
 
-/** Long enough for a database of several gigabytes. */
-const copyTimeoutMs = 20 * 60_000
-const startTimeoutMs = 5 * 60_000
-const snapshotFile = `${scripts.workFolder}/snapshot.db`
+/** A master that answers, and has or had a member. */
+export type Survivor = MemberFiles & { host: SshHost }
 
-const sh = (host: Host, script: string, ...words: string[]): Promise<string> =>
-  host.run(['sh', '-c', script, 'sh', ...words], { timeoutMs: copyTimeoutMs }).then(({ stdout }) => stdout)
+/** A member's data in a folder of a host. */
+export type FolderCopy = DataCopy & { folder: string }
 
-/**
- * Gives all these masters the data of one copy. None starts before every one of them has it, so members with old data
- * never meet. If it is killed, a repetition begins again from what is there.
- */
-export async function rebuildEtcd(
-  seats: readonly Seat[],
-  from: OwnSource,
-  generation: number,
-  report: Report,
+interface Rebuilding {
+  context: StepContext
+  report: Report
+  survivors: readonly Survivor[]
+  /** Those that answer. */
+  workers: readonly SshHost[]
+}
+
+const starting = { timeoutMs: 5 * 60_000, everyMs: 1_000 }
+
+/** Carries out a decision about etcd. If it is killed, a repetition begins again from what is there. */
+export async function rebuildOnHosts(
+  rebuilding: Rebuilding,
+  { decision }: LostEtcd,
+  means: RebuildMeans,
 ): Promise<void> {
-  const step = <T>(id: string, title: string, action: () => Promise<T>) => asStep(report, id, title, action)
-  const onAll = <T>(action: (seat: Seat) => Promise<T>): Promise<T[]> => Promise.all(seats.map(action))
-  const stop = () =>
-    step('stop', 'Stop the control planes', () => onAll(({ host }) => sh(host, scripts.stopScript)))
-  const scratch = await mkdtemp(join(tmpdir(), 'holdfast-etcd-'))
-  try {
-    let file = join(scratch, 'snapshot.db')
-    if ('file' in from) file = from.file
-    else {
-      await stop()
-      await step('copy', `Read the data of ${from.where}`, () => snapshotOf(seats, from, file))
-    }
-    await step('prepare', 'Prepare the new data', async () => {
-      const token = `${generation}-${randomBytes(8).toString('hex')}`
-      await onAll((seat) =>
-        prepare(seats, seat, file, [
-          `--initial-cluster-token=${token}`,
-          // Clients that watched the old data must read everything again.
-          `--bump-revision=${(generation - from.generation) * revisionsPerGeneration}`,
-        ]),
+  const { survivors } = rebuilding
+  await means.refuseLostLock()
+  if (decision.do === 'rebuild') await replaceData(rebuilding, decision.from, decision.generation, means)
+  const newest = Math.max(...survivors.flatMap(({ copies }) => copies.map(({ generation }) => generation)))
+  // A host that was away meanwhile still has old data. It joins again as a new master.
+  const isCurrent = ({ copies }: Survivor): boolean =>
+    decision.do === 'rebuild' ||
+    copies.some(({ kind, generation }) => kind === 'member' && generation === newest)
+  await startControlPlanes(
+    rebuilding,
+    survivors.filter(isCurrent).map(({ host }) => host),
+  )
+  await completeMasters(rebuilding)
+}
+
+/** Gives all survivors the data of one copy. None starts before every one of them has it, so members with old data never meet. */
+async function replaceData(
+  { context: { agents }, report, survivors, workers }: Rebuilding,
+  from: DataCopy,
+  generation: number,
+  { withSnapshot }: RebuildMeans,
+): Promise<void> {
+  const onAll = <T>(action: (survivor: Survivor) => Promise<T>): Promise<T[]> =>
+    Promise.all(survivors.map(action))
+  const stop = (): Promise<unknown> =>
+    asStep(report, 'stop', 'Stop the control planes', async () => {
+      // A former master that has just come back could help another one to continue the old cluster.
+      const manifest = `${manifestsFolder}/etcd.yaml`
+      const former = workers.map(
+        async (host) =>
+          (await readFiles(host, [manifest])).has(manifest) && agents.run(host, 'stop-control-plane'),
       )
+      await Promise.all([...former, onAll(({ host }) => agents.run(host, 'stop-control-plane'))])
     })
-    if ('file' in from) await stop()
-    await step('place', 'Put the new data in place', async () => {
-      const kept = await onAll(({ host, dataFolder }) => sh(host, scripts.placeScript, dataFolder))
-      for (const [index, folder] of kept.entries())
-        if (folder)
-          report({
-            type: 'note',
-            message: `${seats[index]?.host.name} keeps its old data in ${folder.trim()}`,
-          })
-    })
-  } finally {
-    await rm(scratch, { recursive: true, force: true })
-  }
-  await startMasters(seats, report)
-}
-
-async function prepare(seats: readonly Seat[], seat: Seat, file: string, options: string[]): Promise<void> {
-  const { host, name, peerUrl, dataFolder } = seat
-  await host.upload(file, snapshotFile)
-  const words = [
-    `--name=${name}`,
-    `--initial-advertise-peer-urls=${peerUrl}`,
-    `--initial-cluster=${seats.map((one) => `${one.name}=${one.peerUrl}`).join(',')}`,
+  const flags = [
+    `--initial-cluster=${survivors.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(',')}`,
+    `--initial-cluster-token=${generation}-${randomBytes(8).toString('hex')}`,
+    // Clients that watched the old data must read everything again.
+    `--bump-revision=${(generation - from.generation) * revisionsPerGeneration}`,
     '--mark-compacted',
-    ...options,
   ]
-  await sh(host, scripts.restoreScript, dataFolder, ...words)
+  const prepare = (file: string): Promise<unknown> =>
+    asStep(report, 'prepare', 'Prepare the new data', () =>
+      onAll(async ({ host, name, peerUrl }) => {
+        await host.upload(file, recoverySnapshot)
+        await agents.run(host, 'prepare-data', {
+          flags: [`--name=${name}`, `--initial-advertise-peer-urls=${peerUrl}`, ...flags],
+        })
+      }),
+    )
+  if (from.backup) {
+    await withSnapshot(from.backup, prepare)
+    await stop()
+  } else {
+    const source = survivors.find(({ host }) => host.name === from.where)?.host
+    if (!source) throw new Error(`${from.where} no longer answers`)
+    await stop()
+    await withScratchFile(async (file) => {
+      await asStep(report, 'copy', `Read the data of ${from.where}`, async () => {
+        await agents.run(source, 'snapshot-data', { folder: (from as FolderCopy).folder })
+        await download(source, recoverySnapshot, file)
+      })
+      await prepare(file)
+    })
+  }
+  await asStep(report, 'place', 'Put the new data in place', () =>
+    onAll(async ({ host }) => {
+      const folder = await agents.run(host, 'place-data')
+      if (folder) report({ type: 'note', message: `${host.name} keeps its old data in ${folder}` })
+    }),
+  )
 }
 
-/**
- * A write can be acknowledged before the survivor learns that it was committed. So its whole log counts. The log is
- * changed on this computer, because hosts have no program for it.
- */
-async function snapshotOf(seats: readonly Seat[], from: FolderCopy, file: string): Promise<void> {
-  const host = seats.find((seat) => seat.host.name === from.where)?.host
-  if (!host) throw new Error(`${from.where} no longer answers`)
-  await sh(host, scripts.copyScript, from.folder)
-  const copy = `${scripts.workFolder}/copy`
-  await withLog(host, copy, async (local, newest) => {
-    await commitWholeLog(local)
-    await host.upload(join(local, newest), `${copy}/${newest}`)
-  })
-  await sh(host, scripts.aloneScript)
-  await download(host, snapshotFile, file)
+async function withScratchFile(use: (file: string) => Promise<void>): Promise<void> {
+  const scratch = await mkdtemp(join(tmpdir(), 'holdfast-etcd-'))
+  await use(join(scratch, 'snapshot.db')).finally(() => rm(scratch, { recursive: true, force: true }))
 }
-
-const healthyScript = `${retry}
-healthy() { ( ${runningTools}
-etcdctl --command-timeout=5s endpoint health ); }
-pause=1
-retry 120 healthy`
-
-const readyScript = `${retry}
-pause=1
-retry 180 kubectl --kubeconfig=/etc/kubernetes/admin.conf --request-timeout=2s get --raw /readyz`
 
 /** etcd first. Controllers follow once the API answers. */
-export async function startMasters(seats: readonly Seat[], report: Report): Promise<void> {
-  const onAll = (action: (host: Host) => Promise<unknown>) =>
-    Promise.all(seats.map(({ host }) => action(host)))
-  const wait = (script: string) => (host: Host) =>
-    host.run(['sh', '-c', script], { timeoutMs: startTimeoutMs })
-  await asStep(report, 'start', 'Start the control planes', async (progress) => {
-    await onAll((host) => sh(host, scripts.startScript, 'etcd'))
+const startControlPlanes = ({ context, report }: Rebuilding, hosts: readonly SshHost[]): Promise<void> =>
+  asStep(report, 'start', 'Start the control planes', async (progress) => {
+    const onAll = (action: (host: SshHost) => Promise<unknown>): Promise<unknown> =>
+      Promise.all(hosts.map(action))
+    const resume = (...pods: Component[]): Promise<unknown> =>
+      onAll((host) => context.agents.run(host, 'resume-pods', { pods }))
+    await resume('etcd')
     progress('etcd')
-    await onAll(wait(healthyScript))
-    await onAll((host) => sh(host, scripts.startScript, 'kube-apiserver'))
+    await retry(async () => {
+      const { clients, masters } = await context.etcd()
+      await Promise.all(
+        masters
+          .filter(({ id }) => hosts.some(({ name }) => name === id))
+          .map((master) => clients.of(master, 'main').memberList()),
+      )
+    }, starting)
+    await resume('kube-apiserver')
     progress('apiservers')
-    await onAll(wait(readyScript))
-    await onAll((host) => sh(host, scripts.startScript, 'kube-controller-manager', 'kube-scheduler'))
-    // The data may not have the node, and kubelet registers it only when it starts.
-    await onAll(restartKubelet)
-    await onAll((host) => sh(host, scripts.removeWork))
+    await onAll((host) => untilReady(context, host))
+    await resume('kube-controller-manager', 'kube-scheduler')
+    await onAll((host) => context.agents.run(host, 'end-recovery'))
   })
-}
 
 /** Does what the masters still lack, for example their label if the data did not have it. */
-export const completeMasters = (work: Work, wanted: readonly string[], report: Report): Promise<void> =>
+const completeMasters = ({ context, report, survivors }: Rebuilding): Promise<void> =>
   asStep(report, 'complete', 'Compare and complete the masters', async (progress) => {
-    const seen = await lookUntilListed(work, wanted)
-    const isConverted = seen.nodes.some(({ endpointAddress }) => endpointAddress !== undefined)
-    const steps = isConverted ? planConversion(seen, wanted, work.cluster.spec.balancer) : []
+    const wanted = survivors.map(({ host }) => host.name)
+    const seen = await retry(async (): Promise<SeenCluster> => {
+      const now = await context.look()
+      const missing = wanted.filter((name) => !now.nodes.some((node) => node.name === name))
+      if (missing.length > 0) throw new Error(`${missing.join(', ')} did not register again`)
+      return now
+    }, starting)
+    const isConverted = seen.nodes.some(({ targets }) => targets.length > 0)
+    const steps = isConverted ? planConversion(seen, wanted, context.cluster.spec.balancer) : []
     for (const next of steps) {
       progress(next.where)
-      await changeHosts({ ...work, wanted, progress }, next)
+      await changeHosts({ ...context, wanted, progress }, next)
     }
-    if (steps.length === 0) await compareMembers(work)
+    if (steps.length === 0) await compareData(context)
   })
-
-async function lookUntilListed(work: Work, names: readonly string[]): Promise<SeenCluster> {
-  const until = performance.now() + startTimeoutMs
-  for (;;) {
-    const seen = await work.look()
-    const missing = names.filter((name) => !seen.nodes.some((node) => node.name === name))
-    if (missing.length === 0) return seen
-    if (performance.now() > until) throw new Error(`${missing.join(', ')} did not register again`)
-    await sleep(1_000)
-  }
-}

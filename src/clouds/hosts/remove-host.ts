@@ -1,44 +1,55 @@
-import { podBridge } from '../../network/cni.ts'
+import { retry } from '../../common/until.ts'
+import { cniConfigFile, podBridge } from '../../network/cni.ts'
 import { vxlan } from '../../network/pod-network.ts'
+import { sourceTable } from '../../network/policies/sources.ts'
+import { policyTable } from '../../network/policies/table.ts'
 import { mastersToUntaint } from '../../plan/host-node.ts'
 import { stopBalancer } from './balancer.ts'
+import { isForeign } from './check-hosts.ts'
 import { drain } from './drain.ts'
-import { withoutName } from './endpoint.ts'
 import { stopGateway } from './gateway.ts'
-import { untaint } from './masters.ts'
-import { connectPods } from './pod-network.ts'
-import { hostsNamed, retry, type Work, workingMaster } from './work.ts'
+import { type HostFacts, readHostFacts } from './host-facts.ts'
+import { markNode, nodePath } from './nodes.ts'
+import { guardFile } from './paths.ts'
+import { removeAgent } from './start-agents.ts'
+import { hostsNamed, type StepContext } from './step-context.ts'
 
 const resetTimeoutMs = 10 * 60_000
 
 /** Takes workers out of the cluster. A dead one is only forgotten; one that answers is cleaned up. */
-export async function removeHosts(work: Work, names: readonly string[]): Promise<void> {
-  const seen = await work.look()
-  for (const { name, host } of hostsNamed(work, names)) {
-    const { host: master } = workingMaster(work, seen, name)
+export async function removeHosts(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  for (const { name, host } of hostsNamed(context, names)) {
     const node = seen.nodes.find((one) => one.name === name)
     for (const last of mastersToUntaint(seen.nodes, names)) {
-      work.progress(`no worker remains, so ${last.name} runs pods from now on`)
-      await untaint(master, last.name)
+      context.progress(`no worker remains, so ${last.name} runs pods from now on`)
+      await markNode(await context.api(), last.name, { isMaster: true, isTainted: false })
     }
-    if (node && !node.unreachable) await drain(work, master, name)
-    if (!node?.unreachable) {
-      work.progress('kubeadm resets it')
-      const words = [seen.endpoint.name, work.cluster.spec.networking.serviceCidr]
-      await host.run(['sh', '-c', resetScript, 'sh', ...words], { timeoutMs: resetTimeoutMs })
+    if (node && !node.unreachable) await drain(context, name)
+    const isOurs = (own: HostFacts): boolean => !isForeign(name, own, seen)
+    if (node ? !node.unreachable : await readHostFacts(host).then(isOurs, () => false)) {
+      context.progress('kubeadm resets it')
+      await context.agents.run(host, 'name-endpoint', {
+        name: seen.endpoint.name,
+        address: undefined,
+        isReleased: true,
+      })
+      await removeAgent(context, host)
+      await host.run(['sh', '-c', resetScript, 'sh', context.cluster.spec.networking.serviceCidr], {
+        timeoutMs: resetTimeoutMs,
+      })
       await stopBalancer(host)
       await stopGateway(host)
       await host.run(['sh', '-c', forgetScript])
     }
-    await master.run(['sh', '-c', deleteScript, 'sh', name], { timeoutMs: 60_000 })
+    await retry(async () => (await context.api()).delete(nodePath(name)), {
+      timeoutMs: 20_000,
+      everyMs: 1_000,
+    })
   }
-  await connectPods(work)
 }
 
-/** The endpoint may close a connection at any time. */
-const deleteScript = `${retry}
-pause=1
-retry 20 kubectl --kubeconfig=/etc/kubernetes/admin.conf delete node "$1" --ignore-not-found`
+const tables = ['ip holdfast', policyTable, sourceTable, 'ip kube-proxy', 'ip6 kube-proxy']
 
 /** What Holdfast added to a node of kubeadm. kubeadm removes neither the network of pods nor kube-proxy's rules. */
 const resetScript = `
@@ -46,20 +57,17 @@ set -e
 if command -v kubeadm >/dev/null; then
   kubeadm reset --force --cleanup-tmp-dir --skip-phases=preflight,remove-etcd-member >/dev/null
 fi
-if [ -f /etc/systemd/system/holdfast-pod-network.service ]; then
-  systemctl disable --now --quiet holdfast-pod-network
-  rm -f /etc/systemd/system/holdfast-pod-network.service /etc/cni/net.d/10-holdfast.conflist
+if [ -f ${cniConfigFile} ]; then
+  systemctl disable --now --quiet holdfast-pod-network 2>/dev/null || :
   for device in ${vxlan.device} ${podBridge}; do ip link delete $device 2>/dev/null || :; done
-  ip route delete "$2" 2>/dev/null || :
+  ip route delete "$1" 2>/dev/null || :
+  rm -f /etc/systemd/system/holdfast-pod-network.service ${cniConfigFile}
 fi
-for table in 'ip holdfast' 'ip kube-proxy' 'ip6 kube-proxy'; do nft delete table $table 2>/dev/null || :; done
-${withoutName}
-hosts=$(without_name "$1" /etc/hosts)
-printf '%s\\n' "$hosts" >/etc/hosts
+for table in ${tables.map((table) => `'${table}'`).join(' ')}; do nft delete table $table 2>/dev/null || :; done
 rm -rf /etc/kubernetes/holdfast-*
-rm -f /etc/systemd/system/kubelet.service.d/20-holdfast-etcd.conf /etc/systemd/system/*.service.d/30-holdfast-stopped.conf`
+rm -f ${guardFile} /etc/systemd/system/*.service.d/30-holdfast-stopped.conf`
 
-/** The programs, if Holdfast installed them, and its own folder except data of etcd. */
+/** The programs, if Holdfast installed them, and its own folder except the data of etcd and of claims. */
 const forgetScript = `
 set -e
 if [ -e /opt/holdfast/bin ]; then
@@ -72,7 +80,7 @@ if [ -e /opt/holdfast/bin ]; then
   rm -rf /run/containerd /var/lib/containerd
 fi
 if [ -d /var/lib/holdfast ]; then
-  find /var/lib/holdfast -mindepth 1 -maxdepth 1 ! -name 'etcd*' -exec rm -rf {} +
+  find /var/lib/holdfast -mindepth 1 -maxdepth 1 ! -name 'etcd*' ! -name claims -exec rm -rf {} +
   rmdir --ignore-fail-on-non-empty /var/lib/holdfast
 fi
 systemctl daemon-reload`

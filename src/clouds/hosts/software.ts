@@ -10,6 +10,10 @@ export interface Software<Target> {
   gateway(target: Target): Promise<string>
   /** An archive with Kubernetes for a bare machine. */
   programs(target: Target, kubernetesVersion: string): Promise<{ path: string; sha256: string }>
+  /** For the agent. The file is only fetched if a machine lacks it. */
+  node(target: Target): Promise<{ sha256: string; path(): Promise<string> }>
+  /** The one of etcd 3.6. */
+  etcdutl(target: Target): Promise<string>
   /** Folders with the programs and images of a version of Kubernetes. */
   assets(target: Target, kubernetesVersion: string): Promise<PortableAssets>
 }
@@ -23,6 +27,8 @@ async function architectureOf(host: Host): Promise<Architecture> {
 export const softwareOfHosts = (software: Software<Architecture>): Software<Host> => ({
   haproxy: async (host) => software.haproxy(await architectureOf(host)),
   gateway: async (host) => software.gateway(await architectureOf(host)),
+  node: async (host) => software.node(await architectureOf(host)),
+  etcdutl: async (host) => software.etcdutl(await architectureOf(host)),
   programs: async (host, version) => software.programs(await architectureOf(host), version),
   assets: async (host, version) => software.assets(await architectureOf(host), version),
 })

@@ -1,8 +1,11 @@
-import { join } from 'node:path'
+import { readdir } from 'node:fs/promises'
+import { basename, join } from 'node:path'
 import { imageReferences } from '../../assets/images.ts'
 import { componentVersions } from '../../assets/versions.ts'
 import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
+import { untilClear } from '../../common/until.ts'
 import type { Host } from '../../hosts/host.ts'
+import { sha256OfFile } from '../../hosts/local.ts'
 import type { ConvertStep } from '../../plan/convert.ts'
 import { isMaster } from '../../plan/host-node.ts'
 import { planUpgrade, upgradeHostsProblems } from '../../plan/upgrade-hosts.ts'
@@ -10,11 +13,12 @@ import { compareVersions, minorOf } from '../../plan/versions.ts'
 import { versionFault } from '../../spec/kubernetes-version.ts'
 import { importImageCommand } from '../machine-archive.ts'
 import type { Access } from './access.ts'
-import { drain, endDrain } from './drain.ts'
-import { useEtcdImage } from './endpoint.ts'
-import { kubectl, type SeenCluster } from './look.ts'
-import { untilReady } from './masters.ts'
-import { type At, nodesNamed, type Work, workingMaster } from './work.ts'
+import type { ClusterConfiguration } from './cluster-configuration.ts'
+import { drain, uncordonHosts } from './drain.ts'
+import { writeConfiguration } from './endpoint.ts'
+import type { SeenCluster } from './look.ts'
+import { type NodeObject, nodePath, whyNotReady } from './nodes.ts'
+import { type ConnectedNode, nodesNamed, type StepContext, untilReady } from './step-context.ts'
 
 const upgradeTimeoutMs = 15 * 60_000
 const returnTimeoutMs = 5 * 60_000
@@ -23,52 +27,99 @@ const returnTimeoutMs = 5 * 60_000
 const ownFolder = '/opt/holdfast/bin'
 
 /** kubeadm's documented way: https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-upgrade/ */
-export async function upgradeNodes(work: Work, names: readonly string[]): Promise<void> {
-  const seen = await work.look()
-  for (const next of nodesNamed(work, seen, names)) await upgradeNode(work, seen, next)
+export async function upgradeNodes(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  for (const next of nodesNamed(context, seen, names)) await upgradeNode(context, seen, next)
 }
 
-async function upgradeNode(work: Work, seen: SeenCluster, { node, host }: At): Promise<void> {
-  const version = work.cluster.spec.kubernetesVersion
+async function upgradeNode(
+  context: StepContext,
+  seen: SeenCluster,
+  { node, host }: ConnectedNode,
+): Promise<void> {
+  const version = context.cluster.spec.kubernetesVersion
   const isOwn = await hasOwnPrograms(host)
-  if (isOwn) await copyImages(work, host, version)
-  if (isOwn) await copyPrograms(work, host, version, ['kubeadm', 'kubectl'])
-  work.progress(isMaster(node) ? 'its control plane restarts' : 'its configuration')
+  const configuration = withEtcdImage(seen, version)
+  if (isOwn) await copyImages(context, host, version)
+  if (isOwn) await copyPrograms(context, host, version, ['kubeadm', 'kubectl'])
   const isFirst = isMaster(node) && seen.version !== version
-  if (isFirst) await useEtcdImage(host, seen, version)
+  if (isMaster(node) && !isOwn) {
+    context.progress('its images are pulled')
+    const identity = { name: node.name, address: node.address, port: seen.endpoint.port }
+    await context.agents.run(host, 'pull-images', {
+      configuration: { ...configuration, kubernetesVersion: `v${version}` },
+      identity,
+    })
+  }
+  context.progress(isMaster(node) ? 'its control plane restarts' : 'its configuration')
+  if (isFirst && configuration !== seen.configuration)
+    await writeConfiguration(await context.api(), configuration)
   const verb = isFirst ? ['apply', `v${version}`, '--yes'] : ['node']
   // Like everywhere else, Holdfast's own examination replaces kubeadm's.
   await host.run(['kubeadm', 'upgrade', ...verb, '--skip-phases=preflight'], { timeoutMs: upgradeTimeoutMs })
-  if (isMaster(node)) await untilReady(host, seen)
+  if (isMaster(node)) await untilReady(context, host)
 
-  const { host: master } = workingMaster(work, seen)
   // Only a new minor version of kubelet may need other containers.
-  if (node.versions?.some((one) => minorOf(one) !== minorOf(version))) await drain(work, master, node.name)
-  work.progress('kubelet restarts')
-  if (isOwn) await copyPrograms(work, host, version, ['kubelet'])
-  await endDrain(master, node.name)
+  if (node.versions?.some((one) => minorOf(one) !== minorOf(version))) await drain(context, node.name)
+  if (isOwn) await upgradeRuntime(context, host, version)
+  context.progress('kubelet restarts')
+  if (isOwn) await copyPrograms(context, host, version, ['kubelet'])
+  await uncordonHosts(context, [node.name])
   await host.run(['sh', '-c', 'systemctl daemon-reload && systemctl restart kubelet'])
-  await untilBack(master, node.name, version)
+  await untilBack(context, node.name, version)
+}
+
+/** For versions of which Holdfast has the images. */
+export const etcdImageTag = (version: string): string | undefined =>
+  versionFault(version) ? undefined : `${componentVersions(version).etcd}-0`
+
+/** A cluster that names the image of etcd of its old version gets that of the new one. One that an administrator chose stays. */
+function withEtcdImage({ configuration, version }: SeenCluster, wanted: string): ClusterConfiguration {
+  const { etcd } = configuration
+  const [old, next] = [etcdImageTag(version), etcdImageTag(wanted)]
+  if (!old || !next || old === next || etcd?.local?.imageTag !== old) return configuration
+  return { ...configuration, etcd: { ...etcd, local: { ...etcd.local, imageTag: next } } }
 }
 
 /** @throws HoldfastError `node-not-back`. */
-async function untilBack(master: Host, name: string, version: string): Promise<void> {
-  const conditions = [`jsonpath={.status.nodeInfo.kubeletVersion}=v${version}`, 'condition=Ready']
-  try {
-    for (const condition of conditions) {
-      const words = ['wait', `node/${name}`, `--for=${condition}`, `--timeout=${returnTimeoutMs / 1000}s`]
-      await kubectl(master, words, { timeoutMs: returnTimeoutMs + 10_000 })
-    }
-  } catch (error) {
-    throw new HoldfastError(
-      'node-not-back',
-      `${name} is not ready with Kubernetes ${version}: ${messageOf(error)}`,
-      {
-        remedy: `Check \`holdfast logs ${name} --component kubelet\`, then run the same command again.`,
-        cause: error,
-      },
-    )
+async function untilBack({ api }: StepContext, name: string, version: string): Promise<void> {
+  const obstacle = async (): Promise<string | undefined> => {
+    const node = await (await api()).get<NodeObject>(nodePath(name))
+    const runs = node.status?.nodeInfo?.kubeletVersion
+    return runs === `v${version}` ? whyNotReady(node) : `its kubelet reports ${runs}`
   }
+  const reason = await untilClear(() => obstacle().catch(messageOf), {
+    timeoutMs: returnTimeoutMs,
+    everyMs: 1_000,
+  })
+  if (reason === undefined) return
+  throw new HoldfastError('node-not-back', `${name} is not ready with Kubernetes ${version}: ${reason}`, {
+    remedy: `Check \`holdfast logs ${name} --component kubelet\`, then run the same command again.`,
+  })
+}
+
+/** Containers keep running while containerd restarts. */
+async function upgradeRuntime(context: StepContext, host: Host, version: string): Promise<void> {
+  const { binDir, cniDir } = await context.assets(host, version)
+  const files = [
+    ...['containerd-shim-runc-v2', 'runc', 'ctr', 'containerd'].map(
+      (name) => [join(binDir, name), join(ownFolder, name)] as const,
+    ),
+    ...(await readdir(cniDir)).map((name) => [join(cniDir, name), join('/opt/cni/bin', name)] as const),
+  ]
+  const { stdout } = await host.run([
+    'sh',
+    '-c',
+    'sha256sum "$@" 2>/dev/null || :',
+    'sh',
+    ...files.map(([, path]) => path),
+  ])
+  for (const [source, path] of files) {
+    if (stdout.includes(await sha256OfFile(source))) continue
+    context.progress(`copying ${basename(path)}`)
+    await host.upload(source, path, { mode: 0o755 })
+  }
+  await host.run(['systemctl', 'restart', 'containerd'])
 }
 
 async function hasOwnPrograms(host: Host): Promise<boolean> {
@@ -77,25 +128,25 @@ async function hasOwnPrograms(host: Host): Promise<boolean> {
 }
 
 async function copyPrograms(
-  work: Work,
+  context: StepContext,
   host: Host,
   version: string,
   names: readonly string[],
 ): Promise<void> {
-  const { binDir } = await work.assets(host, version)
+  const { binDir } = await context.assets(host, version)
   for (const name of names) {
-    work.progress(`copying ${name}`)
+    context.progress(`copying ${name}`)
     await host.upload(join(binDir, name), join(ownFolder, name), { mode: 0o755 })
   }
 }
 
-async function copyImages(work: Work, host: Host, version: string): Promise<void> {
-  const { imagesDir } = await work.assets(host, version)
+async function copyImages(context: StepContext, host: Host, version: string): Promise<void> {
+  const { imagesDir } = await context.assets(host, version)
   const { stdout } = await host.run(['ctr', '--namespace', 'k8s.io', 'images', 'list', '--quiet'])
   const present = stdout.split('\n')
   for (const [name, reference] of Object.entries(imageReferences(componentVersions(version)))) {
     if (present.includes(reference)) continue
-    work.progress(`copying the image of ${name}`)
+    context.progress(`copying the image of ${name}`)
     const archive = `/var/lib/holdfast/${name}.tar`
     await host.upload(join(imagesDir, `${name}.tar`), archive)
     await host.run([...importImageCommand, archive], { timeoutMs: upgradeTimeoutMs })

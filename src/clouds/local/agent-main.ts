@@ -6,9 +6,9 @@ import { storage } from '../../addons/storage/storage.ts'
 import { runAgent } from '../../agent/main.ts'
 import { localSurroundings } from './surroundings-client.ts'
 
-const addons = [storage, loadBalancer, metricsServer]
+const addons = [storage, loadBalancer(), metricsServer()]
 
 runAgent(async () => localSurroundings(), {
   runAddons: (...duty) => runAddons(addons, ...duty),
-  carryAddresses,
+  serveNode: carryAddresses,
 })

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import type { MachineAssets } from '../../assets/machine-assets.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import type { Host } from '../../hosts/host.ts'
+import { componentNames } from '../../quorum/components.ts'
 import { keys } from '../../store/keys.ts'
 import { localHomeFormat } from '../../store/marks.ts'
 import type { StateStore } from '../../store/store.ts'
@@ -24,6 +25,8 @@ export interface LocalCloudOptions {
   storeUrl: string
   /** The assets of a Kubernetes version. Called for each group that is set. */
   assets: (kubernetesVersion: string) => Promise<MachineAssets>
+  /** The agent's bundle. */
+  agent: () => Promise<{ sha256: string }>
   probes?: HostProbes & { hostRoutes?: () => Promise<HostRoute[]> }
 }
 
@@ -43,7 +46,13 @@ export interface LocalCloud extends Cloud {
 }
 
 /** The operator's side of the local cloud. Its process is started when something needs it. */
-export function openLocalCloud({ home, storeUrl, assets, probes = {} }: LocalCloudOptions): LocalCloud {
+export function openLocalCloud({
+  home,
+  storeUrl,
+  assets,
+  agent,
+  probes = {},
+}: LocalCloudOptions): LocalCloud {
   const client = daemonClient(home)
   const at = (kind: 'clusters' | 'machines', name: string, verb = '') =>
     `/${kind}/${encodeURIComponent(name)}${verb ? `/${verb}` : ''}`
@@ -54,9 +63,27 @@ export function openLocalCloud({ home, storeUrl, assets, probes = {} }: LocalClo
     if (!existsSync(localPaths(home).cluster(cluster))) return { groups: [], machines: [], volumes: [] }
     return await client.ask<Inventory>('GET', at('clusters', cluster))
   }
+  async function host(machineId: string): Promise<Host> {
+    const [{ nspawnHost }, { initPid }] = await Promise.all([
+      import('../../hosts/nspawn.ts'),
+      import('./machine.ts'),
+    ])
+    await machine(machineId)
+    return nspawnHost(machineId, async () => await initPid(await machine(machineId)))
+  }
   return {
     kind: 'local',
-    keepsBackups: true,
+    limits: { transfersAtOnce: Number.POSITIVE_INFINITY, returnsWithinMs: 60_000, isSlow: false },
+    masterComponents: componentNames,
+    plan: async (_, steps) => steps,
+    planDeletion: async (_, steps) => steps,
+    agentSha256: async () => (await agent()).sha256,
+    withOperatorLock: (_, action) => action(),
+    // Agents follow the marks by themselves.
+    followMarks: async () => {},
+    console: async () => undefined,
+    proxy: async () => undefined,
+    backups: async () => (await import('../../backups/folder.ts')).backupFolder(home),
     imagesFolder: (cluster) => join(localPaths(home).cluster(cluster), 'images'),
     async check(declaration) {
       const { metadata, spec } = declaration.cluster
@@ -102,14 +129,8 @@ export function openLocalCloud({ home, storeUrl, assets, probes = {} }: LocalClo
       await shareOutside(home, cluster)
       await client.ask('POST', at('clusters', cluster, 'refresh-network'), { storeUrl })
     },
-    async host(machineId): Promise<Host> {
-      const [{ nspawnHost }, { initPid }] = await Promise.all([
-        import('../../hosts/nspawn.ts'),
-        import('./machine.ts'),
-      ])
-      await machine(machineId)
-      return nspawnHost(machineId, async () => await initPid(await machine(machineId)))
-    },
+    host,
+    agentHost: host,
     async terminal(machineId, command) {
       const [{ enterMachine, machinePath }, { initPid }] = await Promise.all([
         import('../../hosts/nspawn.ts'),

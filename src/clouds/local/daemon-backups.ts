@@ -67,7 +67,7 @@ export function backupCalls(
       try {
         await rename(draft, file)
         const { pem } = await backupPublicKey(runtime.home)
-        return await keepBackup({ backups, store: state, publicPem: pem }, backup, file)
+        return await keepBackup({ backups, store: state, publicPems: [pem] }, backup, file)
       } catch (error) {
         throw noRoom(store.location, error) ?? error
       } finally {

@@ -261,7 +261,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
     const file = join(operation.home.dir, 'snapshot.db')
     writeFileSync(file, 'hello')
     const backup = sampleBackup(new Date(), { cluster, sha256 })
-    await cloud.backups?.add(backup, file)
+    await (await cloud.backups(cluster)).add(backup, file)
     expect(await operation.store.get(keys.backupKey(cluster))).toBeDefined()
 
     const planned = await planDeletion(operation, cluster)

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
 import {
   isForMasters,
-  nodeConfiguration,
   parseClusterConfiguration,
   withMasters,
   writeClusterConfiguration,
@@ -41,21 +40,6 @@ test('several masters need an endpoint, their names in certificates, and members
     },
   })
   expect(withMasters(after, endpoint, ['10.0.0.1'])).toEqual(after)
-})
-
-test('a new master gets its own address and the members of etcd', () => {
-  const text = nodeConfiguration(parseClusterConfiguration(stored), {
-    name: 'b',
-    address: '10.0.0.2',
-    port: 6443,
-    initialCluster: 'a=https://10.0.0.1:2380,b=https://10.0.0.2:2380',
-  })
-
-  const [init, cluster] = text.split('\n---\n').map((document) => JSON.parse(document))
-  expect(init.localAPIEndpoint).toEqual({ advertiseAddress: '10.0.0.2', bindPort: 6443 })
-  expect(cluster.etcd.local.extraArgs).toEqual([
-    { name: 'initial-cluster', value: 'a=https://10.0.0.1:2380,b=https://10.0.0.2:2380' },
-  ])
 })
 
 test('older formats are refused with the way out', () => {

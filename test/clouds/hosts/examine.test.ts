@@ -23,13 +23,24 @@ const good: Examination = {
   routes: ['192.0.2.0/24'],
   syncMs: 1,
   clockMs: 40,
+  enforcesSelinux: false,
+  ignoresManifests: false,
+  dropsForwarded: false,
 }
 
 const cases: [string, Partial<Examination>, RegExp | undefined][] = [
   ['a good host', {}, undefined],
   ['a missing program', { missingTools: ['nft', 'ss'] }, /^error a lacks nft, ss/],
   ['an older kubelet', { installed: ['1.37.3', '1.36.3'] }, /^error a has kubeadm and kubelet 1\.36\.3/],
-  ['an older kubelet in a cluster', { isNew: false, installed: ['1.36.3'] }, undefined],
+  ['an older kubelet in a cluster', { isNew: false, willBeMaster: false, installed: ['1.36.3'] }, undefined],
+  [
+    'an older node as a master',
+    { isNew: false, installed: ['1.36.3', '1.36.3'] },
+    /^error a needs kubeadm and kubelet 1.37/,
+  ],
+  ['no static pods', { ignoresManifests: true }, /^error a does not run the static pods/],
+  ['SELinux', { enforcesSelinux: true }, /^warning a enforces SELinux/],
+  ['a firewall for pods', { dropsForwarded: true }, /^warning a drops forwarded/],
   ['a port in use', { ports: [22, 2379, 10250] }, /^error a already uses the ports 10250, 2379/],
   ['a worker whose kubelet runs', { isNew: false, ports: [22, 10250] }, undefined],
   [

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { addressIn, parseHostFacts } from '../../../src/clouds/hosts/host-facts.ts'
+import { parseHostFacts } from '../../../src/clouds/hosts/host-facts.ts'
+import { addressIn, withName } from '../../../src/clouds/hosts/hosts-file.ts'
 import { balancerTargets } from '../../../src/clouds/hosts/look.ts'
 import { createAuthority, issueCertificate } from '../../../src/pki/certificates.ts'
 
@@ -17,18 +18,18 @@ test('reads what a host says about itself', async () => {
 
   const facts = parseHostFacts(
     [
-      line('clock', String(Date.now())),
-      line('manifests', 'etcd.yaml\nkube-apiserver.yaml\nnotes.txt'),
-      line('kubeletServer', 'https://10.0.0.1:6443'),
-      line('crt:apiserver.crt', served.certPem),
-      line('crt:etcd/server.crt', old.certPem),
+      line('clock', String(Math.floor(Date.now() / 1000))),
+      line('files', 'manifests/etcd.yaml\nmanifests/kube-apiserver.yaml\nmanifests/notes.txt'),
+      line('kubelet.conf', '    server: https://10.0.0.1:6443'),
+      line('pki/apiserver.crt', served.certPem),
+      line('pki/etcd/server.crt', old.certPem),
       '',
     ].join('\n'),
   )
 
   expect(facts).toMatchObject({
     manifests: ['etcd', 'kube-apiserver'],
-    kubeletServer: 'https://10.0.0.1:6443',
+    servers: { 'kubelet.conf': 'https://10.0.0.1:6443' },
     certificateNames: ['kubernetes', '10.0.0.1'],
     expiring: ['etcd/server.crt'],
     isGuarded: false,
@@ -40,7 +41,7 @@ test("notices an apiserver's certificate from another CA", async () => {
   const [own, other] = [await createAuthority('kubernetes'), await createAuthority('Corp')]
   const issuerOf = async (authority: typeof own) => {
     const { certPem } = await issueCertificate(authority, { commonName: 'kube-apiserver', usages: 'server' })
-    return parseHostFacts(`${line('crt:ca.crt', own.certPem)}\n${line('crt:apiserver.crt', certPem)}`)
+    return parseHostFacts(`${line('pki/ca.crt', own.certPem)}\n${line('pki/apiserver.crt', certPem)}`)
       .foreignIssuer
   }
 
@@ -59,4 +60,12 @@ test('only servers in use count as targets of a balancer', () => {
   const config = '  server a 10.0.0.2:6443\n  server b 10.0.0.1:6443\n  server c 127.0.0.1:6443 disabled\n'
 
   expect(balancerTargets(config.repeat(2))).toEqual(['10.0.0.1', '10.0.0.2'])
+})
+
+test('only its own name changes in a hosts file', () => {
+  const text = '127.0.0.1\tlocalhost # k8s\n10.0.0.1 k8s # mine\n\n10.0.0.2 k8s nfs\n# 10.0.0.3 k8s\n'
+  const others = '127.0.0.1\tlocalhost # k8s\n\n10.0.0.2 nfs\n# 10.0.0.3 k8s\n'
+
+  expect(withName(text, 'k8s', undefined)).toBe(others)
+  expect(withName(text, 'k8s', '127.0.0.1')).toBe(`${others}127.0.0.1 k8s\n`)
 })

@@ -1,17 +1,11 @@
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import type { Component } from '../../../src/clouds/hosts/cluster-configuration.ts'
 import {
   type ComparedMaster,
   driftProblems,
   hostSpecificProblems,
 } from '../../../src/clouds/hosts/manifest-drift.ts'
-import { configurationWith, said, seenWith } from './seen.ts'
-
-/** The output of `kubeadm init phase … --dry-run` for a master `a` at 10.0.0.1. */
-const manifest = (component: Component, version = '1.37.3'): string =>
-  readFileSync(join(import.meta.dirname, 'testdata', `kubeadm-${version}`, `${component}.txt`), 'utf8')
+import type { Component } from '../../../src/clouds/hosts/static-pod.ts'
+import { configurationWith, manifest, said, seenWith } from './seen.ts'
 
 const compare = (component: Component, live: string, rendered: string, more: Partial<ComparedMaster> = {}) =>
   said(
@@ -20,7 +14,6 @@ const compare = (component: Component, live: string, rendered: string, more: Par
       address: '10.0.0.1',
       manifests: [{ component, live, rendered }],
       configuration: configurationWith(),
-      isHighlyAvailable: false,
       isUpgraded: false,
       ...more,
     }),
@@ -47,7 +40,7 @@ const volume = (path: string, source = `hostPath: {path: ${path}}`, name = 'mine
 ]
 const limits: Edit = ['    resources:', '    resources:\n      limits: {memory: 1Gi}']
 
-describe('is refused, with the place for the setting', () => {
+describe('is a warning, with the place for the setting', () => {
   test.each<[string, Component, Edit[], RegExp]>([
     ['a flag', 'kube-apiserver', [flag('--audit-log-path=-')], /has --audit-log-path=-.*apiServer.extraArgs/],
     ['a flag in args', 'kube-scheduler', [inContainer('args: [--v, "4"]')], /has --v=4.*scheduler.extraArgs/],
@@ -76,12 +69,12 @@ describe('is refused, with the place for the setting', () => {
     ['a registry', 'kube-apiserver', [['registry.k8s.io', 'mirror.test']], /mirror.test.*`imageRepository`/],
     ['another minor version of etcd', 'etcd', [['3.7.0-0', '3.5.21-0']], /etcd.local.imageTag/],
   ])('%s', (_, component, edits, expected) => {
-    expect(drift(component, edits)).toMatch(new RegExp(`^error nodes.a: \\S+/${component}.yaml on a`))
+    expect(drift(component, edits)).toMatch(new RegExp(`^warning nodes.a: \\S+/${component}.yaml on a`))
     expect(drift(component, edits)).toMatch(expected)
   })
 })
 
-describe('is refused, and kubeadm-config is not the remedy', () => {
+describe('is a warning, and kubeadm-config is not the remedy', () => {
   test.each<[string, Component, Edit[], RegExp]>([
     ['resources', 'kube-apiserver', [limits], /`resources`/],
     ['a probe', 'kube-scheduler', [['path: /livez', 'path: /healthz']], /`livenessProbe`/],
@@ -94,7 +87,7 @@ describe('is refused, and kubeadm-config is not the remedy', () => {
     ['the rest of a recovery', 'etcd', [flag('--force-new-cluster')], /--force-new-cluster=true/],
   ])('%s', (_, component, edits, expected) => {
     expect(drift(component, edits)).toMatch(expected)
-    expect(drift(component, edits)).toMatch(/^error.*undo the edit/)
+    expect(drift(component, edits)).toMatch(/^warning.*repeat the edit/)
     expect(drift(component, edits)).not.toContain('kubectl')
   })
 })
@@ -152,12 +145,14 @@ describe('is accepted', () => {
 test('a pinned image of etcd must be the same', () => {
   const configuration = configurationWith({ etcd: { local: { imageTag: '3.7.0-0' } } })
 
-  expect(drift('etcd', [['3.7.0-0', '3.7.4-0']], { configuration })).toMatch(/^error/)
+  expect(drift('etcd', [['3.7.0-0', '3.7.4-0']], { configuration })).toMatch(/^warning/)
 })
 
-test('tuning does not prevent the replacement of a master, but flags do', () => {
-  expect(drift('etcd', [limits], { isHighlyAvailable: true })).toMatch(/^warning/)
-  expect(drift('etcd', [limits, flag('--log-level=warn')], { isHighlyAvailable: true })).toMatch(/^error/)
+test('an upgrade is refused only if it would drop the key for Secrets', () => {
+  const upgrade = (text: string) => drift('kube-apiserver', [flag(text)], { isUpgraded: true })
+
+  expect(upgrade('--audit-log-path=-')).toMatch(/^warning/)
+  expect(upgrade('--encryption-provider-config=/etc/kubernetes/pki/e')).toMatch(/^error/)
 })
 
 test('a proxy that only the login environment has is not to be added to the manifest', () => {

@@ -1,7 +1,11 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { parse, stringify } from 'yaml'
 import type { ClusterConfiguration } from '../../../src/clouds/hosts/cluster-configuration.ts'
 import { type HostFacts, parseHostFacts } from '../../../src/clouds/hosts/host-facts.ts'
 import type { SeenCluster } from '../../../src/clouds/hosts/look.ts'
 import { newNode } from '../../../src/clouds/hosts/plan.ts'
+import type { Component, Manifests } from '../../../src/clouds/hosts/static-pod.ts'
 import type { Problem } from '../../../src/common/errors.ts'
 import { type HostNode, masterManifests } from '../../../src/plan/host-node.ts'
 
@@ -14,6 +18,7 @@ export const configurationWith = (more: Partial<ClusterConfiguration> = {}): Clu
 
 export const master: Partial<HostNode> = {
   member: 'voter',
+  memberId: 'a',
   manifests: masterManifests,
   isPrepared: true,
   isMarked: true,
@@ -24,6 +29,37 @@ export interface Shape extends Partial<Omit<SeenCluster, 'nodes' | 'facts'>> {
   nodes?: Record<string, Partial<HostNode>>
   facts?: Record<string, Partial<HostFacts>>
 }
+
+export const memberAt = (name: string, address: string) => ({
+  id: name,
+  name,
+  isLearner: false,
+  peerUrls: [`https://${address}:2380`],
+  clientUrls: [`https://${address}:2379`],
+})
+
+/** The output of `kubeadm init phase … --dry-run` for a master `a` at 10.0.0.1. */
+export const manifest = (component: Component, version = '1.37.3'): string =>
+  readFileSync(join(import.meta.dirname, 'testdata', `kubeadm-${version}`, `${component}.txt`), 'utf8')
+
+/** A manifest with more flags, and volumes as `HOST_PATH[:MOUNT_PATH[:TYPE]]`. */
+export function podWith(
+  component: Component,
+  flags: Record<string, string>,
+  ...volumes: string[]
+): Manifests {
+  const pod = parse(manifest(component))
+  const [main] = pod.spec.containers
+  main.command.push(...Object.entries(flags).map(([name, value]) => `--${name}=${value}`))
+  for (const [at, volume] of volumes.entries()) {
+    const [path, mountPath = path, type] = volume.split(':')
+    main.volumeMounts.push({ name: `v${at}`, mountPath })
+    pod.spec.volumes.push({ name: `v${at}`, hostPath: { path, type } })
+  }
+  return { [component]: stringify(pod) }
+}
+
+export const pristine: Manifests = Object.fromEntries(masterManifests.map((name) => [name, manifest(name)]))
 
 const keys = ['pki/ca.key', 'pki/etcd/ca.key', 'pki/front-proxy-ca.key', 'pki/sa.key']
 
@@ -36,16 +72,22 @@ export function seenWith({ nodes: changed = {}, facts = {}, ...more }: Shape = {
   }))
   const factsOf = ({ name, address }: HostNode): [string, HostFacts] => [
     name,
-    { ...parseHostFacts(''), hostname: name, addresses: ['127.0.0.1', address], files: keys, ...facts[name] },
+    {
+      ...parseHostFacts(''),
+      hostname: name,
+      networks: ['127.0.0.1/8', `${address}/24`],
+      files: keys,
+      ...facts[name],
+    },
   ]
   return {
     version: '1.37.3',
     configuration: configurationWith(),
     server: 'https://10.0.0.1:6443',
     endpoint: { name: 'api.shop.internal', port: 6443 },
-    apiserverPort: 6443,
+    configMaps: { 'cluster-info': {}, 'kube-proxy': {} },
     usingOldAddress: ['kubeadm'],
-    members: [{ id: '1', name: 'a', isLearner: false, peerUrls: ['https://10.0.0.1:2380'] }],
+    etcd: { members: [memberAt('a', '10.0.0.1')], statuses: [] },
     nodes,
     facts: new Map(nodes.filter(({ unreachable }) => !unreachable).map(factsOf)),
     ...more,

@@ -9,7 +9,7 @@ import type { Bed } from '../../aws/bed.ts'
 import type { Aws } from '../../aws/real-account.ts'
 import { isReady, nodes, type Target, targetOf } from './client.ts'
 import { nothingLost } from './expectations.ts'
-import { runAt } from './operator.ts'
+import { expectConformance, runAt } from './operator.ts'
 import { defined, eventually } from './wait.ts'
 import { startWriter } from './writer.ts'
 
@@ -45,6 +45,11 @@ export function clusterOn(aws: Aws | Bed, name: string, state: string) {
     holdfast,
     masters,
     client,
+    conforms: () =>
+      expectConformance(computer, name, {
+        env: { ...aws.env, KOPS_STATE_STORE: state },
+        before: bed?.outside,
+      }),
     masterIn: (at: number) =>
       defined(
         masters().find(({ zone }) => zone === aws.zones[at]),

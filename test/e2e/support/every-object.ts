@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { withEtcdctl } from '../../../src/clouds/hosts/etcdctl.ts'
+import { withEtcdctl } from './administrator.ts'
 import { get, type KubeList, type Target } from './client.ts'
 import type { TestHost } from './ssh-hosts.ts'
 
@@ -84,7 +84,8 @@ const thing =
   '{apiVersion: test.example/v1, kind: Thing, metadata: {name: kept, namespace: kept}, spec: {a: 1}}'
 
 /** Also writes 5,000 keys of a kilobyte, fifty at a time. */
-export async function createObjects({ host }: TestHost): Promise<void> {
+export async function createObjects(master: TestHost): Promise<void> {
+  const { host } = master
   await host.writeFile('/root/objects.yaml', manifest)
   await host.writeFile('/root/thing.yaml', thing)
   const script = `
@@ -100,12 +101,12 @@ value=$(printf '%01000d' 7)
 for first in $(seq 1 50 5000); do
   { echo; seq -f "put /test/kept/%05.0f $value" "$first" $((first + 49)); echo; echo; } | etcdctl txn >/dev/null
 done`
-  await withEtcdctl(host, fill, [], 120_000)
+  await withEtcdctl(master, fill)
 }
 
 /** A checksum of the 5,000 keys, as the member on this host has them. */
-export async function checksumOfKeys({ host }: TestHost): Promise<string> {
-  const text = await withEtcdctl(host, 'etcdctl get --prefix /test/kept/', [], 60_000)
+export async function checksumOfKeys(master: TestHost): Promise<string> {
+  const text = await withEtcdctl(master, 'etcdctl get --prefix /test/kept/')
   if (text.split('\n').length < 10_000) throw new Error('keys are missing')
   return createHash('sha256').update(text).digest('hex')
 }

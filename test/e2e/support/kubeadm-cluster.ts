@@ -15,29 +15,51 @@ import { eventually } from './wait.ts'
 const phaseTimeoutMs = 240_000
 const adminConfig = '/etc/kubernetes/admin.conf'
 
+/** How a cluster differs from kubeadm's defaults. */
+export interface Shape {
+  /** The host of `controlPlaneEndpoint`. Default: there is none. */
+  endpoint?: string
+  versions?: Pick<KubeadmFacts, 'kubernetesVersion' | 'etcdVersion'>
+  /** How many of the first hosts are masters. More than one need an endpoint. */
+  masters?: number
+  /** Changes each document of a host's configuration. */
+  edit?(document: Record<string, unknown>, host: TestHost): void
+}
+
 /**
  * Makes a cluster as kubeadm's documentation describes it: `kubeadm init` on the first host, `kubeadm join`
  * on the others, then a pod network. Waits until all nodes are ready.
  *
- * @param endpoint the host of `controlPlaneEndpoint`; by default there is none
  * @returns the administrator's kubeconfig
  */
-export async function kubeadmCluster(hosts: readonly TestHost[], endpoint?: string): Promise<string> {
-  const [master, ...workers] = hosts
+export async function kubeadmCluster(
+  hosts: readonly TestHost[],
+  { endpoint, versions, masters = 1, edit }: Shape = {},
+): Promise<string> {
+  const [master] = hosts
   if (!master) throw new Error('no host for the master')
   const facts: KubeadmFacts = {
     kubernetesVersion: kubernetes.defaultVersion,
     etcdVersion: componentVersions(kubernetes.defaultVersion).etcd,
+    ...versions,
     controlPlane: endpoint ?? master.address,
     cgroupDriver: cgroupVersion() === 2 ? 'systemd' : 'cgroupfs',
     token: `${randomBytes(3).toString('hex')}.${randomBytes(8).toString('hex')}`,
     certificateKey: randomBytes(32).toString('hex'),
     ...(endpoint ? {} : { withoutEndpoint: true }),
   }
-  await kubeadm(master, 'init', initConfiguration(facts, master.name, master.address))
-  await Promise.all(
-    workers.map((host) => kubeadm(host, 'join', joinConfiguration(facts, host.name, host.address, 'node'))),
-  )
+  const shaped = (host: TestHost, text: string): string =>
+    text.replaceAll(/^\{.*/gm, (line) => {
+      const document = JSON.parse(line)
+      edit?.(document, host)
+      return JSON.stringify(document)
+    })
+  const join = (host: TestHost, role: 'master' | 'node'): Promise<void> =>
+    kubeadm(host, ['join'], shaped(host, joinConfiguration(facts, host.name, host.address, role)))
+  const init = ['init', ...(masters > 1 ? ['--upload-certs'] : [])]
+  await kubeadm(master, init, shaped(master, initConfiguration(facts, master.name, master.address)))
+  for (const host of hosts.slice(1, masters)) await join(host, 'master')
+  await Promise.all(hosts.slice(masters).map((host) => join(host, 'node')))
   await addPodNetwork(master, hosts)
   const wait = ['wait', '--timeout=180s'] as const
   await kubectl(master, [...wait, '--for=condition=Ready', 'nodes', '--all'])
@@ -46,12 +68,12 @@ export async function kubeadmCluster(hosts: readonly TestHost[], endpoint?: stri
   return master.host.readFile(adminConfig)
 }
 
-async function kubeadm({ host }: TestHost, verb: 'init' | 'join', configuration: string): Promise<void> {
+async function kubeadm({ host }: TestHost, verb: string[], configuration: string): Promise<void> {
   await host.writeFile('/root/kubeadm.yaml', configuration)
   // These hosts share the kernel and its settings with this one.
   const command = [
     'kubeadm',
-    verb,
+    ...verb,
     '--config',
     '/root/kubeadm.yaml',
     '--ignore-preflight-errors=all',

@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
+import { expect } from 'vitest'
 import { resolveHome } from '../../../src/system/home.ts'
 import { project } from './place.ts'
 
@@ -15,8 +16,12 @@ export interface Said {
 export type OnLine = (line: string, kill: () => void) => void
 
 /** The same with a line for every event. Text for people leaves out most of a step's progress. */
-export const followAt = (computer: string, words: readonly string[], onLine: OnLine): Promise<Said> =>
-  runAt(computer, words, { onLine, env: { HOLDFAST_PROGRESS: 'json' } })
+export const followAt = (
+  computer: string,
+  words: readonly string[],
+  onLine: OnLine,
+  env: Record<string, string> = {},
+): Promise<Said> => runAt(computer, words, { onLine, env: { ...env, HOLDFAST_PROGRESS: 'json' } })
 
 /** The command as a user would run it, on a computer whose home is this folder. `onLine` gets its progress, and `before` is a command that starts it. */
 export function runAt(
@@ -27,6 +32,8 @@ export function runAt(
     env?: Record<string, string>
     before?: readonly string[]
     timeoutMs?: number
+    /** In place of the command line. */
+    program?: readonly string[]
   } = {},
 ): Promise<Said> {
   const env = {
@@ -36,7 +43,11 @@ export function runAt(
     KUBECONFIG: join(computer, 'config'),
     ...options.env,
   }
-  const [file = '', ...rest] = [...(options.before ?? []), join(project, 'holdfast'), ...words]
+  const [file = '', ...rest] = [
+    ...(options.before ?? []),
+    ...(options.program ?? [join(project, 'holdfast')]),
+    ...words,
+  ]
   const child = spawn(file, rest, { env, timeout: options.timeoutMs ?? 500_000 })
   let said = ''
   let out = ''
@@ -50,4 +61,15 @@ export function runAt(
     child.once('error', reject)
     child.once('close', (code) => resolve({ code, out, said }))
   })
+}
+
+/** Runs test/conformance/running-cluster.ts like a command. */
+export async function expectConformance(
+  computer: string,
+  cluster: string,
+  options: Parameters<typeof runAt>[2] = {},
+): Promise<void> {
+  const program = [process.execPath, join(project, 'test/conformance/running-cluster.ts')]
+  const { code, said } = await runAt(computer, [cluster], { ...options, program })
+  expect(code, said).toBe(0)
 }

@@ -117,6 +117,9 @@ export async function makePlainDisk(
     '/usr/lib/systemd/system/containerd.service': containerdUnit,
     '/usr/lib/systemd/system/kubelet.service': kubeletUnit,
     '/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf': kubeletDropIn,
+    // The disk is this host's, and often nearly full of other things.
+    '/etc/default/kubelet':
+      'KUBELET_EXTRA_ARGS=--image-gc-high-threshold=100 --eviction-hard=memory.available<100Mi\n',
     ...extra,
   }
   for (const [path, content] of Object.entries(files)) {

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { installMissing } from '../../../src/assets/host-packages.ts'
@@ -141,6 +142,7 @@ const keyFile = (home: Home, name: string): string => join(home.dir, 'keys', nam
 async function makeKey(home: Home, name: string): Promise<string> {
   const path = keyFile(home, name)
   makeFolder(dirname(path))
-  await localHost().run(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-C', name, '-f', path])
+  if (!existsSync(path))
+    await localHost().run(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-C', name, '-f', path])
   return path
 }

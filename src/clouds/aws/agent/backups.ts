@@ -36,7 +36,7 @@ export function bucketBackups(options: BucketOptions, store: StateStore, cluster
         )
       }
       const { keepBackup } = await import('../../../backups/keep.ts')
-      return keepBackup({ backups: await withCopies(), store, publicPem: publicKey.value }, backup, file)
+      return keepBackup({ backups: await withCopies(), store, publicPems: [publicKey.value] }, backup, file)
     },
   }
 }

@@ -8,7 +8,7 @@ import { instanceMetadata } from './metadata.ts'
 import { registryCredentials } from './registry.ts'
 import { awsSurroundings } from './surroundings.ts'
 
-const addons = [storage, loadBalancer, metricsServer]
+const addons = [storage, loadBalancer, metricsServer()]
 
 runAgent(() => awsSurroundings(instanceMetadata()), {
   runAddons: (context, ...duty) => runAddons([...addons, podIdentity(context.identity)], context, ...duty),

@@ -1,0 +1,34 @@
+import { messageOf } from '../common/errors.ts'
+
+/** The agent is the only process below the command line that prints. Its output goes to the journal. */
+export const print = (line: string): void => void process.stdout.write(`${line}\n`)
+
+/** Prints a task's answer. */
+export const printAnswer = (answer: string): void => void process.stdout.write(answer)
+
+/** Why each part waits. */
+export const waiting: Record<string, string> = {}
+
+export function say(part: string, reason: string | undefined): void {
+  if (waiting[part] === reason) return
+  if (reason === undefined) delete waiting[part]
+  else waiting[part] = reason
+  print(reason === undefined ? `${part}: done` : `${part}: ${reason}`)
+}
+
+/**
+ * V8 lets an idle heap grow for a long time before it collects garbage. The agent shares its machine with a control
+ * plane, so it collects once a minute, which takes a few milliseconds.
+ */
+export function collectGarbage(): void {
+  setInterval(() => globalThis.gc?.(), 60_000).unref()
+}
+
+/** Runs the agent's program with the task that its arguments name, if any. */
+export function runProgram(work: (task: string | undefined) => Promise<unknown>): void {
+  work(process.argv[2]).catch((error: unknown) => {
+    const line = `ended: ${messageOf(error)}${error instanceof Error ? `\n${error.stack}` : ''}\n`
+    // Exit, because the heartbeat would keep the process alive, and systemd only restarts processes that ended.
+    process.stderr.write(line, () => process.exit(1))
+  })
+}

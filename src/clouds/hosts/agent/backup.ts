@@ -1,0 +1,109 @@
+import { readFile, statfs } from 'node:fs/promises'
+import { networkInterfaces } from 'node:os'
+import { notTaken, withSnapshot } from '../../../agent/backup.ts'
+import { readIfThere } from '../../../agent/files.ts'
+import { longestTaskMs } from '../../../agent/task-protocol.ts'
+import type { Backup } from '../../../backups/backup.ts'
+import { destinationFormat, openDestination } from '../../../backups/destination.ts'
+import { backupsInFolder } from '../../../backups/folder.ts'
+import { keepBackup } from '../../../backups/keep.ts'
+import { mirrored } from '../../../backups/mirrored.ts'
+import type { BackupStore } from '../../../backups/store.ts'
+import { localHost } from '../../../hosts/local.ts'
+import { keys } from '../../../store/keys.ts'
+import { openMemoryStore } from '../../../store/memory.ts'
+import { makeFolder } from '../../../system/files.ts'
+import { hostLockFile, withHostLock } from '../../../system/host-lock.ts'
+import { certificateIn, namesIn } from '../certificates.ts'
+import { type MasterFiles, masterFilesFormat } from '../master-files.ts'
+import { clusterKeys, listNeeded, needsOf, planCopies } from '../needed-files.ts'
+import { backupsFolder, inKubernetes, settingsFile, stateFolder } from '../paths.ts'
+import { type AgentSettings, clusterIn, settingsFormat } from '../settings.ts'
+import { snapshotKeyFile, snapshotKeyOf } from '../snapshot-key.ts'
+import { flagIn, hostIn, versionIn } from '../static-pod.ts'
+import { clusterUuid, copyEtcdTools, generationOf, ownMember } from './etcd.ts'
+import { readFiles } from './files.ts'
+import { ownManifests } from './static-pods.ts'
+
+export interface BackupQuestion {
+  /** An operator's. Default: those of the resident agent. */
+  settings?: AgentSettings
+  /** For an operator's backup, which is fetched from there. Default: it is an automatic one. */
+  folder?: string
+}
+
+/** Takes a verified snapshot of this host's member, and encrypts it together with what a master needs. */
+export const takeBackup = (question: BackupQuestion): Promise<Backup> =>
+  withHostLock(hostLockFile('backup'), { timeoutMs: longestTaskMs }, () => takeAlone(question))
+
+async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<Backup> {
+  const settings = given ?? settingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
+  const cluster = clusterIn(settings).metadata.name
+  const pods = ownManifests()
+  const manual = folder !== undefined
+  const backups = withDestination(backupsInFolder(folder ?? backupsFolder), settings)
+  const store = openMemoryStore()
+  await store.put(keys.clusterSpec(cluster), settings.declaration)
+  await store.put(keys.masterFiles(cluster), masterFilesFormat.write(await readMasterFiles(settings.node)))
+  if (settings.destination) await store.put(keys.backupDestination(cluster), settings.destination)
+  const keeper = {
+    backups,
+    store,
+    publicPems: settings.backupKeys,
+    clusterKey: snapshotKeyOf(await readFile(snapshotKeyFile, 'utf8')),
+  }
+  makeFolder(stateFolder)
+  await copyEtcdTools()
+  // First, so that a full disk gets room again. A destination that is away is noticed below.
+  if (!manual) await backups.prune(cluster).catch(() => {})
+  const client = await ownMember()
+  try {
+    if (!manual) await refuseFullDisk((await client.status()).dbSizeBytes)
+    return await withSnapshot([{ client, seat: settings.node }], 'main', (snapshot, file) => {
+      const about = { cluster, uuid: clusterUuid(), generation: generationOf(snapshot.revision), manual }
+      return keepBackup(
+        keeper,
+        { ...snapshot, ...about, kubernetesVersion: versionIn(pods) ?? 'unknown' },
+        file,
+      )
+    })
+  } finally {
+    client.close()
+  }
+}
+
+function withDestination(own: BackupStore, { destination }: AgentSettings): BackupStore {
+  if (destination === undefined) return own
+  const credentials = (): Promise<never> => Promise.reject(new Error('the destination has no access key'))
+  return mirrored(
+    own,
+    openDestination(destinationFormat.parse(destination, settingsFile), { credentials }, stateFolder),
+  )
+}
+
+/** Kubernetes evicts pods when less than 15 % of the disk is free. A backup that is tiny for its disk does not change that. */
+async function refuseFullDisk(sizeBytes: number): Promise<void> {
+  const { bsize, blocks, bavail } = await statfs(stateFolder)
+  const [totalBytes, leftBytes] = [blocks * bsize, bavail * bsize - 2 * sizeBytes]
+  const isTiny = sizeBytes < totalBytes / 5_000 && leftBytes > totalBytes / 50
+  if (leftBytes < totalBytes / 5 && !isTiny)
+    throw notTaken('main', `less than a fifth of the disk of ${stateFolder} would be free`)
+}
+
+async function readMasterFiles(name: string): Promise<MasterFiles> {
+  const pods = ownManifests()
+  const needs = needsOf(pods)
+  const own = { name, files: await listNeeded(localHost(), needs) }
+  const { copies } = planCopies(needs, own, { name, files: new Map() }, [])
+  const served = certificateIn(await readIfThere(inKubernetes('pki/apiserver.crt')))
+  return {
+    name,
+    address: hostIn(flagIn(pods, 'etcd', 'initial-advertise-peer-urls')),
+    networks: Object.values(networkInterfaces()).flatMap((addresses = []) =>
+      addresses.flatMap(({ cidr }) => cidr ?? []),
+    ),
+    pods,
+    certificateNames: served ? namesIn(served) : [],
+    files: await readFiles({ paths: [...clusterKeys, ...copies] }),
+  }
+}

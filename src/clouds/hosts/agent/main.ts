@@ -1,0 +1,14 @@
+import { text } from 'node:stream/consumers'
+import { printAnswer, runProgram } from '../../../agent/program.ts'
+import { answer } from '../../../agent/task-protocol.ts'
+
+/** The agent of existing hosts. Each part is loaded only when it is needed, to keep the resident process small. */
+runProgram(async (name) => {
+  if (name === undefined) return (await import('./resident.ts')).runResident()
+  if (name === 'workloads') return (await import('./workloads.ts')).runHostWorkloads()
+  const { tasks } = await import('./tasks.ts')
+  const asked = { name, version: process.argv[3], input: (await text(process.stdin)) || 'null' }
+  return printAnswer(
+    await answer<(question: never) => Promise<unknown>>(tasks, asked, (task, question) => task(question)),
+  )
+})

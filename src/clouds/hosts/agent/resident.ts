@@ -1,0 +1,117 @@
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { closePodNetwork } from '../../../agent/close-pod-network.ts'
+import { command } from '../../../agent/command.ts'
+import { writeIfChanged } from '../../../agent/files.ts'
+import { isDue, runApart } from '../../../agent/keep-backups.ts'
+import { keepOwnNode } from '../../../agent/own-node.ts'
+import { routeServices } from '../../../agent/pod-network.ts'
+import { collectGarbage, print, say, waiting } from '../../../agent/program.ts'
+import { feedWatchdog } from '../../../agent/watchdog.ts'
+import { superviseWorkloads, type Workloads } from '../../../agent/workloads/supervise.ts'
+import { ignoreNewer } from '../../../backups/backup.ts'
+import { backupsInFolder } from '../../../backups/folder.ts'
+import { messageOf } from '../../../common/errors.ts'
+import { cniConfigFile } from '../../../network/cni.ts'
+import { backupIntervalMs } from '../../../spec/backups.ts'
+import { hostsZone } from '../../../spec/defaults.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
+import type { Identity } from '../../surroundings.ts'
+import { backupsFolder, inKubernetes, settingsFile, statusFile } from '../paths.ts'
+import { type AgentSettings, clusterIn, settingsFormat, withWorkingAddons } from '../settings.ts'
+import { lifetimeMs, ownCertificates } from './certificates.ts'
+import { keepEndpointName } from './endpoint.ts'
+import { ownMember } from './etcd.ts'
+import { isActive } from './static-pods.ts'
+
+const minuteMs = 60_000
+const dayMs = 24 * 60 * minuteMs
+
+/** The agent that stays on a host. kubeadm owns the manifests, so it never starts or stops a component. */
+export async function runResident(): Promise<void> {
+  feedWatchdog()
+  collectGarbage()
+  const settings = settingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
+  const cluster = withWorkingAddons(clusterIn(settings))
+  const identity = identityOf(settings, cluster)
+  const context = { identity, cluster, say, workloads: superviseWorkloads({ identity, cluster, say }) }
+  const hasPodNetwork = cluster.spec.networking.kind !== 'cni'
+  print(`agent of ${settings.node} (${settings.role} of ${identity.cluster})`)
+  // Pods that ran before the agent came must not lose their network.
+  if (!existsSync(cniConfigFile) || !(await isActive('kubelet'))) await closePodNetwork(context)
+  if (hasPodNetwork) void routeServices(context)
+  if (hasPodNetwork || settings.hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
+  void repeat('name of the endpoint', 5_000, keepEndpointName)
+  void repeat('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
+  if (settings.role === 'master') {
+    void repeat('certificates', minuteMs, certificateKeeper())
+    void sleep(minuteMs).then(() => repeat('backups', minuteMs, () => backUpIfDue(cluster)))
+    if (settings.hasAddons) void repeat('add-ons', 5_000, () => coordinate(context.workloads, cluster))
+  }
+  await command('systemd-notify', ['--ready'], { env: { NOTIFY_SOCKET: process.env['NOTIFY_SOCKET'] ?? '' } })
+}
+
+const identityOf = (
+  { node, address, role, agentSha256 }: AgentSettings,
+  { metadata, spec }: ClusterSpec,
+): Identity => ({
+  machineId: node,
+  address,
+  role,
+  agentSha256,
+  cluster: metadata.name,
+  group: role,
+  zone: hostsZone,
+  kubernetesVersion: spec.kubernetesVersion,
+  settings: { nodeLabels: {}, taints: [] },
+  endpoint: { address, port: spec.api.port },
+})
+
+/** @param work returns `skipped` if the last reason still holds */
+async function repeat(part: string, everyMs: number, work: () => Promise<unknown>): Promise<never> {
+  for (;;) {
+    await work().then(
+      (result) => result === 'skipped' || say(part, undefined),
+      (error: unknown) => say(part, messageOf(error)),
+    )
+    await sleep(everyMs)
+  }
+}
+
+/** Renews certificates once less than 30 % of a life is left. Each master picks another day, unless it is urgent. */
+function certificateKeeper(): () => Promise<void> {
+  const share = 0.25 + 0.05 * Math.random()
+  return async () => {
+    const isOld = ownCertificates().some(
+      (one) => one.expiresMs - Date.now() < Math.max(30 * dayMs, share * lifetimeMs(one)),
+    )
+    if (isOld) await runApart('renew-certificates', {})
+  }
+}
+
+/** @throws EtcdError without a quorum */
+async function roleInEtcd(): Promise<{ leads: boolean; voters: number }> {
+  const client = await ownMember()
+  try {
+    const [{ memberId, leaderId }, { members }] = await Promise.all([client.status(), client.memberList()])
+    return { leads: memberId === leaderId, voters: members.filter(({ isLearner }) => !isLearner).length }
+  } finally {
+    client.close()
+  }
+}
+
+/** Each follower keeps backups on its own disk. The leader has enough to do. */
+async function backUpIfDue({ metadata, spec }: ClusterSpec): Promise<'skipped' | undefined> {
+  const taken = await backupsInFolder(backupsFolder).list(metadata.name, ignoreNewer)
+  if (!isDue(taken, 'main', Date.now(), backupIntervalMs(spec))) return 'skipped'
+  const { leads, voters } = await roleInEtcd()
+  if (!leads || voters === 1) await runApart('backup', {})
+  return undefined
+}
+
+/** etcd has one leader at a time, so its master can look after the add-ons without a lock. */
+async function coordinate(workloads: Workloads, declared: ClusterSpec): Promise<void> {
+  const { leads } = await roleInEtcd().catch(() => ({ leads: false }))
+  workloads.assign({ coordinates: leads, declared })
+}

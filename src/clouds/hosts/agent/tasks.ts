@@ -1,0 +1,56 @@
+import { longestTaskMs } from '../../../agent/task-protocol.ts'
+import { hostLockFile, withHostLock } from '../../../system/host-lock.ts'
+import { takeBackup } from './backup.ts'
+import { certify, renewCertificates, restoreCertificate } from './certificates.ts'
+import { followMarks, movePods } from './components.ts'
+import { nameEndpoint, pointKubeconfigs } from './endpoint.ts'
+import { readFiles, writeFiles } from './files.ts'
+import { freezePodNetwork } from './freeze-network.ts'
+import { pullImages } from './images.ts'
+import { endApiserver, forgetMaster, guardEtcd, prepareMaster, startMember, startPods } from './master.ts'
+import {
+  endRecovery,
+  findCopies,
+  placeData,
+  prepareData,
+  resumePods,
+  snapshotData,
+  stopControlPlane,
+} from './recovery.ts'
+
+/** The task of a killed command goes on to its end, and that of the next one waits for it. */
+const alone =
+  <Question extends unknown[], Answer>(task: (...question: Question) => Promise<Answer>) =>
+  (...question: Question): Promise<Answer> =>
+    withHostLock(hostLockFile('host-task'), { timeoutMs: longestTaskMs }, () => task(...question))
+
+/** What operators' commands run on a host. Each can be repeated. */
+export const tasks = {
+  'read-files': readFiles,
+  'write-files': alone(writeFiles),
+  'pull-images': pullImages,
+  'name-endpoint': alone(nameEndpoint),
+  'point-kubeconfigs': alone(pointKubeconfigs),
+  certify: alone(certify),
+  'restore-certificate': alone(restoreCertificate),
+  'renew-certificates': alone(renewCertificates),
+  'prepare-master': alone(prepareMaster),
+  'start-member': alone(startMember),
+  'start-pods': alone(startPods),
+  'guard-etcd': alone(guardEtcd),
+  'end-apiserver': alone(endApiserver),
+  'forget-master': alone(forgetMaster),
+  'freeze-pod-network': alone(freezePodNetwork),
+  'follow-marks': followMarks,
+  'move-pods': alone(movePods),
+  backup: takeBackup,
+  copies: alone(findCopies),
+  'stop-control-plane': alone(stopControlPlane),
+  'snapshot-data': alone(snapshotData),
+  'prepare-data': alone(prepareData),
+  'place-data': alone(placeData),
+  'resume-pods': alone(resumePods),
+  'end-recovery': alone(endRecovery),
+} as const
+
+export type HostTasks = typeof tasks

@@ -1,0 +1,117 @@
+import { announcedBackupKey } from '../../backups/operator-key.ts'
+import { waitForResults } from '../../checks/run.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import type { Report } from '../../common/events.ts'
+import { memberStatuses, viewEtcd } from '../../etcd/view.ts'
+import type { SshHost } from '../../hosts/ssh.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { keys } from '../../store/keys.ts'
+import type { Home } from '../../system/home.ts'
+import type { ControlPlane } from '../control-plane.ts'
+import type { Access } from './access.ts'
+import { readWishes, settingsFor } from './agent-settings.ts'
+import { fetchNewBackup } from './backups.ts'
+import { checkHosts } from './checks.ts'
+import { readHostFacts } from './host-facts.ts'
+import { administratorOf, issuePair } from './kubeconfig.ts'
+import { renewCertificates } from './masters.ts'
+import { snapshotKeyFile, snapshotKeyOf } from './snapshot-key.ts'
+import { provideEtcdutl } from './start-agents.ts'
+import type { StepContext } from './step-context.ts'
+import { surveyHosts } from './survey.ts'
+
+export interface KubeadmCluster {
+  context: StepContext
+  declaration: Declaration
+  /** For checks. */
+  impatient: Access
+  home: Home
+  report: Report
+}
+
+/** etcd 3.5 does not tell its quota. */
+const defaultQuotaBytes = 2 * 2 ** 30
+
+/** The control plane of a cluster that kubeadm made. Its keys are on the masters, and it has one etcd. */
+export function kubeadmControlPlane({
+  context,
+  declaration,
+  impatient,
+  home,
+  report,
+}: KubeadmCluster): ControlPlane {
+  const { cluster, store, agents } = context
+  const { name } = cluster.metadata
+
+  async function createKeys(): Promise<void> {
+    const pem = await announcedBackupKey(home, report)
+    if ((await store.get(keys.backupKey(name)))?.value !== pem) await store.put(keys.backupKey(name), pem)
+  }
+
+  /** A follower has less to do than the leader. */
+  async function masterForBackup(): Promise<SshHost> {
+    const notTaken = (why: string): HoldfastError =>
+      new HoldfastError('backup-not-taken', `etcd cannot be backed up: ${why}`)
+    const { clients, masters } = await context
+      .etcd()
+      .catch((error: unknown) => Promise.reject(notTaken(messageOf(error))))
+    const { statuses } = await viewEtcd(clients, masters, 'main')
+    const [host] = statuses
+      .filter(({ serves }) => serves)
+      .toSorted(({ status }) => (status?.leaderId === status?.memberId ? 1 : -1))
+      .flatMap(({ machine }) => context.masters.filter((master) => master.name === machine.id))
+    if (!host) throw notTaken('no member serves it')
+    return host
+  }
+
+  return {
+    administrator: () => administratorOf(context, cluster.spec),
+    issueCertificate: async (group, lastsMs) =>
+      issuePair((await context.readyMaster()).host, { name: 'kubernetes-admin', group, lastsMs }),
+    apiserver: ({ id, address }) => context.apiserverOn(context.hostOf(id, address)),
+    etcdNames: ['main'],
+    etcdAccess: context.etcd,
+    async etcdStatus() {
+      const { clients, masters } = await context.etcd()
+      const view = await viewEtcd(clients, masters, 'main')
+      const quotaBytes = view.statuses.find(({ status }) => status)?.status?.quotaBytes || defaultQuotaBytes
+      return memberStatuses('main', view, quotaBytes).map((member) => ({
+        ...member,
+        url: view.members.find(({ id }) => id === member.id)?.clientUrls[0] ?? '',
+        errors: member.errors.flatMap((text) => /alarm:\s*(\w+)/.exec(text)?.[1] ?? []),
+      }))
+    },
+    createKeys,
+    check({ isThorough, waiting }) {
+      const look = () => checkHosts(impatient, declaration, isThorough)
+      return waiting ? waitForResults(look, waiting) : look()
+    },
+    // An administrator may have installed any version, and the plan checks the rest.
+    checkUpgrade: async () => {},
+    checkRotation() {
+      throw new HoldfastError('cloud-not-there', `kubeadm keeps the keys of ${name}, not Holdfast`, {
+        remedy:
+          'Replace them by hand: https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/',
+        exitCode: 2,
+      })
+    },
+    renewCertificates: ({ id }, progress) => renewCertificates({ ...context, progress }, [id]),
+    async backUp(_, manual) {
+      await createKeys()
+      const host = await masterForBackup()
+      const facts = new Map([[host.name, await readHostFacts(host)]])
+      const wishes = await readWishes(store, cluster, await agents.sha256())
+      const settings = settingsFor(wishes, { name: host.name, internalIp: '', role: 'master' }, facts)
+      await provideEtcdutl(context, host)
+      return manual ? fetchNewBackup(context, home, host, settings) : agents.run(host, 'backup', { settings })
+    },
+    async snapshotKeys() {
+      const read = async (host: SshHost): Promise<string> => host.readFile(snapshotKeyFile)
+      return Promise.any(context.masters.map(read)).then(
+        (text) => [snapshotKeyOf(text)],
+        () => [],
+      )
+    },
+    surveyData: (question) => question.asStep(() => surveyHosts(context, question, report)),
+  }
+}

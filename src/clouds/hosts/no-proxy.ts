@@ -1,0 +1,35 @@
+import { parseIpv4, tryRange } from '../../spec/cidr.ts'
+
+/** Which requests Kubernetes' programs send to a proxy; see golang.org/x/net/http/httpproxy. Pure. */
+
+export interface Variable {
+  name: string
+  value?: string | undefined
+}
+
+/** The exceptions of a program with these variables; undefined if it uses no proxy. */
+export function noProxyIn(variables: readonly Variable[]): string | undefined {
+  const read = (upper: string): string | undefined =>
+    [upper, upper.toLowerCase()]
+      .map((wanted) => variables.find(({ name }) => name === wanted)?.value)
+      .find(Boolean)
+  return read('HTTPS_PROXY') && (read('NO_PROXY') ?? '')
+}
+
+/** Go compares a name as text, and never resolves it. */
+export function usesProxy(noProxy: string | undefined, host: string): boolean {
+  const address = parseIpv4(host)
+  const covers = (entry: string): boolean => {
+    const range = tryRange(entry)
+    if (range && address !== undefined) return range.first <= address && address <= range.last
+    return (
+      entry === '*' ||
+      entry === host ||
+      (address === undefined && host.endsWith(entry.replace(/^\*?\.?/, '.')))
+    )
+  }
+  return (
+    noProxy !== undefined &&
+    !noProxy.split(',').some((entry) => covers(entry.trim().toLowerCase().replace(/:\d+$/, '')))
+  )
+}

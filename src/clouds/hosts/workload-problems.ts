@@ -1,0 +1,145 @@
+import type { Problem } from '../../common/errors.ts'
+import { error, warning } from '../../common/problems.ts'
+import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
+import { type HostNode, isMaster } from '../../plan/host-node.ts'
+import { parseIpv4, tryRange } from '../../spec/cidr.ts'
+import type { SeenCluster } from './look.ts'
+import { noProxyIn, usesProxy, type Variable } from './no-proxy.ts'
+
+/** Objects in a cluster that depend on its present masters or endpoint. Reading them changes nothing. */
+
+type Reader = Pick<KubeApi, 'each'>
+
+interface Workload extends KubeObject {
+  spec?: { template: { spec: { containers: { env?: Variable[] }[] } } }
+}
+
+const fullName = ({ metadata }: KubeObject): string => `${metadata?.namespace}/${metadata?.name}`
+
+async function findIn<T extends KubeObject>(
+  api: Reader,
+  path: string,
+  judge: (object: T) => Problem[],
+): Promise<Problem[]> {
+  const found: Problem[] = []
+  await api.each<T>(path, (object) => found.push(...judge(object)))
+  return found
+}
+
+async function inWorkloads(
+  api: Reader,
+  judge: (name: string, variables: Variable[]) => Problem[],
+): Promise<Problem[]> {
+  const found = ['daemonsets', 'deployments'].map((kind) =>
+    findIn<Workload>(api, `/apis/apps/v1/${kind}`, (object) =>
+      judge(fullName(object), object.spec?.template.spec.containers.flatMap(({ env = [] }) => env) ?? []),
+    ),
+  )
+  return (await Promise.all(found)).flat()
+}
+
+/** A pod network that replaces kube-proxy, such as Cilium, is told the address of the API. */
+const apiHostIn = (variables: readonly Variable[]): string =>
+  variables.find(({ name }) => name === 'KUBERNETES_SERVICE_HOST')?.value ?? ''
+
+/** kubeadm gives kube-proxy the proxy variables of its own environment. */
+export function workloadProblems(
+  api: Reader,
+  { nodes, endpoint, usingOldAddress }: SeenCluster,
+): Promise<Problem[]> {
+  const masters = nodes
+    .filter(isMaster)
+    .flatMap(({ name, address, internalIp }) => [name, address, internalIp])
+  return inWorkloads(api, (name, variables) => {
+    if (
+      name === 'kube-system/kube-proxy' &&
+      usingOldAddress.includes('kube-proxy') &&
+      usesProxy(noProxyIn(variables), endpoint.name)
+    )
+      return [
+        error(
+          name,
+          `kube-proxy would ask its proxy for ${endpoint.name}`,
+          'Add that name to NO_PROXY with `kubectl -n kube-system edit daemonset kube-proxy`.',
+        ),
+      ]
+    if (!masters.includes(apiHostIn(variables))) return []
+    return [
+      warning(
+        name,
+        `${name} reaches the API only at ${apiHostIn(variables)}, so it still depends on that host`,
+        `Afterwards, set its KUBERNETES_SERVICE_HOST to a shared address (see --balancer). Only pods with hostNetwork can use ${endpoint.name}.`,
+      ),
+    ]
+  })
+}
+
+/** `convert --undo` takes this name away. */
+export const dependentProblems = (api: Reader, endpoint: string): Promise<Problem[]> =>
+  inWorkloads(api, (name, variables) =>
+    apiHostIn(variables) === endpoint
+      ? [
+          error(
+            name,
+            `${name} reaches the API at ${endpoint}, which would no longer exist`,
+            'Set its KUBERNETES_SERVICE_HOST back first.',
+          ),
+        ]
+      : [],
+  )
+
+interface Policy extends KubeObject {
+  spec?: { egress?: { to?: { ipBlock?: { cidr: string } }[] }[] }
+}
+
+/** The Service `kubernetes` is about to lead to every master. */
+export function policyProblems(
+  api: Reader,
+  { nodes }: SeenCluster,
+  joining: readonly HostNode[],
+): Promise<Problem[]> {
+  return findIn<Policy>(api, '/apis/networking.k8s.io/v1/networkpolicies', (policy) => {
+    const ranges = (policy.spec?.egress ?? [])
+      .flatMap(({ to = [] }) => to)
+      .flatMap(({ ipBlock }) => tryRange(ipBlock?.cidr ?? '') ?? [])
+    const isAllowed = ({ address }: HostNode): boolean => {
+      const number = parseIpv4(address) ?? -1
+      return ranges.some(({ first, last }) => first <= number && number <= last)
+    }
+    const lacking = joining.filter((node) => !isAllowed(node)).map(({ address }) => address)
+    if (lacking.length === 0 || !nodes.filter(isMaster).some(isAllowed)) return []
+    const name = fullName(policy)
+    return [
+      warning(
+        name,
+        `the NetworkPolicy ${name} lets pods reach a present master, but not ${lacking.join(', ')}`,
+        'If they use the API, add these addresses first.',
+      ),
+    ]
+  })
+}
+
+interface Volume extends KubeObject {
+  spec?: {
+    claimRef?: { namespace: string; name: string }
+    nodeAffinity?: { required?: { nodeSelectorTerms: { matchExpressions?: { values?: string[] }[] }[] } }
+  }
+}
+
+/** A pod with a local volume can run nowhere else. */
+export const volumeProblems = (api: Reader, tainted: readonly string[]): Promise<Problem[]> =>
+  findIn<Volume>(api, '/api/v1/persistentvolumes', ({ spec }) => {
+    const terms = spec?.nodeAffinity?.required?.nodeSelectorTerms ?? []
+    const places = terms
+      .flatMap(({ matchExpressions = [] }) => matchExpressions)
+      .flatMap(({ values = [] }) => values)
+    if (!spec?.claimRef || places.length === 0 || !places.every((place) => tainted.includes(place))) return []
+    const name = `${spec.claimRef.namespace}/${spec.claimRef.name}`
+    return [
+      warning(
+        name,
+        `the data of the claim ${name} is on ${places.join(', ')}, which gets the taint of a master`,
+        'Let its pods tolerate that taint, remove the taint afterwards, or choose another master.',
+      ),
+    ]
+  })

@@ -1,0 +1,121 @@
+/**
+ * What every cloud and control plane must do for a healthy cluster with three masters. It changes nothing. It is a program,
+ * because each cloud's tests have an environment of their own: `node running-cluster.ts CLUSTER`.
+ */
+import assert from 'node:assert/strict'
+import { agentFiles } from '../../src/agent/task-protocol.ts'
+import { createCli } from '../../src/cli/context.ts'
+import { processIo } from '../../src/cli/io.ts'
+import type {
+  ClusterFiles,
+  ClusterNetwork,
+  Machine,
+  MachineAccess,
+  Provisioner,
+} from '../../src/clouds/cloud.ts'
+import type { ApiAccess, DataProtection, EtcdClusters, Upkeep } from '../../src/clouds/control-plane.ts'
+import { kubeApi } from '../../src/controlplane/api.ts'
+import { etcdClients } from '../../src/etcd/view.ts'
+import { controlPlaneOf } from '../../src/operations/control-plane.ts'
+import { openDeclared } from '../../src/operations/operation.ts'
+
+const [cluster = ''] = process.argv.slice(2)
+const ids = (items: readonly { id: string }[]) => items.map(({ id }) => id).sort()
+
+async function provisioner(cloud: Provisioner): Promise<Machine[]> {
+  const { machines, endpoint } = await cloud.observe(cluster)
+  const masters = machines.filter(({ role }) => role === 'master')
+  assert.deepEqual(
+    masters.map(({ state }) => state),
+    ['running', 'running', 'running'],
+  )
+  assert.equal(new Set(machines.map(({ address }) => address)).size, machines.length)
+  assert.ok(endpoint?.port)
+  assert.equal(await cloud.withOperatorLock(cluster, async () => 'result'), 'result')
+  return masters
+}
+
+async function machineAccess(cloud: MachineAccess, { id }: Machine): Promise<void> {
+  const host = await cloud.agentHost(id)
+  assert.equal((await host.run(['id', '-u'])).stdout, '0\n')
+  await host.run(['test', '-f', agentFiles.bundle])
+  await assert.rejects(host.run(['sh', '-c', 'exit 7']), { exitStatus: 7 })
+  await assert.rejects(cloud.host('i-0123456789abcdef0'), { code: /^machine-/ })
+  assert.ok(cloud.masterComponents.includes('etcd-main'))
+}
+
+async function clusterNetwork(cloud: ClusterNetwork, masters: Machine[]): Promise<void> {
+  await cloud.refreshNetwork(cluster)
+  const targets = await cloud.endpointTargets(cluster)
+  if (targets) assert.deepEqual(targets.map(({ name }) => name).sort(), ids(masters))
+}
+
+async function clusterFiles(cloud: ClusterFiles): Promise<void> {
+  const backups = await cloud.backups(cluster)
+  for (const backup of (await backups.list(cluster)).slice(0, 1)) await backups.verify(backup)
+}
+
+async function apiAccess(plane: ApiAccess, master: Machine): Promise<void> {
+  const { server, certificateName: serverName, caPem: ca, proxy } = await plane.administrator()
+  const { certPem: cert, keyPem: key } = await plane.issueCertificate('conformance', 60_000)
+  const [own, issued] = [
+    kubeApi(await plane.apiserver(master)),
+    kubeApi({ server, serverName, ca, proxy, cert, key }),
+  ]
+  await own.get('/api/v1/namespaces/kube-system')
+  await assert.rejects(issued.get('/api/v1/namespaces/kube-system'), { status: 403 })
+  for (const api of [own, issued]) api.close()
+}
+
+async function etcdClusters(plane: EtcdClusters, masters: Machine[]): Promise<void> {
+  const [access, members] = [await plane.etcdAccess(), await plane.etcdStatus()]
+  const clients = etcdClients(access.identity, 10_000)
+  assert.deepEqual(ids(access.masters), ids(masters))
+  for (const name of plane.etcdNames) {
+    const own = members.filter(({ etcd }) => etcd === name)
+    assert.deepEqual(own.map(({ state }) => state).sort(), ['follower', 'follower', 'leader'])
+    assert.deepEqual(ids((await clients.of(access.masters[0], name).memberList()).members), ids(own))
+  }
+  clients.close()
+}
+
+async function upkeep(plane: Upkeep): Promise<void> {
+  const results = await plane.check({ isThorough: false, waiting: undefined })
+  assert.ok(results.some(({ name }) => name.includes('etcd')))
+  assert.deepEqual(
+    results.filter(({ ok }) => !ok),
+    [],
+  )
+}
+
+async function dataProtection(plane: DataProtection, masters: Machine[]): Promise<void> {
+  assert.notEqual((await plane.snapshotKeys()).length, 0)
+  for (const { decision, copies } of (
+    await plane.surveyData({ backups: async () => [], asStep: (look) => look(() => {}) })
+  ).etcds) {
+    assert.equal(decision.do, 'nothing')
+    assert.deepEqual(
+      copies
+        .filter(({ kind }) => kind === 'member')
+        .map(({ where }) => where)
+        .sort(),
+      ids(masters),
+    )
+  }
+}
+
+await createCli(processIo()).operate({}, async (operation) => {
+  const [{ cloud }, plane] = [
+    await openDeclared(operation, cluster),
+    await controlPlaneOf(operation, cluster),
+  ]
+  const masters = await provisioner(cloud)
+  await upkeep(plane)
+  await machineAccess(cloud, masters[0])
+  await clusterNetwork(cloud, masters)
+  await clusterFiles(cloud)
+  await apiAccess(plane, masters[0])
+  await etcdClusters(plane, masters)
+  await dataProtection(plane, masters)
+})
+process.exit(0)

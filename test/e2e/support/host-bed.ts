@@ -1,0 +1,112 @@
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, afterEach, beforeAll, expect } from 'vitest'
+import { type Home, resolveHome } from '../../../src/system/home.ts'
+import { get, type KubeList, type Target } from './client.ts'
+import { followAt, type OnLine, runAt } from './operator.ts'
+import { startHosts, stopHosts, type TestHost } from './ssh-hosts.ts'
+import { defined, eventually } from './wait.ts'
+import type { Writes } from './writer.ts'
+
+const lastWords = `{
+journalctl --no-pager --lines=15 --unit='holdfast-*'; journalctl --no-pager --lines=6 --unit=kubelet
+tail -n 3 /var/log/pods/kube-system_etcd*/*/*.log /var/log/pods/kube-system_kube-apiserver*/*/*.log
+} 2>&1 | cut -c 1-330`
+
+/** Plain hosts called `host-a` and so on, and an operator's computer, for the tests of one file. */
+export function hostBed(letters: string) {
+  const folders: string[] = []
+  const newFolder = async (): Promise<string> => {
+    const folder = await mkdtemp(join(tmpdir(), 'hf-hosts-'))
+    folders.push(folder)
+    return folder
+  }
+  const bed = {
+    home: undefined as unknown as Home,
+    hosts: [] as TestHost[],
+    computer: '',
+    /** For the operator's commands. */
+    env: {} as Record<string, string>,
+    newFolder,
+    host: (letter: string): TestHost =>
+      defined(
+        bed.hosts.find(({ name }) => name === `host-${letter}`),
+        letter,
+      ),
+    /** Another address on the hosts' bridge. */
+    address: (last: number): string => bed.host('a').address.replace(/\d+$/, String(last)),
+    start: (words: readonly string[], onLine?: OnLine) =>
+      runAt(bed.computer, words, { onLine, env: bed.env }),
+    /** @returns its standard output */
+    async run(words: readonly string[]): Promise<string> {
+      const { code, out, said } = await bed.start(words)
+      expect(code, said).toBe(0)
+      return out
+    },
+    /** Kills the command as soon as it reports this. */
+    async killAt(words: readonly string[], text: string): Promise<void> {
+      const { code, said } = await followAt(
+        bed.computer,
+        words,
+        (line, kill) => line.includes(text) && kill(),
+        bed.env,
+      )
+      expect(code, said).toBeNull()
+    },
+    /** New hosts at the same addresses, which accept the same key. */
+    async replaceHosts(others: string): Promise<void> {
+      await stopHosts(bed.home)
+      bed.hosts = await startHosts({ names: [...others].map((letter) => `host-${letter}`), home: bed.home })
+    },
+    adoption: (letter = 'a'): string[] => [
+      ...['adopt', `admin@${bed.host(letter).address}`, '--name=shop', '--accept-new-host-keys'],
+      `--identity=${bed.host(letter).ssh.identityFile}`,
+    ],
+  }
+  beforeAll(async () => {
+    bed.home = { ...resolveHome({ HOLDFAST_HOME: await newFolder() }), cache: resolveHome().cache }
+    bed.computer = await newFolder()
+    bed.hosts = await startHosts({ names: [...letters].map((letter) => `host-${letter}`), home: bed.home })
+  })
+  afterEach(async ({ task }) => {
+    if (task.result?.state !== 'fail') return
+    for (const { name, host } of bed.hosts) {
+      const { stdout = '' } = (await host.run(['sh', '-c', lastWords]).catch(() => undefined)) ?? {}
+      console.log(`${name}:\n${stdout}`)
+    }
+  })
+  afterAll(async () => {
+    if (bed.home) await stopHosts(bed.home)
+    for (const folder of folders) await rm(folder, { recursive: true, force: true })
+  })
+  return bed
+}
+
+export const convertTo = (letters: string): string[] => [
+  ...['convert', 'shop', '--yes'],
+  `--masters=${[...letters].map((letter) => `host-${letter}`).join()}`,
+]
+
+/** Ten requests a second have a second each. On a busy host, single ones may take longer; an outage costs more. */
+export function expectNoOutage(writes: Writes): void {
+  console.log(expect.getState().currentTestName, JSON.stringify(writes))
+  expect(writes.lost).toEqual([])
+  expect(writes.failed).toBeLessThanOrEqual(5)
+  expect(writes.longestGapMs).toBeLessThan(3_000)
+}
+
+/** A node stays Ready for a while after its kubelet has lost the API. Only its lease shows that it reports now. */
+export async function expectReporting(target: Target): Promise<void> {
+  type Lease = { metadata: { name: string }; spec: { renewTime: string } }
+  const since = Date.now()
+  await eventually('every kubelet reports', 180_000, async () => {
+    const { items } = await get<KubeList<Lease>>(
+      target,
+      '/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases',
+    )
+    expect(
+      items.filter(({ spec }) => Date.parse(spec.renewTime) < since).map(({ metadata }) => metadata.name),
+    ).toEqual([])
+  })
+}

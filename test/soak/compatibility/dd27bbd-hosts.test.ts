@@ -1,0 +1,58 @@
+import { join } from 'node:path'
+import { execa } from 'execa'
+import { beforeAll, expect, test } from 'vitest'
+import { sh } from '../../e2e/support/administrator.ts'
+import { type Target, targetIn } from '../../e2e/support/client.ts'
+import { convertTo, expectNoOutage, hostBed } from '../../e2e/support/host-bed.ts'
+import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
+import { startWriter } from '../../e2e/support/writer.ts'
+import { expectNoSecret, expectSecret, install, installMs, writeSecret } from './old-cluster.ts'
+
+/** A kubeadm cluster that dd27bbd converted and backed up. */
+const bed = hostBed('abc')
+const { run } = bed
+let target: Target
+let oldBackup: string
+
+beforeAll(async () => {
+  const { folder, cache } = await install('dd27bbd')
+  const env = { HOLDFAST_HOME: bed.computer, HOLDFAST_CACHE: cache, KUBECONFIG: join(bed.computer, 'config') }
+  const runOld = async (words: string[]) =>
+    (await execa(join(folder, 'holdfast'), words, { env, timeout: 600_000 })).stdout
+  target = targetIn(await kubeadmCluster(bed.hosts))
+  await runOld(bed.adoption())
+  await runOld(convertTo('abc'))
+  await writeSecret(target, 'first')
+  oldBackup = JSON.parse(await runOld(['etcd', 'backup', 'now', 'shop', '--output=json']))[0].id
+  await writeSecret(target, 'second')
+}, installMs)
+
+test('`update cluster` gives its hosts the agent, in place of the timer for backups', async () => {
+  await run(['validate', 'cluster', 'shop'])
+  for (const one of bed.hosts) await sh(one, 'systemctl start holdfast-backup.service')
+  const writer = await startWriter(target)
+
+  await run(['update', 'cluster', 'shop', '--yes'])
+
+  expectNoOutage(await writer.stop())
+  for (const one of bed.hosts)
+    await sh(
+      one,
+      'systemctl is-active holdfast-agent; nft list table ip holdfast-api | grep -q tproxy; ! systemctl cat holdfast-backup.timer',
+    )
+  expect(JSON.parse(await run(['update', 'cluster', 'shop', '--output=json'])).steps).toEqual([])
+})
+
+test('its backups restore, from this computer and from a master', async () => {
+  const listed: { id: string; onMaster?: string; encrypted?: object }[] = JSON.parse(
+    await run(['etcd', 'backups', 'shop', '--output=json']),
+  )
+  const onMaster = listed.find(({ onMaster, encrypted }) => onMaster && !encrypted)
+
+  await run(['etcd', 'restore', oldBackup, '--name=shop', '--yes'])
+  await expectSecret(target, 'first')
+  await expectNoSecret(target, 'second')
+
+  await run(['etcd', 'restore', `${onMaster?.id}`, '--name=shop', '--no-backup', '--yes'])
+  await expectSecret(target, 'second')
+})

@@ -1,0 +1,63 @@
+import { join } from 'node:path'
+import { architecture } from '../../../src/assets/architecture.ts'
+import { programRoot, programsRecipe } from '../../../src/assets/debian/programs.ts'
+import { layerOf, writeImages } from '../../../src/assets/images.ts'
+import { listTree } from '../../../src/assets/manifest.ts'
+import { writeImage } from '../../../src/assets/oci-image.ts'
+import { obtain } from '../../../src/assets/recipe.ts'
+import { assetContext, obtainLeaves } from '../../../src/assets/resolve.ts'
+import { componentVersions } from '../../../src/assets/versions.ts'
+import { kubernetes } from '../../../src/common/constants.ts'
+import { silent } from '../../../src/common/events.ts'
+import { condaPackages } from '../../aws/installed.ts'
+import { sh } from '../../e2e/support/administrator.ts'
+import type { TestHost } from '../../e2e/support/ssh-hosts.ts'
+
+/** Kubernetes from conda-forge, and etcd from Debian 13. */
+export const oldest = { kubernetesVersion: '1.32.3', etcdVersion: '3.5.16' }
+
+const etcdRecipe = programsRecipe(
+  {
+    name: 'test-etcd-3.5',
+    title: 'etcd 3.5',
+    suite: 'trixie',
+    packages: ['etcd-client', 'etcd-server'],
+    programs: ['/usr/bin/etcd', '/usr/bin/etcdctl'],
+  },
+  architecture(),
+)
+
+/** Replaces kubeadm's packages and images. Like Kubernetes' own image of etcd 3.5, this one has no etcdutl. */
+export async function installOldest(
+  hosts: readonly TestHost[],
+  cache: string,
+  scratch: string,
+): Promise<void> {
+  const packages = ['server', 'node', 'client'].map(
+    (part) => `kubernetes-${part}=${oldest.kubernetesVersion}`,
+  )
+  const programs = condaPackages(`kubernetes-${oldest.kubernetesVersion}`, ...packages)
+  const context = await assetContext({ cache, report: silent })
+  const newest = componentVersions(kubernetes.defaultVersion)
+  const leaves = Object.entries(await obtainLeaves(newest, context)).map(([name, { dir }]) => [name, dir])
+  // kubeadm asks for these two by their tags, and they work with any version.
+  const versions = { ...newest, kubernetes: oldest.kubernetesVersion, coredns: '1.11.3', pause: '3.10' }
+  await writeImages(versions, { ...Object.fromEntries(leaves), kubernetes: programs }, scratch)
+  const root = programRoot((await obtain(etcdRecipe, context)).dir)
+  const files = listTree(root).map(
+    ({ path }) => [path.replace('usr/bin/', 'usr/local/bin/'), join(root, path)] as const,
+  )
+  const reference = `registry.k8s.io/etcd:${oldest.etcdVersion}-0`
+  await writeImage(
+    { reference, architecture: architecture(), layer: await layerOf(files) },
+    join(scratch, 'etcd.tar'),
+  )
+  for (const one of hosts) {
+    for (const name of ['kubeadm', 'kubelet', 'kubectl'])
+      await one.host.upload(join(programs, name), `/usr/bin/${name}`, { mode: 0o755 })
+    for (const { path } of listTree(scratch)) {
+      await one.host.upload(join(scratch, path), '/root/image.tar')
+      await sh(one, 'ctr --namespace=k8s.io images import --local /root/image.tar')
+    }
+  }
+}
