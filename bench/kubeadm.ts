@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { componentVersions } from '../src/assets/versions.ts'
-import { cgroupVersion } from '../src/clouds/local/machine-cgroup.ts'
+import { cgroupVersion } from '../src/clouds/local/machine/cgroup.ts'
 import { kubernetes } from '../src/common/constants.ts'
 import { initConfiguration, joinConfiguration, type KubeadmFacts, podNetwork } from './kubeadm-config.ts'
 import { type KubeadmMachine, withBareMachines } from './kubeadm-machines.ts'

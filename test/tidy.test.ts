@@ -72,7 +72,7 @@ describe('who may do what', () => {
   test('only the command line, and processes of their own, print or exit', () => {
     const own = [
       'src/agent/program.ts',
-      'src/agent/certificate-process.ts',
+      'src/agent/certificates/certificate-process.ts',
       'src/clouds/aws/tunnel.ts',
       'src/clouds/local/main.ts',
     ]
@@ -110,8 +110,8 @@ describe('who may do what', () => {
     // The probe runs on machines without our files. The local cloud's socket has its own time limits.
     const allowed = [
       'src/system/http.ts',
-      'src/operations/component-probe.ts',
-      'src/clouds/local/api-wire.ts',
+      'src/operations/components/probe.ts',
+      'src/clouds/local/api/wire.ts',
     ]
     const sends =
       /import \{[^}]*\b(request|get)\b[^}]*\} from 'node:https?'|\bhttps?\.(request|get)\(|(?<![\w. ]) *fetch\(/
@@ -179,7 +179,7 @@ describe('size and dead code', () => {
       'src/clouds/aws/agent/main.ts',
       'src/clouds/hosts/agent/main.ts',
     ]
-    const sent = ['src/operations/component-probe.ts']
+    const sent = ['src/operations/components/probe.ts']
     const own = ['src/clouds/local/main.ts', 'src/clouds/aws/tunnel.ts']
     const entries = [
       'src/cli/main.ts',

@@ -8,7 +8,7 @@ import type { ClusterSpec } from '../spec/types.ts'
 import { parseStoredGroup } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
 import type { AgentContext } from './context.ts'
-import { groupLabel } from './node-watch.ts'
+import { groupLabel } from './node/node-watch.ts'
 
 /**
  * systemd-resolved's real name servers. With it, /etc/resolv.conf points to itself, and CoreDNS would ask CoreDNS.

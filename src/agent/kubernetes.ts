@@ -14,7 +14,9 @@ import {
 import type { SecretsKeys } from '../pki/secrets-keys.ts'
 import { controllers } from '../quorum/components.ts'
 import type { ClusterSpec } from '../spec/types.ts'
-import { keepServedCertificate } from './authorities.ts'
+import { keepServedCertificate } from './certificates/authorities.ts'
+import { useRotatingCertificate } from './certificates/rotating-certificate.ts'
+import { trustAuthorities } from './certificates/trust-authorities.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
 import { readIfThere, writeDurably, writeIfChanged } from './files.ts'
@@ -25,10 +27,8 @@ import {
   removeHalfWritten,
   renewalTime,
 } from './kubeadm-files.ts'
-import { useRotatingCertificate } from './rotating-certificate.ts'
 import { manifestOf } from './static-pod.ts'
 import { isStopped } from './stopped.ts'
-import { trustAuthorities } from './trust-authorities.ts'
 
 const kubeadmConfig = '/etc/holdfast/kubeadm.yaml'
 export const adminConf = '/etc/kubernetes/admin.conf'

@@ -6,14 +6,14 @@ import type { ClusterSpec } from '../spec/types.ts'
 import { parseStoredCluster } from '../store/declarations.ts'
 import { keys } from '../store/keys.ts'
 import { cachingStore } from './caching-store.ts'
-import { answerCertificates } from './certificate-process.ts'
-import { closePodNetwork } from './close-pod-network.ts'
+import { answerCertificates } from './certificates/certificate-process.ts'
 import { type AgentContext, type Extras, folders } from './context.ts'
 import { asCreated } from './facts.ts'
 import { runHeartbeat } from './heartbeat.ts'
-import { loadImages } from './images.ts'
 import { runMaster } from './master.ts'
-import { routeServices } from './pod-network.ts'
+import { closePodNetwork } from './node/close-pod-network.ts'
+import { loadImages } from './node/images.ts'
+import { routeServices } from './node/pod-network.ts'
 import { collectGarbage, print, printAnswer, runProgram, say, waiting } from './program.ts'
 import { provenMachines } from './proven-machines.ts'
 import { type RememberingStore, rememberingStore } from './remembering-store.ts'
@@ -112,7 +112,7 @@ async function work(
   if (task === 'registry' && extras.registryCredentials)
     return printAnswer(await extras.registryCredentials(await text(process.stdin)))
   // Loaded only here, to keep the agent small.
-  const { answerTask } = await import('./tasks.ts')
+  const { answerTask } = await import('./tasks/tasks.ts')
   return printAnswer(await answerTask(task, process.argv[3], await text(process.stdin), open))
 }
 

@@ -6,19 +6,19 @@ import type { KubeApi } from '../controlplane/api.ts'
 import { ensureClusterPki, ensureSecretsKeys } from '../pki/cluster-pki.ts'
 import { controllers } from '../quorum/components.ts'
 import type { EtcdName } from '../spec/types.ts'
-import { agentLock } from './agent-lock.ts'
-import { writeAuthorities } from './authorities.ts'
-import { claimSeat, readSeats } from './claim.ts'
-import { dropSuperAdmin, readMarker } from './cluster-phases.ts'
+import { writeAuthorities } from './certificates/authorities.ts'
+import { hurryKubelet } from './certificates/renew-kubelet.ts'
 import type { AgentContext } from './context.ts'
-import { runDuties } from './duties.ts'
-import { type EtcdMemberLoop, runEtcdMember } from './etcd-member.ts'
-import { ensureEtcdPki } from './etcd-pki.ts'
-import { whyNoFirstApiserver } from './etcd-seat.ts'
-import { watchDisks } from './etcd-space.ts'
+import { agentLock } from './duties/agent-lock.ts'
+import { dropSuperAdmin, readMarker } from './duties/cluster-phases.ts'
+import { runDuties } from './duties/duties.ts'
+import { waitForTurn } from './duties/standby.ts'
+import { claimSeat, readSeats } from './etcd/claim.ts'
+import { type EtcdMemberLoop, runEtcdMember } from './etcd/member.ts'
+import { ensureEtcdPki } from './etcd/pki.ts'
+import { whyNoFirstApiserver } from './etcd/seat.ts'
+import { watchDisks } from './etcd/space.ts'
 import { nodeFacts } from './facts.ts'
-import { borrowOtherApiservers, isBorrowing, returnToOwnApiserver, waitForNetwork } from './first-contact.ts'
-import { writeHosts } from './hosts-file.ts'
 import {
   adminConf,
   renewCertificates,
@@ -28,14 +28,19 @@ import {
   waitForApiserver,
   writeApiserverFiles,
 } from './kubernetes.ts'
-import { leaveInTime } from './leave.ts'
-import { isReady, type Node } from './node-watch.ts'
-import { reportOwnHealth } from './own-health.ts'
-import { keepOwnNode } from './own-node.ts'
-import { keepRegistered } from './registration.ts'
-import { hurryKubelet } from './renew-kubelet.ts'
-import { seedNodeIfStuck } from './seed-node.ts'
-import { waitForTurn } from './standby.ts'
+import {
+  borrowOtherApiservers,
+  isBorrowing,
+  returnToOwnApiserver,
+  waitForNetwork,
+} from './node/first-contact.ts'
+import { writeHosts } from './node/hosts-file.ts'
+import { leaveInTime } from './node/leave.ts'
+import { isReady, type Node } from './node/node-watch.ts'
+import { reportOwnHealth } from './node/own-health.ts'
+import { keepOwnNode } from './node/own-node.ts'
+import { keepRegistered } from './node/registration.ts'
+import { seedNodeIfStuck } from './node/seed-node.ts'
 import { isMissing, isStopped, stopForGood } from './stopped.ts'
 import { tick } from './tick.ts'
 

@@ -3,7 +3,7 @@ import { basename, join } from 'node:path'
 import type { BucketOptions } from '../aws/bucket.ts'
 import type { FileBody } from '../aws/sign.ts'
 import { parseJson } from '../common/format.ts'
-import { sha256OfFile } from '../hosts/local.ts'
+import { sha256OfFile } from '../exec/local.ts'
 import { ETCD_NAMES } from '../spec/types.ts'
 import { makeFolder } from '../system/files.ts'
 import {

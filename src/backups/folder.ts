@@ -3,7 +3,7 @@ import { basename, join } from 'node:path'
 import { HoldfastError, isErrno } from '../common/errors.ts'
 import { parseJson } from '../common/format.ts'
 import { isObject } from '../common/shape.ts'
-import { sha256OfFile } from '../hosts/local.ts'
+import { sha256OfFile } from '../exec/local.ts'
 import { makeFolder, readIfThere, syncPath, writeDurably } from '../system/files.ts'
 import type { Home } from '../system/home.ts'
 import {

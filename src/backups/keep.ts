@@ -1,6 +1,6 @@
 import { rm, stat } from 'node:fs/promises'
 import { HoldfastError } from '../common/errors.ts'
-import { sha256OfFile } from '../hosts/local.ts'
+import { sha256OfFile } from '../exec/local.ts'
 import { type SecretsKey, secretsKeysFormat } from '../pki/secrets-keys.ts'
 import { retentionOf } from '../spec/backups.ts'
 import { parseStoredCluster } from '../store/declarations.ts'

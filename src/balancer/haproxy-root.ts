@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { chmod, copyFile, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { HoldfastError } from '../common/errors.ts'
-import { localHost } from '../hosts/local.ts'
+import { localHost } from '../exec/local.ts'
 
 export const haproxyBinary = '/usr/sbin/haproxy'
 

@@ -141,7 +141,7 @@ async function groupNames(cli: Cli, place: Place): Promise<string[]> {
 
 /** Read from the local cloud's files, so its process does not have to run. */
 async function machineNames(cli: Cli, place: Place): Promise<string[]> {
-  const { clusterNames: recorded, readCluster } = await import('../clouds/local/records.ts')
+  const { clusterNames: recorded, readCluster } = await import('../clouds/local/records/records.ts')
   const home = { dir: homeOf(cli) }
   const cluster = namedCluster(cli, place)
   const clusters = cluster === undefined ? await recorded(home) : [cluster]

@@ -1,4 +1,4 @@
-import type { ComponentStatus } from '../operations/component-look.ts'
+import type { ComponentStatus } from '../operations/components/look.ts'
 import { inUnits } from '../store/heartbeats.ts'
 
 export const componentHeadings = [

@@ -76,6 +76,6 @@ function accepted(result: FlagsResult, message = 'This declaration has errors'):
 
 async function hostRoutes(cli: Cli): Promise<HostRoute[]> {
   if (cli.io.probes?.hostRoutes) return cli.io.probes.hostRoutes()
-  const { hostRoutes: read } = await import('../clouds/local/routes.ts')
+  const { hostRoutes: read } = await import('../clouds/local/network/routes.ts')
   return read()
 }

@@ -44,7 +44,7 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
   await bringUp(cli, name, { ...options, masters: '3', zones: 'a,b,c', ...workers })
   const upMs = elapsedMs()
   say(`\n${bold('2.')} Start an application: two replicas behind a load balancer, with data on a claim\n`)
-  const { startGuestbook } = await import('../operations/guestbook.ts')
+  const { startGuestbook } = await import('../operations/cluster/guestbook.ts')
   const application = await cli.operate(options, (operation) => startGuestbook(operation, name))
   const kill = async (which: 'follower' | 'leader'): Promise<DrillReport> => {
     const report = await watchKillMaster(cli, name, options, { which, application })
@@ -57,7 +57,7 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
   const leader = await kill('leader')
   // A master serves before its node is Ready, and the first thing to try next lists the nodes.
   if (leader.fullStrengthMs !== undefined) {
-    const { validateCluster } = await import('../operations/validate.ts')
+    const { validateCluster } = await import('../operations/cluster/validate.ts')
     await cli.operate(options, async (operation) => {
       const failed = (await validateCluster(operation, name, { waitMs: settleMs })).find(({ ok }) => !ok)
       if (failed)
@@ -76,7 +76,7 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
  * @throws if it exists and its masters must not be killed
  */
 async function mayBeUsed(cli: Cli, name: string, options: DemoOptions): Promise<boolean> {
-  const { tryReadDeclared } = await import('../operations/declared.ts')
+  const { tryReadDeclared } = await import('../operations/base/declared.ts')
   const isThere = (await tryReadDeclared(await cli.store(options), name)) !== undefined
   if (isThere && name !== demoName && !options.yes) {
     throw new HoldfastError(

@@ -1,5 +1,5 @@
 import type { DrillReport } from '../drills/index.ts'
-import type { DrillOptions } from '../operations/drill.ts'
+import type { DrillOptions } from '../operations/cluster/drill.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { drillReportLines } from './drill-report.ts'
 import { createLiveView } from './live/view.ts'
@@ -13,7 +13,7 @@ export async function watchKillMaster(
   options: CommonOptions,
   drill: DrillOptions,
 ): Promise<DrillReport> {
-  const { drillKillMaster } = await import('../operations/drill.ts')
+  const { drillKillMaster } = await import('../operations/cluster/drill.ts')
   const view = createLiveView(cli.io, { title: `${name}: kill the ${drill.which}` })
   return cli
     .operate(options, (operation) =>

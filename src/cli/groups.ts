@@ -32,8 +32,8 @@ export async function groupsAskedFor(
   options: CommonOptions,
 ): Promise<InstanceGroupSpec[]> {
   const [{ declaredClusters }, { listGroups }, { inSeatOrder }] = await Promise.all([
-    import('../operations/declared.ts'),
-    import('../operations/lists.ts'),
+    import('../operations/base/declared.ts'),
+    import('../operations/cluster/lists.ts'),
     import('../spec/master-groups.ts'),
   ])
   const store = await cli.store(options)

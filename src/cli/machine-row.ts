@@ -1,4 +1,4 @@
-import type { ListedMachine } from '../operations/lists.ts'
+import type { ListedMachine } from '../operations/cluster/lists.ts'
 import { describeWaiting, inUnits, stoppedOnPurpose } from '../store/heartbeats.ts'
 
 export const machineHeadings = ['name', 'role', 'zone', 'address', 'state', 'age']

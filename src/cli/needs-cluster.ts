@@ -14,7 +14,7 @@ export async function needsRunningCluster<T>(
     return await action()
   } catch (error) {
     if (!(error instanceof HoldfastError) || error.code !== 'cluster-not-made') throw error
-    const { planCluster } = await import('../operations/plan.ts')
+    const { planCluster } = await import('../operations/cluster/plan.ts')
     // If even the plan fails, report what is already known.
     const problems = await planCluster(operation, cluster).then(
       (plan) => plan.problems,

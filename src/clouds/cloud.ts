@@ -1,7 +1,7 @@
 import type { BackupStore } from '../backups/store.ts'
 import type { Problem } from '../common/errors.ts'
 import type { Report } from '../common/events.ts'
-import type { Host } from '../hosts/host.ts'
+import type { Host } from '../exec/host.ts'
 import type { ComponentName } from '../quorum/components.ts'
 import type { TokenIssuer } from '../spec/service-accounts.ts'
 import type { ClusterSpec, Declaration, EtcdName, Role } from '../spec/types.ts'

@@ -116,7 +116,7 @@ async function killAndMeasure(
   }
 }
 
-/** See `pastVictim` in `src/operations/drill.ts`. */
+/** See `pastVictim` in `src/operations/cluster/drill.ts`. */
 const writesToVictim = (machine: string) =>
   new HoldfastError('drill-no-victim', `${machine} was not killed, because the drill's client writes to it`, {
     remedy: 'If there are other masters, run the drill again.',

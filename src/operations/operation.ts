@@ -8,7 +8,7 @@ import type { Report } from '../common/events.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import type { StateStore } from '../store/store.ts'
 import type { Home } from '../system/home.ts'
-import { type Declared, declaredClusters, readDeclared, tryReadDeclared } from './declared.ts'
+import { type Declared, declaredClusters, readDeclared, tryReadDeclared } from './base/declared.ts'
 
 /** What every operation needs. */
 export interface Operation {
@@ -109,13 +109,13 @@ export function openOperation(options: OperationOptions): Operation {
     return {
       ...cloud,
       async endpointTargets(cluster: string) {
-        const { localEndpointTargets } = await import('./endpoint-targets.ts')
+        const { localEndpointTargets } = await import('./base/endpoint-targets.ts')
         return localEndpointTargets(home, cluster)
       },
     }
   })
   const software = once(async () => {
-    const { remoteSoftware } = await import('./software.ts')
+    const { remoteSoftware } = await import('./base/software.ts')
     return remoteSoftware({ cache: home.cache, report, stop: options.stop })
   })
   const awsCloud = once(async (): Promise<Cloud> => {

@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
-import { chooseVolume } from '../../src/agent/volumes.ts'
+import { chooseVolume } from '../../src/agent/etcd/volumes.ts'
 import type { Volume } from '../../src/clouds/cloud.ts'
 import type { MemberRecord } from '../../src/quorum/records.ts'
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { changeSeat, claimSeat, readSeat } from '../../src/agent/claim.ts'
 import type { AgentContext } from '../../src/agent/context.ts'
+import { changeSeat, claimSeat, readSeat } from '../../src/agent/etcd/claim.ts'
 import { provenMachines } from '../../src/agent/proven-machines.ts'
 import { rememberingStore } from '../../src/agent/remembering-store.ts'
 import type { Machine } from '../../src/clouds/cloud.ts'

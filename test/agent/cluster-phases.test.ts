@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { readMarker, versionToInstall } from '../../src/agent/cluster-phases.ts'
+import { readMarker, versionToInstall } from '../../src/agent/duties/cluster-phases.ts'
 import type { KubeApi } from '../../src/controlplane/api.ts'
 
 test.each([

@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { findCorruption } from '../../src/agent/corruption.ts'
+import { findCorruption } from '../../src/agent/etcd/corruption.ts'
 
 /** As kubelet writes them: one folder a pod, one file a start of its container. */
 async function logs(files: Record<string, string[]>): Promise<string> {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { deadNodes, essence, type Node, networkOf } from '../../src/agent/node-watch.ts'
+import { deadNodes, essence, type Node, networkOf } from '../../src/agent/node/node-watch.ts'
 
 /** As the agent keeps them. */
 const node = (name: string, labels: Record<string, string> = { 'holdfast.dev/group': 'nodes' }) =>

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
-import { type ClusterDuty, type Round, startDuty, type Term, type Work } from '../../src/agent/duty.ts'
+import { type ClusterDuty, type Round, startDuty, type Term, type Work } from '../../src/agent/duties/duty.ts'
 
 const pace = { retryMs: 1, longestPauseMs: 5, patience: 1, slowMs: 20 }
 const round: Round = async () => ({ nodes: new Map(), machines: [] })

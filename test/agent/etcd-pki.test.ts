@@ -2,7 +2,7 @@ import { mkdtemp, readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeAll, beforeEach, expect, test } from 'vitest'
-import { renewWhereDue, type WantedCertificate } from '../../src/agent/etcd-pki.ts'
+import { renewWhereDue, type WantedCertificate } from '../../src/agent/etcd/pki.ts'
 import {
   type CertificatePair,
   type CertificateRequest,

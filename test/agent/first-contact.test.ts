@@ -1,9 +1,9 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
-import { hasNetwork, waitForNetwork } from '../../src/agent/first-contact.ts'
-import { isOutside } from '../../src/agent/former-range.ts'
-import type { Node } from '../../src/agent/node-watch.ts'
-import { freeRange, seededNode } from '../../src/agent/seed-node.ts'
+import { hasNetwork, waitForNetwork } from '../../src/agent/node/first-contact.ts'
+import { isOutside } from '../../src/agent/node/former-range.ts'
+import type { Node } from '../../src/agent/node/node-watch.ts'
+import { freeRange, seededNode } from '../../src/agent/node/seed-node.ts'
 import type { MasterFacts } from '../../src/controlplane/kubeadm-config.ts'
 import { withDeparted } from '../../src/network/pod-network.ts'
 

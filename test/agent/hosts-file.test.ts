@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { covering, withSeats, writeHosts } from '../../src/agent/hosts-file.ts'
+import { covering, withSeats, writeHosts } from '../../src/agent/node/hosts-file.ts'
 
 const seats = new Map([
   ['b', '10.0.0.2'],

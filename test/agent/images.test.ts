@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { untilImported } from '../../src/agent/images.ts'
+import { untilImported } from '../../src/agent/node/images.ts'
 
 test('an image that fails is tried again with growing pauses until it arrives, and holds up no other', async () => {
   const tried: string[] = []

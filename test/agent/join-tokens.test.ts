@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { isUsable, joinTokens, type WorkerJoin } from '../../src/agent/join-tokens.ts'
+import { isUsable, joinTokens, type WorkerJoin } from '../../src/agent/duties/join-tokens.ts'
 import type { Identity, Surroundings } from '../../src/clouds/surroundings.ts'
 import type { KubeApi, KubeObject } from '../../src/controlplane/api.ts'
 import { keys } from '../../src/store/keys.ts'

@@ -1,6 +1,10 @@
 import { beforeAll, describe, expect, test } from 'vitest'
-import { joinGroup, joinGroupOf } from '../../src/agent/join-tokens.ts'
-import { approveKubeletRequests, refusalOf, type SigningRequest } from '../../src/agent/kubelet-requests.ts'
+import { joinGroup, joinGroupOf } from '../../src/agent/duties/join-tokens.ts'
+import {
+  approveKubeletRequests,
+  refusalOf,
+  type SigningRequest,
+} from '../../src/agent/duties/kubelet-requests.ts'
 import type { KubeApi } from '../../src/controlplane/api.ts'
 import { isKubeletRequest } from '../../src/pki/kubelet-request.ts'
 import { certificateRequest } from './certificate-request.ts'

@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
-import { forgetDeadMachines } from '../../src/agent/machine-records.ts'
+import { forgetDeadMachines } from '../../src/agent/duties/machine-records.ts'
 import { restrictStore } from '../../src/store/access.ts'
 import { openMemoryStore } from '../../src/store/memory.ts'
 import type { StateStore } from '../../src/store/store.ts'

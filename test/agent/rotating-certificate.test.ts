@@ -2,8 +2,8 @@ import { lstat, mkdir, readFile, readlink, symlink, writeFile } from 'node:fs/pr
 import { join } from 'node:path'
 import { beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { useRotatingCertificate } from '../../src/agent/certificates/rotating-certificate.ts'
 import { removeHalfWritten } from '../../src/agent/kubeadm-files.ts'
-import { useRotatingCertificate } from '../../src/agent/rotating-certificate.ts'
 import { type CertificatePair, createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
 import { scratch } from '../assets/scratch.ts'
 

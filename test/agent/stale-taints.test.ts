@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
-import { essence, type Node } from '../../src/agent/node-watch.ts'
-import { removeStaleTaints } from '../../src/agent/stale-taints.ts'
+import { removeStaleTaints } from '../../src/agent/duties/stale-taints.ts'
+import { essence, type Node } from '../../src/agent/node/node-watch.ts'
 import type { KubeApi } from '../../src/controlplane/api.ts'
 
 const own = { key: 'team', effect: 'NoSchedule' }

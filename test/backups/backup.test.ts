@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { isDue } from '../../src/agent/keep-backups.ts'
+import { isDue } from '../../src/agent/duties/keep-backups.ts'
 import { type Backup, parseBackup } from '../../src/backups/backup.ts'
 import { expiredBackups } from '../../src/backups/retention.ts'
 import { sampleBackup } from './sample.ts'

@@ -10,11 +10,11 @@ import {
   administratorsGroup,
   bindRecordedGroup,
   revokeAdministrators,
-} from '../../src/operations/administrators.ts'
-import { adoptSecretsKeys } from '../../src/operations/backup-secrets.ts'
-import { withPlainSnapshot } from '../../src/operations/backup-snapshot.ts'
-import { createCluster } from '../../src/operations/create.ts'
-import { checkRestorable } from '../../src/operations/restorable.ts'
+} from '../../src/operations/access/administrators.ts'
+import { createCluster } from '../../src/operations/cluster/create.ts'
+import { adoptSecretsKeys } from '../../src/operations/etcd/backup-secrets.ts'
+import { withPlainSnapshot } from '../../src/operations/etcd/backup-snapshot.ts'
+import { checkRestorable } from '../../src/operations/etcd/restorable.ts'
 import { ensureSecretsKeys } from '../../src/pki/cluster-pki.ts'
 import { nextSecretsKeys, secretsKeysFormat } from '../../src/pki/secrets-keys.ts'
 import { oldestFirst } from '../../src/plan/versions.ts'

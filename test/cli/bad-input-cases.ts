@@ -1,5 +1,5 @@
 import { hostPackages } from '../../src/assets/host-packages.ts'
-import type { HostFacts } from '../../src/clouds/local/preflight-rules.ts'
+import type { HostFacts } from '../../src/clouds/local/preflight/rules.ts'
 import { gib, goodHost } from '../clouds/local-acting/good-host.ts'
 
 /** One thing that a user may get wrong. `DIR` stands for the folder it is run in. */

@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { localPaths } from '../../src/clouds/local/records.ts'
+import { localPaths } from '../../src/clouds/local/records/records.ts'
 import { type TestCli, testCli } from './support.ts'
 
 let cli: TestCli

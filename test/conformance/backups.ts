@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
 import type { Backup } from '../../src/backups/backup.ts'
 import type { BackupStore } from '../../src/backups/store.ts'
-import { sha256OfFile } from '../../src/hosts/local.ts'
+import { sha256OfFile } from '../../src/exec/local.ts'
 import { scratch } from '../assets/scratch.ts'
 import { sampleBackup } from '../backups/sample.ts'
 

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import type { BucketOptions } from '../../src/aws/bucket.ts'
 import { backupsInBucket } from '../../src/backups/bucket.ts'
 import { bucketObjects } from '../../src/backups/bucket-objects.ts'
-import { sha256OfFile } from '../../src/hosts/local.ts'
+import { sha256OfFile } from '../../src/exec/local.ts'
 import { scratch } from '../assets/scratch.ts'
 import { sampleBackup } from '../backups/sample.ts'
 

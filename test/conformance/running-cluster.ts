@@ -3,7 +3,7 @@
  * because each cloud's tests have an environment of their own: `node running-cluster.ts CLUSTER`.
  */
 import assert from 'node:assert/strict'
-import { agentFiles } from '../../src/agent/task-protocol.ts'
+import { agentFiles } from '../../src/agent/tasks/protocol.ts'
 import { createCli } from '../../src/cli/context.ts'
 import { processIo } from '../../src/cli/io.ts'
 import type {

@@ -1,5 +1,5 @@
 import { beforeAll, expect, test } from 'vitest'
-import type { WorkerJoin } from '../../src/agent/join-tokens.ts'
+import type { WorkerJoin } from '../../src/agent/duties/join-tokens.ts'
 import type { Machine } from '../../src/clouds/cloud.ts'
 import { keys } from '../../src/store/keys.ts'
 import { openStore } from '../../src/store/open.ts'

@@ -12,9 +12,9 @@ import {
   ensureBalancer,
   setTargets,
   stopBalancer,
-} from '../../src/clouds/local/balancer.ts'
+} from '../../src/clouds/local/network/balancer.ts'
 import type { LocalCluster } from '../../src/clouds/local/types.ts'
-import { identityOf } from '../../src/hosts/process.ts'
+import { identityOf } from '../../src/exec/process.ts'
 import { type Home, resolveHome } from '../../src/system/home.ts'
 import { isSoak } from './support/place.ts'
 import { type FakeApiserver, fakeApiserver } from './support/tls-server.ts'

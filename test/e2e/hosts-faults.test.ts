@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
-import { killMachine } from '../../src/clouds/local/machine.ts'
+import { killMachine } from '../../src/clouds/local/machine/machine.ts'
 import { apiserverPort, loadBalancer } from '../aws/load-balancer.ts'
 import { type Target, targetIn } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'

@@ -1,5 +1,5 @@
 import { beforeAll, expect, test } from 'vitest'
-import { initPid, killMachine } from '../../src/clouds/local/machine.ts'
+import { initPid, killMachine } from '../../src/clouds/local/machine/machine.ts'
 import { kubernetes } from '../../src/common/constants.ts'
 import type { Problem } from '../../src/common/errors.ts'
 import type { DrillReport } from '../../src/drills/index.ts'

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { MachineAssets } from '../../src/assets/machine-assets.ts'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { balancerState, ensureBalancer, stopBalancer } from '../../src/clouds/local/balancer.ts'
+import { kubeletTunables } from '../../src/clouds/local/machine/boot.ts'
 import {
   findMachines,
   initPid,
@@ -12,15 +12,20 @@ import {
   killMachine,
   removeMachine,
   startMachine,
-} from '../../src/clouds/local/machine.ts'
-import { kubeletTunables } from '../../src/clouds/local/machine-boot.ts'
-import { deleteNetwork } from '../../src/clouds/local/network.ts'
-import { localPaths } from '../../src/clouds/local/records.ts'
+} from '../../src/clouds/local/machine/machine.ts'
+import {
+  attachments,
+  attachVolume,
+  createVolume,
+  deleteVolume,
+} from '../../src/clouds/local/machine/volume.ts'
+import { balancerState, ensureBalancer, stopBalancer } from '../../src/clouds/local/network/balancer.ts'
+import { deleteNetwork } from '../../src/clouds/local/network/network.ts'
+import { localPaths } from '../../src/clouds/local/records/records.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from '../../src/clouds/local/types.ts'
-import { attachments, attachVolume, createVolume, deleteVolume } from '../../src/clouds/local/volume.ts'
 import { kubernetes } from '../../src/common/constants.ts'
 import { until } from '../../src/common/until.ts'
-import { nspawnHost } from '../../src/hosts/nspawn.ts'
+import { nspawnHost } from '../../src/exec/nspawn.ts'
 import type { Home } from '../../src/system/home.ts'
 import { askOnce, stateOf, type ThreeMachines, threeMachines } from '../clouds/local-acting/three-machines.ts'
 import { hostConformance } from '../conformance/host.ts'

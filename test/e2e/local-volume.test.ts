@@ -3,7 +3,6 @@ import { mkdtemp, open, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import type { LocalMachine, LocalVolume } from '../../src/clouds/local/types.ts'
 import {
   attachVolume,
   createVolume,
@@ -11,9 +10,10 @@ import {
   mountsDevice,
   sweepVolumes,
   volumeFile,
-} from '../../src/clouds/local/volume.ts'
-import { ensureLoop, isFree, loopOf } from '../../src/clouds/local/volume-loop.ts'
-import { localHost } from '../../src/hosts/local.ts'
+} from '../../src/clouds/local/machine/volume.ts'
+import { ensureLoop, isFree, loopOf } from '../../src/clouds/local/machine/volume-loop.ts'
+import type { LocalMachine, LocalVolume } from '../../src/clouds/local/types.ts'
+import { localHost } from '../../src/exec/local.ts'
 import { type Home, resolveHome } from '../../src/system/home.ts'
 
 const volume: LocalVolume = {

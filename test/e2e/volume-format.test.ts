@@ -12,9 +12,9 @@ import {
   format,
   hasFileSystem,
   type Proof,
-} from '../../src/agent/volume-format.ts'
-import { ensureLoop } from '../../src/clouds/local/volume-loop.ts'
-import { localHost } from '../../src/hosts/local.ts'
+} from '../../src/agent/etcd/volume-format.ts'
+import { ensureLoop } from '../../src/clouds/local/machine/volume-loop.ts'
+import { localHost } from '../../src/exec/local.ts'
 
 const sizeBytes = 64 * 1024 ** 2
 const possible = process.getuid?.() === 0 && existsSync('/dev/loop-control')

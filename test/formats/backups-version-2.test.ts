@@ -1,9 +1,9 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { withPlainSnapshot } from '../../src/operations/backup-snapshot.ts'
-import { createCluster } from '../../src/operations/create.ts'
-import { openLostCluster } from '../../src/operations/lost-cluster.ts'
+import { createCluster } from '../../src/operations/cluster/create.ts'
+import { withPlainSnapshot } from '../../src/operations/etcd/backup-snapshot.ts'
+import { openLostCluster } from '../../src/operations/etcd/lost-cluster.ts'
 import { keys } from '../../src/store/keys.ts'
 import { declare, testOperation } from '../operations/support.ts'
 

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { exportImage, fullImageName, isArchiveFile } from '../../src/operations/image-archive.ts'
+import { exportImage, fullImageName, isArchiveFile } from '../../src/operations/machines/image-archive.ts'
 
 let folder: string
 let target: string

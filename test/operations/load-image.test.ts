@@ -2,11 +2,11 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Machine } from '../../src/clouds/cloud.ts'
-import { localPaths } from '../../src/clouds/local/records.ts'
-import type { Host } from '../../src/hosts/host.ts'
-import { identityOf } from '../../src/hosts/process.ts'
-import { createCluster } from '../../src/operations/create.ts'
-import { loadImage as load } from '../../src/operations/load-image.ts'
+import { localPaths } from '../../src/clouds/local/records/records.ts'
+import type { Host } from '../../src/exec/host.ts'
+import { identityOf } from '../../src/exec/process.ts'
+import { createCluster } from '../../src/operations/cluster/create.ts'
+import { loadImage as load } from '../../src/operations/machines/load-image.ts'
 import { declare, type TestOperation, testOperation } from './support.ts'
 
 let setup: TestOperation

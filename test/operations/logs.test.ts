@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, utimesSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { podLogScript } from '../../src/operations/logs.ts'
+import { podLogScript } from '../../src/operations/machines/logs.ts'
 
 /** As kubelet lays them out. */
 function pods(): string {

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { answerTask } from '../../src/agent/tasks.ts'
+import { answerTask } from '../../src/agent/tasks/tasks.ts'
 import type { UserData } from '../../src/clouds/cloud.ts'
 import type { Surroundings } from '../../src/clouds/surroundings.ts'
 import { HoldfastError } from '../../src/common/errors.ts'
-import { type Host, HostCommandError } from '../../src/hosts/host.ts'
-import { runTask } from '../../src/operations/machine-task.ts'
+import { type Host, HostCommandError } from '../../src/exec/host.ts'
+import { runTask } from '../../src/operations/base/machine-task.ts'
 
 type Agent = (task: string, version: string | undefined, input: string) => Promise<string>
 

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { Problem } from '../../src/common/errors.ts'
-import { checkMachine } from '../../src/operations/prepare.ts'
+import { checkMachine } from '../../src/operations/cluster/prepare.ts'
 import { declare, type TestOperation, testOperation } from './support.ts'
 
 let setup: TestOperation

@@ -6,8 +6,8 @@ import { createSealingKey } from '../../src/backups/age.ts'
 import type { Backup } from '../../src/backups/backup.ts'
 import { filesIn } from '../../src/backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
-import { createCluster } from '../../src/operations/create.ts'
-import { checkRestorable, refuseNewerEtcd } from '../../src/operations/restorable.ts'
+import { createCluster } from '../../src/operations/cluster/create.ts'
+import { checkRestorable, refuseNewerEtcd } from '../../src/operations/etcd/restorable.ts'
 import {
   createSecretsKey,
   nextSecretsKeys,

@@ -4,7 +4,7 @@ import { founderIdOf } from './look.ts'
 import { at, type DiskInWorld, machines, type World } from './world.ts'
 
 /**
- * What `recover` does from outside, as src/operations/recover.ts: the survivor's data becomes the next generation, and
+ * What `recover` does from outside, as src/operations/etcd/recover.ts: the survivor's data becomes the next generation, and
  * every machine that runs sets older data aside. Agents are paused meanwhile.
  * @param ofRestore the new generation, if `etcd restore` has decided it
  */

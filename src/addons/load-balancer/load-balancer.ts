@@ -1,5 +1,5 @@
 import { type Duty, forEach, runController } from '../../agent/controller.ts'
-import { ownNetwork } from '../../agent/own-network.ts'
+import { ownNetwork } from '../../agent/node/own-network.ts'
 import type { WorkloadsContext } from '../../agent/workloads/context.ts'
 import { timestamp } from '../../common/timestamp.ts'
 import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'

@@ -1,4 +1,4 @@
-import { joinGroup } from '../join-tokens.ts'
+import { joinGroup } from '../duties/join-tokens.ts'
 import { type Manifest, systemNamespace } from './manifest.ts'
 
 const apiGroup = 'rbac.authorization.k8s.io'

@@ -1,7 +1,7 @@
 import type { Surroundings } from '../../clouds/surroundings.ts'
 import { messageOf } from '../../common/errors.ts'
 import { adminConf, kubeletConf } from '../kubernetes.ts'
-import { ownApi } from '../own-api.ts'
+import { ownApi } from '../node/own-api.ts'
 import { provenMachines } from '../proven-machines.ts'
 import type { WorkloadsContext, WorkloadsExtras } from './context.ts'
 import { releaseDeadNodes } from './dead-nodes.ts'

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from 'commander'
-import type { SeenCluster } from '../../clouds/hosts/look.ts'
+import type { SeenCluster } from '../../clouds/hosts/look/look.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { optionsOf, wholeNumber, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
 import { printData, renderTable } from '../print.ts'
@@ -45,7 +45,7 @@ export function registerAdopt(program: Command, cli: Cli): void {
         ...(options.identity ? { identityFile: options.identity } : {}),
         ...(options.jump ? { jump: options.jump } : {}),
       }
-      const { adoptCluster } = await import('../../operations/adopt.ts')
+      const { adoptCluster } = await import('../../operations/hosts/adopt.ts')
       const { cluster, seen } = await cli.operate(options, (operation) =>
         adoptCluster(operation, {
           cluster: cli.givenName(undefined, options),
@@ -112,7 +112,7 @@ function registerRelease(program: Command, cli: Cli): void {
     .addHelpText('after', '\nExamples:\n  holdfast release shop')
   withCommonOptions(release).action(async (name: string, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
-    const { releaseCluster } = await import('../../operations/adopt.ts')
+    const { releaseCluster } = await import('../../operations/hosts/adopt.ts')
     await cli.operate(options, (operation) => releaseCluster(operation, name))
     cli.io.out(`Holdfast no longer manages ${cli.colours.bold(name)}. Its hosts keep running.\n`)
   })

@@ -39,7 +39,7 @@ export function registerCerts(program: Command, cli: Cli): void {
   ).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
-    const { listCertificates } = await import('../../operations/certificates.ts')
+    const { listCertificates } = await import('../../operations/certs/certificates.ts')
     const found = await run(options, name, listCertificates)
     printItems(cli, options, found, ['machine', 'certificate', 'issuer', 'expires in'], (one) => [
       one.machine,
@@ -64,7 +64,7 @@ ${examples}`,
     const options = optionsOf<RotateOptions>(self)
     const name = await cli.clusterName(argument, options)
     const { rotateAuthorities, stagesLeft, stageWords } = await import(
-      '../../operations/rotate-authorities.ts'
+      '../../operations/certs/rotate-authorities.ts'
     )
     if (!options.yes) {
       const stages = await run(options, name, stagesLeft)
@@ -93,7 +93,7 @@ ${examples}`,
       )
       return
     }
-    const { rotateSecretsKey } = await import('../../operations/rotate-secrets-key.ts')
+    const { rotateSecretsKey } = await import('../../operations/certs/rotate-secrets-key.ts')
     const written = await run(options, name, rotateSecretsKey)
     cli.io.out(`Cluster ${cli.colours.bold(name)} has a new key. Secrets encrypted with it: ${written}\n`)
   })
@@ -113,7 +113,7 @@ ${examples}`,
       )
       return
     }
-    const { rotateTokenKey } = await import('../../operations/rotate-token-key.ts')
+    const { rotateTokenKey } = await import('../../operations/certs/rotate-token-key.ts')
     await run(options, name, rotateTokenKey)
     cli.io.out(
       `Cluster ${cli.colours.bold(name)} signs tokens with a new key, and refuses those of the old one.\n`,
@@ -128,7 +128,7 @@ ${examples}`,
   ).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
-    const { revokeExported } = await import('../../operations/revoke-kubeconfigs.ts')
+    const { revokeExported } = await import('../../operations/certs/revoke-kubeconfigs.ts')
     await run(options, name, revokeExported)
     cli.io.out(
       `The exported kubeconfigs of ${cli.colours.bold(name)} are revoked. For a new one: \`holdfast export kubeconfig ${name}\`.\n`,
@@ -143,7 +143,7 @@ ${examples}`,
   ).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
-    const { renewCertificates } = await import('../../operations/renew-certificates.ts')
+    const { renewCertificates } = await import('../../operations/certs/renew-certificates.ts')
     await run(options, name, renewCertificates)
     cli.io.out(`The masters of ${cli.colours.bold(name)} have new certificates.\n`)
   })

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { InvalidInputError } from '../../common/errors.ts'
-import type { ChangeOptions, changeCluster, ShownChange } from '../../operations/change.ts'
+import type { ChangeOptions, changeCluster, ShownChange } from '../../operations/cluster/change.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
@@ -31,7 +31,7 @@ export async function planOrChange(
   options: ChangeFlags,
   { cluster, command, change = (same) => same, replace, run }: Change,
 ): Promise<void> {
-  const { changeCluster } = await import('../../operations/change.ts')
+  const { changeCluster } = await import('../../operations/cluster/change.ts')
   const carryOut = options.yes ?? false
   const completeWithinMs = options.validationTimeout
   const plan = await cli.operate(options, (operation) =>

@@ -37,8 +37,8 @@ export function registerComponent(program: Command, cli: Cli): void {
       const names = known(words)
       const options = optionsOf<ComponentOptions>(self)
       const [{ findPlace }, { lookAtComponents }, { componentHeadings, componentRows }] = await Promise.all([
-        import('../../operations/component-place.ts'),
-        import('../../operations/component-look.ts'),
+        import('../../operations/components/place.ts'),
+        import('../../operations/components/look.ts'),
         import('../component-row.ts'),
       ])
       const seen = await cli.operate(options, async (operation) => {
@@ -106,8 +106,8 @@ async function change(
   options: ComponentOptions,
 ): Promise<void> {
   const [{ findPlace }, { changeComponents }] = await Promise.all([
-    import('../../operations/component-place.ts'),
-    import('../../operations/component.ts'),
+    import('../../operations/components/place.ts'),
+    import('../../operations/components/component.ts'),
   ])
   const changed = await cli.operate(options, async (operation) => {
     const place = await findPlace(operation, cli.givenName(undefined, options), options.on ?? [])

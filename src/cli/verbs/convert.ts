@@ -34,7 +34,7 @@ export function registerConvert(program: Command, cli: Cli): void {
   withChangeOptions(convert).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<ChangeFlags & { masters?: string; balancer?: string; undo?: boolean }>(self)
     const cluster = await cli.clusterName(argument, options)
-    const { convertCluster, undoConversion } = await import('../../operations/convert.ts')
+    const { convertCluster, undoConversion } = await import('../../operations/hosts/convert.ts')
     if (options.undo)
       return planOrChange(cli, options, {
         cluster,

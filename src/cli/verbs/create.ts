@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { InvalidInputError } from '../../common/errors.ts'
-import { anotherName } from '../../operations/declared.ts'
+import { anotherName } from '../../operations/base/declared.ts'
 import type { ClusterFlags } from '../../spec/flags.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { type DeclaredInput, declareFromFile, declareFromFlags, readInput } from '../declare.ts'
@@ -105,7 +105,7 @@ function registerCreateGroup(create: Command, cli: Cli): void {
     const cluster = await cli.clusterName(undefined, options)
     const [{ newGroup, withGroup }, { listGroups }] = await Promise.all([
       import('../../spec/change.ts'),
-      import('../../operations/lists.ts'),
+      import('../../operations/cluster/lists.ts'),
     ])
     const groups = await listGroups(await cli.store(options), cluster)
     if (groups.some(({ metadata }) => metadata.name === wanted))
@@ -129,9 +129,9 @@ function registerCreateGroup(create: Command, cli: Cli): void {
 
 async function declareAndShow(cli: Cli, declared: DeclaredInput, options: CreateOptions): Promise<void> {
   if (options.dryRun) return showDeclaration(cli, declared, options)
-  const { createCluster } = await import('../../operations/create.ts')
-  const { planCluster } = await import('../../operations/plan.ts')
-  const { applyCluster } = await import('../../operations/apply.ts')
+  const { createCluster } = await import('../../operations/cluster/create.ts')
+  const { planCluster } = await import('../../operations/cluster/plan.ts')
+  const { applyCluster } = await import('../../operations/cluster/apply.ts')
   const name = declared.declaration.cluster.metadata.name
   const plan = await cli.operate(options, async (operation) => {
     await createCluster(operation, declared.declaration)

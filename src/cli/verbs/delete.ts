@@ -41,7 +41,7 @@ export function registerDelete(program: Command, cli: Cli): void {
           'Use `holdfast delete cluster NAME --yes`.',
         )
       }
-      const { deleteCluster, planDeletion } = await import('../../operations/delete.ts')
+      const { deleteCluster, planDeletion } = await import('../../operations/cluster/delete.ts')
       if (!options.yes) {
         const steps = await cli.operate(options, (operation) => planDeletion(operation, name, options))
         showPlan(
@@ -77,7 +77,7 @@ function registerDeleteGroup(remove: Command, cli: Cli): void {
     const cluster = await cli.clusterName(undefined, options)
     const [{ withoutGroup }, { listGroups }] = await Promise.all([
       import('../../spec/change.ts'),
-      import('../../operations/lists.ts'),
+      import('../../operations/cluster/lists.ts'),
     ])
     pickGroups(cluster, await listGroups(await cli.store(options), cluster), [wanted])
     await planOrChange(cli, options, {
@@ -96,7 +96,7 @@ function registerDeleteInstance(remove: Command, cli: Cli): void {
     .addHelpText('after', '\nExamples:\n  holdfast delete instance nodes-x1y2z --yes')
   withChangeOptions(instance).action(async (wanted: string, _: unknown, self: Command) => {
     const options = optionsOf<ChangeFlags>(self)
-    const { findMachine } = await import('../../operations/machines.ts')
+    const { findMachine } = await import('../../operations/machines/machines.ts')
     const given = cli.givenName(undefined, options)
     const { cluster, machine } = await cli.operate(options, (operation) =>
       findMachine(operation, wanted, given),

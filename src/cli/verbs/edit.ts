@@ -22,7 +22,7 @@ export function registerEdit(program: Command, cli: Cli): void {
   withCommonOptions(cluster).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
-    const { readDeclared } = await import('../../operations/declared.ts')
+    const { readDeclared } = await import('../../operations/base/declared.ts')
     const { declaration } = await readDeclared(await cli.store(options), name)
     await editAndReplace(cli, options, name, [declaration.cluster, ...declaration.groups])
   })
@@ -34,7 +34,7 @@ export function registerEdit(program: Command, cli: Cli): void {
   withCommonOptions(group).action(async (wanted: string, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(undefined, options)
-    const { listGroups } = await import('../../operations/lists.ts')
+    const { listGroups } = await import('../../operations/cluster/lists.ts')
     const groups = await listGroups(await cli.store(options), name)
     await editAndReplace(cli, options, name, pickGroups(name, groups, [wanted]))
   })
@@ -57,8 +57,8 @@ async function editAndReplace(
   if (text === before) await rm(folder, { recursive: true })
   if (exitStatus !== 0) throw editorFailed(editor, exitStatus, text === before ? undefined : file)
   if (text === before) return cli.io.out('Nothing was changed.\n')
-  const { replaceDeclared } = await import('../../operations/replace.ts')
-  const { planCluster } = await import('../../operations/plan.ts')
+  const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
+  const { planCluster } = await import('../../operations/cluster/plan.ts')
   // If the text is rejected, the problems name its file.
   const plan = await cli.operate(options, async (operation) => {
     await replaceDeclared(operation, { text, file, cluster, edited: true })

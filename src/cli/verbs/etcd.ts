@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
-import type { ListedBackup } from '../../operations/backups.ts'
+import type { ListedBackup } from '../../operations/etcd/backups.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { inUnits } from '../../store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
@@ -38,7 +38,7 @@ function registerStatus(etcd: Command, cli: Cli): void {
     async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<CommonOptions>(self)
       const name = await cli.clusterName(argument, options)
-      const { etcdStatus } = await import('../../operations/etcd-maintenance.ts')
+      const { etcdStatus } = await import('../../operations/etcd/maintenance.ts')
       const members = await cli.operate(options, (operation) =>
         needsRunningCluster(operation, name, () => etcdStatus(operation, name)),
       )
@@ -74,7 +74,7 @@ function registerBackup(etcd: Command, cli: Cli): void {
     async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<CommonOptions>(self)
       const name = await cli.clusterName(argument, options)
-      const { backupNow } = await import('../../operations/backups.ts')
+      const { backupNow } = await import('../../operations/etcd/backups.ts')
       printBackups(cli, options, await cli.operate(options, (operation) => backupNow(operation, name)))
     },
   )
@@ -89,7 +89,7 @@ function registerBackups(etcd: Command, cli: Cli): void {
     async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<CommonOptions>(self)
       const name = cli.givenName(argument, options) ?? (await cli.clusterName(argument, options))
-      const { listBackups } = await import('../../operations/backups.ts')
+      const { listBackups } = await import('../../operations/etcd/backups.ts')
       printBackups(cli, options, await cli.operate(options, (operation) => listBackups(operation, name)))
     },
   )
@@ -118,7 +118,7 @@ function registerRestore(etcd: Command, cli: Cli): void {
         backUpFirst: options.backup,
       }
       const name = await cli.clusterName(undefined, options)
-      const { planRestore, restoreBackup } = await import('../../operations/restore.ts')
+      const { planRestore, restoreBackup } = await import('../../operations/etcd/restore.ts')
       if (options.yes) {
         const undo = await cli.operate(options, (operation) => restoreBackup(operation, name, id, how))
         cli.io.out(`Restored ${id} of ${cli.colours.bold(name)}.\n`)
@@ -150,7 +150,7 @@ function registerDefragment(etcd: Command, cli: Cli): void {
     async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<CommonOptions>(self)
       const name = await cli.clusterName(argument, options)
-      const { defragment } = await import('../../operations/etcd-maintenance.ts')
+      const { defragment } = await import('../../operations/etcd/maintenance.ts')
       const members = await cli.operate(options, (operation) =>
         needsRunningCluster(operation, name, () => defragment(operation, name)),
       )
@@ -174,7 +174,7 @@ function registerMoveLeader(etcd: Command, cli: Cli): void {
     .action(async (seat: string, _: unknown, self: Command) => {
       const options = optionsOf<CommonOptions & { etcd?: EtcdName }>(self)
       const name = await cli.clusterName(undefined, options)
-      const { moveLeader } = await import('../../operations/etcd-maintenance.ts')
+      const { moveLeader } = await import('../../operations/etcd/maintenance.ts')
       const etcds = options.etcd ? [options.etcd] : ETCD_NAMES
       const led = await cli.operate(options, (operation) =>
         needsRunningCluster(operation, name, () => moveLeader(operation, name, seat, etcds)),

@@ -39,8 +39,8 @@ export function registerExport(program: Command, cli: Cli): void {
     const name = await cli.clusterName(argument, options)
     const [{ exportedEntry, validForMs }, { addContext, checkKubeconfig }, { renderKubeconfig }] =
       await Promise.all([
-        import('../../operations/admin-entry.ts'),
-        import('../../operations/export-kubeconfig.ts'),
+        import('../../operations/access/admin-entry.ts'),
+        import('../../operations/access/export-kubeconfig.ts'),
         import('../../pki/kubeconfig.ts'),
       ])
     const entryOf = (operation: Operation) =>

@@ -75,7 +75,7 @@ async function show(
   argument: string | undefined,
   options: CommonOptions,
 ): Promise<void> {
-  const lists = await import('../../operations/lists.ts')
+  const lists = await import('../../operations/cluster/lists.ts')
   // HOLDFAST_CLUSTER does not restrict a list of all clusters.
   if (kind === 'clusters') return showClusters(cli, cli.namedHere(argument, options), options)
   const name = await cli.clusterName(argument, options)
@@ -119,7 +119,7 @@ async function showGroups(cli: Cli, words: readonly string[], options: CommonOpt
 
 async function showClusters(cli: Cli, name: string | undefined, options: CommonOptions): Promise<void> {
   const [{ listClusters }, { declaredGroups, inSeatOrder }] = await Promise.all([
-    import('../../operations/lists.ts'),
+    import('../../operations/cluster/lists.ts'),
     import('../../spec/master-groups.ts'),
   ])
   const found = await listClusters(await cli.store(options), name, (problem) =>

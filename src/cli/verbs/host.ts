@@ -35,8 +35,8 @@ export function registerHost(program: Command, cli: Cli): void {
       const options = optionsOf<CommonOptions & { filename?: string }>(self)
       const { filename } = options
       const [{ checkHosts }, { readDeclared }] = await Promise.all([
-        import('../../operations/hosts.ts'),
-        import('../../operations/declared.ts'),
+        import('../../operations/hosts/hosts.ts'),
+        import('../../operations/base/declared.ts'),
       ])
       const given = filename ? (await declareFromFile(cli, filename)).declaration : undefined
       const name = given?.cluster.metadata.name ?? (await cli.clusterName(argument, options))
@@ -66,7 +66,7 @@ function registerRemoval(host: Command, cli: Cli, verb: keyof typeof isGone, des
     .action(async (name: string) => {
       const options = optionsOf<CommonOptions & DrainFlags & { yes?: boolean }>(command)
       const { yes: carryOut = false } = options
-      const { removeHost } = await import('../../operations/hosts.ts')
+      const { removeHost } = await import('../../operations/hosts/hosts.ts')
       const cluster = cli.givenName(undefined, options)
       const plan = await cli.operate(options, (operation) =>
         removeHost(operation, name, {

@@ -38,9 +38,9 @@ export function needsCluster(words: readonly string[]): boolean {
 async function kubectlFor(cli: Cli, options: CommonOptions) {
   const name = await cli.clusterName(undefined, options)
   const [{ adminKubeconfigFile }, { kubectlBinary }, { pastProxy, throughProxy }] = await Promise.all([
-    import('../../operations/export-kubeconfig.ts'),
-    import('../../operations/kubectl.ts'),
-    import('../../operations/proxy.ts'),
+    import('../../operations/access/export-kubeconfig.ts'),
+    import('../../operations/access/kubectl.ts'),
+    import('../../operations/access/proxy.ts'),
   ])
   return cli.operate(options, async (operation) => {
     const { file, server, proxy } = await needsRunningCluster(operation, name, () =>
@@ -54,6 +54,6 @@ async function kubectlFor(cli: Cli, options: CommonOptions) {
 }
 
 async function kubectlAlone(cli: Cli) {
-  const { cachedKubectl } = await import('../../operations/kubectl.ts')
+  const { cachedKubectl } = await import('../../operations/access/kubectl.ts')
   return { kubectl: await cachedKubectl(cli.home()), env: {} }
 }

@@ -24,7 +24,7 @@ export function registerLoad(program: Command, cli: Cli): void {
   withCommonOptions(image).action(async (source: string, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions & { tag?: string }>(self)
     const name = await cli.clusterName(undefined, options)
-    const { loadImage } = await import('../../operations/load-image.ts')
+    const { loadImage } = await import('../../operations/machines/load-image.ts')
     const result = await cli.operate(options, (operation) =>
       loadImage(operation, name, { source, path: resolve(cli.io.cwd, source), tag: options.tag }),
     )

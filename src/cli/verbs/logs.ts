@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import { components } from '../../operations/log-sources.ts'
+import { components } from '../../operations/machines/log-sources.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { optionsOf, suggesting, wholeNumber, withCommonOptions } from '../options.ts'
 
@@ -26,7 +26,7 @@ Examples:
     .addOption(new Option('--tail <lines>', 'number of lines').argParser(wholeNumber).default(200))
     .action(async (machine: string, _: unknown, self: Command) => {
       const options = optionsOf<LogsOptions>(self)
-      const { logsCommand } = await import('../../operations/logs.ts')
+      const { logsCommand } = await import('../../operations/machines/logs.ts')
       const log = await cli.operate(options, (operation) =>
         logsCommand(operation, machine, {
           cluster: cli.givenName(undefined, options),

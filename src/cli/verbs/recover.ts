@@ -35,8 +35,8 @@ export function registerRecover(program: Command, cli: Cli): void {
       const options = optionsOf<RecoverOptions>(self)
       const name = await cli.clusterName(argument, options)
       const [{ recoverCluster, refuseIfNeedless }, { surveyData }] = await Promise.all([
-        import('../../operations/recover.ts'),
-        import('../../operations/rebuild-etcd.ts'),
+        import('../../operations/etcd/recover.ts'),
+        import('../../operations/etcd/rebuild.ts'),
       ])
       const { from, gone, yes = false, output = 'table' } = options
       const keyFile = options.key && resolve(cli.io.cwd, options.key)
@@ -46,7 +46,7 @@ export function registerRecover(program: Command, cli: Cli): void {
         )
         if (output !== 'table') return printData(cli, leftData(left), output)
         cli.io.out(leftTable(left))
-        const { checkBackups } = await import('../../operations/rebuild-etcd.ts')
+        const { checkBackups } = await import('../../operations/etcd/rebuild.ts')
         await cli.operate(options, async (operation) => {
           await refuseIfNeedless(operation, left, from)
           await checkBackups(operation, left, { keyFile })

@@ -24,8 +24,8 @@ Examples:
   withOutput(withCommonOptions(replace)).action(async (_: unknown, self: Command) => {
     const options = optionsOf<CommonOptions & { filename: string }>(self)
     const { text, file } = await readInput(cli, options.filename)
-    const { replaceDeclared } = await import('../../operations/replace.ts')
-    const { planCluster } = await import('../../operations/plan.ts')
+    const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
+    const { planCluster } = await import('../../operations/cluster/plan.ts')
     const plan = await cli.operate(options, async (operation) => {
       const name = await replaceDeclared(operation, {
         text,

@@ -36,8 +36,8 @@ export function registerRestore(program: Command, cli: Cli): void {
     .option('-y, --yes', 'create the cluster')
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<RestoreOptions>(self)
-      const { openLostCluster } = await import('../../operations/lost-cluster.ts')
-      const { restoreCluster } = await import('../../operations/restore-cluster.ts')
+      const { openLostCluster } = await import('../../operations/etcd/lost-cluster.ts')
+      const { restoreCluster } = await import('../../operations/etcd/restore-cluster.ts')
       const inside = (path: string): string => resolve(cli.io.cwd, path)
       await cli.operate(options, async (operation) => {
         const lost = await openLostCluster(operation, {

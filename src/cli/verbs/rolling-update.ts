@@ -29,7 +29,7 @@ export function registerRollingUpdate(program: Command, cli: Cli): void {
     const { instanceGroup: groups, force } = options
     const name = await cli.clusterName(argument, options)
     if (groups) {
-      const { listGroups } = await import('../../operations/lists.ts')
+      const { listGroups } = await import('../../operations/cluster/lists.ts')
       pickGroups(name, await listGroups(await cli.store(options), name), groups)
     }
     const words = [

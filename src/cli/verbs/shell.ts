@@ -13,7 +13,7 @@ export function registerShell(program: Command, cli: Cli): void {
     )
   withCommonOptions(shell).action(async (machine: string, words: string[], _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
-    const { shellCommand } = await import('../../operations/machines.ts')
+    const { shellCommand } = await import('../../operations/machines/machines.ts')
     const command = await cli.operate(options, (operation) =>
       shellCommand(operation, machine, {
         cluster: cli.givenName(undefined, options),

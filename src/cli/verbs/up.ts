@@ -52,7 +52,7 @@ export async function bringUp(cli: Cli, name: string, options: UpOptions): Promi
     masters = declaration.groups.filter(({ spec }) => spec.role === 'master' && spec.size > 0).length
     return declaration
   }
-  const { up } = await import('../../operations/up.ts')
+  const { up } = await import('../../operations/cluster/up.ts')
   const done = await cli.operate(options, (operation) =>
     up(operation, name, wanted, { timeoutMs: options.wait }),
   )

@@ -28,7 +28,7 @@ export function registerUpdate(program: Command, cli: Cli): void {
       const options = optionsOf<UpdateOptions>(self)
       const name = await cli.clusterName(argument, options)
       if (!options.yes) {
-        const { planCluster } = await import('../../operations/plan.ts')
+        const { planCluster } = await import('../../operations/cluster/plan.ts')
         const plan = await cli.operate(options, (operation) => planCluster(operation, name))
         showPlan(
           cli,
@@ -38,7 +38,7 @@ export function registerUpdate(program: Command, cli: Cli): void {
         )
         return
       }
-      const { applyCluster } = await import('../../operations/apply.ts')
+      const { applyCluster } = await import('../../operations/cluster/apply.ts')
       const applied = await cli.operate(options, (operation) =>
         applyCluster(operation, name, { drain: drainSettings(options) }),
       )

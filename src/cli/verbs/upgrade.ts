@@ -30,7 +30,7 @@ export function registerUpgrade(program: Command, cli: Cli): void {
     const name = await cli.clusterName(argument, options)
     const [{ withVersion }, { refuseUnsafeUpgrade }] = await Promise.all([
       import('../../spec/change.ts'),
-      import('../../operations/upgrade-check.ts'),
+      import('../../operations/cluster/upgrade-check.ts'),
     ])
     await cli.operate(options, (operation) => refuseUnsafeUpgrade(operation, name, version, { force }))
     await planOrChange(cli, options, {

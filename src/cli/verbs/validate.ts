@@ -30,7 +30,7 @@ export function registerValidate(program: Command, cli: Cli): void {
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<ValidateOptions>(self)
       const name = await cli.clusterName(argument, options)
-      const { validateCluster } = await import('../../operations/validate.ts')
+      const { validateCluster } = await import('../../operations/cluster/validate.ts')
       const results = await cli.operate(options, (operation) =>
         needsRunningCluster(operation, name, () =>
           validateCluster(operation, name, { waitMs: options.wait ?? 0, withAddons: true }),

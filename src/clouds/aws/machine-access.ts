@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { extname, join } from 'node:path'
-import { localHost } from '../../hosts/local.ts'
-import { type SshHost, sshHost } from '../../hosts/ssh.ts'
+import { localHost } from '../../exec/local.ts'
+import { type SshHost, sshHost } from '../../exec/ssh.ts'
 import { makeFolder } from '../../system/files.ts'
 import type { Home } from '../../system/home.ts'
 

@@ -3,7 +3,7 @@ import type { ClusterSpec, Role } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
 import { keys } from '../../store/keys.ts'
 import type { StateStore } from '../../store/store.ts'
-import type { HostFacts } from './host-facts.ts'
+import type { HostFacts } from './look/host-facts.ts'
 import { type AgentSettings, clusterIn, hasAddons } from './settings.ts'
 
 /** What one operator has to tell the agents. */

@@ -4,8 +4,8 @@ import { type HostNode, type HostsCluster, masterManifests } from '../../plan/ho
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 import { isSameSettings, settingsFor, type Wishes } from './agent-settings.ts'
-import { endpointName } from './endpoint-choice.ts'
-import type { HostFacts } from './host-facts.ts'
+import { endpointName } from './look/endpoint-choice.ts'
+import type { HostFacts } from './look/host-facts.ts'
 
 /**
  * The steps that lead to the declared masters and nodes. A new cluster is founded with one master and grows like any

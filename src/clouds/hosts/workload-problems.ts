@@ -3,7 +3,7 @@ import { error, warning } from '../../common/problems.ts'
 import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
 import { type HostNode, isMaster } from '../../plan/host-node.ts'
 import { parseIpv4, tryRange } from '../../spec/cidr.ts'
-import type { SeenCluster } from './look.ts'
+import type { SeenCluster } from './look/look.ts'
 import { noProxyIn, usesProxy, type Variable } from './no-proxy.ts'
 
 /** Objects in a cluster that depend on its present masters or endpoint. Reading them changes nothing. */

@@ -6,11 +6,11 @@ import { HoldfastError } from '../../common/errors.ts'
 import { refuseNewer } from '../../common/format.ts'
 import { until } from '../../common/until.ts'
 import { version } from '../../common/version.ts'
-import { isRunning, type ProcessIdentity, spawnDetached } from '../../hosts/process.ts'
+import { isRunning, type ProcessIdentity, spawnDetached } from '../../exec/process.ts'
 import type { Home } from '../../system/home.ts'
-import { type DaemonStatus, daemonProtocol } from './api-operator.ts'
-import { CloudUnavailableError, call } from './api-wire.ts'
-import { localPaths, makePrivateFolder } from './records.ts'
+import { type DaemonStatus, daemonProtocol } from './api/operator.ts'
+import { CloudUnavailableError, call } from './api/wire.ts'
+import { localPaths, makePrivateFolder } from './records/records.ts'
 
 /** Talks to the home's local cloud and starts it if necessary. */
 export interface DaemonClient {

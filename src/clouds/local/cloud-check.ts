@@ -1,6 +1,6 @@
 import type { Problem } from '../../common/errors.ts'
 import type { Declaration } from '../../spec/types.ts'
-import { type HostRoute, overlaps } from './routes.ts'
+import { type HostRoute, overlaps } from './network/routes.ts'
 
 /**
  * Finds ranges of a declaration that overlap a route of this host. Pure.

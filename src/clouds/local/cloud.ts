@@ -3,20 +3,20 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { MachineAssets } from '../../assets/machine-assets.ts'
 import { HoldfastError } from '../../common/errors.ts'
-import type { Host } from '../../hosts/host.ts'
+import type { Host } from '../../exec/host.ts'
 import { componentNames } from '../../quorum/components.ts'
 import { keys } from '../../store/keys.ts'
 import { localHomeFormat } from '../../store/marks.ts'
 import type { StateStore } from '../../store/store.ts'
 import type { Home } from '../../system/home.ts'
 import type { Cloud, EndpointTarget, Inventory } from '../cloud.ts'
-import type { DaemonStatus, PowerRequest, StepRequest } from './api-operator.ts'
+import type { DaemonStatus, PowerRequest, StepRequest } from './api/operator.ts'
 import { daemonClient } from './client.ts'
 import { rangeProblems } from './cloud-check.ts'
-import type { PowerOptions } from './daemon-power.ts'
-import type { HostProbes } from './preflight.ts'
-import { clusterNames, localPaths, readCluster, readClusterRecord } from './records.ts'
-import type { HostRoute } from './routes.ts'
+import type { PowerOptions } from './daemon/power.ts'
+import type { HostRoute } from './network/routes.ts'
+import type { HostProbes } from './preflight/preflight.ts'
+import { clusterNames, localPaths, readCluster, readClusterRecord } from './records/records.ts'
 import type { LocalMachine } from './types.ts'
 
 export interface LocalCloudOptions {
@@ -65,8 +65,8 @@ export function openLocalCloud({
   }
   async function host(machineId: string): Promise<Host> {
     const [{ nspawnHost }, { initPid }] = await Promise.all([
-      import('../../hosts/nspawn.ts'),
-      import('./machine.ts'),
+      import('../../exec/nspawn.ts'),
+      import('./machine/machine.ts'),
     ])
     await machine(machineId)
     return nspawnHost(machineId, async () => await initPid(await machine(machineId)))
@@ -90,9 +90,9 @@ export function openLocalCloud({
       const { name } = metadata
       await refuseOthers(home, name, storeUrl)
       const [{ preflight }, { wantedBy }, { hostRoutes }, records, inventory] = await Promise.all([
-        import('./preflight.ts'),
-        import('./preflight-rules.ts'),
-        import('./routes.ts'),
+        import('./preflight/preflight.ts'),
+        import('./preflight/rules.ts'),
+        import('./network/routes.ts'),
         readCluster(home, name),
         // Whatever keeps the local cloud from starting may be among the problems.
         observe(name).catch(() => ({ groups: [], machines: [], volumes: [] })),
@@ -133,8 +133,8 @@ export function openLocalCloud({
     agentHost: host,
     async terminal(machineId, command) {
       const [{ enterMachine, machinePath }, { initPid }] = await Promise.all([
-        import('../../hosts/nspawn.ts'),
-        import('./machine.ts'),
+        import('../../exec/nspawn.ts'),
+        import('./machine/machine.ts'),
       ])
       const pid = await initPid(await machine(machineId))
       if (pid === undefined) {

@@ -5,9 +5,9 @@ import { getCACertificates } from 'node:tls'
 import { readIfThere, writeDurably } from '../../system/files.ts'
 import type { Home } from '../../system/home.ts'
 import { proxySettings } from '../../system/proxy.ts'
-import { type ApiSocket, listenIn } from './api-server.ts'
-import { isRelayed, type Outside, relaySocket } from './machine-proxy.ts'
-import { localPaths } from './records.ts'
+import { type ApiSocket, listenIn } from './api/server.ts'
+import { isRelayed, type Outside, relaySocket } from './machine/proxy.ts'
+import { localPaths } from './records/records.ts'
 
 /**
  * Has what machines need to pull images as this host would, one plain text file each. The local cloud's process may

@@ -13,8 +13,8 @@ import {
 } from '../../store/store.ts'
 import type { Machine, Volume } from '../cloud.ts'
 import type { Backups, Surroundings } from '../surroundings.ts'
-import { CloudUnavailableError, call } from './api-wire.ts'
-import { identityFormat } from './records-formats.ts'
+import { CloudUnavailableError, call } from './api/wire.ts'
+import { identityFormat } from './records/formats.ts'
 
 export interface LocalSurroundingsOptions {
   /** Default `/etc/holdfast/identity.json`. */

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import type { Manifest } from '../../../src/addons/addon.ts'
-import type { Node } from '../../../src/agent/node-watch.ts'
+import type { Node } from '../../../src/agent/node/node-watch.ts'
 import { loadBalancer, wronglyBalanced } from '../../../src/clouds/aws/addons/load-balancer.ts'
 import { storage } from '../../../src/clouds/aws/addons/storage.ts'
 import { kubernetes } from '../../../src/common/constants.ts'

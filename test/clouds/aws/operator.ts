@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { openAwsCloud } from '../../../src/clouds/aws/cloud.ts'
-import { tryReadDeclared } from '../../../src/operations/declared.ts'
+import { tryReadDeclared } from '../../../src/operations/base/declared.ts'
 import { verifyingKeys } from '../../../src/pki/cluster-pki.ts'
 import { openS3Store } from '../../../src/store/s3.ts'
 import { type Account, credentialsOf } from '../../aws/account.ts'

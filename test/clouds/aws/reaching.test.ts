@@ -5,7 +5,7 @@ import { bucketClient } from '../../../src/aws/bucket.ts'
 import { awsEndpoint, signingRegion } from '../../../src/aws/endpoints.ts'
 import { clusterProxy } from '../../../src/clouds/aws/cluster-proxy.ts'
 import type { Inventory } from '../../../src/clouds/cloud.ts'
-import type { SshHost } from '../../../src/hosts/ssh.ts'
+import type { SshHost } from '../../../src/exec/ssh.ts'
 import { listen } from '../../aws/listen.ts'
 
 test('the first requests to a bucket in another region succeed, also if they run side by side', async () => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { adoptionProblems, declarationOf } from '../../../src/clouds/hosts/adoption.ts'
+import { adoptionProblems, declarationOf } from '../../../src/clouds/hosts/look/adoption.ts'
 import { newNode } from '../../../src/clouds/hosts/plan.ts'
 import { apiRoute } from '../../../src/plan/api-route.ts'
 import { type HostNode, masterManifests } from '../../../src/plan/host-node.ts'

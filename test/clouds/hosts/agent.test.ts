@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { declarationOf } from '../../../src/clouds/hosts/adoption.ts'
 import { isComponent } from '../../../src/clouds/hosts/agent/static-pods.ts'
 import { isSameSettings, settingsFor } from '../../../src/clouds/hosts/agent-settings.ts'
+import { declarationOf } from '../../../src/clouds/hosts/look/adoption.ts'
 import { planUndo } from '../../../src/plan/undo-conversion.ts'
 import { master, seenWith } from './seen.ts'
 

@@ -4,7 +4,7 @@ import {
   parseClusterConfiguration,
   withMasters,
   writeClusterConfiguration,
-} from '../../../src/clouds/hosts/cluster-configuration.ts'
+} from '../../../src/clouds/hosts/look/cluster-configuration.ts'
 
 /** As `kubeadm init` stores it. */
 const stored = `apiServer:

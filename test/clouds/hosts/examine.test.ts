@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type Examination, hostProblems } from '../../../src/clouds/hosts/examine.ts'
+import { type Examination, hostProblems } from '../../../src/clouds/hosts/checks/examine.ts'
 
 const spec = {
   kubernetesVersion: '1.37.3',

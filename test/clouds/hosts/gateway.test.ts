@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { renderKeepalived } from '../../../src/balancer/keepalived.ts'
 import { renderNginx } from '../../../src/balancer/nginx.ts'
-import { gatewayIn } from '../../../src/clouds/hosts/gateway.ts'
+import { gatewayIn } from '../../../src/clouds/hosts/steps/gateway.ts'
 
 const keepalived = (own: string, masters: string[]) =>
   renderKeepalived({ address: '10.0.0.100', device: 'eth0', own, masters, check: '/etc/check' })

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { parseHostFacts } from '../../../src/clouds/hosts/host-facts.ts'
-import { addressIn, withName } from '../../../src/clouds/hosts/hosts-file.ts'
-import { balancerTargets } from '../../../src/clouds/hosts/look.ts'
+import { parseHostFacts } from '../../../src/clouds/hosts/look/host-facts.ts'
+import { addressIn, withName } from '../../../src/clouds/hosts/look/hosts-file.ts'
+import { balancerTargets } from '../../../src/clouds/hosts/look/look.ts'
 import { createAuthority, issueCertificate } from '../../../src/pki/certificates.ts'
 
 const line = (name: string, value: string) => `${name} ${Buffer.from(value).toString('base64')}`

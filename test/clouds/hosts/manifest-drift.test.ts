@@ -3,8 +3,8 @@ import {
   type ComparedMaster,
   driftProblems,
   hostSpecificProblems,
-} from '../../../src/clouds/hosts/manifest-drift.ts'
-import type { Component } from '../../../src/clouds/hosts/static-pod.ts'
+} from '../../../src/clouds/hosts/checks/manifest-drift.ts'
+import type { Component } from '../../../src/clouds/hosts/manifests/static-pod.ts'
 import { configurationWith, manifest, said, seenWith } from './seen.ts'
 
 const compare = (component: Component, live: string, rendered: string, more: Partial<ComparedMaster> = {}) =>

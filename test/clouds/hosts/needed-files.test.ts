@@ -2,10 +2,10 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { type ListedFile, listFiles } from '../../../src/clouds/hosts/list-files.ts'
-import { needsOf, planCopies } from '../../../src/clouds/hosts/needed-files.ts'
-import type { Manifests } from '../../../src/clouds/hosts/static-pod.ts'
-import { localHost } from '../../../src/hosts/local.ts'
+import { type ListedFile, listFiles } from '../../../src/clouds/hosts/connect/list-files.ts'
+import { needsOf, planCopies } from '../../../src/clouds/hosts/manifests/needed-files.ts'
+import type { Manifests } from '../../../src/clouds/hosts/manifests/static-pod.ts'
+import { localHost } from '../../../src/exec/local.ts'
 import { podWith, pristine, said } from './seen.ts'
 
 /** By path: `folder`, `socket`, or a file's content. */

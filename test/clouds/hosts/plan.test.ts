@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { HostFacts } from '../../../src/clouds/hosts/host-facts.ts'
+import type { HostFacts } from '../../../src/clouds/hosts/look/host-facts.ts'
 import { planHosts } from '../../../src/clouds/hosts/plan.ts'
 import { clusterWithDefaults } from '../../../src/spec/defaults.ts'
 

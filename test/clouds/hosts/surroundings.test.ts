@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { takeoverProblems } from '../../../src/clouds/hosts/check-hosts.ts'
-import { kubeletProxyProblems, portProblems } from '../../../src/clouds/hosts/endpoint-problems.ts'
-import { parseHostFacts } from '../../../src/clouds/hosts/host-facts.ts'
-import { describeCluster } from '../../../src/clouds/hosts/look.ts'
+import { takeoverProblems } from '../../../src/clouds/hosts/checks/check-hosts.ts'
+import { kubeletProxyProblems, portProblems } from '../../../src/clouds/hosts/checks/endpoint-problems.ts'
+import { parseHostFacts } from '../../../src/clouds/hosts/look/host-facts.ts'
+import { describeCluster } from '../../../src/clouds/hosts/look/look.ts'
 import { usesProxy } from '../../../src/clouds/hosts/no-proxy.ts'
 import {
   dependentProblems,

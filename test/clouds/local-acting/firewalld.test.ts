@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 
-const rules = join(import.meta.dirname, '../../../src/clouds/local/network-rules.ts')
+const rules = join(import.meta.dirname, '../../../src/clouds/local/network/rules.ts')
 const bridge = 'hf-f0f0f0-0'
 const isPossible = process.getuid?.() === 0 && ['/usr/bin/unshare', '/usr/sbin/nft'].every(existsSync)
 

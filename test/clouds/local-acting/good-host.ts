@@ -1,6 +1,6 @@
 import type { OfficialSites } from '../../../src/assets/official.ts'
-import type { Wanted } from '../../../src/clouds/local/preflight-disk.ts'
-import type { HostFacts } from '../../../src/clouds/local/preflight-rules.ts'
+import type { Wanted } from '../../../src/clouds/local/preflight/disk.ts'
+import type { HostFacts } from '../../../src/clouds/local/preflight/rules.ts'
 
 export const gib = 1024 ** 3
 /** A host on which preflight finds nothing. */

@@ -1,7 +1,7 @@
 import { mkdir, mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { placeContainerd } from '../../../src/clouds/local/machine-containerd.ts'
+import { placeContainerd } from '../../../src/clouds/local/machine/containerd.ts'
 import { scratch } from '../../assets/scratch.ts'
 
 const database = 'io.containerd.metadata.v1.bolt/meta.db'

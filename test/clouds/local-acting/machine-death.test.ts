@@ -3,17 +3,17 @@ import { accessSync, constants, existsSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { killMachine } from '../../../src/clouds/local/machine.ts'
 import {
   cgroupVersion,
   enterCgroupScript,
   groupInside,
   processesInGroup,
   removeGroup,
-} from '../../../src/clouds/local/machine-cgroup.ts'
-import { machineName } from '../../../src/clouds/local/machine-nspawn.ts'
+} from '../../../src/clouds/local/machine/cgroup.ts'
+import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
+import { machineName } from '../../../src/clouds/local/machine/nspawn.ts'
 import type { LocalMachine } from '../../../src/clouds/local/types.ts'
-import { identityOf, isRunning, type ProcessIdentity } from '../../../src/hosts/process.ts'
+import { identityOf, isRunning, type ProcessIdentity } from '../../../src/exec/process.ts'
 import { resolveHome } from '../../../src/system/home.ts'
 
 const groupsFolder = cgroupVersion() === 2 ? '/sys/fs/cgroup' : '/sys/fs/cgroup/pids'

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import type { MachineAssets } from '../../../src/assets/machine-assets.ts'
-import { type MachineFilesInput, machineFiles } from '../../../src/clouds/local/machine-files.ts'
-import { hostNameservers, machineFolders } from '../../../src/clouds/local/machine-folder.ts'
-import { machineCommand, machineName, machineOfCommand } from '../../../src/clouds/local/machine-nspawn.ts'
+import { type MachineFilesInput, machineFiles } from '../../../src/clouds/local/machine/files.ts'
+import { hostNameservers, machineFolders } from '../../../src/clouds/local/machine/folder.ts'
+import { machineCommand, machineName, machineOfCommand } from '../../../src/clouds/local/machine/nspawn.ts'
 import type { LocalMachine } from '../../../src/clouds/local/types.ts'
 
 const input: MachineFilesInput = {

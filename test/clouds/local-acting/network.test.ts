@@ -10,11 +10,11 @@ import {
   ensureNetwork,
   networkDevice,
   networkExists,
-} from '../../../src/clouds/local/network.ts'
-import { chainDrops, nftTable, ownIptablesRules } from '../../../src/clouds/local/network-rules.ts'
-import { hostRoutes, overlaps, parseRoutes, rangeOf } from '../../../src/clouds/local/routes.ts'
+} from '../../../src/clouds/local/network/network.ts'
+import { hostRoutes, overlaps, parseRoutes, rangeOf } from '../../../src/clouds/local/network/routes.ts'
+import { chainDrops, nftTable, ownIptablesRules } from '../../../src/clouds/local/network/rules.ts'
 import type { LocalCluster } from '../../../src/clouds/local/types.ts'
-import { localHost } from '../../../src/hosts/local.ts'
+import { localHost } from '../../../src/exec/local.ts'
 import { type Home, resolveHome } from '../../../src/system/home.ts'
 
 describe('routes', () => {

@@ -3,7 +3,7 @@ import { type AddressInfo, connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
-import { relaySocket } from '../../../src/clouds/local/machine-proxy.ts'
+import { relaySocket } from '../../../src/clouds/local/machine/proxy.ts'
 import { readOutside, recordOutside, relayToProxy } from '../../../src/clouds/local/outside.ts'
 import { scratch } from '../../assets/scratch.ts'
 

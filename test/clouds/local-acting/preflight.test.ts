@@ -5,11 +5,16 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { hostPackages } from '../../../src/assets/host-packages.ts'
 import type { Machine } from '../../../src/clouds/cloud.ts'
-import { failedTrial, hostFacts, parseOsRelease, preflight } from '../../../src/clouds/local/preflight.ts'
-import type { Wanted } from '../../../src/clouds/local/preflight-disk.ts'
-import { type HostFacts, preflightProblems, wantedBy } from '../../../src/clouds/local/preflight-rules.ts'
+import type { Wanted } from '../../../src/clouds/local/preflight/disk.ts'
+import {
+  failedTrial,
+  hostFacts,
+  parseOsRelease,
+  preflight,
+} from '../../../src/clouds/local/preflight/preflight.ts'
+import { type HostFacts, preflightProblems, wantedBy } from '../../../src/clouds/local/preflight/rules.ts'
 import { kubernetes, leastGo } from '../../../src/common/constants.ts'
-import { localHost } from '../../../src/hosts/local.ts'
+import { localHost } from '../../../src/exec/local.ts'
 import { compareVersions } from '../../../src/spec/kubernetes-version.ts'
 import { resolveHome } from '../../../src/system/home.ts'
 import { scratch } from '../../assets/scratch.ts'

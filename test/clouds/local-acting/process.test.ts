@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { hostActions } from '../../../src/clouds/local/daemon-host.ts'
+import { hostActions } from '../../../src/clouds/local/daemon/host.ts'
 import { until } from '../../../src/common/until.ts'
 import {
   identityOf,
@@ -12,7 +12,7 @@ import {
   killProcess,
   type ProcessIdentity,
   spawnDetached,
-} from '../../../src/hosts/process.ts'
+} from '../../../src/exec/process.ts'
 
 let folder: string
 beforeAll(async () => {

@@ -3,8 +3,6 @@ import { mkdir, mkdtemp, readdir, rm, truncate, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { localPaths } from '../../../src/clouds/local/records.ts'
-import type { LocalVolume } from '../../../src/clouds/local/types.ts'
 import {
   condemnVolume,
   createVolume,
@@ -12,7 +10,9 @@ import {
   hasData,
   sweepVolumes,
   volumeFile,
-} from '../../../src/clouds/local/volume.ts'
+} from '../../../src/clouds/local/machine/volume.ts'
+import { localPaths } from '../../../src/clouds/local/records/records.ts'
+import type { LocalVolume } from '../../../src/clouds/local/types.ts'
 import { type Home, resolveHome } from '../../../src/system/home.ts'
 
 const volume = (id: string): LocalVolume => ({

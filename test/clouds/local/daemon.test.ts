@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { localPaths } from '../../../src/clouds/local/records.ts'
+import { localPaths } from '../../../src/clouds/local/records/records.ts'
 import { endpoint, group, network, step, until } from './bench.ts'
 import { bench, benchForEach, carryOut, machines, only, running } from './each-bench.ts'
 

@@ -1,7 +1,7 @@
 import { cpSync, existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { localPaths } from '../../../src/clouds/local/records.ts'
+import { localPaths } from '../../../src/clouds/local/records/records.ts'
 import { endpoint, group, network, step } from './bench.ts'
 import { bench, benchForEach, carryOut, only } from './each-bench.ts'
 

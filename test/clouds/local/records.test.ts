@@ -12,8 +12,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
-import { localPaths, readCluster, removeDrafts, writeRecord } from '../../../src/clouds/local/records.ts'
-import { nextAddress, suffixFrom } from '../../../src/clouds/local/records-names.ts'
+import { nextAddress, suffixFrom } from '../../../src/clouds/local/records/names.ts'
+import {
+  localPaths,
+  readCluster,
+  removeDrafts,
+  writeRecord,
+} from '../../../src/clouds/local/records/records.ts'
 import { sampleMachine, sampleVolume } from './sample-records.ts'
 
 describe('records', () => {

@@ -6,7 +6,7 @@
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
-import { addForwarding, ownIptablesRules, removeForwarding } from '../../../src/clouds/local/network-rules.ts'
+import { addForwarding, ownIptablesRules, removeForwarding } from '../../../src/clouds/local/network/rules.ts'
 
 const egress = process.argv[2] === 'nat' ? 'nat' : 'none'
 const input = process.argv[3] === 'DROP' ? 'DROP' : 'ACCEPT'

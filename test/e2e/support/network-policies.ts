@@ -7,8 +7,8 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { closePodNetwork } from '../../../src/agent/close-pod-network.ts'
 import type { AgentContext } from '../../../src/agent/context.ts'
+import { closePodNetwork } from '../../../src/agent/node/close-pod-network.ts'
 import { enforceNetworkPolicies } from '../../../src/agent/workloads/network-policies.ts'
 import {
   type KubeApi,

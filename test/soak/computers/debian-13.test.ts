@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { kubeletTunables } from '../../../src/clouds/local/machine-boot.ts'
+import { kubeletTunables } from '../../../src/clouds/local/machine/boot.ts'
 import { onHost, userHome } from '../../e2e/support/debian-13.ts'
 import { mustRun } from '../../e2e/support/holdfast.ts'
 import { changedSettings, printSettings } from '../../e2e/support/kernel-settings.ts'

@@ -1,6 +1,6 @@
 import type { Addon } from '../../../addons/addon.ts'
 import { type Duty, forEach, runController } from '../../../agent/controller.ts'
-import type { Node } from '../../../agent/node-watch.ts'
+import type { Node } from '../../../agent/node/node-watch.ts'
 import { controlPlaneTaint } from '../../../controlplane/master-taint.ts'
 import { account, onEveryMaster } from './objects.ts'
 

@@ -1,5 +1,5 @@
 import type { PolicyStatement } from 'aws-cdk-lib/aws-iam'
-import { groupLabel } from '../../../agent/node-watch.ts'
+import { groupLabel } from '../../../agent/node/node-watch.ts'
 import { defaultRootVolumeGib } from '../../../spec/aws.ts'
 import type { InstanceGroupSpec } from '../../../spec/types.ts'
 import { architectureOf, machineTypesOf } from '../defaults.ts'

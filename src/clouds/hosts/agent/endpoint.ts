@@ -1,8 +1,8 @@
 import { rm } from 'node:fs/promises'
 import { command } from '../../../agent/command.ts'
 import { readIfThere, writeDurably, writeIfChanged } from '../../../agent/files.ts'
-import { changeHostsFile } from '../../../agent/hosts-file.ts'
-import { withName } from '../hosts-file.ts'
+import { changeHostsFile } from '../../../agent/node/hosts-file.ts'
+import { withName } from '../look/hosts-file.ts'
 import { endpointDropIn, endpointFile, inKubernetes } from '../paths.ts'
 
 /** It needs no agent, so that it also works after `release`. kube-proxy gets a copy of the file when it starts. */

@@ -1,7 +1,7 @@
 import { chmod, chown, mkdir, readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { readIfThere, writeDurably } from '../../../system/files.ts'
-import type { CarriedFile } from '../master-files.ts'
+import type { CarriedFile } from '../manifests/master-files.ts'
 import { copiedList } from '../paths.ts'
 
 /** Follows symbolic links. */

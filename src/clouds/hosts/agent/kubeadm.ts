@@ -1,7 +1,11 @@
 import { rm } from 'node:fs/promises'
 import { command } from '../../../agent/command.ts'
 import { readIfThere, writeDurably } from '../../../agent/files.ts'
-import { type ClusterConfiguration, type NodeIdentity, nodeConfiguration } from '../cluster-configuration.ts'
+import {
+  type ClusterConfiguration,
+  type NodeIdentity,
+  nodeConfiguration,
+} from '../look/cluster-configuration.ts'
 
 /** What kubeadm has to know to make a master's files. */
 export interface KubeadmInput {

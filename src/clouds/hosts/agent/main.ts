@@ -1,6 +1,6 @@
 import { text } from 'node:stream/consumers'
 import { printAnswer, runProgram } from '../../../agent/program.ts'
-import { answer } from '../../../agent/task-protocol.ts'
+import { answer } from '../../../agent/tasks/protocol.ts'
 
 /** The agent of existing hosts. Each part is loaded only when it is needed, to keep the resident process small. */
 runProgram(async (name) => {

@@ -8,8 +8,8 @@ import { ports } from '../../../common/constants.ts'
 import { until } from '../../../common/until.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
 import { makeFolder } from '../../../system/files.ts'
+import { apiPortIn, type Component, type Manifests, manifestsIn } from '../manifests/static-pod.ts'
 import { manifestPlaces, manifestsFolder } from '../paths.ts'
-import { apiPortIn, type Component, type Manifests, manifestsIn } from '../static-pod.ts'
 
 export const manifestPath = (component: string, folder = manifestsFolder): string =>
   `${folder}/${component}.yaml`

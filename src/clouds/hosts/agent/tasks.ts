@@ -1,4 +1,4 @@
-import { longestTaskMs } from '../../../agent/task-protocol.ts'
+import { longestTaskMs } from '../../../agent/tasks/protocol.ts'
 import { hostLockFile, withHostLock } from '../../../system/host-lock.ts'
 import { takeBackup } from './backup.ts'
 import { certify, renewCertificates, restoreCertificate } from './certificates.ts'

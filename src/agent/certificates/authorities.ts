@@ -1,0 +1,57 @@
+import { readFile, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { certificateInfo, firstCertificate, isIssuedBy } from '../../pki/certificates.ts'
+import type { ClusterPki } from '../../pki/cluster-pki.ts'
+import type { Authority } from '../../pki/rotation.ts'
+import { folders } from '../context.ts'
+import { readIfThere, writeIfChanged } from '../files.ts'
+import { issueApart } from './certificate-process.ts'
+
+const served = join(folders.pki, 'apiserver.crt')
+const verifying = join(folders.pki, 'sa.pub')
+
+/** Writes the authorities to a master's disk, as kubeadm expects them. */
+export async function writeAuthorities(pki: ClusterPki): Promise<void> {
+  const write = async (base: string, { keyPem, trustedPem }: Authority): Promise<void> => {
+    await writeIfChanged(join(folders.pki, `${base}.key`), keyPem, 0o600)
+    await writeIfChanged(join(folders.pki, `${base}.crt`), trustedPem, 0o644)
+  }
+  await Promise.all([
+    write('ca', pki.ca),
+    write('front-proxy-ca', pki.frontProxyCa),
+    writeIfChanged(join(folders.pki, 'signing-ca.crt'), pki.ca.certPem, 0o644),
+    writeIfChanged(join(folders.pki, 'bridges.crt'), pki.ca.bridgesPem, 0o644),
+    writeIfChanged(join(folders.pki, 'sa.key'), pki.serviceAccount.privatePem, 0o600),
+  ])
+  // Last, because a rotation waits for it.
+  await writeIfChanged(verifying, pki.serviceAccount.publicPem, 0o644)
+}
+
+/** The keys whose tokens this master's apiserver accepts after its next start, and since when they are there. */
+export async function lookAtTokenKeys(): Promise<{ publicPem: string; changedMs: number }> {
+  return { publicPem: await readFile(verifying, 'utf8'), changedMs: (await stat(verifying)).mtimeMs }
+}
+
+/**
+ * Renews the apiserver's certificate if another authority signs now, and keeps the bridges next to it. kubeadm would write
+ * the certificate alone first, and the apiserver might not notice the bridges for a minute.
+ */
+export async function keepServedCertificate(): Promise<void> {
+  const names = ['apiserver.crt', 'ca.crt', 'ca.key', 'bridges.crt'] as const
+  const [text, trusted, keyPem, bridges = ''] = await Promise.all(
+    names.map((name) => readIfThere(join(folders.pki, name))),
+  )
+  if (!text || !trusted || !keyPem) return
+  const authority = { certPem: firstCertificate(trusted), keyPem }
+  const own = firstCertificate(text)
+  if (isIssuedBy(own, authority.certPem)) {
+    await writeIfChanged(served, own + bridges, 0o644)
+    return
+  }
+  const { commonName, dnsNames, ipAddresses } = certificateInfo(own)
+  const request = { commonName, dnsNames, ipAddresses, usages: 'server' } as const
+  const [made] = await issueApart(authority, [request])
+  if (!made) return
+  await writeIfChanged(join(folders.pki, 'apiserver.key'), made.keyPem, 0o600)
+  await writeIfChanged(served, made.certPem + bridges, 0o644)
+}

@@ -1,0 +1,52 @@
+import { nodeLeasesPath } from '../../common/constants.ts'
+import { messageOf } from '../../common/errors.ts'
+import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
+import type { AgentContext } from '../context.ts'
+import { forEach } from '../controller.ts'
+import { deadNodes } from '../node/node-watch.ts'
+import { hasEnded } from '../proven-machines.ts'
+import type { Look } from './duty.ts'
+
+/** After this time, Kubernetes itself has released what a deleted node held. */
+const rememberMs = 10 * 60_000
+
+/**
+ * Deletes the nodes of dead machines, and has the workloads process release their pods and volumes. A node or a step
+ * that fails holds up no other: the pods of a node that a webhook protects still start elsewhere.
+ * @returns the work of one round. It throws an Error with every reason.
+ */
+export function removeDeadNodes({
+  surroundings,
+  workloads,
+}: Pick<AgentContext, 'surroundings' | 'workloads'>): (client: KubeApi, look: Look) => Promise<void> {
+  const diedMs = new Map<string, number>()
+
+  async function handOver(name: string): Promise<void> {
+    const nowMs = performance.now()
+    diedMs.set(name, nowMs)
+    for (const [other, atMs] of diedMs) if (nowMs - atMs > rememberMs) diedMs.delete(other)
+    workloads.assign({ deadNodes: [...diedMs.keys()] })
+  }
+
+  return (client, { nodes = new Map(), machines }) =>
+    forEach(deadNodes(nodes, machines), async (name) => {
+      if (!(await hasEnded(surroundings, name))) return
+      const steps = [
+        () => clearVolumesInUse(client, name),
+        () => client.delete(`/api/v1/nodes/${name}`),
+        () => handOver(name),
+        () => client.delete(`${nodeLeasesPath}/${name}`),
+      ]
+      await forEach(steps, (step) => step()).catch((error: unknown) => {
+        throw new Error(`${name}: ${messageOf(error)}`)
+      })
+    })
+}
+
+/** The controller-manager waits six minutes before it detaches a volume that the node reported as in use. */
+async function clearVolumesInUse(client: KubeApi, node: string): Promise<void> {
+  const path = `/api/v1/nodes/${node}`
+  const found = await client.tryGet<KubeObject & { status?: { volumesInUse?: string[] } }>(path)
+  if (!found?.status?.volumesInUse?.length) return
+  await client.patch(`${path}/status`, { status: { volumesInUse: null } })
+}

@@ -1,0 +1,143 @@
+import { setMaxListeners } from 'node:events'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../common/errors.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
+import type { HeldLock } from '../../store/lock.ts'
+import type { AgentContext } from '../context.ts'
+import { isReady, type Node } from '../node/node-watch.ts'
+import type { Objects } from '../object-watch.ts'
+import { agentLock } from './agent-lock.ts'
+import { type Look, type Round, startDuty } from './duty.ts'
+import { joiningMachines } from './join-tokens.ts'
+import { watchRequests } from './kubelet-requests.ts'
+import { duties } from './list.ts'
+import { phasesDuty } from './phases-duty.ts'
+
+const termMs = 15_000
+const busyPauseMs = 500
+const idlePauseMs = 5_000
+const waitingPauseMs = 2_000
+/** A booting machine needs its join token about two seconds after it is listed. */
+const lookMs = 1_000
+/** In a new cluster the other duties have no rights before the phases. They wait no longer than this. */
+const foundingMs = 30_000
+
+/**
+ * Takes the lock of the coordinating master when it is free, and starts a round of the duties every few seconds while
+ * it has it. It never waits for a duty. Never returns.
+ *
+ * The lock is renewed at most once per round, not before each action. If two masters do the same work at once because one of
+ * them was asleep, nothing breaks: deleted names are never used again, an apiserver renews its lease, and writes are
+ * either identical or conditional.
+ */
+export async function runDuties(
+  context: AgentContext,
+  api: () => Promise<KubeApi>,
+  nodes: () => Objects<Node> | undefined,
+): Promise<never> {
+  const { restMs = 0 } = context.surroundings
+  const lock = agentLock(context, 'duties', termMs + 3 * restMs)
+  let renewedMs = 0
+  let held: HeldLock | undefined
+  let term: { runRound(): void; end(): void } | undefined
+  let rounds = 0
+  /** Until then this master leaves the lock to others. */
+  let asideUntilMs = 0
+  let asked = new AbortController()
+  void watchRequests(api, () => {
+    if (held) asked.abort()
+  })
+  for (;;) {
+    let pause = waitingPauseMs
+    asked = new AbortController()
+    try {
+      held = await hold(held)
+      context.say('duties', undefined)
+      if (held) {
+        term ??= beginTerm()
+        term.runRound()
+        // A new cluster changes every second; an old one does not.
+        pause = rounds < 40 || !allReady() ? busyPauseMs : idlePauseMs
+      } else {
+        term?.end()
+        term = undefined
+      }
+    } catch (error) {
+      context.say('duties', messageOf(error))
+    }
+    await rest(pause)
+  }
+
+  function beginTerm(): { runRound(): void; end(): void } {
+    const ended = new AbortController()
+    setMaxListeners(0, ended.signal)
+    const given = { context, api, signal: ended.signal, stepDown }
+    const sinceMs = performance.now()
+    let others: ((round: Round) => void)[] | undefined
+    const startOthers = (): void => {
+      if (others || ended.signal.aborted) return
+      others = duties.map((duty) => startDuty(duty, given, newRound))
+      asked.abort()
+    }
+    const phases = startDuty(phasesDuty(startOthers), given, newRound)
+    return {
+      runRound() {
+        if (performance.now() - sinceMs > foundingMs) startOthers()
+        const round = newRound()
+        for (const run of [phases, ...(others ?? [])]) run(round)
+        if (others) rounds += 1
+      },
+      end: () => ended.abort(),
+    }
+  }
+
+  function stepDown(): void {
+    // The others may read an old answer about the lock for one more rest.
+    asideUntilMs = performance.now() + termMs + restMs
+    asked.abort()
+  }
+
+  function newRound(): Round {
+    let seen: Promise<Look> | undefined
+    const look = async (): Promise<Look> => {
+      const known = nodes()
+      return { nodes: known && new Map(known), machines: await context.surroundings.machines() }
+    }
+    return () => {
+      seen ??= look()
+      return seen
+    }
+  }
+
+  /** Returns early when a kubelet asks for a certificate or a machine wants to join. */
+  async function rest(pauseMs: number): Promise<void> {
+    const end = performance.now() + pauseMs
+    const machines = () => context.glance().catch(() => [])
+    do {
+      const pause = Math.max(0, Math.min(lookMs, end - performance.now()))
+      await sleep(pause, undefined, { signal: asked.signal }).catch(() => {})
+      if (asked.signal.aborted || performance.now() >= end) return
+    } while (!held || joiningMachines({ nodes: nodes(), machines: await machines() }).length === 0)
+  }
+
+  async function hold(present: HeldLock | undefined): Promise<HeldLock | undefined> {
+    if (performance.now() < asideUntilMs) {
+      // If this fails, the lock expires.
+      await present?.release().catch(() => {})
+      return undefined
+    }
+    if (present && performance.now() - renewedMs < restMs) return present
+    const askedMs = performance.now()
+    if (await present?.renew()) {
+      renewedMs = askedMs
+      return present
+    }
+    const taken = await lock.acquire()
+    return taken.acquired ? taken.lock : undefined
+  }
+
+  function allReady(): boolean {
+    const known = [...(nodes()?.values() ?? [])]
+    return known.length > 0 && known.every(isReady)
+  }
+}

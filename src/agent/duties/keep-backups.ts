@@ -1,0 +1,71 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Backup } from '../../backups/backup.ts'
+import { messageOf } from '../../common/errors.ts'
+import { backupIntervalMs } from '../../spec/backups.ts'
+import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import { parseStoredCluster } from '../../store/declarations.ts'
+import { keys } from '../../store/keys.ts'
+import { command } from '../command.ts'
+import type { AgentContext } from '../context.ts'
+import { forEach } from '../controller.ts'
+import { longestTaskMs, parseTaskAnswer, taskNodeFlags } from '../tasks/protocol.ts'
+
+/** A starting cluster needs its CPUs for other things. */
+const firstMs = 60_000
+const lookEveryMs = 60_000
+/** Reading the declaration may cost money. */
+const looksPerRead = 5
+const pruneEveryMs = 3_600_000
+
+/** While this master has the duties, it backs up each etcd whose newest backup is old, and removes expired ones. */
+export async function keepBackups(context: AgentContext, signal: AbortSignal): Promise<void> {
+  const { backups } = context.surroundings
+  const rest = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
+  let taken: Backup[] = []
+  let prunedMs = Number.NEGATIVE_INFINITY
+  let everyMs = backupIntervalMs(context.cluster.spec)
+  let looks = 0
+  await rest(firstMs)
+  while (!signal.aborted) {
+    try {
+      if (looks++ % looksPerRead === 0) everyMs = await declaredIntervalMs(context)
+      const due = (): EtcdName[] => ETCD_NAMES.filter((etcd) => isDue(taken, etcd, Date.now(), everyMs))
+      // A list may cost money, and while the known backups are recent it would change nothing.
+      if (due().length > 0) taken = await backups.list(new Date(Date.now() - everyMs))
+      const work = due().map((etcd) => () => runApart('backup', { etcd, manual: false }))
+      if (backups.prune && performance.now() - prunedMs > pruneEveryMs) {
+        prunedMs = performance.now()
+        work.push(() => runApart('prune-backups', {}))
+      }
+      await forEach(work, (task) => task())
+      // A backup whose copy failed is not repeated, so the reason stays until the next one.
+      if (work.length > 0) context.say('backups', undefined)
+    } catch (error) {
+      context.say('backups', messageOf(error))
+    }
+    await rest(lookEveryMs)
+  }
+  context.say('backups', undefined)
+}
+
+/** A new interval applies to running machines. */
+async function declaredIntervalMs({ store, identity, cluster }: AgentContext): Promise<number> {
+  const { key, stored } = await store.recall(keys.clusterSpec(identity.cluster))
+  return backupIntervalMs((stored ? parseStoredCluster(stored.value, key) : cluster).spec)
+}
+
+/** Backups from the future do not count: a machine with a wrong clock took them. */
+export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number, everyMs: number): boolean {
+  const ages = backups.filter((one) => one.etcd === etcd).map(({ takenAt }) => nowMs - Date.parse(takenAt))
+  return !ages.some((ms) => Math.abs(ms) < everyMs)
+}
+
+/** In a unit of its own, it takes no CPU time from the control plane and does not count as the agent's usage. */
+export async function runApart(task: string, question: object): Promise<void> {
+  const input = JSON.stringify(question)
+  const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']
+  const program = [process.execPath, ...taskNodeFlags, process.argv[1] ?? '', task]
+  const answer = await command('systemd-run', [...unit, ...program], { input, timeoutMs: longestTaskMs })
+  const said = parseTaskAnswer(answer, task)
+  if ('error' in said) throw new Error(said.error.message)
+}

@@ -1,0 +1,89 @@
+import { joinDuties, notApproved, repairDuty } from '../../store/heartbeats.ts'
+import { keepComparing } from '../etcd/data.ts'
+import { keepSpace } from '../etcd/space.ts'
+import { repairMachines } from '../repair/repair.ts'
+import { coordinateWorkloads } from '../workloads/coordinate.ts'
+import { removeDeadNodes } from './dead-nodes.ts'
+import type { ClusterDuty } from './duty.ts'
+import { pruneEndpoints } from './endpoints.ts'
+import { joinTokens, needingTokens } from './join-tokens.ts'
+import { keepBackups } from './keep-backups.ts'
+import { approveKubeletRequests, isItself } from './kubelet-requests.ts'
+import { forgetDeadMachines } from './machine-records.ts'
+import { keepMasterTaints } from './master-taints.ts'
+import { removeStaleTaints } from './stale-taints.ts'
+
+/** Unless other machines need them. A worker may be silent for days, and each look costs requests to the store. */
+const tokensEveryMs = 10_000
+
+/** What the coordinating master does besides the cluster-wide phases. The order does not matter. */
+export const duties: readonly ClusterDuty[] = [
+  {
+    name: joinDuties.certificates,
+    start:
+      ({ context, api }) =>
+      async (look) => {
+        const refused = await approveKubeletRequests(await api(), (await look()).machines, isItself(context))
+        return refused.length > 0 ? `${notApproved}${refused.join('; ')}` : undefined
+      },
+  },
+  {
+    name: joinDuties.tokens,
+    start({ context, api }) {
+      const keepTokens = joinTokens(context)
+      let last: { machines: string; atMs: number } | undefined
+      return async (look) => {
+        const seen = await look()
+        const machines = needingTokens(seen)
+        const now = { machines: machines.sort().join(), atMs: performance.now() }
+        if (!seen.nodes || (now.machines === last?.machines && now.atMs - last.atMs < tokensEveryMs)) return
+        await keepTokens(await api(), machines)
+        last = now
+      }
+    },
+  },
+  {
+    name: 'dead nodes',
+    start({ context, api }) {
+      const remove = removeDeadNodes(context)
+      return async (look) => remove(await api(), await look())
+    },
+  },
+  {
+    name: 'endpoints of apiservers',
+    everyRounds: 4,
+    start:
+      ({ api }) =>
+      async (look) =>
+        pruneEndpoints(await api(), (await look()).machines),
+  },
+  {
+    name: 'taints of masters',
+    everyRounds: 4,
+    start:
+      ({ context, api }) =>
+      async (look) => {
+        const { nodes, machines } = await look()
+        if (nodes) await keepMasterTaints(context, await api(), nodes, machines)
+      },
+  },
+  {
+    name: 'taints of ready nodes',
+    start({ api }) {
+      const remove = removeStaleTaints()
+      return async (look) => remove(await api(), (await look()).nodes ?? new Map())
+    },
+  },
+  {
+    name: 'records of dead machines',
+    start({ context }) {
+      const forget = forgetDeadMachines(context)
+      return async (look) => forget((await look()).machines)
+    },
+  },
+  { name: 'add-ons', serve: ({ context, signal }) => coordinateWorkloads(context, signal) },
+  { name: repairDuty, start: repairMachines },
+  { name: 'backups', serve: ({ context, signal }) => keepBackups(context, signal) },
+  { name: 'space of etcd', serve: ({ context, signal }) => keepSpace(context, signal) },
+  { name: 'data of etcd', serve: ({ context, signal }) => keepComparing(context, signal) },
+]

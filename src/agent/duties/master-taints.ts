@@ -1,0 +1,43 @@
+import type { Machine } from '../../clouds/cloud.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
+import { controlPlaneTaint, mastersKeepPodsAway } from '../../controlplane/master-taint.ts'
+import type { AgentContext } from '../context.ts'
+import { forEach } from '../controller.ts'
+import { declaredWorkers } from '../facts.ts'
+import { isReady, type Node } from '../node/node-watch.ts'
+
+/**
+ * Adds or removes the masters' taint after the number of declared workers changed. The declaration is only read while
+ * masters are tainted and all workers are gone or cordoned, so a settled cluster costs nothing.
+ */
+export async function keepMasterTaints(
+  context: AgentContext,
+  api: Pick<KubeApi, 'get' | 'patch'>,
+  nodes: ReadonlyMap<string, Node>,
+  machines: readonly Pick<Machine, 'id' | 'role'>[],
+): Promise<void> {
+  // While the last worker is drained, its pods need the masters.
+  const workers = machines.filter(({ id, role }) => role === 'node' && !nodes.get(id)?.spec?.unschedulable)
+  const ready = workers.filter(({ id }) => isReady(nodes.get(id))).length
+  const masters = machines.flatMap(({ id, role }) => (role === 'master' ? (nodes.get(id) ?? []) : []))
+  if (masters.every((node) => isTainted(node) === ready > 0)) return
+  const declared = workers.length || (await declaredWorkers(context))
+  const wanted = mastersKeepPodsAway({ declared, ready })
+  if (wanted === undefined) return
+  const wrong = masters.filter((node) => isTainted(node) !== wanted)
+  await forEach(wrong, (node) => setTaint(api, node.metadata?.name ?? '', wanted))
+}
+
+const isTainted = (node: Node): boolean =>
+  node.spec?.taints?.some(({ key }) => key === controlPlaneTaint.key) ?? false
+
+/** Taints are a single list that others change too. Replace it only if it has not changed since it was read. */
+async function setTaint(api: Pick<KubeApi, 'get' | 'patch'>, name: string, wanted: boolean): Promise<void> {
+  const path = `/api/v1/nodes/${name}`
+  const { metadata, spec } = await api.get<Node>(path)
+  const others = (spec?.taints ?? []).filter(({ key }) => key !== controlPlaneTaint.key)
+  await api.patch(path, {
+    metadata: { resourceVersion: metadata?.resourceVersion },
+    spec: { taints: wanted ? [...others, controlPlaneTaint] : others },
+  })
+}

@@ -1,0 +1,85 @@
+import { open, readdir, stat } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import type { EtcdName } from '../../spec/types.ts'
+
+/** What etcd 3.6 and 3.7 log when its data is damaged, usually right before it exits. */
+const signs = [
+  // The write-ahead log.
+  /walpb: crc mismatch/,
+  /wal: (crc mismatch|slice bounds out of range|max entry size|file not found|conflicting metadata|snapshot mismatch)/,
+  /failed to (recover|read) (v3 backend|WAL)/i,
+  /(discovery|bootstrap) failed.*(\bproto:\s|unexpected block type)|unmarshal should never fail/,
+  // A write-ahead log that is empty after etcd removed what looked like a torn end. It no longer says whose log it
+  // was.
+  /cannot use none as id/,
+  /tocommit\(\d+\) is out of range/,
+  // The database. The last two belong to a truncated one.
+  /invalid database|database checksum|freelist|version mismatch.*bolt|panic: assertion failed|page \d+ already freed/i,
+  /fatal error: fault|unexpected fault address/,
+  // Snapshots, and files that do not match each other.
+  /failed to find .* snapshot|missing consistent index|consistent_index\(\d+\) is older/i,
+  /database file .*(does not match with snapshot|is missing)/,
+  // The snapshot lists newer members than its raft configuration, which therefore never learns about them. The member
+  // runs, but raft drops answers from members it does not know. See `member-flags.ts`.
+  /Validation on configuration change failed.{0,40}membership: ID exists/,
+]
+
+/** etcd 3.7 crashes when its write-ahead log has no valid snapshot record. */
+const crash = /nil pointer dereference(\n.*){0,8}etcdserver\.bootstrap\(/
+
+const tailBytes = 64 * 1024
+
+/**
+ * Finds the line in etcd's newest log that reports damaged data; undefined if there is none. Logs older than the
+ * disk's stamp belong to an earlier member.
+ */
+export async function findCorruption(
+  etcd: EtcdName,
+  stampFile: string,
+  podLogs = '/var/log/pods',
+): Promise<string | undefined> {
+  const folders = (await readdir(podLogs).catch(() => [])).filter((name) =>
+    name.startsWith(`kube-system_etcd-${etcd}-`),
+  )
+  const files = await Promise.all(
+    folders.map(async (folder) => {
+      const names = await readdir(join(podLogs, folder, 'etcd')).catch(() => [])
+      return names
+        .filter((name) => /^\d+\.log$/.test(name))
+        .map((name) => join(podLogs, folder, 'etcd', name))
+    }),
+  )
+  const times = await Promise.all(files.flat().map(async (path) => ({ path, time: await changedAt(path) })))
+  // If two logs were written at the same moment, the one that started later is newer.
+  const startOf = (path: string): number => Number.parseInt(basename(path), 10)
+  const newest = times
+    .sort((one, other) => one.time - other.time || startOf(one.path) - startOf(other.path))
+    .at(-1)
+  if (!newest || newest.time < (await changedAt(stampFile))) return undefined
+  const text = await tail(newest.path)
+  if (crash.test(text)) return 'etcd crashes while it reads its log'
+  const line = text
+    .split('\n')
+    .findLast(
+      (one) =>
+        /"level":"(fatal|panic|error)"|^.{0,60}(panic|fatal error):/.test(one) &&
+        signs.some((sign) => sign.test(one)),
+    )
+  return line?.slice(0, 300)
+}
+
+/** In milliseconds since 1970; 0 if the file does not exist. */
+const changedAt = async (path: string): Promise<number> =>
+  (await stat(path).catch(() => undefined))?.mtimeMs ?? 0
+
+async function tail(path: string): Promise<string> {
+  const file = await open(path, 'r')
+  try {
+    const { size } = await file.stat()
+    const start = Math.max(0, size - tailBytes)
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(size - start), 0, size - start, start)
+    return buffer.subarray(0, bytesRead).toString('utf8')
+  } finally {
+    await file.close()
+  }
+}

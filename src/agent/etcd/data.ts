@@ -1,0 +1,54 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../common/errors.ts'
+import { compareMembers } from '../../etcd/compare.ts'
+import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import { dataPart } from '../../store/heartbeats.ts'
+import type { AgentContext } from '../context.ts'
+import { readSeats } from './claim.ts'
+import { seatClients } from './space.ts'
+
+const firstMs = 2 * 60_000
+/** Members read all their keys for it. */
+const everyMs = 30 * 60_000
+/** After a difference, which an operator may repair, or if a member did not answer. */
+const againMs = 60_000
+
+/**
+ * While this master has the duties, it reports members of etcd whose data differs, and etcd's own alarm for that. Nothing
+ * is repaired: an operator decides which data is right.
+ */
+export async function keepComparing(context: AgentContext, signal: AbortSignal): Promise<void> {
+  const rest = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
+  let pauseMs = firstMs
+  for (await rest(pauseMs); !signal.aborted; await rest(pauseMs)) {
+    pauseMs = everyMs
+    for (const etcd of ETCD_NAMES) {
+      try {
+        const difference = await look(context, etcd)
+        context.say(dataPart(etcd), difference)
+        context.say(`comparing etcd ${etcd}`, undefined)
+        if (difference) pauseMs = againMs
+      } catch (error) {
+        // Other parts report members that do not answer, so this fails no check.
+        context.say(`comparing etcd ${etcd}`, messageOf(error))
+        pauseMs = againMs
+      }
+    }
+  }
+  for (const etcd of ETCD_NAMES)
+    for (const part of [dataPart(etcd), `comparing etcd ${etcd}`]) context.say(part, undefined)
+}
+
+async function look(context: AgentContext, etcd: EtcdName): Promise<string | undefined> {
+  const records = (await readSeats(context)).map(({ record }) => record)
+  const voters = records.filter(({ members }) => members[etcd].state === 'voter').map(({ seat }) => seat)
+  const members = await seatClients(context.identity.cluster, etcd, voters)
+  try {
+    const alarms = (await members[0]?.client.alarms()) ?? []
+    const difference = await compareMembers(members.map(({ seat, client }) => ({ name: seat, client })))
+    if (difference) return difference
+    return alarms.some(({ type }) => type === 'CORRUPT') ? 'etcd has raised the alarm CORRUPT' : undefined
+  } finally {
+    for (const { client } of members) client.close()
+  }
+}

@@ -1,0 +1,122 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../common/errors.ts'
+import { isTooNew } from '../../common/format.ts'
+import { EtcdError } from '../../etcd/errors.ts'
+import { podName } from '../../etcd/static-pod.ts'
+import { decideMember } from '../../quorum/member.ts'
+import { StoreConflictError, StoreUnavailableError } from '../../store/store.ts'
+import { isStopped } from '../stopped.ts'
+import { tick } from '../tick.ts'
+import { actOn } from './act.ts'
+import { observeEtcd, type Seen } from './observe.ts'
+import { runningAs } from './process.ts'
+import type { EtcdSeat } from './seat.ts'
+
+const busyPauseMs = 150
+const foundingPauseMs = 300
+const idlePauseMs = 10_000
+/** A member that has just started or joined serves within this time. */
+const hopefulMs = 15_000
+
+/** Runs one etcd member of this machine's seat: observe, decide, act, repeat. */
+export interface EtcdMemberLoop {
+  /** True once the member has voted in a formed cluster, until this agent stops it. */
+  readonly votes: boolean
+  /** Clients have written to it, so an apiserver has run before. */
+  readonly written: boolean
+  /** Looks again at once, because a machine or a seat's record changed. */
+  hurry(): void
+}
+
+/** Begins when `ready` (certificates and names) resolves. Never ends. */
+export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoop {
+  const part = `etcd ${at.etcd}`
+  const observer = observeEtcd(at)
+  let votes = false
+  let written = false
+  let hurried = false
+  let wasIdle = false
+
+  /** Returns true if all is well and the next look can wait. */
+  async function turn(): Promise<boolean> {
+    if (isStopped(podName(at.etcd))) {
+      votes = false
+      at.context.say(part, undefined)
+      return false
+    }
+    const seen = await observer.look()
+    if ('waiting' in seen) {
+      at.context.say(part, seen.waiting)
+      return false
+    }
+    const step = decideMember(seen.observation)
+    at.context.say(part, step.do === 'idle' ? undefined : `${step.do}: ${step.reason}`)
+    const { running, cluster } = seen.observation
+    // The records of a resting store may be old, so look again before acting on them.
+    const looksAgain = wasIdle && step.do !== 'idle' && Boolean(at.context.surroundings.restMs)
+    wasIdle = step.do === 'idle'
+    if (looksAgain) return false
+    // Its successor will have another address.
+    if (!cluster?.members.every(({ healthy }) => healthy)) at.context.wake()
+    written ||= cluster?.written === true
+    // An apiserver without an etcd member gives up after 20 s, and rarely retries before that.
+    if (running === 'pod' && isVoter(seen)) votes = true
+    // The apiserver next to it stops too.
+    if (step.do === 'set-aside' || step.do === 'restart') votes = false
+    // A member that has been stuck for long does not recover by being watched more often.
+    const settled = votes || (seen.observation.stalled?.ms ?? 0) > hopefulMs
+    if (step.do === 'idle') return running === 'pod' && cluster !== undefined && settled
+    if (step.do !== 'wait' && step.do !== 'refuse' && step.do !== 'stop')
+      await actOn(at, observer, step, seen)
+    // Give the member a moment. If it exits at once, it must not be started ten times a second.
+    if (step.do === 'found') await sleep(foundingPauseMs)
+    // A founder has already answered and will be back in a moment. The apiserver waits for it.
+    if (step.do === 'start' && running === 'founding') votes = true
+    return false
+  }
+
+  const loop = async (): Promise<never> => {
+    await ready
+    for (;;) {
+      let calm = false
+      try {
+        calm = await turn()
+      } catch (error) {
+        at.context.say(part, isExpected(error) ? messageOf(error) : `unexpected: ${messageOf(error)}`)
+        await sleep(busyPauseMs * 2)
+      }
+      await sleep(busyPauseMs)
+      if (calm) await rest()
+      hurried = false
+    }
+  }
+  /** Someone may stop the member at any time, and it should be back soon afterwards. */
+  async function rest(): Promise<void> {
+    const end = performance.now() + idlePauseMs
+    while (!hurried && performance.now() < end && (await runningAs(at.etcd)) === 'pod') await tick()
+  }
+  void loop()
+  return {
+    get votes() {
+      return votes
+    },
+    get written() {
+      return written
+    },
+    hurry() {
+      hurried = true
+    },
+  }
+}
+
+/** Whether the own member answers, and votes. */
+function isVoter({ observation: { disk, cluster } }: Seen): boolean {
+  const me = disk.kind === 'stamped' && cluster?.members.find(({ id }) => id === disk.stamp.memberId)
+  return me ? me.healthy && !me.isLearner : false
+}
+
+const isExpected = (error: unknown): boolean =>
+  isTooNew(error) ||
+  error instanceof StoreConflictError ||
+  error instanceof StoreUnavailableError ||
+  error instanceof EtcdError

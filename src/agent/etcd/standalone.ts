@@ -1,0 +1,125 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdir, rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { timeLimitMs } from '../../common/time-limit.ts'
+import { retry } from '../../common/until.ts'
+import { type EtcdClient, etcdClient, type KvHash } from '../../etcd/client.ts'
+import { EtcdError } from '../../etcd/errors.ts'
+import { tlsFlags } from '../../etcd/member-flags.ts'
+import { commitWholeLog } from '../../etcd/wal.ts'
+import { hostLockFile, withHostLock } from '../../system/host-lock.ts'
+import { command, toolsPath } from '../command.ts'
+import { folders } from '../context.ts'
+import { longestTaskMs } from '../tasks/protocol.ts'
+import { readEtcdClientPki } from './pki.ts'
+
+/** The first two ports that no member uses. */
+const [peerPort, clientPort] = [2384, 2385]
+
+/** What a restored snapshot contains. */
+export interface Restored {
+  /** Undefined if the revision is compacted. */
+  hash: KvHash | undefined
+  keys: number
+  /** From the snapshot to an etcd that serves it. */
+  ms: number
+}
+
+/** Restores a snapshot temporarily and returns the hash of its keys up to `revision`. */
+export async function tryRestoring(snapshot: string, revision: number, timeoutMs: number): Promise<Restored> {
+  return inScratch(async (scratch) => {
+    const started = performance.now()
+    const dir = join(scratch, 'restored')
+    await command('etcdutl', ['snapshot', 'restore', snapshot, `--data-dir=${dir}`], { timeoutMs })
+    return runAlone(dir, [], timeoutMs, async (client) => {
+      const ms = Math.round(performance.now() - started)
+      const { count } = await client.range('', { countOnly: true, serializable: true })
+      const hash = await client.hashKv(revision, timeoutMs).catch((error: unknown) => {
+        if (error instanceof EtcdError && error.kind === 'compacted') return undefined
+        throw error
+      })
+      return { hash, keys: count, ms }
+    })
+  })
+}
+
+/**
+ * Takes a snapshot of a stopped member's data in `folder`, with every entry of its log. It runs a copy; the data
+ * itself is only read.
+ */
+export async function snapshotOf(folder: string, file: string): Promise<void> {
+  const timeoutMs = timeLimitMs((await stat(join(folder, 'member/snap/db'))).size)
+  await inScratch(async (scratch) => {
+    await command('cp', ['--recursive', join(folder, 'member'), scratch], { timeoutMs })
+    await commitWholeLog(scratch)
+    await runAlone(scratch, ['--force-new-cluster'], timeoutMs, (client) => client.snapshot(file, timeoutMs))
+  })
+}
+
+/** Provides a temporary folder. One at a time, because the ports are fixed. */
+async function inScratch<T>(action: (scratch: string) => Promise<T>): Promise<T> {
+  return withHostLock(hostLockFile('etcd-alone'), { timeoutMs: longestTaskMs }, async () => {
+    const scratch = join(folders.state, 'etcd-alone')
+    await rm(scratch, { recursive: true, force: true })
+    await mkdir(scratch, { recursive: true, mode: 0o700 })
+    try {
+      return await action(scratch)
+    } finally {
+      await rm(scratch, { recursive: true, force: true })
+    }
+  })
+}
+
+/** Runs an etcd on loopback until `action` has finished. */
+async function runAlone<T>(
+  dir: string,
+  flags: readonly string[],
+  timeoutMs: number,
+  action: (client: EtcdClient) => Promise<T>,
+): Promise<T> {
+  const alone = spawn('setpriv', ['--pdeathsig=KILL', 'etcd', ...aloneFlags(dir), ...flags], {
+    env: { PATH: toolsPath },
+    stdio: ['ignore', 'ignore', 'pipe'],
+  })
+  let words = ''
+  alone.stderr.on('data', (chunk: Buffer) => {
+    words = `${words}${chunk}`.slice(-2_000)
+  })
+  const ended = once(alone, 'close')
+  const client = await openClient()
+  try {
+    const hasEnded = (): boolean => alone.exitCode !== null
+    await retry(() => client.memberList(), { timeoutMs, everyMs: 50 }, hasEnded).catch((error: unknown) => {
+      const why = hasEnded() ? words : messageOf(error)
+      throw new HoldfastError('etcd-copy-broken', `etcd does not start from a copy of its data: ${why}`)
+    })
+    return await action(client)
+  } finally {
+    client.close()
+    alone.kill('SIGKILL')
+    await ended
+  }
+}
+
+async function openClient(): Promise<EtcdClient> {
+  return etcdClient({ endpoints: [`https://127.0.0.1:${clientPort}`], ...(await readEtcdClientPki()) })
+}
+
+function aloneFlags(dir: string): string[] {
+  return [
+    `--data-dir=${dir}`,
+    `--listen-client-urls=https://127.0.0.1:${clientPort}`,
+    `--advertise-client-urls=https://127.0.0.1:${clientPort}`,
+    `--listen-peer-urls=https://127.0.0.1:${peerPort}`,
+    ...tlsFlags(folders.etcdPki),
+    // There are no other voters, and everything written here is thrown away.
+    '--heartbeat-interval=20',
+    '--election-timeout=200',
+    '--unsafe-no-fsync',
+    // An alarm that it raised would be part of the snapshot.
+    '--quota-backend-bytes=-1',
+    '--log-level=error',
+  ]
+}

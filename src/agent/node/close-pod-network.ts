@@ -1,0 +1,44 @@
+import { rm, writeFile } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../common/errors.ts'
+import { bridgeFilter, cniConfigFile } from '../../network/cni.ts'
+import { closedTable, policyTable } from '../../network/policies/table.ts'
+import { command } from '../command.ts'
+import type { AgentContext } from '../context.ts'
+
+const retryMs = 5_000
+let hasFailed = false
+
+/** False while pods would get a network without any rules. */
+export const mayConnectPods = (): boolean => !hasFailed
+
+/**
+ * After a boot, no policy is in force yet. So pods get a closed network, which the workloads process opens as far as the
+ * policies allow. An agent that merely restarts finds that table and leaves it alone. Call this before kubelet starts.
+ *
+ * If the table cannot be loaded, this removes the CNI file instead and keeps trying. kubelet then still runs the control
+ * plane, which needs no pod network.
+ */
+export async function closePodNetwork({
+  cluster,
+  say,
+}: Pick<AgentContext, 'cluster' | 'say'>): Promise<void> {
+  if (cluster.spec.networking.kind === 'cni') return
+  const part = 'closing the pod network'
+  try {
+    await command('nft', ['-f', '-'], { input: closedTable, timeoutMs: retryMs }).catch((error: unknown) =>
+      command('nft', ['--terse', `list table ${policyTable}`], { timeoutMs: retryMs }).catch(() => {
+        throw error
+      }),
+    )
+    // Where the kernel lacks it, the workloads process says so as soon as there is a policy.
+    await writeFile(bridgeFilter, '1\n').catch(() => {})
+    hasFailed = false
+    say(part, undefined)
+  } catch (error) {
+    hasFailed = true
+    say(part, messageOf(error))
+    await rm(cniConfigFile, { force: true }).catch(() => {})
+    void sleep(retryMs).then(() => closePodNetwork({ cluster, say }))
+  }
+}

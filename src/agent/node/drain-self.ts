@@ -1,0 +1,59 @@
+import type { Ending } from '../../clouds/surroundings.ts'
+import { HoldfastError } from '../../common/errors.ts'
+import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
+import type { DrainApi } from '../../controlplane/drain-pods.ts'
+import type { AgentContext } from '../context.ts'
+
+/** Less than an operator's command waits for a machine to end. */
+const longestMs = 8 * 60_000
+const postponeEveryMs = 30_000
+
+/**
+ * Evicts the pods of this worker before the cloud ends it. The cloud waits only as long as the API answers, so that a
+ * cluster can be deleted. Pods that a budget still holds at the end die with the machine.
+ */
+export async function drainSelf(
+  { identity, say }: Pick<AgentContext, 'identity' | 'say'>,
+  api: KubeApi,
+  ending: Ending,
+): Promise<void> {
+  const { drainNode } = await import('../../controlplane/drain.ts')
+  const path = `/api/v1/nodes/${identity.machineId}`
+  const postponing = setInterval(
+    () =>
+      void api
+        .get(path)
+        .then(ending.postpone)
+        .catch(() => {}),
+    postponeEveryMs,
+  )
+  try {
+    // Without Holdfast's mark, so that `update cluster` does not take it back. A webhook may refuse it, but not the evictions.
+    await api.patch(path, { spec: { unschedulable: true } }).catch(() => {})
+    const progress = (detail: string): void => say('leaving', detail)
+    await drainNode(asKubelet(api), identity.machineId, { timeoutMs: longestMs, isBroken: true, progress })
+  } catch (error) {
+    if (!(error instanceof HoldfastError && error.code === 'drain-not-finished')) throw error
+    say('leaving', error.message)
+  } finally {
+    clearInterval(postponing)
+  }
+}
+
+/**
+ * A kubelet may evict its own pods, but sees no webhooks and budgets, and no pod that has left its node. The apiserver
+ * still enforces the budgets.
+ */
+function asKubelet(api: KubeApi): DrainApi {
+  const unlessForbidden = <T>(answer: Promise<T>, otherwise: T): Promise<T> =>
+    answer.catch((error: unknown) => {
+      if (isKubeReason(error, 'Forbidden')) return otherwise
+      throw error
+    })
+  return {
+    patch: api.patch,
+    create: api.create,
+    tryGet: (...asked) => unlessForbidden(api.tryGet(...asked), undefined),
+    list: (...asked) => unlessForbidden(api.list(...asked), { items: [], resourceVersion: '' }),
+  }
+}

@@ -1,0 +1,31 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Ending } from '../../clouds/surroundings.ts'
+import { messageOf } from '../../common/errors.ts'
+import type { AgentContext } from '../context.ts'
+
+const retryMs = 1_000
+
+/**
+ * If the cloud is about to end this machine, `leave` runs first. If that keeps failing, the cloud does not wait much
+ * longer.
+ */
+export async function leaveInTime(
+  { surroundings, say }: AgentContext,
+  leave: (ending: Ending) => Promise<void>,
+): Promise<void> {
+  const ending = await surroundings.ending?.()
+  if (!ending) return
+  const untilDone = async (action: () => Promise<void>): Promise<void> => {
+    for (;;) {
+      try {
+        return await action()
+      } catch (error) {
+        say('leaving', messageOf(error))
+        await sleep(retryMs)
+      }
+    }
+  }
+  say('leaving', 'the cloud is about to terminate this machine')
+  await untilDone(() => leave(ending))
+  await untilDone(ending.proceed)
+}

@@ -1,0 +1,33 @@
+import { type ComponentName, isComponent } from '../../quorum/components.ts'
+
+export interface NodeCondition {
+  type: string
+  status: string
+  reason?: string
+  message?: string
+  lastTransitionTime?: string
+}
+
+type Conditions = readonly NodeCondition[] | undefined
+
+/** A master's agent sets this condition on its node. The message lists the components. */
+export const controlPlaneCondition = 'ControlPlaneUnhealthy'
+
+/** The components that the node's agent reports as unhealthy. */
+export function failingIn(conditions: Conditions): ComponentName[] {
+  const found = conditions?.find(({ type }) => type === controlPlaneCondition)
+  return found?.status === 'True' ? [...new Set(found.message?.split(', ').filter(isComponent))] : []
+}
+
+/** Whether kubelet reports that it has no pod network. */
+export const lacksNetwork = (conditions: Conditions): boolean =>
+  /network plugin|cni/i.test(conditions?.find(({ type }) => type === 'Ready')?.message ?? '')
+
+/** The conditions that the agent uses, without long messages and without the times that change with every report. */
+export const briefConditions = (conditions: Conditions): NodeCondition[] =>
+  (conditions ?? []).flatMap(({ type, status, lastTransitionTime }): NodeCondition[] => {
+    if (type === controlPlaneCondition) return [{ type, status, message: failingIn(conditions).join(', ') }]
+    if (type !== 'Ready') return []
+    const message = lacksNetwork(conditions) ? { message: 'no network plugin' } : {}
+    return [{ type, status, ...message, ...(lastTransitionTime ? { lastTransitionTime } : {}) }]
+  })

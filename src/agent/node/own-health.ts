@@ -1,0 +1,78 @@
+import { Agent as PlainAgent } from 'node:http'
+import { Agent as SecureAgent } from 'node:https'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { KubeApi } from '../../controlplane/api.ts'
+import { healthUrls } from '../../controlplane/health-urls.ts'
+import { readText, sendRequest } from '../../system/http.ts'
+import { controlPlaneCondition, failingIn } from './node-conditions.ts'
+import type { Node } from './node-watch.ts'
+
+const everyMs = 10_000
+const answerTimeoutMs = 5_000
+/** A component that starts or restarts fails fewer looks in a row. */
+const patience = 3
+
+/**
+ * Reports unhealthy components of this master as a condition of its node. Only this machine reaches its
+ * controller-manager and scheduler, and their mirror pods are missing while a webhook refuses pods. Never returns.
+ */
+export async function reportOwnHealth(
+  name: string,
+  api: () => Promise<KubeApi>,
+  node: () => Node | undefined,
+): Promise<never> {
+  const look = ownHealth(name, api, node, isHealthy)
+  for (;;) {
+    await sleep(everyMs)
+    // Without the API nothing is repaired, and the next look tries again.
+    await look().catch(() => {})
+  }
+}
+
+/** Each call asks every component once, and writes to the node if the answer has changed. */
+export function ownHealth(
+  name: string,
+  api: () => Promise<Pick<KubeApi, 'patch'>>,
+  node: () => Node | undefined,
+  ask: (url: string) => Promise<boolean>,
+): () => Promise<void> {
+  const failures = new Map<string, number>()
+  return async () => {
+    const reported: readonly string[] = failingIn(node()?.status?.conditions)
+    const failing: string[] = []
+    for (const [component, url] of Object.entries(healthUrls)) {
+      const count = (await ask(url)) ? 0 : (failures.get(component) ?? 0) + 1
+      failures.set(component, count)
+      // After a reboot, a component stays unhealthy until it has answered.
+      if (count >= (reported.includes(component) ? 1 : patience)) failing.push(component)
+    }
+    if (!node() || failing.join() === reported.join()) return
+    const condition = {
+      type: controlPlaneCondition,
+      ...(failing.length > 0
+        ? { status: 'True', reason: 'HealthChecksFail', message: failing.join(', ') }
+        : { status: 'False', reason: 'HealthChecksPass', message: 'all components are healthy' }),
+      lastTransitionTime: new Date().toISOString(),
+    }
+    const change = { status: { conditions: [condition] } }
+    await (await api()).patch(`/api/v1/nodes/${name}/status`, change, { type: 'strategic' })
+  }
+}
+
+const plain = new PlainAgent({ keepAlive: true })
+/** The controllers' certificates are self-signed, and nothing leaves this machine. */
+const secure = new SecureAgent({ keepAlive: true, rejectUnauthorized: false })
+
+async function isHealthy(url: string): Promise<boolean> {
+  try {
+    const options = {
+      agent: url.startsWith('https:') ? secure : plain,
+      signal: AbortSignal.timeout(answerTimeoutMs),
+    }
+    const response = await sendRequest(new URL(url), options)
+    await readText(response)
+    return response.statusCode === 200
+  } catch {
+    return false
+  }
+}

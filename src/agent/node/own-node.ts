@@ -1,0 +1,32 @@
+import type { KubeApi } from '../../controlplane/api.ts'
+import type { AgentContext } from '../context.ts'
+import type { Objects } from '../object-watch.ts'
+import { type Node, watchNodes } from './node-watch.ts'
+import { ownApi } from './own-api.ts'
+import { keepPodNetwork } from './pod-network.ts'
+
+/**
+ * What masters and workers both do once they are nodes: watch the nodes, keep the pod network up to date, and
+ * start the workloads process.
+ */
+export function keepOwnNode(
+  context: Pick<AgentContext, 'identity' | 'cluster' | 'say' | 'workloads'>,
+  kubeconfig: string,
+): { api: () => Promise<KubeApi>; nodes: () => Objects<Node> | undefined } {
+  const api = ownApi(kubeconfig)
+  const network = { nudge: () => {} }
+  const nodes = watchNodes(
+    api,
+    () => {
+      network.nudge()
+      const own = nodes()?.get(context.identity.machineId)
+      // A pod network of the user's own may not need ranges.
+      if (own?.spec?.podCIDR || (own && context.cluster.spec.networking.kind === 'cni'))
+        context.workloads.assign({})
+    },
+    (reason) => context.say('nodes', reason),
+  )
+  const known = () => nodes() ?? new Map<string, Node>()
+  network.nudge = keepPodNetwork(context, known).nudge
+  return { api, nodes }
+}

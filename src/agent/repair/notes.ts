@@ -1,0 +1,75 @@
+import { messageOf } from '../../common/errors.ts'
+import { timestamp } from '../../common/timestamp.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
+import { createWarningEvent } from '../../controlplane/warning-event.ts'
+import type { Repair, Verdict } from '../../repair/decide.ts'
+import { repairPart } from '../../store/heartbeats.ts'
+import type { AgentContext } from '../context.ts'
+
+/** With more broken machines, they share their reasons. */
+const mostNotes = 20
+/** An announced time is corrected only if it moves by more than this. */
+const toleranceMs = 20_000
+
+const done: Record<Repair, string> = { restart: 'restarted', replace: 'replaced' }
+
+export interface RepairNotes {
+  /** Says what will happen to these machines, and nothing about any other. */
+  show(verdicts: readonly Verdict[]): void
+  /** Says what the cloud was asked to do. A refusal stays in the machine's note until the next attempt. */
+  acted(verdict: Verdict & { do: Repair }, refusal?: unknown): void
+}
+
+/** Tells operators about repairs, through the heartbeat and the journal. Each change costs a write, so times are fixed. */
+export function repairNotes({ say }: Pick<AgentContext, 'say'>, wallMs: () => number): RepairNotes {
+  const said = new Map<string, { words: string; dueMs: number }>()
+  const refusals = new Map<string, string>()
+
+  function note(id: string, words: string, dueMs = 0): void {
+    const before = said.get(id)
+    if (before?.words === words && Math.abs(before.dueMs - dueMs) < toleranceMs) return
+    said.set(id, { words, dueMs })
+    const when = dueMs === 0 ? '' : ` at ${timestamp(dueMs)}`
+    say(repairPart(id), `${words}${when}${refusals.get(id) ?? ''}`)
+  }
+
+  return {
+    show(verdicts) {
+      const isLeft = (verdict: Verdict): number => Number(verdict.do === 'leave' || verdict.do === 'queue')
+      const shown = verdicts.toSorted((one, other) => isLeft(one) - isLeft(other)).slice(0, mostNotes)
+      for (const id of said.keys()) {
+        if (shown.some(({ machine }) => machine.id === id)) continue
+        said.delete(id)
+        refusals.delete(id)
+        say(repairPart(id), undefined)
+      }
+      for (const verdict of shown) {
+        const { machine, problem } = verdict
+        if (verdict.do === 'wait')
+          note(machine.id, `${problem}; it will be ${done[verdict.next]}`, wallMs() + verdict.inMs)
+        else if (verdict.do === 'queue') note(machine.id, `${problem}; it waits its turn: ${verdict.reason}`)
+        else if (verdict.do === 'leave') note(machine.id, `${problem}; it is left alone: ${verdict.reason}`)
+        else if (verdict.do === 'hand-over') note(machine.id, `${problem}; another master takes over`)
+      }
+    },
+    acted({ machine, problem, do: repair }, refusal) {
+      if (refusal === undefined) refusals.delete(machine.id)
+      else refusals.set(machine.id, `; the last attempt failed: ${messageOf(refusal)}`)
+      note(machine.id, `${problem}; it ${refusal === undefined ? 'is being' : 'was not'} ${done[repair]}`)
+    },
+  }
+}
+
+/** `kubectl describe node` shows events whose UID is the node's name, as kubelet writes them. */
+export async function recordRepair(
+  client: Pick<KubeApi, 'create'>,
+  { machine: { id }, problem, do: repair }: Verdict & { do: Repair },
+  by: string,
+): Promise<void> {
+  await createWarningEvent(client, {
+    about: { kind: 'Node', name: id, uid: id },
+    reason: repair === 'restart' ? 'MachineRestarted' : 'MachineReplaced',
+    message: `Holdfast ${done[repair]} the machine ${id}: ${problem}`,
+    host: by,
+  })
+}

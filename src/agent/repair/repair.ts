@@ -1,0 +1,146 @@
+import { isDeepStrictEqual } from 'node:util'
+import { messageOf } from '../../common/errors.ts'
+import { advanceClocks, type Clocks, restartClocks } from '../../repair/clocks.ts'
+import { decideRepairs, type Repair, type Verdict } from '../../repair/decide.ts'
+import { isBroken, type MachineSeen } from '../../repair/health.ts'
+import { noHistory, type RepairHistory, withoutSettled, withStep } from '../../repair/history.ts'
+import type { Look, Term, Work } from '../duties/duty.ts'
+import type { Node } from '../node/node-watch.ts'
+import { circumstancesOf, lookAtQuorum, machineSeen, whyNoApi } from './look.ts'
+import { recordRepair, repairNotes } from './notes.ts'
+import { readRepairs, type StoredHistory, writeRepairs } from './record.ts'
+
+const lookEveryMs = 4_500
+/** Machines that start or heal are broken for a moment. Until then nothing is read and nothing is said. */
+const quietMs = 15_000
+const cutOffMs = 30_000
+
+/** What tests replace. */
+export interface RepairSenses {
+  monotonicMs(): number
+  wallMs(): number
+  lookAtQuorum: typeof lookAtQuorum
+}
+
+const real: RepairSenses = { monotonicMs: () => performance.now(), wallMs: () => Date.now(), lookAtQuorum }
+
+type Action = Verdict & { do: Repair }
+const isAction = (verdict: Verdict): verdict is Action => verdict.do === 'restart' || verdict.do === 'replace'
+
+/**
+ * The duty that restarts and replaces broken machines, as `decideRepairs` says. While all machines are healthy, it
+ * reads the state store once per term.
+ */
+export function repairMachines(term: Term, senses: RepairSenses = real): Work {
+  const { context, api, signal } = term
+  const { store, surroundings, identity } = context
+  const self = identity.machineId
+  const notes = repairNotes(context, senses.wallMs)
+  const circumstances = circumstancesOf(term, senses.monotonicMs, senses.lookAtQuorum)
+  let clocks: Clocks = new Map()
+  let stored: StoredHistory | undefined
+  let last = { monotonicMs: senses.monotonicMs(), wallMs: senses.wallMs() }
+  let withoutApiMs = 0
+  let trouble: string | undefined
+  signal.addEventListener('abort', () => notes.show([]), { once: true })
+
+  /** The monotonic clock stands still while a host is suspended, and the wall clock does not. */
+  function elapsed(): number | undefined {
+    const now = { monotonicMs: senses.monotonicMs(), wallMs: senses.wallMs() }
+    const [passedMs, shownMs] = [now.monotonicMs - last.monotonicMs, now.wallMs - last.wallMs]
+    if (passedMs < lookEveryMs) return undefined
+    last = now
+    return shownMs - passedMs > quietMs ? Number.POSITIVE_INFINITY : passedMs
+  }
+
+  async function save(history: RepairHistory): Promise<void> {
+    const revision = stored?.revision
+    // If the write fails, the record is read again.
+    stored = undefined
+    stored = await writeRepairs(store, identity.cluster, { history, revision })
+  }
+
+  /** The state store may still answer a master that has lost its network, so it would keep the lock. */
+  async function isCutOff({ machines }: Look, elapsedMs: number): Promise<boolean> {
+    withoutApiMs = (await whyNoApi(api)) ? withoutApiMs + Math.min(elapsedMs, quietMs) : 0
+    if (withoutApiMs < cutOffMs || !machines.some(({ id, role }) => role === 'master' && id !== self))
+      return false
+    // With a quorum it can still take backups, and another master would do no better.
+    return (await senses.lookAtQuorum(context, 'main')).serving.length === 0
+  }
+
+  async function decide(machines: readonly MachineSeen[]): Promise<Verdict[]> {
+    const found = await circumstances(machines)
+    stored = await readRepairs(store, identity.cluster)
+    const { history } = stored
+    // Another master may have taken a step meanwhile.
+    clocks = advanceClocks(clocks, machines, history, 0)
+    const verdicts = decideRepairs({ ...found, self, machines, clocks, history, bootMs: surroundings.bootMs })
+    const left = verdicts.flatMap((verdict) => (verdict.do === 'leave' ? [verdict.machine.id] : []))
+    clocks = restartClocks(clocks, left)
+    return verdicts
+  }
+
+  /** Decides again from current answers: the watch may be stuck, and the store repeats old ones. */
+  async function confirmed(due: readonly Action[], seen: Look): Promise<Action[]> {
+    context.wake()
+    const nodes = new Map<string, Node | undefined>(seen.nodes)
+    const client = await api()
+    for (const { machine } of due)
+      nodes.set(machine.id, await client.tryGet<Node>(`/api/v1/nodes/${machine.id}`))
+    const verdicts = await decide(seen.machines.map((one) => machineSeen(context, one, nodes.get(one.id))))
+    return verdicts.filter(isAction).filter(({ machine }) => due.some((one) => one.machine.id === machine.id))
+  }
+
+  /** The record comes first. Of two masters that both think they coordinate, only one can write it. */
+  async function act(action: Action, machines: readonly MachineSeen[]): Promise<void> {
+    const { machine, do: repair } = action
+    const history = stored?.history ?? noHistory
+    await save(withStep(history, machine, repair === 'restart' ? 'restarting' : 'replacing', machines))
+    clocks = restartClocks(clocks, [machine.id])
+    try {
+      await (repair === 'restart' ? surroundings.restart(machine.id) : surroundings.terminate(machine.id))
+    } catch (error) {
+      return notes.acted(action, error)
+    }
+    notes.acted(action)
+    if (repair === 'restart') await save(withStep(history, machine, 'restarted', machines))
+    // The journal has the line even if etcd events is down.
+    await recordRepair(await api(), action, self).catch(() => {})
+  }
+
+  async function care(seen: Look, elapsedMs: number): Promise<void> {
+    const { nodes } = seen
+    if (await isCutOff(seen, elapsedMs)) return term.stepDown()
+    if (!nodes) return
+    const machines = seen.machines.map((one) => machineSeen(context, one, nodes.get(one.id)))
+    stored ??= await readRepairs(store, identity.cluster)
+    clocks = advanceClocks(clocks, machines, stored.history, elapsedMs)
+    const kept = withoutSettled(stored.history, machines, (id) => clocks.get(id)?.healthyMs ?? 0)
+    if (!isDeepStrictEqual(kept, stored.history)) await save(kept)
+    const isNoticed = (one: MachineSeen): boolean =>
+      isBroken(one) && (clocks.get(one.id)?.brokenMs ?? 0) >= quietMs
+    const verdicts = machines.some(isNoticed) ? await decide(machines) : []
+    if (signal.aborted) return
+    notes.show(verdicts.filter(({ machine }) => isNoticed(machine)))
+    if (verdicts.some((verdict) => verdict.do === 'hand-over')) return term.stepDown()
+    const due = verdicts.filter(isAction)
+    for (const action of due.length > 0 ? await confirmed(due, seen) : [])
+      if (!signal.aborted) await act(action, machines)
+  }
+
+  return async (look) => {
+    const elapsedMs = elapsed()
+    if (elapsedMs === undefined) return trouble
+    try {
+      await care(await look(), elapsedMs)
+      trouble = undefined
+    } catch (error) {
+      // Whatever hid the facts may also have kept machines from healing.
+      clocks = restartClocks(clocks, [...clocks.keys()])
+      notes.show([])
+      trouble = messageOf(error)
+    }
+    return trouble
+  }
+}

@@ -1,0 +1,144 @@
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { type Backup, backupId } from '../../backups/backup.ts'
+import type { Surroundings } from '../../clouds/surroundings.ts'
+import { HoldfastError } from '../../common/errors.ts'
+import { timeLimitMs } from '../../common/time-limit.ts'
+import type { EtcdClient, EtcdStatus } from '../../etcd/client.ts'
+import { readSecretsKeys } from '../../pki/secrets-keys.ts'
+import type { Genesis } from '../../quorum/records.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { readGenesis } from '../../store/etcd-records.ts'
+import { keys } from '../../store/keys.ts'
+import { hostLockFile, withHostLock } from '../../system/host-lock.ts'
+import { command } from '../command.ts'
+import { folders } from '../context.ts'
+import { seatClients } from '../etcd/space.ts'
+import { tryRestoring } from '../etcd/standalone.ts'
+import { longestTaskMs } from './protocol.ts'
+
+export interface BackupQuestion {
+  etcd: EtcdName
+  manual: boolean
+}
+
+/**
+ * Takes a snapshot of one etcd cluster, from a follower where there is one, proves that it holds what the member
+ * holds, and sends it to the cloud.
+ * @throws HoldfastError `backup-not-taken`, `backup-damaged`
+ */
+export const takeBackup = (cloud: Surroundings, question: BackupQuestion): Promise<Backup> =>
+  // An operator may ask for one during an automatic one, and both would use the same files.
+  withHostLock(hostLockFile('backup'), { timeoutMs: longestTaskMs }, () => takeAlone(cloud, question))
+
+async function takeAlone(cloud: Surroundings, { etcd, manual }: BackupQuestion): Promise<Backup> {
+  const { cluster, kubernetesVersion } = await cloud.identify()
+  const store = cloud.store()
+  const genesisOf = async (name: EtcdName): Promise<Genesis> => {
+    const genesis = await readGenesis(store, cluster, name)
+    if (!genesis) throw notTaken(etcd, 'it was never founded')
+    return genesis
+  }
+  const [{ uuid }, { generation }] = await Promise.all([genesisOf('main'), genesisOf(etcd)])
+  const seats = (await store.list(keys.seats(cluster))).map((key) =>
+    key.slice(-'a.json'.length, -'.json'.length),
+  )
+  const keysNow = async (): Promise<string[]> =>
+    etcd === 'main' ? ((await readSecretsKeys(store, cluster))?.keys.map(({ name }) => name) ?? []) : []
+  const keysBefore = await keysNow()
+  return withSnapshot(await seatClients(cluster, etcd, seats), etcd, async (snapshot, file) => {
+    const secretsKeys = [...new Set([...keysBefore, ...(await keysNow())])]
+    const about = { cluster, uuid, generation, kubernetesVersion, manual }
+    return cloud.backups.add({ ...snapshot, ...about, ...(etcd === 'main' && { secretsKeys }) }, file)
+  })
+}
+
+/** What etcd itself knows about a backup. */
+type Snapshot = Omit<Backup, 'cluster' | 'uuid' | 'generation' | 'kubernetesVersion' | 'manual'>
+
+type Member = Pick<Chosen, 'client' | 'seat'>
+
+/**
+ * Provides a verified snapshot of one of these members, and closes their clients.
+ * @throws HoldfastError `backup-not-taken`, `backup-damaged`
+ */
+export async function withSnapshot<T>(
+  members: readonly Member[],
+  etcd: EtcdName,
+  use: (snapshot: Snapshot, file: string) => Promise<T>,
+): Promise<T> {
+  const { client, seat, status } = await chooseMember(members, etcd)
+  const file = join(folders.state, `backup-${etcd}.db`)
+  try {
+    const verified = await takeVerified(client, file, timeLimitMs(status.dbSizeBytes))
+    const at = new Date()
+    const { raftTerm: term, raftAppliedIndex: index, version: etcdVersion } = status
+    return await use(
+      {
+        id: backupId(etcd, at),
+        etcd,
+        takenAt: at.toISOString(),
+        seat,
+        term,
+        index,
+        ...verified,
+        etcdVersion,
+      },
+      file,
+    )
+  } finally {
+    client.close()
+    await rm(file, { force: true })
+  }
+}
+
+interface Chosen {
+  client: EtcdClient
+  seat: string
+  status: EtcdStatus
+}
+
+/** A follower has less to do than the leader. */
+async function chooseMember(members: readonly Member[], etcd: EtcdName): Promise<Chosen> {
+  const asked = members.map(async ({ client, seat }): Promise<Chosen[]> => {
+    // Only a member that answers linearizable reads has everything that was acknowledged.
+    const status = await client.memberList().then(
+      () => client.status(),
+      () => undefined,
+    )
+    if (status && !status.isLearner) return [{ client, seat, status }]
+    client.close()
+    return []
+  })
+  const leads = ({ status }: Chosen): number => Number(status.leaderId === status.memberId)
+  const [best, ...others] = (await Promise.all(asked)).flat().sort((one, other) => leads(one) - leads(other))
+  for (const { client } of others) client.close()
+  if (!best) throw notTaken(etcd, 'no member serves it')
+  return best
+}
+
+export const notTaken = (etcd: EtcdName, why: string) =>
+  new HoldfastError('backup-not-taken', `etcd ${etcd} cannot be backed up: ${why}`)
+
+/** The member may be compacted between its hash and the start of the snapshot. */
+const attempts = 3
+
+/**
+ * Takes a snapshot and restores it: then its keys must have the same hash as the member's own. The member is asked first,
+ * because an apiserver compacts it every five minutes. It is asked for its newest revision, because for the revision of
+ * a compaction it would answer with the hash from before that (etcd server/storage/mvcc/hash.go, HashByRev).
+ * @throws HoldfastError `backup-damaged`
+ */
+async function takeVerified(client: EtcdClient, file: string, timeoutMs: number) {
+  for (let attempt = 1; attempt <= attempts; attempt++) {
+    const own = await client.hashKv(0, timeoutMs)
+    const snapshot = await client.snapshot(file, timeoutMs)
+    const status = await command('etcdutl', ['snapshot', 'status', file, '--write-out=json'], { timeoutMs })
+    const { revision, version } = JSON.parse(status) as { revision: number; version?: string }
+    const { hash, keys, ms } = await tryRestoring(file, own.hashRevision, timeoutMs)
+    if (hash?.compactRevision !== own.compactRevision) continue
+    if (hash.hash !== own.hash) break
+    return { ...snapshot, revision, keys, restoreMs: ms, ...(version && { storageVersion: version }) }
+  }
+  throw new HoldfastError('backup-damaged', 'the snapshot differs from the member that it was taken from')
+}

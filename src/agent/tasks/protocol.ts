@@ -1,0 +1,91 @@
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { checked, parseJson, refuseNewer } from '../../common/format.ts'
+import { isObject, listOf, number, object, optional, type Shape, string } from '../../common/shape.ts'
+import type { Host } from '../../exec/host.ts'
+import { decodeError } from '../../store/wire-error.ts'
+
+/** The version of the tasks' questions and answers. The command line passes it after the task's name. */
+export const taskVersion = 1
+
+export const agentFiles = { node: '/opt/holdfast/node', bundle: '/opt/holdfast/agent.cjs' } as const
+
+/** Node's flags for a task. With frequent collections, its memory does not grow with the data that it streams. */
+export const taskNodeFlags = ['--max-semi-space-size=1', '--optimize-for-size'] as const
+
+/** Only a last resort: each step of a task has a limit of its own, which grows with the size of etcd. */
+export const longestTaskMs = 6 * 3_600_000
+
+/** An agent's answer to the task `hello`. Every release keeps this task and its fields. */
+export interface Hello {
+  /** The versions of tasks that the agent understands. */
+  versions: number[]
+  tasks: string[]
+}
+
+export const helloShape: Shape<Hello> = object<Hello>({ versions: listOf(number), tasks: listOf(string) })
+
+interface TaskFailure {
+  error: { code: string; message: string; remedy?: string }
+}
+
+/** What a task prints: its answer, or why there is none. */
+export type TaskAnswer = { answer: unknown } | TaskFailure
+
+const failure = object<TaskFailure>({
+  error: object({ code: string, message: string, remedy: optional(string) }),
+})
+
+/** @throws HoldfastError `record-broken` */
+export function parseTaskAnswer(output: string, where: string): TaskAnswer {
+  const said = parseJson(output)
+  return isObject(said) && 'answer' in said ? { answer: said.answer } : checked(failure, said, where)
+}
+
+/** A task as the agent's program gets it. */
+interface Asked {
+  name: string
+  /** Of the question. Operators whose release has no versions leave it out. */
+  version: string | undefined
+  input: string
+}
+
+/** Runs one of these tasks, and returns what to print. */
+export async function answer<Task>(
+  tasks: Record<string, Task>,
+  { name, version, input }: Asked,
+  run: (task: Task, question: never) => Promise<unknown>,
+): Promise<string> {
+  const work = async (): Promise<unknown> => {
+    if (name === 'hello') return { versions: [taskVersion], tasks: Object.keys(tasks) } satisfies Hello
+    refuseNewer(`The task ${name}`, Number(version ?? 1), taskVersion)
+    const task = Object.hasOwn(tasks, name) ? tasks[name] : undefined
+    if (!task) throw new HoldfastError('agent-too-old', `This agent has no task ${name}`)
+    return run(task, JSON.parse(input) as never)
+  }
+  const said: TaskAnswer = await work().then(
+    (result) => ({ answer: result ?? null }),
+    (error: unknown) => {
+      const { code = 'unexpected', remedy } = error instanceof HoldfastError ? error : {}
+      return { error: { code, message: messageOf(error), ...(remedy ? { remedy } : {}) } }
+    },
+  )
+  return JSON.stringify(said)
+}
+
+/**
+ * Starts the agent's program on a machine, for one task.
+ * @throws HoldfastError the task's error
+ */
+export async function ask(host: Host, name: string, question: unknown, timeoutMs: number): Promise<unknown> {
+  const input = JSON.stringify(question ?? null)
+  const { stdout } = await host.run(
+    [agentFiles.node, ...taskNodeFlags, agentFiles.bundle, name, String(taskVersion)],
+    {
+      input,
+      timeoutMs,
+    },
+  )
+  const said = parseTaskAnswer(stdout, `${name} from ${host.name}`)
+  if ('answer' in said) return said.answer
+  throw decodeError(said)
+}

@@ -1,0 +1,31 @@
+import type { Surroundings } from '../../clouds/surroundings.ts'
+import { lookAtTokenKeys } from '../certificates/authorities.ts'
+import { renewKubelet } from '../certificates/renew-kubelet.ts'
+import { takeBackup } from './backup.ts'
+import { answer } from './protocol.ts'
+import { advance, findCopies, prepareGeneration } from './recovery.ts'
+
+/**
+ * Tasks that operators' commands run on a machine. They start the agent's program once more, with the task's name as
+ * its argument and its version after that. The input comes on standard input and the result goes to standard output, both as JSON.
+ */
+const tasks = {
+  backup: takeBackup,
+  'prune-backups': async ({ backups }: Surroundings) => backups.prune?.(),
+  copies: findCopies,
+  prepare: prepareGeneration,
+  advance,
+  'renew-kubelet': renewKubelet,
+  'token-keys': lookAtTokenKeys,
+} as const
+
+export type Tasks = typeof tasks
+
+/** @param open is not called for `hello`, which must work whatever state the machine is in */
+export const answerTask = (
+  name: string,
+  version: string | undefined,
+  input: string,
+  open: () => Promise<Surroundings>,
+): Promise<string> =>
+  answer(tasks, { name, version, input }, async (task, question) => task(await open(), question))

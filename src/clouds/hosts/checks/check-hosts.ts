@@ -1,0 +1,179 @@
+import { basename } from 'node:path'
+import { messageOf, type Problem } from '../../../common/errors.ts'
+import { error } from '../../../common/problems.ts'
+import { cniConfigFile } from '../../../network/cni.ts'
+import type { ConvertStep } from '../../../plan/convert.ts'
+import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
+import type { Access } from '../connect/access.ts'
+import { type HostFacts, readHostFacts } from '../look/host-facts.ts'
+import type { SeenCluster } from '../look/look.ts'
+import { connectionProblems, neededConnections, type Peer } from './connectivity.ts'
+import { examineHost, hostProblems, ownAddress } from './examine.ts'
+
+/** What is known about the hosts of one cluster. */
+export interface HostsLook {
+  /** Undefined until the cluster has been founded. */
+  seen: SeenCluster | undefined
+  /** Of every host that answers, also if it is no node yet. */
+  facts: ReadonlyMap<string, HostFacts>
+  unreachable: ReadonlyMap<string, string>
+}
+
+/** A cluster exists as soon as one of its masters has an apiserver. Hosts that are not nodes yet are asked directly. */
+export async function lookAtHosts(
+  access: Access,
+  hosts: readonly HostSpec[],
+  { needsApi = true } = {},
+): Promise<HostsLook> {
+  let failure: unknown
+  const looked = await access.look().catch((error: unknown) => {
+    failure = error
+    return undefined
+  })
+  const isHalf = (own: HostFacts): boolean => own.files.includes('holdfast-founding')
+  const seen = looked && [...looked.facts.values()].some(isHalf) ? undefined : looked
+  const facts = new Map(seen?.facts)
+  const unreachable = new Map(
+    seen?.nodes.flatMap(({ name, unreachable: why }) => (why ? [[name, why] as const] : [])),
+  )
+  const others = hosts.filter(({ name }) => !seen?.nodes.some((node) => node.name === name))
+  await Promise.all(
+    others.map(({ name, address }) =>
+      readHostFacts(access.hostOf(name, address)).then(
+        (own) => facts.set(name, own),
+        (error: unknown) => unreachable.set(name, messageOf(error)),
+      ),
+    ),
+  )
+  if (needsApi && !looked && [...facts.values()].some((own) => own.pods['kube-apiserver'] && !isHalf(own)))
+    throw failure
+  return { seen, facts, unreachable }
+}
+
+/**
+ * Looks closer at these hosts, and tries every connection from and to them, for the roles that they are declared to have.
+ * Changes nothing there.
+ */
+async function examine(
+  { hostOf }: Access,
+  { spec }: ClusterSpec,
+  { seen, facts }: HostsLook,
+  names: readonly string[],
+  routed: readonly string[] = [],
+): Promise<Problem[]> {
+  const hosts = (spec.hosts ?? []).filter(({ name }) => facts.has(name))
+  const peers = await Promise.all(
+    hosts.map(async ({ name, address: login, role }): Promise<Peer> => {
+      const host = hostOf(name, login)
+      const node = seen?.nodes.find((one) => one.name === name)
+      const address = node?.address ?? (await ownAddress(host, login))
+      return {
+        host,
+        role,
+        address,
+        internalIp: node?.internalIp ?? address,
+        isNew: names.includes(name),
+        isRouted: routed.includes(name),
+      }
+    }),
+  )
+  const examined = peers
+    .filter(({ isNew }) => isNew)
+    .map(async ({ host, role }) => {
+      const { files = [], manifests = [] } = facts.get(host.name) ?? {}
+      const found = await examineHost(host, {
+        name: host.name,
+        willBeMaster: role === 'master',
+        isNew: !files.includes('kubelet.conf'),
+      })
+      // A master's own components may listen on the ports that they need.
+      return manifests.includes('etcd') ? { ...found, ports: [] } : found
+    })
+  const problems = hostProblems(await Promise.all(examined), { ...spec, clusterVersion: seen?.version })
+  const connections = neededConnections(
+    peers,
+    seen?.endpoint.port ?? spec.api.port,
+    spec.networking.kind === 'vxlan',
+  )
+  return [...problems, ...(await connectionProblems(connections))]
+}
+
+/** The hosts that a plan gives their first part in the cluster, or their first as a master. */
+export async function examineNewcomers(
+  access: Access,
+  cluster: ClusterSpec,
+  look: HostsLook,
+  steps: readonly ConvertStep[],
+): Promise<Problem[]> {
+  const named = (...actions: ConvertStep['action'][]): string[] =>
+    steps.flatMap(({ action, nodes }) => (actions.includes(action) ? nodes : []))
+  const names = named('found-cluster', 'join-hosts', 'add-members', 'start-masters')
+  // With a shared address, the load balancer is checked instead.
+  const routed = cluster.spec.balancer?.address ? [] : named('name-endpoint')
+  if (names.length + routed.length === 0) return []
+  return [
+    ...(await examine(access, cluster, look, names, routed)),
+    ...kubeProxyProblems(look.seen, named('install-programs')),
+  ]
+}
+
+/** A node of another cluster, or another node of this one. kubeadm would check that in the preflight, which is skipped. Pure. */
+export function isForeign(name: string, own: HostFacts, seen: SeenCluster | undefined): boolean {
+  if (!own.files.includes('kubelet.conf') || own.files.includes('holdfast-founding')) return false
+  const isOurs = [...(seen?.facts.values() ?? [])].some(({ authority }) => authority === own.authority)
+  return !isOurs || (own.nodeName ?? name) !== name
+}
+
+/** Declared hosts that Holdfast must not take over. Pure. */
+export function takeoverProblems({ spec }: ClusterSpec, { seen, facts }: HostsLook): Problem[] {
+  const foreign = [...facts].filter(([name, own]) => isForeign(name, own, seen))
+  const files = [...(seen?.facts.values() ?? [])].flatMap(({ cniFiles }) => cniFiles)
+  const hasAgent = [...facts.values()].some(({ settings }) => settings)
+  const hasOtherNetwork =
+    spec.networking.kind !== 'cni' &&
+    !hasAgent &&
+    files.length > 0 &&
+    !files.includes(basename(cniConfigFile))
+  return [
+    ...foreign.map(([name, { nodeName }]) =>
+      error(
+        name,
+        `${name} is already the node ${nodeName ?? 'of a cluster'}, and not this cluster's ${name}`,
+        'Correct its address, or run `kubeadm reset` there.',
+      ),
+    ),
+    ...(hasOtherNetwork
+      ? [
+          error(
+            'cluster.spec.networking.kind',
+            `these hosts already run a cluster with a pod network (${files[0]})`,
+            'Use `holdfast adopt`, or declare `networking: {kind: cni}`.',
+          ),
+        ]
+      : []),
+  ]
+}
+
+/** The image of kube-proxy that bare hosts get has no iptables. Pure. */
+function kubeProxyProblems(seen: SeenCluster | undefined, bare: readonly string[]): Problem[] {
+  const settings = seen?.configMaps['kube-proxy']['config.conf']
+  if (settings === undefined || /^mode: *"?nftables/m.test(settings)) return []
+  return bare.map((name) =>
+    error(
+      name,
+      `${name} has no Kubernetes, and Holdfast's kube-proxy works only in the mode nftables, which this cluster does not use`,
+      'Install a container runtime, kubeadm and kubelet there first.',
+    ),
+  )
+}
+
+/** Everything that is wrong with the hosts of a cluster, or of one that does not exist yet. */
+export async function examineHosts(access: Access, cluster: ClusterSpec): Promise<Problem[]> {
+  const names = (cluster.spec.hosts ?? []).map(({ name }) => name)
+  const look = await lookAtHosts(access, cluster.spec.hosts ?? [], { needsApi: false })
+  const found = [
+    ...[...look.unreachable].map(([path, message]): Problem => ({ severity: 'error', path, message })),
+    ...(await examine(access, cluster, look, names)),
+  ]
+  return names.flatMap((name) => found.filter(({ path }) => path === name))
+}

@@ -1,0 +1,38 @@
+import { type Format, jsonFormat } from '../../../common/format.ts'
+import { listOf, mapOf, number, object, optional, string } from '../../../common/shape.ts'
+
+/** A file or folder on its way to another host. */
+export interface CarriedFile {
+  path: string
+  mode: number
+  uid: number
+  gid: number
+  /** Undefined for a folder. */
+  base64?: string | undefined
+}
+
+/** What a backup needs to found its cluster again. */
+export interface MasterFiles {
+  name: string
+  address: string
+  networks: string[]
+  /** Its manifests. */
+  pods: Record<string, string>
+  /** Those in its apiserver's certificate. */
+  certificateNames: string[]
+  /** The cluster's keys, and everything else that the control plane reads. */
+  files: CarriedFile[]
+}
+
+export const masterFilesFormat: Format<MasterFiles> = jsonFormat(
+  object<MasterFiles>({
+    name: string,
+    address: string,
+    networks: listOf(string),
+    pods: mapOf(string),
+    certificateNames: listOf(string),
+    files: listOf(
+      object<CarriedFile>({ path: string, mode: number, uid: number, gid: number, base64: optional(string) }),
+    ),
+  }),
+)

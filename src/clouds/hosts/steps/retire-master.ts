@@ -1,0 +1,64 @@
+import { apiRoute } from '../../../plan/api-route.ts'
+import type { SeenCluster } from '../look/look.ts'
+import { markNode } from '../look/nodes.ts'
+import { stopBalancer } from './balancer.ts'
+import { pointKubelet, restartKubelet, restartKubeProxy, routeApi } from './endpoint.ts'
+import { handOver, removeMember } from './members.ts'
+import { type ConnectedNode, nodesNamed, type StepContext, workingMaster } from './step-context.ts'
+
+/** Turns masters into workers while their pods keep running. Of a dead one, only the member is removed. */
+export async function retireMasters(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  const { name, port } = seen.endpoint
+  for (const leaving of nodesNamed(context, seen, names)) {
+    const { node, host } = leaving
+    if (node.unreachable) {
+      await removeMember(context, seen, node)
+      continue
+    }
+    await context.agents.run(host, 'name-endpoint', {
+      name,
+      address: workingMaster(context, seen, node.name).node.address,
+    })
+    await pointKubelet(context, host, `https://${name}:${port}`)
+    await leaveControlPlane(context, seen, leaving, { keepsData: true })
+    await becomeWorker(context, seen, leaving)
+  }
+}
+
+/** Ends a master's components and takes its keys away. Its kubelet must already use another master. */
+export async function leaveControlPlane(
+  context: StepContext,
+  seen: SeenCluster,
+  { node, host }: ConnectedNode,
+  data: { keepsData: boolean },
+): Promise<void> {
+  await handOver(context, seen, node)
+  context.progress('its apiserver stops')
+  await context.agents.run(host, 'end-apiserver')
+  context.progress('its member leaves etcd')
+  // A member that stops before it has left counts as lost.
+  await removeMember(context, seen, node)
+  // While its manifest of etcd exists, an interrupted command finds it again.
+  await markNode(await context.api(), node.name, { isMaster: false, isTainted: false })
+  await context.agents.run(host, 'forget-master', data)
+}
+
+async function becomeWorker(
+  context: StepContext,
+  seen: SeenCluster,
+  { node, host }: ConnectedNode,
+): Promise<void> {
+  const { member: _, gateway: _gateway, wasPromoted: _promoted, ...rest } = node
+  const worker = { ...rest, manifests: [], isMarked: false }
+  const nodes = seen.nodes.map((other) => (other.name === node.name ? worker : other))
+  await stopBalancer(host)
+  await routeApi(
+    context,
+    { node, host },
+    seen,
+    apiRoute(worker, nodes, context.wanted, context.cluster.spec.balancer),
+  )
+  await restartKubelet(host)
+  await restartKubeProxy(await context.api(), node.name)
+}

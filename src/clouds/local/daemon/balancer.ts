@@ -1,0 +1,93 @@
+import { messageOf } from '../../../common/errors.ts'
+import type { Target } from '../reconcile.ts'
+import type { HeldCluster, Runtime } from './state.ts'
+
+const retryMs = 2_000
+const sessionsEveryMs = 1_000
+/** The load balancer's name in the list of busy things. */
+export const balancer = 'balancer'
+
+/** Sets the masters that the load balancer uses, in the background. */
+export function setTargets(runtime: Runtime, held: HeldCluster, targets: Target[]): void {
+  inBackground(runtime, held, () => held.balancerWork(() => apply(runtime, held, targets)))
+}
+
+/** Starts another one, because it died. */
+export function startBalancer(runtime: Runtime, held: HeldCluster): void {
+  runtime.report({ type: 'note', message: `${held.name}: the load balancer is not running; starting it` })
+  inBackground(runtime, held, () => ensureBalancer(runtime, held))
+}
+
+/** Moves clients away from an apiserver that hangs, once a second. */
+export function closeDeadSessions(runtime: Runtime, held: HeldCluster): void {
+  if ((held.notBefore.get('sessions') ?? 0) > runtime.monotonicNow()) return
+  held.notBefore.set('sessions', runtime.monotonicNow() + sessionsEveryMs)
+  runtime.actions.closeDeadSessions(runtime.home, held.cluster).catch((error: unknown) => {
+    runtime.report({ type: 'warning', message: `${held.name}: the balancer's sessions: ${messageOf(error)}` })
+  })
+}
+
+/** One change at a time, with a pause after a failure. */
+function inBackground(runtime: Runtime, held: HeldCluster, action: () => Promise<void>): void {
+  if (held.busy.has(balancer) || (held.notBefore.get(balancer) ?? 0) > runtime.monotonicNow()) return
+  held.busy.set(balancer, 'starting')
+  action()
+    .catch((error: unknown) => {
+      held.notBefore.set(balancer, runtime.monotonicNow() + retryMs)
+      runtime.report({ type: 'warning', message: `${held.name}: the balancer: ${messageOf(error)}` })
+    })
+    .finally(() => {
+      held.busy.delete(balancer)
+      runtime.wake()
+    })
+}
+
+/** Takes one machine out before it is stopped on purpose. A failing load balancer does not delay that. */
+export async function sendElsewhere(runtime: Runtime, held: HeldCluster, id: string): Promise<void> {
+  if (!held.targets?.some(({ name }) => name === id)) return
+  try {
+    // Determined late, because other machines may be about to stop too.
+    await held.balancerWork(() => apply(runtime, held, mastersThatStay(held)))
+  } catch (error) {
+    runtime.report({ type: 'warning', message: `${held.name}: the balancer: ${messageOf(error)}` })
+  }
+}
+
+/** Starts the load balancer if necessary, with the masters that exist now. */
+export function ensureBalancer(runtime: Runtime, held: HeldCluster): Promise<void> {
+  return held.balancerWork(async () => {
+    const targets = mastersThatStay(held)
+    await runtime.actions.ensureBalancer(runtime.home, held.cluster, targets)
+    const seen = await runtime.actions.balancerState(runtime.home, held.cluster)
+    if (!seen || !held.cluster.endpoint) return
+    held.balancerProcess = seen.process
+    held.targets = targets
+  })
+}
+
+/** Stops it for good. Nothing starts it again. */
+export function stopBalancer(runtime: Runtime, held: HeldCluster): Promise<void> {
+  delete held.targets
+  return held.balancerWork(async () => {
+    delete held.targets
+    delete held.balancerProcess
+    await runtime.actions.stopBalancer(runtime.home, held.cluster)
+  })
+}
+
+async function apply(runtime: Runtime, held: HeldCluster, targets: Target[]): Promise<void> {
+  if (!held.targets) return
+  await runtime.actions.setTargets(runtime.home, held.cluster, targets)
+  held.targets = targets
+}
+
+function mastersThatStay(held: HeldCluster): Target[] {
+  return [...held.machines.values()]
+    .filter(({ id, role, doomed, drained, restart }) => {
+      const busy = held.busy.get(id)
+      const going =
+        doomed !== undefined || drained || busy === 'removing' || (busy === 'stopping' && !restart)
+      return role === 'master' && !going
+    })
+    .map(({ id, address }) => ({ name: id, address }))
+}

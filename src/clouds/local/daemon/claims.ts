@@ -1,0 +1,26 @@
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { parseClaimFolder } from '../../../addons/storage/claim-folder.ts'
+import { HoldfastError, isErrno } from '../../../common/errors.ts'
+import { localHost } from '../../../exec/local.ts'
+import type { Home } from '../../../system/home.ts'
+import type { StoredClaim } from '../../cloud.ts'
+import { localPaths } from '../records/records.ts'
+
+const deleteTimeoutMs = 600_000
+
+/** Claims that have data, sorted. Read from disk, because the cluster may not answer any more. */
+export async function storedClaims(home: Pick<Home, 'dir'>, cluster: string): Promise<StoredClaim[]> {
+  const names = await readdir(localPaths(home).claims(cluster)).catch((error: unknown) => {
+    if (isErrno(error, 'ENOENT')) return []
+    throw error
+  })
+  return names.sort().flatMap((name) => parseClaimFolder(name) ?? [])
+}
+
+export async function deleteClaim(home: Pick<Home, 'dir'>, cluster: string, id: string): Promise<void> {
+  if (!parseClaimFolder(id))
+    throw new HoldfastError('bad-request', `${JSON.stringify(id)} is not a valid claim ID`)
+  const path = join(localPaths(home).claims(cluster), id)
+  await localHost().run(['rm', '-rf', '--one-file-system', '--', path], { timeoutMs: deleteTimeoutMs })
+}

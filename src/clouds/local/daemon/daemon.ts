@@ -1,0 +1,237 @@
+import { randomBytes } from 'node:crypto'
+import { HoldfastError, messageOf } from '../../../common/errors.ts'
+import { withoutRepeats } from '../../../common/events.ts'
+import { restrictStore } from '../../../store/access.ts'
+import { type StateStore, StoreUnavailableError } from '../../../store/store.ts'
+import type { CloudStep, EndpointTarget, Inventory } from '../../cloud.ts'
+import { machineApi } from '../api/api.ts'
+import { serveSocket } from '../api/server.ts'
+import { relayToProxy } from '../outside.ts'
+import { suffixFrom } from '../records/names.ts'
+import { localPaths } from '../records/records.ts'
+import type { LocalMachine } from '../types.ts'
+import { adopt, adoptLeftAlone } from './adopt.ts'
+import { backupCalls } from './backups.ts'
+import { inventoryOf, listedMachines } from './inventory.ts'
+import { recordLegacySeats, withLegacyKeys } from './legacy.ts'
+import { pass } from './pass.ts'
+import { type PowerOptions, power, rebootItself, releaseVolumes } from './power.ts'
+import { repairMachine } from './repair.ts'
+import {
+  type DaemonOptions,
+  type HeldCluster,
+  type Runtime,
+  type Serial,
+  serial,
+  updateCluster,
+} from './state.ts'
+import { carryOut, type StepContext } from './steps.ts'
+import { attach, createVolumeFor, observedVolumes } from './volumes.ts'
+
+/** The part of the local cloud that decides. There is one per home; `main.ts` runs it as a process. */
+export interface Daemon {
+  /** Takes over everything that is running, then looks every `pollMs`. */
+  start(): Promise<void>
+  /** Stops looking and closes the machines' sockets. Machines and load balancers keep running. */
+  stop(): Promise<void>
+  clusters(): string[]
+  observe(cluster: string): Promise<Inventory>
+  endpointTargets(cluster: string): Promise<EndpointTarget[]>
+  carryOut(cluster: string, step: CloudStep, context: StepContext): Promise<void>
+  /** Restores the network's rules and records the store's location. */
+  refresh(cluster: string, storeUrl: string): Promise<void>
+  /** @throws HoldfastError `machine-missing`. */
+  machine(id: string): LocalMachine
+  power(id: string, action: 'kill' | 'reboot', options?: PowerOptions): Promise<void>
+  /** Undoes `withholdVolumes`. */
+  releaseVolumes(id: string): Promise<void>
+  /** Looks once, immediately. For tests. */
+  look(): Promise<void>
+}
+
+const defaultPollMs = 250
+/** How often unreadable records are tried again. */
+const leftAloneEveryMs = 5_000
+
+export function createDaemon(options: DaemonOptions): Daemon {
+  const { home, actions } = options
+  const clusters = new Map<string, HeldCluster>()
+  const steps = new Map<string, Serial>()
+  const stores = new Map<string, Promise<StateStore>>()
+  let timer: NodeJS.Timeout | undefined
+  let looking: Promise<void> | undefined
+  let again = false
+  let stopped = false
+  let nextLeftAlone = 0
+
+  const monotonicNow = options.monotonicNow ?? (() => performance.now())
+  const runtime: Runtime = {
+    home,
+    actions,
+    openStore: options.openStore,
+    report: withoutRepeats(options.report, monotonicNow),
+    now: options.now ?? Date.now,
+    monotonicNow,
+    randomSuffix: options.randomSuffix ?? (() => suffixFrom(randomBytes(5))),
+    clusters,
+    leftAlone: new Map(),
+    wake: () => {
+      setImmediate(() => void look())
+    },
+  }
+
+  /** Looks at every cluster. If called while looking, it looks once more afterwards. */
+  function look(): Promise<void> {
+    if (stopped) return Promise.resolve()
+    again = true
+    looking ??= (async () => {
+      while (again && !stopped) {
+        again = false
+        if (runtime.leftAlone.size > 0 && monotonicNow() >= nextLeftAlone) {
+          nextLeftAlone = monotonicNow() + leftAloneEveryMs
+          await adoptLeftAlone(runtime, openSocket).catch((error: unknown) => {
+            runtime.report({ type: 'warning', message: messageOf(error) })
+          })
+        }
+        for (const held of [...clusters.values()]) {
+          const warn = (error: unknown): void =>
+            runtime.report({ type: 'warning', message: `${held.name}: ${messageOf(error)}` })
+          try {
+            await recordLegacySeats(runtime, held, () => openStore(held)).catch(warn)
+            await pass(runtime, held, openSocket)
+          } catch (error) {
+            warn(error)
+          }
+        }
+      }
+    })().finally(() => {
+      looking = undefined
+    })
+    return looking
+  }
+
+  async function openSocket(held: HeldCluster, machineId: string): Promise<void> {
+    if (held.sockets.has(machineId)) return
+    const paths = localPaths(home)
+    const handler = machineApi({
+      machines: async () => listedMachines(held),
+      volumes: async (seat) =>
+        (await observedVolumes(runtime, held)).filter((volume) => volume.seat === seat),
+      attach: (volumeId) => attach(runtime, held, machineId, volumeId),
+      createVolume: (seat, etcd) => createVolumeFor(runtime, held, machineId, seat, etcd),
+      reboot: () => rebootItself(runtime, held, machineId),
+      repair: (id, action) => repairMachine(runtime, held, machineId, id, action),
+      store: () => storeOf(held, machineId),
+      backups: backupCalls(runtime, held, machineId, () => openStore(held)),
+    })
+    const folder = paths.machineSocketDir(held.name, machineId)
+    const sockets = [await serveSocket(folder, paths.socketName, handler)]
+    held.sockets.set(machineId, {
+      close: async () => void (await Promise.all(sockets.map((socket) => socket.close()))),
+    })
+    if (held.cluster.network?.egress === 'nat') sockets.push(await relayToProxy(home, folder))
+  }
+
+  /** With the rights of this process: no machine gets it. */
+  async function openStore(held: HeldCluster): Promise<StateStore> {
+    const url = held.cluster.storeUrl
+    if (!url)
+      throw new StoreUnavailableError(
+        '(unknown)',
+        `the local cloud does not know the state store of ${held.name}`,
+      )
+    let opening = stores.get(url)
+    if (!opening) {
+      opening = options.openStore(url)
+      stores.set(url, opening)
+      opening.catch(() => stores.delete(url))
+    }
+    try {
+      return await opening
+    } catch (error) {
+      throw new StoreUnavailableError(url, messageOf(error), error)
+    }
+  }
+
+  /** The state store with a machine's rights. */
+  async function storeOf(held: HeldCluster, machineId: string): Promise<StateStore> {
+    const machine = held.machines.get(machineId)
+    if (!machine) throw new HoldfastError('machine-missing', `There is no machine ${machineId}`)
+    const store = await openStore(held)
+    const { role, group, cluster, made } = machine
+    const own = restrictStore(store, { role, group, cluster, machineId, seat: made?.userData.seat })
+    return withLegacyKeys(own, store, held, machine)
+  }
+
+  const queueOf = (name: string): Serial => {
+    const queue = steps.get(name) ?? serial()
+    steps.set(name, queue)
+    return queue
+  }
+
+  /** @throws the reason if the cluster's records are unreadable. It still exists. */
+  const find = (name: string): HeldCluster | undefined => {
+    if (runtime.leftAlone.has(name)) throw runtime.leftAlone.get(name)
+    return clusters.get(name)
+  }
+
+  const heldOf = (id: string): HeldCluster => {
+    const held = [...clusters.values()].find(({ machines }) => machines.has(id))
+    if (held) return held
+    throw new HoldfastError('machine-missing', `The local cloud has no machine ${id}`, {
+      remedy: '`holdfast get machines` lists the existing ones.',
+    })
+  }
+
+  return {
+    async start() {
+      await adopt(runtime, openSocket)
+      await look()
+      // After a reboot of the host, the first request waits until the machines' real state is known.
+      await Promise.all([...clusters.values()].map(({ recovery }) => recovery))
+      const tick = () => {
+        timer = setTimeout(() => {
+          void look().finally(() => {
+            if (!stopped) tick()
+          })
+        }, options.pollMs ?? defaultPollMs)
+      }
+      tick()
+    },
+    async stop() {
+      stopped = true
+      clearTimeout(timer)
+      const sockets = [...clusters.values()].flatMap((held) => [...held.sockets.values()])
+      await Promise.all(sockets.map((socket) => socket.close()))
+    },
+    clusters: () => [...clusters.keys(), ...runtime.leftAlone.keys()].sort(),
+    observe: async (name) => {
+      const held = find(name)
+      return held ? await inventoryOf(runtime, held) : { groups: [], machines: [], volumes: [] }
+    },
+    endpointTargets: async (name) => {
+      const held = find(name)
+      if (!held?.cluster.endpoint) return []
+      // It does not answer while it starts. No master is up then.
+      const seen = await actions.balancerState(home, held.cluster).catch(() => undefined)
+      return (seen?.servers ?? []).map((server) => ({ name: server.name, up: server.state === 'up' }))
+    },
+    carryOut: (name, step, context) =>
+      queueOf(name)(async () => {
+        find(name)
+        await carryOut(runtime, name, step, context)
+      }),
+    refresh: (name, storeUrl) =>
+      queueOf(name)(async () => {
+        const held = find(name)
+        if (!held) return
+        if (held.cluster.storeUrl !== storeUrl)
+          await updateCluster(home, held, (cluster) => ({ ...cluster, storeUrl }))
+        await actions.ensureRules(home, held.cluster)
+      }),
+    machine: (id) => heldOf(id).machines.get(id) as LocalMachine,
+    power: (id, action, powerOptions) => power(runtime, heldOf(id), id, action, powerOptions),
+    releaseVolumes: (id) => releaseVolumes(runtime, heldOf(id), id),
+    look,
+  }
+}

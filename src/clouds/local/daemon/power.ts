@@ -1,0 +1,87 @@
+import { HoldfastError } from '../../../common/errors.ts'
+import { until } from '../../../common/until.ts'
+import type { LocalMachine } from '../types.ts'
+import { recordAddress, takeAddress } from './addresses.ts'
+import { type HeldCluster, type Runtime, updateMachine } from './state.ts'
+
+/** For `reboot`, in tests and drills. */
+export interface PowerOptions {
+  /** It comes back with another address. */
+  newAddress?: boolean
+  /** It gets no volumes until they are released. */
+  withholdVolumes?: boolean
+  /** Requests with the same value are the same reboot, so that a request can be repeated if its answer was lost. */
+  request?: string
+}
+
+const rebootTimeoutMs = 30_000
+
+/**
+ * `kill` pulls the plug, and the group replaces the machine. `reboot` pulls the plug and starts the machine again on
+ * the same disk.
+ */
+export async function power(
+  runtime: Runtime,
+  held: HeldCluster,
+  id: string,
+  action: 'kill' | 'reboot',
+  options: PowerOptions = {},
+): Promise<void> {
+  const machine = held.machines.get(id)
+  if (!machine) return
+  if (action === 'kill') {
+    await runtime.actions.killMachine(runtime.home, machine)
+    runtime.wake()
+    return
+  }
+  if (options.request === undefined || options.request !== machine.reboot)
+    await beginReboot(runtime, held, machine, options)
+  await untilRebooted(held, id)
+}
+
+/** Someone on the machine asked for it, for example with `reboot`. No one there can wait for the end. */
+export async function rebootItself(runtime: Runtime, held: HeldCluster, id: string): Promise<void> {
+  const machine = held.machines.get(id)
+  if (machine && !machine.restart) await beginReboot(runtime, held, machine, {})
+}
+
+/** The mark is on disk, so that the next daemon continues. */
+async function beginReboot(
+  runtime: Runtime,
+  held: HeldCluster,
+  machine: LocalMachine,
+  options: PowerOptions,
+): Promise<void> {
+  const mark = (address: string) =>
+    updateMachine(runtime.home, held, machine.id, (now) => ({
+      ...now,
+      address,
+      restart: 'a reboot was requested',
+      ...(options.request ? { reboot: options.request } : {}),
+      ...(options.withholdVolumes ? { withholdVolumes: true } : {}),
+    }))
+  if (options.newAddress) {
+    const address = takeAddress(held)
+    await recordAddress(runtime, held, address, () => mark(address))
+  } else await mark(machine.address)
+  runtime.wake()
+}
+
+async function untilRebooted(held: HeldCluster, id: string): Promise<void> {
+  await until(
+    (isLast) => {
+      const now = held.machines.get(id)
+      if (!now) throw new HoldfastError('machine-missing', `${id} disappeared during its reboot`)
+      if (now.state === 'running' && !now.restart) return true
+      if (!isLast) return false
+      throw new HoldfastError(
+        'machine-not-rebooted',
+        `${id} is ${now.state} ${rebootTimeoutMs / 1000} s after its reboot: ${now.trouble ?? 'reason unknown'}`,
+      )
+    },
+    { timeoutMs: rebootTimeoutMs, everyMs: 10 },
+  )
+}
+
+export const releaseVolumes = (runtime: Runtime, held: HeldCluster, id: string): Promise<void> =>
+  updateMachine(runtime.home, held, id, ({ withholdVolumes: _released, ...machine }) => machine)

@@ -1,0 +1,145 @@
+import type { Report } from '../../../common/events.ts'
+import type { ProcessIdentity } from '../../../exec/process.ts'
+import type { StateStore } from '../../../store/store.ts'
+import type { Home } from '../../../system/home.ts'
+import type { ApiSocket } from '../api/server.ts'
+import type { Target } from '../reconcile.ts'
+import { localPaths, removeRecord, writeRecord } from '../records/records.ts'
+import type { LocalCluster, LocalMachine, LocalVolume } from '../types.ts'
+import type { LocalActions } from './actions.ts'
+
+/** What the daemon needs. Clock and randomness are passed in, so that tests can control them. */
+export interface DaemonOptions {
+  home: Home
+  actions: LocalActions
+  openStore(url: string): Promise<StateStore>
+  report: Report
+  /** Milliseconds since 1970, for records. */
+  now?: () => number
+  /** Milliseconds that do not depend on the clock, for waiting. */
+  monotonicNow?: () => number
+  /** Five letters or digits. */
+  randomSuffix?: () => string
+  /** Default 250. */
+  pollMs?: number
+}
+
+export interface Runtime extends Required<Omit<DaemonOptions, 'pollMs'>> {
+  clusters: Map<string, HeldCluster>
+  /** Clusters with an unreadable record, and the reason. Nothing is done to them until it can be read. */
+  leftAlone: Map<string, unknown>
+  /** Looks again now instead of at the next tick. */
+  wake(): void
+}
+
+/** `removing`: nothing of it is running, and its disk is being removed. */
+export type Busy = 'starting' | 'stopping' | 'removing'
+
+/** One cluster in the daemon's memory, with the contents of its records. */
+export interface HeldCluster {
+  name: string
+  cluster: LocalCluster
+  machines: Map<string, LocalMachine>
+  volumes: Map<string, LocalVolume>
+  busy: Map<string, Busy>
+  sockets: Map<string, ApiSocket>
+  /** Machines and other things whose last action failed are left alone until then (`monotonicNow`). */
+  notBefore: Map<string, number>
+  /** Addresses that were given out but are not in any record yet. */
+  promised: string[]
+  networkThere: boolean
+  /** The network is being restored after a reboot of the host. */
+  recovery?: Promise<void>
+  /** Why the network could not be restored after a reboot of the host. */
+  networkTrouble?: string
+  /** The load balancer's last targets; undefined without an endpoint. */
+  targets?: Target[]
+  balancerProcess?: ProcessIdentity
+  /** Why each group waits. */
+  waits: Map<string, string>
+  /** Attaches, creates and deletes volumes one after the other. */
+  volumeWork: Serial
+  /** Changes the load balancer one step after the other. */
+  balancerWork: Serial
+  writes: Serial
+}
+
+/** Runs actions one after the other. A failing action does not stop the next. */
+export type Serial = <T>(action: () => Promise<T>) => Promise<T>
+
+export function serial(): Serial {
+  let last: Promise<unknown> = Promise.resolve()
+  return <T>(action: () => Promise<T>): Promise<T> => {
+    const next = last.then(action)
+    last = next.catch(() => {})
+    return next
+  }
+}
+
+export function holdCluster(
+  cluster: LocalCluster,
+  machines: readonly LocalMachine[] = [],
+  volumes: readonly LocalVolume[] = [],
+): HeldCluster {
+  return {
+    name: cluster.name,
+    cluster,
+    machines: new Map(machines.map((machine) => [machine.id, machine])),
+    volumes: new Map(volumes.map((volume) => [volume.id, volume])),
+    busy: new Map(),
+    sockets: new Map(),
+    notBefore: new Map(),
+    promised: [],
+    networkThere: true,
+    waits: new Map(),
+    volumeWork: serial(),
+    balancerWork: serial(),
+    writes: serial(),
+  }
+}
+
+/**
+ * Changes the cluster's record, first on disk and then in memory, so that nothing is done that a killed daemon would
+ * forget.
+ */
+export function updateCluster(
+  home: Home,
+  held: HeldCluster,
+  change: (cluster: LocalCluster) => LocalCluster,
+): Promise<void> {
+  return held.writes(async () => {
+    const next = change(held.cluster)
+    await writeRecord(localPaths(home).clusterRecord(held.name), next)
+    held.cluster = next
+  })
+}
+
+/** Like `updateCluster`. A machine that is gone stays gone. */
+export function updateMachine(
+  home: Home,
+  held: HeldCluster,
+  id: string,
+  change: (machine: LocalMachine) => LocalMachine,
+): Promise<void> {
+  return held.writes(async () => {
+    const machine = held.machines.get(id)
+    if (!machine) return
+    const next = change(machine)
+    await writeRecord(localPaths(home).machineRecord(held.name, id), next)
+    held.machines.set(id, next)
+  })
+}
+
+export function addVolumeRecord(home: Home, held: HeldCluster, volume: LocalVolume): Promise<void> {
+  return held.writes(async () => {
+    await writeRecord(localPaths(home).volumeRecord(held.name, volume.id), volume)
+    held.volumes.set(volume.id, volume)
+  })
+}
+
+export function removeVolumeRecord(home: Home, held: HeldCluster, id: string): Promise<void> {
+  return held.writes(async () => {
+    await removeRecord(localPaths(home).volumeRecord(held.name, id))
+    held.volumes.delete(id)
+  })
+}

@@ -1,0 +1,123 @@
+import { existsSync } from 'node:fs'
+import { readdir, rmdir, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { isErrno } from '../../../common/errors.ts'
+import { until } from '../../../common/until.ts'
+import { readIfThere } from '../../../exec/process.ts'
+
+const mountpoint = '/sys/fs/cgroup'
+
+/** The host's version of control groups. A hybrid host counts as 1, because its controllers are version 1's. */
+export const cgroupVersion = (): 1 | 2 => (existsSync(`${mountpoint}/cgroup.controllers`) ? 2 : 1)
+
+/**
+ * Shell lines that put the calling shell ($$) into the control group `$1/$2` of every hierarchy. Each machine needs
+ * its own. With a shared root, one machine's kubelet would remove the others' pods as orphans. Hierarchies in which
+ * systemd has given it the scope `$2` are skipped; on version 1, systemd manages only some of them.
+ *
+ * A group shares CPU time equally with its parent's other groups and processes, so all machines together would weigh
+ * as much as a single process of the host, and a build would starve every apiserver. So they weigh as much as four,
+ * like the machines of a usual cluster would.
+ */
+export const enterCgroupScript = `
+group="$1/$2"; shift 2
+enter() {
+  if grep -qsx $$ "$1/system.slice/\${group##*/}.scope/cgroup.procs"; then return; fi
+  mkdir -p "$1/$group" || mkdir -p "$1/$group" || exit 1
+  for folder in "$1/\${group%/*}" "$1/$group"; do
+    for setting in cpuset.cpus cpuset.mems; do
+      if [ -f "$folder/$setting" ] && [ -z "$(cat "$folder/$setting")" ]; then
+        cat "\${folder%/*}/$setting" >"$folder/$setting" 2>/dev/null || :
+      fi
+    done
+  done
+  parent="$1/\${group%/*}"
+  if [ -f "$parent/cpu.shares" ]; then echo 4096 >"$parent/cpu.shares"; fi
+  if [ -f "$parent/cpu.weight" ]; then echo 400 >"$parent/cpu.weight"; fi
+  echo $$ >"$1/$group/cgroup.procs" || exit 1
+}
+if [ -e ${mountpoint}/cgroup.controllers ]; then
+  mkdir -p "${mountpoint}/\${group%/*}"
+  for controller in $(cat ${mountpoint}/cgroup.controllers); do
+    echo "+$controller" >${mountpoint}/cgroup.subtree_control 2>/dev/null || :
+    echo "+$controller" >"${mountpoint}/\${group%/*}/cgroup.subtree_control" 2>/dev/null || :
+  done
+  enter ${mountpoint}
+else
+  for hierarchy in ${mountpoint}/*; do
+    if [ -d "$hierarchy" ] && [ ! -h "$hierarchy" ] && [ -e "$hierarchy/cgroup.procs" ]; then enter "$hierarchy"; fi
+  done
+fi
+`
+
+/** Our own group's folder in every hierarchy that has it. */
+async function foldersOf(group: string): Promise<string[]> {
+  const tops =
+    cgroupVersion() === 2 ? [mountpoint] : (await readdir(mountpoint)).map((name) => join(mountpoint, name))
+  return tops.map((top) => join(top, group)).filter((folder) => existsSync(folder))
+}
+
+/**
+ * A machine's own group, found in /proc/PID/cgroup of one of its processes by the machine's name or scope. undefined
+ * if there is none, because groups above it do not belong to the machine alone. Pure.
+ */
+export function groupInside(text: string, machine: string): string | undefined {
+  for (const line of text.split('\n')) {
+    const parts = line.split(':').slice(2).join(':').split('/').filter(Boolean)
+    const own = parts.findIndex((part) => part === machine || part === `${machine}.scope`)
+    if (own >= 0) return parts.slice(0, own + 1).join('/')
+  }
+  return undefined
+}
+
+/** All processes in the group or below it. An unreadable group is an error. */
+export async function processesInGroup(group: string): Promise<number[]> {
+  const pids = new Set<number>()
+  for (const folder of await foldersOf(group)) {
+    for (const below of await tree(folder)) {
+      const text = await readIfThere(join(below, 'cgroup.procs'))
+      for (const line of text.split('\n').filter(Boolean)) pids.add(Number(line))
+    }
+  }
+  pids.delete(0)
+  return [...pids]
+}
+
+/** Under version 1, a frozen process does not end when it is killed. Groups below may have been frozen by themselves. */
+export async function thawGroup(group: string): Promise<void> {
+  for (const folder of await tree(join(mountpoint, 'freezer', group))) {
+    // Version 2 has no such file, and a group may disappear at any time.
+    await writeFile(join(folder, 'freezer.state'), 'THAWED', { flag: 'r+' }).catch(() => {})
+  }
+}
+
+/**
+ * Removes the group, and everything below it unless `below` is false. The kernel refuses while a process or another
+ * group is in it. Returns false if it still exists after `timeoutMs`.
+ */
+export async function removeGroup(
+  group: string,
+  options: { timeoutMs: number; below?: boolean },
+): Promise<boolean> {
+  const done = await until(
+    async () => {
+      for (const folder of await foldersOf(group)) {
+        for (const each of options.below === false ? [folder] : (await tree(folder)).reverse()) {
+          await rmdir(each).catch((error: unknown) => {
+            if (!isErrno(error, 'EBUSY', 'ENOENT', 'ENOTEMPTY')) throw error
+          })
+        }
+      }
+      return (await foldersOf(group)).length === 0
+    },
+    { timeoutMs: options.timeoutMs, everyMs: 20 },
+  )
+  return done ?? false
+}
+
+/** The folder and everything below it, parents first. */
+async function tree(folder: string): Promise<string[]> {
+  const entries = await readdir(folder, { withFileTypes: true }).catch(() => [])
+  const below = entries.filter((entry) => entry.isDirectory()).map((entry) => tree(join(folder, entry.name)))
+  return [folder, ...(await Promise.all(below)).flat()]
+}

@@ -1,0 +1,115 @@
+import { readFile } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { askHaproxy, type SlotState, slotStates } from '../../../balancer/haproxy-admin.ts'
+import {
+  assignSlots,
+  type BalancerTarget,
+  backends,
+  balancerTimes,
+  type Slot,
+  type SlotTable,
+} from '../../../balancer/render.ts'
+import { ports } from '../../../common/constants.ts'
+import { HoldfastError } from '../../../common/errors.ts'
+import { until } from '../../../common/until.ts'
+import { writeDurably } from '../../../system/files.ts'
+
+/** How long requests in flight may take before a removed master's connections are closed. */
+export const drainTimeoutMs = 1_000
+
+/** Compares with HAProxy's current state, so that an interrupted change is completed. */
+export async function applyTargets(
+  folders: { slots: string; socket: string },
+  targets: readonly BalancerTarget[],
+): Promise<void> {
+  const table = assignSlots(await readSlots(folders.slots), targets)
+  await writeDurably(folders.slots, JSON.stringify(table))
+  const states = await slotStates(folders.socket)
+  const leaving = states.filter(
+    ({ slot, state, address }) => state !== 'maint' && table[slot]?.address !== address,
+  )
+  const busy = leaving.filter(({ state }) => state === 'up' || state === 'drain').map(({ slot }) => slot)
+  if (busy.length > 0) {
+    await command(
+      folders.socket,
+      busy.flatMap((slot) => setServer(slot, 'state drain')),
+    )
+    await untilIdle(folders.socket, busy, drainTimeoutMs)
+  }
+  if (leaving.length > 0) {
+    await command(
+      folders.socket,
+      leaving.flatMap(({ slot }) => setServer(slot, 'state maint')),
+    )
+    // HAProxy retries new connections on another server within this time. Close the remaining ones only after that;
+    // otherwise clients would be stuck with a machine that is switched off.
+    await sleep(balancerTimes.connectTimeoutMs + 50)
+    await closeSessions(folders.socket, leaving)
+  }
+  for (const { slot, state, address } of states) {
+    const target = table[slot]
+    if (!target) continue
+    if (target.address === address && state === 'drain')
+      await command(folders.socket, setServer(slot, 'state ready'))
+    if (target.address === address && state !== 'maint') continue
+    await command(folders.socket, [
+      ...setServer(slot, `addr ${target.address} port ${ports.apiserver}`),
+      // A server that leaves maintenance would count as up until its first check fails.
+      ...setServer(slot, 'state ready'),
+      ...setServer(slot, 'health down'),
+    ])
+  }
+}
+
+export const closeSessions = (socket: string, which: readonly Pick<SlotState, 'slot'>[]): Promise<void> =>
+  command(
+    socket,
+    which.flatMap(({ slot }) => backends.map((backend) => `shutdown sessions server ${backend}/${slot}`)),
+  )
+
+/** Commands for one slot in both backends, in this order. */
+export const setServer = (slot: Slot, what: string): string[] =>
+  backends.map((backend) => `set server ${backend}/${slot} ${what}`)
+
+/** Waits until these slots have no connections. Returns the number left after `timeoutMs`. */
+export async function untilIdle(
+  socket: string,
+  which: readonly string[],
+  timeoutMs: number,
+): Promise<number> {
+  let left = 0
+  await until(
+    async () => {
+      const states = await slotStates(socket)
+      left = states
+        .filter(({ slot }) => which.includes(slot))
+        .reduce((sum, { sessions }) => sum + sessions, 0)
+      return left === 0
+    },
+    { timeoutMs, everyMs: 20 },
+  )
+  return left
+}
+
+/** For a successful command HAProxy returns nothing or the change it made; otherwise it returns a reason. */
+export async function command(socket: string, commands: readonly string[]): Promise<void> {
+  if (commands.length === 0) return
+  const answer = (await askHaproxy(socket, commands)).trim()
+  const complaints = answer.split('\n').filter((line) => line && !/changed|no need to change/.test(line))
+  if (complaints.length > 0) {
+    throw new HoldfastError(
+      'balancer-refused',
+      `HAProxy refused \`${commands.join('; ')}\`: ${complaints.join(' ')}`,
+    )
+  }
+}
+
+export async function readSlots(path: string): Promise<SlotTable> {
+  const text = await readFile(path, 'utf8').catch(() => '{}')
+  try {
+    return JSON.parse(text) as SlotTable
+  } catch {
+    // Only names are lost. HAProxy still knows the addresses, and they are set again.
+    return {}
+  }
+}

@@ -1,0 +1,275 @@
+import { mkdir, readFile, rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { type SlotState, slotStates } from '../../../balancer/haproxy-admin.ts'
+import { ensureProgramRoot, haproxyBinary, haproxySource } from '../../../balancer/haproxy-root.ts'
+import {
+  assignSlots,
+  type BalancerTarget,
+  renderHaproxy,
+  type SlotTable,
+  slots,
+  unprivilegedId,
+} from '../../../balancer/render.ts'
+import { ports } from '../../../common/constants.ts'
+import { HoldfastError, messageOf } from '../../../common/errors.ts'
+import { until } from '../../../common/until.ts'
+import {
+  allPids,
+  identityOf,
+  isRunning,
+  killProcess,
+  type ProcessIdentity,
+  spawnDetached,
+} from '../../../exec/process.ts'
+import { writeDurably } from '../../../system/files.ts'
+import type { Home } from '../../../system/home.ts'
+import { withHostLock } from '../../../system/host-lock.ts'
+import { localPaths } from '../records/records.ts'
+import type { LocalCluster } from '../types.ts'
+import {
+  applyTargets,
+  closeSessions,
+  command,
+  drainTimeoutMs,
+  readSlots,
+  setServer,
+  untilIdle,
+} from './balancer-targets.ts'
+
+const startTimeoutMs = 20_000
+/** If an apiserver has not answered its checks for this long, its connections are closed. */
+const silentSeconds = 4
+const adminSocket = '/run/admin.sock'
+
+export interface BalancerServer extends BalancerTarget, Omit<SlotState, 'address'> {}
+
+export interface BalancerState {
+  process: ProcessIdentity
+  /** Names of the targets that get connections once they are ready. */
+  targets: string[]
+  servers: BalancerServer[]
+}
+
+function foldersOf(home: Home, cluster: Pick<LocalCluster, 'name'>) {
+  const dir = join(localPaths(home).cluster(cluster.name), 'balancer')
+  const root = join(dir, 'root')
+  return {
+    dir,
+    lock: `${dir}.lock`,
+    root,
+    config: join(root, 'etc/haproxy.cfg'),
+    slots: join(dir, 'slots.json'),
+    log: join(dir, 'haproxy.log'),
+    socket: join(root, adminSocket),
+  }
+}
+
+/**
+ * Starts the balancer on the cluster's endpoint with these targets, unless it already runs. It has its own root
+ * folder and session and outlives this process. A balancer that another version of Holdfast started with another
+ * configuration is replaced. Idempotent.
+ * @throws HoldfastError `endpoint-missing`, `haproxy-missing`, `balancer-not-started`, `balancer-not-stopped`
+ */
+export async function ensureBalancer(
+  home: Home,
+  cluster: LocalCluster,
+  targets: readonly BalancerTarget[],
+  options: { machineRoot?: string } = {},
+): Promise<void> {
+  const folders = foldersOf(home, cluster)
+  const { endpoint } = cluster
+  if (!endpoint)
+    throw new HoldfastError('endpoint-missing', `The cluster ${cluster.name} has no endpoint yet`)
+  await withHostLock(folders.lock, {}, async () => {
+    const running = await findBalancer(folders.root)
+    const config = (slots: SlotTable) =>
+      renderHaproxy({
+        endpoint,
+        apiserverPort: ports.apiserver,
+        slots,
+        adminSocket,
+        uid: unprivilegedId,
+        gid: unprivilegedId,
+      })
+    if (running) {
+      const before = await readFile(folders.config, 'utf8').catch(() => '')
+      if (withoutServers(before) === withoutServers(config({}))) return applyTargets(folders, targets)
+      // Another version of Holdfast started it without this backend, and backends cannot be added while it runs.
+      await endBalancer(cluster, running)
+    }
+    const named = [
+      options.machineRoot,
+      ...Object.values(cluster.groups).map((group) => group.assets?.machineRoot),
+    ]
+    await mkdir(folders.dir, { recursive: true, mode: 0o700 })
+    await ensureProgramRoot(
+      folders.root,
+      await haproxySource(
+        named.filter((root) => root !== undefined),
+        home.cache,
+      ),
+    )
+    const table = assignSlots(await readSlots(folders.slots), targets)
+    await writeDurably(folders.slots, JSON.stringify(table))
+    await writeDurably(folders.config, config(table))
+    await rm(folders.socket, { force: true })
+    const started = await spawnDetached({
+      name: `${home.prefix}-${cluster.index}-balancer`,
+      command: ['chroot', folders.root, haproxyBinary, '-db', '-f', '/etc/haproxy.cfg'],
+      logFile: folders.log,
+    })
+    await untilAnswers(started, folders)
+  })
+}
+
+/** An earlier release's health check and balancing still work, and are no reason to cut every connection. */
+const withoutServers = (config: string): string =>
+  config.replaceAll(/^ {2}(server|default-server|balance|http-check send) .*\n/gm, '')
+
+async function untilAnswers(started: ProcessIdentity, folders: ReturnType<typeof foldersOf>): Promise<void> {
+  let last = 'no admin socket'
+  const end = await until(
+    async () => {
+      if (!(await isRunning(started))) return 'ended' as const
+      return slotStates(folders.socket).then(
+        () => 'answers' as const,
+        (error: unknown) => {
+          last = messageOf(error)
+          return undefined
+        },
+      )
+    },
+    { timeoutMs: startTimeoutMs, everyMs: 20 },
+  )
+  if (end === 'answers') return
+  await killProcess(started)
+  const log = (await readFile(folders.log, 'utf8').catch(() => '')).trim().slice(-1000)
+  throw new HoldfastError(
+    'balancer-not-started',
+    `HAProxy did not start: ${end === 'ended' ? 'it exited' : last}\n${log}`,
+    {
+      remedy: `See ${folders.log}. Does another process listen on the endpoint's address and port?`,
+    },
+  )
+}
+
+/**
+ * Sets the list of targets without a reload; connections through remaining targets continue. A new target gets
+ * connections after its checks have passed. A removed one is drained for a second first.
+ * @throws HoldfastError `balancer-not-running`
+ */
+export async function setTargets(
+  home: Home,
+  cluster: LocalCluster,
+  targets: readonly BalancerTarget[],
+): Promise<void> {
+  const folders = foldersOf(home, cluster)
+  await withHostLock(folders.lock, {}, async () => {
+    await runningIn(folders.root, cluster)
+    await applyTargets(folders, targets)
+  })
+}
+
+/**
+ * Stops new connections to this target. Returns the number of connections left, when there are none or after
+ * `timeoutMs`. Call `setTargets` with the target to bring it back.
+ */
+export async function drainTarget(
+  home: Home,
+  cluster: LocalCluster,
+  name: string,
+  timeoutMs = drainTimeoutMs,
+): Promise<number> {
+  const folders = foldersOf(home, cluster)
+  await runningIn(folders.root, cluster)
+  const table = await readSlots(folders.slots)
+  const slot = slots.find((each) => table[each]?.name === name)
+  if (!slot) return 0
+  await command(folders.socket, setServer(slot, 'state drain'))
+  return untilIdle(folders.socket, [slot], timeoutMs)
+}
+
+/**
+ * Closes connections to targets that are not ready, so that clients reconnect to another one immediately. Does
+ * nothing if no target is ready. A target that does not answer may just be busy, so it gets more time. Cheap enough
+ * to call in a loop.
+ * @throws if the balancer does not run
+ */
+export async function closeDeadSessions(home: Home, cluster: LocalCluster): Promise<void> {
+  const { socket } = foldersOf(home, cluster)
+  const states = await slotStates(socket)
+  if (!states.some(({ state }) => state === 'up')) return
+  const dead = states.filter(
+    ({ state, sessions, sinceSeconds, check }) =>
+      state === 'down' && sessions > 0 && sinceSeconds >= (saysNotReady(check) ? 1 : silentSeconds),
+  )
+  await closeSessions(socket, dead)
+}
+
+/** How HAProxy reports a check that got a response other than 200. */
+const saysNotReady = (check: string): boolean => check.includes('L7STS')
+
+/** undefined if it does not run. */
+export async function balancerState(home: Home, cluster: LocalCluster): Promise<BalancerState | undefined> {
+  const folders = foldersOf(home, cluster)
+  const process = await findBalancer(folders.root)
+  if (!process) return undefined
+  const table = await readSlots(folders.slots)
+  const servers = (await slotStates(folders.socket)).flatMap((state): BalancerServer[] => {
+    const target = table[state.slot]
+    return target && target.address === state.address && state.state !== 'maint'
+      ? [{ ...state, ...target }]
+      : []
+  })
+  return {
+    process,
+    targets: servers.filter(({ state }) => state !== 'drain').map(({ name }) => name),
+    servers,
+  }
+}
+
+/** Stops the balancer and removes its folder. Idempotent. */
+export async function stopBalancer(home: Home, cluster: LocalCluster): Promise<void> {
+  const folders = foldersOf(home, cluster)
+  await withHostLock(folders.lock, {}, async () => {
+    const running = await findBalancer(folders.root)
+    if (running) await endBalancer(cluster, running)
+    await rm(folders.dir, { recursive: true, force: true })
+  })
+}
+
+async function endBalancer(cluster: Pick<LocalCluster, 'name'>, running: ProcessIdentity): Promise<void> {
+  if (await killProcess(running)) return
+  throw new HoldfastError(
+    'balancer-not-stopped',
+    `HAProxy of ${cluster.name} (process ${running.pid}) does not exit`,
+  )
+}
+
+async function runningIn(root: string, cluster: Pick<LocalCluster, 'name'>): Promise<ProcessIdentity> {
+  const running = await findBalancer(root)
+  if (running) return running
+  throw new HoldfastError('balancer-not-running', `The balancer of ${cluster.name} is not running`, {
+    remedy: 'The local cloud restarts it within seconds.',
+  })
+}
+
+/** Finds the process by its root folder. Only root can start a process there, but anybody can use its name. */
+async function findBalancer(root: string): Promise<ProcessIdentity | undefined> {
+  // HAProxy changes to the second folder after reading its configuration.
+  const places = await Promise.all([root, join(root, 'empty')].map(placeOf))
+  for (const pid of await allPids()) {
+    const inside = await placeOf(`/proc/${pid}/root`)
+    if (inside === undefined || !places.includes(inside)) continue
+    const identity = await identityOf(pid)
+    if (identity) return identity
+  }
+  return undefined
+}
+
+/** Another mount namespace can have the same path, but not the same inode. */
+const placeOf = (path: string): Promise<string | undefined> =>
+  stat(path).then(
+    ({ dev, ino }) => `${dev}:${ino}`,
+    () => undefined,
+  )

@@ -1,0 +1,150 @@
+import { writeFile } from 'node:fs/promises'
+import { messageOf } from '../../../common/errors.ts'
+import { HostCommandError } from '../../../exec/host.ts'
+import { localHost } from '../../../exec/local.ts'
+import type { LocalCluster } from '../types.ts'
+
+/** All our rules in other programs' chains have this comment, so that they can be removed. */
+const ownComment = (device: string) => `holdfast ${device}`
+
+/** The only thing on the host that machines may connect to. */
+type Endpoint = LocalCluster['endpoint']
+
+/**
+ * Lets the machines of one bridge reach each other and the endpoint, and with egress `nat` the outside. Our rules are
+ * in an nft table with the bridge's name. Packets that it drops stay dropped, whatever other firewalls accept, but it
+ * cannot accept packets that they drop. So if the iptables rules of Docker or ufw would drop these packets (including
+ * bridged ones if br_netfilter is loaded), we add accepting rules there. firewalld gets the bridge in its zone
+ * `trusted`, because a zone of our own would need a reload of firewalld.
+ */
+export async function addForwarding(
+  device: string,
+  egress: 'none' | 'nat',
+  endpoint?: Endpoint,
+): Promise<void> {
+  await localHost().run(['nft', '-f', '-'], { input: nftTable(device, egress, endpoint) })
+  if (egress === 'nat') await writeFile('/proc/sys/net/ipv4/ip_forward', '1\n')
+  await acceptInIptables(device, egress, endpoint)
+  await acceptInFirewalld(device)
+}
+
+export async function removeForwarding(device: string): Promise<void> {
+  const host = localHost()
+  await host.run(['nft', '-f', '-'], { input: `table inet ${device}\ndelete table inet ${device}\n` })
+  for (const rule of ownIptablesRules(await iptablesRules(), device)) {
+    await host.run(['iptables', '-w', '5', '-D', ...rule])
+  }
+  await host.run(['firewall-cmd', '--zone=trusted', `--remove-interface=${device}`]).catch(() => {})
+}
+
+/** Declares, deletes and declares the table again in one transaction, so that the result is always the same. */
+export function nftTable(device: string, egress: 'none' | 'nat', endpoint?: Endpoint): string {
+  const outside =
+    egress === 'nat'
+      ? [`    oifname "${device}" ct state established,related accept`, `    iifname "${device}" accept`]
+      : [`    iifname "${device}" drop`, `    oifname "${device}" drop`]
+  const masquerade = [
+    '  chain postrouting {',
+    '    type nat hook postrouting priority srcnat; policy accept;',
+    `    iifname "${device}" oifname != "${device}" masquerade`,
+    '  }',
+  ]
+  const services = [
+    ...(endpoint ? [`ip daddr ${endpoint.address} tcp dport ${endpoint.port}`] : []),
+    // The host itself may be the machines' name server.
+    ...(egress === 'nat'
+      ? ['udp', 'tcp'].map((protocol) => `ip daddr != 127.0.0.0/8 ${protocol} dport 53`)
+      : []),
+  ]
+  return [
+    `table inet ${device}`,
+    `delete table inet ${device}`,
+    `table inet ${device} {`,
+    '  chain input {',
+    '    type filter hook input priority filter - 1; policy accept;',
+    `    iifname "${device}" ct state established,related accept`,
+    ...services.map((service) => `    iifname "${device}" ${service} accept`),
+    // Reject instead of drop, so that connections fail at once.
+    `    iifname "${device}" reject with icmpx type admin-prohibited`,
+    '  }',
+    '  chain forward {',
+    '    type filter hook forward priority filter - 1; policy accept;',
+    `    iifname "${device}" oifname "${device}" accept`,
+    ...outside,
+    '  }',
+    ...(egress === 'nat' ? masquerade : []),
+    '}',
+    '',
+  ].join('\n')
+}
+
+/** The output of `iptables -S`; empty without iptables. */
+async function iptablesRules(): Promise<string> {
+  return localHost()
+    .run(['iptables', '-w', '5', '-S'])
+    .then(
+      ({ stdout }) => stdout,
+      () => '',
+    )
+}
+
+async function acceptInIptables(device: string, egress: 'none' | 'nat', endpoint: Endpoint): Promise<void> {
+  const rules = await iptablesRules()
+  const comment = ['-m', 'comment', '--comment', ownComment(device)]
+  const wanted = { FORWARD: [['-i', device, '-o', device]], INPUT: [] as string[][] }
+  if (endpoint) {
+    const { address, port } = endpoint
+    wanted.INPUT.push(['-i', device, '-d', address, '-p', 'tcp', '--dport', `${port}`])
+  }
+  if (egress === 'nat') {
+    wanted.FORWARD.push(['-i', device, '!', '-o', device])
+    wanted.FORWARD.push(['-o', device, '-m', 'conntrack', '--ctstate', 'ESTABLISHED,RELATED'])
+    for (const protocol of ['udp', 'tcp']) wanted.INPUT.push(['-i', device, '-p', protocol, '--dport', '53'])
+  }
+  for (const chain of ['FORWARD', 'INPUT'] as const) {
+    if (!chainDrops(rules, chain)) continue
+    for (const match of wanted[chain]) {
+      const rule = [...match, ...comment, '-j', 'ACCEPT']
+      // Checked one by one, because a killed process may have added only some of them.
+      if (!(await hasIptablesRule(chain, rule)))
+        await localHost().run(['iptables', '-w', '5', '-I', chain, '1', ...rule])
+    }
+  }
+}
+
+async function hasIptablesRule(chain: string, rule: readonly string[]): Promise<boolean> {
+  try {
+    await localHost().run(['iptables', '-w', '5', '-C', chain, ...rule])
+    return true
+  } catch (error) {
+    // iptables(8) exits with 1 if the rule does not exist, and with other codes if it could not look.
+    if (error instanceof HostCommandError && error.exitStatus === 1) return false
+    throw error
+  }
+}
+
+/** Whether the chain drops packets that none of its rules accepts, as with Docker and ufw. Pure. */
+export const chainDrops = (rules: string, chain: 'FORWARD' | 'INPUT'): boolean =>
+  new RegExp(`^-P ${chain} DROP$|^-A ${chain}\\b.* -j (DROP|REJECT|DOCKER|ufw-)`, 'm').test(rules)
+
+/** Our rules as the words that follow `-D`. Pure. */
+export function ownIptablesRules(rules: string, device: string): string[][] {
+  return rules
+    .split('\n')
+    .filter((line) => line.startsWith('-A ') && line.includes(`"${ownComment(device)}"`))
+    .map((line) => (line.match(/"[^"]*"|\S+/g) ?? []).slice(1).map((word) => word.replace(/^"|"$/g, '')))
+}
+
+async function acceptInFirewalld(device: string): Promise<void> {
+  const host = localHost()
+  const running = await host.run(['firewall-cmd', '--state']).then(
+    () => true,
+    () => false,
+  )
+  if (!running) return
+  await host
+    .run(['firewall-cmd', '--zone=trusted', `--change-interface=${device}`])
+    .catch((error: unknown) => {
+      throw new Error(`firewalld would drop traffic on ${device}: ${messageOf(error)}`)
+    })
+}

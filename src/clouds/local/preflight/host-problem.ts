@@ -1,0 +1,19 @@
+import type { Problem } from '../../../common/errors.ts'
+
+export const gib = 1024 ** 3
+
+export const size = (bytes: number): string => `${(bytes / gib).toFixed(1)} GiB`
+
+/** A reason why this host cannot run a cluster. */
+export const hostError = (path: string, message: string, remedy?: string): Problem => ({
+  severity: 'error',
+  path,
+  message,
+  ...(remedy ? { remedy } : {}),
+})
+
+/** Something that may become one. */
+export const hostWarning = (path: string, message: string, remedy?: string): Problem => ({
+  ...hostError(path, message, remedy),
+  severity: 'warning',
+})

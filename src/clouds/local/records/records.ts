@@ -1,0 +1,174 @@
+import { chmod, lstat, mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { HoldfastError, isErrno, messageOf } from '../../../common/errors.ts'
+import { type Format, isTooNew } from '../../../common/format.ts'
+import { syncPath, writeDurably } from '../../../system/files.ts'
+import type { Home } from '../../../system/home.ts'
+import type { LocalCluster, LocalMachine, LocalVolume } from '../types.ts'
+import { anyRecordFormat, clusterFormat, machineFormat, volumeFormat } from './formats.ts'
+import { isMachineId } from './names.ts'
+
+/** Paths of everything the local cloud has to remember, all below HOME/local. */
+export function localPaths(home: Pick<Home, 'dir'>) {
+  const root = join(home.dir, 'local')
+  const cluster = (name: string) => join(root, 'clusters', name)
+  const machine = (name: string, id: string) => join(cluster(name), 'machines', id)
+  return {
+    root,
+    socketName: 'cloud.sock',
+    socket: join(root, 'cloud.sock'),
+    log: join(root, 'cloud.log'),
+    clusters: join(root, 'clusters'),
+    cluster,
+    clusterRecord: (name: string) => join(cluster(name), 'cluster.json'),
+    machine,
+    machineRecord: (name: string, id: string) => join(machine(name, id), 'machine.json'),
+    /** Mounted into the machine. Contains its socket and nothing else. */
+    machineSocketDir: (name: string, id: string) => join(machine(name, id), 'socket'),
+    /** Data of persistent volumes. Every machine has it mounted. */
+    claims: (name: string) => join(cluster(name), 'claims'),
+    volumes: (name: string) => join(cluster(name), 'volumes'),
+    volumeRecord: (name: string, id: string) => join(cluster(name), 'volumes', `${id}.json`),
+  } as const
+}
+
+export interface ClusterRecords {
+  cluster: LocalCluster
+  machines: LocalMachine[]
+  volumes: LocalVolume[]
+}
+
+/** Names of the clusters that have a folder, sorted. */
+export async function clusterNames(home: Pick<Home, 'dir'>): Promise<string[]> {
+  return (await listing(localPaths(home).clusters)).sort()
+}
+
+/**
+ * All records of one cluster; undefined if it has none.
+ * @throws HoldfastError `record-broken`, `format-too-new`.
+ */
+export async function readCluster(
+  home: Pick<Home, 'dir'>,
+  name: string,
+): Promise<ClusterRecords | undefined> {
+  const paths = localPaths(home)
+  const cluster = await readClusterRecord(home, name)
+  if (!cluster) return undefined
+  if (cluster.name !== name) {
+    throw new HoldfastError(
+      'record-broken',
+      `The folder ${paths.cluster(name)} has the record of the cluster ${cluster.name}`,
+      { remedy: 'If the folder is a copy, keep it somewhere else.' },
+    )
+  }
+  const machines: LocalMachine[] = []
+  for (const id of (await listing(join(paths.cluster(name), 'machines'))).sort()) {
+    const machine = isMachineId(id)
+      ? await readRecord(paths.machineRecord(name, id), machineFormat)
+      : undefined
+    if (machine?.id === id) machines.push(machine)
+  }
+  const volumes: LocalVolume[] = []
+  for (const file of (await listing(paths.volumes(name))).sort()) {
+    if (!file.endsWith('.json')) continue
+    const volume = await readRecord(join(paths.volumes(name), file), volumeFormat)
+    if (volume) volumes.push(volume)
+  }
+  return { cluster, machines, volumes }
+}
+
+/** The cluster's own record alone. @throws HoldfastError `record-broken`, `format-too-new`. */
+export const readClusterRecord = (home: Pick<Home, 'dir'>, name: string): Promise<LocalCluster | undefined> =>
+  readRecord(localPaths(home).clusterRecord(name), clusterFormat)
+
+/** Atomic and durable: whenever the process is killed, the file is complete, either old or new. Mode 0600. */
+export async function writeRecord(path: string, value: object): Promise<void> {
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+  await writeDurably(path, `${anyRecordFormat.write(value, 2)}\n`)
+}
+
+export async function removeRecord(path: string): Promise<void> {
+  await rm(path, { force: true })
+  await syncPath(dirname(path)).catch((error: unknown) => {
+    if (!isErrno(error, 'ENOENT')) throw error
+  })
+}
+
+/**
+ * Removes what an interrupted start or removal of a machine left: folders without a record, except those of `known`
+ * machines. Other files among the machines' folders belong to someone else and stay.
+ * @returns the paths that stay.
+ */
+export async function sweepMachines(
+  home: Pick<Home, 'dir'>,
+  cluster: string,
+  known: ReadonlySet<string>,
+): Promise<string[]> {
+  const folder = join(localPaths(home).cluster(cluster), 'machines')
+  const kept: string[] = []
+  for (const name of await listing(folder)) {
+    if (known.has(name)) continue
+    const path = join(folder, name)
+    const inside = isMachineId(name) && (await lstat(path)).isDirectory() ? await listing(path) : undefined
+    if (!inside || inside.includes('machine.json') || inside.includes('volumes')) kept.push(path)
+    else await rm(path, { recursive: true, force: true })
+  }
+  return kept
+}
+
+/**
+ * Forgets a cluster once nothing of it is left.
+ * @returns paths among its machines' folders that belong to someone else and stay.
+ */
+export async function removeClusterFolder(home: Pick<Home, 'dir'>, name: string): Promise<string[]> {
+  const paths = localPaths(home)
+  const kept = await sweepMachines(home, name, new Set())
+  // The record goes last, so that an interrupted removal is found and repeated.
+  const others = (await listing(paths.cluster(name))).filter((entry) => entry !== 'cluster.json')
+  for (const entry of [...others, 'cluster.json']) {
+    if (entry === 'machines' && kept.length > 0) continue
+    await rm(join(paths.cluster(name), entry), { recursive: true, force: true })
+  }
+  if (kept.length === 0) await rm(paths.cluster(name), { recursive: true, force: true })
+  return kept
+}
+
+/** Unfinished files of a killed process. */
+export async function removeDrafts(folder: string): Promise<void> {
+  for (const name of await listing(folder)) {
+    if (/^\..+\.new$/.test(name)) await rm(join(folder, name), { force: true })
+  }
+}
+
+export async function makePrivateFolder(path: string): Promise<void> {
+  await mkdir(path, { recursive: true, mode: 0o700 })
+  await chmod(path, 0o700)
+}
+
+async function readRecord<T>(path: string, format: Format<T>): Promise<T | undefined> {
+  let text: string
+  try {
+    text = await readFile(path, 'utf8')
+  } catch (error) {
+    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return undefined
+    throw error
+  }
+  try {
+    return format.parse(text, path)
+  } catch (error) {
+    if (isTooNew(error)) throw error
+    throw new HoldfastError('record-broken', messageOf(error), {
+      cause: error,
+      remedy: 'Fix or restore it, or remove the folder once that cluster has stopped.',
+    })
+  }
+}
+
+async function listing(folder: string): Promise<string[]> {
+  try {
+    return await readdir(folder)
+  } catch (error) {
+    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return []
+    throw error
+  }
+}

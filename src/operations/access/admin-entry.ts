@@ -1,0 +1,71 @@
+import type { Administrator } from '../../clouds/control-plane.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
+import { type KubeconfigInput, kubeconfigEntryName } from '../../pki/kubeconfig.ts'
+import { controlPlaneOf } from '../control-plane.ts'
+import type { Operation } from '../operation.ts'
+import { type AdministratorsOf, administratorsGroup } from './administrators.ts'
+
+/** How long an exported kubeconfig works. */
+export const validForMs = 18 * 3600 * 1000
+
+type AdminEntry = KubeconfigInput & Administrator
+
+/** Holdfast's own way to the API. */
+export async function adminEntry(operation: Operation, cluster: string): Promise<AdminEntry> {
+  const name = kubeconfigEntryName(cluster)
+  const administrator = await (await controlPlaneOf(operation, cluster)).administrator()
+  return { cluster: name, user: name, context: name, ...administrator }
+}
+
+/** How clients of the API present themselves. */
+const identityOf = ({ caPem, certPem, keyPem, certificateName }: Administrator) => ({
+  ca: caPem,
+  cert: certPem,
+  key: keyPem,
+  ...(certificateName ? { serverName: certificateName } : {}),
+})
+
+/** Runs an action with the cluster's API as its administrator. @throws HoldfastError `cluster-not-made`. */
+export const withAdminApi = async <T>(
+  operation: Operation,
+  cluster: string,
+  action: (api: KubeApi) => Promise<T>,
+  limit: { timeoutMs?: number } = {},
+): Promise<T> => withApi(await adminEntry(operation, cluster), action, limit)
+
+async function withApi<T>(
+  entry: AdminEntry,
+  action: (api: KubeApi) => Promise<T>,
+  limit: { timeoutMs?: number } = {},
+): Promise<T> {
+  const { kubeApi } = await import('../../controlplane/api.ts')
+  const api = kubeApi({ server: entry.server, ...identityOf(entry), proxy: entry.proxy, ...limit })
+  try {
+    return await action(api)
+  } finally {
+    api.close()
+  }
+}
+
+/** For people: works for a limited time, and can be revoked. */
+export async function exportedEntry(
+  operation: Operation,
+  cluster: string,
+  lastsMs = validForMs,
+): Promise<KubeconfigInput> {
+  const own = await adminEntry(operation, cluster)
+  const group = await withApi(own, (api) => administratorsGroup({ api, store: operation.store, cluster }))
+  const controlPlane = await controlPlaneOf(operation, cluster)
+  const entry = { ...own, ...(await controlPlane.issueCertificate(group, lastsMs)) }
+  if (own.lastingServer === undefined) return entry
+  const { certificateName: _, ...withoutName } = entry
+  return { ...withoutName, server: own.lastingServer }
+}
+
+/** Runs an action on the group of exported kubeconfigs. */
+export const withAdministrators = (
+  operation: Operation,
+  cluster: string,
+  action: (place: AdministratorsOf) => Promise<void>,
+): Promise<void> =>
+  withAdminApi(operation, cluster, (api) => action({ api, store: operation.store, cluster }))

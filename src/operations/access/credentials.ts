@@ -1,0 +1,143 @@
+import { rm, rmdir } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { HoldfastError, isErrno } from '../../common/errors.ts'
+import { type Format, jsonFormat } from '../../common/format.ts'
+import { object, string } from '../../common/shape.ts'
+import {
+  type CertificatePair,
+  certificateInfo,
+  isIssuedBy,
+  issueCertificate,
+} from '../../pki/certificates.ts'
+import { ensureClusterPki } from '../../pki/cluster-pki.ts'
+import { makeFolder, readIfThere, writeDurably } from '../../system/files.ts'
+import type { Home } from '../../system/home.ts'
+import { tryReadDeclared } from '../base/declared.ts'
+import type { Operation } from '../operation.ts'
+
+/** An operator's credentials: certificates issued by the store's authorities. */
+export interface OperatorCredentials {
+  /** Cluster administrator of Kubernetes. */
+  admin: CertificatePair
+  caPem: string
+  /** Client of both etcd clusters. */
+  etcd: CertificatePair
+  etcdCaPem: string
+  /** Leads to the cluster, where this host does not reach it itself. */
+  proxy?: string | undefined
+}
+
+const pair = object<CertificatePair>({ certPem: string, keyPem: string })
+
+const pairFormat: Format<CertificatePair> = jsonFormat(pair)
+
+const credentialsFormat = jsonFormat(
+  object<Omit<OperatorCredentials, 'proxy'>>({ admin: pair, caPem: string, etcd: pair, etcdCaPem: string }),
+)
+
+const dayMs = 24 * 3600 * 1000
+const renewBeforeMs = 30 * dayMs
+
+/**
+ * Issued once and kept in the home (0600), because issuing takes longer than a check may. Replaced if the authorities
+ * changed or the certificates are about to expire.
+ * @throws HoldfastError `cluster-not-made` if there are no authorities yet.
+ */
+export async function operatorCredentials(
+  operation: Operation,
+  cluster: string,
+): Promise<OperatorCredentials> {
+  const declared = await tryReadDeclared(operation.store, cluster)
+  const cloud = declared && (await operation.cloud(declared.declaration.cluster.spec.cloud))
+  const certificates = await certificatesFor(operation, cluster)
+  return { ...certificates, proxy: await cloud?.proxy(cluster) }
+}
+
+async function certificatesFor(
+  operation: Operation,
+  cluster: string,
+): Promise<Omit<OperatorCredentials, 'proxy'>> {
+  const { readAuthorityCertificate } = await import('../../pki/cluster-pki.ts')
+  const [caPem, etcdCaPem] = await Promise.all([
+    readAuthorityCertificate(operation.store, cluster, 'ca'),
+    readAuthorityCertificate(operation.store, cluster, 'etcd-ca'),
+  ])
+  if (!caPem || !etcdCaPem) throw clusterNotMade(cluster)
+  const file = join(credentialsFolder(operation.home, cluster), 'operator.json')
+  const kept = await readKept(file, credentialsFormat)
+  if (kept && kept.caPem === caPem && kept.etcdCaPem === etcdCaPem && isFresh(kept)) return kept
+  const pki = await ensureClusterPki(operation.store, cluster)
+  const made = {
+    admin: await issueCertificate(pki.ca, {
+      commonName: 'kubernetes-admin',
+      organizations: ['kubeadm:cluster-admins'],
+      usages: 'client',
+    }),
+    caPem: pki.ca.trustedPem,
+    etcd: await issueCertificate(pki.etcdCa, { commonName: 'holdfast-operator', usages: 'client' }),
+    etcdCaPem: pki.etcdCa.trustedPem,
+  }
+  await writePrivate(file, credentialsFormat.write(made))
+  return made
+}
+
+/** The last one again while more than half of its time is left, so that a repeated command changes no file. */
+export async function exportedPair(
+  { home, store }: Operation,
+  cluster: string,
+  group: string,
+  lastsMs: number,
+): Promise<CertificatePair> {
+  const { ca } = await ensureClusterPki(store, cluster)
+  const file = join(credentialsFolder(home, cluster), 'exported.json')
+  const kept = await readKept(file, pairFormat)
+  if (kept && isIssuedBy(kept.certPem, ca.certPem)) {
+    const { organizations, notAfter } = certificateInfo(kept.certPem)
+    const leftMs = notAfter.getTime() - Date.now()
+    if (organizations.includes(group) && leftMs > lastsMs / 2 && leftMs <= lastsMs) return kept
+  }
+  const made = await issueCertificate(ca, {
+    commonName: 'kubernetes-admin',
+    organizations: [group],
+    usages: 'client',
+    days: lastsMs / dayMs,
+  })
+  await writePrivate(file, pairFormat.write(made))
+  return made
+}
+
+export const credentialsFolder = (home: Home, cluster: string): string =>
+  join(home.dir, 'credentials', cluster)
+
+/** Deletes the kept credentials, when a cluster is deleted. */
+export async function forgetCredentials(home: Home, cluster: string): Promise<void> {
+  const folder = credentialsFolder(home, cluster)
+  await rm(folder, { recursive: true, force: true })
+  try {
+    await rmdir(dirname(folder))
+  } catch (error) {
+    if (!isErrno(error, 'ENOENT', 'ENOTEMPTY', 'EEXIST')) throw error
+  }
+}
+
+/** Readable by the owner only. */
+export async function writePrivate(file: string, text: string): Promise<void> {
+  makeFolder(dirname(file))
+  await writeDurably(file, text)
+}
+
+export const clusterNotMade = (cluster: string) =>
+  new HoldfastError('cluster-not-made', `Cluster ${cluster} is declared but not created yet`, {
+    remedy: `Create it with \`holdfast update cluster ${cluster} --yes\`.`,
+    exitCode: 3,
+  })
+
+const isFresh = (kept: OperatorCredentials): boolean =>
+  [kept.admin, kept.etcd].every(
+    ({ certPem }) => certificateInfo(certPem).notAfter.getTime() - Date.now() > renewBeforeMs,
+  )
+
+/** Undefined if the file is missing or incomplete. */
+async function readKept<T>(file: string, format: Format<T>): Promise<T | undefined> {
+  return format.tryParse((await readIfThere(file)) ?? '', file)
+}

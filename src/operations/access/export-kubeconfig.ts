@@ -1,0 +1,84 @@
+import { join } from 'node:path'
+import { HoldfastError } from '../../common/errors.ts'
+import { type KubeconfigInput, kubeconfigEntryName, renderKubeconfig } from '../../pki/kubeconfig.ts'
+import {
+  kubeconfigTarget,
+  mentions,
+  mergeKubeconfig,
+  proveKubeconfig,
+  removeFromKubeconfig,
+} from '../../pki/kubeconfig-file.ts'
+import type { Operation } from '../operation.ts'
+import { adminEntry } from './admin-entry.ts'
+import { credentialsFolder, writePrivate } from './credentials.ts'
+import { goesToProxy, pastProxy } from './proxy.ts'
+
+/**
+ * Merges a cluster's context into the user's kubeconfig.
+ * @returns the context's name and the file that was changed.
+ */
+export async function addContext(
+  operation: Operation,
+  entry: KubeconfigInput,
+): Promise<{ context: string; file: string }> {
+  const file = await kubeconfigTarget(operation.kubeconfig.files)
+  const before = await mergeKubeconfig(file, entry, operation.kubeconfig.owner)
+  if (before !== undefined) {
+    const message = `kubectl now uses ${entry.context} instead of ${before}. To go back: kubectl config use-context ${before}`
+    operation.report({ type: 'note', message })
+  }
+  warnOfProxy(operation, entry)
+  return { context: entry.context, file }
+}
+
+function warnOfProxy(
+  { kubeconfig: { env = {} }, report }: Operation,
+  { context, server }: KubeconfigInput,
+): void {
+  if (!goesToProxy(env, server)) return
+  const { NO_PROXY } = pastProxy(env, server)
+  report({
+    type: 'warning',
+    message: `HTTPS_PROXY is set, so kubectl would use that proxy for ${context}. Set NO_PROXY=${NO_PROXY}, or use \`holdfast kubectl\`.`,
+  })
+}
+
+/**
+ * Finds out in advance whether the user's kubeconfig can be changed. Only here is a broken file bad input.
+ * @param removed the cluster whose context will be removed from every file; otherwise one will be added.
+ * @throws HoldfastError `kubeconfig-broken`, `kubeconfig-not-writable`, `kubeconfig-locked`.
+ */
+export async function checkKubeconfig({ kubeconfig }: Operation, removed?: string): Promise<void> {
+  const files = removed === undefined ? [await kubeconfigTarget(kubeconfig.files)] : kubeconfig.files
+  try {
+    for (const file of files) {
+      if (removed === undefined || (await mentions(file, kubeconfigEntryName(removed))))
+        await proveKubeconfig(file)
+    }
+  } catch (error) {
+    // If someone else is changing the file, that is not bad input.
+    if (!(error instanceof HoldfastError) || error.code === 'kubeconfig-locked') throw error
+    throw Object.assign(error, { exitCode: 2 })
+  }
+}
+
+/** Removes the cluster's context from all of the user's kubeconfig files. */
+export async function removeKubeconfig(operation: Operation, cluster: string): Promise<void> {
+  for (const file of operation.kubeconfig.files) {
+    const left = await removeFromKubeconfig(file, kubeconfigEntryName(cluster))
+    if (left === undefined) continue
+    const next = left.length > 0 ? ` Choose another: kubectl config use-context ${left.join('|')}` : ''
+    operation.report({ type: 'note', message: `kubectl no longer has a current context.${next}` })
+  }
+}
+
+/** A kubeconfig for Holdfast's own use, as a file in the home (0600) for the bundled kubectl, and how to reach its server. */
+export async function adminKubeconfigFile(
+  operation: Operation,
+  cluster: string,
+): Promise<{ file: string; server: string; proxy: string | undefined }> {
+  const entry = await adminEntry(operation, cluster)
+  const file = join(credentialsFolder(operation.home, cluster), 'kubeconfig')
+  await writePrivate(file, renderKubeconfig(entry))
+  return { file, server: entry.server, proxy: entry.proxy }
+}

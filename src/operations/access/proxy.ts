@@ -1,0 +1,44 @@
+import { parseIpv4 } from '../../spec/cidr.ts'
+
+type Environment = Record<string, string | undefined>
+
+/** Servers that are reached without the proxy. As in Go's programs, the upper-case name takes precedence. */
+const exceptions = (env: Environment): string[] =>
+  (env['NO_PROXY'] || env['no_proxy'] || '')
+    .split(',')
+    .map((entry) => entry.trim())
+    .filter(Boolean)
+
+/** NO_PROXY with this server's host, under both of its names. */
+export function pastProxy(env: Environment, server: string): Record<'NO_PROXY' | 'no_proxy', string> {
+  const all = [...exceptions(env), new URL(server).hostname].join()
+  return { NO_PROXY: all, no_proxy: all }
+}
+
+/** Uses this proxy for every server. */
+export const throughProxy = (url: string): Environment => ({
+  HTTPS_PROXY: url,
+  https_proxy: url,
+  NO_PROXY: '',
+  no_proxy: '',
+})
+
+/**
+ * Whether kubectl would use a proxy for this server. Like every Go program, it ignores HTTPS_PROXY for loopback and
+ * for everything in NO_PROXY: addresses, with or without a port, and ranges. Source: golang.org/x/net/http/httpproxy.
+ */
+export function goesToProxy(env: Environment, server: string): boolean {
+  if (!env['HTTPS_PROXY'] && !env['https_proxy']) return false
+  const { hostname, port } = new URL(server)
+  return !exceptions(env).some((entry) =>
+    entry.includes('/') ? isWithin(entry, hostname) : ['*', hostname, `${hostname}:${port}`].includes(entry),
+  )
+}
+
+/** Ranges in Go may have bits beyond their prefix. */
+function isWithin(range: string, address: string): boolean {
+  const [network = '', prefix] = range.split('/')
+  const size = 2 ** (32 - Number(prefix))
+  const [first, ip] = [parseIpv4(network), parseIpv4(address)]
+  return first !== undefined && ip !== undefined && Math.floor(first / size) === Math.floor(ip / size)
+}

@@ -1,0 +1,43 @@
+import { isKubeReason, type KubeApi, type KubeObject } from '../../controlplane/api.ts'
+import type { ClusterPki } from '../../pki/cluster-pki.ts'
+import { keyIdIn, keyIdOf } from '../../pki/token-keys.ts'
+
+/* What etcd keeps of keys that were replaced. A restore brings it back, so both a rotation and a restore remove it. */
+
+/**
+ * Aggregated APIs and the scheduler read from this ConfigMap whom they trust. Apiservers only add authorities to it, so
+ * call this once all of them run with these.
+ */
+export async function forgetOldAuthorities(api: KubeApi, { ca, frontProxyCa }: ClusterPki): Promise<void> {
+  const path = '/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication'
+  const data = { 'client-ca-file': ca.trustedPem, 'requestheader-client-ca-file': frontProxyCa.trustedPem }
+  await api.patch(path, { data })
+}
+
+/** Secrets with a token of another key get a new one: the controller manager fills in a token that is missing. */
+export async function replaceOldTokens(api: KubeApi, { serviceAccount }: ClusterPki): Promise<void> {
+  const signing = keyIdOf(serviceAccount.privatePem)
+  const old: string[] = []
+  await api.each<KubeObject & { data?: { token?: string } }>(
+    '/api/v1/secrets?fieldSelector=type%3Dkubernetes.io%2Fservice-account-token',
+    ({ metadata, data }) => {
+      const keyId = keyIdIn(Buffer.from(data?.token ?? '', 'base64').toString())
+      if (keyId !== undefined && keyId !== signing)
+        old.push(`/api/v1/namespaces/${metadata?.namespace}/secrets/${metadata?.name}`)
+    },
+  )
+  for (const path of old)
+    await api.patch(path, { data: { token: null } }).catch((error: unknown) => {
+      if (!isKubeReason(error, 'NotFound')) throw error
+    })
+}
+
+/** It connects to kubelets, and reads their authority only when it starts. */
+export async function restartMetricsServer(api: KubeApi): Promise<void> {
+  const path = '/apis/apps/v1/namespaces/kube-system/deployments/metrics-server'
+  if (!(await api.tryGet(path))) return
+  const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
+  // Under Holdfast's usual name, a Deployment that a user created would look as if agents had installed it.
+  const options = { fieldManager: 'holdfast-rotation' }
+  await api.patch(path, { spec: { template: { metadata: { annotations } } } }, options)
+}

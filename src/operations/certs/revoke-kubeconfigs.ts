@@ -1,0 +1,10 @@
+import { withAdministrators } from '../access/admin-entry.ts'
+import { revokeAdministrators } from '../access/administrators.ts'
+import { backUpAfter } from '../etcd/backups.ts'
+import type { Operation } from '../operation.ts'
+
+/** Every kubeconfig that was exported until now stops working. */
+export async function revokeExported(operation: Operation, cluster: string): Promise<void> {
+  await withAdministrators(operation, cluster, revokeAdministrators)
+  await backUpAfter(operation, cluster, 'The kubeconfigs are revoked, but not in the newest backup')
+}

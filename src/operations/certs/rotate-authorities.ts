@@ -1,0 +1,186 @@
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import { asStep } from '../../common/events.ts'
+import { isIssuedBy } from '../../pki/certificates.ts'
+import { type ClusterPki, ensureClusterPki } from '../../pki/cluster-pki.ts'
+import {
+  newRotation,
+  nextStage,
+  type Rotation,
+  type RotationStage,
+  readRotation,
+  rotationFormat,
+} from '../../pki/rotation.ts'
+import type { ComponentName } from '../../quorum/components.ts'
+import { type AuthorityName, keys } from '../../store/keys.ts'
+import type { StateStore } from '../../store/store.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
+import { clusterMachines } from '../base/cluster-machines.ts'
+import { type Followers, follow } from '../base/follow.ts'
+import { refuseLostLock, withOperationLock } from '../base/lock.ts'
+import { isAgentTooOld, meetAgent, runTask } from '../base/machine-task.ts'
+import { untilComplete } from '../cluster/validate.ts'
+import { restartOlder } from '../components/restart-older.ts'
+import { backUpAfter } from '../etcd/backups.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
+import { type CertificateFile, certificatesOn } from './certificates.ts'
+import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
+
+/** What each stage does, for people. */
+export const stageWords: Record<RotationStage, string> = {
+  trust: 'Create new authorities and trust them, too',
+  sign: 'Reissue all certificates with the new authorities',
+  retire: 'Stop accepting the old authorities',
+}
+
+/** They read the authorities only when they start. */
+const restarted: readonly ComponentName[] = [
+  'etcd-main',
+  'etcd-events',
+  'kube-apiserver',
+  'kube-controller-manager',
+]
+
+/** The stages that are still to come. @throws HoldfastError `cluster-not-made`, `cloud-not-there`. */
+export async function stagesLeft(operation: Operation, cluster: string): Promise<RotationStage[]> {
+  await clusterMachines(operation, cluster)
+  const stage = (await readRotation(operation.store, cluster))?.stage ?? 'done'
+  const all: RotationStage[] = ['trust', 'sign', 'retire']
+  return stage === 'done' ? all : all.slice(all.indexOf(stage))
+}
+
+/**
+ * Replaces the cluster's certificate authorities and every certificate while the cluster runs. If it is interrupted, it
+ * continues with the stage that the state store names.
+ */
+export async function rotateAuthorities(operation: Operation, cluster: string): Promise<void> {
+  await withOperationLock(operation, cluster, async (lock) => {
+    const { store } = operation
+    const { cloud, masters, workers } = await clusterMachines(operation, cluster)
+    await Promise.all([...masters, ...workers].map((machine) => meetAgent(cloud, machine, 'renew-kubelet')))
+    await warnOfOldAgents(operation, cloud, [...masters, ...workers])
+    let rotation = await readRotation(store, cluster)
+    if (!rotation || rotation.stage === 'done') {
+      await untilComplete(operation, cluster)
+      const { ca, frontProxyCa, etcdCa } = await ensureClusterPki(store, cluster)
+      rotation = await write(await newRotation({ ca, 'front-proxy-ca': frontProxyCa, 'etcd-ca': etcdCa }))
+    }
+    while (rotation.stage !== 'done') {
+      const { stage } = rotation
+      await asStep(operation.report, stage, stageWords[stage], () => carryOut(operation, cluster, stage))
+      await refuseLostLock(lock, cluster)
+      await untilComplete(operation, cluster)
+      rotation = await write(nextStage(rotation))
+    }
+    // Otherwise the old keys would stay in their own records.
+    for (const [name, record] of Object.entries(rotation.present)) {
+      await store.put(keys.privateAuthority(cluster, name as AuthorityName), record)
+    }
+
+    async function write(next: Rotation): Promise<Rotation> {
+      await store.put(keys.rotation(cluster), rotationFormat.write(next))
+      return next
+    }
+  })
+  await backUpAfter(operation, cluster, 'The newest backup still has the old authorities')
+}
+
+/** Agents that lack this task also leave the old authority in their kubelet's kubeconfig. */
+async function warnOfOldAgents(
+  { report }: Operation,
+  cloud: Cloud,
+  machines: readonly Machine[],
+): Promise<void> {
+  for (const machine of machines)
+    await meetAgent(cloud, machine, 'token-keys').catch((error: unknown) => {
+      if (!isAgentTooOld(error)) throw error
+      const message = `${machine.id} has an older agent, so it accepts servers of the old authority until it is replaced.`
+      report({ type: 'warning', message })
+    })
+}
+
+async function carryOut(operation: Operation, cluster: string, stage: RotationStage): Promise<void> {
+  const { store, report } = operation
+  const pki = await ensureClusterPki(store, cluster)
+  await publish(store, cluster, pki)
+  const { cloud, masters, workers } = await clusterMachines(operation, cluster)
+  const followers: Followers = { operation, cloud, cluster, masters }
+  const each = async (
+    machines: readonly Machine[],
+    title: string,
+    action: (machine: Machine, progress: (detail: string) => void) => Promise<void>,
+  ): Promise<void> => {
+    for (const machine of machines) {
+      throwIfStopped(operation, cluster)
+      await asStep(report, `${title} ${machine.id}`, `${title} ${machine.id}`, (progress) =>
+        action(machine, progress),
+      )
+    }
+  }
+  await each([...masters, ...workers], 'Certificates of', async (machine, progress) => {
+    const look = async () => {
+      const files = await certificatesOn(cloud, machine.id)
+      return { missing: missingOn(machine, files, pki), changedMs: changedMs(files) }
+    }
+    await follow(cloud, machine, async () => (await look()).missing, progress)
+    if (machine.role === 'master' && stage !== 'sign') {
+      await restartOlder(followers, machine, restarted, (await look()).changedMs)
+    }
+  })
+  // Only now do all masters sign with the new authority.
+  if (stage === 'sign') {
+    await each([...masters, ...workers], 'Kubelet of', async (machine) => {
+      await runTask(cloud, machine, 'renew-kubelet')
+    })
+    await withAdminApi(operation, cluster, restartMetricsServer)
+  }
+  if (stage === 'retire') await withAdminApi(operation, cluster, (api) => forgetOldAuthorities(api, pki))
+}
+
+/** Workers and operators read these. */
+async function publish(store: StateStore, cluster: string, pki: ClusterPki): Promise<void> {
+  const authorities = { ca: pki.ca, 'front-proxy-ca': pki.frontProxyCa, 'etcd-ca': pki.etcdCa }
+  for (const [name, { trustedPem }] of Object.entries(authorities)) {
+    const key = keys.publicAuthority(cluster, name as AuthorityName)
+    if ((await store.get(key))?.value !== trustedPem) await store.put(key, trustedPem)
+  }
+}
+
+const kubernetes = '/etc/kubernetes'
+const authorityFiles = [`${kubernetes}/pki/ca.crt`, `${kubernetes}/pki/etcd/ca.crt`]
+
+/** When the machine last got other authorities. */
+const changedMs = (files: readonly CertificateFile[]): number =>
+  Math.max(...files.filter(({ path }) => authorityFiles.includes(path)).map((file) => file.changedMs))
+
+/** What a machine has not taken over yet. Pure. */
+function missingOn(
+  { role }: Pick<Machine, 'role'>,
+  files: readonly CertificateFile[],
+  { ca, frontProxyCa, etcdCa }: ClusterPki,
+): string | undefined {
+  const certificatesIn = (name: string): string[] =>
+    files.find(({ path }) => path === `${kubernetes}/${name}`)?.certificates ?? []
+  if (certificatesIn('pki/ca.crt').join('') !== ca.trustedPem) return 'pki/ca.crt is not written yet'
+  if (role !== 'master') return undefined
+  if (certificatesIn('pki/etcd/ca.crt').join('') !== etcdCa.trustedPem)
+    return 'pki/etcd/ca.crt is not written yet'
+  const issued = {
+    'pki/apiserver.crt': ca,
+    'pki/apiserver-kubelet-client.crt': ca,
+    'admin.conf': ca,
+    'controller-manager.conf': ca,
+    'scheduler.conf': ca,
+    'pki/front-proxy-client.crt': frontProxyCa,
+    'pki/apiserver-etcd-client.crt': etcdCa,
+    'pki/etcd/server.crt': etcdCa,
+    'pki/etcd/peer.crt': etcdCa,
+  }
+  const old = Object.entries(issued).find(([name, { certPem }]) => {
+    const [first] = certificatesIn(name)
+    return !first || !isIssuedBy(first, certPem)
+  })
+  if (old) return `${old[0]} is not renewed yet`
+  // Clients that only know an authority from before need them.
+  const [, ...bridges] = certificatesIn('pki/apiserver.crt')
+  return bridges.join('') === ca.bridgesPem ? undefined : 'pki/apiserver.crt lacks certificates'
+}

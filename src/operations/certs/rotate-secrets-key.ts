@@ -1,0 +1,117 @@
+import { createHash } from 'node:crypto'
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import { asStep } from '../../common/events.ts'
+import { isKubeReason, type KubeApi, type KubeObject } from '../../controlplane/api.ts'
+import { apiserverFolder, renderApiserverFiles } from '../../controlplane/apiserver-files.ts'
+import { ensureSecretsKeys } from '../../pki/cluster-pki.ts'
+import { nextSecretsKeys, type SecretsKeys, secretsKeysFormat } from '../../pki/secrets-keys.ts'
+import { keys } from '../../store/keys.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
+import { clusterMachines } from '../base/cluster-machines.ts'
+import { readDeclared } from '../base/declared.ts'
+import { follow } from '../base/follow.ts'
+import { refuseLostLock, withOperationLock } from '../base/lock.ts'
+import { refuseLegacyAgents } from '../base/machine-task.ts'
+import { untilComplete } from '../cluster/validate.ts'
+import { restartOlder } from '../components/restart-older.ts'
+import { backUpAfter } from '../etcd/backups.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
+
+const pageSize = 500
+const file = `${apiserverFolder}/encryption.json`
+
+/**
+ * Gives a cluster a new key for its Secrets and encrypts all of them again, while the cluster runs. If it is interrupted,
+ * it continues with the stage that the state store names.
+ * @returns how many Secrets were written.
+ */
+export async function rotateSecretsKey(operation: Operation, cluster: string): Promise<number> {
+  const written = await rotate(operation, cluster)
+  await backUpAfter(operation, cluster, 'The newest backup still has the old key')
+  return written
+}
+
+const rotate = (operation: Operation, cluster: string): Promise<number> =>
+  withOperationLock(operation, cluster, async (lock) => {
+    const { store, report } = operation
+    refuseLegacyAgents((await clusterMachines(operation, cluster)).masters, 'encrypt Secrets')
+    let written = 0
+    const advance = async (from: SecretsKeys): Promise<SecretsKeys> => {
+      await refuseLostLock(lock, cluster)
+      const next = nextSecretsKeys(from)
+      await store.put(keys.secretsKeys(cluster), secretsKeysFormat.write(next))
+      return next
+    }
+    let record = await ensureSecretsKeys(store, cluster)
+    if (!record.rotation) {
+      await untilComplete(operation, cluster)
+      record = await advance(record)
+    }
+    if (record.rotation === 'trust') {
+      await asStep(report, 'trust', 'Make all apiservers read Secrets with a new key, too', () =>
+        useKeys(operation, cluster, record),
+      )
+      record = await advance(record)
+    }
+    await asStep(report, 'sign', 'Make all apiservers write Secrets with the new key', () =>
+      useKeys(operation, cluster, record),
+    )
+    await asStep(report, 'write', 'Encrypt all Secrets with the new key', async (progress) => {
+      written = await withAdminApi(operation, cluster, (api) => writeAgain(api, progress))
+    })
+    // Apiservers that still know the old key do no harm. Their agents follow within minutes.
+    await advance(record)
+    return written
+  })
+
+/** Until every apiserver runs with these keys. */
+async function useKeys(operation: Operation, cluster: string, record: SecretsKeys): Promise<void> {
+  const { declaration } = await readDeclared(operation.store, cluster)
+  const text = renderApiserverFiles(declaration.cluster, record)['encryption.json']
+  const digest = createHash('sha256').update(text).digest('hex')
+  const { cloud, masters } = await clusterMachines(operation, cluster)
+  for (const master of masters) {
+    throwIfStopped(operation, cluster)
+    await asStep(operation.report, master.id, `Keys of ${master.id}`, async (progress) => {
+      const missing = async () =>
+        (await lookAtKeys(cloud, master)).digest === digest ? undefined : `${file} is not written yet`
+      await follow(cloud, master, missing, progress)
+      const { changedMs } = await lookAtKeys(cloud, master)
+      await restartOlder({ operation, cloud, cluster, masters }, master, ['kube-apiserver'], changedMs)
+    })
+  }
+}
+
+async function lookAtKeys(cloud: Cloud, { id }: Machine): Promise<{ digest: string; changedMs: number }> {
+  const host = await cloud.host(id)
+  const { stdout } = await host.run(['sh', '-c', `sha256sum <"$1" && stat -Lc %.Y "$1"`, 'sh', file])
+  const [digest = '', , seconds] = stdout.split(/\s+/)
+  return { digest, changedMs: Number(seconds) * 1000 }
+}
+
+/** An apiserver writes a Secret with the current key even if nothing else changes. */
+async function writeAgain(api: KubeApi, progress: (detail: string) => void): Promise<number> {
+  let written = 0
+  for (let next: string | undefined = ''; next !== undefined; ) {
+    const from: string = next && `&continue=${encodeURIComponent(next)}`
+    const page = await api.list(`/api/v1/secrets?limit=${pageSize}${from}`)
+    for (const secret of page.items) {
+      if (await writeSame(api, secret)) written++
+      progress(`${written} written`)
+    }
+    next = page.next
+  }
+  return written
+}
+
+/** Returns false if it was changed or deleted in the meantime. */
+async function writeSame(api: KubeApi, secret: KubeObject): Promise<boolean> {
+  const { namespace, name } = secret.metadata ?? {}
+  try {
+    await api.replace(`/api/v1/namespaces/${namespace}/secrets/${name}`, secret)
+    return true
+  } catch (error) {
+    if (isKubeReason(error, 'Conflict', 'NotFound')) return false
+    throw error
+  }
+}

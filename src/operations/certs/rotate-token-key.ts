@@ -1,0 +1,105 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { asStep } from '../../common/events.ts'
+import { ensureClusterPki } from '../../pki/cluster-pki.ts'
+import { nextTokenKeys, type TokenKeys } from '../../pki/token-keys.ts'
+import type { ComponentName } from '../../quorum/components.ts'
+import { discoveryOf } from '../../spec/service-accounts.ts'
+import { keys } from '../../store/keys.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
+import { clusterMachines } from '../base/cluster-machines.ts'
+import { readDeclared } from '../base/declared.ts'
+import { follow } from '../base/follow.ts'
+import { refuseLostLock, withOperationLock } from '../base/lock.ts'
+import { meetAgent, runTask } from '../base/machine-task.ts'
+import { untilComplete } from '../cluster/validate.ts'
+import { restartOlder } from '../components/restart-older.ts'
+import { backUpAfter } from '../etcd/backups.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
+import { replaceOldTokens } from './forget-old-keys.ts'
+
+/** Kubernetes' client libraries read a pod's token again once a minute. */
+const rereadSeconds = 75
+
+/**
+ * Replaces the key that signs tokens of service accounts while the cluster runs. At the end, no token of the old key is
+ * accepted. If it is interrupted, it continues with the stage that the state store names.
+ */
+export async function rotateTokenKey(operation: Operation, cluster: string): Promise<void> {
+  const { store, report } = operation
+  const pki = () => ensureClusterPki(store, cluster)
+  await withOperationLock(operation, cluster, async (lock) => {
+    const { cloud, masters } = await clusterMachines(operation, cluster)
+    await Promise.all(masters.map((master) => meetAgent(cloud, master, 'token-keys')))
+    const advance = async (): Promise<void> => {
+      await untilComplete(operation, cluster)
+      await refuseLostLock(lock, cluster)
+      const key = keys.privateServiceAccount(cluster)
+      await store.put(key, await nextTokenKeys((await store.get(key))?.value ?? ''))
+    }
+    const stage = (id: string, title: string, restarted: readonly ComponentName[]) =>
+      asStep(report, id, title, async () =>
+        useKeys(operation, cluster, (await pki()).serviceAccount, restarted),
+      )
+
+    if (!(await pki()).serviceAccount.rotation) await advance()
+    if ((await pki()).serviceAccount.rotation === 'trust') {
+      await stage('trust', 'Accept tokens of a new key, too', ['kube-apiserver'])
+      await advance()
+    }
+    await stage('sign', 'Sign tokens with the new key', ['kube-apiserver', 'kube-controller-manager'])
+    await asStep(report, 'tokens', 'Give pods and Secrets new tokens', async (progress) => {
+      await withAdminApi(operation, cluster, async (api) => replaceOldTokens(api, await pki()))
+      await renewPodTokens(operation, cluster, progress)
+    })
+    await advance()
+    await stage('retire', 'Stop accepting tokens of the old key', ['kube-apiserver'])
+  })
+  await backUpAfter(operation, cluster, 'The newest backup still has the old key')
+}
+
+/** Until every master runs with these keys. AWS learns of them first. */
+async function useKeys(
+  operation: Operation,
+  cluster: string,
+  { publicPem }: TokenKeys,
+  restarted: readonly ComponentName[],
+): Promise<void> {
+  const { store, report } = operation
+  const { cloud, masters } = await clusterMachines(operation, cluster)
+  await store.put(keys.publicServiceAccount(cluster), publicPem)
+  if (discoveryOf((await readDeclared(store, cluster)).declaration.cluster))
+    await cloud.carryOut(
+      cluster,
+      { action: 'publish-keys', where: 'public keys', reason: 'they changed' },
+      report,
+    )
+  for (const master of masters) {
+    throwIfStopped(operation, cluster)
+    await asStep(report, master.id, `Keys of ${master.id}`, async (progress) => {
+      const look = () => runTask(cloud, master, 'token-keys')
+      const missing = async () =>
+        (await look()).publicPem === publicPem ? undefined : 'sa.pub is not written yet'
+      await follow(cloud, master, missing, progress)
+      await restartOlder({ operation, cloud, cluster, masters }, master, restarted, (await look()).changedMs)
+    })
+  }
+}
+
+/** kubelet keeps a token for most of an hour, but forgets it when it restarts. Pods keep running. */
+async function renewPodTokens(
+  operation: Operation,
+  cluster: string,
+  progress: (detail: string) => void,
+): Promise<void> {
+  const { cloud, masters, workers } = await clusterMachines(operation, cluster)
+  for (const { id } of [...masters, ...workers]) {
+    throwIfStopped(operation, cluster)
+    progress(`restarting the kubelet of ${id}`)
+    await (await cloud.host(id)).run(['systemctl', 'try-restart', 'kubelet'])
+  }
+  progress(`waiting ${rereadSeconds} s for pods to read them`)
+  for (let second = 0; second < rereadSeconds; second++) {
+    throwIfStopped(operation, cluster)
+    await sleep(1_000)
+  }
+}

@@ -1,0 +1,171 @@
+import {
+  type Cloud,
+  type DrainSettings,
+  isCloudStep,
+  type NodeStep,
+  type ObservedGroup,
+  type PlanStep,
+} from '../../clouds/cloud.ts'
+import { KubeApiError } from '../../controlplane/api.ts'
+import { uncordon } from '../../controlplane/cordon.ts'
+import { drainNode } from '../../controlplane/drain.ts'
+import type { Health } from '../../plan/health.ts'
+import { whyNoDrain } from '../../plan/roll.ts'
+import { surplusWorkers } from '../../plan/surplus.ts'
+import { type SeatRecord, unusedMember } from '../../quorum/records.ts'
+import { seatFormat } from '../../store/etcd-records.ts'
+import { keys } from '../../store/keys.ts'
+import { StoreConflictError } from '../../store/store.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
+import { withEtcdMembers } from '../control-plane.ts'
+import { setDestination } from '../etcd/backup-destination.ts'
+import type { Operation } from '../operation.ts'
+import { untilSpare } from './health.ts'
+
+/** What steps change. */
+export interface Subject {
+  operation: Operation
+  cloud: Cloud
+  cluster: string
+  drain?: DrainSettings | undefined
+  /** The cluster's health when the step was allowed to begin. */
+  seen?: () => Health | undefined
+  /** The machines that were broken when the plan was made. */
+  broken?: readonly string[]
+  /** The whole plan. */
+  steps?: readonly PlanStep[]
+}
+
+type Progress = (detail: string) => void
+
+/** A webhook may take 30 s, and only the apiserver's answer names it. */
+const drainRequestTimeoutMs = 35_000
+const quorumWaitMs = 60_000
+
+/** Carries out one step of a plan. A step that is already true does nothing. */
+export async function actOn(at: Subject, step: PlanStep, progress: Progress = () => {}): Promise<void> {
+  const { operation, cloud, cluster } = at
+  if (step.action === 'set-group') await removeSurplus(at, step, progress)
+  if (isCloudStep(step)) return cloud.carryOut(cluster, step, operation.report, at.drain)
+  switch (step.action) {
+    case 'set-backup-destination':
+      return setDestination(operation, cluster)
+    case 'uncordon-node':
+      return uncordonNode(at, step.node)
+    case 'replace-machine':
+      return replaceMachine(at, step, progress)
+    case 'remove-member': {
+      const { where, reason, machine, seat, voters } = step
+      // The drain comes first, because it can take long and is easy to take back.
+      if (machine !== undefined) await drain(at, machine, progress)
+      await changeSeat(at, seat, (record) => ({ ...record, leaving: true }))
+      if (machine !== undefined) {
+        await cloud.carryOut(cluster, { where, reason, action: 'drain-endpoint', machine }, operation.report)
+        await withEtcdMembers(at, (etcd) => etcd.moveLeaders(machine))
+      }
+      await withEtcdMembers(at, (etcd) => etcd.remove(seat, voters, cloud.host, progress))
+      return changeSeat(at, seat, (record) => ({
+        ...record,
+        members: { main: unusedMember(), events: unusedMember() },
+      }))
+    }
+  }
+}
+
+async function uncordonNode({ operation, cluster, steps = [] }: Subject, node: string): Promise<void> {
+  try {
+    await withAdminApi(operation, cluster, (api) => uncordon(api, node), { timeoutMs: drainRequestTimeoutMs })
+  } catch (error) {
+    // The other steps may remove the reason: a full etcd, or a broken machine that served a webhook.
+    if (steps.every(({ action }) => action === 'uncordon-node') || !(error instanceof KubeApiError))
+      throw error
+    operation.report({ type: 'warning', message: `${node} stays cordoned: ${error.message}` })
+  }
+}
+
+async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): Promise<void> {
+  const { operation, cloud, cluster } = at
+  const { role, group: _group, ...words } = step
+  const { machines, groups } = await cloud.observe(cluster)
+  if (!machines.some(({ id }) => id === step.machine)) {
+    // It ended by itself, and its group has replaced it instead of getting smaller.
+    const group = groups.find(({ name }) => name === step.group)
+    if (step.shrink && group) await removeSurplus(at, { group: { ...group, size: group.size - 1 } }, progress)
+    return
+  }
+  const health = at.seen?.()
+  const { fault, isDown } = health?.machines.find(({ id }) => id === step.machine) ?? {}
+  const obstacle = health && whyNoDrain(health)
+  if (obstacle === undefined) await drain(at, step.machine, progress)
+  else if (!at.drain?.cloudOnly)
+    operation.report({ type: 'warning', message: `${step.machine} is not drained, because ${obstacle}` })
+  if (role === 'master') {
+    // A drain can take minutes, and other masters may have failed meanwhile.
+    await untilSpare(operation, cluster, step.machine, { timeoutMs: quorumWaitMs, progress })
+    if (!isDown)
+      await withEtcdMembers(at, (etcd) => etcd.moveLeaders(step.machine)).catch((error: unknown) => {
+        // If a broken leader cannot hand over, the others elect a new one.
+        if (fault === undefined) throw error
+      })
+  }
+  progress('its machine shuts down')
+  return cloud.carryOut(cluster, { ...words, action: 'terminate-machine' }, operation.report, at.drain)
+}
+
+/** A group of workers gets smaller after the pods have left the machines that go. */
+async function removeSurplus(
+  at: Subject,
+  { group, removes }: { group: ObservedGroup; removes?: readonly string[] },
+  progress: Progress,
+): Promise<void> {
+  const { operation, cloud, cluster } = at
+  const { machines } = await cloud.observe(cluster)
+  const results = await Promise.allSettled(
+    surplusWorkers(group, machines, removes).map(async ({ id }) => {
+      await drain(at, id, progress)
+      const words = { where: `machine ${id}`, reason: `group ${group.name} gets smaller` }
+      const step = { ...words, action: 'terminate-machine', machine: id, shrink: true } as const
+      await cloud.carryOut(cluster, step, operation.report, at.drain)
+    }),
+  )
+  for (const result of results) if (result.status === 'rejected') throw result.reason
+}
+
+async function drain(at: Subject, machine: string, progress: Progress): Promise<void> {
+  const { operation, cloud, cluster, drain: settings } = at
+  if (settings?.cloudOnly) return
+  const { endpoint, machines } = await cloud.observe(cluster)
+  // The pods of a cluster's only machine have nowhere to go.
+  if (!endpoint || machines.length < 2) return
+  const isBroken = at.broken?.includes(machine) ?? false
+  await withAdminApi(
+    operation,
+    cluster,
+    (api) => drainNode(api, machine, { ...settings, isBroken, progress }),
+    {
+      timeoutMs: drainRequestTimeoutMs,
+    },
+  )
+}
+
+const attempts = 10
+
+/** Uses compare-and-swap, because the seat's master writes to the record too. */
+async function changeSeat(
+  { operation: { store }, cluster }: Subject,
+  seat: string,
+  change: (record: SeatRecord) => SeatRecord,
+): Promise<void> {
+  const key = keys.seat(cluster, seat)
+  for (let attempt = 1; ; attempt++) {
+    const stored = await store.get(key)
+    if (!stored) return
+    const record = change(seatFormat.parse(stored.value, key))
+    try {
+      await store.put(key, seatFormat.write(record), { ifRevision: stored.revision })
+      return
+    } catch (error) {
+      if (!(error instanceof StoreConflictError) || attempt === attempts) throw error
+    }
+  }
+}

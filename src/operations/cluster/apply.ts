@@ -1,0 +1,169 @@
+import { ignoreNewer } from '../../backups/backup.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { startEncrypting } from '../../pki/cluster-pki.ts'
+import { destinationOf } from '../../spec/backups.ts'
+import { readGenesis } from '../../store/etcd-records.ts'
+import type { HeldLock } from '../../store/lock.ts'
+import { type StateStore, StoreConflictError } from '../../store/store.ts'
+import { carryOutSteps } from '../base/carry-out.ts'
+import type { Declared } from '../base/declared.ts'
+import { openJournal } from '../base/journal.ts'
+import { refuseLostLock, withOperationLock } from '../base/lock.ts'
+import { controlPlaneOf } from '../control-plane.ts'
+import { backupsOf, pruneBackups } from '../etcd/backup-store.ts'
+import { backUpAfter } from '../etcd/backups.ts'
+import type { Operation } from '../operation.ts'
+import { actOn } from './act.ts'
+import { throwOnProblems } from './create.ts'
+import { openGate } from './health.ts'
+import { type Plan, type PlanOptions, planCluster } from './plan.ts'
+import { fetchAssets } from './prepare.ts'
+import { validateCluster } from './validate.ts'
+
+/** After this many changes during one run, the command gives up. */
+const planAttempts = 5
+
+export interface ApplyOptions extends Pick<PlanOptions, 'replace' | 'drain' | 'keepsDestination'> {
+  /** Called with the plan before its first step. */
+  show?: (plan: Plan) => void
+  /** Ends once every check passes. A plan that replaces machines always waits for them. */
+  wait?: boolean
+  /** How long a new machine may take until every check passes again. Default 10 minutes. */
+  completeWithinMs?: number | undefined
+}
+
+export interface Applied extends Plan {
+  /** Set if checks that failed before still fail, or if they were not asked. */
+  mayBeIncomplete?: boolean
+}
+
+const completeWithinMs = 10 * 60_000
+/** How long a plan waits for what is in the way of its first replacement, unless it has started workers. */
+const completeAtStartMs = 60_000
+
+/**
+ * Makes a cluster match its declaration: observes, plans, and carries out the same steps that `planCluster` shows. It
+ * can be killed at any moment and run again. If the declaration changes in the meantime, it plans again.
+ * @throws InvalidInputError if the declaration or the cloud has errors. Nothing was changed then.
+ */
+export async function applyCluster(
+  operation: Operation,
+  cluster: string,
+  options: ApplyOptions = {},
+): Promise<Applied> {
+  return withOperationLock(operation, cluster, async (lock) => {
+    for (let attempt = 1; ; attempt++) {
+      const plan = await planCluster(operation, cluster, options)
+      throwOnProblems(plan.problems, `The declaration of ${cluster} has errors`)
+      options.show?.(plan)
+      try {
+        const mayBeIncomplete = await carryOut(operation, plan, lock, options)
+        // Otherwise masters with an older agent could not read Secrets any more.
+        if (!plan.outdated.some(({ machine }) => machine.role === 'master')) {
+          await startEncrypting(operation.store, cluster)
+        }
+        await tryDestination(operation, plan)
+        return { ...plan, mayBeIncomplete }
+      } catch (error) {
+        if (!(error instanceof StoreConflictError) || attempt === planAttempts) throw error
+        operation.report({ type: 'note', message: `${cluster} was changed in the meantime: planning again` })
+      }
+    }
+  })
+}
+
+/** Masters may reach a new destination in another way than the operator. A new cluster takes its first backup soon. */
+async function tryDestination(operation: Operation, { cluster, declared, steps }: Plan): Promise<void> {
+  const isNew = steps.some(({ action }) => action === 'set-backup-destination')
+  if (!isNew || !destinationOf(declared.declaration.cluster.spec)) return
+  const genesis = await readGenesis(operation.store, cluster, 'main')
+  if (genesis?.phase !== 'formed') return
+  await backUpAfter(operation, cluster, 'The destination has no backup yet')
+  const backups = await (await backupsOf(operation, cluster)).list(cluster, ignoreNewer, {
+    uuid: genesis.uuid,
+  })
+  if (backups.some(({ copiedTo }) => copiedTo)) return
+  const message = `No backup has reached the destination. Masters of an earlier release copy none: replace them with \`holdfast rolling-update cluster ${cluster} --yes\`.`
+  operation.report({ type: 'warning', message })
+}
+
+/** Returns whether checks may still fail. */
+async function carryOut(
+  operation: Operation,
+  plan: Plan,
+  lock: HeldLock,
+  options: ApplyOptions,
+): Promise<boolean> {
+  const { store } = operation
+  const { cluster, declared } = plan
+  const cloud = await operation.cloud(declared.declaration.cluster.spec.cloud)
+  await (await controlPlaneOf(operation, cluster)).createKeys()
+  await pruneBackups(operation, cluster)
+  await cloud.refreshNetwork(cluster)
+  if (plan.steps.length === 0) return false
+  await fetchAssets(operation, declared.declaration.cluster)
+  const journal = await openJournal(store, cluster, 'update')
+  try {
+    await journal.planned(plan.steps)
+    const timeoutMs = options.completeWithinMs ?? completeWithinMs
+    const gate = openGate({ operation, cloud, cluster }, plan.roll)
+    const drain = { ...options.drain, stop: operation.stop }
+    const at = {
+      operation,
+      cloud,
+      cluster,
+      drain,
+      seen: gate.seen,
+      broken: plan.roll.broken,
+      steps: plan.steps,
+    }
+    let begun = false
+    let hasGrown = false
+    await carryOutSteps(operation, cluster, plan.steps, (step, progress) => actOn(at, step, progress), {
+      journal,
+      before: async (batch) => {
+        await refuseLostLock(lock, cluster)
+        await throwIfChanged(store, declared)
+        const limitMs = begun || hasGrown ? timeoutMs : Math.min(timeoutMs, completeAtStartMs)
+        hasGrown ||= batch.some((step) => step.action === 'set-group' && step.group.role === 'node')
+        // Once a machine has been removed, nothing else changes until its successor works.
+        begun ||= batch.some(({ action }) => action === 'replace-machine')
+        if (begun) await untilComplete(cluster, gate.pass(batch, limitMs))
+      },
+    })
+    if (begun && !drain.cloudOnly) await untilComplete(cluster, gate.pass('end', timeoutMs))
+    else if (options.wait && !drain.cloudOnly)
+      await untilComplete(cluster, validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true }))
+    await journal.end()
+    return drain.cloudOnly === true || (gate.seen()?.failing.length ?? 0) > 0
+  } catch (error) {
+    await journal.end(error).catch(() => {})
+    throw error
+  }
+}
+
+/** @throws StoreConflictError if a document has changed since the plan was made. */
+async function throwIfChanged(store: StateStore, declared: Declared): Promise<void> {
+  for (const [key, revision] of Object.entries(declared.revisions)) {
+    if ((await store.get(key))?.revision === revision) continue
+    throw new StoreConflictError(key, `${key} was changed since the plan was made`)
+  }
+}
+
+/** @throws HoldfastError `cluster-incomplete`, with what is missing. */
+async function untilComplete(cluster: string, waiting: Promise<unknown>): Promise<void> {
+  try {
+    await waiting
+  } catch (error) {
+    if (!(error instanceof HoldfastError) || error.code !== 'checks-not-passed') throw error
+    throw new HoldfastError(
+      'cluster-incomplete',
+      `${cluster} is not complete, so nothing more is changed. ${messageOf(error)}`,
+      {
+        remedy: `See \`holdfast get machines ${cluster}\`. \`holdfast delete instance\` replaces a broken one. Once that is fixed, run the same command again to continue.`,
+        exitCode: 3,
+        cause: error,
+      },
+    )
+  }
+}

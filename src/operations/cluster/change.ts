@@ -1,0 +1,40 @@
+import type { Declaration } from '../../spec/types.ts'
+import { withOperationLock } from '../base/lock.ts'
+import type { Operation } from '../operation.ts'
+import { type Applied, type ApplyOptions, applyCluster } from './apply.ts'
+import { throwOnProblems } from './create.ts'
+import { type Plan, planCluster } from './plan.ts'
+import { writeDeclared } from './replace.ts'
+
+/** What a command prints about a change. */
+export type ShownChange = Pick<Applied, 'cluster' | 'steps' | 'quorum' | 'problems' | 'mayBeIncomplete'>
+
+export interface ChangeOptions extends ApplyOptions {
+  /** Otherwise the change is only planned, and nothing is stored. */
+  carryOut: boolean
+  /** Called once the change is known to be possible, before it is stored. */
+  beforeChange?: (plan: Plan) => Promise<void>
+}
+
+/**
+ * Changes a declaration, carries it out, and waits until the cluster is complete. If it is interrupted, the same
+ * command continues.
+ * @throws InvalidInputError with all problems. Nothing was changed then.
+ */
+export async function changeCluster(
+  operation: Operation,
+  cluster: string,
+  change: (declaration: Declaration) => Declaration,
+  { carryOut, beforeChange, ...options }: ChangeOptions,
+): Promise<Applied> {
+  const asked = { change, replace: options.replace }
+  if (!carryOut) return planCluster(operation, cluster, asked)
+  await withOperationLock(operation, cluster, async () => {
+    const plan = await planCluster(operation, cluster, { ...asked, errorsOnly: true })
+    const { problems, declared } = plan
+    throwOnProblems(problems, `${cluster} cannot be changed like this`)
+    await beforeChange?.(plan)
+    await writeDeclared(operation, declared, change(declared.declaration))
+  })
+  return applyCluster(operation, cluster, { ...options, wait: true })
+}

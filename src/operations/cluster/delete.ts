@@ -1,0 +1,163 @@
+import type { Cloud, CloudStep, Inventory, PlanStep } from '../../clouds/cloud.ts'
+import { HoldfastError, InvalidInputError } from '../../common/errors.ts'
+import { planDelete, planDeleteMachines } from '../../plan/delete.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
+import { isKey, keys } from '../../store/keys.ts'
+import type { HeldLock } from '../../store/lock.ts'
+import { deletionFormat } from '../../store/marks.ts'
+import { forgetCredentials } from '../access/credentials.ts'
+import { checkKubeconfig, removeKubeconfig } from '../access/export-kubeconfig.ts'
+import { carryOutSteps } from '../base/carry-out.ts'
+import { clusterNotFound, tryReadDeclared } from '../base/declared.ts'
+import { refuseLostLock, withOperationLock } from '../base/lock.ts'
+import type { Operation } from '../operation.ts'
+import { actOn } from './act.ts'
+
+/** More rounds than any deletion needs. Machines that were just starting are found in the next round. */
+const rounds = 5
+
+interface DeleteOptions {
+  /** Keeps volumes, claims and the state store's records, so that an update brings the same cluster back. */
+  keepVolumes?: boolean
+}
+
+/**
+ * What would be deleted.
+ * @throws HoldfastError `cluster-not-found` if nothing with that name exists.
+ */
+export async function planDeletion(
+  operation: Operation,
+  cluster: string,
+  options: DeleteOptions = {},
+): Promise<CloudStep[]> {
+  const cloud = await cloudOf(operation, cluster)
+  const own = await observeOwn(operation, cloud, cluster)
+  return own ? deletionSteps(cloud, cluster, own, options) : []
+}
+
+async function deletionSteps(
+  cloud: Cloud,
+  cluster: string,
+  inventory: Inventory,
+  { keepVolumes }: DeleteOptions,
+): Promise<CloudStep[]> {
+  const steps = keepVolumes ? planDeleteMachines(inventory) : planDelete(inventory)
+  return [...(await cloud.planDeletion(cluster, steps))]
+}
+
+/**
+ * Deletes machines, volumes, the network, the kubeconfig's context, and finally the cluster's records in the store.
+ * So an interrupted deletion is found again, and the same command completes it.
+ */
+export async function deleteCluster(
+  operation: Operation,
+  cluster: string,
+  options: DeleteOptions = {},
+): Promise<void> {
+  const cloud = await cloudOf(operation, cluster)
+  await withOperationLock(operation, cluster, async (lock) => {
+    if (options.keepVolumes) return removeEverything(operation, cloud, cluster, lock, options)
+    // If the machines belong to another store's cluster, so do the context and the credentials.
+    if (await observeOwn(operation, cloud, cluster)) {
+      await checkKubeconfig(operation, cluster)
+      await removeEverything(operation, cloud, cluster, lock, options)
+      await removeKubeconfig(operation, cluster)
+      await forgetCredentials(operation.home, cluster)
+    }
+    await refuseLostLock(lock, cluster)
+    await removeFromStore(operation, cluster)
+  })
+}
+
+/** What exists; undefined if the machines with that name belong to another store's cluster, which is reported. */
+async function observeOwn(
+  operation: Operation,
+  cloud: Cloud,
+  cluster: string,
+): Promise<Inventory | undefined> {
+  const seen = await observeOrRefusal(cloud, cluster)
+  if (!(seen instanceof HoldfastError)) return seen
+  const message = `${seen.message}: they stay, and only the declaration of ${cluster} in this store is deleted`
+  operation.report({ type: 'note', message })
+  return undefined
+}
+
+const observeOrRefusal = (cloud: Cloud, cluster: string): Promise<Inventory | HoldfastError> =>
+  cloud.observe(cluster).catch((error: unknown) => {
+    if (error instanceof HoldfastError && error.code === 'other-store') return error
+    throw error
+  })
+
+async function removeEverything(
+  operation: Operation,
+  cloud: Cloud,
+  cluster: string,
+  lock: HeldLock,
+  options: DeleteOptions,
+): Promise<void> {
+  const before = async (batch: readonly PlanStep[]): Promise<void> => {
+    await refuseLostLock(lock, cluster)
+    if (batch.some(({ action }) => action === 'delete-volume' || action === 'delete-claim'))
+      await markDeletion(operation, cluster)
+  }
+  for (let round = 1; round <= rounds; round++) {
+    const steps = await deletionSteps(cloud, cluster, await cloud.observe(cluster), options)
+    if (steps.length === 0) return
+    await carryOutSteps(operation, cluster, steps, (step) => actOn({ operation, cloud, cluster }, step), {
+      before,
+    })
+  }
+  const left = await deletionSteps(cloud, cluster, await cloud.observe(cluster), options)
+  if (left.length === 0) return
+  throw new HoldfastError(
+    'delete-incomplete',
+    `Could not delete ${left.map((step) => step.where).join(', ')}`,
+    {
+      remedy: 'Run the same command again.',
+    },
+  )
+}
+
+/** Call this before deleting anything that cannot be created again. */
+const markDeletion = ({ store }: Operation, cluster: string): Promise<unknown> =>
+  store.put(keys.deletion(cluster), deletionFormat.write({}))
+
+/**
+ * The cluster's own document is deleted late, its mark last, and the lock ends after that. Until then, the deletion
+ * can be repeated.
+ */
+async function removeFromStore(operation: Operation, cluster: string): Promise<void> {
+  const { store } = operation
+  await markDeletion(operation, cluster)
+  const last = [keys.clusterSpec(cluster), keys.deletion(cluster)]
+  const kept = [...last, keys.lock(cluster, 'operation')]
+  for (const key of await store.list(keys.cluster(cluster))) if (!kept.includes(key)) await store.delete(key)
+  for (const key of last) await store.delete(key)
+}
+
+/** Works even if the declaration is unreadable, because a deletion must always be possible. */
+async function cloudOf(operation: Operation, cluster: string): Promise<Cloud> {
+  const kind = await declaredKind(operation, cluster)
+  if (kind !== undefined) return operation.cloud(kind)
+  // Not declared (any more). Whatever an earlier deletion left is found by its name.
+  const local = await operation.localCloud()
+  if (isKey(keys.clusterSpec(cluster))) {
+    // An interrupted `up` may have left its lock, and an interrupted declaration its groups.
+    if ((await operation.store.list(keys.cluster(cluster))).length > 0) return local
+    const known = (await local.clusters()).includes(cluster)
+    if (known && !((await observeOrRefusal(local, cluster)) instanceof HoldfastError)) return local
+  }
+  throw await clusterNotFound(operation.store, cluster)
+}
+
+async function declaredKind(
+  operation: Operation,
+  cluster: string,
+): Promise<ClusterSpec['spec']['cloud'] | undefined> {
+  try {
+    return (await tryReadDeclared(operation.store, cluster))?.declaration.cluster.spec.cloud
+  } catch (error) {
+    if (error instanceof InvalidInputError) return 'local'
+    throw error
+  }
+}

@@ -1,0 +1,133 @@
+import type { CheckContext } from '../../checks/context.ts'
+import { lookAtEtcd, lookAtHealth } from '../../checks/health.ts'
+import { waitForResults } from '../../checks/run.ts'
+import { cordonedNodes } from '../../checks/unfinished.ts'
+import type { CheckResult } from '../../clouds/check-result.ts'
+import type { Cloud, PlanStep } from '../../clouds/cloud.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { rethrowTooNew } from '../../common/format.ts'
+import { untilClear } from '../../common/until.ts'
+import { type Health, whyNeeded } from '../../plan/health.ts'
+import { afterLook, afterSteps, mayHeal, type Obstacle, obstacles, type Roll } from '../../plan/roll.ts'
+import { refuseDeleted } from '../base/declared.ts'
+import { withEtcdMembers } from '../control-plane.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
+import { openCheckContext } from '../seats/checks.ts'
+
+/** Each look runs every check, while new machines need the processors. */
+const pauseMs = 1_000
+const slowPauseMs = 2_000
+/** How long checks that failed before may take to pass once the broken machines are gone. They may have another cause. */
+const healWithinMs = 60_000
+
+async function withContext<T>(
+  operation: Operation,
+  cluster: string,
+  action: (context: CheckContext) => Promise<T>,
+): Promise<T> {
+  const context = await openCheckContext(operation, cluster)
+  try {
+    return await action(context)
+  } finally {
+    context.close()
+  }
+}
+
+/**
+ * Waits until etcd keeps its quorum without this master.
+ * @throws HoldfastError `cluster-incomplete`
+ */
+export const untilSpare = (
+  operation: Operation,
+  cluster: string,
+  machine: string,
+  { timeoutMs, progress }: { timeoutMs: number; progress: (detail: string) => void },
+): Promise<void> =>
+  withContext(operation, cluster, async (context) => {
+    const reason = await untilClear(
+      async () => {
+        context.nextRound()
+        const [{ machines }, etcd] = await Promise.all([context.inventory(), lookAtEtcd(context)])
+        const why = whyNeeded({ machines, etcd }, machine)
+        if (why !== undefined) throwIfStopped(operation, cluster)
+        return why
+      },
+      { timeoutMs, everyMs: pauseMs, progress },
+    )
+    if (reason === undefined) return
+    throw new HoldfastError('cluster-incomplete', `${machine} is not replaced: ${reason}`, {
+      remedy: `See \`holdfast etcd status ${cluster}\`, then run the same command again.`,
+      exitCode: 3,
+    })
+  })
+
+/** What a plan needs from the running cluster. A cluster that does not answer can still be planned. */
+export const lookInside = async (
+  operation: Operation,
+  cluster: string,
+  { withHealth }: { withHealth: boolean },
+): Promise<{ cordoned: string[]; health?: Health }> =>
+  (await withContext(operation, cluster, async (context) => ({
+    ...(withHealth ? { health: await lookAtHealth(context) } : {}),
+    cordoned: await cordonedNodes(context).catch(() => []),
+  })).catch(rethrowTooNew)) ?? { cordoned: [] }
+
+/** Stands between the steps of a plan that replaces machines. */
+export interface Gate {
+  /**
+   * Waits until nothing is in the way of these steps.
+   * @throws HoldfastError `checks-not-passed`, with what is.
+   */
+  pass(next: readonly PlanStep[] | 'end', timeoutMs: number): Promise<void>
+  /** The look that let the last steps begin. */
+  seen(): Health | undefined
+}
+
+export function openGate(at: { operation: Operation; cloud: Cloud; cluster: string }, begun: Roll): Gate {
+  const { operation, cloud, cluster } = at
+  let roll = begun
+  let seen: Health | undefined
+
+  async function look(context: CheckContext, next: readonly PlanStep[] | 'end'): Promise<Obstacle[]> {
+    const health = await lookAtHealth(context).catch(messageOf)
+    if (typeof health === 'string') return [{ title: 'The cloud answers', reason: health }]
+    seen = health
+    roll = afterLook(roll, health)
+    // Agents cannot be relied on for this, because no new master becomes a node during the alarm. If it fails, the
+    // alarm is still there at the next look.
+    if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))
+      await withEtcdMembers(at, (etcd) => etcd.disarmIfRoomy()).catch(() => {})
+    return obstacles(roll, health, next)
+  }
+
+  return {
+    seen: () => seen,
+    async pass(next, timeoutMs) {
+      const deadline = performance.now() + timeoutMs
+      let healedByMs: number | undefined
+      const isHealing = (): boolean => {
+        if (next !== 'end' || !seen || !mayHeal(roll, seen)) return false
+        healedByMs ??= Math.min(performance.now() + healWithinMs, deadline - slowPauseMs)
+        return performance.now() < healedByMs
+      }
+      await withContext(operation, cluster, (context) => {
+        const results = async (): Promise<CheckResult[]> => {
+          const found = await look(context, next)
+          const awaited = found.length === 0 && isHealing() ? (seen?.failing ?? []) : found
+          return awaited.map((one) => ({ name: 'roll', ...one, ok: false }))
+        }
+        return waitForResults(results, {
+          timeoutMs,
+          pauseMs: cloud.limits.isSlow ? slowPauseMs : pauseMs,
+          report: operation.report,
+          mustPass: true,
+          between: async () => {
+            throwIfStopped(operation, cluster)
+            await refuseDeleted(operation.store, cluster)
+          },
+        })
+      })
+      if (next !== 'end') roll = afterSteps(roll, next)
+    },
+  }
+}

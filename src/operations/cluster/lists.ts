@@ -1,0 +1,88 @@
+import type { Inventory, Machine } from '../../clouds/cloud.ts'
+import { HoldfastError, InvalidInputError, type Problem } from '../../common/errors.ts'
+import { isTooNew } from '../../common/format.ts'
+import { outdatedMachines } from '../../plan/machine-settings.ts'
+import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
+import { type Heartbeat, readHeartbeat, repairsIn } from '../../store/heartbeats.ts'
+import type { StateStore } from '../../store/store.ts'
+import { declaredClusters, readDeclared } from '../base/declared.ts'
+import { type Operation, openDeclared } from '../operation.ts'
+
+/**
+ * All declared clusters, or the named one.
+ * @param leftOut is called for each cluster with a damaged or newer declaration. It is skipped, unless it was named or no
+ * other can be read.
+ * @throws HoldfastError `cluster-not-found`; `store-corrupt` or `invalid-input` for a damaged declaration.
+ */
+export async function listClusters(
+  store: StateStore,
+  name: string | undefined,
+  leftOut: (problem: Problem) => void,
+): Promise<Declaration[]> {
+  const names = name === undefined ? await declaredClusters(store) : [name]
+  const found: Declaration[] = []
+  const damaged: { cluster: string; error: HoldfastError }[] = []
+  for (const cluster of names) {
+    try {
+      found.push((await readDeclared(store, cluster)).declaration)
+    } catch (error) {
+      if (!isUnreadable(error)) throw error
+      damaged.push({ cluster, error })
+    }
+  }
+  const [first] = damaged
+  if (first && found.length === 0) throw first.error
+  for (const { cluster, error } of damaged) leftOut(damageOf(cluster, error))
+  return found
+}
+
+const isUnreadable = (error: unknown): error is HoldfastError =>
+  isTooNew(error) ||
+  error instanceof InvalidInputError ||
+  (error instanceof HoldfastError && error.code === 'store-corrupt')
+
+const damageOf = (cluster: string, { message, remedy }: HoldfastError): Problem => ({
+  severity: 'warning',
+  path: cluster,
+  message,
+  remedy: remedy ?? `\`holdfast get cluster ${cluster}\` says what is wrong.`,
+})
+
+export async function listGroups(store: StateStore, cluster: string): Promise<InstanceGroupSpec[]> {
+  return (await readDeclared(store, cluster)).declaration.groups
+}
+
+/** What the cloud has of this cluster. */
+export async function listInventory(operation: Operation, cluster: string): Promise<Inventory> {
+  const { cloud } = await openDeclared(operation, cluster)
+  return cloud.observe(cluster)
+}
+
+/** A machine with its last heartbeat, if there is one. */
+export interface ListedMachine extends Machine {
+  heartbeat?: Heartbeat
+  /** How it differs from its group; see `differences` in `src/plan/machine-settings.ts`. */
+  differences?: string[]
+  /** For a broken machine: when it will be restarted or replaced, or why not. */
+  repair?: string
+}
+
+export async function listMachines(operation: Operation, cluster: string): Promise<ListedMachine[]> {
+  const { declaration, cloud } = await openDeclared(operation, cluster)
+  const [inventory, agentSha256] = await Promise.all([cloud.observe(cluster), cloud.agentSha256()])
+  const outdated = new Map(
+    outdatedMachines(declaration, inventory, agentSha256).map((one) => [one.machine.id, one.differences]),
+  )
+  const listed: ListedMachine[] = await Promise.all(
+    inventory.machines.map(async (machine) => {
+      const heartbeat = await readHeartbeat(operation.store, cluster, machine.id)
+      const differences = outdated.get(machine.id)
+      return { ...machine, ...(heartbeat ? { heartbeat } : {}), ...(differences ? { differences } : {}) }
+    }),
+  )
+  const repairs = repairsIn(listed.map(({ role, heartbeat }) => (role === 'master' ? heartbeat : undefined)))
+  return listed.map((machine) => {
+    const repair = repairs.get(machine.id)
+    return repair ? { ...machine, repair } : machine
+  })
+}

@@ -1,0 +1,100 @@
+import type { DrainSettings, PlanStep } from '../../clouds/cloud.ts'
+import type { Problem } from '../../common/errors.ts'
+import { applyProblems } from '../../plan/apply-problems.ts'
+import { brokenMachines } from '../../plan/health.ts'
+import { issuerProblems } from '../../plan/issuer-problems.ts'
+import { legacyProblems } from '../../plan/legacy-machines.ts'
+import { type OutdatedMachine, outdatedMachines } from '../../plan/machine-settings.ts'
+import { type QuorumLine, quorumProblems, simulateQuorum } from '../../plan/quorum-line.ts'
+import { volumeProblems } from '../../plan/recorded-volumes.ts'
+import { beginRoll, healthProblems, type Roll } from '../../plan/roll.ts'
+import { planSteps, type Replacements } from '../../plan/rolling-update.ts'
+import { endedBy } from '../../plan/take-back.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { validateDeclaration } from '../../spec/validate.ts'
+import { readSeatRecords } from '../../store/etcd-records.ts'
+import { type Declared, readDeclared, refuseUnfinishedDeletion } from '../base/declared.ts'
+import { planDestination } from '../etcd/backup-destination.ts'
+import type { Operation } from '../operation.ts'
+import { lookInside } from './health.ts'
+
+/** The steps of a change, and problems that prevent it. */
+export interface Plan {
+  cluster: string
+  declared: Declared
+  /** The same array that `applyCluster` carries out. */
+  steps: readonly PlanStep[]
+  /** etcd after each step. */
+  quorum: readonly QuorumLine[]
+  problems: readonly Problem[]
+  /** Machines that will still have old settings after this plan. */
+  outdated: readonly OutdatedMachine[]
+  /** What was wrong before its first step. */
+  roll: Roll
+}
+
+export interface PlanOptions {
+  /** Also replaces running machines with old settings. */
+  replace?: Replacements | undefined
+  /** Plans for a declaration that is not stored yet. */
+  change?: ((declaration: Declaration) => Declaration) | undefined
+  drain?: DrainSettings | undefined
+  /** Does not look into the running cluster. Its state changes the steps, but causes no error. */
+  errorsOnly?: boolean
+  /** Leaves the destination of backups as it is. */
+  keepsDestination?: boolean | undefined
+}
+
+/** Compares the declaration with what exists. Changes nothing. */
+export async function planCluster(
+  operation: Operation,
+  cluster: string,
+  { replace, change = (same) => same, drain, errorsOnly, keepsDestination }: PlanOptions = {},
+): Promise<Plan> {
+  const declared = await readDeclared(operation.store, cluster)
+  await refuseUnfinishedDeletion(operation.store, cluster)
+  const declaration = change(declared.declaration)
+  const cloud = await operation.cloud(declaration.cluster.spec.cloud)
+  const seats = await readSeatRecords(operation.store, cluster)
+  const [inventory, found, agentSha256] = await Promise.all([
+    cloud.observe(cluster),
+    cloud.check(declaration),
+    cloud.agentSha256(),
+  ])
+  const plain = planSteps(declaration, inventory, { agentSha256, seats }, replace)
+  // Only masters with agents have seats.
+  const runs = seats.length > 0 && inventory.machines.some(({ role }) => role === 'master')
+  const withHealth = endedBy(plain, inventory).length > 0
+  const { cordoned = [], health = undefined } =
+    runs && !errorsOnly ? await lookInside(operation, cluster, { withHealth }) : {}
+  const facts = { agentSha256, seats, cordoned, broken: brokenMachines(health) }
+  const general = planSteps(declaration, inventory, facts, replace)
+  const copies = keepsDestination ? undefined : await planDestination(operation, declaration.cluster)
+  // First, so that nothing changes if the destination does not work.
+  const steps = [...(copies?.steps ?? []), ...(await cloud.plan(cluster, general, declaration))]
+  const quorum = simulateQuorum(steps, inventory)
+  const replaced = new Set(steps.flatMap((step) => ('machine' in step ? [step.machine] : [])))
+  const outdated = outdatedMachines(declaration, inventory, agentSha256)
+  return {
+    cluster,
+    declared,
+    steps,
+    quorum,
+    problems: [
+      ...validateDeclaration(declaration),
+      ...applyProblems(declaration, inventory),
+      ...issuerProblems(declaration.cluster, inventory),
+      ...legacyProblems(declaration, inventory, steps),
+      ...quorumProblems(steps, quorum),
+      ...volumeProblems(seats, inventory.volumes),
+      ...found,
+      ...(copies?.problems ?? []),
+      ...healthProblems(steps, health),
+    ],
+    outdated: outdated.filter(({ machine }) => !replaced.has(machine.id)),
+    roll: beginRoll(steps, inventory, health, {
+      outdated: replace && !replace.machines ? outdated.map(({ machine }) => machine.id) : [],
+      cloudOnly: drain?.cloudOnly ?? false,
+    }),
+  }
+}

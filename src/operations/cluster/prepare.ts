@@ -1,0 +1,30 @@
+import { InvalidInputError } from '../../common/errors.ts'
+import { type ClusterSpec, type Declaration, runsOnThisHost } from '../../spec/types.ts'
+import type { Operation } from '../operation.ts'
+
+/**
+ * Warns about possible problems with this machine.
+ * @throws InvalidInputError with all problems if it cannot run the cluster. Nothing was changed then.
+ */
+export async function checkMachine(operation: Operation, declaration: Declaration): Promise<void> {
+  const { spec } = declaration.cluster
+  if (!runsOnThisHost(spec)) return
+  const problems = await (await operation.cloud(spec.cloud)).check(declaration)
+  const refusal = problems.find(({ path }) => path === 'host.system' || path === 'host.user')
+  if (refusal) throw new InvalidInputError(`${refusal.message}. ${refusal.remedy}`, [refusal])
+  if (problems.some((problem) => problem.severity === 'error')) {
+    throw new InvalidInputError(
+      'This machine does not meet the requirements',
+      problems,
+      'Nothing was changed.',
+    )
+  }
+  for (const { message, remedy } of problems) {
+    operation.report({ type: 'warning', message: remedy ? `${message}. ${remedy}` : message })
+  }
+}
+
+/** Installs missing packages on this machine and gets the machines' assets. */
+export async function fetchAssets(operation: Operation, cluster: ClusterSpec): Promise<void> {
+  if (runsOnThisHost(cluster.spec)) await operation.assets(cluster.spec.kubernetesVersion)
+}

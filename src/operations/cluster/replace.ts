@@ -1,0 +1,164 @@
+import { HoldfastError, InvalidInputError, type Problem } from '../../common/errors.ts'
+import { fixedFieldProblems } from '../../plan/fixed-fields.ts'
+import { upgradeProblems } from '../../plan/versions.ts'
+import { changedUuidProblems } from '../../spec/aws.ts'
+import { assignSeats } from '../../spec/defaults.ts'
+import { diffDeclarations } from '../../spec/difference.ts'
+import { declaredGroups } from '../../spec/master-groups.ts'
+import { parseDocuments } from '../../spec/parse.ts'
+import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../spec/types.ts'
+import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
+import { writeCluster, writeGroup } from '../../spec/write.ts'
+import { keys } from '../../store/keys.ts'
+import { StoreConflictError } from '../../store/store.ts'
+import {
+  anotherName,
+  type Declared,
+  nameStays,
+  readDeclared,
+  refuseUnfinishedDeletion,
+  requireCluster,
+} from '../base/declared.ts'
+import { openJournal } from '../base/journal.ts'
+import { withOperationLock } from '../base/lock.ts'
+import type { Operation } from '../operation.ts'
+
+interface ReplaceInput {
+  text: string
+  file: string
+  /** The cluster that was named on the command line. */
+  cluster: string | undefined
+  /** The text is that cluster's declaration from an editor. */
+  edited?: boolean
+}
+
+/**
+ * Replaces the documents in a text and keeps the others. A document is only written if no one else has changed it.
+ * @returns the cluster's name.
+ * @throws InvalidInputError with all problems of the text; HoldfastError `declaration-conflict`.
+ */
+export async function replaceDeclared(operation: Operation, input: ReplaceInput): Promise<string> {
+  const parsed = parseDocuments(input.text, input.file)
+  throwOnErrors(parsed.problems, input.file)
+  const cluster = clusterOf(parsed.documents, input)
+  // A lock is a record in the store, so it must not be created for a cluster that does not exist.
+  await requireCluster(operation.store, cluster)
+  return withOperationLock(operation, cluster, async () => {
+    const declared = await readDeclared(operation.store, cluster)
+    // If a file omits the version, ranges, egress or UUID, they stay the same.
+    const present = declared.declaration.cluster.spec
+    const { documents } = parseDocuments(input.text, input.file, { present })
+    const wanted = merge(declared.declaration, documents)
+    throwOnErrors(validateDeclaration(wanted), input.file)
+    const { cloud: kind } = declared.declaration.cluster.spec
+    const inventory = await (await operation.cloud(kind)).observe(cluster)
+    if (inventory.network || inventory.volumes.length > 0)
+      throwOnErrors(changedUuidProblems(declared.declaration.cluster, wanted.cluster), input.file)
+    // Before anything is created, everything may change.
+    if (inventory.network) {
+      throwOnErrors(
+        [
+          ...fixedFieldProblems(declared.declaration.cluster, wanted.cluster),
+          ...upgradeProblems(wanted.cluster.spec.kubernetesVersion, inventory),
+        ],
+        input.file,
+      )
+    }
+    await writeDeclared(operation, declared, wanted)
+    return cluster
+  })
+}
+
+/**
+ * Writes changed documents, each by compare-and-swap. The caller holds the operation lock.
+ * @returns whether anything changed.
+ */
+export async function writeDeclared(
+  operation: Operation,
+  declared: Declared,
+  wanted: Declaration,
+): Promise<boolean> {
+  const { store } = operation
+  const cluster = wanted.cluster.metadata.name
+  const changed = new Set(
+    diffDeclarations(declared.declaration, wanted).map(
+      ({ path }) => /^groups\[([^\]]+)\]/.exec(path)?.[1] ?? '',
+    ),
+  )
+  if (changed.size === 0) return false
+  await refuseUnfinishedDeletion(store, cluster)
+  const journal = await openJournal(store, cluster, 'replace')
+  const put = (key: string, text: string) => {
+    const revision = declared.revisions[key]
+    return store.put(key, text, revision === undefined ? { ifAbsent: true } : { ifRevision: revision })
+  }
+  try {
+    for (const group of declaredGroups(wanted)) {
+      const { name } = group.metadata
+      if (changed.has(name)) await put(keys.group(cluster, name), writeGroup(group))
+    }
+    const kept = new Set(wanted.groups.map(({ metadata }) => keys.group(cluster, metadata.name)))
+    for (const { metadata } of declared.declaration.groups) {
+      const key = keys.group(cluster, metadata.name)
+      const revision = declared.revisions[key]
+      if (!kept.has(key) && revision !== undefined) await store.delete(key, { ifRevision: revision })
+    }
+    if (changed.has('')) await put(keys.clusterSpec(cluster), writeCluster(wanted.cluster))
+  } catch (error) {
+    await journal.end(error)
+    if (!(error instanceof StoreConflictError)) throw error
+    throw new HoldfastError('declaration-conflict', `Someone else changed ${cluster} at the same time`, {
+      remedy: `Check \`holdfast get cluster ${cluster} -o yaml\`, and repeat your change.`,
+      exitCode: 4,
+      cause: error,
+    })
+  }
+  await journal.end()
+  return true
+}
+
+function merge(existing: Declaration, documents: readonly (ClusterSpec | InstanceGroupSpec)[]): Declaration {
+  let { cluster } = existing
+  const groups = [...existing.groups]
+  for (const document of documents) {
+    if (document.kind === 'Cluster') {
+      cluster = document
+      continue
+    }
+    const at = groups.findIndex((group) => group.metadata.name === document.metadata.name)
+    const before = groups[at]
+    if (!before) groups.push(document)
+    // If a file omits the seat, it stays the same.
+    else groups[at] = document.spec.seat === undefined ? withSeat(document, before.spec.seat) : document
+  }
+  return { cluster, groups: assignSeats(groups) }
+}
+
+const withSeat = (group: InstanceGroupSpec, seat: string | undefined): InstanceGroupSpec =>
+  seat === undefined ? group : { ...group, spec: { ...group.spec, seat } }
+
+function clusterOf(
+  documents: readonly (ClusterSpec | InstanceGroupSpec)[],
+  { file, cluster, edited }: ReplaceInput,
+): string {
+  const names = new Set(
+    documents.map((document) =>
+      document.kind === 'Cluster' ? document.metadata.name : document.metadata.cluster,
+    ),
+  )
+  const [only = cluster] = names
+  if (only === undefined || names.size > 1) {
+    throw new InvalidInputError(
+      `${file} contains several clusters: ${[...names].join(', ')}`,
+      [],
+      edited ? nameStays : 'Use one file per cluster.',
+    )
+  }
+  if (cluster !== undefined && cluster !== only) throw anotherName(file, only, cluster, edited)
+  return only
+}
+
+function throwOnErrors(problems: readonly Problem[], file: string): void {
+  if (sortProblems(problems).errors.length === 0) return
+  throw new InvalidInputError(`${file} cannot be used`, [...problems], 'Nothing was changed.')
+}

@@ -1,0 +1,111 @@
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { keys } from '../../store/keys.ts'
+import { checkWritable } from '../../store/open.ts'
+import { exportedEntry } from '../access/admin-entry.ts'
+import { addContext, checkKubeconfig } from '../access/export-kubeconfig.ts'
+import { clusterDeleted, refuseUnfinishedDeletion, tryReadDeclared } from '../base/declared.ts'
+import { withOperationLock, withUpLock } from '../base/lock.ts'
+import { logsHint, type Operation } from '../operation.ts'
+import { applyCluster } from './apply.ts'
+import { writeFirst } from './create.ts'
+import { checkMachine, fetchAssets } from './prepare.ts'
+import { writeDeclared } from './replace.ts'
+import { validateCluster } from './validate.ts'
+
+/**
+ * What `up` will declare, given the existing declaration.
+ * @throws InvalidInputError if `up` may not make this change.
+ */
+export type Wanted = (existing: Declaration | undefined) => Promise<Declaration>
+
+/**
+ * Brings a cluster up: declares it if necessary, carries out its plan, and waits until every check passes. It can be
+ * killed at any moment and run again, and changes nothing if everything is there. If it fails, everything created so
+ * far is kept, and the error says where the logs are. A second `up` of the same cluster waits for the first. A
+ * deletion only waits for the current steps and then ends the `up`.
+ * @throws HoldfastError `cluster-not-ready` with the missing conditions and their last reasons; `cluster-deleted`.
+ */
+export async function up(
+  operation: Operation,
+  cluster: string,
+  wanted: Wanted,
+  options: { timeoutMs: number },
+): Promise<{ context: string; changed: boolean }> {
+  await refuseUnfinishedDeletion(operation.store, cluster)
+  const existing = await tryReadDeclared(operation.store, cluster)
+  const declaration = await wanted(existing?.declaration)
+  await checkMachine(operation, declaration)
+  await checkKubeconfig(operation)
+  await checkWritable(operation.store)
+  let wasDeclared = existing !== undefined
+  const look = async () => {
+    wasDeclared ||= (await operation.store.get(keys.clusterSpec(cluster))) !== undefined
+  }
+  const bringUp = async () => {
+    try {
+      await fetchAssets(operation, declaration.cluster)
+      const declaredNow = await declare(operation, cluster, wanted, wasDeclared)
+      const plan = await applyCluster(operation, cluster)
+      await validateCluster(operation, cluster, { waitMs: options.timeoutMs, mustPass: true })
+      const { context } = await addContext(operation, await exportedEntry(operation, cluster))
+      return { context, changed: declaredNow || plan.steps.length > 0 }
+    } catch (error) {
+      throw await withWhatIsKept(operation, cluster, error)
+    }
+  }
+  return withUpLock(operation, cluster, bringUp, look)
+}
+
+/** Adds to an error what is left and how to continue. Bad input and interruptions already say that. */
+async function withWhatIsKept(operation: Operation, cluster: string, error: unknown): Promise<unknown> {
+  const known = error instanceof HoldfastError ? error : undefined
+  if (known?.code === 'cluster-deleted') return error
+  // It was declared a moment ago.
+  if (known?.code === 'cluster-not-found') return clusterDeleted(cluster)
+  if (known?.exitCode === 2 || known?.exitCode === 130) return error
+  const notReady = known?.code === 'checks-not-passed'
+  const remedies = [
+    known ? known.remedy : 'This is a bug in Holdfast. HOLDFAST_DEBUG=1 shows where it happened.',
+    await keptText(operation, cluster),
+  ]
+  return new HoldfastError(notReady ? 'cluster-not-ready' : (known?.code ?? 'unexpected'), messageOf(error), {
+    // The checks' own remedy repeats commands that this text contains.
+    remedy: remedies
+      .slice(notReady ? 1 : 0)
+      .filter(Boolean)
+      .join(' '),
+    exitCode: known?.exitCode ?? 1,
+    cause: error,
+  })
+}
+
+async function keptText(operation: Operation, cluster: string): Promise<string> {
+  const isDeclared = await operation.store.get(keys.clusterSpec(cluster)).then(Boolean, () => true)
+  return isDeclared
+    ? `Everything was kept. ${logsHint(operation, cluster)} Run the same command again to continue, or \`holdfast delete cluster ${cluster} --yes\` to delete the cluster.`
+    : 'Nothing is declared yet. Run the same command again to continue.'
+}
+
+/**
+ * Preparing this machine may take long, and the declaration may have changed since. The one under the lock counts.
+ * @returns whether anything was written.
+ */
+async function declare(
+  operation: Operation,
+  cluster: string,
+  wanted: Wanted,
+  wasDeclared: boolean,
+): Promise<boolean> {
+  return withOperationLock(operation, cluster, async () => {
+    const declared = await tryReadDeclared(operation.store, cluster)
+    // If someone deleted the cluster in the meantime, it is not created again. A deletion also removes the record of
+    // an `up`, so an `up` that has not declared anything yet notices too.
+    const isWanted = !wasDeclared && (await operation.store.get(keys.lock(cluster, 'up')))
+    if (!declared && !isWanted) throw clusterDeleted(cluster)
+    const declaration = await wanted(declared?.declaration)
+    if (declared) return writeDeclared(operation, declared, declaration)
+    await writeFirst(operation, declaration)
+    return true
+  })
+}

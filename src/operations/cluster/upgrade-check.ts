@@ -1,0 +1,88 @@
+import { InvalidInputError, type Problem } from '../../common/errors.ts'
+import { type KubeApi, type KubeObject, kubeApi } from '../../controlplane/api.ts'
+import { compareVersions } from '../../plan/versions.ts'
+import { controlPlaneOf } from '../control-plane.ts'
+import { type Operation, openDeclared } from '../operation.ts'
+
+/** An API that a client has used since an apiserver started, and the release that removes it, such as `1.38`. */
+export interface DeprecatedApi {
+  group: string
+  version: string
+  resource: string
+  removedIn: string
+}
+
+/** Reads them from an apiserver's metrics. Pure. */
+const deprecatedApis = (metrics: string): DeprecatedApi[] =>
+  metrics.split('\n').flatMap((line) => {
+    const labels = /^apiserver_requested_deprecated_apis\{(.*)\} 1$/.exec(line)?.[1]
+    if (labels === undefined) return []
+    const value = (name: string): string => new RegExp(`(?:^|,)${name}="([^"]*)"`).exec(labels)?.[1] ?? ''
+    const removedIn = value('removed_release')
+    // Some have no removal date.
+    if (removedIn === '') return []
+    return [{ group: value('group'), version: value('version'), resource: value('resource'), removedIn }]
+  })
+
+/** A few examples are enough. */
+const mostNames = 5
+
+/**
+ * Finds reasons against an upgrade: clients of APIs that the new version removes, unless `force` is set, and etcd
+ * members that are too old for the new etcd.
+ * @throws InvalidInputError with each API and the objects last written through it.
+ */
+export async function refuseUnsafeUpgrade(
+  operation: Operation,
+  cluster: string,
+  version: string,
+  { force }: { force: boolean },
+): Promise<void> {
+  const controlPlane = await controlPlaneOf(operation, cluster)
+  await controlPlane.checkUpgrade(version)
+  if (force) return
+  const { cloud } = await openDeclared(operation, cluster)
+  const { machines } = await cloud.observe(cluster)
+  const problems = new Map<string, Problem>()
+  for (const master of machines.filter(({ role, state }) => role === 'master' && state === 'running')) {
+    const api = kubeApi(await controlPlane.apiserver(master))
+    try {
+      for (const used of deprecatedApis(await api.rawGet('/metrics'))) {
+        if (compareVersions(used.removedIn, version) > 0) continue
+        const path = `${used.group === '' ? '' : `${used.group}/`}${used.version}`
+        const objects = await writtenThrough(api, path, used.resource)
+        problems.set(`${path} ${used.resource}`, {
+          severity: 'error',
+          path: `${used.resource} in ${path}`,
+          message: `Kubernetes ${used.removedIn} removes this API, and clients use it${objects.length > 0 ? ` for ${objects.join(', ')}` : ''}`,
+          remedy: 'Update these clients.',
+        })
+      }
+    } finally {
+      api.close()
+    }
+  }
+  if (problems.size === 0) return
+  throw new InvalidInputError(
+    `Clients of ${cluster} use APIs that Kubernetes ${version} does not have`,
+    [...problems.values()],
+    'Apiservers remember this until they restart. Use --force if the clients have been updated since.',
+  )
+}
+
+interface Managed extends KubeObject {
+  metadata?: KubeObject['metadata'] & { managedFields?: { apiVersion?: string; manager?: string }[] }
+}
+
+/** `NAMESPACE/NAME (CLIENT)` of the first objects. */
+async function writtenThrough(api: KubeApi, version: string, resource: string): Promise<string[]> {
+  const prefix = version.includes('/') ? '/apis' : '/api'
+  const { items } = await api.list<Managed>(`${prefix}/${version}/${resource}?limit=500`)
+  return items
+    .flatMap(({ metadata }) => {
+      const entry = metadata?.managedFields?.find(({ apiVersion }) => apiVersion === version)
+      const name = [metadata?.namespace, metadata?.name].filter(Boolean).join('/')
+      return entry ? [`${name} (${entry.manager ?? 'unknown client'})`] : []
+    })
+    .slice(0, mostNames)
+}

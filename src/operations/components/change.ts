@@ -1,0 +1,104 @@
+import type { Cloud } from '../../clouds/cloud.ts'
+import { stoppedFolder } from '../../common/constants.ts'
+import { HoldfastError } from '../../common/errors.ts'
+import { type ComponentName, planChange, unitNames } from '../../quorum/components.ts'
+import { type ComponentStatus, probeMachine } from './look.ts'
+
+export type ComponentAction = 'stop' | 'start' | 'restart'
+
+/** One component in its requested state. */
+export interface ChangedComponent {
+  machine: string
+  component: string
+  state: 'stopped' | 'ready'
+  /** Time until its process had ended or it was ready. */
+  afterMs: number
+}
+
+export interface MachineChange {
+  machine: string
+  /** The state of its components just before. */
+  own: readonly ComponentStatus[]
+  /** Components that were stopped on purpose. */
+  stopped: readonly ComponentName[]
+  wanted: readonly ComponentName[]
+}
+
+const endTimeoutMs = 90_000
+const readyTimeoutMs = 120_000
+
+const isUnit = (name: ComponentName): boolean => unitNames.includes(name)
+
+/**
+ * Leaves marks on the machine and waits for their effect. The machine itself follows them, so the change is
+ * completed even if this process is killed.
+ * @throws HoldfastError `component-not-changed`.
+ */
+export async function changeMachine(
+  cloud: Cloud,
+  action: ComponentAction,
+  change: MachineChange,
+): Promise<ChangedComponent[]> {
+  const { machine, own, wanted } = change
+  if (action !== 'stop') return changeTogether(cloud, action, change)
+  const pods = wanted.filter((name) => !isUnit(name))
+  const units = wanted.filter(isUnit)
+  if (pods.length > 0 && !own.some(({ component, ready }) => component === 'containerd' && ready)) {
+    throw new HoldfastError(
+      'component-not-changed',
+      `containerd is down on ${machine}, and only it can stop containers`,
+      {
+        remedy: `Run \`holdfast component start containerd --on ${machine}\` first.`,
+      },
+    )
+  }
+  // Containers stop before the programs that run them.
+  const ended = pods.length > 0 ? await changeTogether(cloud, action, { ...change, wanted: pods }) : []
+  return units.length > 0
+    ? [...ended, ...(await changeTogether(cloud, action, { ...change, wanted: units }))]
+    : ended
+}
+
+const changeScript = `
+set -e
+mkdir -p "$1"
+cd "$1"
+rm -f $2
+for name in $3; do : >"$name"; done
+sync .
+[ -z "$5" ] || systemctl "$4" $5`
+
+async function changeTogether(
+  cloud: Cloud,
+  action: ComponentAction,
+  { machine, own, stopped, wanted }: MachineChange,
+): Promise<ChangedComponent[]> {
+  const { mark, unmark, awaited } = planChange(action, wanted, stopped)
+  // systemd does not start what is marked, and kubelet does not start without containerd.
+  const units = [...new Set([...wanted, ...unmark])].filter(isUnit)
+  if (action === 'start' && units.includes('containerd')) units.push('kubelet')
+  const restarts = action === 'restart'
+  const marks = restarts ? mark.filter((name) => !isUnit(name)).map((name) => `${name}.restart`) : mark
+  const host = await cloud.host(machine)
+  const words = [stoppedFolder, unmark.join(' '), marks.join(' '), action, units.join(' ')]
+  await host.run(['sh', '-c', changeScript, 'sh', ...words])
+  await cloud.followMarks(machine)
+
+  const former = own.filter(({ component }) => restarts && awaited.includes(component))
+  const until = {
+    state: action === 'stop' ? ('ended' as const) : ('ready' as const),
+    timeoutMs: action === 'stop' ? endTimeoutMs : readyTimeoutMs,
+    not: former.flatMap(({ pid }) => pid ?? []),
+  }
+  const probed = await probeMachine(cloud, machine, awaited, until)
+  const late = probed.find(({ ms }) => ms === undefined)
+  if (late) {
+    const what = action === 'stop' ? 'still runs' : `is not ready${late.why ? ` (${late.why})` : ''}`
+    const after = `after ${until.timeoutMs / 1000} s`
+    throw new HoldfastError('component-not-changed', `${late.name} on ${machine} ${what} ${after}`, {
+      remedy: `Check \`holdfast logs ${machine}\` and \`holdfast logs ${machine} --component ${late.name}\`.`,
+    })
+  }
+  const state = action === 'stop' ? 'stopped' : 'ready'
+  return probed.map(({ name, ms = 0 }) => ({ machine, component: name, state, afterMs: ms }))
+}

@@ -1,0 +1,147 @@
+import type { Machine } from '../../clouds/cloud.ts'
+import { HoldfastError } from '../../common/errors.ts'
+import { asStep } from '../../common/events.ts'
+import { untilClear } from '../../common/until.ts'
+import { type ComponentName, planChange } from '../../quorum/components.ts'
+import { mayStop } from '../../quorum/may-stop.ts'
+import { withOperationLock } from '../base/lock.ts'
+import { refuseLegacyAgents } from '../base/machine-task.ts'
+import { withEtcdMembers } from '../control-plane.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
+import { type ChangedComponent, type ComponentAction, changeMachine } from './change.ts'
+import { componentsOf, lookAtComponents, mastersSeen } from './look.ts'
+import type { Place } from './place.ts'
+import { noteStopped } from './stopped-note.ts'
+
+export interface ChangeOptions {
+  /** If empty: everything that was stopped on purpose. */
+  names: readonly ComponentName[]
+  /** Also stops what a quorum or the last apiserver needs. */
+  force: boolean
+  /** One machine after the other. */
+  rolling: boolean
+}
+
+const balancedTimeoutMs = 30_000
+
+/**
+ * Stops, starts or restarts components on the chosen machines, and waits until that is done.
+ * @throws HoldfastError `component-needed`, `component-not-changed`.
+ */
+export async function changeComponents(
+  operation: Operation,
+  place: Place,
+  action: ComponentAction,
+  options: ChangeOptions,
+): Promise<ChangedComponent[]> {
+  refuseLegacyAgents(place.chosen, 'stop and start components')
+  const run = () => changeInTurn(operation, place, action, options)
+  // Two commands at once could each stop a member. Starting is harmless, and must work without the state store.
+  return action === 'start' || options.force ? run() : withOperationLock(operation, place.cluster, run)
+}
+
+/** The same for an operation that holds the lock already. */
+export async function changeInTurn(
+  operation: Operation,
+  place: Place,
+  action: ComponentAction,
+  options: ChangeOptions,
+): Promise<ChangedComponent[]> {
+  const { cluster, chosen } = place
+  const rounds = options.rolling ? chosen.map((machine) => [machine]) : [chosen]
+  const changed: ChangedComponent[] = []
+  for (const machines of rounds) {
+    throwIfStopped(operation, cluster)
+    if (options.rolling && action === 'restart') await handOver(operation, place, machines, options.names)
+    const now = await changeRound(operation, place, machines, action, options)
+    changed.push(...now)
+    if (options.rolling) await untilBalanced(place, now)
+  }
+  return changed
+}
+
+/** While a leader restarts, every write waits for an election. If it cannot hand over, it restarts nevertheless. */
+async function handOver(
+  operation: Operation,
+  { cluster }: Place,
+  machines: readonly Machine[],
+  names: readonly ComponentName[],
+): Promise<void> {
+  if (!names.some((name) => name.startsWith('etcd-'))) return
+  for (const { id } of machines) {
+    await withEtcdMembers({ operation, cluster }, (members) => members.moveLeaders(id)).catch(() => {})
+  }
+}
+
+/** Changes all of these machines at the same time. */
+async function changeRound(
+  operation: Operation,
+  { cloud, cluster, masters }: Place,
+  machines: readonly Machine[],
+  action: ComponentAction,
+  { names, force }: ChangeOptions,
+): Promise<ChangedComponent[]> {
+  const workers = machines.filter(({ role }) => role !== 'master')
+  const seen = await lookAtComponents(cloud, [...masters, ...workers])
+  const changes = machines.flatMap((machine) => {
+    const own = seen.filter((one) => one.machine === machine.id)
+    const stopped = own.filter(({ isStopped }) => isStopped).map(({ component }) => component)
+    const wanted =
+      names.length > 0 ? componentsOf(cloud, machine).filter((name) => names.includes(name)) : stopped
+    return wanted.length > 0 ? [{ machine: machine.id, own, stopped, wanted }] : []
+  })
+  if (action !== 'start' && !force) {
+    const stops = changes.flatMap(({ machine, wanted }) =>
+      wanted.map((component) => ({ machine, component })),
+    )
+    const answer = mayStop(mastersSeen(masters, seen), stops)
+    if (!answer.may) throw refused(action, answer.reason, changes.length > 1)
+  }
+  const changed = await Promise.all(
+    changes.map((change) => {
+      const verb = { stop: 'Stop', start: 'Start', restart: 'Restart' }[action]
+      const title = `${verb} ${change.wanted.join(', ')} on ${change.machine}`
+      const { machine, stopped, wanted } = change
+      const { unmark } = planChange(action, wanted, stopped)
+      const after =
+        action === 'stop' ? [...stopped, ...wanted] : stopped.filter((one) => !unmark.includes(one))
+      const note = (): Promise<void> => noteStopped(operation.store, cluster, machine, after)
+      return asStep(operation.report, `${action} ${machine}`, title, async () => {
+        // In doubt, a component counts as stopped: from before its stop until after its start.
+        const [done] = await Promise.all([changeMachine(cloud, action, change), action === 'stop' && note()])
+        if (unmark.length > 0) await note()
+        return done
+      })
+    }),
+  )
+  return changed.flat()
+}
+
+const refused = (action: 'stop' | 'restart', reason: string, several: boolean): HoldfastError =>
+  new HoldfastError(
+    'component-needed',
+    `Nothing was ${action === 'stop' ? 'stopped' : 'restarted'}: ${reason}`,
+    {
+      remedy:
+        action === 'restart' && several
+          ? 'Use --rolling to restart one machine after the other.'
+          : `Use --force to ${action} it anyway.`,
+    },
+  )
+
+/** The next master's turn comes once the load balancer uses this one again. */
+async function untilBalanced({ cloud, cluster }: Place, changed: readonly ChangedComponent[]): Promise<void> {
+  const apiservers = changed.filter(({ component }) => component === 'kube-apiserver')
+  const names = await untilClear(
+    async () => {
+      const targets = (await cloud.endpointTargets(cluster)) ?? []
+      const down = targets.filter(({ name, up }) => !up && apiservers.some(({ machine }) => machine === name))
+      return down.map(({ name }) => name).join(', ') || undefined
+    },
+    { timeoutMs: balancedTimeoutMs, everyMs: 100 },
+  )
+  if (names === undefined) return
+  throw new HoldfastError('component-not-changed', `The load balancer does not reach ${names}`, {
+    remedy: `Check \`holdfast component status --on ${names}\`.`,
+  })
+}

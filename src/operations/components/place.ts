@@ -1,0 +1,74 @@
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import { HoldfastError } from '../../common/errors.ts'
+import { declaredClusters, readDeclared } from '../base/declared.ts'
+import { machineNotFound } from '../machines/machines.ts'
+import type { Operation } from '../operation.ts'
+
+export interface Place {
+  cloud: Cloud
+  cluster: string
+  masters: Machine[]
+  /** The selected machines. */
+  chosen: Machine[]
+}
+
+/**
+ * The machines of a cluster, or those that are named. For clusters of this host, only the cloud is asked, because this
+ * must work while the state store is down.
+ * @throws HoldfastError `cluster-not-found`, `machine-not-found`.
+ */
+export async function findPlace(
+  operation: Operation,
+  given: string | undefined,
+  on: readonly string[],
+): Promise<Place> {
+  const known = await findClusters(operation)
+  const clusters = known.map(({ cluster }) => cluster)
+  const candidates = known.filter(({ cluster }) => given === undefined || cluster === given)
+  const found = await Promise.all(
+    candidates.map(async (one) => ({ ...one, machines: (await one.cloud.observe(one.cluster)).machines })),
+  )
+  const fitting =
+    on.length === 0 ? found : found.filter(({ machines }) => machines.some(({ id }) => on.includes(id)))
+  const [only] = fitting
+  if (candidates.length === 0) throw notFound(given, clusters)
+  const names = found.flatMap(({ machines }) => machines.map(({ id }) => id))
+  const unknown = on.find((name) => !names.includes(name))
+  if (unknown !== undefined) throw machineNotFound(unknown, names)
+  if (!only || fitting.length > 1) {
+    throw new HoldfastError('cluster-not-found', `There are several clusters: ${clusters.join(', ')}`, {
+      remedy: 'Name one with --name or in HOLDFAST_CLUSTER.',
+      exitCode: 2,
+    })
+  }
+  const { cloud, cluster, machines } = only
+  return {
+    cloud,
+    cluster,
+    masters: machines.filter(({ role }) => role === 'master'),
+    chosen: on.length === 0 ? machines : machines.filter(({ id }) => on.includes(id)),
+  }
+}
+
+async function findClusters(operation: Operation): Promise<{ cluster: string; cloud: Cloud }[]> {
+  const local = await operation.localCloud()
+  const found = (await local.clusters()).map((cluster) => ({ cluster, cloud: local as Cloud }))
+  const declared = await declaredClusters(operation.store).catch(() => [])
+  for (const cluster of declared) {
+    if (found.some((one) => one.cluster === cluster)) continue
+    // An unreadable cluster does not affect the others.
+    const read = await readDeclared(operation.store, cluster).catch(() => undefined)
+    const cloud = read && (await operation.cloud(read.declaration.cluster.spec.cloud))
+    if (cloud && cloud !== local) found.push({ cluster, cloud })
+  }
+  return found
+}
+
+function notFound(given: string | undefined, clusters: readonly string[]): HoldfastError {
+  const what =
+    given === undefined ? 'No cluster has machines here' : `There are no machines of a cluster "${given}"`
+  return new HoldfastError('cluster-not-found', what, {
+    remedy: clusters.length > 0 ? `There are: ${clusters.join(', ')}.` : 'Create one with `holdfast up`.',
+    exitCode: 2,
+  })
+}

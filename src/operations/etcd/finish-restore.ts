@@ -1,0 +1,131 @@
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { asStep } from '../../common/events.ts'
+import { timeLimitMs } from '../../common/time-limit.ts'
+import { retry, untilClear } from '../../common/until.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
+import {
+  endExemption,
+  exemptionName,
+  exemptJoining,
+  unreadyWebhooks,
+} from '../../controlplane/exempt-joining.ts'
+import { ensureClusterPki, readAuthorityCertificate } from '../../pki/cluster-pki.ts'
+import { readRotation } from '../../pki/rotation.ts'
+import { keys } from '../../store/keys.ts'
+import { type Restored, rebuiltFormat } from '../../store/marks.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
+import { bindRecordedGroup, readAdministrators, recordBoundGroup } from '../access/administrators.ts'
+import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../certs/forget-old-keys.ts'
+import { validateCluster } from '../cluster/validate.ts'
+import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
+import { backUpAfter } from './backups.ts'
+
+const askEveryMs = 200
+const webhooksWithinMs = 5 * 60_000
+
+/** Undefined unless a restore or recovery has not finished. */
+export async function readUnfinished({ store }: Operation, cluster: string): Promise<Restored | undefined> {
+  const stored = await store.get(keys.rebuilt(cluster))
+  return stored && rebuiltFormat.parse(stored.value, keys.rebuilt(cluster))
+}
+
+/**
+ * What follows `rebuildEtcd`: fits the data to today's keys and machines, waits until the cluster works, and backs it up.
+ * @throws HoldfastError `cluster-incomplete`, `checks-not-passed`
+ */
+export async function finishRestore(
+  operation: Operation,
+  cluster: string,
+  restored: Restored,
+): Promise<void> {
+  const { report, store } = operation
+  const orWarn = (warning: string, action: (api: KubeApi) => Promise<unknown>): Promise<unknown> =>
+    withAdminApi(operation, cluster, action).catch((error: unknown) =>
+      report({ type: 'warning', message: `${warning}. ${messageOf(error)}` }),
+    )
+  // At once, because until then the restored data decides which kubeconfigs and authorities work.
+  await asStep(report, 'revoked', 'Wait for the API, and keep out what was revoked', () =>
+    onceItAnswers(operation, cluster, restored, async (api) => {
+      await keepRevoked(operation, cluster, api, restored)
+      if (!restored.isCurrent) await admitNewMachines(operation, cluster, api)
+    }),
+  )
+  // The other seats join one after the other, and each gets all data.
+  await validateCluster(operation, cluster, { waitMs: 2 * timeLimitMs(restored.sizeBytes), mustPass: true })
+  await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
+    await untilWebhooksRun(operation, cluster, api)
+    await endExemption(api)
+  })
+  // Keys that are not in the state store were not replaced by Holdfast.
+  if (await readAuthorityCertificate(store, cluster, 'ca'))
+    await orWarn('Secrets may have tokens of an old key. Remove `data.token` from them', async (api) =>
+      replaceOldTokens(api, await ensureClusterPki(store, cluster)),
+    )
+  // Its pod may have started with the authority that the restored data had.
+  if (!restored.isCurrent && (await readRotation(store, cluster)))
+    await orWarn('Restart the Deployment metrics-server', restartMetricsServer)
+  await backUpAfter(operation, cluster, 'The restored data has no backup yet')
+  await store.delete(keys.rebuilt(cluster))
+}
+
+async function keepRevoked(
+  { store }: Operation,
+  cluster: string,
+  api: KubeApi,
+  { isCurrent }: Restored,
+): Promise<void> {
+  // A member's data may have a revocation by an earlier release, which the record lacks.
+  if (await readAdministrators(store, cluster))
+    await (isCurrent ? recordBoundGroup : bindRecordedGroup)({ api, store, cluster })
+  if (await readRotation(store, cluster))
+    await forgetOldAuthorities(api, await ensureClusterPki(store, cluster))
+}
+
+async function admitNewMachines(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const unknown = new Set((await cloud.observe(cluster)).machines.map(({ id }) => id))
+  await api.each('/api/v1/nodes', ({ metadata }) => unknown.delete(metadata?.name ?? ''))
+  const changed = unknown.size > 0 ? await exemptJoining(api) : []
+  if (changed.length === 0) return
+  const message = `Until the cluster works, machines join without these webhooks: ${[...new Set(changed)].join(', ')}`
+  operation.report({ type: 'note', message })
+}
+
+async function untilWebhooksRun(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
+  if ((await unreadyWebhooks(api)).length === 0) return
+  await asStep(operation.report, 'webhooks', 'Wait for the pods of webhooks', async (progress) => {
+    const unready = await untilClear(
+      async () => {
+        throwIfStopped(operation, cluster)
+        return (await unreadyWebhooks(api)).join(', ') || undefined
+      },
+      { timeoutMs: webhooksWithinMs, everyMs: 1_000, progress },
+    )
+    if (unready) throw new Error(`No pod of ${unready} is ready`)
+  })
+}
+
+async function onceItAnswers(
+  operation: Operation,
+  cluster: string,
+  { sizeBytes }: Restored,
+  action: (api: KubeApi) => Promise<void>,
+): Promise<void> {
+  const attempt = (): Promise<void> =>
+    withAdminApi(operation, cluster, async (api) => {
+      await api.get('/api/v1/namespaces/kube-system')
+      await action(api)
+    })
+  const patience = { timeoutMs: 2 * timeLimitMs(sizeBytes), everyMs: askEveryMs }
+  await retry(attempt, patience, () => operation.stop.aborted).catch((error: unknown) => {
+    throwIfStopped(operation, cluster)
+    throw new HoldfastError(
+      'cluster-incomplete',
+      `The data of ${cluster} is in place, but its API does not work: ${messageOf(error)}`,
+      {
+        remedy: `Check \`holdfast validate cluster ${cluster}\`. Revoked kubeconfigs may work until you run \`holdfast certs revoke-kubeconfigs ${cluster}\` again.`,
+        exitCode: 3,
+      },
+    )
+  })
+}

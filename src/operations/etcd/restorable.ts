@@ -1,0 +1,62 @@
+import { componentVersions } from '../../assets/versions.ts'
+import type { Backup } from '../../backups/backup.ts'
+import { refuseNewerSeal } from '../../backups/seal.ts'
+import type { Machine } from '../../clouds/cloud.ts'
+import { HoldfastError } from '../../common/errors.ts'
+import type { SecretsKey } from '../../pki/secrets-keys.ts'
+import { oldestFirst } from '../../plan/versions.ts'
+import { compareVersions, minorOf, versionFault } from '../../spec/kubernetes-version.ts'
+import type { Operation } from '../operation.ts'
+import { type BackupAccess, lackingSecretsKeys } from './backup-secrets.ts'
+import { snapshotKey } from './backup-snapshot.ts'
+
+type Master = Pick<Machine, 'id' | 'userData'>
+
+const versionOf = ({ userData }: Master): string => userData?.kubernetesVersion ?? ''
+
+const etcdOf = (kubernetesVersion: string): string => minorOf(componentVersions(kubernetesVersion).etcd)
+
+/** Older backups do not say. Their data is no newer than the member that it came from, or the master that took it. */
+function storageOf({ storageVersion, etcdVersion, kubernetesVersion }: Backup): string {
+  if (storageVersion) return minorOf(storageVersion)
+  const member = minorOf(etcdVersion)
+  if (versionFault(kubernetesVersion)) return member
+  const master = etcdOf(kubernetesVersion)
+  return compareVersions(master, member) < 0 ? master : member
+}
+
+/** @throws HoldfastError `backup-too-new`. Pure. */
+export function refuseNewerEtcd(backup: Backup, masters: readonly Master[]): void {
+  const [oldest] = oldestFirst(masters)
+  if (!oldest || versionFault(versionOf(oldest))) return
+  const runs = etcdOf(versionOf(oldest))
+  const needs = storageOf(backup)
+  if (compareVersions(needs, runs) <= 0) return
+  throw new HoldfastError(
+    'backup-too-new',
+    `Backup ${backup.id} needs etcd ${needs}, but ${oldest.id} runs ${runs}`,
+    {
+      remedy: `Upgrade ${backup.cluster} to Kubernetes ${backup.kubernetesVersion} first, or use an older backup.`,
+      exitCode: 2,
+    },
+  )
+}
+
+/**
+ * Everything that can be known about a restore before it changes anything.
+ * @returns the keys for Secrets that the cluster has to adopt
+ * @throws HoldfastError `backup-damaged`, `backup-too-new`, `format-too-new`, and those of `lackingSecretsKeys`
+ */
+export async function checkRestorable(
+  operation: Operation,
+  backup: Backup,
+  masters: readonly Master[],
+  access: BackupAccess,
+): Promise<SecretsKey[]> {
+  refuseNewerSeal(await access.source.state(backup), `Backup ${backup.id}`)
+  refuseNewerEtcd(backup, masters)
+  await access.source.verify(backup)
+  const lacking = await lackingSecretsKeys(operation, backup, access)
+  await snapshotKey(operation, backup, access)
+  return lacking
+}

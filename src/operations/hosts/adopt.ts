@@ -1,0 +1,153 @@
+import type { SshSettings } from '../../clouds/hosts/connect/access.ts'
+import { connectTo, openAccess } from '../../clouds/hosts/connect/access.ts'
+import { findLogins } from '../../clouds/hosts/connect/find-logins.ts'
+import { adoptionProblems, declarationOf, settingsIn } from '../../clouds/hosts/look/adoption.ts'
+import { type HostFacts, readHostFacts } from '../../clouds/hosts/look/host-facts.ts'
+import type { SeenCluster } from '../../clouds/hosts/look/look.ts'
+import { listNodes, nameOf } from '../../clouds/hosts/look/nodes.ts'
+import { clusterIn } from '../../clouds/hosts/settings.ts'
+import { releaseHost } from '../../clouds/hosts/steps/start-agents.ts'
+import { untilReady } from '../../clouds/hosts/steps/step-context.ts'
+import { HoldfastError, InvalidInputError, messageOf } from '../../common/errors.ts'
+import { asStep } from '../../common/events.ts'
+import type { HostSpec } from '../../spec/types.ts'
+import { writeCluster } from '../../spec/write.ts'
+import { keys } from '../../store/keys.ts'
+import { checkWritable } from '../../store/open.ts'
+import { readDeclared, tryReadDeclared } from '../base/declared.ts'
+import type { Operation } from '../operation.ts'
+
+export interface AdoptOptions {
+  /** Default: the name that the cluster's agents know, or `kubernetes`. */
+  cluster: string | undefined
+  address: string
+  ssh: SshSettings
+  /** SSH addresses of other nodes, by their names. */
+  addresses?: Readonly<Record<string, string>>
+  /** The only change that it makes: renews this master's certificates if they have expired. */
+  renewsCertificates?: boolean
+}
+
+/**
+ * Looks at a cluster that kubeadm made and records how to reach its hosts. Changes nothing on them, so it can be
+ * repeated at any time, also from another computer.
+ * @throws InvalidInputError with everything that keeps Holdfast from managing it. Nothing was recorded then.
+ */
+export async function adoptCluster(
+  operation: Operation,
+  options: AdoptOptions,
+): Promise<{ cluster: string; seen: SeenCluster }> {
+  const { address, ssh, addresses: given = {} } = options
+  const { store, report } = operation
+  await checkWritable(store)
+  if (options.cluster !== undefined) await refuseOtherCluster(operation, options.cluster)
+  const entry: HostSpec = { name: address, address, role: 'master', ...ssh }
+  const facts = await readMaster(operation, entry, options)
+  const told = facts.settings && clusterIn(facts.settings)
+  const cluster = options.cluster ?? told?.metadata.name ?? 'kubernetes'
+  await refuseOtherCluster(operation, cluster)
+  const nodes = await listNodes(await openAccess(cluster, [entry], operation).api())
+  const unknown = Object.keys(given).find((name) => !nodes.some((node) => nameOf(node) === name))
+  if (unknown)
+    throw new InvalidInputError(
+      `There is no node ${unknown}`,
+      [],
+      `The nodes are ${nodes.map(nameOf).join(', ')}.`,
+    )
+  const former = [
+    ...((await tryReadDeclared(store, cluster).catch(() => undefined))?.declaration.cluster.spec.hosts ?? []),
+    ...(told?.spec.hosts ?? []),
+  ]
+  const entryNode = facts.nodeName ?? facts.hostname
+  const logins = await findLogins(nodes, { entry: { address, ...ssh }, entryNode, given, former }, operation)
+  const seen = await openAccess(
+    cluster,
+    logins.some(({ role }) => role === 'master') ? logins : [entry, ...logins],
+    operation,
+  ).look()
+  const problems = adoptionProblems(seen)
+  if (problems.some(({ severity }) => severity === 'error'))
+    throw new InvalidInputError('Holdfast cannot manage this cluster', problems, 'Nothing was changed.')
+  for (const { message, remedy } of problems) report({ type: 'warning', message: `${message}. ${remedy}` })
+  const detours = logins.filter(({ jump }) => jump && jump !== ssh.jump).map(({ name }) => name)
+  if (detours.length > 0)
+    report({
+      type: 'note',
+      message: `SSH reaches ${detours.join(', ')} only through another host. While that is down, Holdfast cannot reach them.`,
+    })
+  const destination = settingsIn(seen)?.destination
+  if (destination) await store.put(keys.backupDestination(cluster), destination)
+  await store.put(keys.clusterSpec(cluster), writeCluster(declarationOf(cluster, seen, logins)))
+  return { cluster, seen }
+}
+
+async function refuseOtherCluster({ store }: Operation, cluster: string): Promise<void> {
+  const present = await store.get(keys.clusterSpec(cluster))
+  if (!present || /^ {2}cloud: hosts$/m.test(present.value)) return
+  throw new HoldfastError('cluster-exists', `Cluster ${cluster} already exists`, {
+    remedy: 'Choose another name with --name.',
+    exitCode: 4,
+  })
+}
+
+/** @throws HoldfastError `cluster-not-supported`, `certificates-expired` */
+async function readMaster(
+  operation: Operation,
+  entry: HostSpec,
+  { renewsCertificates }: AdoptOptions,
+): Promise<HostFacts> {
+  const host = connectTo(entry, operation)
+  const facts = await readHostFacts(host)
+  if (!facts.manifests.includes('kube-apiserver')) {
+    throw new HoldfastError('cluster-not-supported', `${host.name} is not a kubeadm master`, {
+      remedy: 'Name a host that has /etc/kubernetes/manifests/kube-apiserver.yaml.',
+      exitCode: 2,
+    })
+  }
+  const expired = facts.expired.filter((file) => file !== 'super-admin.conf')
+  if (expired.length === 0) return facts
+  if (!renewsCertificates) {
+    throw new HoldfastError(
+      'certificates-expired',
+      `On ${host.name}, these certificates have expired: ${expired.join(', ')}`,
+      {
+        remedy:
+          'Add --renew-certificates. It renews them, and restarts the apiserver, the controller-manager and the scheduler.',
+        exitCode: 2,
+      },
+    )
+  }
+  await asStep(operation.report, 'renew', `Renew the certificates of ${host.name}`, async () => {
+    await (await operation.hostsCloud()).agents.run(host, 'renew-certificates')
+    await untilReady(openAccess(host.name, [entry], operation), host)
+  })
+  return facts
+}
+
+/** Forgets a cluster and removes its agents. Its hosts keep running. @throws HoldfastError `not-on-hosts`. */
+export async function releaseCluster(operation: Operation, cluster: string): Promise<void> {
+  const { store, report } = operation
+  const { declaration } = await readDeclared(store, cluster)
+  const { hosts, networking } = declaration.cluster.spec
+  if (!hosts) {
+    throw new HoldfastError('not-on-hosts', `The machines of ${cluster} are not existing hosts`, {
+      remedy: `Use \`holdfast delete cluster ${cluster}\` to delete it.`,
+      exitCode: 2,
+    })
+  }
+  const cloud = await operation.hostsCloud()
+  const { hostOf } = cloud.access(declaration.cluster)
+  await Promise.all(
+    hosts.map(({ name, address }) =>
+      releaseHost(cloud, hostOf(name, address), networking.kind !== 'cni').catch((error: unknown) =>
+        report({ type: 'warning', message: `${name} may still have its agent. ${messageOf(error)}` }),
+      ),
+    ),
+  )
+  if (networking.kind !== 'cni')
+    report({
+      type: 'warning',
+      message: 'Without agents, NetworkPolicies are no longer enforced, and new nodes get no pod network.',
+    })
+  for (const key of await store.list(keys.cluster(cluster))) await store.delete(key)
+}

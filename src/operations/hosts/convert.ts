@@ -1,0 +1,132 @@
+import { endpointName } from '../../clouds/hosts/look/endpoint-choice.ts'
+import {
+  type Conversion,
+  conversionFormat,
+  originalOf,
+  readConversion,
+} from '../../clouds/hosts/steps/undo.ts'
+import { dependentProblems } from '../../clouds/hosts/workload-problems.ts'
+import { HoldfastError } from '../../common/errors.ts'
+import { simulateQuorum } from '../../plan/quorum-line.ts'
+import { planUndo, undoProblems } from '../../plan/undo-conversion.ts'
+import { withHostMasters } from '../../spec/change.ts'
+import { mastersAmong } from '../../spec/master-groups.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { keys } from '../../store/keys.ts'
+import { carryOutSteps } from '../base/carry-out.ts'
+import { readDeclared } from '../base/declared.ts'
+import { withOperationLock } from '../base/lock.ts'
+import { actOn } from '../cluster/act.ts'
+import type { Applied } from '../cluster/apply.ts'
+import { type ChangeOptions, changeCluster, type ShownChange } from '../cluster/change.ts'
+import { throwOnProblems } from '../cluster/create.ts'
+import { writeDeclared } from '../cluster/replace.ts'
+import { validateCluster } from '../cluster/validate.ts'
+import type { Operation } from '../operation.ts'
+
+/** Changes the masters or the load balancer of a cluster on hosts, after recording how to undo that. */
+export async function convertCluster(
+  operation: Operation,
+  cluster: string,
+  change: (declaration: Declaration) => Declaration,
+  options: ChangeOptions,
+): Promise<Applied> {
+  const { store } = operation
+  const write = (record: Conversion): Promise<unknown> =>
+    store.put(keys.conversion(cluster), conversionFormat.write(record))
+  const applied = await changeCluster(operation, cluster, change, {
+    ...options,
+    async beforeChange({ declared, steps }) {
+      const { hosts = [], balancer } = declared.declaration.cluster.spec
+      // One that stopped is continued, even with other masters.
+      if (steps.length === 0 || (await readConversion(store, cluster))?.isFinished === false) return
+      const seen = await (await operation.hostsCloud())
+        .access(declared.declaration.cluster)
+        .look()
+        .catch(() => undefined)
+      const masters = mastersAmong(hosts).map(({ name }) => name)
+      await write({ masters, balancer, isFinished: false, original: seen && originalOf(seen) })
+    },
+  })
+  const record = options.carryOut ? await readConversion(store, cluster) : undefined
+  if (record) await write({ ...record, isFinished: true })
+  return applied
+}
+
+/**
+ * Returns a cluster to what it was before its last `convert`, wherever that stopped. It can be killed and run again.
+ * @throws HoldfastError `nothing-to-undo`
+ */
+export async function undoConversion(
+  operation: Operation,
+  cluster: string,
+  options: ChangeOptions,
+): Promise<ShownChange> {
+  const { store } = operation
+  await readDeclared(store, cluster)
+  const record = await readConversion(store, cluster)
+  if (!record) {
+    throw new HoldfastError('nothing-to-undo', `This computer has no record of a conversion of ${cluster}`, {
+      remedy: 'Run the command where the conversion began, or name the former masters in --masters.',
+      exitCode: 2,
+    })
+  }
+  const change = (declaration: Declaration): Declaration => asBefore(declaration, record)
+  const shown = record.original
+    ? await undoFirst(operation, cluster, change, options)
+    : await changeCluster(operation, cluster, change, options)
+  // A host that was away still has to follow.
+  const isDone = options.carryOut && (!record.original || shown.problems.length === 0)
+  if (isDone) await store.delete(keys.conversion(cluster))
+  return shown
+}
+
+function asBefore(declaration: Declaration, { masters, balancer }: Conversion): Declaration {
+  const { cluster, groups } = withHostMasters(declaration, masters)
+  const { balancer: _, ...spec } = cluster.spec
+  return { cluster: { ...cluster, spec: { ...spec, ...(balancer && { balancer }) } }, groups }
+}
+
+/** Also removes everything that Holdfast added to the hosts. */
+async function undoFirst(
+  operation: Operation,
+  cluster: string,
+  change: (declaration: Declaration) => Declaration,
+  { carryOut }: ChangeOptions,
+): Promise<ShownChange> {
+  const cloud = await operation.hostsCloud()
+  const plan = async (): Promise<ShownChange> => {
+    const wanted = change((await readDeclared(operation.store, cluster)).declaration).cluster
+    const masters = mastersAmong(wanted.spec.hosts ?? []).map(({ name }) => name)
+    const access = cloud.access(wanted)
+    const { nodes, endpoint } = await access.look()
+    const isNameNew = endpoint.name === endpointName(cluster)
+    const steps = planUndo(nodes, masters)
+    return {
+      cluster,
+      steps,
+      quorum: simulateQuorum(steps, await cloud.observe(cluster)),
+      problems: [
+        ...undoProblems(nodes, masters),
+        ...(isNameNew ? await dependentProblems(await access.api(), endpoint.name) : []),
+      ],
+    }
+  }
+  if (!carryOut) return plan()
+  const done = await withOperationLock(operation, cluster, async () => {
+    const shown = await plan()
+    throwOnProblems(shown.problems, `The conversion of ${cluster} cannot be undone`)
+    const declared = await readDeclared(operation.store, cluster)
+    await writeDeclared(operation, declared, change(declared.declaration))
+    await carryOutSteps(
+      operation,
+      cluster,
+      shown.steps,
+      (step) => actOn({ operation, cloud, cluster }, step),
+      {},
+    )
+    return shown
+  })
+  await validateCluster(operation, cluster, { waitMs: 5 * 60_000, mustPass: true })
+  return done
+}

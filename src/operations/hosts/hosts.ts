@@ -1,0 +1,165 @@
+import type { ChangeHosts, DrainSettings, StepWords } from '../../clouds/cloud.ts'
+import { examineHosts } from '../../clouds/hosts/checks/check-hosts.ts'
+import { type Access, openAccess } from '../../clouds/hosts/connect/access.ts'
+import { HoldfastError, messageOf, type Problem } from '../../common/errors.ts'
+import { withHostMasters, withoutHost } from '../../spec/change.ts'
+import { mastersAmong } from '../../spec/master-groups.ts'
+import type { BalancerSpec, ClusterSpec, HostSpec } from '../../spec/types.ts'
+import { carryOutSteps } from '../base/carry-out.ts'
+import { declaredClusters, readDeclared } from '../base/declared.ts'
+import { withOperationLock } from '../base/lock.ts'
+import { actOn } from '../cluster/act.ts'
+import { changeCluster } from '../cluster/change.ts'
+import type { Plan } from '../cluster/plan.ts'
+import { writeDeclared } from '../cluster/replace.ts'
+import { machineNotFound } from '../machines/machines.ts'
+import type { Operation } from '../operation.ts'
+
+/** @throws HoldfastError `not-on-hosts`. */
+export async function checkHosts(operation: Operation, cluster: ClusterSpec): Promise<Problem[]> {
+  const { name } = cluster.metadata
+  return examineHosts(openAccess(name, hostsOf(cluster), operation), cluster)
+}
+
+function hostsOf({ metadata, spec }: ClusterSpec) {
+  if (spec.hosts) return spec.hosts
+  throw new HoldfastError('not-on-hosts', `The machines of ${metadata.name} are not existing hosts`, {
+    remedy: 'This command is for clusters with `cloud: hosts`.',
+    exitCode: 2,
+  })
+}
+
+export interface RemoveOptions {
+  cluster: string | undefined
+  /** true: the host must be silent. false: it must answer. A host that answers is cleaned up. */
+  isGone: boolean | undefined
+  /** The worker that becomes a master in its place. Default: the first one that answers. */
+  successor?: string | undefined
+  /** Otherwise the removal is only planned. */
+  carryOut: boolean
+  drain?: DrainSettings | undefined
+}
+
+/**
+ * Takes a host out of its cluster. If it is a master, a worker takes its place first. Can be repeated until it is done.
+ * @throws HoldfastError `machine-not-found`, `host-answers`, `host-needed`.
+ */
+export async function removeHost(
+  operation: Operation,
+  name: string,
+  { cluster: given, isGone, successor, carryOut, drain }: RemoveOptions,
+): Promise<Pick<Plan, 'cluster' | 'steps' | 'quorum' | 'problems'>> {
+  const { cluster, hosts, balancer } = await clusterWith(operation, name, given)
+  if (balancer?.host === name)
+    throw new HoldfastError('host-needed', `${name} is the load balancer of ${cluster}`, {
+      remedy: `Choose another first, for example with \`holdfast convert ${cluster} --balancer per-node --yes\`.`,
+      exitCode: 2,
+    })
+  const others = hosts.map((host) => host.name).filter((one) => one !== name)
+  if (successor !== undefined && !others.includes(successor))
+    throw new HoldfastError('machine-not-found', `${cluster} has no other host "${successor}"`, {
+      remedy: `Choose one of ${others.join(', ')}, or add it with \`holdfast edit cluster ${cluster}\`.`,
+      exitCode: 2,
+    })
+  const access = openAccess(cluster, hosts, operation)
+  const why = await silence(access, hosts, name)
+  if (isGone && why === undefined)
+    throw new HoldfastError('host-answers', `${name} answers, so it is not gone`, {
+      remedy: `Remove it with \`holdfast host reset ${name}\`.`,
+      exitCode: 2,
+    })
+  if (isGone === false && why !== undefined)
+    throw new HoldfastError('host-unreachable', `${name} cannot be reset: ${why}`, {
+      remedy: `If it is lost for good, use \`holdfast host gone ${name}\`.`,
+    })
+  const masters = await mastersWithout(
+    access,
+    cluster,
+    hosts.filter((host) => host.name !== balancer?.host),
+    name,
+    successor,
+  )
+  const plan =
+    masters &&
+    (await changeCluster(operation, cluster, (declaration) => withHostMasters(declaration, masters), {
+      carryOut,
+      drain,
+    }))
+  const step: StepWords & ChangeHosts = {
+    action: 'remove-host',
+    nodes: [name],
+    where: `host ${name}`,
+    reason: why !== undefined ? 'it is lost' : 'its pods move, and kubeadm resets it',
+    votersAfter: masters?.length ?? mastersAmong(hosts).length,
+  }
+  if (carryOut)
+    await withOperationLock(operation, cluster, async () => {
+      const cloud = await operation.cloud('hosts')
+      const at = { operation, cloud, cluster, drain: { ...drain, stop: operation.stop } }
+      await carryOutSteps(operation, cluster, [step], (one) => actOn(at, one), {})
+      const declared = await readDeclared(operation.store, cluster)
+      await writeDeclared(operation, declared, withoutHost(declared.declaration, name))
+    })
+  const { steps = [], quorum = [], problems = [] } = plan ?? {}
+  return { cluster, steps: [...steps, step], quorum, problems }
+}
+
+async function clusterWith(
+  { store }: Operation,
+  name: string,
+  given: string | undefined,
+): Promise<{ cluster: string; hosts: readonly HostSpec[]; balancer: BalancerSpec | undefined }> {
+  const known: string[] = []
+  for (const cluster of given === undefined ? await declaredClusters(store) : [given]) {
+    const { declaration } = await readDeclared(store, cluster)
+    const { hosts = [], balancer } = declaration.cluster.spec
+    if (hosts.some((host) => host.name === name)) return { cluster, hosts, balancer }
+    known.push(...hosts.map((host) => host.name))
+  }
+  throw machineNotFound(name, known)
+}
+
+/** Why a host does not answer; undefined if it does. */
+async function silence(
+  { hostOf }: Access,
+  hosts: readonly HostSpec[],
+  name: string,
+): Promise<string | undefined> {
+  const address = hosts.find((host) => host.name === name)?.address ?? ''
+  try {
+    await hostOf(name, address).run(['true'])
+    return undefined
+  } catch (error) {
+    return messageOf(error)
+  }
+}
+
+/** The masters once this one has left; undefined if it is none. Their number stays odd. */
+async function mastersWithout(
+  access: Access,
+  cluster: string,
+  hosts: readonly HostSpec[],
+  name: string,
+  successor: string | undefined,
+): Promise<string[] | undefined> {
+  const masters = mastersAmong(hosts).map((host) => host.name)
+  // An interrupted command has declared the new masters already, but may not have made them.
+  if (!masters.includes(name)) return successor === undefined ? undefined : masters
+  const staying = masters.filter((one) => one !== name)
+  if (successor !== undefined && staying.includes(successor))
+    throw new HoldfastError('host-needed', `${successor} is already a master`, {
+      remedy: `Choose a worker to take the place of ${name}.`,
+      exitCode: 2,
+    })
+  if (successor !== undefined) return [...staying, successor]
+  if (staying.length % 2 === 1) return staying
+  for (const { name: worker, role } of hosts)
+    if (role !== 'master' && (await silence(access, hosts, worker)) === undefined) return [...staying, worker]
+  throw new HoldfastError('host-needed', `${name} is a master, and no worker can take its place`, {
+    remedy:
+      staying.length > 0
+        ? `Go back to one master first: \`holdfast convert ${cluster} --masters ${staying[0]} --yes\`.`
+        : 'Add another host first.',
+    exitCode: 2,
+  })
+}

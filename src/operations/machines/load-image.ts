@@ -1,0 +1,170 @@
+import { createHash } from 'node:crypto'
+import { copyFile, link, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import type { Machine } from '../../clouds/cloud.ts'
+import { HoldfastError, isErrno } from '../../common/errors.ts'
+import type { Host } from '../../exec/host.ts'
+import { sha256OfFile } from '../../exec/local.ts'
+import { identityOf, isRunning } from '../../exec/process.ts'
+import { syncPath } from '../../system/files.ts'
+import { clusterNotMade } from '../access/credentials.ts'
+import { type Operation, openDeclared } from '../operation.ts'
+import { exportImage, fullImageName, isArchiveFile, reasonOf } from './image-archive.ts'
+
+const importTimeoutMs = 300_000
+
+export interface ImageSource {
+  /** As the user wrote it: an archive, or the name of an image that docker, podman or containerd has. */
+  source: string
+  /** Path of the archive, if it is one. */
+  path: string
+  /** The image's name, for an archive that does not contain it. */
+  tag?: string | undefined
+}
+
+/**
+ * Imports an image into every machine of the cluster. In the local cloud, once a machine has imported it, it is kept in
+ * `HOME/local/clusters/NAME/images` for later machines.
+ * @returns the images' names, and how many machines have them.
+ * @throws HoldfastError `archive-unreadable`, `image-not-found`, `cluster-not-made`, `no-machine-runs`,
+ * `image-without-name`, `image-not-imported`.
+ */
+export async function loadImage(
+  operation: Operation,
+  cluster: string,
+  { source, path, tag }: ImageSource,
+): Promise<{ images: string[]; machines: number }> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const { machines } = await cloud.observe(cluster)
+  if (machines.length === 0) throw clusterNotMade(cluster)
+  const running = machines.filter(({ state }) => state === 'running')
+  if (running.length === 0) {
+    throw new HoldfastError('no-machine-runs', `No machine of ${cluster} is running`, {
+      remedy: `Check \`holdfast get machines ${cluster}\`, and run \`holdfast update cluster ${cluster} --yes\`.`,
+    })
+  }
+  const name = tag === undefined ? undefined : fullImageName(tag)
+  const isFile = await isArchiveFile(source, path)
+  const kept = cloud.imagesFolder(cluster)
+  const folder = kept ?? join(operation.home.dir, 'images')
+  const draft = await newDraft(folder)
+  const images = new Set<string>()
+  const importedBy = new Set<string>()
+  const importIntoAll = async (some: readonly Machine[]): Promise<void> => {
+    const results: PromiseSettledResult<void>[] = []
+    const atOnce = Math.min(cloud.limits.transfersAtOnce, some.length)
+    for (let from = 0; from < some.length; from += atOnce) {
+      const attempts = some.slice(from, from + atOnce).map(async ({ id }) => {
+        for (const image of await importInto(await cloud.host(id), draft, source, name)) images.add(image)
+        importedBy.add(id)
+      })
+      results.push(...(await Promise.allSettled(attempts)))
+    }
+    const failed = results.find(({ status }) => status === 'rejected')
+    if (kept && importedBy.size > 0) await keep(draft, folder, [...images].sort(), name)
+    if (failed?.status === 'rejected') throw failed.reason
+  }
+  const step = { id: 'load', title: `Load ${basename(source)} into ${cluster}` }
+  operation.report({ type: 'step-started', ...step })
+  try {
+    await (isFile ? copyFile(path, draft) : exportImage(source, draft))
+    await importIntoAll(running)
+    // Machines that started in the meantime may have looked for archives too early.
+    const later = (await cloud.observe(cluster)).machines.filter(
+      ({ id, state }) => state === 'running' && !importedBy.has(id),
+    )
+    await importIntoAll(later)
+    operation.report({ type: 'step-finished', id: step.id })
+  } catch (error) {
+    // The error itself contains the reason.
+    operation.report({
+      type: 'step-failed',
+      id: step.id,
+      error: `loaded into ${importedBy.size} of ${running.length} machines`,
+    })
+    throw error
+  } finally {
+    await rm(draft, { force: true })
+  }
+  if (!kept) {
+    const message =
+      'Machines that are created later will not have it. Push it to a registry, or load it again.'
+    operation.report({ type: 'note', message })
+  }
+  return { images: [...images].sort(), machines: importedBy.size }
+}
+
+/** @returns the images' names, except those that containerd made up. */
+async function importInto(
+  host: Host,
+  archive: string,
+  source: string,
+  name: string | undefined,
+): Promise<string[]> {
+  const remote = `/var/lib/containerd/holdfast-import-${basename(archive)}`
+  await host.upload(archive, remote)
+  const naming = name === undefined ? [] : ['--index-name', name]
+  try {
+    const { stdout } = await host.run(
+      // Without --local, `ctr` shortens long names.
+      ['ctr', '--namespace', 'k8s.io', 'images', 'import', '--local', ...naming, remote],
+      { timeoutMs: importTimeoutMs },
+    )
+    const images = stdout.split('\n').flatMap((line) => /^unpacking (\S+)/.exec(line)?.[1] ?? [])
+    const named = images.filter((image) => !/^import-\d{4}-\d\d-\d\d[:@]/.test(image))
+    if (named.length > 0) return named
+  } catch (error) {
+    throw new HoldfastError(
+      'image-not-imported',
+      `${host.name} cannot import ${source}: ${reasonOf(error)}`,
+      {
+        remedy: 'It must be a tar made by `docker save`, or of an OCI image layout, for this processor.',
+        cause: error,
+      },
+    )
+  } finally {
+    await host.run(['rm', '-f', remote]).catch(() => {})
+  }
+  throw new HoldfastError('image-without-name', `${source} does not name its image`, {
+    remedy: 'Add --tag with a name for it, such as --tag my-app:1.',
+    exitCode: 2,
+  })
+}
+
+/**
+ * A file that machines do not see yet. Its name contains the process that writes it, so that leftovers can be found.
+ */
+async function newDraft(folder: string): Promise<string> {
+  await mkdir(folder, { recursive: true, mode: 0o700 })
+  for (const name of await readdir(folder)) {
+    if (!name.endsWith('.new')) continue
+    const [pid, startTime = '', boot = ''] = name.split('.').slice(2)
+    if (!(await isRunning({ pid: Number(pid), startTime, boot })))
+      await rm(join(folder, name), { force: true })
+  }
+  const own = await identityOf(process.pid)
+  return join(folder, `load.tar.${own?.pid}.${own?.startTime}.${own?.boot}.new`)
+}
+
+/**
+ * Keeps the archive for machines that start later, instead of earlier images with the same names. The file name
+ * depends on the content, so loading the same image again changes nothing, and a new one is imported everywhere.
+ */
+async function keep(
+  draft: string,
+  folder: string,
+  images: readonly string[],
+  name: string | undefined,
+): Promise<void> {
+  await syncPath(draft)
+  const family = createHash('sha256').update(images.join('\n')).digest('hex').slice(0, 16)
+  const kept = `${family}-${(await sha256OfFile(draft)).slice(0, 16)}.tar`
+  if (name !== undefined) await writeFile(join(folder, `${kept}.name`), name)
+  await link(draft, join(folder, kept)).catch((error: unknown) => {
+    if (!isErrno(error, 'EEXIST')) throw error
+  })
+  const former = (await readdir(folder)).filter(
+    (other) => other.startsWith(`${family}-`) && !other.startsWith(kept),
+  )
+  for (const other of former) await rm(join(folder, other), { force: true })
+}

@@ -1,0 +1,58 @@
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import { HoldfastError } from '../../common/errors.ts'
+import { nearest } from '../../spec/nearest.ts'
+import { declaredClusters } from '../base/declared.ts'
+import { type Operation, openDeclared } from '../operation.ts'
+
+/**
+ * Finds a machine by name, in one cluster or in all of them. An unreadable cluster does not affect the others.
+ * @throws HoldfastError `machine-not-found`, with the most similar name; or the reason why a cluster could not be
+ * read.
+ */
+export async function findMachine(
+  operation: Operation,
+  name: string,
+  cluster?: string,
+): Promise<{ cloud: Cloud; cluster: string; machine: Machine }> {
+  const clusters = cluster === undefined ? await declaredClusters(operation.store) : [cluster]
+  const known: string[] = []
+  const failures: unknown[] = []
+  for (const candidate of clusters) {
+    try {
+      const { cloud } = await openDeclared(operation, candidate)
+      const { machines } = await cloud.observe(candidate)
+      const machine = machines.find(({ id }) => id === name)
+      if (machine) return { cloud, cluster: candidate, machine }
+      known.push(...machines.map(({ id }) => id))
+    } catch (error) {
+      failures.push(error)
+    }
+  }
+  if (failures.length > 0) throw failures[0]
+  throw machineNotFound(name, known)
+}
+
+export function machineNotFound(name: string, known: readonly string[]): HoldfastError {
+  const meant = nearest(name, known)
+  return new HoldfastError('machine-not-found', `There is no machine "${name}"`, {
+    remedy: meant
+      ? `Did you mean ${meant}?`
+      : known.length > 0
+        ? `There are: ${known.join(', ')}.`
+        : 'There are none.',
+    exitCode: 2,
+  })
+}
+
+/**
+ * The program that opens a shell on a machine or runs a command there.
+ * @throws `machine-not-found`, `machine-not-running`.
+ */
+export async function shellCommand(
+  operation: Operation,
+  name: string,
+  { cluster, command }: { cluster: string | undefined; command: readonly string[] },
+): Promise<[string, ...string[]]> {
+  const { cloud, machine } = await findMachine(operation, name, cluster)
+  return cloud.terminal(machine.id, command.length > 0 ? command : ['bash', '-l'])
+}
