@@ -122,7 +122,7 @@ function agents({ nodes, facts }: SeenCluster): CheckResult[] {
 async function addons(
   { api }: Access,
   { cluster, groups }: Declaration,
-  { facts }: SeenCluster,
+  { facts, nodes }: SeenCluster,
 ): Promise<CheckResult[]> {
   if (![...facts.values()].some(({ settings }) => settings?.hasAddons)) return []
   const declaration = { cluster: withWorkingAddons(cluster), groups }
@@ -134,7 +134,9 @@ async function addons(
     nodes: () => objects<never>('/api/v1/nodes'),
     inventory: async () => ({ groups: [], machines: [], volumes: [] }),
   }
-  return Promise.all(addonChecks(declaration).map((check) => runCheck(check, context)))
+  const results = await Promise.all(addonChecks(declaration).map((check) => runCheck(check, context)))
+  // Kubernetes takes five minutes to move the pods of a lost host.
+  return nodes.some(({ unreachable }) => unreachable) ? results.map(asWarning) : results
 }
 
 const voters = (masters: readonly HostNode[]): string =>
