@@ -137,9 +137,12 @@ test('every master has the patches of the first, and reads its Secrets', async (
 test('validate names a member that hangs', async () => {
   const signal = (name: string) => sh(host('c'), `pkill -${name} -x etcd`)
   await signal('STOP')
+  const began = performance.now()
 
-  const { code, said } = await start(['validate', 'cluster', 'shop']).finally(() => signal('CONT'))
+  const { code, said } = await start(['validate', 'cluster', 'shop'])
 
+  console.log(`validate took ${Math.round(performance.now() - began)} ms`)
+  await signal('CONT')
   expect(code).not.toBe(0)
   expect(said).toMatch(/Every member of etcd votes.*host-c/)
 })
@@ -161,7 +164,9 @@ test('agents stay small', async () => {
       one,
       'cat /proc/$(systemctl show --property=MainPID --value holdfast-agent)/status',
     )
-    expect(Number(/VmRSS:\s*(\d+)/.exec(status)?.[1])).toBeLessThan(90_000)
+    const residentKb = Number(/VmRSS:\s*(\d+)/.exec(status)?.[1])
+    console.log(`the agent of ${one.name} uses ${residentKb} kB`)
+    expect(residentKb).toBeLessThan(90_000)
   }
 })
 

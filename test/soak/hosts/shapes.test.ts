@@ -63,6 +63,8 @@ test('a master with expired certificates is adopted through an alias of SSH', as
 
   expect(said.match(/ yes$/gm)).toHaveLength(4)
   await run(['validate', 'cluster', 'shop', '--wait=2m'])
+  // Undoing a conversion would remove these files too.
+  await sh(host('a'), 'rm -r /opt/holdfast')
 })
 
 test('closed ports and other files are refused, and nothing changes', async () => {

@@ -9,7 +9,7 @@ import { nodeConfiguration } from '../look/cluster-configuration.ts'
 import { apiPortIn, flagIn, versionIn } from '../manifests/static-pod.ts'
 import { inKubernetes, kubeadmFile, kubernetesFolder, originalFolder } from '../paths.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
-import { ownManifests, signal } from './static-pods.ts'
+import { ownManifests, restartApiserver, signal } from './static-pods.ts'
 
 const pki = inKubernetes('pki')
 const draft = `${pki}/.holdfast`
@@ -93,7 +93,7 @@ export async function renewCertificates(): Promise<void> {
   }
   // etcd and the apiserver load new certificates. Before 1.33, the one that an apiserver makes for itself lasts a year.
   if (certificates.some(({ expiresMs }) => expiresMs < Date.now()) || compareVersions(version, '1.33.0') < 0)
-    signal('kube-apiserver', 'SIGTERM')
+    await restartApiserver()
   signal('kube-controller-manager', 'SIGTERM')
   signal('kube-scheduler', 'SIGTERM')
 }

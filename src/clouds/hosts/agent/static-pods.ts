@@ -101,6 +101,16 @@ export async function endPod(component: Component, keepIn?: string): Promise<voi
   await killPods([component])
 }
 
+/** Ends the apiserver, so that kubelet starts it again. */
+export async function restartApiserver(): Promise<void> {
+  const [pid, port] = [processOf('kube-apiserver'), apiPortIn(ownManifests())]
+  const hasEnded = (): boolean => processOf('kube-apiserver') !== pid
+  signal('kube-apiserver', 'SIGTERM')
+  await until(async () => hasEnded() || !(await isListening(port)), { timeoutMs: gracefulMs, everyMs })
+  await sleep(lastRequestsMs)
+  if (!hasEnded()) signal('kube-apiserver', 'SIGKILL')
+}
+
 /** Kills components whose manifests are gone. kubelet may be just starting one, so they have to stay away for a while. */
 export async function killPods(components: readonly Component[], quietMs = 0): Promise<void> {
   let seenMs = performance.now()

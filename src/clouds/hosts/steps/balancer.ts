@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { assignSlots, readinessPath, renderHaproxy, unprivilegedId } from '../../../balancer/render.ts'
 import { HoldfastError, messageOf } from '../../../common/errors.ts'
 import { retry } from '../../../common/until.ts'
@@ -209,9 +210,15 @@ END
 `
 }
 
-/** The apiserver of a new master needs the port. Ends the redirection too. */
-export const stopBalancer = (host: Host): Promise<void> =>
-  removeUnits(host, { remove: [unit], files: [redirectFile, balancerFolder] })
+/** Requests that HAProxy has already taken get this long to end. */
+const lastRequestsMs = 1_000
+
+/** The apiserver of a new master needs the port. Ends the redirection first. */
+export async function stopBalancer(host: Host): Promise<void> {
+  if (await host.run(['nft', 'delete', 'table', 'ip', table]).catch(() => undefined))
+    await sleep(lastRequestsMs)
+  await removeUnits(host, { remove: [unit], files: [redirectFile, balancerFolder] })
+}
 
 /** The balancer of commit dd27bbd needs anonymous requests, and a firewall may reject its redirection. Pure. */
 export const isOutdated = (config: string | undefined): boolean =>
