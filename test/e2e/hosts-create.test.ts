@@ -15,6 +15,7 @@ import {
   deployApplication,
   type Stored,
 } from './support/lived-in-application.ts'
+import { expectConformance } from './support/operator.ts'
 import { restartHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
 
@@ -84,9 +85,13 @@ const addConfigMap = (name: string) =>
     await kubectl('get', 'configmap', name)
   })
 
-test('an application gets storage, an address and metrics, and its NetworkPolicy is enforced', async () => {
+async function loadProbe(): Promise<void> {
   const probe = await obtainProbe(await assetContext({ cache: bed.home.cache, report: silent }))
   await holdfast('load', 'image', join(`${probe?.dir}`, 'probe.tar'), '--name', 'farm')
+}
+
+test('an application gets storage, an address and metrics, and its NetworkPolicy is enforced', async () => {
+  await loadProbe()
   target = {
     ...targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf')),
     server: `https://${shared()}:6443`,
@@ -140,6 +145,8 @@ test('agents take backups and renew certificates by themselves', async () => {
     3_000,
   )
 })
+
+test('the cloud and the control plane keep their contracts', () => expectConformance(bed.computer, 'farm'))
 
 test('the address that masters share moves to another one, and only one has it', async () => {
   const holders = async () => {
@@ -205,11 +212,9 @@ test('one of three masters is enough to recover, once the others are known to be
 })
 
 test('after all hosts are lost, `restore` creates the cluster on new ones from another computer', async () => {
-  await holdfast('host', 'gone', 'host-b', '--yes')
-  await holdfast('host', 'gone', 'host-c', '--yes')
   await holdfast('etcd', 'backup', 'now', 'farm')
   const lost = bed.computer
-  await bed.replaceHosts('a')
+  await bed.replaceHosts('abc')
   bed.computer = await bed.newFolder()
 
   await holdfast(
@@ -223,6 +228,14 @@ test('after all hosts are lost, `restore` creates the cluster on new ones from a
   const { data } = await get<{ data: { word: string } }>(target, '/api/v1/namespaces/default/secrets/x')
   expect(Buffer.from(data.word, 'base64').toString()).toBe('rumpelstiltskin')
   await expectReporting(target)
+  await loadProbe()
+  await eventually('the claims are named', 60_000, async () =>
+    expect((await bed.start(['validate', 'cluster', 'farm'])).said).toMatch(
+      /the data of .*shop\/files-shop-0/,
+    ),
+  )
+  expect(await kubectl('get', 'events', '--namespace=shop')).toContain('DataLost')
+  await deployApplication(target)
 })
 
 test('`release` removes the agent, and pods have their network after a restart', async () => {

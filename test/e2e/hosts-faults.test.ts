@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
 import { killMachine } from '../../src/clouds/local/machine/machine.ts'
 import { apiserverPort, loadBalancer } from '../aws/load-balancer.ts'
+import { sh } from './support/administrator.ts'
 import { type Target, targetIn } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'
 import { convertTo, hostBed } from './support/host-bed.ts'
@@ -53,6 +54,19 @@ test('a conversion is killed in each of its steps, and continues', async () => {
   expect(killedIn.size).toBeGreaterThanOrEqual(6)
   nothingLost(writes, 100)
   expect(await members()).toBe('abc')
+})
+
+test("without its data, a master's etcd does not start, and joins again on request", async () => {
+  await sh(host('c'), 'mv /var/lib/etcd /var/lib/not-mounted')
+  await restartHost(bed.home, host('c'))
+
+  await eventually('validate names it', 120_000, async () =>
+    expect((await start(['validate', 'cluster', 'shop'])).said).toContain('host-c lost its data'),
+  )
+  await sh(host('c'), '[ ! -e /var/lib/etcd/member ]')
+
+  await run(['update', 'cluster', 'shop', '--yes'])
+  await works()
 })
 
 /** As kubelet reaches the API: ten requests in a row, each on its own connection. */

@@ -19,7 +19,7 @@ import { companyCluster, encryptionFlag } from './support/company-cluster.ts'
 import { checksumOfKeys, createObjects, everyObject } from './support/every-object.ts'
 import { convertTo, expectNoOutage, expectReporting, hostBed } from './support/host-bed.ts'
 import { makeOlder, olderVersion } from './support/older-version.ts'
-import { expectConformance, runAt, type Said } from './support/operator.ts'
+import { runAt, type Said } from './support/operator.ts'
 import { isSoak } from './support/place.ts'
 import { restartHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
@@ -156,8 +156,6 @@ test("a backup is encrypted, and leaves an application's own etcd alone", async 
   expect(await kubectl(host('a'), 'get', 'pod', 'own-etcd', restarts)).toBe('0')
 })
 
-soak('the cloud and the control plane keep their contracts', () => expectConformance(bed.computer, 'shop'))
-
 test('agents stay small', async () => {
   for (const one of bed.hosts) {
     const status = await sh(
@@ -176,19 +174,6 @@ test('after every host has restarted, the old kubeconfig works and kubelets repo
   await expectReporting(old)
   await get(old, '/api/v1/namespaces/kept/secrets/kept')
   await run(['validate', 'cluster', 'shop', '--wait', '3m'])
-})
-
-soak("without its disk, a master's etcd does not start, and joins again on request", async () => {
-  await sh(host('c'), 'sed -i /^mount/d /etc/at-boot.sh')
-  await restartHost(bed.home, host('c'))
-
-  await eventually('validate names it', 120_000, async () =>
-    expect((await start(['validate', 'cluster', 'shop'])).said).toContain('host-c lost its data'),
-  )
-  await sh(host('c'), '[ ! -e /var/lib/etcd/member ]')
-
-  await run(['update', 'cluster', 'shop', '--yes'])
-  await run(['validate', 'cluster', 'shop', '--wait', '2m'])
 })
 
 soak('components stop, also if kubelet restarts, but none that a quorum needs', async () => {

@@ -20,16 +20,18 @@ export const claimsCheck: ApiCheck = {
   name: 'claims',
   title: 'Storage: claims have their data',
   async run(context) {
-    const [volumes, { claims = [] }] = await Promise.all([
+    const [volumes, { claims = [] }, nodes] = await Promise.all([
       context.objects<Volume>('/api/v1/persistentvolumes'),
       context.inventory(),
+      context.nodes(),
     ])
     const lost = claimsWithoutData(
       volumes,
       claims.map(({ id }) => id),
+      nodes,
     )
     if (lost.length === 0) return passed('none is lost')
-    const remedy = `Delete such a claim, or put its data back and remove the annotation ${dataLost} from its volume`
+    const remedy = `Delete such a claim, or put its data back and remove the annotation ${dataLost} from its volume or node`
     return { ...passed(`the data of ${lost.join(', ')} is gone. ${remedy}`), note: 'warning' }
   },
 }

@@ -86,12 +86,17 @@ export async function createVolume(api: KubeApi, claim: Claim, node?: string): P
  */
 async function replaceLostFolder(duty: Duty, volume: Volume): Promise<void> {
   const folder = folderOf(volume)
-  const claim = volume.spec?.claimRef
-  if (!folder || !claim || existsSync(join(sharedFolder, folder)) || !existsSync(sharedFolder)) return
+  if (!folder || existsSync(join(sharedFolder, folder)) || !existsSync(sharedFolder)) return
   const api = await duty.api()
   const annotations = { [dataLost]: new Date().toISOString() }
   await api.patch(`/api/v1/persistentvolumes/${volume.metadata?.name}`, { metadata: { annotations } })
   await createFolder(join(sharedFolder, folder))
+  await reportLostData(api, volume)
+}
+
+export async function reportLostData(api: KubeApi, { spec }: Volume): Promise<void> {
+  const claim = spec?.claimRef
+  if (!claim) return
   await createWarningEvent(api, {
     about: { kind: 'PersistentVolumeClaim', namespace: claim.namespace, name: claim.name, uid: claim.uid },
     reason: 'DataLost',

@@ -96,13 +96,23 @@ export const folderToDelete = (volume: Volume): string | undefined =>
     ? folderOf(volume)
     : undefined
 
+/** The names that an annotation of a Node lists. */
+export const volumesIn = ({ metadata }: KubeObject, annotation: string): string[] =>
+  metadata?.annotations?.[annotation]?.split(',') ?? []
+
 /**
  * Claims whose data is gone, as `NAMESPACE/NAME`.
  * @param disks the IDs of what the cloud stores for claims
  */
-export function claimsWithoutData(volumes: readonly Volume[], disks: readonly string[]): string[] {
+export function claimsWithoutData(
+  volumes: readonly Volume[],
+  disks: readonly string[],
+  nodes: readonly KubeObject[] = [],
+): string[] {
+  const named = nodes.flatMap((node) => volumesIn(node, dataLost))
   const isLost = ({ metadata, spec }: Volume): boolean =>
     metadata?.annotations?.[dataLost] !== undefined ||
+    named.includes(metadata?.name ?? '') ||
     (metadata?.annotations?.[provisionedBy] === 'ebs.csi.aws.com' &&
       !disks.includes(spec?.csi?.volumeHandle ?? ''))
   return volumes
