@@ -69,9 +69,9 @@ export function backupProblems({ spec }: ClusterSpec): Problem[] {
     const remedy =
       'Write an absolute path, or s3://BUCKET/FOLDER with only letters, digits, "_", "." and "-".'
     problems.push(at('.destination', `${destination} is neither a folder nor a bucket`, remedy))
-  } else if (destination !== undefined && !isBucket && cloud === 'aws')
+  } else if (destination !== undefined && !isBucket && cloud !== 'local')
     problems.push(
-      at('.destination', 'masters on AWS cannot write to a folder of your computer', 'Use a bucket.'),
+      at('.destination', 'these masters cannot write to a folder of your computer', 'Use a bucket.'),
     )
   const fault = endpoint === undefined ? undefined : endpointFault(endpoint)
   if (fault) problems.push(at('.endpoint', fault, 'Write it like https://s3.example.com:9000.'))

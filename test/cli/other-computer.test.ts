@@ -75,7 +75,7 @@ describe.runIf(process.getuid?.() === 0)('without root, /proc and GNU’s progra
       'locks.mjs',
       `const { withHostLock } = ${from('system/host-lock')}
       const { withKubeconfigLock } = ${from('pki/kubeconfig-lock')}
-      const { withOperationLock } = ${from('operations/lock')}
+      const { withOperationLock } = ${from('operations/base/lock')}
       const { openFileStore } = ${from('store/file')}
       const stop = new AbortController()
       const operation = { store: openFileStore('store'), stop: stop.signal, report: () => stop.abort() }
