@@ -8,7 +8,7 @@ import { bundleAgent } from '../src/assets/agent-bundle.ts'
 const root = join(import.meta.dirname, '..')
 const lib = join(root, 'lib')
 const awsAgent = 'clouds/aws/agent/main'
-const agents = ['clouds/local/agent-main', awsAgent]
+const agents = ['clouds/local/agent-main', 'clouds/hosts/agent/main', awsAgent]
 
 const node = (...words: string[]) => execFileSync(process.execPath, words, { cwd: root, stdio: 'inherit' })
 
