@@ -29,7 +29,9 @@ beforeAll(async () => {
 
 test('`update cluster` gives its hosts the agent, in place of the timer for backups', async () => {
   await run(['validate', 'cluster', 'shop'])
-  for (const one of bed.hosts) await sh(one, 'systemctl start holdfast-backup.service')
+  // The old script refuses a disk that is mostly full, as this host's may be.
+  const backUp = 'mkdir -p "$1"; mount -t tmpfs tmpfs "$1"; systemctl start holdfast-backup.service'
+  for (const one of bed.hosts) await sh(one, backUp, '/var/lib/holdfast/etcd-backups')
   const writer = await startWriter(target)
 
   await run(['update', 'cluster', 'shop', '--yes'])
