@@ -5,6 +5,7 @@ import {
   byAge,
   failOnNewer,
   filesOf,
+  ignoreNewer,
   type OnNewer,
   parseListed,
 } from '../../../backups/backup.ts'
@@ -86,8 +87,12 @@ export function backupsOfHosts(home: Pick<Home, 'dir'>, masters: readonly Host[]
   const own = backupFolder(home)
   const remote = new Map<string, RemoteBackup>()
   const keyOf = ({ uuid, id }: Backup): string => `${uuid}/${id}`
-  const whereIs = (backup: Backup): RemoteBackup | undefined => remote.get(keyOf(backup))
-  return {
+  /** Another instance may have listed it. */
+  async function whereIs(backup: Backup): Promise<RemoteBackup | undefined> {
+    if (backup.onMaster && !remote.has(keyOf(backup))) await store.list(backup.cluster, ignoreNewer)
+    return remote.get(keyOf(backup))
+  }
+  const store: BackupStore = {
     ...own,
     async list(cluster, onNewer = failOnNewer) {
       const here = await own.list(cluster, onNewer)
@@ -107,7 +112,7 @@ export function backupsOfHosts(home: Pick<Home, 'dir'>, masters: readonly Host[]
       )
     },
     async verify(backup) {
-      const found = whereIs(backup)
+      const found = await whereIs(backup)
       if (!found) return own.verify(backup)
       const path = `${found.folder}/${filesOf(backup).snapshot}`
       const { stdout } = await found.host.run(['sh', '-c', '[ ! -f "$1" ] || sha256sum <"$1"', 'sh', path], {
@@ -115,15 +120,16 @@ export function backupsOfHosts(home: Pick<Home, 'dir'>, masters: readonly Host[]
       })
       refuseDamagedFile(backup, stdout.split(' ')[0] || undefined, `${path} on ${found.host.name}`)
     },
-    withSnapshot(backup, use) {
-      const found = whereIs(backup)
+    async withSnapshot(backup, use) {
+      const found = await whereIs(backup)
       return found ? withDownload(home, found, use) : own.withSnapshot(backup, use)
     },
-    state(backup) {
-      const found = whereIs(backup)
+    async state(backup) {
+      const found = await whereIs(backup)
       return found ? stateOf(found) : own.state(backup)
     },
   }
+  return store
 }
 
 /** What a killed command leaves here is removed by the first backup a day later. */
