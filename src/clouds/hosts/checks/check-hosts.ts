@@ -3,6 +3,7 @@ import { messageOf, type Problem } from '../../../common/errors.ts'
 import { error } from '../../../common/problems.ts'
 import { cniConfigFile } from '../../../network/cni.ts'
 import type { ConvertStep } from '../../../plan/convert.ts'
+import { masterManifests } from '../../../plan/host-node.ts'
 import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
 import type { Access } from '../connect/access.ts'
 import { type HostFacts, readHostFacts } from '../look/host-facts.ts'
@@ -87,7 +88,7 @@ async function examine(
         isNew: !files.includes('kubelet.conf'),
       })
       // A master's own components may listen on the ports that they need.
-      return manifests.includes('etcd') ? { ...found, ports: [] } : found
+      return masterManifests.some((one) => manifests.includes(one)) ? { ...found, ports: [] } : found
     })
   const problems = hostProblems(await Promise.all(examined), { ...spec, clusterVersion: seen?.version })
   const connections = neededConnections(
