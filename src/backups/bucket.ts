@@ -2,6 +2,7 @@ import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { BucketOptions } from '../aws/bucket.ts'
 import type { FileBody } from '../aws/sign.ts'
+import { inBatches } from '../common/batches.ts'
 import { parseJson } from '../common/format.ts'
 import { sha256OfFile } from '../exec/local.ts'
 import { ETCD_NAMES } from '../spec/types.ts'
@@ -84,7 +85,7 @@ export function backupsInBucket(objects: BucketObjects, scratch: string): Backup
     onNewer = ignoreNewer,
   ): Promise<Backup[]> {
     const records = listed.filter(({ name }) => name.endsWith('.json'))
-    const found = await inBatches(records, ({ name }) => read(cluster, name, onNewer))
+    const found = await inBatches(records, requestsAtOnce, ({ name }) => read(cluster, name, onNewer))
     return found.flatMap((backup) => backup ?? []).sort(byAge)
   }
 
@@ -160,11 +161,15 @@ export function backupsInBucket(objects: BucketObjects, scratch: string): Backup
         const [, backup] = /^(.*\/(?:main|events)-\d{8}t\d{6}z)\.(db|state)(\.age)?$/.exec(name) ?? []
         return backup && !names.has(`${backup}.json`) && Date.now() - modifiedMs > abandonedMs
       })
-      await inBatches(await removableBackups(await worthReading(cluster, listed), state), async (backup) => {
-        for (const file of ['record', 'state', 'snapshot'] as const)
-          await objects.remove(nameOf(backup, file))
-      })
-      await inBatches(abandoned, ({ name }) => objects.remove(name))
+      await inBatches(
+        await removableBackups(await worthReading(cluster, listed), state),
+        requestsAtOnce,
+        async (backup) => {
+          for (const file of ['record', 'state', 'snapshot'] as const)
+            await objects.remove(nameOf(backup, file))
+        },
+      )
+      await inBatches(abandoned, requestsAtOnce, ({ name }) => objects.remove(name))
     },
     async verify(backup) {
       const found = await objects.checksum(nameOf(backup, 'snapshot'))
@@ -175,12 +180,4 @@ export function backupsInBucket(objects: BucketObjects, scratch: string): Backup
     withSnapshot,
     state,
   }
-}
-
-/** Few enough at once for one connection pool. */
-async function inBatches<T, R>(items: readonly T[], action: (item: T) => Promise<R>): Promise<R[]> {
-  const results: R[] = []
-  for (let start = 0; start < items.length; start += requestsAtOnce)
-    results.push(...(await Promise.all(items.slice(start, start + requestsAtOnce).map(action))))
-  return results
 }

@@ -74,6 +74,6 @@ export async function backupPrivateKey(home: Pick<Home, 'dir'>, copy?: string): 
 
 /** Whether this private key would not open the home's new backups. */
 export async function usesOtherKey(home: Pick<Home, 'dir'>, privatePem: string): Promise<boolean> {
-  const known = await readIfThere(publicFile(home))
+  const known = await tryBackupPublicKey(home)
   return known !== undefined && known !== publicHalfOf(privatePem)
 }

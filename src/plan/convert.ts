@@ -16,6 +16,11 @@ import {
 
 export type ConvertStep = StepWords & ChangeHosts
 
+/** The nodes that any step with one of these actions changes. */
+export const nodesIn = (steps: readonly ConvertStep[], ...actions: ConvertStep['action'][]): string[] => [
+  ...new Set(steps.flatMap(({ action, nodes }) => (actions.includes(action) ? nodes : []))),
+]
+
 /**
  * The steps that give the cluster exactly these masters. Pure. New masters join before others leave, except dead ones:
  * etcd accepts no member while another is silent. After an interruption, the rest is planned from what exists.

@@ -54,6 +54,12 @@ export function sharesNetwork(address: string, own: string): boolean {
   return a !== undefined && b !== undefined && Math.floor(a / size) === Math.floor(b / size)
 }
 
+/** False unless both are IPv4. */
+export function isInRange(address: string, range: string): boolean {
+  const [number, parsed] = [parseIpv4(address), tryRange(range)]
+  return number !== undefined && parsed !== undefined && parsed.first <= number && number <= parsed.last
+}
+
 export const overlap = (a: Range, b: Range): boolean => a.first <= b.last && b.first <= a.last
 
 /**

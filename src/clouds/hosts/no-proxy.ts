@@ -1,4 +1,4 @@
-import { parseIpv4, tryRange } from '../../spec/cidr.ts'
+import { isInRange, parseIpv4 } from '../../spec/cidr.ts'
 
 /** Which requests Kubernetes' programs send to a proxy; see golang.org/x/net/http/httpproxy. Pure. */
 
@@ -18,16 +18,11 @@ export function noProxyIn(variables: readonly Variable[]): string | undefined {
 
 /** Go compares a name as text, and never resolves it. */
 export function usesProxy(noProxy: string | undefined, host: string): boolean {
-  const address = parseIpv4(host)
-  const covers = (entry: string): boolean => {
-    const range = tryRange(entry)
-    if (range && address !== undefined) return range.first <= address && address <= range.last
-    return (
-      entry === '*' ||
-      entry === host ||
-      (address === undefined && host.endsWith(entry.replace(/^\*?\.?/, '.')))
-    )
-  }
+  const isName = parseIpv4(host) === undefined
+  const covers = (entry: string): boolean =>
+    entry === '*' ||
+    entry === host ||
+    (isName ? host.endsWith(entry.replace(/^\*?\.?/, '.')) : isInRange(host, entry))
   return (
     noProxy !== undefined &&
     !noProxy.split(',').some((entry) => covers(entry.trim().toLowerCase().replace(/:\d+$/, '')))

@@ -4,7 +4,7 @@ import type { AddonName, ClusterSpec, Role } from '../../spec/types.ts'
 import { parseStoredCluster } from '../../store/declarations.ts'
 import { settingsFile } from './paths.ts'
 
-/** All that the agent on a host is told. It has no state store. */
+/** The agent on a host has no state store, so these settings are its only input. */
 export interface AgentSettings {
   node: string
   /** Its InternalIP. */

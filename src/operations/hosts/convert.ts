@@ -1,3 +1,4 @@
+import { dependentProblems } from '../../clouds/hosts/checks/workload-problems.ts'
 import { endpointName } from '../../clouds/hosts/look/endpoint-choice.ts'
 import {
   type Conversion,
@@ -5,7 +6,6 @@ import {
   originalOf,
   readConversion,
 } from '../../clouds/hosts/steps/undo.ts'
-import { dependentProblems } from '../../clouds/hosts/workload-problems.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import { simulateQuorum } from '../../plan/quorum-line.ts'
 import { planUndo, undoProblems } from '../../plan/undo-conversion.ts'

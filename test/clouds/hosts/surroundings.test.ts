@@ -1,15 +1,15 @@
 import { expect, test } from 'vitest'
 import { takeoverProblems } from '../../../src/clouds/hosts/checks/check-hosts.ts'
 import { kubeletProxyProblems, portProblems } from '../../../src/clouds/hosts/checks/endpoint-problems.ts'
-import { parseHostFacts } from '../../../src/clouds/hosts/look/host-facts.ts'
-import { describeCluster } from '../../../src/clouds/hosts/look/look.ts'
-import { usesProxy } from '../../../src/clouds/hosts/no-proxy.ts'
 import {
   dependentProblems,
   policyProblems,
   volumeProblems,
   workloadProblems,
-} from '../../../src/clouds/hosts/workload-problems.ts'
+} from '../../../src/clouds/hosts/checks/workload-problems.ts'
+import { parseHostFacts } from '../../../src/clouds/hosts/look/host-facts.ts'
+import { describeCluster } from '../../../src/clouds/hosts/look/look.ts'
+import { usesProxy } from '../../../src/clouds/hosts/no-proxy.ts'
 import { said, seenWith } from './seen.ts'
 
 /** What else is on a cluster's hosts and in its API. */

@@ -20,9 +20,9 @@ import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.t
 import { clusterKeys, listNeeded, needsOf, planCopies } from '../manifests/needed-files.ts'
 import { flagIn, hostIn, versionIn } from '../manifests/static-pod.ts'
 import { backupsFolder, inKubernetes, settingsFile, stateFolder } from '../paths.ts'
-import { type AgentSettings, clusterIn, settingsFormat } from '../settings.ts'
+import { type AgentSettings, clusterIn } from '../settings.ts'
 import { clusterUuid, copyEtcdTools, generationOf, ownMember } from './etcd.ts'
-import { readFiles } from './files.ts'
+import { ownSettings, readFiles } from './files.ts'
 import { ownManifests } from './static-pods.ts'
 
 export interface BackupQuestion {
@@ -37,7 +37,7 @@ export const takeBackup = (question: BackupQuestion): Promise<Backup> =>
   withHostLock(hostLockFile('backup'), { timeoutMs: longestTaskMs }, () => takeAlone(question))
 
 async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<Backup> {
-  const settings = given ?? settingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
+  const settings = given ?? (await ownSettings())
   const cluster = clusterIn(settings).metadata.name
   const pods = ownManifests()
   const manual = folder !== undefined

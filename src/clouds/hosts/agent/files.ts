@@ -2,7 +2,11 @@ import { chmod, chown, mkdir, readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { readIfThere, writeDurably } from '../../../system/files.ts'
 import type { CarriedFile } from '../manifests/master-files.ts'
-import { copiedList } from '../paths.ts'
+import { copiedList, settingsFile } from '../paths.ts'
+import { type AgentSettings, settingsFormat } from '../settings.ts'
+
+export const ownSettings = async (): Promise<AgentSettings> =>
+  settingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
 
 /** Follows symbolic links. */
 export const readFiles = ({ paths }: { paths: readonly string[] }): Promise<CarriedFile[]> =>

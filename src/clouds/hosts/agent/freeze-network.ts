@@ -8,8 +8,9 @@ import { renderMasquerade } from '../../../network/cni.ts'
 import { type NodeNetwork, podNetworkCommands, wantedRoutes } from '../../../network/pod-network.ts'
 import { sourceTable } from '../../../network/policies/sources.ts'
 import { policyTable } from '../../../network/policies/table.ts'
-import { frozenNetwork, inKubernetes, settingsFile, unitFile } from '../paths.ts'
-import { clusterIn, settingsFormat } from '../settings.ts'
+import { frozenNetwork, inKubernetes, unitFile } from '../paths.ts'
+import { clusterIn } from '../settings.ts'
+import { ownSettings } from './files.ts'
 
 const unit = `[Unit]
 Description=Network for pods
@@ -28,7 +29,7 @@ WantedBy=multi-user.target
 
 /** Lets each boot connect this node's pods to those of the present nodes. Rules for policies go, because they would grow stale. */
 export async function freezePodNetwork(): Promise<void> {
-  const settings = settingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
+  const settings = await ownSettings()
   const { kind, podCidr, serviceCidr } = clusterIn(settings).spec.networking
   const nodes: NodeNetwork[] = []
   const api = await ownApi(inKubernetes('kubelet.conf'))()

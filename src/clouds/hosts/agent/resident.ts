@@ -1,5 +1,4 @@
 import { existsSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
 import { isDue, runApart } from '../../../agent/duties/keep-backups.ts'
@@ -18,11 +17,12 @@ import { backupIntervalMs } from '../../../spec/backups.ts'
 import { hostsZone } from '../../../spec/defaults.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Identity } from '../../surroundings.ts'
-import { backupsFolder, inKubernetes, settingsFile, statusFile } from '../paths.ts'
-import { type AgentSettings, clusterIn, settingsFormat, withWorkingAddons } from '../settings.ts'
+import { backupsFolder, inKubernetes, statusFile } from '../paths.ts'
+import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { keepEndpointName } from './endpoint.ts'
 import { ownMember } from './etcd.ts'
+import { ownSettings } from './files.ts'
 import { isActive } from './static-pods.ts'
 
 const minuteMs = 60_000
@@ -32,7 +32,7 @@ const dayMs = 24 * 60 * minuteMs
 export async function runResident(): Promise<void> {
   feedWatchdog()
   collectGarbage()
-  const settings = settingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
+  const settings = await ownSettings()
   const cluster = withWorkingAddons(clusterIn(settings))
   const identity = identityOf(settings, cluster)
   const context = { identity, cluster, say, workloads: superviseWorkloads({ identity, cluster, say }) }

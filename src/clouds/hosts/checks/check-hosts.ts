@@ -2,7 +2,7 @@ import { basename } from 'node:path'
 import { messageOf, type Problem } from '../../../common/errors.ts'
 import { error } from '../../../common/problems.ts'
 import { cniConfigFile } from '../../../network/cni.ts'
-import type { ConvertStep } from '../../../plan/convert.ts'
+import { type ConvertStep, nodesIn } from '../../../plan/convert.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
 import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
 import type { Access } from '../connect/access.ts'
@@ -106,15 +106,13 @@ export async function examineNewcomers(
   look: HostsLook,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {
-  const named = (...actions: ConvertStep['action'][]): string[] =>
-    steps.flatMap(({ action, nodes }) => (actions.includes(action) ? nodes : []))
-  const names = named('found-cluster', 'join-hosts', 'add-members', 'start-masters')
+  const names = nodesIn(steps, 'found-cluster', 'join-hosts', 'add-members', 'start-masters')
   // With a shared address, the load balancer is checked instead.
-  const routed = cluster.spec.balancer?.address ? [] : named('name-endpoint')
+  const routed = cluster.spec.balancer?.address ? [] : nodesIn(steps, 'name-endpoint')
   if (names.length + routed.length === 0) return []
   return [
     ...(await examine(access, cluster, look, names, routed)),
-    ...kubeProxyProblems(look.seen, named('install-programs')),
+    ...kubeProxyProblems(look.seen, nodesIn(steps, 'install-programs')),
   ]
 }
 

@@ -1,7 +1,7 @@
 import { isIPv6 } from 'node:net'
 import { messageOf, type Problem } from '../../../common/errors.ts'
 import { error, warning } from '../../../common/problems.ts'
-import { type ConvertStep, conversionProblems } from '../../../plan/convert.ts'
+import { type ConvertStep, conversionProblems, nodesIn } from '../../../plan/convert.ts'
 import {
   type HostNode,
   hasControlPlane,
@@ -20,7 +20,6 @@ import { masterHost, modelProblems } from '../manifests/new-manifests.ts'
 import { readManifests } from '../manifests/read-manifests.ts'
 import { isManifestCopy } from '../manifests/static-pod.ts'
 import { modelAmong } from '../steps/step-context.ts'
-import { policyProblems, volumeProblems, workloadProblems } from '../workload-problems.ts'
 import {
   bindingProblems,
   certificateProblems,
@@ -29,6 +28,7 @@ import {
   unreachedProblems,
 } from './endpoint-problems.ts'
 import { driftProblems, hostSpecificProblems } from './manifest-drift.ts'
+import { policyProblems, volumeProblems, workloadProblems } from './workload-problems.ts'
 
 type Hosts = Pick<Access, 'hostOf' | 'api'>
 
@@ -46,16 +46,13 @@ export interface Scope {
 
 /** Pure. */
 export function scopeOf({ nodes }: Pick<SeenCluster, 'nodes'>, steps: readonly ConvertStep[]): Scope {
-  const named = (...actions: ConvertStep['action'][]): string[] => [
-    ...new Set(steps.flatMap((step) => (actions.includes(step.action) ? step.nodes : []))),
-  ]
   return {
-    joining: named('prepare-masters', 'add-members', 'start-masters').filter(
+    joining: nodesIn(steps, 'prepare-masters', 'add-members', 'start-masters').filter(
       (name) => !nodes.some((node) => node.name === name && hasControlPlane(node)),
     ),
-    certified: named('certify-masters'),
-    upgraded: named('upgrade-node'),
-    routed: named('name-endpoint'),
+    certified: nodesIn(steps, 'certify-masters'),
+    upgraded: nodesIn(steps, 'upgrade-node'),
+    routed: nodesIn(steps, 'name-endpoint'),
   }
 }
 

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import type { SecretsKey } from '../../../pki/secrets-keys.ts'
 import { inKubernetes } from '../paths.ts'
 
-/** Whoever has this key can read all of etcd anyway. */
+/** Snapshots are encrypted to this key, because it already gives full access to etcd. */
 export const snapshotKeyFile = inKubernetes('pki/etcd/ca.key')
 
 const digest = (text: string): Buffer => createHash('sha256').update(text).digest()

@@ -8,7 +8,7 @@ import type { EtcdMember } from '../../../etcd/client.ts'
 import { type EtcdView, memberFault, viewEtcd } from '../../../etcd/view.ts'
 import type { Host } from '../../../exec/host.ts'
 import type { HostNode, HostsCluster } from '../../../plan/host-node.ts'
-import { parseIpv4, sharesNetwork, tryRange } from '../../../spec/cidr.ts'
+import { isInRange, sharesNetwork, tryRange } from '../../../spec/cidr.ts'
 import type { Clients } from '../connect/clients.ts'
 import { apiPortIn, flagIn, hostIn } from '../manifests/static-pod.ts'
 import { gatewayIn } from '../steps/gateway.ts'
@@ -222,12 +222,10 @@ function controlPlaneAddress(
 
 /** etcd refuses a peer that connects from an address which its certificate lacks. */
 function routedFrom(own: HostFacts | undefined, [member]: readonly EtcdMember[]): string | undefined {
-  const peer = member && parseIpv4(peerAddress(member))
-  const fitting = (own?.routes ?? []).flatMap(({ range, source }) => {
-    const { first = 1, last = 0 } = tryRange(range) ?? {}
-    return peer !== undefined && first <= peer && peer <= last ? { source, size: last - first } : []
-  })
-  return fitting.toSorted((one, other) => one.size - other.size)[0]?.source
+  const prefixOf = ({ range }: { range: string }): number => tryRange(range)?.prefix ?? 0
+  return (own?.routes ?? [])
+    .filter(({ range }) => member && isInRange(peerAddress(member), range))
+    .toSorted((one, other) => prefixOf(other) - prefixOf(one))[0]?.source
 }
 
 /** Addresses of the servers in HAProxy's configuration. */

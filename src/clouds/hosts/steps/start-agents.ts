@@ -2,6 +2,7 @@ import { etcdToolsFolder } from '../../../agent/command.ts'
 import { ofPodNetwork, ofPolicies } from '../../../agent/installed/access.ts'
 import { pathOf } from '../../../agent/installed/manifest.ts'
 import { agentFiles } from '../../../agent/tasks/protocol.ts'
+import { inBatches } from '../../../common/batches.ts'
 import { HoldfastError } from '../../../common/errors.ts'
 import type { Host } from '../../../exec/host.ts'
 import { isMaster } from '../../../plan/host-node.ts'
@@ -48,14 +49,10 @@ const legacy = {
 
 const hostsAtOnce = 8
 
-async function inBatches<T>(items: readonly T[], action: (item: T) => Promise<unknown>): Promise<void> {
-  for (let at = 0; at < items.length; at += hostsAtOnce)
-    await Promise.all(items.slice(at, at + hostsAtOnce).map(action))
-}
-
 /** Comes before any change, because a host that cannot run the agent must not be found halfway. */
-export const copyAgents = (context: StepContext, names: readonly string[]): Promise<void> =>
-  inBatches(hostsNamed(context, names), ({ host }) => context.agents.install(host))
+export async function copyAgents(context: StepContext, names: readonly string[]): Promise<void> {
+  await inBatches(hostsNamed(context, names), hostsAtOnce, ({ host }) => context.agents.install(host))
+}
 
 /** Starts the resident agents, or restarts them with new settings. Pods keep running. */
 export async function startAgents(context: StepContext, names: readonly string[]): Promise<void> {
@@ -69,7 +66,7 @@ export async function startAgents(context: StepContext, names: readonly string[]
     ...(hasPodNetwork ? ofPolicies : []),
   ])
     await api.patch(pathOf(right), right, { type: 'apply' })
-  await inBatches(nodesNamed(context, seen, names), async ({ node, host }) => {
+  await inBatches(nodesNamed(context, seen, names), hostsAtOnce, async ({ node, host }) => {
     const settings = settingsFor(wishes, { ...node, role: isMaster(node) ? 'master' : 'node' }, seen.facts)
     await agents.install(host)
     if (node.endpointAddress)

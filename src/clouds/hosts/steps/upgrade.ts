@@ -69,7 +69,7 @@ async function upgradeNode(
   await untilBack(context, node.name, version)
 }
 
-/** For versions of which Holdfast has the images. */
+/** Undefined if Holdfast has no images for this version. */
 export const etcdImageTag = (version: string): string | undefined =>
   versionFault(version) ? undefined : `${componentVersions(version).etcd}-0`
 

@@ -1,10 +1,10 @@
-import type { Problem } from '../../common/errors.ts'
-import { error, warning } from '../../common/problems.ts'
-import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
-import { type HostNode, isMaster } from '../../plan/host-node.ts'
-import { parseIpv4, tryRange } from '../../spec/cidr.ts'
-import type { SeenCluster } from './look/look.ts'
-import { noProxyIn, usesProxy, type Variable } from './no-proxy.ts'
+import type { Problem } from '../../../common/errors.ts'
+import { error, warning } from '../../../common/problems.ts'
+import type { KubeApi, KubeObject } from '../../../controlplane/api.ts'
+import { type HostNode, isMaster } from '../../../plan/host-node.ts'
+import { isInRange } from '../../../spec/cidr.ts'
+import type { SeenCluster } from '../look/look.ts'
+import { noProxyIn, usesProxy, type Variable } from '../no-proxy.ts'
 
 /** Objects in a cluster that depend on its present masters or endpoint. Reading them changes nothing. */
 
@@ -38,7 +38,7 @@ async function inWorkloads(
   return (await Promise.all(found)).flat()
 }
 
-/** A pod network that replaces kube-proxy, such as Cilium, is told the address of the API. */
+/** Pod networks that replace kube-proxy, such as Cilium, need the API's address in this variable. */
 const apiHostIn = (variables: readonly Variable[]): string =>
   variables.find(({ name }) => name === 'KUBERNETES_SERVICE_HOST')?.value ?? ''
 
@@ -101,11 +101,8 @@ export function policyProblems(
   return findIn<Policy>(api, '/apis/networking.k8s.io/v1/networkpolicies', (policy) => {
     const ranges = (policy.spec?.egress ?? [])
       .flatMap(({ to = [] }) => to)
-      .flatMap(({ ipBlock }) => tryRange(ipBlock?.cidr ?? '') ?? [])
-    const isAllowed = ({ address }: HostNode): boolean => {
-      const number = parseIpv4(address) ?? -1
-      return ranges.some(({ first, last }) => first <= number && number <= last)
-    }
+      .flatMap(({ ipBlock }) => ipBlock?.cidr ?? [])
+    const isAllowed = ({ address }: HostNode): boolean => ranges.some((range) => isInRange(address, range))
     const lacking = joining.filter((node) => !isAllowed(node)).map(({ address }) => address)
     if (lacking.length === 0 || !nodes.filter(isMaster).some(isAllowed)) return []
     const name = fullName(policy)
