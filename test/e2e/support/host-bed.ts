@@ -92,7 +92,7 @@ export const convertTo = (letters: string): string[] => [
 export function expectNoOutage(writes: Writes): void {
   console.log(expect.getState().currentTestName, JSON.stringify(writes))
   expect(writes.lost).toEqual([])
-  expect(writes.failed).toBeLessThanOrEqual(5)
+  expect(writes.failed, writes.failures.join('; ')).toBeLessThanOrEqual(5)
   expect(writes.longestGapMs).toBeLessThan(3_000)
 }
 

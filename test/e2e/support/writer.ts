@@ -5,6 +5,8 @@ export interface Writes {
   sent: number
   acknowledged: number
   failed: number
+  /** When requests failed and why, with one line for each run of them. */
+  failures: string[]
   /** The longest time between two acknowledgements. */
   longestGapMs: number
   /** Acknowledged, but no longer there. */
@@ -26,6 +28,22 @@ export interface Kept {
   stop(): Promise<Writes>
 }
 
+interface Failure {
+  sentMs: number
+  reason: string
+}
+
+function describeRuns(failures: readonly Failure[]): string[] {
+  const runs: Failure[][] = []
+  for (const failure of failures.toSorted((one, other) => one.sentMs - other.sentMs)) {
+    const last = runs.at(-1)?.at(-1)
+    if (last?.reason === failure.reason && failure.sentMs - last.sentMs < 1_000) runs.at(-1)?.push(failure)
+    else runs.push([failure])
+  }
+  const timeOf = (failure?: Failure): string => new Date(failure?.sentMs ?? 0).toISOString().slice(11, 21)
+  return runs.map((run) => `${timeOf(run[0])} to ${timeOf(run.at(-1))}: ${run.length} × ${run[0]?.reason}`)
+}
+
 let count = 0
 
 /**
@@ -42,6 +60,7 @@ export async function startWriter(target: Target): Promise<Writer> {
   })
   const acknowledged = new Set<string>()
   const underWay = new Set<Promise<void>>()
+  const failures: Failure[] = []
   let sent = 0
   let last = performance.now()
   let longestGapMs = 0
@@ -49,11 +68,12 @@ export async function startWriter(target: Target): Promise<Writer> {
 
   const write = async (name: string): Promise<void> => {
     const body = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name }, data: { name } }
-    const status = await call(target, 'POST', path, body, 1_000).then(
-      (answer) => answer.status,
-      () => 0,
+    const sentMs = Date.now()
+    const reason = await call(target, 'POST', path, body, 1_000).then(
+      (answer) => (answer.status === 201 ? undefined : `${answer.status} ${answer.body.slice(0, 200)}`),
+      (error: Error) => (error.name === 'AbortError' ? 'no answer within a second' : error.message),
     )
-    if (status !== 201) return
+    if (reason !== undefined) return void failures.push({ sentMs, reason })
     acknowledged.add(name)
     longestGapMs = Math.max(longestGapMs, performance.now() - last)
     last = performance.now()
@@ -82,6 +102,7 @@ export async function startWriter(target: Target): Promise<Writer> {
       sent,
       acknowledged: acknowledged.size,
       failed,
+      failures: describeRuns(failures),
       longestGapMs: Math.round(longestGapMs),
       lost,
     }
