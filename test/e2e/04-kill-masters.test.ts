@@ -7,6 +7,7 @@ import { holdfast } from './support/holdfast.ts'
 import { etcdIds, inside, inventory, machinesOf, masterOf } from './support/machines.ts'
 import { clusterName, isSoak } from './support/place.ts'
 import { deployProbe, servicesWork } from './support/probe.ts'
+import { watchProcessors } from './support/processors.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
 import { defined, eventually } from './support/wait.ts'
 import { startWriter } from './support/writer.ts'
@@ -23,10 +24,10 @@ const etcds = ['main', 'events'] as const
 /** Requests may fail for this long after a follower is killed. */
 const windowMs = 2_000
 /**
- * The bench allows none. Here the host is shared, and a request that gets no CPU time fails after a second. So one in a
- * hundred may fail later, or one in ten if the host's CPUs were busy all the time.
+ * The bench allows none later. Here the host is shared, and a request that gets no CPU time fails after a second. Those
+ * have a limit of their own, below the third of all requests that a dead master behind the load balancer would cost.
  */
-const lateShare = ({ cpuBusy }: DrillReport): number => (cpuBusy > 0.9 ? 0.1 : 0.01)
+const lateShares = { starved: 0.25, other: 0.01 }
 
 /** 00-demo.test.ts kills a follower and the leader that keep their volumes. The soak tries every combination. */
 const kills = [
@@ -54,12 +55,12 @@ describe.each(kills)('a master is killed: $which, its volumes lost: $loses', ({ 
     volumesBefore = (await inventory()).volumes.map(({ id }) => id)
     uidsBefore = (await nodes(target)).map(({ metadata }) => metadata.uid)
     const writer = await startWriter(target)
-    const diskWatch = await watchDisk()
+    const [diskWatch, processorWatch] = [await watchDisk(), watchProcessors()]
 
     const words = ['drill', 'kill-master', clusterName, `--${which}`, '--output', 'json']
     const ran = await holdfast(loses ? [...words, '--lose-volumes'] : words, 240_000)
     const writes = await writer.stop()
-    const stalls = await diskWatch()
+    const [stalls, wasSaturated] = [await diskWatch(), processorWatch()]
 
     report = JSON.parse(ran.out) as DrillReport
     const { verdict, bounds } = report
@@ -83,11 +84,19 @@ describe.each(kills)('a master is killed: $which, its volumes lost: $loses', ({ 
       // All masters share this host's disk: what fails while it stalls is not the kill's doing.
       const counted = failures.filter(({ afterFaultMs }) => !isNearStall(faultMs + afterFaultMs, stalls))
       const soon = counted.filter(({ afterFaultMs }) => afterFaultMs <= windowMs)
-      const late = counted.filter(({ afterFaultMs }) => afterFaultMs > windowMs)
-      expect(soon.length).toBeLessThanOrEqual(Math.ceil(verdict.sentSinceFault * 0.01 * slack))
-      expect(late.length, JSON.stringify(late)).toBeLessThanOrEqual(
-        Math.ceil(verdict.sentSinceFault * lateShare(report)),
+      const late = Object.groupBy(
+        counted.filter(({ afterFaultMs }) => afterFaultMs > windowMs),
+        ({ afterFaultMs, reason }) =>
+          reason.startsWith('no answer') &&
+          wasSaturated(faultMs + afterFaultMs, faultMs + afterFaultMs + 1_000)
+            ? 'starved'
+            : 'other',
       )
+      expect(soon.length).toBeLessThanOrEqual(Math.ceil(verdict.sentSinceFault * 0.01 * slack))
+      for (const [kind, some] of Object.entries(late))
+        expect(some.length, `${kind}: ${JSON.stringify(some.slice(0, 5))}`).toBeLessThanOrEqual(
+          Math.ceil(verdict.sentSinceFault * lateShares[kind]),
+        )
     }
   })
 

@@ -17,13 +17,12 @@ import {
 } from './support/client.ts'
 import { companyCluster, encryptionFlag } from './support/company-cluster.ts'
 import { checksumOfKeys, createObjects, everyObject } from './support/every-object.ts'
-import { convertTo, expectNoOutage, expectReporting, hostBed } from './support/host-bed.ts'
+import { convertTo, expectReporting, hostBed, watchForOutage } from './support/host-bed.ts'
 import { makeOlder, olderVersion } from './support/older-version.ts'
 import { runAt, type Said } from './support/operator.ts'
 import { isSoak } from './support/place.ts'
 import { restartHost } from './support/ssh-hosts.ts'
 import { eventually } from './support/wait.ts'
-import { startWriter } from './support/writer.ts'
 
 const soak = test.runIf(isSoak)
 
@@ -93,7 +92,7 @@ test('one master becomes three, although the command is killed, and clients of t
   const objects = await everyObject(old)
   const keys = await checksumOfKeys(first)
   const pods = await webPods()
-  const writer = await startWriter(old)
+  const expectNoOutage = await watchForOutage(old)
   const words = convertTo('abc')
   await bed.killAt(words, 'host-c copies the data')
 
@@ -107,7 +106,7 @@ test('one master becomes three, although the command is killed, and clients of t
     said: expect.stringContaining('Another operator changes shop'),
   })
 
-  expectNoOutage(await writer.stop())
+  await expectNoOutage()
   expect(await mastersOf(old)).toEqual(['host-a', 'host-b', 'host-c'])
   expect(await taintedIn(old)).toEqual([])
   expect(await webPods()).toEqual(pods)
@@ -236,11 +235,11 @@ soak('the cluster survives its first master, and a worker takes its place', asyn
 soak('a master that comes back becomes a worker, and three masters become one', async () => {
   await restartHost(bed.home, host('a'))
   const target = throughB()
-  const writer = await startWriter(target)
+  const expectNoOutage = await watchForOutage(target)
 
   await run(['convert', 'shop', '--masters', 'host-b', '--yes'])
 
-  expectNoOutage(await writer.stop())
+  await expectNoOutage()
   expect(await mastersOf(target)).toEqual(['host-b'])
   await eventually('all nodes are ready', 60_000, async () =>
     expect((await nodes(target)).filter(isReady)).toHaveLength(4),

@@ -1,7 +1,7 @@
 import { open, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { base } from './place.ts'
 
 /** Longer than any sync that etcd should ever meet. */
 const stallMs = 300
@@ -27,7 +27,7 @@ export const isNearStall = (sentMs: number, stalls: readonly DiskStall[]): boole
  * @returns a function that ends it and tells when the disk let such a sync wait too long.
  */
 export async function watchDisk(): Promise<() => Promise<DiskStall[]>> {
-  const path = join(base, 'disk-watch')
+  const path = join(tmpdir(), `hf-disk-watch-${process.pid}`)
   const file = await open(path, 'w')
   const few = Buffer.alloc(4096)
   const stalls: DiskStall[] = []

@@ -4,10 +4,12 @@ import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import { type Home, resolveHome } from '../../../src/system/home.ts'
 import { get, type KubeList, type Target } from './client.ts'
+import { isNearStall, watchDisk } from './disk.ts'
 import { followAt, type OnLine, runAt } from './operator.ts'
+import { watchProcessors } from './processors.ts'
 import { startHosts, stopHosts, type TestHost } from './ssh-hosts.ts'
 import { defined, eventually } from './wait.ts'
-import type { Writes } from './writer.ts'
+import { startWriter } from './writer.ts'
 
 const lastWords = `{
 journalctl --no-pager --lines=15 --unit='holdfast-*'; journalctl --no-pager --lines=6 --unit=kubelet
@@ -88,12 +90,30 @@ export const convertTo = (letters: string): string[] => [
   `--masters=${[...letters].map((letter) => `host-${letter}`).join()}`,
 ]
 
-/** Ten requests a second have a second each. On a busy host, single ones may take longer; an outage costs more. */
-export function expectNoOutage(writes: Writes): void {
-  console.log(expect.getState().currentTestName, JSON.stringify(writes))
-  expect(writes.lost).toEqual([])
-  expect(writes.failed, writes.failures.join('; ')).toBeLessThanOrEqual(5)
-  expect(writes.longestGapMs).toBeLessThan(3_000)
+/** On a starved host, answers take seconds. A request that is refused or dropped still fails. */
+const patienceMs = 20_000
+const longestPauseMs = 3_000
+
+/**
+ * Writes until the returned function is called. No request may fail, and writes may pause only while this host's
+ * processors or disk hold them up.
+ */
+export async function watchForOutage(target: Target): Promise<() => Promise<void>> {
+  const [writer, endDisk, endProcessors] = [
+    await startWriter(target, patienceMs),
+    await watchDisk(),
+    watchProcessors(),
+  ]
+  return async () => {
+    const [writes, stalls, wasSaturated] = [await writer.stop(), await endDisk(), endProcessors()]
+    console.log(expect.getState().currentTestName, JSON.stringify(writes))
+    expect(writes.lost).toEqual([])
+    expect(writes.failures.join('; ')).toBe('')
+    const long = writes.pauses.filter(({ fromMs, toMs }) => toMs - fromMs > longestPauseMs)
+    expect(
+      long.filter(({ fromMs, toMs }) => !wasSaturated(fromMs, toMs) && !isNearStall(fromMs, stalls)),
+    ).toEqual([])
+  }
 }
 
 /** A node stays Ready for a while after its kubelet has lost the API. Only its lease shows that it reports now. */

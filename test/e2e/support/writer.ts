@@ -5,10 +5,14 @@ export interface Writes {
   sent: number
   acknowledged: number
   failed: number
+  /** Acknowledged after more than a second. */
+  slow: number
   /** When requests failed and why, with one line for each run of them. */
   failures: string[]
   /** The longest time between two acknowledgements. */
   longestGapMs: number
+  /** Times of more than a second without one, in milliseconds since the epoch. */
+  pauses: { fromMs: number; toMs: number }[]
   /** Acknowledged, but no longer there. */
   lost: string[]
 }
@@ -47,10 +51,10 @@ function describeRuns(failures: readonly Failure[]): string[] {
 let count = 0
 
 /**
- * Writes ten ConfigMaps a second, each on a connection of its own with a limit of a second and no
+ * Writes ten ConfigMaps a second, each on a connection of its own with a time limit and no
  * retry; a 201 counts as acknowledged. What was acknowledged must be there at the end.
  */
-export async function startWriter(target: Target): Promise<Writer> {
+export async function startWriter(target: Target, timeoutMs = 1_000): Promise<Writer> {
   const namespace = `writes-${process.pid}-${Date.now()}-${count++}`
   const path = `/api/v1/namespaces/${namespace}/configmaps`
   await ensure(target, '/api/v1/namespaces', {
@@ -62,21 +66,31 @@ export async function startWriter(target: Target): Promise<Writer> {
   const underWay = new Set<Promise<void>>()
   const failures: Failure[] = []
   let sent = 0
+  let slow = 0
   let last = performance.now()
   let longestGapMs = 0
   let stopped = false
 
+  const pauses: Writes['pauses'] = []
+
+  function endGap(): void {
+    const gapMs = performance.now() - last
+    if (gapMs > 1_000) pauses.push({ fromMs: Math.round(Date.now() - gapMs), toMs: Date.now() })
+    longestGapMs = Math.max(longestGapMs, gapMs)
+    last = performance.now()
+  }
+
   const write = async (name: string): Promise<void> => {
     const body = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name }, data: { name } }
     const sentMs = Date.now()
-    const reason = await call(target, 'POST', path, body, 1_000).then(
+    const reason = await call(target, 'POST', path, body, timeoutMs).then(
       (answer) => (answer.status === 201 ? undefined : `${answer.status} ${answer.body.slice(0, 200)}`),
-      (error: Error) => (error.name === 'AbortError' ? 'no answer within a second' : error.message),
+      (error: Error) => (error.name === 'AbortError' ? `no answer within ${timeoutMs} ms` : error.message),
     )
     if (reason !== undefined) return void failures.push({ sentMs, reason })
     acknowledged.add(name)
-    longestGapMs = Math.max(longestGapMs, performance.now() - last)
-    last = performance.now()
+    if (Date.now() - sentMs > 1_000) slow++
+    endGap()
   }
   const loop = (async () => {
     while (!stopped) {
@@ -102,8 +116,10 @@ export async function startWriter(target: Target): Promise<Writer> {
       sent,
       acknowledged: acknowledged.size,
       failed,
+      slow,
       failures: describeRuns(failures),
       longestGapMs: Math.round(longestGapMs),
+      pauses,
       lost,
     }
   }
@@ -114,7 +130,7 @@ export async function startWriter(target: Target): Promise<Writer> {
     if (!stopped) {
       stopped = true
       await loop
-      longestGapMs = Math.max(longestGapMs, performance.now() - last)
+      endGap()
     }
     return options?.keep ? { missing, stop: end } : end()
   }

@@ -3,9 +3,8 @@ import { execa } from 'execa'
 import { beforeAll, expect, test } from 'vitest'
 import { sh } from '../../e2e/support/administrator.ts'
 import { type Target, targetIn } from '../../e2e/support/client.ts'
-import { convertTo, expectNoOutage, hostBed } from '../../e2e/support/host-bed.ts'
+import { convertTo, hostBed, watchForOutage } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
-import { startWriter } from '../../e2e/support/writer.ts'
 import { expectNoSecret, expectSecret, install, installMs, writeSecret } from './old-cluster.ts'
 
 /** A kubeadm cluster that dd27bbd converted and backed up. */
@@ -32,11 +31,11 @@ test('`update cluster` gives its hosts the agent, in place of the timer for back
   // The old script refuses a disk that is mostly full, as this host's may be.
   const backUp = 'mkdir -p "$1"; mount -t tmpfs tmpfs "$1"; systemctl start holdfast-backup.service'
   for (const one of bed.hosts) await sh(one, backUp, '/var/lib/holdfast/etcd-backups')
-  const writer = await startWriter(target)
+  const expectNoOutage = await watchForOutage(target)
 
   await run(['update', 'cluster', 'shop', '--yes'])
 
-  expectNoOutage(await writer.stop())
+  await expectNoOutage()
   for (const one of bed.hosts)
     await sh(
       one,
