@@ -102,10 +102,15 @@ export type LostEtcd = EtcdSurvey & { decision: Extract<Recovery<DataCopy>, { fr
 
 export const isLost = (etcd: EtcdSurvey): etcd is LostEtcd => 'from' in etcd.decision
 
+export interface MasterVersion {
+  id: string
+  etcdVersion: string
+}
+
 export interface DataSurvey {
   cluster: string
   /** Running masters whose version of etcd is known. */
-  masters: readonly Machine[]
+  masters: readonly MasterVersion[]
   etcds: readonly EtcdSurvey[]
   /** Masters that do not answer but could still continue with the old data. */
   rivals: readonly string[]

@@ -1,3 +1,4 @@
+import { inBatches } from '../common/batches.ts'
 import { timeLimitMs } from '../common/time-limit.ts'
 import { hasQuorum } from '../quorum/majority.ts'
 
@@ -22,9 +23,11 @@ export async function compareMembers(members: readonly ComparedMember[]): Promis
     const statuses = await Promise.all(members.map(({ client }) => client.status()))
     const revision = Math.min(...statuses.map((status) => status.revision))
     const timeoutMs = timeLimitMs(Math.max(...statuses.map(({ dbSizeBytes }) => dbSizeBytes)))
-    const found = await Promise.all(
-      members.map(async ({ name, client }) => ({ name, ...(await client.hashKv(revision, timeoutMs)) })),
-    )
+    // One at a time, because a member applies no writes while it hashes (etcd server/storage/mvcc/kvstore.go, hashByRev).
+    const found = await inBatches(members, 1, async ({ name, client }) => ({
+      name,
+      ...(await client.hashKv(revision, timeoutMs)),
+    }))
     if (new Set(found.map(({ compactRevision }) => compactRevision)).size === 1)
       return describeDifference(found)
   }

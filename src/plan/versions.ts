@@ -1,6 +1,6 @@
 import type { Inventory, Machine } from '../clouds/cloud.ts'
 import type { Problem } from '../common/errors.ts'
-import { compareVersions, versionNumbers } from '../spec/kubernetes-version.ts'
+import { compareVersions, minorOf, versionNumbers } from '../spec/kubernetes-version.ts'
 
 export { compareVersions, minorOf } from '../spec/kubernetes-version.ts'
 
@@ -63,3 +63,13 @@ export const oldestFirst = <Master extends Pick<Machine, 'userData'>>(masters: r
   masters.toSorted((one, other) =>
     compareVersions(one.userData?.kubernetesVersion ?? '', other.userData?.kubernetesVersion ?? ''),
   )
+
+/** A member that founds a generation alone raises it to its own version, and older ones cannot join then. */
+export function olderThan(source: string, masters: readonly { id: string; etcdVersion: string }[]): string[] {
+  const founder = masters.find(({ id }) => id === source)
+  return masters
+    .filter(
+      ({ etcdVersion }) => founder && compareVersions(minorOf(etcdVersion), minorOf(founder.etcdVersion)) < 0,
+    )
+    .map(({ id }) => id)
+}

@@ -5,12 +5,12 @@ import { expect, test } from 'vitest'
 import type { Backup } from '../../src/backups/backup.ts'
 import { backupFolder } from '../../src/backups/folder.ts'
 import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
-import type { KubeApi } from '../../src/controlplane/api.ts'
 import {
   administratorsGroup,
   bindRecordedGroup,
   revokeAdministrators,
-} from '../../src/operations/access/administrators.ts'
+} from '../../src/controlplane/administrators.ts'
+import type { KubeApi } from '../../src/controlplane/api.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { adoptSecretsKeys } from '../../src/operations/etcd/backup-secrets.ts'
 import { withPlainSnapshot } from '../../src/operations/etcd/backup-snapshot.ts'
@@ -61,11 +61,7 @@ async function play(history: readonly [act: string, choice: number][], seen: Set
   const api = { tryGet: async () => data.binding, create: bind, patch: bind } as unknown as KubeApi
   const place = { api, store, cluster: 'try' }
   const secretsKeys = () => ensureSecretsKeys(store, 'try')
-  const masters = () =>
-    versions.map((kubernetesVersion, at) => ({
-      id: `m${at}`,
-      userData: { cluster: 'try', group: 'g', role: 'master' as const, kubernetesVersion, agentSha256: '' },
-    }))
+  const masters = () => versions.map((version, at) => ({ id: `m${at}`, etcdVersion: etcdOf[version] }))
 
   async function backUp(): Promise<void> {
     const backup = await take(operation, new Date(1e12 + backups.length * 1000), JSON.stringify(data), {
@@ -102,7 +98,8 @@ async function play(history: readonly [act: string, choice: number][], seen: Set
     seen.add(lacking.length > 0 ? 'adopted' : 'restored')
     expect(data.secrets).toEqual(chosen.data.secrets)
     expect(data.binding?.subjects).toEqual(group)
-    const founder = oldestFirst(masters())[0].userData.kubernetesVersion
+    const machines = versions.map((kubernetesVersion) => ({ userData: { kubernetesVersion } }))
+    const founder = oldestFirst(machines)[0].userData.kubernetesVersion
     expect(versions.filter((version) => version < founder)).toEqual([])
     expect(etcdOf[founder] >= String(chosen.backup.storageVersion)).toBe(true)
   }

@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { freeSpace } from '../../src/agent/etcd/space.ts'
 import { type EtcdClient, etcdClient } from '../../src/etcd/client.ts'
+import { freeSpace } from '../../src/etcd/space.ts'
 import { createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
 import { etcdBinaries, freePort, killChild } from './support/etcd.ts'
 import { eventually } from './support/wait.ts'
@@ -74,14 +74,17 @@ test('one that is full of data says so, and takes writes again once some of it i
   await expect(fill((index) => `key-${index}`)).rejects.toMatchObject({ kind: 'no-space' })
 
   // Defragmenting shrinks the file, so more than half of the quota counts as full.
-  expect(await freeSpace([client], quotaBytes / 2)).toContain('it refuses writes')
+  const last = {}
+  expect(await freeSpace([client], quotaBytes / 2, last)).toContain('it refuses writes')
+  const unpaused = { ...client, defragment: () => Promise.reject(new Error('nothing was deleted since')) }
+  expect(await freeSpace([unpaused], quotaBytes / 2, last)).toContain('it refuses writes')
   await expect(client.put('still', 'full')).rejects.toMatchObject({ kind: 'no-space' })
   // Backups rely on it: for the revision of a compaction, only this question gets a fresh hash.
   const { hashRevision, compactRevision } = await client.hashKv(0)
   expect(compactRevision).toBe(hashRevision)
   expect((await client.hashKv(hashRevision)).compactRevision).toBeLessThan(hashRevision)
   await client.delete('key-', { prefix: true })
-  expect(await freeSpace([client], quotaBytes)).toBeUndefined()
+  expect(await freeSpace([client], quotaBytes, last)).toBeUndefined()
 
   await client.put('after', 'yes')
 })

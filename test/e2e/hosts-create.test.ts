@@ -6,7 +6,7 @@ import { killMachine } from '../../src/clouds/local/machine/machine.ts'
 import { kubernetes } from '../../src/common/constants.ts'
 import { silent } from '../../src/common/events.ts'
 import { sh, withEtcdctl } from './support/administrator.ts'
-import { ensure, get, isReady, patch, type Target, targetIn } from './support/client.ts'
+import { call, ensure, get, isReady, patch, type Target, targetIn, targetOf } from './support/client.ts'
 import { expectReporting, hostBed } from './support/host-bed.ts'
 import {
   applicationAnswers,
@@ -212,6 +212,11 @@ test('one of three masters is enough to recover, once the others are known to be
 })
 
 test('after all hosts are lost, `restore` creates the cluster on new ones from another computer', async () => {
+  await holdfast('export', 'kubeconfig', 'farm')
+  const leaked = { ...targetOf('farm', join(bed.computer, 'config')), server: target.server }
+  await get(leaked, '/api/v1/nodes')
+  const [{ id }] = JSON.parse(await holdfast('etcd', 'backup', 'now', 'farm', '-o', 'json'))
+  await holdfast('certs', 'revoke-kubeconfigs', 'farm')
   await holdfast('etcd', 'backup', 'now', 'farm')
   const lost = bed.computer
   await bed.replaceHosts('abc')
@@ -221,10 +226,12 @@ test('after all hosts are lost, `restore` creates the cluster on new ones from a
     'restore',
     join(lost, 'backups'),
     `--key=${join(lost, 'backup.key')}`,
+    `--backup=${id}`,
     '--accept-new-host-keys',
     '--yes',
   )
 
+  expect((await call(leaked, 'GET', '/api/v1/nodes')).status).toBe(403)
   const { data } = await get<{ data: { word: string } }>(target, '/api/v1/namespaces/default/secrets/x')
   expect(Buffer.from(data.word, 'base64').toString()).toBe('rumpelstiltskin')
   await expectReporting(target)

@@ -14,7 +14,7 @@ import {
   secretsKeysFormat,
   withAdopted,
 } from '../../src/pki/secrets-keys.ts'
-import { oldestFirst } from '../../src/plan/versions.ts'
+import { olderThan, oldestFirst } from '../../src/plan/versions.ts'
 import { keys } from '../../src/store/keys.ts'
 import { sampleBackup } from '../backups/sample.ts'
 import { take } from '../backups/take.ts'
@@ -88,15 +88,22 @@ test('a rotation that a restore interrupted still ends with its new key', () => 
 })
 
 test('during an upgrade, the older masters decide where and what is restored', () => {
-  const masters = ['1.37.3', '1.36.3', '1.36.3'].map((kubernetesVersion, at) => ({
+  const machines = ['1.37.3', '1.36.3', '1.36.3'].map((kubernetesVersion, at) => ({
     id: `m${at}`,
     userData: { cluster: 'try', group: 'g', role: 'master' as const, kubernetesVersion, agentSha256: '' },
   }))
+  const masters = ['3.7.4', '3.6.16', '3.6.16'].map((etcdVersion, at) => ({ id: `m${at}`, etcdVersion }))
   const fromNewMember = sampleBackup(new Date(), { etcdVersion: '3.7.4', kubernetesVersion: '1.37.3' })
 
-  expect(oldestFirst(masters).map(({ id }) => id)).toEqual(['m1', 'm2', 'm0'])
+  expect(oldestFirst(machines).map(({ id }) => id)).toEqual(['m1', 'm2', 'm0'])
   expect(() => refuseNewerEtcd({ ...fromNewMember, storageVersion: '3.6.0' }, masters)).not.toThrow()
   expect(() => refuseNewerEtcd({ ...fromNewMember, kubernetesVersion: '1.36.3' }, masters)).not.toThrow()
   expect(() => refuseNewerEtcd(fromNewMember, masters)).toThrow('m1 runs 3.6')
   expect(() => refuseNewerEtcd(fromNewMember, masters.slice(0, 1))).not.toThrow()
+})
+
+test('a recovery from an upgraded master names those that cannot follow it', () => {
+  const masters = ['3.7.4', '3.6.16', '3.7.1'].map((etcdVersion, at) => ({ id: `m${at}`, etcdVersion }))
+
+  expect(['m0', 'm1', 'a backup'].map((source) => olderThan(source, masters))).toEqual([['m1'], [], []])
 })

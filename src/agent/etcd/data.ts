@@ -18,25 +18,26 @@ const againMs = 60_000
  * is repaired: an operator decides which data is right.
  */
 export async function keepComparing(context: AgentContext, signal: AbortSignal): Promise<void> {
+  await Promise.all(ETCD_NAMES.map((etcd) => keepComparingOne(context, etcd, signal)))
+}
+
+async function keepComparingOne(context: AgentContext, etcd: EtcdName, signal: AbortSignal): Promise<void> {
   const rest = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
+  const failurePart = `comparing etcd ${etcd}`
   let pauseMs = firstMs
   for (await rest(pauseMs); !signal.aborted; await rest(pauseMs)) {
-    pauseMs = everyMs
-    for (const etcd of ETCD_NAMES) {
-      try {
-        const difference = await look(context, etcd)
-        context.say(dataPart(etcd), difference)
-        context.say(`comparing etcd ${etcd}`, undefined)
-        if (difference) pauseMs = againMs
-      } catch (error) {
-        // Other parts report members that do not answer, so this fails no check.
-        context.say(`comparing etcd ${etcd}`, messageOf(error))
-        pauseMs = againMs
-      }
+    try {
+      const difference = await look(context, etcd)
+      context.say(dataPart(etcd), difference)
+      context.say(failurePart, undefined)
+      pauseMs = difference ? againMs : everyMs
+    } catch (error) {
+      // Other parts report members that do not answer, so this fails no check.
+      context.say(failurePart, messageOf(error))
+      pauseMs = againMs
     }
   }
-  for (const etcd of ETCD_NAMES)
-    for (const part of [dataPart(etcd), `comparing etcd ${etcd}`]) context.say(part, undefined)
+  for (const part of [dataPart(etcd), failurePart]) context.say(part, undefined)
 }
 
 async function look(context: AgentContext, etcd: EtcdName): Promise<string | undefined> {

@@ -2,6 +2,7 @@ import { announcedBackupKey } from '../../backups/operator-key.ts'
 import { waitForResults } from '../../checks/run.ts'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
 import type { Report } from '../../common/events.ts'
+import { defaultQuotaBytes } from '../../etcd/space.ts'
 import { memberStatuses, viewEtcd } from '../../etcd/view.ts'
 import type { SshHost } from '../../exec/ssh.ts'
 import type { Declaration } from '../../spec/types.ts'
@@ -28,9 +29,6 @@ export interface KubeadmCluster {
   home: Home
   report: Report
 }
-
-/** etcd 3.5 does not tell its quota. */
-const defaultQuotaBytes = 2 * 2 ** 30
 
 /** The control plane of a cluster that kubeadm made. Its keys are on the masters, and it has one etcd. */
 export function kubeadmControlPlane({

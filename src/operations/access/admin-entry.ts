@@ -1,9 +1,9 @@
 import type { Administrator } from '../../clouds/control-plane.ts'
+import { type AdministratorsOf, administratorsGroup } from '../../controlplane/administrators.ts'
 import type { KubeApi } from '../../controlplane/api.ts'
 import { type KubeconfigInput, kubeconfigEntryName } from '../../pki/kubeconfig.ts'
 import { controlPlaneOf } from '../control-plane.ts'
 import type { Operation } from '../operation.ts'
-import { type AdministratorsOf, administratorsGroup } from './administrators.ts'
 
 /** How long an exported kubeconfig works. */
 export const validForMs = 18 * 3600 * 1000

@@ -1,5 +1,6 @@
 import { destinationFormat } from '../../backups/destination.ts'
 import { type Format, rethrowTooNew } from '../../common/format.ts'
+import { readAdministrators } from '../../controlplane/administrators.ts'
 import { rotationFormat } from '../../pki/rotation.ts'
 import { secretsKeysFormat } from '../../pki/secrets-keys.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
@@ -13,7 +14,6 @@ import {
   undoFormat,
 } from '../../store/marks.ts'
 import type { StateStore } from '../../store/store.ts'
-import { readAdministrators } from '../access/administrators.ts'
 
 /**
  * Call this before a cluster is changed, so that a change does not stop halfway at a record that it cannot read.

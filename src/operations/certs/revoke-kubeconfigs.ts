@@ -1,5 +1,5 @@
+import { revokeAdministrators } from '../../controlplane/administrators.ts'
 import { withAdministrators } from '../access/admin-entry.ts'
-import { revokeAdministrators } from '../access/administrators.ts'
 import { backUpAfter } from '../etcd/backups.ts'
 import type { Operation } from '../operation.ts'
 

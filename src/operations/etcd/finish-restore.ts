@@ -2,6 +2,7 @@ import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { asStep } from '../../common/events.ts'
 import { timeLimitMs } from '../../common/time-limit.ts'
 import { retry, untilClear } from '../../common/until.ts'
+import { bindRecordedGroup, readAdministrators, recordBoundGroup } from '../../controlplane/administrators.ts'
 import type { KubeApi } from '../../controlplane/api.ts'
 import {
   endExemption,
@@ -9,18 +10,21 @@ import {
   exemptJoining,
   unreadyWebhooks,
 } from '../../controlplane/exempt-joining.ts'
+import { defaultQuotaBytes, freeSpace } from '../../etcd/space.ts'
+import { etcdClients } from '../../etcd/view.ts'
 import { ensureClusterPki, readAuthorityCertificate } from '../../pki/cluster-pki.ts'
 import { readRotation } from '../../pki/rotation.ts'
 import { keys } from '../../store/keys.ts'
 import { type Restored, rebuiltFormat } from '../../store/marks.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
-import { bindRecordedGroup, readAdministrators, recordBoundGroup } from '../access/administrators.ts'
 import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../certs/forget-old-keys.ts'
 import { validateCluster } from '../cluster/validate.ts'
+import { controlPlaneOf } from '../control-plane.ts'
 import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
 import { backUpAfter } from './backups.ts'
 
 const askEveryMs = 200
+const etcdTimeoutMs = 10_000
 const webhooksWithinMs = 5 * 60_000
 
 /** Undefined unless a restore or recovery has not finished. */
@@ -46,6 +50,7 @@ export async function finishRestore(
   // At once, because until then the restored data decides which kubeconfigs and authorities work.
   await asStep(report, 'revoked', 'Wait for the API, and keep out what was revoked', () =>
     onceItAnswers(operation, cluster, restored, async (api) => {
+      await makeWritable(operation, cluster)
       await keepRevoked(operation, cluster, api, restored)
       if (!restored.isCurrent) await admitNewMachines(operation, cluster, api)
     }),
@@ -65,7 +70,23 @@ export async function finishRestore(
   if (!restored.isCurrent && (await readRotation(store, cluster)))
     await orWarn('Restart the Deployment metrics-server', restartMetricsServer)
   await backUpAfter(operation, cluster, 'The restored data has no backup yet')
+  await store.delete(keys.undo(cluster))
   await store.delete(keys.rebuilt(cluster))
+}
+
+/** A snapshot of a full etcd has its alarm. @throws Error if the data itself fills the quota */
+async function makeWritable(operation: Operation, cluster: string): Promise<void> {
+  const { identity, masters } = await (await controlPlaneOf(operation, cluster)).etcdAccess()
+  const clients = etcdClients(identity, etcdTimeoutMs)
+  try {
+    const members = masters.map((master) => clients.of(master, 'main'))
+    const { errors, quotaBytes } = await Promise.any(members.map((member) => member.status()))
+    if (!errors.some((text) => text.includes('NOSPACE'))) return
+    const reason = await freeSpace(members, masters[0]?.quotaBytes?.main ?? (quotaBytes || defaultQuotaBytes))
+    if (reason) throw new HoldfastError('cluster-incomplete', `etcd is full, and ${reason}`)
+  } finally {
+    clients.close()
+  }
 }
 
 async function keepRevoked(
@@ -117,7 +138,9 @@ async function onceItAnswers(
       await action(api)
     })
   const patience = { timeoutMs: 2 * timeLimitMs(sizeBytes), everyMs: askEveryMs }
-  await retry(attempt, patience, () => operation.stop.aborted).catch((error: unknown) => {
+  const isFinal = (error: unknown): boolean =>
+    operation.stop.aborted || (error instanceof HoldfastError && error.code === 'cluster-incomplete')
+  await retry(attempt, patience, isFinal).catch((error: unknown) => {
     throwIfStopped(operation, cluster)
     throw new HoldfastError(
       'cluster-incomplete',

@@ -1,18 +1,13 @@
 import { componentVersions } from '../../assets/versions.ts'
 import type { Backup } from '../../backups/backup.ts'
 import { refuseNewerSeal } from '../../backups/seal.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { MasterVersion } from '../../clouds/control-plane.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import type { SecretsKey } from '../../pki/secrets-keys.ts'
-import { oldestFirst } from '../../plan/versions.ts'
 import { compareVersions, minorOf, versionFault } from '../../spec/kubernetes-version.ts'
 import type { Operation } from '../operation.ts'
 import { type BackupAccess, lackingSecretsKeys } from './backup-secrets.ts'
 import { snapshotKey } from './backup-snapshot.ts'
-
-type Master = Pick<Machine, 'id' | 'userData'>
-
-const versionOf = ({ userData }: Master): string => userData?.kubernetesVersion ?? ''
 
 const etcdOf = (kubernetesVersion: string): string => minorOf(componentVersions(kubernetesVersion).etcd)
 
@@ -26,10 +21,10 @@ function storageOf({ storageVersion, etcdVersion, kubernetesVersion }: Backup): 
 }
 
 /** @throws HoldfastError `backup-too-new`. Pure. */
-export function refuseNewerEtcd(backup: Backup, masters: readonly Master[]): void {
-  const [oldest] = oldestFirst(masters)
-  if (!oldest || versionFault(versionOf(oldest))) return
-  const runs = etcdOf(versionOf(oldest))
+export function refuseNewerEtcd(backup: Backup, masters: readonly MasterVersion[]): void {
+  const [oldest] = masters.toSorted((one, other) => compareVersions(one.etcdVersion, other.etcdVersion))
+  if (!oldest) return
+  const runs = minorOf(oldest.etcdVersion)
   const needs = storageOf(backup)
   if (compareVersions(needs, runs) <= 0) return
   throw new HoldfastError(
@@ -50,7 +45,7 @@ export function refuseNewerEtcd(backup: Backup, masters: readonly Master[]): voi
 export async function checkRestorable(
   operation: Operation,
   backup: Backup,
-  masters: readonly Master[],
+  masters: readonly MasterVersion[],
   access: BackupAccess,
 ): Promise<SecretsKey[]> {
   refuseNewerSeal(await access.source.state(backup), `Backup ${backup.id}`)

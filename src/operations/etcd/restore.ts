@@ -1,11 +1,11 @@
 import type { Backup, OnNewer } from '../../backups/backup.ts'
 import { copyOfBackup, type DataSurvey } from '../../clouds/control-plane.ts'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { recordBoundGroup } from '../../controlplane/administrators.ts'
 import { rankCopies } from '../../quorum/recovery.ts'
 import { keys } from '../../store/keys.ts'
 import { undoFormat } from '../../store/marks.ts'
 import { withAdministrators } from '../access/admin-entry.ts'
-import { recordBoundGroup } from '../access/administrators.ts'
 import { clusterNotMade } from '../access/credentials.ts'
 import { journalled } from '../base/journal.ts'
 import { withOperationLock } from '../base/lock.ts'
@@ -105,7 +105,6 @@ export async function restoreBackup(
     return { before: taken, restored: result }
   })
   await finishRestore(operation, cluster, restored)
-  await store.delete(keys.undo(cluster))
   return before && restoreCommand(cluster, before)
 }
 

@@ -1,4 +1,4 @@
-import { dependentProblems } from '../../clouds/hosts/checks/workload-problems.ts'
+import { dependentProblems, outdatedAfterUndo } from '../../clouds/hosts/checks/workload-problems.ts'
 import { endpointName } from '../../clouds/hosts/look/endpoint-choice.ts'
 import {
   type Conversion,
@@ -63,7 +63,7 @@ export async function undoConversion(
   options: ChangeOptions,
 ): Promise<ShownChange> {
   const { store } = operation
-  await readDeclared(store, cluster)
+  const { declaration } = await readDeclared(store, cluster)
   const record = await readConversion(store, cluster)
   if (!record) {
     throw new HoldfastError('nothing-to-undo', `This computer has no record of a conversion of ${cluster}`, {
@@ -71,12 +71,14 @@ export async function undoConversion(
       exitCode: 2,
     })
   }
-  const change = (declaration: Declaration): Declaration => asBefore(declaration, record)
+  const change = (present: Declaration): Declaration => asBefore(present, record)
   const shown = record.original
     ? await undoFirst(operation, cluster, change, options)
     : await changeCluster(operation, cluster, change, options)
   // A host that was away still has to follow.
-  const isDone = options.carryOut && (!record.original || shown.problems.length === 0)
+  const isHost = (path: string): boolean =>
+    !!declaration.cluster.spec.hosts?.some(({ name }) => name === path)
+  const isDone = options.carryOut && (!record.original || !shown.problems.some(({ path }) => isHost(path)))
   if (isDone) await store.delete(keys.conversion(cluster))
   return shown
 }
@@ -100,7 +102,7 @@ async function undoFirst(
     const masters = mastersAmong(wanted.spec.hosts ?? []).map(({ name }) => name)
     const access = cloud.access(wanted)
     const { nodes, endpoint } = await access.look()
-    const isNameNew = endpoint.name === endpointName(cluster)
+    const workloadProblems = endpoint.name === endpointName(cluster) ? dependentProblems : outdatedAfterUndo
     const steps = planUndo(nodes, masters)
     return {
       cluster,
@@ -108,7 +110,7 @@ async function undoFirst(
       quorum: simulateQuorum(steps, await cloud.observe(cluster)),
       problems: [
         ...undoProblems(nodes, masters),
-        ...(isNameNew ? await dependentProblems(await access.api(), endpoint.name) : []),
+        ...(await workloadProblems(await access.api(), endpoint.name)),
       ],
     }
   }

@@ -1,3 +1,4 @@
+import { componentVersions } from '../../assets/versions.ts'
 import type { Backup } from '../../backups/backup.ts'
 import type { CheckContext } from '../../checks/context.ts'
 import type { Cloud, Machine } from '../../clouds/cloud.ts'
@@ -6,13 +7,17 @@ import {
   type DataCopy,
   type DataSurvey,
   type EtcdSurvey,
+  isLost,
+  type MasterVersion,
   type SurveyQuestion,
 } from '../../clouds/control-plane.ts'
 import { messageOf } from '../../common/errors.ts'
 import { isTooNew } from '../../common/format.ts'
 import { until } from '../../common/until.ts'
+import { olderThan } from '../../plan/versions.ts'
 import type { Genesis } from '../../quorum/records.ts'
 import { decideRecovery, type Left, rankCopies } from '../../quorum/recovery.ts'
+import { versionFault } from '../../spec/kubernetes-version.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import { readSeatRecords } from '../../store/etcd-records.ts'
 import { isAgentTooOld, runTask } from '../base/machine-task.ts'
@@ -53,9 +58,10 @@ export async function surveySeats(
   const seen = (await question
     .asStep((progress) => until((isLast) => judge(isLast, progress), patience))
     .finally(() => context.close())) as SeenSeats
+  warnOfOlder(operation, seen)
   return {
     cluster,
-    masters: seen.masters,
+    masters: versionsOf(seen.masters),
     etcds: seen.etcds,
     // The cloud proves that a machine is dead.
     rivals: [],
@@ -64,6 +70,20 @@ export async function surveySeats(
     resume: () => resumeAgents(seen),
   }
 }
+
+function warnOfOlder({ report }: Operation, { masters, etcds }: SeenSeats): void {
+  const sources = etcds.filter(isLost).map(({ decision }) => decision.from.where)
+  const older = new Set(sources.flatMap((source) => olderThan(source, versionsOf(masters))))
+  if (older.size === 0) return
+  const message = `${[...older].join(', ')} cannot join data that an upgraded master recovers. Replace them with \`holdfast delete instance\` while \`recover\` waits for them, or afterwards.`
+  report({ type: 'warning', message })
+}
+
+const versionsOf = (masters: readonly Machine[]): MasterVersion[] =>
+  masters.flatMap(({ id, userData }) => {
+    const version = userData?.kubernetesVersion ?? ''
+    return versionFault(version) ? [] : { id, etcdVersion: componentVersions(version).etcd }
+  })
 
 async function look(
   operation: Operation,

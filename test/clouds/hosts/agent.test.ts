@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { afterProbe, needsRestart } from '../../../src/clouds/hosts/agent/liveness.ts'
 import { isComponent } from '../../../src/clouds/hosts/agent/static-pods.ts'
 import { isSameSettings, settingsFor } from '../../../src/clouds/hosts/agent-settings.ts'
 import { declarationOf } from '../../../src/clouds/hosts/look/adoption.ts'
@@ -49,4 +50,16 @@ test('undoing removes a dead member first, so that the quorum stays', () => {
     'undo-master d 1',
     'restore-hosts a,b,d 1',
   ])
+})
+
+test.each([
+  ['+-------', false],
+  ['+--------', true],
+  ['+-------+-------', false],
+  ['-'.repeat(23), false],
+  ['-'.repeat(24), true],
+])('after the probes %s, the apiserver is restarted: %s', (probes, expected) => {
+  const results = [...probes].map((probe) => probe === '+')
+
+  expect(needsRestart(results.reduce(afterProbe, { hasStarted: false, failures: 0 }))).toBe(expected)
 })

@@ -128,7 +128,7 @@ describe('only what a plan touches is a reason to refuse it', () => {
   /** Every command on every host fails. */
   const access = {
     hostOf: (name: string) => ({ name, run: () => Promise.reject(new Error('no disk')) }),
-    api: async () => ({ each: async () => {} }),
+    api: async () => ({ each: async () => {}, get: async () => ({}) }),
   }
   async function refused(shape: Shape, wanted: string[]): Promise<string> {
     const seen = seenWith({ facts: { a: { pods: pristine } }, ...shape })
@@ -163,6 +163,16 @@ describe('only what a plan touches is a reason to refuse it', () => {
       'a manifest has a copy',
       { facts: { a: { pods: pristine, files: ['manifests/etcd.yaml.bak'] } } },
       /etcd.yaml.bak/,
+    ],
+    [
+      'etcd was restored with the default address',
+      { etcd: { members: [memberAt('a', 'localhost')], statuses: [] } },
+      /member update a --peer-urls=https:..10.0.0.1:2380/,
+    ],
+    [
+      'the keys are in another folder',
+      { configuration: configurationWith({ certificatesDir: '/etc/kubernetes/ssl' }) },
+      /kubernetes.ssl/,
     ],
     ['etcd uses IPv6', withPeer('[fd00::1]'), /IPv4/],
     ['a member has no node', { nodes: { a: { memberId: 'other' } } }, /member remove a/],

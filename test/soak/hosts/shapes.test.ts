@@ -11,10 +11,9 @@ import {
   untilRunning,
 } from '../../e2e/support/administrator.ts'
 import { get, type Target, targetIn } from '../../e2e/support/client.ts'
-import { convertTo, expectNoOutage, expectReporting, hostBed } from '../../e2e/support/host-bed.ts'
+import { convertTo, expectReporting, hostBed, watchForOutage } from '../../e2e/support/host-bed.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { restartHost } from '../../e2e/support/ssh-hosts.ts'
-import { startWriter } from '../../e2e/support/writer.ts'
 
 /** One kubeadm cluster goes through shapes that test/e2e/hosts.test.ts lacks. `convert --undo` makes room for the next one. */
 const bed = hostBed('abcd')
@@ -68,10 +67,13 @@ test('a master with expired certificates is adopted through an alias of SSH', as
 })
 
 test('closed ports and other files are refused, and nothing changes', async () => {
-  await sh(
-    host('b'),
-    `nft 'add table ip closed; add chain ip closed in { type filter hook input priority 0; }; add rule ip closed in tcp dport 2380 reject'`,
-  )
+  for (const letter of 'ab')
+    await sh(
+      host(letter),
+      `nft 'add table ip closed; add chain ip closed in { type filter hook input priority 0; }; add rule ip closed in tcp dport 2380 reject'`,
+    )
+  // Node cannot copy such a file.
+  await sh(host('a'), 'mkfifo /etc/kubernetes/pipe')
   await host('a').host.writeFile(
     '/etc/policy/audit.yaml',
     'apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: None}]',
@@ -99,11 +101,13 @@ test('closed ports and other files are refused, and nothing changes', async () =
   expect(problems.filter(({ severity }) => severity === 'error').map(({ message }) => message)).toEqual([
     expect.stringMatching(/different on host-c: \/etc\/policy\/audit.yaml/),
     expect.stringMatching(/host-a does not reach host-b on TCP port 2380/),
+    expect.stringMatching(/host-b does not reach host-a on TCP port 2380/),
+    expect.stringMatching(/host-c does not reach host-a on TCP port 2380/),
     expect.stringMatching(/host-c does not reach host-b on TCP port 2380/),
   ])
   expect(code, said).toBe(2)
   expect(await state()).toEqual(before)
-  await sh(host('b'), 'nft delete table ip closed')
+  for (const letter of 'ab') await sh(host(letter), 'nft delete table ip closed')
   await sh(host('c'), 'rm -r /etc/policy')
 })
 
@@ -111,12 +115,12 @@ test.each(['use-endpoint', 'host-c copies the data'])(
   'a conversion that was killed at %s is undone',
   async (text) => {
     const before = await state()
-    const writer = await startWriter(old)
+    const expectNoOutage = await watchForOutage(old)
     await bed.killAt(convert, text)
 
     await run(undo)
 
-    expectNoOutage(await writer.stop())
+    await expectNoOutage()
     expect(await state()).toEqual(before)
     await expectReporting(old)
   },
@@ -124,7 +128,7 @@ test.each(['use-endpoint', 'host-c copies the data'])(
 
 test("the endpoint is a node's name, and anonymous requests are off; afterwards it is undone", async () => {
   const before = await state()
-  const writer = await startWriter(old)
+  const expectNoOutage = await watchForOutage(old)
 
   await run(convert)
 
@@ -137,7 +141,7 @@ test("the endpoint is a node's name, and anonymous requests are off; afterwards 
 
   await run(undo)
 
-  expectNoOutage(await writer.stop())
+  await expectNoOutage()
   expect(await state()).toEqual(before)
   expect(await start(undo)).toMatchObject({ code: 2 })
 })
@@ -154,11 +158,11 @@ test('the endpoint is a name with another port, and the certificate has names th
         `$&,"apiServer":{"certSANs":["${lb}","later.example.com"]}`,
       ),
   )
-  const writer = await startWriter(old)
+  const expectNoOutage = await watchForOutage(old)
 
   await run(convert)
 
-  expectNoOutage(await writer.stop())
+  await expectNoOutage()
   await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))
   await expectReporting(old)
   await run(['validate', 'cluster', 'shop', '--wait=3m'])

@@ -9,9 +9,12 @@ import { backupsInFolder } from '../../../backups/folder.ts'
 import { keepBackup } from '../../../backups/keep.ts'
 import { mirrored } from '../../../backups/mirrored.ts'
 import type { BackupStore } from '../../../backups/store.ts'
+import { recordBoundGroup } from '../../../controlplane/administrators.ts'
+import { fromKubeconfig } from '../../../controlplane/api.ts'
 import { localHost } from '../../../exec/local.ts'
 import { keys } from '../../../store/keys.ts'
 import { openMemoryStore } from '../../../store/memory.ts'
+import type { StateStore } from '../../../store/store.ts'
 import { makeFolder } from '../../../system/files.ts'
 import { hostLockFile, withHostLock } from '../../../system/host-lock.ts'
 import { snapshotKeyFile, snapshotKeyOf } from '../etcd/snapshot-key.ts'
@@ -46,6 +49,7 @@ async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<B
   await store.put(keys.clusterSpec(cluster), settings.declaration)
   await store.put(keys.masterFiles(cluster), masterFilesFormat.write(await readMasterFiles(settings.node)))
   if (settings.destination) await store.put(keys.backupDestination(cluster), settings.destination)
+  await recordAdministrators(store, cluster)
   const keeper = {
     backups,
     store,
@@ -70,6 +74,13 @@ async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<B
   } finally {
     client.close()
   }
+}
+
+/** With this record, restoring an older backup does not bring revoked kubeconfigs back. A backup must not need the API. */
+async function recordAdministrators(store: StateStore, cluster: string): Promise<void> {
+  const api = await fromKubeconfig(inKubernetes('admin.conf'), { timeoutMs: 5_000 }).catch(() => undefined)
+  if (api) await recordBoundGroup({ api, store, cluster }).catch(() => {})
+  api?.close()
 }
 
 function withDestination(own: BackupStore, { destination }: AgentSettings): BackupStore {

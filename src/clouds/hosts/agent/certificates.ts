@@ -1,18 +1,18 @@
 import { existsSync, readFileSync } from 'node:fs'
-import { copyFile, cp, rename, rm } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { copyFile, rename, rm } from 'node:fs/promises'
 import { writeDurably } from '../../../agent/files.ts'
 import { compareVersions } from '../../../spec/kubernetes-version.ts'
 import { makeFolder } from '../../../system/files.ts'
 import { certificateIn, type MasterCertificate, masterCertificates } from '../look/certificates.ts'
 import { nodeConfiguration } from '../look/cluster-configuration.ts'
 import { apiPortIn, flagIn, versionIn } from '../manifests/static-pod.ts'
-import { inKubernetes, kubeadmFile, kubernetesFolder, originalFolder } from '../paths.ts'
+import { inKubernetes, kubeadmFile, originalFolder } from '../paths.ts'
 import { type KubeadmInput, kubeadm } from './kubeadm.ts'
 import { ownManifests, restartApiserver, signal } from './static-pods.ts'
 
 const pki = inKubernetes('pki')
 const draft = `${pki}/.holdfast`
+const served = ['apiserver.key', 'apiserver.crt']
 const hourMs = 3_600_000
 const yearMs = 365 * 24 * hourMs
 
@@ -21,19 +21,15 @@ async function replaceServed(make: () => Promise<unknown>): Promise<void> {
   await rm(draft, { recursive: true, force: true })
   makeFolder(draft)
   await make()
-  for (const file of ['apiserver.key', 'apiserver.crt']) await rename(`${draft}/${file}`, `${pki}/${file}`)
+  for (const file of served) await rename(`${draft}/${file}`, `${pki}/${file}`)
   await rm(draft, { recursive: true })
 }
 
 /** Gives the apiserver a certificate with the names in this configuration. */
 export async function certify({ configuration, identity }: KubeadmInput): Promise<void> {
   if (!existsSync(originalFolder)) {
-    makeFolder(dirname(originalFolder))
-    await rm(`${originalFolder}.new`, { recursive: true, force: true })
-    await cp(kubernetesFolder, `${originalFolder}.new`, {
-      recursive: true,
-      filter: (path) => path !== inKubernetes('tmp'),
-    })
+    makeFolder(`${originalFolder}.new/pki`)
+    for (const file of served) await copyFile(`${pki}/${file}`, `${originalFolder}.new/pki/${file}`)
     await rename(`${originalFolder}.new`, originalFolder)
   }
   await writeDurably(kubeadmFile, nodeConfiguration(configuration, identity))
@@ -57,8 +53,7 @@ export async function restoreCertificate(): Promise<void> {
   ]
   if (old && ca && old.verify(ca.publicKey) && Date.parse(old.validTo) > Date.now() + 24 * hourMs)
     await replaceServed(async () => {
-      for (const file of ['apiserver.key', 'apiserver.crt'])
-        await copyFile(`${originalFolder}/pki/${file}`, `${draft}/${file}`)
+      for (const file of served) await copyFile(`${originalFolder}/pki/${file}`, `${draft}/${file}`)
     })
   for (const path of [kubeadmFile, originalFolder]) await rm(path, { recursive: true, force: true })
 }

@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { rename, rm, rmdir } from 'node:fs/promises'
 import { command } from '../../../agent/command.ts'
 import { writeDurably, writeIfChanged } from '../../../agent/files.ts'
+import { apiserverFolder } from '../../../controlplane/apiserver-files.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
 import { makeFolder } from '../../../system/files.ts'
 import { nodeConfiguration } from '../look/cluster-configuration.ts'
@@ -15,6 +16,9 @@ import { endPod, manifestPath, moveIfThere, ownManifests, writeManifest } from '
 
 /** Every node has this one, and it may list further CAs. */
 const nodesAuthority = paths.inKubernetes('pki/ca.crt')
+
+/** The first master of a cluster that Holdfast created did not get it as a copy. */
+const secretsKeyFile = `${apiserverFolder}/encryption.json`
 
 const workersOwn = (file: string): string => `${file}.before-holdfast`
 
@@ -118,7 +122,7 @@ export async function forgetMaster({ keepsData }: { keepsData: boolean }): Promi
     await rmdir(dataFolder).catch(() => {})
   }
   await forgetManifests()
-  const files = [...clusterKeys, ...masterFiles, ...(await copiedFiles())].filter(
+  const files = [...clusterKeys, ...masterFiles, secretsKeyFile, ...(await copiedFiles())].filter(
     (path) => path !== nodesAuthority,
   )
   // A folder goes only if it is empty.

@@ -1,8 +1,9 @@
 import { existsSync, readdirSync, statSync } from 'node:fs'
-import { copyFile, rename, rm, rmdir } from 'node:fs/promises'
+import { copyFile, rename, rm, rmdir, statfs } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
 import { snapshotOf } from '../../../agent/etcd/standalone.ts'
+import { HoldfastError } from '../../../common/errors.ts'
 import { timeLimitMs } from '../../../common/time-limit.ts'
 import { readLogEnd } from '../../../etcd/wal.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
@@ -20,6 +21,7 @@ export interface MemberFiles {
   uuid: string
   name: string
   peerUrl: string
+  etcdVersion: string
   /** A recovery stopped static pods and did not start all of them again. */
   isStopped: boolean
   isPlaceholder: boolean
@@ -53,6 +55,7 @@ export async function findCopies(): Promise<MemberFiles | null> {
     uuid: clusterUuid(),
     name: flagIn(pods, 'etcd', 'name') ?? '',
     peerUrl: flagIn(pods, 'etcd', 'initial-advertise-peer-urls') ?? '',
+    etcdVersion: /Version: (\S+)/.exec(await command('etcd', ['--version']))?.[1] ?? '',
     isStopped: masterManifests.some(
       (pod) => existsSync(manifestPath(pod, paths.recoveryManifests)) && !existsSync(manifestPath(pod)),
     ),
@@ -103,6 +106,38 @@ export async function stopControlPlane(): Promise<void> {
 export async function snapshotData({ folder }: { folder: string }): Promise<void> {
   makeFolder(paths.stateFolder)
   await snapshotOf(folder, paths.recoverySnapshot)
+}
+
+/** Two segments of the new member's log, and room for the present member to keep writing. */
+const reserveBytes = 400e6
+
+/**
+ * A full disk would end the present member, on all masters at once. The snapshot and the new data may share a disk.
+ * @throws HoldfastError `member-not-rebuilt`
+ */
+export async function checkRoom({ sizeBytes }: { sizeBytes: number }): Promise<void> {
+  const folders = [paths.stateFolder, dataFolderIn(ownManifests())] as const
+  await discardData()
+  for (const folder of folders) makeFolder(folder)
+  const copies = statSync(folders[0]).dev === statSync(folders[1]).dev ? 2 : 1
+  for (const folder of folders) {
+    const { bsize, bavail } = await statfs(folder)
+    const lackingMb = Math.ceil((copies * sizeBytes + reserveBytes - bsize * bavail) / 1e6)
+    if (lackingMb > 0)
+      throw new HoldfastError(
+        'member-not-rebuilt',
+        `the disk of ${folder} lacks ${lackingMb} MB for the new data`,
+        {
+          remedy: 'Free some space there. Folders called set-aside-… have old data of etcd.',
+        },
+      )
+  }
+}
+
+/** Removes what a recovery has prepared but not put in place. */
+export async function discardData(): Promise<void> {
+  for (const path of [paths.recoverySnapshot, `${dataFolderIn(ownManifests())}/next`])
+    await rm(path, { recursive: true, force: true })
 }
 
 /** Makes the new data from the snapshot. Nothing uses it yet. @param flags of `etcdutl snapshot restore` */

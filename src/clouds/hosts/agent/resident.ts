@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
 import { isDue, runApart } from '../../../agent/duties/keep-backups.ts'
+import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { writeIfChanged } from '../../../agent/files.ts'
 import { closePodNetwork } from '../../../agent/node/close-pod-network.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
@@ -12,23 +13,27 @@ import { superviseWorkloads, type Workloads } from '../../../agent/workloads/sup
 import { ignoreNewer } from '../../../backups/backup.ts'
 import { backupsInFolder } from '../../../backups/folder.ts'
 import { messageOf } from '../../../common/errors.ts'
+import { etcdClient } from '../../../etcd/client.ts'
+import { defaultQuotaBytes, freeSpace, type LastAttempt } from '../../../etcd/space.ts'
 import { cniConfigFile } from '../../../network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import { hostsZone } from '../../../spec/defaults.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Identity } from '../../surroundings.ts'
+import { flagIn } from '../manifests/static-pod.ts'
 import { backupsFolder, inKubernetes, statusFile } from '../paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { keepEndpointName } from './endpoint.ts'
 import { ownMember } from './etcd.ts'
 import { ownSettings } from './files.ts'
-import { isActive } from './static-pods.ts'
+import { livenessKeeper, probeEveryMs } from './liveness.ts'
+import { isActive, ownManifests } from './static-pods.ts'
 
 const minuteMs = 60_000
 const dayMs = 24 * 60 * minuteMs
 
-/** The agent that stays on a host. kubeadm owns the manifests, so it never starts or stops a component. */
+/** The agent that stays on a host. kubeadm owns the manifests, so it never changes them. */
 export async function runResident(): Promise<void> {
   feedWatchdog()
   collectGarbage()
@@ -47,6 +52,8 @@ export async function runResident(): Promise<void> {
   if (settings.role === 'master') {
     void repeat('certificates', minuteMs, certificateKeeper())
     void sleep(minuteMs).then(() => repeat('backups', minuteMs, () => backUpIfDue(cluster)))
+    void sleep(minuteMs).then(() => repeat('space of etcd', minuteMs, spaceKeeper()))
+    void repeat('apiserver', probeEveryMs, livenessKeeper())
     if (settings.hasAddons) void repeat('add-ons', 5_000, () => coordinate(context.workloads, cluster))
   }
   await command('systemd-notify', ['--ready'], { env: { NOTIFY_SOCKET: process.env['NOTIFY_SOCKET'] ?? '' } })
@@ -90,12 +97,13 @@ function certificateKeeper(): () => Promise<void> {
   }
 }
 
-/** @throws EtcdError without a quorum */
-async function roleInEtcd(): Promise<{ leads: boolean; voters: number }> {
+/** Whether this master's member leads, and where the voters are. @throws EtcdError without a quorum */
+async function roleInEtcd(): Promise<{ leads: boolean; urls: string[] }> {
   const client = await ownMember()
   try {
     const [{ memberId, leaderId }, { members }] = await Promise.all([client.status(), client.memberList()])
-    return { leads: memberId === leaderId, voters: members.filter(({ isLearner }) => !isLearner).length }
+    const voters = members.filter(({ isLearner }) => !isLearner)
+    return { leads: memberId === leaderId, urls: voters.map(({ clientUrls }) => clientUrls[0] ?? '') }
   } finally {
     client.close()
   }
@@ -105,9 +113,25 @@ async function roleInEtcd(): Promise<{ leads: boolean; voters: number }> {
 async function backUpIfDue({ metadata, spec }: ClusterSpec): Promise<'skipped' | undefined> {
   const taken = await backupsInFolder(backupsFolder).list(metadata.name, ignoreNewer)
   if (!isDue(taken, 'main', Date.now(), backupIntervalMs(spec))) return 'skipped'
-  const { leads, voters } = await roleInEtcd()
-  if (!leads || voters === 1) await runApart('backup', {})
+  const { leads, urls } = await roleInEtcd()
+  if (!leads || urls.length === 1) await runApart('backup', {})
   return undefined
+}
+
+/** The leader's master defragments the members, and frees an etcd that is full. */
+function spaceKeeper(): () => Promise<void> {
+  const last: LastAttempt = {}
+  return async () => {
+    const { leads, urls } = await roleInEtcd().catch(() => ({ leads: false, urls: [] }))
+    if (!leads) return
+    const tls = await readEtcdClientPki()
+    const clients = urls.map((url) => etcdClient({ ...tls, endpoints: [url] }))
+    const quotaBytes = Number(flagIn(ownManifests(), 'etcd', 'quota-backend-bytes') ?? 0) || defaultQuotaBytes
+    const reason = await freeSpace(clients, quotaBytes > 0 ? quotaBytes : Infinity, last).finally(() => {
+      for (const client of clients) client.close()
+    })
+    if (reason) throw new Error(reason)
+  }
 }
 
 /** etcd has one leader at a time, so its master can look after the add-ons without a lock. */

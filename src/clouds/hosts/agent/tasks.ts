@@ -9,6 +9,8 @@ import { freezePodNetwork } from './freeze-network.ts'
 import { pullImages } from './images.ts'
 import { endApiserver, forgetMaster, guardEtcd, prepareMaster, startMember, startPods } from './master.ts'
 import {
+  checkRoom,
+  discardData,
   endRecovery,
   findCopies,
   placeData,
@@ -47,6 +49,8 @@ export const tasks = {
   copies: alone(findCopies),
   'stop-control-plane': alone(stopControlPlane),
   'snapshot-data': alone(snapshotData),
+  'check-room': alone(checkRoom),
+  'discard-data': alone(discardData),
   'prepare-data': alone(prepareData),
   'place-data': alone(placeData),
   'resume-pods': alone(resumePods),

@@ -75,6 +75,7 @@ async function examine(
         internalIp: node?.internalIp ?? address,
         isNew: names.includes(name),
         isRouted: routed.includes(name),
+        ports: facts.get(name)?.ports ?? [],
       }
     }),
   )

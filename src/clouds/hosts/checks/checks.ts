@@ -1,10 +1,13 @@
 import { addonChecks } from '../../../addons/checks.ts'
+import { readinessPath } from '../../../balancer/render.ts'
 import { runCheck } from '../../../checks/run.ts'
 import { messageOf } from '../../../common/errors.ts'
+import { kubeApi } from '../../../controlplane/api.ts'
 import { clusterFaults, memberFault } from '../../../etcd/view.ts'
+import type { SshHost } from '../../../exec/ssh.ts'
 import { sharedAddress } from '../../../plan/api-route.ts'
 import { planConversion } from '../../../plan/convert.ts'
-import { type HostNode, isManaged } from '../../../plan/host-node.ts'
+import { type HostNode, hasControlPlane, isManaged } from '../../../plan/host-node.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import type { BalancerSpec, ClusterSpec, Declaration } from '../../../spec/types.ts'
 import type { CheckResult } from '../../check-result.ts'
@@ -23,6 +26,7 @@ export async function checkHosts(
   isThorough: boolean,
 ): Promise<CheckResult[]> {
   const { balancer } = declaration.cluster.spec
+  const apiservers = new Map(access.masters.map((host) => [host.name, apiserverFault(access, host)]))
   let seen: SeenCluster
   try {
     seen = await access.look()
@@ -39,12 +43,21 @@ export async function checkHosts(
       const why = unreachable ? `${unreachable}. ${ifLost(name)}` : isMeant ? undefined : notReady
       return why ? [`${name}: ${why}`] : []
     })
+  const serving = masters.filter(
+    (node) => !node.unreachable && !node.stopped?.length && hasControlPlane(node),
+  )
+  const unready = (await Promise.all(serving.map(({ name }) => apiservers.get(name) ?? []))).flat()
   const stopped = nodes.flatMap(({ name, stopped: names = [] }) =>
     names.length > 0 ? [`stopped on purpose on ${name}: ${names.join(', ')}`] : [],
   )
   return [
     result('api', 'The API answers', [], `through ${seen.server}`),
-    result('masters-ready', 'Masters are ready', faults(masters), masters.map(({ name }) => name).join(', ')),
+    result(
+      'masters-ready',
+      'Masters are ready',
+      [...faults(masters), ...unready],
+      masters.map(({ name }) => name).join(', '),
+    ),
     // Kubernetes moves the pods of a lost worker. Nothing proves that it will come back.
     asWarning(result('workers-ready', 'Workers are ready', faults(workers), `${workers.length} workers`)),
     result('etcd', 'Every member of etcd votes', etcdFaults(seen), voters(masters)),
@@ -61,12 +74,29 @@ export async function checkHosts(
       : []),
     ...(stopped.length > 0 ? [asWarning(result('stopped', 'Every component runs', stopped, ''))] : []),
     ...unfinished(nodes),
-    backups(seen, declaration.cluster),
+    // A restore waits for the other checks, and takes a backup afterwards.
+    isThorough ? backups(seen, declaration.cluster) : asWarning(backups(seen, declaration.cluster)),
     result('certificates', 'Certificates are valid for 30 more days', expiring(nodes), 'none expires soon'),
     ...agents(seen),
     ...(isThorough ? await addons(access, declaration, seen) : []),
   ]
 }
+
+const answerTimeoutMs = 3_000
+
+/** Its pod's status proves nothing, because kubelet's probes pass the load balancer. */
+async function apiserverFault({ apiserverOn }: Access, host: SshHost): Promise<string[]> {
+  try {
+    const api = kubeApi(await apiserverOn(host))
+    await api.rawGet(readinessPath, { timeoutMs: answerTimeoutMs }).finally(() => api.close())
+    return []
+  } catch (error) {
+    return [`${host.name}: its apiserver is not ready: ${failedChecksIn(messageOf(error))}`]
+  }
+}
+
+/** /readyz lists every check. */
+const failedChecksIn = (text: string): string => text.match(/(?<=\[-\])\S+/g)?.join(', ') ?? text
 
 function unfinished(nodes: readonly HostNode[]): CheckResult[] {
   const names = nodes.flatMap(({ name, isDrained }) => (isDrained ? [name] : []))

@@ -18,6 +18,8 @@ export interface Peer {
   isNew: boolean
   /** It gets another route to the API, so its connections to masters are tried too. */
   isRouted: boolean
+  /** TCP ports on which something listens. */
+  ports: readonly number[]
 }
 
 export interface Connection {
@@ -134,7 +136,8 @@ export async function connectionProblems(connections: readonly Connection[]): Pr
         .split('\n')
         .find((line) => line.startsWith(`${lineOf(one)} `))
         ?.slice(lineOf(one).length + 1)
-      const isAnswer = why?.includes('refused') && (protocol === 'udp' || !listeners.get(to)?.listens)
+      const listens = to.isNew ? listeners.get(to)?.listens : to.ports.includes(port)
+      const isAnswer = why?.includes('refused') && (protocol === 'udp' || !listens)
       if (why === undefined || isAnswer) return []
       const [source, target] = [from.host.name, to.host.name]
       return error(

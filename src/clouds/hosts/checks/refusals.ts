@@ -19,7 +19,9 @@ import { compareFiles, listNeeded, needsOf } from '../manifests/needed-files.ts'
 import { masterHost, modelProblems } from '../manifests/new-manifests.ts'
 import { readManifests } from '../manifests/read-manifests.ts'
 import { isManifestCopy } from '../manifests/static-pod.ts'
+import { inKubernetes, normalPath } from '../paths.ts'
 import { modelAmong } from '../steps/step-context.ts'
+import { capacityProblems } from './capacity.ts'
 import {
   bindingProblems,
   certificateProblems,
@@ -29,6 +31,8 @@ import {
 } from './endpoint-problems.ts'
 import { driftProblems, hostSpecificProblems } from './manifest-drift.ts'
 import { policyProblems, volumeProblems, workloadProblems } from './workload-problems.ts'
+
+const keyFolder = inKubernetes('pki')
 
 type Hosts = Pick<Access, 'hostOf' | 'api'>
 
@@ -72,7 +76,9 @@ export async function refusals(
   const changesEndpoint = steps.some(({ action }) => action === 'use-endpoint')
   const asked = await Promise.all([
     ...compared.map((node) => driftOn(access, seen, node, scope)),
-    ...(model ? [copyProblems(access, { spec }, seen, model, scope)] : []),
+    ...(model
+      ? [copyProblems(access, { spec }, seen, model, scope), roomProblems(access, seen, model, scope)]
+      : []),
     ...(model || changesEndpoint ? [objectProblems(access, seen, wanted, scope)] : []),
   ])
   return [
@@ -84,7 +90,14 @@ export async function refusals(
       : []),
     ...kubeletProxyProblems(seen),
     ...(model || scope.upgraded.length > 0 ? copiedManifests(seen) : []),
-    ...(model ? [...hostSpecificProblems(seen), ...memberProblems(seen), ...otherStaticPods(model)] : []),
+    ...(model
+      ? [
+          ...hostSpecificProblems(seen),
+          ...memberProblems(seen),
+          ...keyFolderProblems(seen),
+          ...otherStaticPods(model),
+        ]
+      : []),
     ...asked.flat(),
   ]
 }
@@ -107,13 +120,29 @@ function memberProblems({ etcd, nodes, facts }: SeenCluster): Problem[] {
         `etcd on ${node.name} has the IPv6 address ${peer}`,
         'Holdfast needs masters with IPv4 addresses. Add masters with `kubeadm join --control-plane`.',
       )
-    if (!own || own.networks.length === 0 || addressesOf(own).includes(node.address)) return []
+    // `etcdutl snapshot restore` records http://localhost:2380 unless it is told otherwise.
+    const isLocal = (address: string): boolean => /^(localhost$|127\.)/.test(address)
+    const isOwn = !own || own.networks.length === 0 || addressesOf(own).includes(node.address)
+    if (isOwn && !isLocal(peer)) return []
+    const address = isOwn && !isLocal(node.address) ? node.address : node.internalIp
     return error(
       `nodes.${node.name}`,
       `other members would look for etcd on ${node.name} at ${peer}, which is not its address`,
-      `Run \`etcdctl member update ${member.id} --peer-urls=https://${node.internalIp}:2380\`, and use this address in etcd's manifest and peer certificate.`,
+      `Run \`etcdctl member update ${member.id} --peer-urls=https://${address}:2380\`, and use this address in etcd's manifest and peer certificate.`,
     )
   })
+}
+
+/** In another folder, a master's own keys could not be told from those that new masters need. Pure. */
+function keyFolderProblems({ configuration: { certificatesDir = keyFolder } }: SeenCluster): Problem[] {
+  if (normalPath(certificatesDir) === keyFolder) return []
+  return [
+    error(
+      'kubeadm-config',
+      `the cluster keeps its keys in ${certificatesDir}`,
+      `Move them to ${keyFolder}, and change \`certificatesDir\` and the manifests to match.`,
+    ),
+  ]
 }
 
 /** kube-vip, for example, or a plugin that encrypts Secrets. Pure. */
@@ -189,6 +218,17 @@ async function copyProblems(
       ),
     ]
   }
+}
+
+async function roomProblems(
+  access: Hosts,
+  seen: SeenCluster,
+  model: HostNode,
+  { joining }: Scope,
+): Promise<Problem[]> {
+  const [api, { pods }] = [await access.api(), masterHost(seen, model)]
+  const nodes = seen.nodes.filter(({ name }) => joining.includes(name))
+  return (await Promise.all(nodes.map(({ name }) => capacityProblems(api, name, pods)))).flat()
 }
 
 async function objectProblems(

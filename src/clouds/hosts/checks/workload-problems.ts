@@ -88,6 +88,20 @@ export const dependentProblems = (api: Reader, endpoint: string): Promise<Proble
       : [],
   )
 
+/** The name stays after `convert --undo`, but pods on the host's network have a copy of its present address. */
+export const outdatedAfterUndo = (api: Reader, endpoint: string): Promise<Problem[]> =>
+  inWorkloads(api, (name, variables) =>
+    apiHostIn(variables) === endpoint
+      ? [
+          warning(
+            name,
+            `${name} may look for ${endpoint} at a load balancer that is about to be removed`,
+            'Restart it afterwards with `kubectl rollout restart`.',
+          ),
+        ]
+      : [],
+  )
+
 interface Policy extends KubeObject {
   spec?: { egress?: { to?: { ipBlock?: { cidr: string } }[] }[] }
 }

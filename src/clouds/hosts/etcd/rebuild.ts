@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { asStep, type Report } from '../../../common/events.ts'
@@ -82,14 +82,19 @@ async function replaceData(
     '--mark-compacted',
   ]
   const prepare = (file: string): Promise<unknown> =>
-    asStep(report, 'prepare', 'Prepare the new data', () =>
-      onAll(async ({ host, name, peerUrl }) => {
+    asStep(report, 'prepare', 'Prepare the new data', async () => {
+      const { size: sizeBytes } = await stat(file)
+      await onAll(({ host }) => agents.run(host, 'check-room', { sizeBytes }))
+      const attempts = survivors.map(async ({ host, name, peerUrl }) => {
         await host.upload(file, recoverySnapshot)
         await agents.run(host, 'prepare-data', {
           flags: [`--name=${name}`, `--initial-advertise-peer-urls=${peerUrl}`, ...flags],
         })
-      }),
-    )
+      })
+      if ((await Promise.allSettled(attempts)).some(({ status }) => status === 'rejected'))
+        await onAll(({ host }) => agents.run(host, 'discard-data').catch(() => {}))
+      await Promise.all(attempts)
+    })
   if (from.backup) {
     await withSnapshot(from.backup, prepare)
     await stop()

@@ -66,7 +66,7 @@ export async function surveyHosts(
     .map(({ name, address }) => context.hostOf(name, address))
   return {
     cluster: context.cluster.metadata.name,
-    masters: [],
+    masters: survivors.map(({ host, etcdVersion }) => ({ id: host.name, etcdVersion })),
     etcds: [{ ...left, decision }],
     rivals: rivalsAmong(names, silent),
     isPlaceholder: survivors.some(({ isPlaceholder }) => isPlaceholder),

@@ -1,6 +1,5 @@
 import { untilClear } from '../../../common/until.ts'
 import type { KubeApi, KubeObject } from '../../../controlplane/api.ts'
-import type { Host } from '../../../exec/host.ts'
 import {
   type ApiRoute,
   apiRoute,
@@ -11,19 +10,18 @@ import {
   turnOf,
   turns,
 } from '../../../plan/api-route.ts'
+import type { HostNode } from '../../../plan/host-node.ts'
 import { checkBalancer } from '../checks/check-balancer.ts'
 import {
   type ClusterConfiguration,
   withMasters,
   writeClusterConfiguration,
 } from '../look/cluster-configuration.ts'
-import { kubeconfigs } from '../look/host-facts.ts'
 import { configMapPath, type SeenCluster } from '../look/look.ts'
 import { startBalancer, stopBalancer } from './balancer.ts'
 import { startGateway, stopGateway } from './gateway.ts'
+import { pointKubelet, restartKubelet } from './kubelet.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext } from './step-context.ts'
-
-export const restartKubelet = (host: Host): Promise<unknown> => host.run(['systemctl', 'restart', 'kubelet'])
 
 const kubeProxyOn = (node: string): string =>
   `/api/v1/namespaces/kube-system/pods?${new URLSearchParams({ labelSelector: 'k8s-app=kube-proxy', fieldSelector: `spec.nodeName=${node}` })}`
@@ -69,20 +67,27 @@ export async function nameEndpoints(context: StepContext, names: readonly string
     const next = changing.filter(({ node, route }) => turnOf(node, route) === turn)
     const led = next.filter(({ route }) => route.address === shared && !route.gateway)
     await Promise.all(led.map(({ host }) => checkBalancer(context, seen, host)))
-    await Promise.all(
-      next.map(async ({ node, host, route }) => {
-        await routeApi(context, { node, host }, seen, route)
-        const isMoved = node.endpointAddress !== undefined && node.endpointAddress !== route.address
-        const keepsBalancer = (route.targets.length === 0) === (node.targets.length === 0)
-        // Its programs keep their connections past the new balancer, or through the one that has just ended.
-        if (isMoved || !keepsBalancer) await restartKubelet(host)
-        const usesName = !seen.usingOldAddress.includes('kube-proxy')
-        if (usesName && node.endpointAddress !== route.address)
-          await restartKubeProxy(await context.api(), node.name)
-      }),
-    )
+    await Promise.all(next.map((one) => routeApi(context, one, seen, one.route)))
+    for (const one of next) {
+      const { node, route } = one
+      if (needsNewConnections(seen, node, route)) await restartKubelet(context, one)
+      const usesName = !seen.usingOldAddress.includes('kube-proxy')
+      if (usesName && node.endpointAddress !== route.address)
+        await restartKubeProxy(await context.api(), node.name)
+    }
   }
 }
+
+/** A kubelet would keep its connections past a new balancer, or through one that has just ended. Pure. */
+function needsNewConnections(seen: SeenCluster, node: HostNode, route: ApiRoute): boolean {
+  const server = seen.facts.get(node.name)?.servers['kubelet.conf']
+  const isPointedNext = seen.usingOldAddress.includes(node.name) && server !== urlOf(seen)
+  const isMoved = node.endpointAddress !== undefined && node.endpointAddress !== route.address
+  const keepsBalancer = (route.targets.length === 0) === (node.targets.length === 0)
+  return !isPointedNext && (isMoved || !keepsBalancer)
+}
+
+export const urlOf = ({ endpoint }: SeenCluster): string => `https://${endpoint.name}:${endpoint.port}`
 
 /** A master that no longer hears the others would claim their address too. */
 async function stopLeavingGateways(context: StepContext, { nodes }: SeenCluster): Promise<void> {
@@ -118,7 +123,7 @@ export async function useEndpoint(context: StepContext): Promise<void> {
   const seen = await context.look()
   const { endpoint, configuration, usingOldAddress } = seen
   const api = await context.api()
-  const server = `https://${endpoint.name}:${endpoint.port}`
+  const server = urlOf(seen)
   await setServers(api, seen, { 'cluster-info': server, 'kube-proxy': server })
   if (
     usingOldAddress.includes('kube-proxy') ||
@@ -132,7 +137,7 @@ export async function useEndpoint(context: StepContext): Promise<void> {
     // A master may keep its own address, but not a former endpoint.
     if (node.unreachable || !usingOldAddress.includes(node.name)) continue
     context.progress(`kubelet on ${node.name}`)
-    await pointKubelet(context, connected(context, node).host, server)
+    await pointKubelet(context, connected(context, node), server)
   }
   // Last, so that an interrupted command repeats all of this.
   const names = namesToCertify(seen, context.wanted, context.cluster.spec.balancer)
@@ -142,11 +147,6 @@ export async function useEndpoint(context: StepContext): Promise<void> {
 export const writeConfiguration = (api: KubeApi, configuration: ClusterConfiguration): Promise<unknown> =>
   api.patch(configMapPath('kubeadm-config'), {
     data: { ClusterConfiguration: writeClusterConfiguration(configuration) },
-  })
-
-export const pointKubelet = ({ agents }: StepContext, host: Host, server: string): Promise<void> =>
-  agents.run(host, 'point-kubeconfigs', {
-    servers: Object.fromEntries(kubeconfigs.map((file) => [file, server])),
   })
 
 /** Which entry of each ConfigMap is a kubeconfig. */

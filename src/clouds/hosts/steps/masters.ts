@@ -9,7 +9,8 @@ import { markNode, type NodeObject, nodePath, whyNotReady } from '../look/nodes.
 import { clusterKeys, compareFiles, listNeeded, needsOf } from '../manifests/needed-files.ts'
 import { manifestsFor, masterHost } from '../manifests/new-manifests.ts'
 import { imageIn, type Manifests } from '../manifests/static-pod.ts'
-import { restartKubelet, restartKubeProxy, routeApi } from './endpoint.ts'
+import { restartKubeProxy, routeApi } from './endpoint.ts'
+import { restartKubelet } from './kubelet.ts'
 import {
   type ConnectedNode,
   hostsNamed,
@@ -120,7 +121,7 @@ async function startMaster(
   await untilReady(context, host)
   const nodes = seen.nodes.map((other) => (other.name === node.name ? asMaster(other) : other))
   await routeApi(context, { node, host }, seen, apiRoute(asMaster(node), nodes, context.wanted))
-  await restartKubelet(host)
+  await restartKubelet(context, { node, host })
   await context.agents.run(host, 'start-pods', { manifests: controllers })
   const api = await context.api()
   // The label comes last, because it says that the master is complete.

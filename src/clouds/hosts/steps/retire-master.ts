@@ -2,14 +2,15 @@ import { apiRoute } from '../../../plan/api-route.ts'
 import type { SeenCluster } from '../look/look.ts'
 import { markNode } from '../look/nodes.ts'
 import { stopBalancer } from './balancer.ts'
-import { pointKubelet, restartKubelet, restartKubeProxy, routeApi } from './endpoint.ts'
+import { restartKubeProxy, routeApi, urlOf } from './endpoint.ts'
+import { pointKubelet, restartKubelet } from './kubelet.ts'
 import { handOver, removeMember } from './members.ts'
 import { type ConnectedNode, nodesNamed, type StepContext, workingMaster } from './step-context.ts'
 
 /** Turns masters into workers while their pods keep running. Of a dead one, only the member is removed. */
 export async function retireMasters(context: StepContext, names: readonly string[]): Promise<void> {
   const seen = await context.look()
-  const { name, port } = seen.endpoint
+  const { name } = seen.endpoint
   for (const leaving of nodesNamed(context, seen, names)) {
     const { node, host } = leaving
     if (node.unreachable) {
@@ -20,7 +21,7 @@ export async function retireMasters(context: StepContext, names: readonly string
       name,
       address: workingMaster(context, seen, node.name).node.address,
     })
-    await pointKubelet(context, host, `https://${name}:${port}`)
+    await pointKubelet(context, leaving, urlOf(seen))
     await leaveControlPlane(context, seen, leaving, { keepsData: true })
     await becomeWorker(context, seen, leaving)
   }
@@ -59,6 +60,6 @@ async function becomeWorker(
     seen,
     apiRoute(worker, nodes, context.wanted, context.cluster.spec.balancer),
   )
-  await restartKubelet(host)
+  await restartKubelet(context, { node, host })
   await restartKubeProxy(await context.api(), node.name)
 }

@@ -15,6 +15,7 @@ import { guardFile } from '../paths.ts'
 import { stopBalancer } from './balancer.ts'
 import { restartKubeProxies, serversIn, setServers, writeConfiguration } from './endpoint.ts'
 import { stopGateway } from './gateway.ts'
+import { pointKubelet } from './kubelet.ts'
 import { removeMember } from './members.ts'
 import { leaveControlPlane } from './retire-master.ts'
 import { removeAgent } from './start-agents.ts'
@@ -98,7 +99,7 @@ export async function restoreEndpoint(context: StepContext, names: readonly stri
     const { servers, endpointAddress } = original.nodes[node.name] ?? {
       servers: { 'kubelet.conf': original.servers['cluster-info'] ?? seen.server },
     }
-    await context.agents.run(host, 'point-kubeconfigs', { servers })
+    await pointKubelet(context, { node, host }, servers)
     await context.agents.run(host, 'name-endpoint', {
       name: original.endpoint,
       address: endpointAddress,

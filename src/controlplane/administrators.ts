@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto'
-import { type Format, jsonFormat } from '../../common/format.ts'
-import { listOf, object, string } from '../../common/shape.ts'
-import { isKubeReason, type KubeApi, type KubeObject } from '../../controlplane/api.ts'
-import { keys } from '../../store/keys.ts'
-import type { StateStore } from '../../store/store.ts'
+import { type Format, jsonFormat } from '../common/format.ts'
+import { listOf, object, string } from '../common/shape.ts'
+import { keys } from '../store/keys.ts'
+import type { StateStore } from '../store/store.ts'
+import { isKubeReason, type KubeApi, type KubeObject } from './api.ts'
 
 /**
  * Certificates cannot be revoked, but their group can lose its rights. The binding is in etcd, where a restore takes it

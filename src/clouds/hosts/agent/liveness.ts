@@ -1,0 +1,54 @@
+import { print } from '../../../agent/program.ts'
+import { readText, sendRequest } from '../../../system/http.ts'
+import { apiPortIn } from '../manifests/static-pod.ts'
+import { ownManifests, processOf, signal } from './static-pods.ts'
+
+/*
+ * kubelet probes the apiserver at the master's own address. That leads to the load balancer, so another apiserver answers
+ * for one that hangs. The agent repeats kubeadm's probes on loopback.
+ */
+
+export const probeEveryMs = 10_000
+const timeoutMs = 15_000
+/** The failure thresholds of kubeadm's liveness and startup probes. */
+const limits = { started: 8, starting: 24 }
+
+/** What is known about one process. */
+export interface Liveness {
+  hasStarted: boolean
+  failures: number
+}
+
+/** Pure. */
+export const afterProbe = ({ hasStarted, failures }: Liveness, isAlive: boolean): Liveness =>
+  isAlive ? { hasStarted: true, failures: 0 } : { hasStarted, failures: failures + 1 }
+
+export const needsRestart = ({ hasStarted, failures }: Liveness): boolean =>
+  failures >= limits[hasStarted ? 'started' : 'starting']
+
+/** Kills an apiserver that stays unhealthy. kubelet starts it again. */
+export function livenessKeeper(): () => Promise<void> {
+  const unknown: Liveness = { hasStarted: false, failures: 0 }
+  let seen: { pid?: number | undefined; liveness: Liveness } = { liveness: unknown }
+  return async () => {
+    const pid = processOf('kube-apiserver')
+    if (pid === undefined) return
+    seen = { pid, liveness: afterProbe(pid === seen.pid ? seen.liveness : unknown, await isAlive()) }
+    if (!needsRestart(seen.liveness) || processOf('kube-apiserver') !== pid) return
+    print(`the apiserver has failed ${seen.liveness.failures} probes in a row, so it is restarted`)
+    signal('kube-apiserver', 'SIGKILL')
+  }
+}
+
+/** Like kubelet, it sends no credentials and verifies no certificate. A refusal shows that the apiserver works, too. */
+async function isAlive(): Promise<boolean> {
+  const url = new URL(`https://127.0.0.1:${apiPortIn(ownManifests())}/livez?exclude=etcd`)
+  try {
+    const options = { agent: false, rejectUnauthorized: false, signal: AbortSignal.timeout(timeoutMs) }
+    const response = await sendRequest(url, options)
+    await readText(response)
+    return (response.statusCode ?? 0) < 500
+  } catch {
+    return false
+  }
+}
