@@ -1,7 +1,6 @@
 import { type EtcdConnection, type Gateway, openGateway } from './gateway.ts'
 import { type EtcdId, idFromWire, idToWire } from './ids.ts'
 import { type KeyValues, keyValues, wholeDatabaseMs } from './key-values.ts'
-import { saveSnapshot } from './snapshot.ts'
 
 export { EtcdError, type EtcdErrorKind } from './errors.ts'
 export type { EtcdConnection, EtcdIdentity } from './gateway.ts'
@@ -56,8 +55,6 @@ export interface EtcdClient extends KeyValues {
   moveLeader(target: EtcdId): Promise<void>
   /** Blocks the member while it runs. Defragment one member at a time. */
   defragment(timeoutMs?: number): Promise<void>
-  /** Writes a snapshot to `path`, atomically and with mode 0600, after checking its checksum. */
-  snapshot(path: string, timeoutMs?: number): Promise<{ sizeBytes: number; sha256: string }>
   close(): void
 }
 
@@ -191,6 +188,5 @@ function maintenance(gateway: Gateway) {
     async defragment(timeoutMs = 60_000) {
       await gateway.call('/v3/maintenance/defragment', {}, timeoutMs)
     },
-    snapshot: (path: string, timeoutMs = 300_000) => saveSnapshot(gateway, path, timeoutMs),
   }
 }

@@ -1,8 +1,7 @@
-import type { IncomingMessage } from 'node:http'
 import { Agent } from 'node:https'
 import { isIP } from 'node:net'
 import { messageOf } from '../common/errors.ts'
-import { ConnectionError, consume, readLines, readText, sendRequest } from '../system/http.ts'
+import { ConnectionError, readText, sendRequest } from '../system/http.ts'
 import { EtcdError, etcdErrorKind } from './errors.ts'
 
 /** The authority to trust and the certificate to use, in PEM. */
@@ -34,16 +33,6 @@ const proxiedTimeoutMs = 10_000
 export interface Gateway {
   /** @throws EtcdError */
   call<T>(path: string, body?: object, timeoutMs?: number): Promise<T>
-  /**
-   * One message per line.
-   * @throws EtcdError
-   */
-  stream(
-    path: string,
-    body: object,
-    onMessage: (message: object) => Promise<void>,
-    timeoutMs: number,
-  ): Promise<void>
   close(): void
 }
 
@@ -81,13 +70,8 @@ export function openGateway(connection: EtcdConnection): Gateway {
     })
   }
 
-  /** Sends to the first reachable endpoint and passes its response to `use`. */
-  const send = async <T>(
-    path: string,
-    body: object,
-    timeoutMs: number,
-    use: (response: IncomingMessage, endpoint: string) => Promise<T>,
-  ): Promise<T> => {
+  /** Sends to the first reachable endpoint. */
+  async function call<T>(path: string, body: object = {}, timeoutMs = defaultTimeoutMs): Promise<T> {
     const signal = AbortSignal.timeout(timeoutMs)
     let last: EtcdError | undefined
     let refused: EtcdError | undefined
@@ -96,7 +80,10 @@ export function openGateway(connection: EtcdConnection): Gateway {
     for (const endpoint of tries) {
       if (last?.kind === 'unreachable' && last.endpoint === endpoint) continue
       try {
-        return await use(await open(endpoint, path, body, signal), endpoint)
+        const response = await open(endpoint, path, body, signal)
+        const answer = parse(await readText(response), endpoint)
+        if (response.statusCode !== 200) throw failure(answer, endpoint, response.statusCode)
+        return answer as T
       } catch (error) {
         if (error instanceof EtcdError) {
           if (error.kind !== 'unhealthy-cluster') throw error
@@ -121,21 +108,7 @@ export function openGateway(connection: EtcdConnection): Gateway {
     throw refused ?? last ?? new EtcdError('unreachable', 14, '(none)', 'no endpoint was given')
   }
 
-  return {
-    call: <T>(path: string, body: object = {}, timeoutMs = defaultTimeoutMs) =>
-      send(path, body, timeoutMs, async (response, endpoint) => {
-        const answer = parse(await readText(response), endpoint)
-        if (response.statusCode !== 200) throw failure(answer, endpoint, response.statusCode)
-        return answer as T
-      }),
-    stream: async (path, body, onMessage, timeoutMs) => {
-      const failed = await send(path, body, timeoutMs, (response, endpoint) =>
-        consume(messages(response, endpoint), onMessage),
-      )
-      if (failed) throw failed.error
-    },
-    close: () => agent.destroy(),
-  }
+  return { call, close: () => agent.destroy() }
 }
 
 const isRead = (path: string): boolean => /\/(list|range|status|hashkv)$/.test(path)
@@ -148,18 +121,6 @@ function parse(text: string, endpoint: string): object {
     // Reported below, with the text that came instead.
   }
   throw new EtcdError('other', 2, endpoint, `the response is not JSON: ${text.slice(0, 200)}`)
-}
-
-async function* messages(response: IncomingMessage, endpoint: string): AsyncGenerator<object> {
-  for await (const line of readLines(response)) yield result(parse(line, endpoint), endpoint, response)
-}
-
-function result(message: object, endpoint: string, response: IncomingMessage): object {
-  if ('result' in message && typeof message.result === 'object' && message.result !== null)
-    return message.result
-  const detail =
-    'error' in message && typeof message.error === 'object' && message.error ? message.error : message
-  throw failure(detail, endpoint, response.statusCode)
 }
 
 function failure(answer: object, endpoint: string, status: number | undefined): EtcdError {

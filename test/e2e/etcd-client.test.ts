@@ -1,6 +1,6 @@
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -207,21 +207,6 @@ describe('etcd client against a real etcd', () => {
     expect(await kindOf(client.range('/x/', { revision: 1 }))).toBe('compacted')
     await client.defragment()
     expect(await client.alarms()).toEqual([])
-  })
-
-  test('a snapshot is whole and etcdutl agrees', async () => {
-    const path = join(folder, 'snapshot.db')
-    const saved = await connect(['a']).snapshot(path)
-
-    const said = JSON.parse(
-      execFileSync(binaries.etcdutl, ['snapshot', 'status', path, '-w', 'json'], { encoding: 'utf8' }),
-    )
-    expect(said.totalKey).toBeGreaterThan(0)
-    expect(saved.sha256).toBe(execFileSync('sha256sum', [path], { encoding: 'utf8' }).slice(0, 64))
-    execFileSync(binaries.etcdutl, ['snapshot', 'restore', path, '--data-dir', join(folder, 'restored')], {
-      stdio: 'ignore',
-    })
-    expect(readdirSync(folder).filter((name) => name.endsWith('.part'))).toEqual([])
   })
 
   test('leadership moves to whom it is told', async () => {

@@ -1,10 +1,6 @@
-import { createHash, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { createServer, type Server } from 'node:https'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { type EtcdClient, EtcdError, etcdClient } from '../../src/etcd/client.ts'
 import { type CertificatePair, createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
@@ -17,7 +13,6 @@ let port: number
 let client: EtcdClient
 let handler: (request: IncomingMessage, response: ServerResponse) => void
 let calls: string[]
-let folder = ''
 
 beforeAll(async () => {
   authority = await createAuthority('etcd-ca')
@@ -29,7 +24,6 @@ beforeAll(async () => {
 })
 
 beforeEach(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'hf-etcd-'))
   calls = []
   server = createServer(
     { key: pair.keyPem, cert: pair.certPem, ca: authority.certPem, requestCert: true },
@@ -48,7 +42,6 @@ afterEach(() => {
   client.close()
   server.closeAllConnections()
   server.close()
-  rmSync(folder, { recursive: true, force: true })
 })
 
 const connect = (members: readonly string[], at = [port, port]): EtcdClient =>
@@ -196,61 +189,5 @@ describe('what strict reconfiguration refuses', () => {
 
     await expect(both.memberRemove('00000000000000aa')).rejects.toMatchObject({ kind: 'member-not-found' })
     expect(asked).toEqual(['a'])
-  })
-})
-
-describe('snapshot', () => {
-  const send = (content: Buffer, pieces: number) => {
-    handler = (_request, response) => {
-      for (let i = 0; i < pieces; i += 1) {
-        const from = Math.floor((content.length * i) / pieces)
-        const blob = content.subarray(from, Math.floor((content.length * (i + 1)) / pieces))
-        response.write(
-          `${JSON.stringify({ result: { remaining_bytes: '0', blob: blob.toString('base64') } })}\n`,
-        )
-      }
-      response.end()
-    }
-  }
-  const database = randomBytes(50_000)
-  const whole = Buffer.concat([database, createHash('sha256').update(database).digest()])
-
-  test.each([1, 2, 7, 5_000])('in %d pieces is saved with its digest, 0600', async (pieces) => {
-    send(whole, pieces)
-    const path = join(folder, 'snapshot.db')
-
-    const saved = await client.snapshot(path)
-
-    expect(readFileSync(path).equals(whole)).toBe(true)
-    expect(saved).toEqual({
-      sizeBytes: whole.length,
-      sha256: createHash('sha256').update(whole).digest('hex'),
-    })
-    expect(statSync(path).mode & 0o777).toBe(0o600)
-  })
-
-  test.each([
-    ['cut short', whole.subarray(0, -1)],
-    ['damaged', Buffer.concat([Buffer.from([1, 2, 3]), whole.subarray(3)])],
-    ['empty', Buffer.alloc(0)],
-    ['a digest of nothing', createHash('sha256').digest()],
-  ])('%s is refused, and no file is left', async (_what, content) => {
-    send(content, 3)
-
-    await expect(client.snapshot(join(folder, 'snapshot.db'))).rejects.toMatchObject({
-      kind: 'other',
-      message: expect.stringContaining('checksum'),
-    })
-    expect(readdirSync(folder)).toEqual([])
-  })
-
-  test("an error in the middle of the stream is etcd's own", async () => {
-    handler = (_request, response) => {
-      response.write(`${JSON.stringify({ result: { blob: 'AAAA' } })}\n`)
-      response.end(`${JSON.stringify({ error: { code: 14, message: 'etcdserver: no leader' } })}\n`)
-    }
-
-    await expect(client.snapshot(join(folder, 'snapshot.db'))).rejects.toMatchObject({ kind: 'no-leader' })
-    expect(readdirSync(folder)).toEqual([])
   })
 })

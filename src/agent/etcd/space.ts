@@ -21,12 +21,12 @@ export async function seatClients(
   cluster: string,
   etcd: EtcdName,
   seats: readonly string[],
-): Promise<{ seat: string; client: EtcdClient }[]> {
+): Promise<{ seat: string; url: string; client: EtcdClient }[]> {
   const tls = await readEtcdClientPki()
-  return seats.map((seat) => ({
-    seat,
-    client: etcdClient({ ...tls, endpoints: [clientUrl(cluster, etcd, seat)] }),
-  }))
+  return seats.map((seat) => {
+    const url = clientUrl(cluster, etcd, seat)
+    return { seat, url, client: etcdClient({ ...tls, endpoints: [url] }) }
+  })
 }
 
 /** Reports when a disk of this master's members is nearly full, before and after that ends them. */

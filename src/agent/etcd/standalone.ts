@@ -14,9 +14,10 @@ import { command, toolsPath } from '../command.ts'
 import { folders } from '../context.ts'
 import { longestTaskMs } from '../tasks/protocol.ts'
 import { readEtcdClientPki } from './pki.ts'
+import { saveSnapshot } from './snapshot.ts'
 
 /** The first two ports that no member uses. */
-const [peerPort, clientPort] = [2384, 2385]
+const [peerUrl, clientUrl] = ['https://127.0.0.1:2384', 'https://127.0.0.1:2385']
 
 /** What a restored snapshot contains. */
 export interface Restored {
@@ -54,7 +55,9 @@ export async function snapshotOf(folder: string, file: string): Promise<void> {
   await inScratch(async (scratch) => {
     await command('cp', ['--recursive', join(folder, 'member'), scratch], { timeoutMs })
     await commitWholeLog(scratch)
-    await runAlone(scratch, ['--force-new-cluster'], timeoutMs, (client) => client.snapshot(file, timeoutMs))
+    await runAlone(scratch, ['--force-new-cluster'], timeoutMs, () =>
+      saveSnapshot(clientUrl, file, timeoutMs),
+    )
   })
 }
 
@@ -104,15 +107,15 @@ async function runAlone<T>(
 }
 
 async function openClient(): Promise<EtcdClient> {
-  return etcdClient({ endpoints: [`https://127.0.0.1:${clientPort}`], ...(await readEtcdClientPki()) })
+  return etcdClient({ endpoints: [clientUrl], ...(await readEtcdClientPki()) })
 }
 
 function aloneFlags(dir: string): string[] {
   return [
     `--data-dir=${dir}`,
-    `--listen-client-urls=https://127.0.0.1:${clientPort}`,
-    `--advertise-client-urls=https://127.0.0.1:${clientPort}`,
-    `--listen-peer-urls=https://127.0.0.1:${peerPort}`,
+    `--listen-client-urls=${clientUrl}`,
+    `--advertise-client-urls=${clientUrl}`,
+    `--listen-peer-urls=${peerUrl}`,
     ...tlsFlags(folders.etcdPki),
     // There are no other voters, and everything written here is thrown away.
     '--heartbeat-interval=20',

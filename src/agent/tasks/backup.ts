@@ -1,10 +1,11 @@
-import { rm } from 'node:fs/promises'
+import { rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Backup, backupId } from '../../backups/backup.ts'
 import type { Surroundings } from '../../clouds/surroundings.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import { timeLimitMs } from '../../common/time-limit.ts'
 import type { EtcdClient, EtcdStatus } from '../../etcd/client.ts'
+import { sha256OfFile } from '../../exec/local.ts'
 import { readSecretsKeys } from '../../pki/secrets-keys.ts'
 import type { Genesis } from '../../quorum/records.ts'
 import type { EtcdName } from '../../spec/types.ts'
@@ -13,6 +14,7 @@ import { keys } from '../../store/keys.ts'
 import { hostLockFile, withHostLock } from '../../system/host-lock.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'
+import { saveSnapshot } from '../etcd/snapshot.ts'
 import { seatClients } from '../etcd/space.ts'
 import { tryRestoring } from '../etcd/standalone.ts'
 import { longestTaskMs } from './protocol.ts'
@@ -56,7 +58,11 @@ async function takeAlone(cloud: Surroundings, { etcd, manual }: BackupQuestion):
 /** What etcd itself knows about a backup. */
 type Snapshot = Omit<Backup, 'cluster' | 'uuid' | 'generation' | 'kubernetesVersion' | 'manual'>
 
-type Member = Pick<Chosen, 'client' | 'seat'>
+interface Member {
+  seat: string
+  url: string
+  client: EtcdClient
+}
 
 /**
  * Provides a verified snapshot of one of these members, and closes their clients.
@@ -67,10 +73,11 @@ export async function withSnapshot<T>(
   etcd: EtcdName,
   use: (snapshot: Snapshot, file: string) => Promise<T>,
 ): Promise<T> {
-  const { client, seat, status } = await chooseMember(members, etcd)
+  const chosen = await chooseMember(members, etcd)
+  const { client, seat, status } = chosen
   const file = join(folders.state, `backup-${etcd}.db`)
   try {
-    const verified = await takeVerified(client, file, timeLimitMs(status.dbSizeBytes))
+    const verified = await takeVerified(chosen, file, timeLimitMs(status.dbSizeBytes))
     const at = new Date()
     const { raftTerm: term, raftAppliedIndex: index, version: etcdVersion } = status
     return await use(
@@ -92,21 +99,20 @@ export async function withSnapshot<T>(
   }
 }
 
-interface Chosen {
-  client: EtcdClient
-  seat: string
+interface Chosen extends Member {
   status: EtcdStatus
 }
 
 /** A follower has less to do than the leader. */
 async function chooseMember(members: readonly Member[], etcd: EtcdName): Promise<Chosen> {
-  const asked = members.map(async ({ client, seat }): Promise<Chosen[]> => {
+  const asked = members.map(async (member): Promise<Chosen[]> => {
+    const { client } = member
     // Only a member that answers linearizable reads has everything that was acknowledged.
     const status = await client.memberList().then(
       () => client.status(),
       () => undefined,
     )
-    if (status && !status.isLearner) return [{ client, seat, status }]
+    if (status && !status.isLearner) return [{ ...member, status }]
     client.close()
     return []
   })
@@ -129,15 +135,16 @@ const attempts = 3
  * a compaction it would answer with the hash from before that (etcd server/storage/mvcc/hash.go, HashByRev).
  * @throws HoldfastError `backup-damaged`
  */
-async function takeVerified(client: EtcdClient, file: string, timeoutMs: number) {
+async function takeVerified({ client, url }: Member, file: string, timeoutMs: number) {
   for (let attempt = 1; attempt <= attempts; attempt++) {
     const own = await client.hashKv(0, timeoutMs)
-    const snapshot = await client.snapshot(file, timeoutMs)
+    await saveSnapshot(url, file, timeoutMs)
     const status = await command('etcdutl', ['snapshot', 'status', file, '--write-out=json'], { timeoutMs })
     const { revision, version } = JSON.parse(status) as { revision: number; version?: string }
     const { hash, keys, ms } = await tryRestoring(file, own.hashRevision, timeoutMs)
     if (hash?.compactRevision !== own.compactRevision) continue
     if (hash.hash !== own.hash) break
+    const snapshot = { sizeBytes: (await stat(file)).size, sha256: await sha256OfFile(file) }
     return { ...snapshot, revision, keys, restoreMs: ms, ...(version && { storageVersion: version }) }
   }
   throw new HoldfastError('backup-damaged', 'the snapshot differs from the member that it was taken from')

@@ -1,5 +1,6 @@
 import { renameSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
 import type { Backup } from '../../../src/backups/backup.ts'
 import { call, ensure, get, type Target, targetIn, targetOf } from '../../e2e/support/client.ts'
@@ -48,6 +49,15 @@ test('a backup from before a new key for Secrets is refused without the key for 
 
 test('with it, Secrets are readable, what was revoked stays revoked, and watches must list again', async () => {
   const { metadata } = await get<{ metadata: { resourceVersion: string } }>(target, secrets)
+  const watch = `${secrets}?watch=1&resourceVersion=${metadata.resourceVersion}`
+  let isOpen = true
+  void call(target, 'GET', watch, undefined, 2 * limitMs)
+    .catch(() => {})
+    .then(() => {
+      isOpen = false
+    })
+  await sleep(1_000)
+  expect(isOpen).toBe(true)
 
   const out = await mustRun(
     ['etcd', 'restore', backup.id, '--name', clusterName, '--key', savedKey, '--yes'],
@@ -57,8 +67,8 @@ test('with it, Secrets are readable, what was revoked stays revoked, and watches
   undo = /To undo it: \S+ (.*)/.exec(out)?.[1]?.split(' ') ?? []
   expect([await statusOf(target, 'before'), await statusOf(target, 'after')]).toEqual([200, 404])
   expect(await statusOf(revoked, 'before')).toBe(403)
-  const watch = `${secrets}?watch=1&timeoutSeconds=3&resourceVersion=${metadata.resourceVersion}`
-  expect((await call(target, 'GET', watch)).body).toContain('"code":410')
+  expect(isOpen).toBe(false)
+  expect((await call(target, 'GET', `${watch}&timeoutSeconds=3`)).body).toContain('"code":410')
 })
 
 test('the command that it printed undoes the restore without a key, and `recover` finishes it after a kill', async () => {

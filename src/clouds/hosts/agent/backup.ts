@@ -24,7 +24,7 @@ import { clusterKeys, listNeeded, needsOf, planCopies } from '../manifests/neede
 import { flagIn, hostIn, versionIn } from '../manifests/static-pod.ts'
 import { backupsFolder, inKubernetes, settingsFile, stateFolder } from '../paths.ts'
 import { type AgentSettings, clusterIn } from '../settings.ts'
-import { clusterUuid, copyEtcdTools, generationOf, ownMember } from './etcd.ts'
+import { clusterUuid, copyEtcdTools, generationOf, ownMember, ownUrl } from './etcd.ts'
 import { ownSettings, readFiles } from './files.ts'
 import { ownManifests } from './static-pods.ts'
 
@@ -63,7 +63,7 @@ async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<B
   const client = await ownMember()
   try {
     if (!manual) await refuseFullDisk((await client.status()).dbSizeBytes)
-    return await withSnapshot([{ client, seat: settings.node }], 'main', (snapshot, file) => {
+    return await withSnapshot([{ client, url: ownUrl(), seat: settings.node }], 'main', (snapshot, file) => {
       const about = { cluster, uuid: clusterUuid(), generation: generationOf(snapshot.revision), manual }
       return keepBackup(
         keeper,

@@ -12,11 +12,12 @@ import { flagIn, imageIn } from '../manifests/static-pod.ts'
 import { inKubernetes } from '../paths.ts'
 import { ownManifests, processOf } from './static-pods.ts'
 
+export const ownUrl = (): string =>
+  flagIn(ownManifests(), 'etcd', 'advertise-client-urls')?.split(',')[0] ?? ''
+
 /** The member on this host. The caller closes it. */
-export async function ownMember(): Promise<EtcdClient> {
-  const [url = ''] = (flagIn(ownManifests(), 'etcd', 'advertise-client-urls') ?? '').split(',')
-  return etcdClient({ endpoints: [url], ...(await readEtcdClientPki()) })
-}
+export const ownMember = async (): Promise<EtcdClient> =>
+  etcdClient({ endpoints: [ownUrl()], ...(await readEtcdClientPki()) })
 
 /** Stays the same for as long as the cluster exists, like its CA. */
 export const clusterUuid = (): string =>
@@ -31,7 +32,7 @@ export const generationOf = (revision: number): number => Math.floor(revision / 
 const imageFile = `${etcdToolsFolder}/image`
 
 /**
- * Copies etcd and etcdutl from the member's own image, because they must have its version. They are kept for a recovery,
+ * Copies etcd and its tools from the member's own image, because they must have its version. They are kept for a recovery,
  * when no member runs.
  */
 export async function copyEtcdTools(): Promise<void> {
@@ -56,7 +57,7 @@ async function copyFrom(pid: number): Promise<void> {
     await rename(draft, `${etcdToolsFolder}/${name}`)
   }
   makeFolder(etcdToolsFolder)
-  await place('etcd', 'etcd')
+  for (const name of ['etcd', 'etcdctl']) await place(name, name)
   if (existsSync(path('etcdutl'))) await place('etcdutl', 'etcdutl')
   // Kubernetes' images of etcd 3.5 lack it, but their etcdctl has the same commands.
   else if ((await command('etcd', ['--version'])).includes('Version: 3.5.')) await place('etcdctl', 'etcdutl')
