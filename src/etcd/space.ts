@@ -25,13 +25,14 @@ async function answeringAmong(clients: readonly EtcdClient[]) {
 /** Filled in while an etcd is full of data. */
 export interface LastAttempt {
   revision?: number
+  quotaBytes?: number
   reason?: string
 }
 
 /**
  * Defragments the members that need it. etcd refuses writes once a member's file reaches the quota, until the alarm is
  * disarmed. Then this also compacts old revisions first.
- * @param last a member serves nothing while it is defragmented, so a failed attempt is repeated only after a deletion
+ * @param last a member serves nothing while it is defragmented, so a failed attempt is repeated only after a change
  * @returns why it is still full, if nothing could be freed.
  */
 export async function freeSpace(
@@ -44,7 +45,7 @@ export async function freeSpace(
   if (!leader) return undefined
   const alarms = (await leader.client.alarms()).filter(({ type }) => type === 'NOSPACE')
   const isFull = alarms.length > 0
-  if (isFull && last.revision === leader.revision) return last.reason
+  if (isFull && last.revision === leader.revision && last.quotaBytes === quotaBytes) return last.reason
   if (isFull)
     await leader.client.compact(leader.revision, { physical: true }).catch((error: unknown) => {
       if (!(error instanceof EtcdError && error.kind === 'compacted')) throw error
@@ -59,7 +60,7 @@ export async function freeSpace(
     const { dbSizeBytes } = await client.status()
     if (isFull && isNearlyFull(dbSizeBytes, quotaBytes)) {
       const [size, quota] = [dbSizeBytes, quotaBytes].map((bytes) => Math.round(bytes / 2 ** 20))
-      last.revision = leader.revision
+      Object.assign(last, { revision: leader.revision, quotaBytes })
       last.reason = `it refuses writes: ${size} of ${quota} MiB are in use. Delete objects, or raise its quota`
       return last.reason
     }

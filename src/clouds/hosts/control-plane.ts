@@ -72,7 +72,7 @@ export function kubeadmControlPlane({
     async etcdStatus() {
       const { clients, masters } = await context.etcd()
       const view = await viewEtcd(clients, masters, 'main')
-      const quotaBytes = view.statuses.find(({ status }) => status)?.status?.quotaBytes || defaultQuotaBytes
+      const quotaBytes = masters[0]?.quotaBytes?.main ?? defaultQuotaBytes
       return memberStatuses('main', view, quotaBytes).map((member) => ({
         ...member,
         url: view.members.find(({ id }) => id === member.id)?.clientUrls[0] ?? '',

@@ -83,7 +83,15 @@ async function makeWritable(operation: Operation, cluster: string): Promise<void
     const { errors, quotaBytes } = await Promise.any(members.map((member) => member.status()))
     if (!errors.some((text) => text.includes('NOSPACE'))) return
     const reason = await freeSpace(members, masters[0]?.quotaBytes?.main ?? (quotaBytes || defaultQuotaBytes))
-    if (reason) throw new HoldfastError('cluster-incomplete', `etcd is full, and ${reason}`)
+    if (reason === undefined) return
+    throw new HoldfastError(
+      'cluster-incomplete',
+      `The data of ${cluster} is in place, but etcd is full, and ${reason}`,
+      {
+        remedy: `Then finish with \`holdfast recover ${cluster} --yes\`. Until then, revoked kubeconfigs may work.`,
+        exitCode: 3,
+      },
+    )
   } finally {
     clients.close()
   }
@@ -142,6 +150,7 @@ async function onceItAnswers(
     operation.stop.aborted || (error instanceof HoldfastError && error.code === 'cluster-incomplete')
   await retry(attempt, patience, isFinal).catch((error: unknown) => {
     throwIfStopped(operation, cluster)
+    if (isFinal(error)) throw error
     throw new HoldfastError(
       'cluster-incomplete',
       `The data of ${cluster} is in place, but its API does not work: ${messageOf(error)}`,

@@ -66,6 +66,8 @@ export async function surveySeats(
     // The cloud proves that a machine is dead.
     rivals: [],
     isPlaceholder: false,
+    // A volume may be mounted only for the rebuild, which checks it then.
+    checkRoom: async () => {},
     rebuild: (etcds, means) => nextGeneration(operation, seen, etcds, means),
     resume: () => resumeAgents(seen),
   }

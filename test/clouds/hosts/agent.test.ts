@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
-import { afterProbe, needsRestart } from '../../../src/clouds/hosts/agent/liveness.ts'
+import { afterProbe, limitsIn, needsRestart } from '../../../src/clouds/hosts/agent/liveness.ts'
 import { isComponent } from '../../../src/clouds/hosts/agent/static-pods.ts'
 import { isSameSettings, settingsFor } from '../../../src/clouds/hosts/agent-settings.ts'
 import { declarationOf } from '../../../src/clouds/hosts/look/adoption.ts'
 import { planUndo } from '../../../src/plan/undo-conversion.ts'
-import { master, seenWith } from './seen.ts'
+import { master, pristine, seenWith } from './seen.ts'
 
 test("an application's pod is no component, whatever its program is called", () => {
   const words = ['etcd', '--listen-client-urls=https://10.0.0.1:2379']
@@ -61,5 +61,13 @@ test.each([
 ])('after the probes %s, the apiserver is restarted: %s', (probes, expected) => {
   const results = [...probes].map((probe) => probe === '+')
 
-  expect(needsRestart(results.reduce(afterProbe, { hasStarted: false, failures: 0 }))).toBe(expected)
+  expect(
+    needsRestart(results.reduce(afterProbe, { hasStarted: false, failures: 0 }), limitsIn(pristine)),
+  ).toBe(expected)
+})
+
+test('an apiserver gets as long to start as its manifest says', () => {
+  const patient = pristine['kube-apiserver'].replace('failureThreshold: 24', 'failureThreshold: 90')
+
+  expect(limitsIn({ 'kube-apiserver': patient })).toEqual({ started: 8, starting: 90 })
 })

@@ -38,7 +38,7 @@ const imageFile = `${etcdToolsFolder}/image`
 export async function copyEtcdTools(): Promise<void> {
   const image = imageIn(ownManifests(), 'etcd')
   const copied = await readIfThere(imageFile)
-  if (copied === image) return
+  if (copied === image && existsSync(`${etcdToolsFolder}/etcdctl`)) return
   const pid = processOf('etcd')
   try {
     await (pid === undefined ? withContainer(image, copyFrom) : copyFrom(pid))

@@ -1,6 +1,6 @@
 import { print } from '../../../agent/program.ts'
 import { readText, sendRequest } from '../../../system/http.ts'
-import { apiPortIn } from '../manifests/static-pod.ts'
+import { apiPortIn, type Manifests, mainContainer, type Probe, parsePod } from '../manifests/static-pod.ts'
 import { ownManifests, processOf, signal } from './static-pods.ts'
 
 /*
@@ -10,8 +10,17 @@ import { ownManifests, processOf, signal } from './static-pods.ts'
 
 export const probeEveryMs = 10_000
 const timeoutMs = 15_000
-/** The failure thresholds of kubeadm's liveness and startup probes. */
-const limits = { started: 8, starting: 24 }
+
+type Limits = Record<'started' | 'starting', number>
+
+/** How many probes in a row may fail: as many as kubeadm allows, or more if the manifest is more patient. Pure. */
+export function limitsIn({ 'kube-apiserver': manifest = '' }: Manifests): Limits {
+  const { livenessProbe, startupProbe } = mainContainer(parsePod(manifest), 'kube-apiserver')
+  const count = ({ failureThreshold = 3, periodSeconds = 10 }: Probe = {}): number =>
+    Math.ceil((failureThreshold * periodSeconds * 1000) / probeEveryMs)
+  const started = Math.max(8, count(livenessProbe))
+  return { started, starting: Math.max(24, started, count(startupProbe)) }
+}
 
 /** What is known about one process. */
 export interface Liveness {
@@ -23,7 +32,7 @@ export interface Liveness {
 export const afterProbe = ({ hasStarted, failures }: Liveness, isAlive: boolean): Liveness =>
   isAlive ? { hasStarted: true, failures: 0 } : { hasStarted, failures: failures + 1 }
 
-export const needsRestart = ({ hasStarted, failures }: Liveness): boolean =>
+export const needsRestart = ({ hasStarted, failures }: Liveness, limits: Limits): boolean =>
   failures >= limits[hasStarted ? 'started' : 'starting']
 
 /** Kills an apiserver that stays unhealthy. kubelet starts it again. */
@@ -34,7 +43,7 @@ export function livenessKeeper(): () => Promise<void> {
     const pid = processOf('kube-apiserver')
     if (pid === undefined) return
     seen = { pid, liveness: afterProbe(pid === seen.pid ? seen.liveness : unknown, await isAlive()) }
-    if (!needsRestart(seen.liveness) || processOf('kube-apiserver') !== pid) return
+    if (!needsRestart(seen.liveness, limitsIn(ownManifests())) || processOf('kube-apiserver') !== pid) return
     print(`the apiserver has failed ${seen.liveness.failures} probes in a row, so it is restarted`)
     signal('kube-apiserver', 'SIGKILL')
   }

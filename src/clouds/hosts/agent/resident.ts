@@ -14,13 +14,13 @@ import { ignoreNewer } from '../../../backups/backup.ts'
 import { backupsInFolder } from '../../../backups/folder.ts'
 import { messageOf } from '../../../common/errors.ts'
 import { etcdClient } from '../../../etcd/client.ts'
-import { defaultQuotaBytes, freeSpace, type LastAttempt } from '../../../etcd/space.ts'
+import { freeSpace, type LastAttempt } from '../../../etcd/space.ts'
 import { cniConfigFile } from '../../../network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import { hostsZone } from '../../../spec/defaults.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Identity } from '../../surroundings.ts'
-import { flagIn } from '../manifests/static-pod.ts'
+import { quotaIn } from '../manifests/static-pod.ts'
 import { backupsFolder, inKubernetes, statusFile } from '../paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
@@ -126,8 +126,7 @@ function spaceKeeper(): () => Promise<void> {
     if (!leads) return
     const tls = await readEtcdClientPki()
     const clients = urls.map((url) => etcdClient({ ...tls, endpoints: [url] }))
-    const quotaBytes = Number(flagIn(ownManifests(), 'etcd', 'quota-backend-bytes') ?? 0) || defaultQuotaBytes
-    const reason = await freeSpace(clients, quotaBytes > 0 ? quotaBytes : Infinity, last).finally(() => {
+    const reason = await freeSpace(clients, quotaIn(ownManifests()), last).finally(() => {
       for (const client of clients) client.close()
     })
     if (reason) throw new Error(reason)

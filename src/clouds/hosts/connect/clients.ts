@@ -11,7 +11,7 @@ import { type EtcdAccess, type EtcdClients, etcdClients } from '../../../etcd/vi
 import { connectProxy } from '../../../exec/connect-proxy.ts'
 import type { SshHost } from '../../../exec/ssh.ts'
 import { parseKubeconfig } from '../../../pki/kubeconfig.ts'
-import { apiPortIn, flagIn, hostIn, type Manifests, manifestsIn } from '../manifests/static-pod.ts'
+import { apiPortIn, flagIn, hostIn, type Manifests, manifestsIn, quotaIn } from '../manifests/static-pod.ts'
 import { inKubernetes, manifestPlaces } from '../paths.ts'
 import { readFiles } from './read-files.ts'
 
@@ -126,14 +126,14 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
       port === ports.etcd.main.client ? relayTo(to, port, owners.get(to), masters) : undefined,
     )
     const identity = { ca: text('ca'), cert: text('cert'), key: text('key'), proxy: await etcdProxy }
-    return { address, identity, clients: etcdClients(identity, timeoutMs) }
+    return { address, quotaBytes: quotaIn(manifests), identity, clients: etcdClients(identity, timeoutMs) }
   })
 
   const listMembers = (linearizable: boolean) =>
     first(async (host) => {
-      const { address, identity, clients } = await etcdOn(host)
-      const { members } = await clients.of({ address }, 'main').memberList({ linearizable })
-      return { identity, clients, members }
+      const { address, ...access } = await etcdOn(host)
+      const { members } = await access.clients.of({ address }, 'main').memberList({ linearizable })
+      return { ...access, members }
     })
 
   return {
@@ -147,11 +147,16 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
       // Without a quorum, a member's own list is all there is.
       const [agreed, any] = [listMembers(true), listMembers(false)]
       any.catch(() => {})
-      const found = await agreed.catch(() => any)
+      const { quotaBytes: quota, ...found } = await agreed.catch(() => any)
       const started = found.members.filter(({ name }) => name !== '')
       const known = started.map(({ name, clientUrls }) => {
         const address = hostIn(clientUrls[0])
-        return { id: owners.get(address)?.name ?? name, seat: name, address }
+        return {
+          id: owners.get(address)?.name ?? name,
+          seat: name,
+          address,
+          quotaBytes: { main: quota, events: quota },
+        }
       })
       return {
         ...found,

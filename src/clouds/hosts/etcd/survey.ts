@@ -70,6 +70,9 @@ export async function surveyHosts(
     etcds: [{ ...left, decision }],
     rivals: rivalsAmong(names, silent),
     isPlaceholder: survivors.some(({ isPlaceholder }) => isPlaceholder),
+    async checkRoom(sizeBytes) {
+      await Promise.all(survivors.map(({ host }) => context.agents.run(host, 'check-room', { sizeBytes })))
+    },
     async rebuild([main], means) {
       if (main)
         await rebuildOnHosts(

@@ -1,6 +1,7 @@
 import { posix } from 'node:path'
 import { parse, stringify } from 'yaml'
 import { ports } from '../../../common/constants.ts'
+import { defaultQuotaBytes } from '../../../etcd/space.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
 import { isWithin, manifestPlaces, normalPath } from '../paths.ts'
 
@@ -11,7 +12,10 @@ export type Component = (typeof masterManifests)[number]
 /** The text of a master's manifests. */
 export type Manifests = Partial<Record<Component, string>>
 
-type Probe = Partial<Record<'httpGet' | 'tcpSocket', { host?: string }>>
+export interface Probe extends Partial<Record<'httpGet' | 'tcpSocket', { host?: string }>> {
+  failureThreshold?: number
+  periodSeconds?: number
+}
 
 export interface Container extends Partial<Record<(typeof probes)[number], Probe>> {
   name?: string
@@ -71,6 +75,12 @@ export const flagIn = (manifests: Manifests, component: Component, name: string)
 
 export const apiPortIn = (manifests: Manifests): number =>
   Number(flagIn(manifests, 'kube-apiserver', 'secure-port') ?? ports.apiserver)
+
+/** As in etcd, 0 means the default, and a negative number no limit. */
+export function quotaIn(manifests: Manifests): number {
+  const bytes = Number(flagIn(manifests, 'etcd', 'quota-backend-bytes') ?? 0) || defaultQuotaBytes
+  return bytes > 0 ? bytes : Number.MAX_SAFE_INTEGER
+}
 
 /** The host of the first URL. */
 export const hostIn = (urls = ''): string => URL.parse(urls.split(',')[0] ?? '')?.hostname ?? ''

@@ -20,7 +20,7 @@ import {
 import { configMapPath, type SeenCluster } from '../look/look.ts'
 import { startBalancer, stopBalancer } from './balancer.ts'
 import { startGateway, stopGateway } from './gateway.ts'
-import { pointKubelet, restartKubelet } from './kubelet.ts'
+import { forgetsReadiness, pointKubelet, restartKubelet } from './kubelet.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext } from './step-context.ts'
 
 const kubeProxyOn = (node: string): string =>
@@ -67,14 +67,19 @@ export async function nameEndpoints(context: StepContext, names: readonly string
     const next = changing.filter(({ node, route }) => turnOf(node, route) === turn)
     const led = next.filter(({ route }) => route.address === shared && !route.gateway)
     await Promise.all(led.map(({ host }) => checkBalancer(context, seen, host)))
-    await Promise.all(next.map((one) => routeApi(context, one, seen, one.route)))
-    for (const one of next) {
+    const reroute = async (one: (typeof next)[number]): Promise<void> => {
       const { node, route } = one
-      if (needsNewConnections(seen, node, route)) await restartKubelet(context, one)
+      await routeApi(context, one, seen, route)
       const usesName = !seen.usingOldAddress.includes('kube-proxy')
       if (usesName && node.endpointAddress !== route.address)
         await restartKubeProxy(await context.api(), node.name)
+      if (needsNewConnections(seen, node, route)) await restartKubelet(context, one)
     }
+    const inTurns = next.filter(
+      ({ node, route }) => forgetsReadiness(node) && needsNewConnections(seen, node, route),
+    )
+    await Promise.all(next.filter((one) => !inTurns.includes(one)).map(reroute))
+    for (const one of inTurns) await reroute(one)
   }
 }
 

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { until, untilClear } from '../../../common/until.ts'
 import type { KubeApi, KubeObject } from '../../../controlplane/api.ts'
+import type { HostNode } from '../../../plan/host-node.ts'
 import { compareVersions } from '../../../spec/kubernetes-version.ts'
 import { kubeconfigs } from '../look/host-facts.ts'
 import type { ConnectedNode, StepContext } from './step-context.ts'
@@ -25,18 +26,20 @@ export function pointKubelet(
 const reportsWithinMs = 5_000
 const patience = { timeoutMs: 3 * 60_000, everyMs: 500 }
 
+/** Before 1.35, a kubelet that starts reports pods as not ready until they pass their next probe (kubernetes/kubernetes#100277). */
+export const forgetsReadiness = ({ notReady, versions }: HostNode): boolean =>
+  !notReady && compareVersions(versions?.[0] ?? '', '1.35.0') < 0
+
 /**
- * Before 1.35, a kubelet that starts reports pods as not ready until they pass their next probe (kubernetes/kubernetes#100277).
- * Waits for that, so that a Service does not lose its pods on several nodes at once. A pod may also fail for other
- * reasons, so the wait ends without an error.
+ * Waits until such pods are ready again, so that a Service does not lose its pods on several nodes at once. A pod may also
+ * fail for other reasons, so the wait ends without an error.
  */
 async function keepingPodsReady(
   context: StepContext,
   { node }: ConnectedNode,
   restart: () => Promise<unknown>,
 ): Promise<void> {
-  const isAffected = !node.notReady && compareVersions(node.versions?.[0] ?? '', '1.35.0') < 0
-  const before = isAffected ? await readyAfterProbes(await context.api(), node.name) : []
+  const before = forgetsReadiness(node) ? await readyAfterProbes(await context.api(), node.name) : []
   await restart()
   if (before.length === 0) return
   const api = await context.api()
