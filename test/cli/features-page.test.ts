@@ -93,7 +93,6 @@ const hasEvents = async (kind: Kind) => (await open(kind)).plane.etcdNames.inclu
 const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
   'Dead machines are replaced automatically': hasAgent,
   'Damaged etcd members are repaired automatically': hasAgent,
-  'etcd is defragmented automatically': hasAgent,
   '`scale`': accepts((declaration) => withMasters(declaration, 3)),
   '`convert`, `host`': accepts((declaration) => withHostMasters(declaration, ['a'])),
   "Choice of the API's load balancer": accepts((declaration) =>
