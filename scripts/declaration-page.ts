@@ -1,3 +1,4 @@
+import { inputLimits } from '../src/spec/input.ts'
 import { jsonSchemas } from '../src/spec/schema.ts'
 
 /** The part of JSON Schema that zod writes for our declarations. */
@@ -29,7 +30,15 @@ holdfast update cluster try --yes                 # carries out the plan
 Your editor can complete these files with the JSON Schemas in [schema](schema).
 
 Once a cluster exists, you cannot change its name, \`cloud\`, \`networking\`, \`egress\`, \`topology\`, \`aws.vpc\` or
-\`api.port\`. Running machines keep their other settings until [\`rolling-update\`](cli.md#rolling-update) replaces them.`
+\`api.port\`. Running machines keep their other settings until [\`rolling-update\`](cli.md#rolling-update) replaces them.
+
+## Files
+
+Repeat \`-f\` for several files, or name a folder to read its \`.yaml\`, \`.yml\` and \`.json\` files. They can be in UTF-8 or UTF-16, with any
+line endings, and use anchors and merge keys. At most 20 problems are shown; \`-o json\` has all.
+
+Together they can have ${inputLimits.bytes / 2 ** 20} MiB and ${inputLimits.groups} groups. Fields can be nested ${inputLimits.levels} levels deep, and a list or mapping can have
+${inputLimits.entries} entries.`
 
 /** The reference of all fields, as docs/declaration.md has it. */
 export function declarationPage(): string {

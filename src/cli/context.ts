@@ -47,6 +47,9 @@ export interface Cli {
 export const storeOf = (env: Io['env']): string | undefined =>
   env['HOLDFAST_STATE_STORE'] || env['KOPS_STATE_STORE']
 
+/** It may name a cluster that only kops has, so it counts only where a name would otherwise be missing. */
+export const kopsClusterName = (env: Io['env']): string | undefined => env['KOPS_CLUSTER_NAME'] || undefined
+
 export function createCli(given: Io): Cli {
   const io = withCommandName(given)
   let home: Home | undefined
@@ -86,7 +89,8 @@ export function createCli(given: Io): Cli {
       const names = await declaredClusters(store)
       const [only] = names
       if (only === undefined) throw noClusters(store)
-      if (names.length === 1) return only
+      const chosen = names.length === 1 ? only : names.find((name) => name === kopsClusterName(io.env))
+      if (chosen !== undefined) return chosen
       throw new InvalidInputError(
         `There are several clusters: ${names.join(', ')}`,
         [],

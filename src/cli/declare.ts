@@ -1,8 +1,7 @@
-import { readFile } from 'node:fs/promises'
-import { isAbsolute, resolve } from 'node:path'
-import { text as streamText } from 'node:stream/consumers'
-import { HoldfastError, InvalidInputError, messageOf, type Problem } from '../common/errors.ts'
+import { InvalidInputError, type Problem } from '../common/errors.ts'
 import type { ClusterFlags, FlagsResult } from '../spec/flags.ts'
+import type { TranslateOptions } from '../spec/foreign/fields.ts'
+import { namesOf, type Source } from '../spec/input.ts'
 import { type Declaration, runsOnThisHost } from '../spec/types.ts'
 import type { HostRoute } from '../spec/validate-ranges.ts'
 import type { Cli } from './context.ts'
@@ -40,32 +39,21 @@ export async function declareAgain(existing: Declaration, flags: ClusterFlags): 
   return accepted(result, `${metadata.name} ${heading}`)
 }
 
-/** @throws InvalidInputError with every problem in the file, each with its line and column */
-export async function declareFromFile(cli: Cli, file: string): Promise<DeclaredInput> {
+/** @throws InvalidInputError with every problem in the files, each with its line and column */
+export async function declareFromSources(
+  cli: Cli,
+  sources: readonly Source[],
+  options: TranslateOptions,
+): Promise<DeclaredInput> {
   const { loadDeclaration } = await import('../spec/load.ts')
-  const input = await readInput(cli, file)
-  const first = loadDeclaration(input.text, input.file)
+  const first = loadDeclaration(sources, options)
   const local = first.declaration && runsOnThisHost(first.declaration.cluster.spec)
   const { declaration, problems } = local
-    ? loadDeclaration(input.text, input.file, { hostRoutes: await hostRoutes(cli) })
+    ? loadDeclaration(sources, { ...options, hostRoutes: await hostRoutes(cli) })
     : first
   if (!declaration)
-    throw new InvalidInputError(`${input.file} cannot be used`, problems, 'Nothing was changed.')
+    throw new InvalidInputError(`${namesOf(sources)} cannot be used`, problems, 'Nothing was changed.')
   return { declaration, problems }
-}
-
-/** Reads a file, or standard input for `-`. The name is the one the user typed. */
-export async function readInput(cli: Cli, file: string): Promise<{ text: string; file: string }> {
-  if (file === '-') return { text: await streamText(process.stdin), file: 'standard input' }
-  try {
-    return { text: await readFile(isAbsolute(file) ? file : resolve(cli.io.cwd, file), 'utf8'), file }
-  } catch (error) {
-    throw new HoldfastError('file-unreadable', `${file} cannot be read: ${messageOf(error)}`, {
-      remedy: 'Check the name and the permissions of the file.',
-      exitCode: 2,
-      cause: error,
-    })
-  }
 }
 
 function accepted(result: FlagsResult, message = 'This declaration has errors'): DeclaredInput {

@@ -13,12 +13,25 @@ export function formatProblem(problem: Problem, colours: Colours): string {
   return `  ${mark} ${place}${path}${problem.message}${remedy}`
 }
 
+const mostShown = 20
+
+/** Of too many problems, errors are shown first. */
+export function formatProblems(problems: readonly Problem[], colours: Colours): string[] {
+  const isError = ({ severity }: Problem): number => Number(severity === 'error')
+  const shown = new Set(problems.toSorted((a, b) => isError(b) - isError(a)).slice(0, mostShown))
+  const lines = problems.filter((one) => shown.has(one)).map((one) => formatProblem(one, colours))
+  const hidden = problems.length - shown.size
+  return hidden > 0
+    ? [...lines, `  ${hidden} more ${hidden === 1 ? 'problem is' : 'problems are'} not shown.`]
+    : lines
+}
+
 /** Formats every error in the same way: what happened, where, all problems, and what to do next. */
 export function formatError(error: unknown, colours: Colours, options: { trace?: boolean } = {}): string {
   const lines = [`${colours.red('Error:')} ${messageOf(error)}`]
   if (error instanceof InvalidInputError) {
     const untold = error.problems.filter(({ message, remedy }) => error.message !== `${message}. ${remedy}`)
-    for (const problem of untold) lines.push(formatProblem(problem, colours))
+    lines.push(...formatProblems(untold, colours))
   }
   if (error instanceof HoldfastError) {
     if (error.remedy) lines.push(`${colours.bold('→')} ${error.remedy}`)

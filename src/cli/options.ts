@@ -88,3 +88,27 @@ export function durationMs(text: string): number {
 
 export const keyOption = (): Option =>
   new Option('--key <file>', 'the private key for backups, if it is not in this home')
+
+const appended = (value: string, former: string[] = []): string[] => [...former, value]
+
+export interface FileOptions {
+  filename?: string[]
+  ignore?: string[]
+}
+
+export const fileOption = (content: string): Option =>
+  new Option(
+    '-f, --filename <file>',
+    `a file or folder with ${content}; repeat it for more; - reads standard input`,
+  ).argParser(appended)
+
+export const ignoreOption = (): Option =>
+  new Option('--ignore <fields>', 'fields in the files of other tools that may be dropped').argParser(
+    (value, former: string[] = []) => [...former, ...value.split(',').map((field) => field.trim())],
+  )
+
+/** As in kops, a list that is given twice adds up. */
+export const listOption = (flags: string, description: string): Option =>
+  new Option(flags, description).argParser((value, former?: string) =>
+    former === undefined ? value : `${former},${value}`,
+  )

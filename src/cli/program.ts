@@ -20,6 +20,7 @@ import { registerExport } from './verbs/export.ts'
 import { registerGet } from './verbs/get.ts'
 import { registerHelp } from './verbs/help.ts'
 import { registerHost } from './verbs/host.ts'
+import { registerImport } from './verbs/import.ts'
 import { registerKubectl } from './verbs/kubectl.ts'
 import { registerLoad } from './verbs/load.ts'
 import { registerLogs } from './verbs/logs.ts'
@@ -86,6 +87,7 @@ export function buildProgram(cli: Cli): Command {
     registerCerts,
     registerRecover,
     registerRestore,
+    registerImport,
     registerAdopt,
     registerConvert,
     registerHost,

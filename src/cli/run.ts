@@ -8,6 +8,7 @@ import { type Io, withJsonProgress } from './io.ts'
 import { insteadOf } from './other-tools.ts'
 import { buildProgram } from './program.ts'
 import { type Place, resolveCommand } from './resolve-command.ts'
+import { withoutSwitchValues } from './switch-values.ts'
 
 /**
  * Runs one command and returns its exit code (see docs/errors.md). Prints only through `io`. Exits the process only
@@ -23,7 +24,7 @@ export async function runCli(argv: readonly string[], io: Io): Promise<number> {
     return exitCodes.ok
   }
   try {
-    await program.parseAsync([...argv], { from: 'user' })
+    await program.parseAsync(withoutSwitchValues(program, argv), { from: 'user' })
     return cli.exitCode
   } catch (error) {
     return fail(cli, program, argv, error)

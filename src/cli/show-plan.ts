@@ -4,7 +4,7 @@ import type { OutdatedMachine } from '../plan/machine-settings.ts'
 import { mastersSetBy, type QuorumLine } from '../plan/quorum-line.ts'
 import type { Colours } from './colours.ts'
 import type { Cli, CommonOptions } from './context.ts'
-import { formatProblem } from './format-error.ts'
+import { formatProblems } from './format-error.ts'
 import { printData } from './print.ts'
 
 export interface ShownPlan {
@@ -47,7 +47,7 @@ export function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, stat
     io.out(`  ${mark} ${colours.bold(step.where)}: ${step.reason}${colours.dim(etcd)}\n`)
     if (step.action === 'apply-stack') for (const change of step.changes) io.out(`      ${change}\n`)
   }
-  for (const problem of plan.problems) io.out(`${formatProblem(problem, colours)}\n`)
+  for (const line of formatProblems(plan.problems, colours)) io.out(`${line}\n`)
   if (plan.steps.length > 0) io.out(`${nextStep(plan, options, state)}\n`)
   io.out(outdatedLines(plan))
 }

@@ -40,7 +40,7 @@ export function clusterWithDefaults(
   { taken = [], present }: DefaultsContext = {},
 ): ClusterSpec {
   const spec = input.spec ?? {}
-  const cloud = spec.cloud ?? 'local'
+  const cloud = spec.cloud ?? (spec.hosts ? 'hosts' : 'local')
   const { podCidr, serviceCidr, machineCidr } = spec.networking ?? {}
   const others = [podCidr, serviceCidr, machineCidr, ...taken].filter((cidr) => cidr !== undefined)
   const uuid = cloud === 'aws' ? present?.aws?.uuid : undefined

@@ -1,11 +1,12 @@
 import type { Problem } from '../common/errors.ts'
+import { warning } from '../common/problems.ts'
 import { looksLikeAws } from './aws-zones.ts'
 import { clusterWithDefaults, defaultZones } from './defaults.ts'
 import { type FlagReader, flagReader, type ListFlag, type NumberFlag } from './flag-values.ts'
 import { type AwsFlags, awsOf, masterFields, workerFields } from './flags-aws.ts'
 import { masterGroups, nodeGroup } from './master-groups.ts'
 import { networkingChoice } from './networking.ts'
-import { API_VERSION, type Declaration } from './types.ts'
+import { API_VERSION, type ClusterSpec, type Declaration } from './types.ts'
 import {
   type Circumstances,
   routesOf,
@@ -133,7 +134,29 @@ export function declarationFromFlags(flags: ClusterFlags, circumstances: Circums
     ({ path }) => !told.has(path) && !(wrongZones && /^groups\[\d+\]\.metadata\.name/.test(path)),
   )
   const sorted = sortProblems([...wrongFlags, ...found])
-  return { ...(sorted.errors.length > 0 ? {} : { declaration }), ...sorted }
+  if (sorted.errors.length > 0) return sorted
+  return { declaration, ...sorted, warnings: [...sorted.warnings, ...surprises(flags, cluster.spec)] }
+}
+
+/** What users of kops would not expect from these flags. */
+function surprises(flags: ClusterFlags, { cloud, zones, aws }: ClusterSpec['spec']): Problem[] {
+  const remote = zones.find((zone) => /^[a-z]{2,}(-gov)?-[a-z]+-?\d(-[a-z])?$/.test(zone))
+  if (cloud === 'local' && flags.cloud === undefined && remote)
+    return [
+      warning(
+        '--zones',
+        `${remote} is not a zone of AWS, so this cluster runs on this machine`,
+        'Zones of AWS are named like us-west-2a. To keep it local, add --cloud local.',
+      ),
+    ]
+  if (cloud !== 'aws' || flags.topology !== undefined || aws?.apiAccess) return []
+  return [
+    warning(
+      '--topology',
+      'unlike with kops, machines are private and need a NAT gateway, and only the VPC reaches the API',
+      'Choose with --topology, and name your addresses in --api-access.',
+    ),
+  ]
 }
 
 function networkingOf(flags: ClusterFlags): { kind: 'vxlan' | 'routed' | 'cni'; problems: Problem[] } {
@@ -181,8 +204,9 @@ function countMasters(
  */
 function withFlag(problem: Problem, masterFlag: string, masters: number): Problem {
   if (problem.blocks === 'update') return problem
-  const [, disk] = /^groups\[(\d+)\]\.spec\.rootVolumeSizeGib/.exec(problem.path) ?? []
-  if (disk) return { ...problem, path: `--${Number(disk) < masters ? 'master' : 'node'}-volume-size` }
+  const [, group, field] = /^groups\[(\d+)\]\.spec\.(rootVolumeSizeGib|machineType)/.exec(problem.path) ?? []
+  const size = field === 'machineType' ? 'size' : 'volume-size'
+  if (group) return { ...problem, path: `--${Number(group) < masters ? 'master' : 'node'}-${size}` }
   const flag = flagOf.find(([pattern]) => pattern.test(problem.path))?.[1]
   return { ...problem, path: flag ?? (problem.path === 'groups' ? masterFlag : problem.path) }
 }
@@ -207,7 +231,7 @@ const flagOf: [RegExp, string][] = [
   [/^cluster\.spec\.aws\.dns/, '--dns'],
   [/^groups\[\d+\]\.spec\.image/, '--image'],
   [/^groups\[\d+\]\.spec\.securityGroups/, '--node-security-groups'],
-  [/^groups\[\d+\]\.spec\.machineType/, '--node-size'],
+  [/^groups\[\d+\]\.spec\.mixedInstancesPolicy/, '--node-size'],
   [/^groups\[\d+\]\.spec\.size/, '--node-count'],
   [/^groups\[\d+\]\.spec\.zones/, '--master-zones'],
 ]

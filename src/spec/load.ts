@@ -1,8 +1,11 @@
+import { isDeepStrictEqual } from 'node:util'
 import type { Problem } from '../common/errors.ts'
+import { error } from '../common/problems.ts'
 import { assignSeats } from './defaults.ts'
+import type { TranslateOptions } from './foreign/fields.ts'
+import { inputLimits, type Source } from './input.ts'
 import { hostGroups } from './master-groups.ts'
-import { inOrder, parseDocuments, type SpecDocument } from './parse.ts'
-import { repairProblems } from './repair.ts'
+import { inOrder, type ParsedFile, parseDocuments, type SpecDocument } from './parse.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 import { type Circumstances, routesOf, validateDeclaration } from './validate.ts'
 
@@ -42,44 +45,77 @@ export function joinDocuments(documents: readonly SpecDocument[]): {
 }
 
 /**
- * Reads, combines and validates a whole cluster from one file. Reports every problem with its line and column.
- * Without errors the result has a declaration.
+ * Reads, combines and validates a whole cluster. Reports every problem with its file, line and column. Without errors
+ * the result has a declaration.
  */
 export function loadDeclaration(
-  text: string,
-  file: string,
-  circumstances: Circumstances = {},
+  sources: readonly Source[],
+  { hostRoutes = [], ...options }: Circumstances & TranslateOptions = {},
 ): { declaration?: Declaration; problems: Problem[] } {
-  const parsed = parseDocuments(text, file, { taken: routesOf(circumstances) })
+  const parsed = parseDocuments(sources, { ...options, taken: routesOf({ hostRoutes }) })
   if (!parsed.complete) return { problems: parsed.problems }
-  const joined = joinDocuments(parsed.documents)
-  const { declaration } = joined
+  const { declaration, problems: unjoined } = joinDocuments(parsed.documents)
   if (!declaration) {
     const clusters = parsed.documents.flatMap((document, index) => (isCluster(document) ? [index] : []))
     const position = parsed.locate(clusters[1] ?? 0, ['kind'])
-    return {
-      problems: [
-        ...parsed.problems,
-        ...joined.problems.map((problem) => ({ ...problem, file, ...position })),
-      ],
-    }
+    return { problems: [...parsed.problems, ...unjoined.map((problem) => ({ ...problem, ...position }))] }
   }
-  const groupIndexes = parsed.documents.flatMap((document, index) => (isGroup(document) ? [index] : []))
-  const clusterIndex = parsed.documents.findIndex(isCluster)
-  // Existing hosts take their groups from the list of hosts, so the file's own are not in the declaration.
-  const dropped = declaration.cluster.spec.hosts ? parsed.documents.filter(isGroup) : []
-  const all = [
-    ...validateDeclaration(declaration, circumstances),
-    ...repairProblems(declaration.cluster, dropped),
-  ]
-  const found = all.map((problem) => {
-    const [root, ...path] = pathParts(problem.path)
-    const index = root === 'groups' ? (groupIndexes[Number(path.shift())] ?? clusterIndex) : clusterIndex
-    return { ...problem, file, ...parsed.locate(index, path) }
-  })
-  const problems = inOrder([...parsed.problems, ...found])
+  const unfit = unfitDocuments(declaration.cluster, parsed.documents)
+  const found = unfit.length > 0 ? unfit : validateDeclaration(declaration, { hostRoutes })
+  const problems = inOrder([...parsed.problems, ...located(parsed, found)])
   const broken = problems.some((problem) => problem.severity === 'error' && problem.blocks !== 'update')
   return { ...(broken ? {} : { declaration }), problems }
+}
+
+/** Adds positions to problems whose paths begin with `cluster`, or with `groups[i]` for the files' groups. */
+export function located({ documents, locate }: ParsedFile, problems: readonly Problem[]): Problem[] {
+  const groupIndexes = documents.flatMap((document, index) => (isGroup(document) ? [index] : []))
+  const clusterIndex = documents.findIndex(isCluster)
+  return problems.map((problem) => {
+    const [root, ...path] = pathParts(problem.path)
+    const index = root === 'groups' ? (groupIndexes[Number(path.shift())] ?? clusterIndex) : clusterIndex
+    return { ...problem, ...locate(index, path) }
+  })
+}
+
+/** What would be lost or misread. Earlier releases stored such input, so this is no part of `validateDeclaration`. */
+export function unfitDocuments({ spec }: ClusterSpec, documents: readonly SpecDocument[]): Problem[] {
+  const groups = documents.filter(isGroup)
+  if (groups.length > inputLimits.groups)
+    return [
+      error(
+        `groups[${inputLimits.groups}]`,
+        `there are more than ${inputLimits.groups} groups`,
+        'Use fewer and larger ones.',
+      ),
+    ]
+  if (!spec.hosts) return []
+  if (spec.cloud !== 'hosts')
+    return [
+      error(
+        'cluster.spec.cloud',
+        `the cloud ${spec.cloud} does not use a list of hosts`,
+        'Write `cloud: hosts`, or remove the list.',
+      ),
+    ]
+  return groups.flatMap((group, index) =>
+    followsFromHosts(group)
+      ? []
+      : error(
+          `groups[${index}]`,
+          `existing hosts have no instance groups, so ${group.metadata.name} would have no effect`,
+          'Remove this document. Set labels and taints with kubectl.',
+        ),
+  )
+}
+
+/** `get` shows such groups for hosts. */
+function followsFromHosts({ metadata, spec }: InstanceGroupSpec): boolean {
+  const { role: _role, zones: _zones, size: _size, seat: _seat, ...others } = spec
+  return (
+    /^(nodes|master-hosts(-\d+)?)$/.test(metadata.name) &&
+    isDeepStrictEqual(others, { securityGroups: [], nodeLabels: {}, taints: [] })
+  )
 }
 
 /** The inverse of `pathText`: `groups[2].spec.zones[0]`. */

@@ -18,15 +18,19 @@ function distance(a: string, b: string): number {
   return previous[b.length] ?? 0
 }
 
+/** The length of a DNS name. */
+const longestWord = 253
+
 /** The known word that the user most likely meant; undefined if none is close. */
 export function nearest(word: string, known: readonly string[]): string | undefined {
   const wanted = word.toLowerCase()
   let best: { word: string; edits: number } | undefined
+  const allowed = Math.max(1, Math.floor(wanted.length / 3))
   for (const candidate of known) {
+    if (Math.abs(candidate.length - wanted.length) > allowed || candidate.length > longestWord) continue
     const edits = distance(wanted, candidate.toLowerCase())
     if (!best || edits < best.edits) best = { word: candidate, edits }
   }
-  const allowed = Math.max(1, Math.floor(wanted.length / 3))
   return best && best.edits <= allowed ? best.word : undefined
 }
 

@@ -1,13 +1,19 @@
 import type { z } from 'zod'
 import type { Problem } from '../common/errors.ts'
+import { error } from '../common/problems.ts'
+import { isObject } from '../common/shape.ts'
 import { clusterWithDefaults, type DefaultsContext, groupWithDefaults } from './defaults.ts'
+import type { TranslateOptions } from './foreign/fields.ts'
+import { readIniInventory } from './foreign/kubespray.ts'
+import { isForeign, translate } from './foreign/translate.ts'
+import type { Source } from './input.ts'
 import { nearest } from './nearest.ts'
 import { networkingChoice } from './networking.ts'
 import { clusterSchema, instanceGroupSchema } from './schema.ts'
-import { kindOf, schemaProblems } from './schema-problems.ts'
-import { API_VERSION, type ClusterSpec, type InstanceGroupSpec } from './types.ts'
+import { kindOf, schemaProblems, valueAt } from './schema-problems.ts'
+import { API_VERSION, type ClusterSpec, type InstanceGroupSpec, type Role } from './types.ts'
 import { withoutFaults } from './without-faults.ts'
-import { type Position, readYaml, type YamlDocument } from './yaml-source.ts'
+import { type Path, type Position, readYaml, type YamlDocument } from './yaml-source.ts'
 
 export type SpecDocument = ClusterSpec | InstanceGroupSpec
 
@@ -21,45 +27,64 @@ export interface ParsedFile {
   locate(index: number, path: readonly (string | number)[]): Position
 }
 
-/**
- * Reads Cluster and InstanceGroup documents and reports all problems at once. Never throws.
- * @param file used only in the problems
- */
-export function parseDocuments(text: string, file: string, context: DefaultsContext = {}): ParsedFile {
-  const yaml = readYaml(text, file)
-  const problems = [...yaml.problems]
-  if (yaml.documents.length === 0 && problems.length === 0)
-    problems.push({
-      severity: 'error',
-      path: '',
-      message: 'the file is empty',
-      remedy: 'Write a Cluster and its InstanceGroups; `holdfast create cluster NAME --dry-run` shows some.',
-      file,
-      line: 1,
-      column: 1,
-    })
-  const read = yaml.documents.map((document) => parseOne(document, file, context))
-  problems.push(...read.flatMap((one) => one.problems))
-  const kept = read.flatMap((one, index) =>
-    one.spec ? [{ spec: one.spec, source: yaml.documents[index] }] : [],
+export interface ParseOptions extends DefaultsContext, TranslateOptions {}
+
+/** Reads Cluster and InstanceGroup documents, also those of other tools, and reports all problems at once. Never throws. */
+export function parseDocuments(sources: readonly Source[], options: ParseOptions = {}): ParsedFile {
+  const files = sources.map((source) => readIniInventory(source) ?? readYaml(source))
+  const broken = files.flatMap(({ problems }) => problems)
+  const start = { file: sources[0]?.file ?? '', line: 1, column: 1 }
+  const given = files.flatMap(({ documents }) => documents).flatMap(unwrapped)
+  if (given.length === 0 && broken.length === 0) {
+    const remedy =
+      'Write a Cluster and its InstanceGroups; `holdfast create cluster NAME --dry-run` shows some.'
+    broken.push({ ...error('', 'the file is empty', remedy), ...start })
+  }
+  // A part that cannot be read would seem to be missing.
+  const translated = translate(broken.length > 0 ? given.filter((one) => !isForeign(one)) : given, options)
+  const read = translated.documents.map((document) => parseOne(document, options))
+  const kept = read.flatMap(({ spec }, index) =>
+    spec ? [{ spec, source: translated.documents[index] }] : [],
   )
+  const problems = [...broken, ...translated.problems, ...read.flatMap((one) => one.problems)]
   return {
     documents: kept.map((one) => one.spec),
     problems: inOrder(problems),
-    complete: yaml.problems.length === 0 && kept.length > 0 && kept.length === read.length,
-    locate: (index, path) => kept[index]?.source?.locate(path) ?? { line: 1, column: 1 },
+    complete: broken.length === 0 && kept.length > 0 && kept.length === read.length,
+    locate: (index, path) => kept[index]?.source?.locate(path) ?? start,
   }
 }
 
-/** Sorted by their position in the file. */
-export const inOrder = (problems: readonly Problem[]): Problem[] =>
-  [...problems].sort((a, b) => (a.line ?? 0) - (b.line ?? 0) || (a.column ?? 0) - (b.column ?? 0))
+/** `get clusters` prints a list of clusters with their groups, and kubectl's habit is a `List`. */
+function unwrapped(document: YamlDocument): YamlDocument[] {
+  const { value, locate } = document
+  const part = (...prefix: Path): YamlDocument => ({
+    value: valueAt(value, prefix),
+    locate: (path, keyOf) => locate([...prefix, ...path], keyOf),
+  })
+  if (isObject(value) && value.kind === 'List' && Array.isArray(value.items))
+    return value.items.map((_, at) => part('items', at))
+  const isWhole = (item: unknown): item is Record<string, unknown> =>
+    isObject(item) && ('cluster' in item || 'metadata' in item)
+  if (!Array.isArray(value) || value.length === 0 || !value.every(isWhole)) return [document]
+  return value.flatMap(({ cluster, groups }, at) =>
+    isObject(cluster) && Array.isArray(groups)
+      ? [part(at, 'cluster'), ...groups.map((_, index) => part(at, 'groups', index))]
+      : [part(at)],
+  )
+}
+
+/** Sorted by their position. Files keep the order of their first problems. */
+export function inOrder(problems: readonly Problem[]): Problem[] {
+  const byPosition = (a: Problem, b: Problem): number =>
+    (a.line ?? 0) - (b.line ?? 0) || (a.column ?? 0) - (b.column ?? 0)
+  return [...Map.groupBy(problems, ({ file }) => file).values()].flatMap((some) => some.sort(byPosition))
+}
 
 const kinds = ['Cluster', 'InstanceGroup'] as const
 
 function parseOne(
   document: YamlDocument,
-  file: string,
   context: DefaultsContext,
 ): { spec?: SpecDocument; problems: Problem[] } {
   const { value } = document
@@ -68,10 +93,9 @@ function parseOne(
     path: path.join('.'),
     message,
     remedy,
-    file,
     ...document.locate(path),
   })
-  if (!isRecord(value))
+  if (!isObject(value))
     return {
       problems: [
         problem(
@@ -95,18 +119,15 @@ function parseOne(
   const problems: Problem[] = []
   const version = value.apiVersion
   if (version !== undefined && version !== API_VERSION) {
-    const ofKops = typeof version === 'string' && version.startsWith('kops')
-    const message = `apiVersion cannot be ${kindOf(version)}${ofKops ? ': files of kops are not read' : ''}`
-    problems.push(
-      problem(['apiVersion'], message, `Write ${API_VERSION}${ofKops ? ' and look at docs/schema' : ''}.`),
-    )
+    problems.push(problem(['apiVersion'], `apiVersion cannot be ${kindOf(version)}`, `Write ${API_VERSION}.`))
     value.apiVersion = API_VERSION
   }
   if (kind === 'Cluster') {
     problems.push(...settleNetworking(value, problem))
-    return read(clusterSchema, (input) => clusterWithDefaults(input, context), document, file, problems)
+    settleRoles(value)
+    return read(clusterSchema, (input) => clusterWithDefaults(input, context), document, problems)
   }
-  return read(instanceGroupSchema, groupWithDefaults, document, file, problems)
+  return read(instanceGroupSchema, groupWithDefaults, document, problems)
 }
 
 /** Translates kops' names before the schema is checked, because the schema knows only ours. */
@@ -115,9 +136,9 @@ function settleNetworking(
   problem: (path: string[], message: string, remedy: string) => Problem,
 ): Problem[] {
   const spec = value.spec
-  const networking = isRecord(spec) ? spec.networking : undefined
-  const word = isRecord(networking) ? networking.kind : undefined
-  if (!isRecord(networking) || typeof word !== 'string') return []
+  const networking = isObject(spec) ? spec.networking : undefined
+  const word = isObject(networking) ? networking.kind : undefined
+  if (!isObject(networking) || typeof word !== 'string') return []
   const choice = networkingChoice(word)
   networking.kind = 'kind' in choice ? choice.kind : 'cni'
   const said = 'kind' in choice ? choice.warning : choice.error
@@ -126,20 +147,26 @@ function settleNetworking(
   return ['kind' in choice ? { ...found, severity: 'warning' } : found]
 }
 
+const otherRoles: Record<string, Role> = { 'control-plane': 'master', worker: 'node' }
+
+/** Hosts accept the same words as groups. */
+function settleRoles(value: unknown): void {
+  const hosts = valueAt(value, ['spec', 'hosts'])
+  for (const host of Array.isArray(hosts) ? hosts.filter(isObject) : [])
+    if (typeof host.role === 'string' && Object.hasOwn(otherRoles, host.role))
+      host.role = otherRoles[host.role]
+}
+
 function read<Input>(
   schema: z.ZodType<Input>,
   complete: (input: Input) => SpecDocument,
   document: YamlDocument,
-  file: string,
   problems: Problem[],
 ): { spec?: SpecDocument; problems: Problem[] } {
   const first = schema.safeParse(document.value)
   if (first.success) return { spec: complete(first.data), problems }
-  const all = [...problems, ...schemaProblems(first.error, schema, document, file)]
+  const all = [...problems, ...schemaProblems(first.error, schema, document)]
   // Check the remaining fields too, so that the user sees all problems at once.
   const second = schema.safeParse(withoutFaults(document.value, first.error, schema))
   return second.success ? { spec: complete(second.data), problems: all } : { problems: all }
 }
-
-const isRecord = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)

@@ -1,5 +1,5 @@
 import type { Problem } from '../common/errors.ts'
-import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
+import type { InstanceGroupSpec } from './types.ts'
 
 /** A duration such as `90s`, `2m30s` or `1h`. */
 export const DURATION = '^(\\d{1,6}[smh])+$'
@@ -19,14 +19,10 @@ export const repairAfterMs = ({ repair }: Pick<InstanceGroupSpec['spec'], 'repai
   Math.max(shortestMs, durationMs(repair?.after ?? defaultRepairAfter))
 
 /** Checks the field `repair` of each group. */
-export function repairProblems(cluster: ClusterSpec, groups: readonly InstanceGroupSpec[]): Problem[] {
+export function repairProblems(groups: readonly InstanceGroupSpec[]): Problem[] {
   return groups.flatMap(({ metadata, spec: { repair } }, index): Problem[] => {
     const path = `groups[${index}].spec.repair`
     if (!repair) return []
-    if (cluster.spec.cloud === 'hosts') {
-      const message = 'existing hosts are not repaired automatically, because they run no agent'
-      return [{ severity: 'error', path, message, remedy: 'Remove the field.' }]
-    }
     if (durationMs(repair.after ?? defaultRepairAfter) >= shortestMs) return []
     return [
       {

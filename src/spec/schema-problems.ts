@@ -26,12 +26,7 @@ const otherWords: Record<string, string> = {
 }
 
 /** One problem for each mismatch with the schema, with its position in the file. */
-export function schemaProblems(
-  error: z.ZodError,
-  schema: z.ZodType,
-  document: YamlDocument,
-  file: string,
-): Problem[] {
+export function schemaProblems(error: z.ZodError, schema: z.ZodType, document: YamlDocument): Problem[] {
   return error.issues.flatMap((issue): Problem[] => {
     const path = issue.path.map((part) => (typeof part === 'symbol' ? String(part) : part))
     if (issue.code === 'unrecognized_keys') {
@@ -41,12 +36,11 @@ export function schemaProblems(
         path: pathText([...path, key]),
         message: `unknown field ${key}`,
         remedy: fieldRemedy(key, known),
-        file,
         ...document.locate([...path, key], 'key'),
       }))
     }
     const { message, remedy } = describeIssue(issue, valueAt(document.value, path), path)
-    return [{ severity: 'error', path: pathText(path), message, remedy, file, ...document.locate(path) }]
+    return [{ severity: 'error', path: pathText(path), message, remedy, ...document.locate(path) }]
   })
 }
 
@@ -77,7 +71,7 @@ export function fieldsAt(schema: z.ZodType, path: Path): string[] {
 const unwrap = (schema: unknown): unknown =>
   schema instanceof z.ZodOptional ? unwrap(schema.unwrap()) : schema
 
-function valueAt(value: unknown, path: Path): unknown {
+export function valueAt(value: unknown, path: Path): unknown {
   let current = value
   for (const part of path) {
     if (typeof current !== 'object' || current === null) return undefined
@@ -146,6 +140,8 @@ function describeIssue(
 function typeRemedy(expected: string, value: unknown): string {
   if (expected === 'string' && (typeof value === 'number' || typeof value === 'boolean'))
     return `Put it in quotes: "${value}".`
+  if (expected === 'boolean' && typeof value === 'string' && /^(yes|on|no|off)$/i.test(value))
+    return `Write ${/^(yes|on)$/i.test(value)}.`
   if (expected === 'array' && typeof value === 'string')
     return `Write a list: [${value
       .split(',')

@@ -76,7 +76,10 @@ export const clusterSchema = z
       .strictObject({
         cloud: z
           .enum(['local', 'aws', 'hosts'])
-          .meta({ description: 'Where the machines run.', default: 'local' })
+          .meta({
+            description: 'Where the machines run. With a list of `hosts`, the default is hosts.',
+            default: 'local',
+          })
           .optional(),
         kubernetesVersion: text('For example 1.36.3. `holdfast version` shows the default.', {
           pattern: '^v?\\d+\\.\\d+\\.\\d+$',

@@ -1,4 +1,6 @@
 import type { Problem } from '../common/errors.ts'
+import { warning } from '../common/problems.ts'
+import { nearest } from './nearest.ts'
 import type { InstanceGroupSpec } from './types.ts'
 import { type Fault, longestPolicy, permissionFaults } from './validate-iam.ts'
 
@@ -19,6 +21,36 @@ export const awsGroupProblems = (group: InstanceGroupSpec, index: number): Probl
       message,
       remedy,
     }))
+
+const sizes = ['nano', 'micro', 'small', 'medium', 'large', 'xlarge', '2xlarge', '4xlarge']
+const typeForm = /^[a-z][a-z\d-]*\.(nano|micro|small|medium|large|\d*xlarge|metal(-\d+xl)?)$/
+const memoryOfSmallest: Record<string, string> = { nano: '0.5 GiB', micro: '1 GiB' }
+
+/** Only warnings, because AWS keeps adding types, and `update cluster` asks it. One for each type and role. Pure. */
+export function machineTypeProblems(groups: readonly InstanceGroupSpec[]): Problem[] {
+  const found = groups.flatMap(({ spec: { role, machineType, mixedInstancesPolicy } }, index) =>
+    [machineType ?? [], mixedInstancesPolicy?.instances ?? []].flat().flatMap((type) => {
+      const path = `groups[${index}].spec.${type === machineType ? 'machineType' : 'mixedInstancesPolicy'}`
+      const [family, size = ''] = type.split('.')
+      if (!typeForm.test(type)) {
+        const meant = nearest(size, sizes)
+        return warning(
+          path,
+          `${type} does not look like an instance type`,
+          meant ? `Did you mean ${family}.${meant}?` : 'Use one such as t3.medium.',
+        )
+      }
+      const memory = memoryOfSmallest[size]
+      if (!memory || (role === 'node' && size === 'micro')) return []
+      return warning(
+        path,
+        `${type} has ${memory} of memory, which is too little for a ${role === 'master' ? 'master' : 'worker'}`,
+        `Use ${family}.medium or larger.`,
+      )
+    }),
+  )
+  return [...Map.groupBy(found, ({ message }) => message).values()].flatMap((same) => same.slice(0, 1))
+}
 
 function sizeFaults({ metadata: { name }, spec: { size, maxSize, role } }: InstanceGroupSpec): Fault[] {
   if (maxSize === undefined) return []

@@ -4,7 +4,7 @@ import { apiRecord, hasBastion, wantedRecord } from './aws.ts'
 import { parseCidr, tryRange } from './cidr.ts'
 import { andList } from './nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
-import { awsGroupProblems } from './validate-aws-groups.ts'
+import { awsGroupProblems, machineTypeProblems } from './validate-aws-groups.ts'
 import { serviceAccountProblems } from './validate-service-accounts.ts'
 
 /** A VPC has at most a /16. With less than a /22, the smallest subnets would be too small for AWS. */
@@ -19,6 +19,7 @@ export const awsFieldProblems = ({ cluster, groups }: Declaration): Problem[] =>
   ...nameProblems(cluster),
   ...serviceAccountProblems(cluster),
   ...groups.flatMap(awsGroupProblems),
+  ...machineTypeProblems(groups),
   ...foreignGroupProblems(cluster, groups),
 ]
 

@@ -26,7 +26,7 @@ export function validateDeclaration(declaration: Declaration, circumstances: Cir
     ...clusterProblems(declaration),
     ...rangeProblems(declaration, circumstances.hostRoutes ?? []),
     ...groupProblems(declaration),
-    ...repairProblems(declaration.cluster, declaration.groups),
+    ...repairProblems(declaration.groups),
     ...backupProblems(declaration.cluster),
     ...masterProblems(declaration),
     ...cloudProblems(declaration),

@@ -1,18 +1,26 @@
 import {
+  Composer,
+  type CST,
   type Document,
   isAlias,
   isMap,
   isNode,
   isScalar,
   isSeq,
+  Lexer,
   LineCounter,
   type Node,
-  parseAllDocuments,
+  Parser,
+  Scalar,
   visit,
+  type YAMLParseError,
 } from 'yaml'
-import type { Problem } from '../common/errors.ts'
+import { messageOf, type Problem } from '../common/errors.ts'
+import { isObject } from '../common/shape.ts'
+import { inputLimits, type Source } from './input.ts'
 
 export interface Position {
+  file: string
   /** 1-based. */
   line: number
   /** 1-based. */
@@ -49,63 +57,131 @@ const syntaxMessages: Record<string, { message: string; remedy: string }> = {
   BAD_ALIAS: { message: 'this alias cannot be used', remedy: 'Write the value itself.' },
 }
 
+interface Fault {
+  offset: number
+  path?: string
+  message: string
+  remedy: string
+}
+
 /** Splits a file into its documents. Empty documents are left out; broken ones have only problems. */
-export function readYaml(text: string, file: string): { documents: YamlDocument[]; problems: Problem[] } {
+export function readYaml({ text, file }: Source): { documents: YamlDocument[]; problems: Problem[] } {
   const lines = new LineCounter()
   const at = (offset: number): Position => {
     const { line, col } = lines.linePos(offset)
-    return { line: Math.max(1, line), column: Math.max(1, col) }
+    return { file, line: Math.max(1, line), column: Math.max(1, col) }
   }
+  const { tokens, excess } = tokensOf(text, lines)
+  const faults: Fault[] = excess ? [excess] : []
   const documents: YamlDocument[] = []
-  const problems: Problem[] = []
-  const problem = (offset: number, path: string, message: string, remedy: string) =>
-    problems.push({ severity: 'error', path, message, remedy, file, ...at(offset) })
-
-  for (const document of parseAllDocuments(text, { lineCounter: lines, prettyErrors: false })) {
+  // The library's own search for duplicates takes quadratic time.
+  for (const document of new Composer({ merge: true, uniqueKeys: false }).compose(tokens)) {
     // One syntax error often causes several messages; the first one is enough.
-    const syntax = document.errors.find((error) => error.code !== 'DUPLICATE_KEY')
-    for (const error of document.errors) {
-      const [offset] = error.pos
-      if (error.code === 'DUPLICATE_KEY') {
-        const key = wordAt(text, offset)
-        problem(offset, key, `${key} is given twice`, 'Keep one of them.')
-      } else if (error === syntax) {
-        const known = syntaxMessages[error.code]
-        const message = known?.message ?? `invalid YAML: ${error.message}`
-        problem(offset, '', message, known?.remedy ?? 'Check the indentation, colons and quotes.')
-      }
-    }
+    const [syntax] = document.errors
+    if (syntax) faults.push(syntaxFault(syntax))
     if (syntax || (isScalar(document.contents) && document.contents.value === null)) continue
-    const keys = unusableKeys(document)
-    for (const key of keys) problem(key.offset, key.word, key.message, 'Use a plain word as the name.')
-    if (keys.length > 0) continue
+    const { unusable, repeated } = checkKeys(document)
+    faults.push(...repeated, ...unusable)
+    if (unusable.length > 0) continue
     try {
       const value: unknown = document.toJS({ maxAliasCount: 100 })
+      refuseCycle(document)
       documents.push({ value, locate: (path, keyOf) => at(offsetOf(document, path, keyOf === 'key')) })
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error)
-      problem(brokenAlias(document), '', `an alias cannot be resolved: ${reason}`, 'Write the value itself.')
+      const message = `an alias cannot be resolved: ${messageOf(error)}`
+      faults.push({ offset: brokenAlias(document), message, remedy: 'Write the value itself.' })
     }
   }
-  return { documents, problems }
+  const pasted =
+    faults.length > 0 || !documents.every(({ value }) => isObject(value)) ? pasteFault(text) : undefined
+  const problems = (pasted ? [pasted] : faults).map(
+    ({ offset, path = '', ...said }): Problem => ({ severity: 'error', path, ...said, ...at(offset) }),
+  )
+  return { documents: pasted ? [] : documents, problems }
 }
 
-const wordAt = (text: string, offset: number): string =>
-  /^[^\s:]+/.exec(text.slice(offset, offset + 80))?.[0] ?? 'a key'
+/** Checks the limits while it reads, before anything recursive or slow sees the text. */
+function tokensOf(text: string, lines: LineCounter): { tokens: CST.Token[]; excess?: Fault } {
+  const parser = new Parser(lines.addNewLine)
+  const tokens: CST.Token[] = []
+  const exceeded = (what: string) => ({
+    tokens: [],
+    excess: { offset: parser.offset, message: what, remedy: 'Check that this is the right file.' },
+  })
+  let documents = 0
+  lines.addNewLine(0)
+  for (const lexeme of new Lexer().lex(text)) {
+    for (const token of parser.next(lexeme)) {
+      tokens.push(token)
+      if (token.type === 'document') documents++
+    }
+    const top = parser.stack.at(-1)
+    // The stack also has the document and the current value.
+    if (parser.stack.length > inputLimits.levels + 2)
+      return exceeded(`fields are nested more than ${inputLimits.levels} levels deep`)
+    if (top && 'items' in top && top.items.length > inputLimits.entries + 1)
+      return exceeded(`a list or mapping has more than ${inputLimits.entries} entries`)
+    if (documents > inputLimits.files)
+      return exceeded(`there are more than ${inputLimits.groups} groups or other documents`)
+  }
+  return { tokens: [...tokens, ...parser.end()] }
+}
 
-/** Keys that JavaScript objects cannot represent. They are reported instead of silently dropped. */
-function unusableKeys(document: Document.Parsed): { offset: number; word: string; message: string }[] {
-  const found: { offset: number; word: string; message: string }[] = []
+function syntaxFault({ code, message, pos: [offset] }: YAMLParseError): Fault {
+  const general = { message: `invalid YAML: ${message}`, remedy: 'Check the indentation, colons and quotes.' }
+  return { offset, ...(syntaxMessages[code] ?? general) }
+}
+
+/** Text that was copied from a web page or a chat causes errors that do not name their cause. */
+function pasteFault(text: string): Fault | undefined {
+  const fence = text.search(/^```/m)
+  if (fence >= 0)
+    return { offset: fence, message: 'this line belongs to Markdown', remedy: 'Remove the lines with ```.' }
+  const space = text.search(/(?<=^ *|:)\u00a0/m)
+  if (space >= 0)
+    return { offset: space, message: 'this is a no-break space', remedy: 'Replace all of them by spaces.' }
+  return undefined
+}
+
+/** Keys that JavaScript objects cannot represent are reported instead of silently dropped. */
+function checkKeys(document: Document.Parsed): Record<'unusable' | 'repeated', Fault[]> {
+  const [unusable, repeated]: [Fault[], Fault[]] = [[], []]
+  const remedy = 'Use a plain word as the name.'
   visit(document, {
-    Pair(_key, { key }) {
-      const offset = isNode(key) ? (key.range?.[0] ?? 0) : 0
-      if (!isScalar(key))
-        found.push({ offset, word: '', message: 'a list or mapping cannot be the name of a field' })
-      else if (key.value === '__proto__')
-        found.push({ offset, word: '__proto__', message: '__proto__ cannot be the name of a field' })
+    Map(_key, map) {
+      const seen = new Set<string>()
+      for (const pair of map.items) {
+        const offset = isNode(pair.key) ? (pair.key.range?.[0] ?? 0) : 0
+        if (!isScalar(pair.key)) {
+          unusable.push({ offset, message: 'a list or mapping cannot be the name of a field', remedy })
+          continue
+        }
+        const path = keyText(pair.key)
+        // With text as its value, it is no merge key, but the name of a tag.
+        if (path === '<<' && isScalar(pair.value))
+          pair.key = Object.assign(new Scalar(path), { type: Scalar.QUOTE_DOUBLE, range: pair.key.range })
+        if (path === '__proto__')
+          unusable.push({ offset, path, message: `${path} cannot be the name of a field`, remedy })
+        if (seen.has(path))
+          repeated.push({ offset, path, message: `${path} is given twice`, remedy: 'Keep one of them.' })
+        seen.add(path)
+      }
     },
   })
-  return found
+  return { unusable, repeated }
+}
+
+const keyText = ({ value }: Scalar): string =>
+  typeof value === 'symbol' ? (value.description ?? '') : String(value)
+
+/** `toJS` accepts an alias within its own anchor, and nothing could walk the result. */
+function refuseCycle(document: Document.Parsed): void {
+  visit(document, {
+    Alias(_key, { source }, parents) {
+      if (parents.some((parent) => isNode(parent) && 'anchor' in parent && parent.anchor === source))
+        throw new Error(`*${source} contains itself`)
+    },
+  })
 }
 
 /** The position of the first alias without an anchor. */

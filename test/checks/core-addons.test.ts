@@ -56,7 +56,9 @@ test('the fields are stored only if they were declared, so that earlier releases
 
   declaration.cluster.spec.addons.coreDns = false
 
-  expect(loadDeclaration(writeDeclaration(declaration), 'f').declaration).toEqual(declaration)
+  expect(loadDeclaration([{ text: writeDeclaration(declaration), file: 'f' }]).declaration).toEqual(
+    declaration,
+  )
 })
 
 test.each([

@@ -27,7 +27,9 @@ test.each(['up', 'create cluster'])('every option of %s is read', (verb) => {
 
   declarationFromFlags(flags)
 
-  const options = commandOf(verb).options.map((option) => option.attributeName())
+  const options = commandOf(verb)
+    .options.filter(({ description }) => description !== 'only in kops')
+    .map((option) => option.attributeName())
   expect(options.length).toBeGreaterThan(9)
   expect(options.filter((option) => !ofTheVerb.includes(option) && !read.has(option))).toEqual([])
 })

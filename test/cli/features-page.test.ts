@@ -124,8 +124,8 @@ test('every add-on on the page exists', () => {
   expect(listed).toEqual([...new Set(columns.flatMap(addonsOf))])
 })
 
-test('the flags of kops are accepted or refused as docs/kops.md says', async () => {
-  const page = readFileSync(join(root, 'docs', 'kops.md'), 'utf8')
+test('the flags of kops are accepted or refused as docs/from-kops.md says', async () => {
+  const page = readFileSync(join(root, 'docs', 'from-kops.md'), 'utf8')
   const claims = [...page.matchAll(/^\| (`--.*`) \| (accepted|refused)/gm)].flatMap(([, flags = '', claim]) =>
     (flags.match(/--[a-z-]+/g) ?? []).map((flag) => ({ flag, claim })),
   )
@@ -133,6 +133,6 @@ test('the flags of kops are accepted or refused as docs/kops.md says', async () 
 
   for (const { flag, claim } of claims) {
     const { err } = await cli.run(['create', 'cluster', 'try', '--dry-run', flag, '1'])
-    expect(/unknown option/i.test(err) ? 'refused' : 'accepted', flag).toBe(claim)
+    expect(/unknown option|is not supported/i.test(err) ? 'refused' : 'accepted', flag).toBe(claim)
   }
 })

@@ -66,3 +66,58 @@ describe('commands of kops', () => {
     expect(cli.snapshot()).toEqual(before)
   })
 })
+
+describe('habits of kops', () => {
+  const run = (line: string, env = {}) => cli.run(line.split(' '), { env })
+  const declared = async (flags: string, env = {}) =>
+    JSON.parse((await run(`create cluster ${flags} --dry-run -o json`, env)).out)[0]
+
+  test('repeated lists add up, switches take a value, and its defaults are accepted', async () => {
+    const lists =
+      '--zones us-west-2a --zones us-west-2b --ssh-access 192.0.2.0/24 --ssh-access 198.51.100.0/24'
+    const defaults = '-v 8 --authorization RBAC --channel=stable --encrypt-etcd-storage=true --yes=false'
+
+    const { cluster } = await declared(`--bastion=true one ${lists} ${defaults}`)
+
+    expect(cluster.spec.zones).toEqual(['us-west-2a', 'us-west-2b'])
+    expect(cluster.spec.aws).toEqual({ bastion: true, sshAccess: ['192.0.2.0/24', '198.51.100.0/24'] })
+  })
+
+  test('one error names every flag that Holdfast lacks', async () => {
+    const { code, out } = await run(
+      'create cluster one --instance-manager=karpenter --target terraform --out . --ipv6 -o json',
+    )
+
+    expect(code).toBe(2)
+    expect(
+      JSON.parse(out)
+        .error.problems.map(({ path }) => path)
+        .sort(),
+    ).toEqual(['--instance-manager', '--ipv6', '--out', '--target'])
+  })
+
+  test('KOPS_CLUSTER_NAME counts only where a name would be missing', async () => {
+    const env = { KOPS_CLUSTER_NAME: 'two' }
+    await run('create cluster one', env)
+    const only = await run('update cluster -o json', env)
+    await run('create cluster', env)
+
+    const chosen = await run('update cluster -o json', env)
+
+    expect([only, chosen].map(({ out }) => JSON.parse(out).cluster)).toEqual(['one', 'two'])
+    expect((await run('delete cluster --yes', env)).code).toBe(2)
+  })
+
+  test.each([
+    ['--zones us-east-1', '--zones'],
+    ['--zones us-central1-a', '--zones'],
+    ['--zones us-east-1a', '--topology'],
+    ['--zones us-east-1a --topology public --master-size t2.nano', '--master-size'],
+    ['--zones us-east-1a --topology public --node-size t3.mediun', '--node-size'],
+  ])('%s gets a warning about %s', async (flags, flag) => {
+    const { code, err } = await run(`create cluster one --masters 1 ${flags} --dry-run`)
+
+    expect(code).toBe(0)
+    expect(err.match(/(?<=warning )[\w-]+/g)).toEqual([flag])
+  })
+})

@@ -106,6 +106,7 @@ const needACluster = [
   'recover',
   'demo',
   'adopt',
+  'import kops',
   'convert',
   'host check',
   'host reset',

@@ -12,7 +12,9 @@ describe('a file is answered with all its problems', () => {
       return { cidr, device }
     })
 
-    const { declaration, problems } = loadDeclaration(transcript.input, 'cluster.yaml', { hostRoutes })
+    const { declaration, problems } = loadDeclaration([{ text: transcript.input, file: 'cluster.yaml' }], {
+      hostRoutes,
+    })
 
     const { podCidr, serviceCidr } = declaration?.cluster.spec.networking ?? {}
     // Where the host has a say in them.

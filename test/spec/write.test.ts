@@ -10,7 +10,7 @@ describe('a declaration written as YAML', () => {
   test('reads back as it was, whatever words are in it', () => {
     fc.assert(
       fc.property(wildDeclaration, (declaration) => {
-        const parsed = parseDocuments(writeDeclaration(declaration), 'x.yaml')
+        const parsed = parseDocuments([{ text: writeDeclaration(declaration), file: 'x.yaml' }])
 
         expect(parsed.problems).toEqual([])
         expect(joinDocuments(parsed.documents).declaration).toEqual(declaration)
@@ -31,7 +31,7 @@ describe('a declaration written as YAML', () => {
           groups: groups.map((one) => ({ ...one, spec: { ...one.spec, ...settings } })),
         }
 
-        const { documents } = parseDocuments(writeDeclaration(wanted), 'x.yaml')
+        const { documents } = parseDocuments([{ text: writeDeclaration(wanted), file: 'x.yaml' }])
 
         expect(joinDocuments(documents).declaration).toEqual(wanted)
       }),
@@ -59,7 +59,7 @@ describe('a declaration written as YAML', () => {
   test('is accepted whole when it is sound', () => {
     fc.assert(
       fc.property(soundDeclaration, (declaration) => {
-        const { problems } = loadDeclaration(writeDeclaration(declaration), 'x.yaml')
+        const { problems } = loadDeclaration([{ text: writeDeclaration(declaration), file: 'x.yaml' }])
 
         expect(problems.filter((problem) => problem.severity === 'error')).toEqual([])
       }),
@@ -106,7 +106,7 @@ describe('a file of any kind', () => {
     )
     fc.assert(
       fc.property(fc.array(line, { maxLength: 12 }), (lines) => {
-        const { declaration, problems } = loadDeclaration(lines.join('\n'), 'x.yaml')
+        const { declaration, problems } = loadDeclaration([{ text: lines.join('\n'), file: 'x.yaml' }])
 
         expect(declaration === undefined).toBe(
           problems.some((problem) => problem.severity === 'error' && !problem.blocks),

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander'
 import { kubernetes } from '../../common/constants.ts'
 import { NETWORKING_KINDS } from '../../spec/networking.ts'
-import { suggesting } from '../options.ts'
+import { listOption, suggesting } from '../options.ts'
 
 /** Flags shared by `up` and `create cluster`. `declarationFromFlags` interprets them. */
 export function withClusterFlags(command: Command): Command {
@@ -9,7 +9,7 @@ export function withClusterFlags(command: Command): Command {
     .option('--masters <n>', 'masters: 1, 3 or 5 (default: 3)')
     .addOption(new Option('--control-planes <n>', 'the same').hideHelp())
     .option('--workers <n>', 'workers (default: 1)')
-    .option('--zones <list>', 'zones of the cluster (default: a,b,c)')
+    .addOption(listOption('--zones <list>', 'zones of the cluster (default: a,b,c)'))
     .addOption(
       suggesting(
         new Option(
@@ -36,7 +36,8 @@ export const egressOption = (): Option =>
 
 /** kops' additional names, with the old and the new word for a master. */
 export function withKopsFlags(command: Command): Command {
-  const same = (flags: string) => new Option(flags, 'the same').hideHelp()
+  const same = (flags: string) =>
+    (flags.endsWith('<list>') ? listOption(flags, 'the same') : new Option(flags, 'the same')).hideHelp()
   return command
     .addOption(
       suggesting(new Option('--cloud <cloud>', 'where to create it (default: depends on the zones)'), [
@@ -45,20 +46,22 @@ export function withKopsFlags(command: Command): Command {
         'hosts',
       ]),
     )
-    .option('--master-zones <list>', 'a master in each of these zones')
+    .addOption(listOption('--master-zones <list>', 'a master in each of these zones'))
     .addOption(same('--control-plane-zones <list>'))
     .option('--master-count <n>', 'number of masters, spread over the master zones')
     .addOption(same('--control-plane-count <n>'))
     .option('--node-count <n>', 'workers')
     .option('--master-size <type>', 'machine type of masters')
     .addOption(same('--control-plane-size <type>'))
-    .option('--node-size <type>', 'machine type of workers; several make a group of mixed instances')
+    .addOption(
+      listOption('--node-size <type>', 'machine type of workers; several make a group of mixed instances'),
+    )
     .option('--master-volume-size <GiB>', 'root disk of masters (default: 32)')
     .addOption(same('--control-plane-volume-size <GiB>'))
     .option('--node-volume-size <GiB>', 'root disk of workers (default: 32)')
-    .option('--master-security-groups <list>', 'additional security groups of masters')
+    .addOption(listOption('--master-security-groups <list>', 'additional security groups of masters'))
     .addOption(same('--control-plane-security-groups <list>'))
-    .option('--node-security-groups <list>', 'additional security groups of workers')
+    .addOption(listOption('--node-security-groups <list>', 'additional security groups of workers'))
     .addOption(
       suggesting(new Option('--topology <kind>', 'whether machines have public addresses'), [
         'public',
@@ -73,15 +76,17 @@ export function withKopsFlags(command: Command): Command {
         'none',
       ]),
     )
-    .option('--cloud-labels <labels>', 'for example "Team=Dev,Owner=John Doe"')
+    .addOption(listOption('--cloud-labels <labels>', 'for example "Team=Dev,Owner=John Doe"'))
     .option('--image <image>', 'operating system image of machines')
     .option('--vpc <id>', 'an existing VPC (default: a new one)')
     .addOption(same('--network-id <id>'))
-    .option('--subnets <list>', 'subnets of that VPC for machines')
-    .option('--utility-subnets <list>', 'its public subnets for the load balancer and the bastion')
-    .option('--api-access <list>', 'ranges that may reach the Kubernetes API from outside')
-    .option('--ssh-access <list>', 'ranges that may use SSH; creates a bastion')
-    .option('--admin-access <list>', 'ranges for both the API and SSH; creates no bastion')
+    .addOption(listOption('--subnets <list>', 'subnets of that VPC for machines'))
+    .addOption(
+      listOption('--utility-subnets <list>', 'its public subnets for the load balancer and the bastion'),
+    )
+    .addOption(listOption('--api-access <list>', 'ranges that may reach the Kubernetes API from outside'))
+    .addOption(listOption('--ssh-access <list>', 'ranges that may use SSH; creates a bastion'))
+    .addOption(listOption('--admin-access <list>', 'ranges for both the API and SSH; creates no bastion'))
     .option('--bastion', 'create a bastion')
     .option('--ssh-public-key <file>', 'public key for SSH')
     .option('--ssh-key-name <name>', 'EC2 key pair for SSH')

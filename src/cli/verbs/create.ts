@@ -2,17 +2,29 @@ import type { Command } from 'commander'
 import { InvalidInputError } from '../../common/errors.ts'
 import { anotherName } from '../../operations/base/declared.ts'
 import type { ClusterFlags } from '../../spec/flags.ts'
-import type { Cli, CommonOptions } from '../context.ts'
-import { type DeclaredInput, declareFromFile, declareFromFlags, readInput } from '../declare.ts'
-import { formatProblem } from '../format-error.ts'
-import { optionsOf, wholeNumber, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
+import { namesOf } from '../../spec/input.ts'
+import { type Cli, type CommonOptions, kopsClusterName } from '../context.ts'
+import { type DeclaredInput, declareFromFlags, declareFromSources } from '../declare.ts'
+import { formatProblems } from '../format-error.ts'
+import {
+  type FileOptions,
+  fileOption,
+  ignoreOption,
+  listOption,
+  optionsOf,
+  wholeNumber,
+  withCommonOptions,
+  withHostKeys,
+  withOutput,
+} from '../options.ts'
 import { printData, specText } from '../print.ts'
+import { readInput, readSources } from '../read-input.ts'
 import { showPlan } from '../show-plan.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
 import { withClusterFlags, withKopsFlags } from './cluster-flags.ts'
+import { refuseKopsOnly, withKopsOnlyFlags } from './kops-only-flags.ts'
 
-interface CreateOptions extends CommonOptions, ClusterFlags {
-  filename?: string
+interface CreateOptions extends CommonOptions, ClusterFlags, FileOptions {
   dryRun?: boolean
   yes?: boolean
 }
@@ -21,7 +33,8 @@ export function registerCreate(program: Command, cli: Cli): void {
   const create = program
     .command('create')
     .description('Declare a cluster from flags or a file, and show the plan.')
-    .option('-f, --filename <file>', 'a file with a Cluster and its InstanceGroups; - reads standard input')
+    .addOption(fileOption('a Cluster and its InstanceGroups'))
+    .addOption(ignoreOption())
     .option('--dry-run', 'print the declaration without storing it')
     .option('-y, --yes', 'create the cluster too, not only its declaration')
     .addHelpText(
@@ -30,15 +43,16 @@ export function registerCreate(program: Command, cli: Cli): void {
 Examples:
   holdfast create cluster try --masters 3 --workers 2 --zones a,b,c
   holdfast create -f cluster.yaml
+  holdfast create -f kops/ --dry-run     Translate the files of kops, kind, k0sctl or Kubespray
   holdfast update cluster try --yes      Create what was declared`,
     )
   withHostKeys(withOutput(withCommonOptions(create))).action(async (_: unknown, self: Command) => {
     const options = optionsOf<CreateOptions>(self)
     if (options.filename === undefined) return self.help({ error: true })
-    const declared = await declareFromFile(cli, options.filename)
+    const [sources, given] = [await readSources(cli, options.filename), cli.givenName(undefined, options)]
+    const declared = await declareFromSources(cli, sources, { ignore: options.ignore, name: given })
     const { name } = declared.declaration.cluster.metadata
-    const given = cli.givenName(undefined, options) ?? name
-    if (given !== name) throw anotherName(options.filename, name, given)
+    if ((given ?? name) !== name) throw anotherName(namesOf(sources), name, given ?? name)
     await declareAndShow(cli, declared, options)
   })
 
@@ -58,7 +72,7 @@ Examples:
     --master-zones us-west-2a,us-west-2b,us-west-2c --node-size t2.medium --master-size t2.medium \\
     --topology private --networking vxlan hacluster.example.com`,
     )
-  withOutput(withKopsFlags(withClusterFlags(withCommonOptions(cluster))))
+  withOutput(withKopsOnlyFlags(withKopsFlags(withClusterFlags(withCommonOptions(cluster)))))
     .option('--dry-run', 'print the declaration without storing it')
     .option('-y, --yes', 'create the cluster too, not only its declaration')
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
@@ -67,10 +81,11 @@ Examples:
         throw new InvalidInputError(
           'Use either a file or flags, not both',
           [],
-          `Without flags: \`holdfast create -f ${options.filename}\`.`,
+          `Without flags: \`holdfast create -f ${options.filename.join(' -f ')}\`.`,
         )
       }
-      const name = cli.givenName(argument, options)
+      refuseKopsOnly(self)
+      const name = cli.givenName(argument, options) ?? kopsClusterName(cli.io.env)
       const key = options.sshPublicKey
         ? { sshPublicKey: (await readInput(cli, options.sshPublicKey)).text }
         : {}
@@ -94,7 +109,7 @@ function registerCreateGroup(create: Command, cli: Cli): void {
     .description('Add an instance group to a cluster. With --yes, create its machines.')
     .option('--role <role>', 'worker or master', 'worker')
     .option('--size <count>', 'number of machines', wholeNumber, 1)
-    .option('--zones <zones>', 'its zones (default: all zones of the cluster)')
+    .addOption(listOption('--zones <zones>', 'its zones (default: all zones of the cluster)'))
     .option('--node-size <type>', 'machine type, such as t3.medium')
     .addHelpText(
       'after',
@@ -127,7 +142,11 @@ function registerCreateGroup(create: Command, cli: Cli): void {
   })
 }
 
-async function declareAndShow(cli: Cli, declared: DeclaredInput, options: CreateOptions): Promise<void> {
+export async function declareAndShow(
+  cli: Cli,
+  declared: DeclaredInput,
+  options: CreateOptions,
+): Promise<void> {
   if (options.dryRun) return showDeclaration(cli, declared, options)
   const { createCluster } = await import('../../operations/cluster/create.ts')
   const { planCluster } = await import('../../operations/cluster/plan.ts')
@@ -147,5 +166,5 @@ async function declareAndShow(cli: Cli, declared: DeclaredInput, options: Create
 function showDeclaration(cli: Cli, { declaration, problems }: DeclaredInput, options: CreateOptions): void {
   if (options.output === 'json') printData(cli, [declaration], 'json')
   else cli.data(specText([declaration.cluster, ...declaration.groups]))
-  for (const problem of problems) cli.io.err(`${formatProblem(problem, cli.colours)}\n`)
+  for (const line of formatProblems(problems, cli.colours)) cli.io.err(`${line}\n`)
 }

@@ -8,6 +8,7 @@ import type { Cli, CommonOptions } from '../context.ts'
 import { pickGroups } from '../groups.ts'
 import { optionsOf, withCommonOptions } from '../options.ts'
 import { specText } from '../print.ts'
+import { readInput } from '../read-input.ts'
 import { showPlan } from '../show-plan.ts'
 
 export function registerEdit(program: Command, cli: Cli): void {
@@ -61,7 +62,7 @@ async function editAndReplace(
   const { planCluster } = await import('../../operations/cluster/plan.ts')
   // If the text is rejected, the problems name its file.
   const plan = await cli.operate(options, async (operation) => {
-    await replaceDeclared(operation, { text, file, cluster, edited: true })
+    await replaceDeclared(operation, { sources: [await readInput(cli, file)], cluster, edited: true })
     return planCluster(operation, cluster)
   })
   await rm(folder, { recursive: true })

@@ -18,6 +18,11 @@ Examples:
   holdfast export kubeconfig try --kubeconfig ./try.yaml
   holdfast export backup-key >backup.key`
 
+export const validForOption = (): Option =>
+  new Option('--valid-for <duration>', 'how long the kubeconfig works')
+    .argParser(durationMs)
+    .default(undefined, '18h')
+
 export function registerExport(program: Command, cli: Cli): void {
   const parent = program
     .command('export')
@@ -25,38 +30,16 @@ export function registerExport(program: Command, cli: Cli): void {
     .addHelpText('after', examples)
   const kubeconfig = parent
     .command('kubeconfig [NAME]')
+    .alias('kubecfg')
     .description('Add the context holdfast-NAME to your kubeconfig.')
     .option('--kubeconfig <file>', 'the file to merge into (default: KUBECONFIG or ~/.kube/config)')
     .option('--print', 'print a separate kubeconfig instead')
-    .addOption(
-      new Option('--valid-for <duration>', 'how long it works')
-        .argParser(durationMs)
-        .default(undefined, '18h'),
-    )
+    .addOption(validForOption())
+    .addOption(new Option('--admin', 'as in kops; every kubeconfig is an administrator’s').hideHelp())
     .addHelpText('after', examples)
   withCommonOptions(kubeconfig).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<ExportOptions>(self)
-    const name = await cli.clusterName(argument, options)
-    const [{ exportedEntry, validForMs }, { addContext, checkKubeconfig }, { renderKubeconfig }] =
-      await Promise.all([
-        import('../../operations/access/admin-entry.ts'),
-        import('../../operations/access/export-kubeconfig.ts'),
-        import('../../pki/kubeconfig.ts'),
-      ])
-    const entryOf = (operation: Operation) =>
-      needsRunningCluster(operation, name, () => exportedEntry(operation, name, options.validFor))
-    await cli.operate(options, async (opened) => {
-      const named = options.kubeconfig && [resolve(cli.io.cwd, options.kubeconfig)]
-      const operation = named ? { ...opened, kubeconfig: { ...opened.kubeconfig, files: named } } : opened
-      if (options.print) {
-        cli.data(renderKubeconfig(await entryOf(operation)))
-        return
-      }
-      await checkKubeconfig(operation)
-      const { context, file } = await addContext(operation, await entryOf(operation))
-      const hours = inUnits(options.validFor ?? validForMs)
-      cli.io.out(`Context ${cli.colours.bold(context)} is in ${file}. It works for ${hours}.\n`)
-    })
+    await exportKubeconfig(cli, await cli.clusterName(argument, options), options)
   })
   const backupKey = parent
     .command('backup-key')
@@ -68,6 +51,30 @@ export function registerExport(program: Command, cli: Cli): void {
     if (key === undefined) await backupPublicKey(cli.home())
     cli.data(await writeKeyFile(await backupPrivateKey(cli.home(), key && resolve(cli.io.cwd, key))))
     cli.io.err(`${keepIt}\n`)
+  })
+}
+
+export async function exportKubeconfig(cli: Cli, name: string, options: ExportOptions): Promise<void> {
+  const [{ exportedEntry, validForMs }, { addContext, checkKubeconfig }, { renderKubeconfig }] =
+    await Promise.all([
+      import('../../operations/access/admin-entry.ts'),
+      import('../../operations/access/export-kubeconfig.ts'),
+      import('../../pki/kubeconfig.ts'),
+    ])
+  const entryOf = (operation: Operation) =>
+    needsRunningCluster(operation, name, () => exportedEntry(operation, name, options.validFor))
+  await cli.operate(options, async (opened) => {
+    const named = options.kubeconfig && [resolve(cli.io.cwd, options.kubeconfig)]
+    const operation = named ? { ...opened, kubeconfig: { ...opened.kubeconfig, files: named } } : opened
+    if (options.print) {
+      cli.data(renderKubeconfig(await entryOf(operation)))
+      return
+    }
+    await checkKubeconfig(operation)
+    const { context, file } = await addContext(operation, await entryOf(operation))
+    const hours = inUnits(options.validFor ?? validForMs)
+    const say = (options.output ?? 'table') === 'table' ? cli.io.out : cli.io.err
+    say(`Context ${cli.colours.bold(context)} is in ${file}. It works for ${hours}.\n`)
   })
 }
 

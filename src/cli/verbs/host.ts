@@ -1,11 +1,19 @@
 import type { Command } from 'commander'
 import type { Cli, CommonOptions } from '../context.ts'
-import { declareFromFile } from '../declare.ts'
+import { declareFromSources } from '../declare.ts'
 import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { formatProblem } from '../format-error.ts'
-import { optionsOf, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
+import {
+  type FileOptions,
+  fileOption,
+  optionsOf,
+  withCommonOptions,
+  withHostKeys,
+  withOutput,
+} from '../options.ts'
 import { printData } from '../print.ts'
+import { readSources } from '../read-input.ts'
 import { showPlan } from '../show-plan.ts'
 
 const examples = `
@@ -28,17 +36,18 @@ export function registerHost(program: Command, cli: Cli): void {
   const check = host
     .command('check [NAME]')
     .description('Examine all hosts of a cluster and the connections between them. Changes nothing.')
-    .option('-f, --filename <file>', 'a declaration instead of a cluster')
+    .addOption(fileOption('a declaration'))
     .addHelpText('after', examples)
   withHostKeys(withOutput(withCommonOptions(check))).action(
     async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<CommonOptions & { filename?: string }>(self)
+      const options = optionsOf<CommonOptions & FileOptions>(self)
       const { filename } = options
       const [{ checkHosts }, { readDeclared }] = await Promise.all([
         import('../../operations/hosts/hosts.ts'),
         import('../../operations/base/declared.ts'),
       ])
-      const given = filename ? (await declareFromFile(cli, filename)).declaration : undefined
+      const sources = filename && (await readSources(cli, filename))
+      const given = sources && (await declareFromSources(cli, sources, { name: argument })).declaration
       const name = given?.cluster.metadata.name ?? (await cli.clusterName(argument, options))
       const { hosts, problems } = await cli.operate(options, async (operation) => {
         const { cluster } = given ?? (await readDeclared(operation.store, name)).declaration

@@ -1,17 +1,22 @@
 import type { Command } from 'commander'
 import type { Cli, CommonOptions } from '../context.ts'
-import { readInput } from '../declare.ts'
-import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import {
+  type FileOptions,
+  fileOption,
+  ignoreOption,
+  optionsOf,
+  withCommonOptions,
+  withOutput,
+} from '../options.ts'
+import { readSources } from '../read-input.ts'
 import { showPlan } from '../show-plan.ts'
 
 export function registerReplace(program: Command, cli: Cli): void {
   const replace = program
     .command('replace')
     .description('Replace a declaration with a file, and show what would change.')
-    .requiredOption(
-      '-f, --filename <file>',
-      'a file with a Cluster, InstanceGroups or both; - reads standard input',
-    )
+    .addOption(fileOption('a Cluster, InstanceGroups or both').makeOptionMandatory())
+    .addOption(ignoreOption())
     .addHelpText(
       'after',
       `
@@ -22,17 +27,18 @@ Examples:
   holdfast replace -f try.yaml`,
     )
   withOutput(withCommonOptions(replace)).action(async (_: unknown, self: Command) => {
-    const options = optionsOf<CommonOptions & { filename: string }>(self)
-    const { text, file } = await readInput(cli, options.filename)
+    const options = optionsOf<CommonOptions & FileOptions>(self)
+    const sources = await readSources(cli, options.filename ?? [])
     const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
     const { planCluster } = await import('../../operations/cluster/plan.ts')
     const plan = await cli.operate(options, async (operation) => {
-      const name = await replaceDeclared(operation, {
-        text,
-        file,
+      const { cluster, problems } = await replaceDeclared(operation, {
+        sources,
+        ignore: options.ignore,
         cluster: cli.givenName(undefined, options),
       })
-      return planCluster(operation, name)
+      const planned = await planCluster(operation, cluster)
+      return { ...planned, problems: [...problems, ...planned.problems] }
     })
     showPlan(cli, plan, options, 'planned')
   })

@@ -3,9 +3,12 @@ import type { Cli, CommonOptions } from '../context.ts'
 import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
 import { optionsOf, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
 import { showPlan } from '../show-plan.ts'
+import { exportKubeconfig, validForOption } from './export.ts'
 
 interface UpdateOptions extends CommonOptions, DrainFlags {
   yes?: boolean
+  admin?: boolean
+  validFor?: number
 }
 
 const examples = `
@@ -24,6 +27,8 @@ export function registerUpdate(program: Command, cli: Cli): void {
     .addHelpText('after', examples)
   withDrainOptions(withHostKeys(withOutput(withCommonOptions(cluster))))
     .option('-y, --yes', 'carry out the plan')
+    .option('--admin', 'with --yes: wait until the cluster works, and add it to your kubeconfig')
+    .addOption(validForOption())
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<UpdateOptions>(self)
       const name = await cli.clusterName(argument, options)
@@ -32,7 +37,10 @@ export function registerUpdate(program: Command, cli: Cli): void {
         const plan = await cli.operate(options, (operation) => planCluster(operation, name))
         showPlan(
           cli,
-          { ...plan, command: `update cluster ${name}${drainWords(options)} --yes` },
+          {
+            ...plan,
+            command: `update cluster ${name}${drainWords(options)}${options.admin ? ' --admin' : ''} --yes`,
+          },
           options,
           'planned',
         )
@@ -40,8 +48,9 @@ export function registerUpdate(program: Command, cli: Cli): void {
       }
       const { applyCluster } = await import('../../operations/cluster/apply.ts')
       const applied = await cli.operate(options, (operation) =>
-        applyCluster(operation, name, { drain: drainSettings(options) }),
+        applyCluster(operation, name, { drain: drainSettings(options), wait: options.admin ?? false }),
       )
       showPlan(cli, applied, options, 'done')
+      if (options.admin) await exportKubeconfig(cli, name, options)
     })
 }

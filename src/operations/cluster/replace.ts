@@ -4,7 +4,9 @@ import { upgradeProblems } from '../../plan/versions.ts'
 import { changedUuidProblems } from '../../spec/aws.ts'
 import { assignSeats } from '../../spec/defaults.ts'
 import { diffDeclarations } from '../../spec/difference.ts'
-import { declaredGroups } from '../../spec/master-groups.ts'
+import { namesOf, type Source } from '../../spec/input.ts'
+import { located, unfitDocuments } from '../../spec/load.ts'
+import { declaredGroups, hostGroups } from '../../spec/master-groups.ts'
 import { parseDocuments } from '../../spec/parse.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
@@ -24,8 +26,9 @@ import { withOperationLock } from '../base/lock.ts'
 import type { Operation } from '../operation.ts'
 
 interface ReplaceInput {
-  text: string
-  file: string
+  sources: readonly Source[]
+  /** Fields of other tools that may be dropped. */
+  ignore?: readonly string[] | undefined
   /** The cluster that was named on the command line. */
   cluster: string | undefined
   /** The text is that cluster's declaration from an editor. */
@@ -34,12 +37,17 @@ interface ReplaceInput {
 
 /**
  * Replaces the documents in a text and keeps the others. A document is only written if no one else has changed it.
- * @returns the cluster's name.
+ * @returns the cluster's name, and the warnings about the text
  * @throws InvalidInputError with all problems of the text; HoldfastError `declaration-conflict`.
  */
-export async function replaceDeclared(operation: Operation, input: ReplaceInput): Promise<string> {
-  const parsed = parseDocuments(input.text, input.file)
-  throwOnErrors(parsed.problems, input.file)
+export async function replaceDeclared(
+  operation: Operation,
+  input: ReplaceInput,
+): Promise<{ cluster: string; problems: Problem[] }> {
+  const { sources } = input
+  const [file, options] = [namesOf(sources), { ignore: input.ignore, name: input.cluster }]
+  const parsed = parseDocuments(sources, options)
+  throwOnErrors(parsed.problems, file)
   const cluster = clusterOf(parsed.documents, input)
   // A lock is a record in the store, so it must not be created for a cluster that does not exist.
   await requireCluster(operation.store, cluster)
@@ -47,13 +55,14 @@ export async function replaceDeclared(operation: Operation, input: ReplaceInput)
     const declared = await readDeclared(operation.store, cluster)
     // If a file omits the version, ranges, egress or UUID, they stay the same.
     const present = declared.declaration.cluster.spec
-    const { documents } = parseDocuments(input.text, input.file, { present })
+    const { documents } = parseDocuments(sources, { ...options, present })
     const wanted = merge(declared.declaration, documents)
-    throwOnErrors(validateDeclaration(wanted), input.file)
+    throwOnErrors(located(parsed, unfitDocuments(wanted.cluster, documents)), file)
+    throwOnErrors(validateDeclaration(wanted), file)
     const { cloud: kind } = declared.declaration.cluster.spec
     const inventory = await (await operation.cloud(kind)).observe(cluster)
     if (inventory.network || inventory.volumes.length > 0)
-      throwOnErrors(changedUuidProblems(declared.declaration.cluster, wanted.cluster), input.file)
+      throwOnErrors(changedUuidProblems(declared.declaration.cluster, wanted.cluster), file)
     // Before anything is created, everything may change.
     if (inventory.network) {
       throwOnErrors(
@@ -61,11 +70,11 @@ export async function replaceDeclared(operation: Operation, input: ReplaceInput)
           ...fixedFieldProblems(declared.declaration.cluster, wanted.cluster),
           ...upgradeProblems(wanted.cluster.spec.kubernetesVersion, inventory),
         ],
-        input.file,
+        file,
       )
     }
     await writeDeclared(operation, declared, wanted)
-    return cluster
+    return { cluster, problems: parsed.problems }
   })
 }
 
@@ -131,7 +140,8 @@ function merge(existing: Declaration, documents: readonly (ClusterSpec | Instanc
     // If a file omits the seat, it stays the same.
     else groups[at] = document.spec.seat === undefined ? withSeat(document, before.spec.seat) : document
   }
-  return { cluster, groups: assignSeats(groups) }
+  const { hosts } = cluster.spec
+  return { cluster, groups: assignSeats(hosts ? hostGroups(cluster.metadata.name, hosts) : groups) }
 }
 
 const withSeat = (group: InstanceGroupSpec, seat: string | undefined): InstanceGroupSpec =>
@@ -139,8 +149,9 @@ const withSeat = (group: InstanceGroupSpec, seat: string | undefined): InstanceG
 
 function clusterOf(
   documents: readonly (ClusterSpec | InstanceGroupSpec)[],
-  { file, cluster, edited }: ReplaceInput,
+  { sources, cluster, edited }: ReplaceInput,
 ): string {
+  const file = namesOf(sources)
   const names = new Set(
     documents.map((document) =>
       document.kind === 'Cluster' ? document.metadata.name : document.metadata.cluster,
@@ -154,6 +165,14 @@ function clusterOf(
       edited ? nameStays : 'Use one file per cluster.',
     )
   }
+  const titles = documents.map(({ kind, metadata }) => `${kind} ${metadata.name}`)
+  const repeated = titles.find((title, at) => titles.indexOf(title) < at)
+  if (repeated)
+    throw new InvalidInputError(
+      `${file} has the ${repeated} twice`,
+      [],
+      'Keep one of them. Nothing was changed.',
+    )
   if (cluster !== undefined && cluster !== only) throw anotherName(file, only, cluster, edited)
   return only
 }

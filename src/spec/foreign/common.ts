@@ -1,0 +1,74 @@
+import { kubernetes } from '../../common/constants.ts'
+import type { Problem } from '../../common/errors.ts'
+import { tryRange } from '../cidr.ts'
+import { minorOf, versionFault } from '../kubernetes-version.ts'
+import { API_VERSION } from '../types.ts'
+import type { Field } from './fields.ts'
+
+/** Parts that the translations share. Those that can drop a value add their warning to `problems`. */
+
+export const clusterDocument = (name: string | undefined, spec: object): object => ({
+  apiVersion: API_VERSION,
+  kind: 'Cluster',
+  metadata: { name },
+  spec,
+})
+
+export const groupDocument = (
+  cluster: string | undefined,
+  name: string | undefined,
+  spec: object,
+): object => ({
+  apiVersion: API_VERSION,
+  kind: 'InstanceGroup',
+  metadata: { name, cluster },
+  spec,
+})
+
+/** From `1.36.3`, `v1.36.3+k0s.0`, `kindest/node:v1.36.3@sha256:…` or `1.36`. Undefined means the default. */
+export function versionIn(field: Field, problems: Problem[]): string | undefined {
+  const text = field.text()
+  if (text === undefined) return undefined
+  const version = /(?:^|[v:/-])(1\.\d+(?:\.\d+)?)/.exec(text)?.[1] ?? text
+  const pinned = kubernetes.supportedVersions.find((one) => minorOf(one) === version)
+  const fault = versionFault(pinned ?? version)
+  if (!fault) return pinned ?? version
+  const remedy = `A new cluster gets ${kubernetes.defaultVersion}. Check that your manifests work with it.`
+  problems.push(field.problem('warning', fault.message, remedy))
+  return undefined
+}
+
+/** Of a dual-stack pair, the IPv4 range. Undefined means the default. */
+export function rangeIn(field: Field, problems: Problem[], longestPrefix = 28): string | undefined {
+  const text = field.text()
+  const range = text
+    ?.split(',')
+    .find((one) => !one.includes(':'))
+    ?.trim()
+  const isSmall = (tryRange(range ?? '')?.prefix ?? 0) > longestPrefix
+  if (isSmall)
+    problems.push(
+      field.problem(
+        'warning',
+        `${range} is too small, so another range is chosen`,
+        `To choose it yourself, use a /${longestPrefix} or larger.`,
+      ),
+    )
+  else if (text?.includes(':'))
+    problems.push(field.problem('warning', 'its IPv6 range is dropped', 'Clusters use IPv4 only.'))
+  return isSmall ? undefined : range
+}
+
+/** Room for eight nodes. */
+export const smallestPodPrefix = 21
+
+/** The same rule for several fields, whose names are separated by spaces. */
+export const each = <T>(names: string, value: T): Record<string, T> =>
+  Object.fromEntries(
+    names
+      .trim()
+      .split(/\s+/)
+      .map((name) => [name, value]),
+  )
+
+export const noSettings = 'Components cannot be configured yet.'

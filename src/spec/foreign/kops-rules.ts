@@ -1,0 +1,118 @@
+import { each, noSettings } from './common.ts'
+import type { Rules } from './fields.ts'
+
+const install = 'Install it with Helm once the cluster runs.'
+const noEquivalent = 'Check that you can do without it.'
+const [kubelets, members] = [['kubelet', 'masterKubelet'], 'etcdClusters.etcdMembers']
+const ofKubelets = (names: string): string =>
+  kubelets.flatMap((one) => names.split(' ').map((name) => `${one}.${name}`)).join(' ')
+
+/** For the fields of Cluster and InstanceGroup that are not translated; see kops' pkg/apis/kops/v1alpha2. */
+export const kopsRules: Rules = {
+  usual: {
+    ...each(
+      `apiVersion kind metadata channel configBase configStore keyStore secretStore masterInternalName gossipConfig
+      dnsControllerGossipConfig containerRuntime api.dns api.loadBalancer.class api.loadBalancer.crossZoneLoadBalancing
+      api.loadBalancer.useForInternalApi authorization.rbac subnets.name subnets.zone subnets.region subnets.cidr subnets.type
+      topology.masters topology.nodes topology.dns topology.bastion.bastionPublicName etcdClusters.name etcdClusters.version
+      etcdClusters.provider etcdClusters.enableEtcdTLS etcdClusters.enableTLSAuth etcdClusters.cpuRequest etcdClusters.memoryRequest
+      ${members}.name ${members}.instanceGroup ${members}.encryptedVolume iam.legacy iam.useServiceAccountExternalPermissions
+      kubeDNS.provider metricsServer.insecure nodeTerminationHandler podIdentityWebhook
+      serviceAccountIssuerDiscovery.enableAWSOIDCProvider rootVolumeEncryption rootVolumeOptimization instanceMetadata.httpTokens
+      compressUserData cloudConfig.awsEBSCSIDriver cloudConfig.manageStorageClasses externalDns.watchIngress ntp`,
+      'any' as const,
+    ),
+    cloudProvider: ['aws'],
+    manager: ['CloudGroup'],
+    tenancy: ['default'],
+    'iam.allowContainerRegistry': [true],
+    'etcdClusters.manager.backupRetentionDays': [90],
+    'instanceMetadata.httpPutResponseHopLimit': [1],
+    'serviceAccountIssuerDiscovery.additionalAudiences': ['sts.amazonaws.com'],
+    'mixedInstancesPolicy.onDemandAllocationStrategy': ['prioritized'],
+    ...each(`rootVolumeType ${members}.volumeType`, ['gp2', 'gp3']),
+    ...each(ofKubelets('authenticationTokenWebhook'), [true]),
+    ...each(`isolateMasters ${ofKubelets('anonymousAuth')}`, [false]),
+    ...each(ofKubelets('authorizationMode'), ['Webhook']),
+    ...each(ofKubelets('readOnlyPort'), [0]),
+  },
+  dropped: {
+    ...each(
+      'addons awsLoadBalancerController certManager externalDns nodeProblemDetector snapshotController kubeDNS.nodeLocalDNS',
+      install,
+    ),
+    ...each(
+      'clusterAutoscaler autoscale autoscalePriority',
+      'Install cluster-autoscaler yourself. Groups with a `maxSize` have its tags.',
+    ),
+    ...each('karpenter manager', 'Groups are auto scaling groups. Use cluster-autoscaler.'),
+    ...each('kubeDNS kubeProxy metricsServer', 'Edit the objects in the cluster; Holdfast keeps your edits.'),
+    ...each(
+      `kubeScheduler cloudControllerManager cloudConfig ${ofKubelets('maxPods featureGates kubeReserved systemReserved evictionHard evictionSoft evictionSoftGracePeriod logLevel cpuCFSQuota')}`,
+      noSettings,
+    ),
+    ...each('kubeAPIServer.featureGates kubeControllerManager.featureGates', noSettings),
+    ...each(
+      'api.loadBalancer.idleTimeoutSeconds api.loadBalancer.subnets topology.bastion',
+      'Holdfast sets up its load balancers and the bastion itself.',
+    ),
+    ...each(
+      `rootVolumeType rootVolumeIops rootVolumeThroughput ${members}.volumeType ${members}.volumeIops ${members}.volumeThroughput`,
+      'All disks are gp3 with its base performance.',
+    ),
+    ...each(
+      'additionalNetworkCIDRs warmPool maxInstanceLifetime cpuCredits capacityRebalance spotDurationInMinutes instanceInterruptionBehavior detailedInstanceMonitoring suspendProcesses DisableSubnetTags mixedInstancesPolicy rollingUpdate packages',
+      noEquivalent,
+    ),
+    ...each(
+      'etcdClusters.heartbeatInterval etcdClusters.leaderElectionTimeout etcdClusters.image etcdClusters.manager',
+      'Holdfast runs etcd itself. See `backups` for its backups.',
+    ),
+    'authorization.alwaysAllow': 'Clusters always use RBAC.',
+    'instanceMetadata.httpPutResponseHopLimit':
+      'Pods cannot reach the metadata service. Give their service accounts roles.',
+    'iam.allowContainerRegistry': 'Machines may always pull from ECR.',
+    'serviceAccountIssuerDiscovery.additionalAudiences':
+      'Set the annotation `audience` of each service account.',
+    maxPrice: 'Masters are never spot instances.',
+    nonMasqueradeCIDR: 'Set `networking.podCidr` and `networking.serviceCidr`.',
+    nodePortAccess: 'Open these ports in a security group of your own, and add it to the groups.',
+    externalLoadBalancers: 'Attach the auto scaling group yourself, or use Services of type LoadBalancer.',
+    cloudLabels: "Groups have no tags of their own. Move them to the cluster's `cloudLabels`.",
+    nodeLabels: 'A node cannot give itself such a label. Use a prefix of your own.',
+    networking: 'Give these settings to your pod network when you install it.',
+    target: 'Holdfast deploys a CloudFormation stack.',
+  },
+  guarded: {
+    ...each(
+      'kubeAPIServer kubeControllerManager kubelet masterKubelet containerd docker sysctlParameters',
+      noSettings,
+    ),
+    ...each('fileAssets hooks additionalUserData', 'Put them into an image, or use a DaemonSet.'),
+    ...each(
+      `${members}.kmsKeyId rootVolumeEncryptionKey`,
+      "Disks are encrypted with the account's default key for EBS.",
+    ),
+    ...each('volumes volumeMounts rootVolumeDeleteOnTermination', 'Use claims, or `rawDisks` of a group.'),
+    ...each(
+      'securityGroupOverride api.loadBalancer.securityGroupOverride api.loadBalancer.additionalSecurityGroups',
+      'Holdfast creates the security groups. Restrict the API with `aws.apiAccess`.',
+    ),
+    ...each(
+      'subnets.egress subnets.publicIP subnets.additionalRoutes subnets.ipv6CIDR',
+      'Create such subnets yourself, and name their IDs.',
+    ),
+    ...each(
+      'additionalPolicies externalPolicies',
+      'They belong to groups, so give the files of those groups too.',
+    ),
+    ...each(
+      'api.loadBalancer authentication assets egressProxy iam isolateMasters instanceProtection tenancy updatePolicy useHostCertificates associatePublicIp',
+      noEquivalent,
+    ),
+    'etcdClusters.backups': 'Set `backups.destination` to a folder of its own.',
+    kubernetesApiAccess: 'The whole VPC reaches the internal load balancer, and nothing else does.',
+    encryptionConfig: 'Secrets are always encrypted, with a key that Holdfast creates.',
+    cloudProvider: 'Holdfast runs on AWS, on this machine and on existing hosts.',
+  },
+}
