@@ -1,6 +1,8 @@
 import type { Command } from 'commander'
 import { resolveCommand } from './resolve-command.ts'
 
+const onByDefault = ['--encrypt-etcd-storage', '--associate-public-ip']
+
 /** Rewrites switches with a value, as kops and kubectl take them: `--yes=true`, `--bastion=false` and `--admin=24h`. */
 export function withoutSwitchValues(program: Command, argv: readonly string[]): string[] {
   return argv.flatMap((word, at) => {
@@ -11,8 +13,12 @@ export function withoutSwitchValues(program: Command, argv: readonly string[]): 
       !pending && !passedOn && command.options.some((one) => one.long === flag && one.isBoolean())
     if (!isSwitch) return [word]
     if (value === 'true') return [flag]
-    // Disks cannot be unencrypted, so that must stay an error.
-    if (value === 'false') return flag === '--encrypt-etcd-storage' ? [word] : []
+    const opposite = `--no-${flag.slice(2)}`
+    if (value === 'false' && command.options.some(({ long }) => long === opposite)) return [opposite]
+    // Anything else that `false` would have to turn off stays an error.
+    const isOff =
+      !onByDefault.includes(flag) && !argv.some((other) => [flag, `${flag}=true`, '-y'].includes(other))
+    if (value === 'false') return isOff ? [] : [word]
     return flag === '--admin' ? [flag, '--valid-for', value] : [word]
   })
 }

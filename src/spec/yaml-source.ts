@@ -74,6 +74,8 @@ export function readYaml({ text, file }: Source): { documents: YamlDocument[]; p
   const { tokens, excess } = tokensOf(text, lines)
   const faults: Fault[] = excess ? [excess] : []
   const documents: YamlDocument[] = []
+  // Each use of an anchor may repeat most of the text.
+  const maxAliasCount = Math.max(100, Math.min(inputLimits.entries, (20 * inputLimits.bytes) / text.length))
   // The library's own search for duplicates takes quadratic time.
   for (const document of new Composer({ merge: true, uniqueKeys: false }).compose(tokens)) {
     // One syntax error often causes several messages; the first one is enough.
@@ -84,7 +86,7 @@ export function readYaml({ text, file }: Source): { documents: YamlDocument[]; p
     faults.push(...repeated, ...unusable)
     if (unusable.length > 0) continue
     try {
-      const value: unknown = document.toJS({ maxAliasCount: 100 })
+      const value: unknown = document.toJS({ maxAliasCount })
       refuseCycle(document)
       documents.push({ value, locate: (path, keyOf) => at(offsetOf(document, path, keyOf === 'key')) })
     } catch (error) {

@@ -150,3 +150,28 @@ test('whatever `get -o yaml` prints, `replace -f` accepts and changes nothing', 
   )
   await fc.assert(unchanged, { numRuns: 8 })
 })
+
+test('only --name renames the cluster of another tool', async () => {
+  const words = [
+    'create',
+    '--dry-run',
+    '-f',
+    write('x.yaml', 'kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\nname: dev\n'),
+  ]
+
+  expect((await cli.run(words, { env: { HOLDFAST_CLUSTER: 'prod' } })).code).toBe(2)
+  expect((await cli.run([...words, '--name=prod'])).out).toContain('name: prod')
+})
+
+test('hundreds of hosts can share an anchor', async () => {
+  const hosts = Array.from(
+    { length: 200 },
+    (_, at) => `  - {<<: *all, name: h${at}, address: h${at}, role: node}\n`,
+  )
+
+  const { code, err } = await dryRun(
+    cluster(`  hosts:\n  - &all {name: a, address: a, role: master, user: admin}\n${hosts.join('')}`),
+  )
+
+  expect(code, err).toBe(0)
+})

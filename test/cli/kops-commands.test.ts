@@ -83,6 +83,14 @@ describe('habits of kops', () => {
     expect(cluster.spec.aws).toEqual({ bastion: true, sshAccess: ['192.0.2.0/24', '198.51.100.0/24'] })
   })
 
+  test('`=false` turns a switch off, or is refused', async () => {
+    const ssh = 'one --zones us-west-2a --ssh-access 192.0.2.0/24'
+
+    expect((await declared(`${ssh} --bastion --bastion=false`)).cluster.spec.aws.bastion).toBe(false)
+    for (const flags of ['--associate-public-ip=false', '--yes --yes=false'])
+      expect((await run(`create cluster ${ssh} ${flags} --dry-run`)).code).toBe(2)
+  })
+
   test('one error names every flag that Holdfast lacks', async () => {
     const { code, out } = await run(
       'create cluster one --instance-manager=karpenter --target terraform --out . --ipv6 -o json',

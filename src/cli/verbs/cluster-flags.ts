@@ -88,6 +88,7 @@ export function withKopsFlags(command: Command): Command {
     .addOption(listOption('--ssh-access <list>', 'ranges that may use SSH; creates a bastion'))
     .addOption(listOption('--admin-access <list>', 'ranges for both the API and SSH; creates no bastion'))
     .option('--bastion', 'create a bastion')
+    .option('--no-bastion', 'let --ssh-access reach the machines directly')
     .option('--ssh-public-key <file>', 'public key for SSH')
     .option('--ssh-key-name <name>', 'EC2 key pair for SSH')
     .option('--discovery-store <url>', 'public bucket that lets service accounts have IAM roles')

@@ -50,7 +50,7 @@ Examples:
     const options = optionsOf<CreateOptions>(self)
     if (options.filename === undefined) return self.help({ error: true })
     const [sources, given] = [await readSources(cli, options.filename), cli.givenName(undefined, options)]
-    const declared = await declareFromSources(cli, sources, { ignore: options.ignore, name: given })
+    const declared = await declareFromSources(cli, sources, { ignore: options.ignore, name: options.name })
     const { name } = declared.declaration.cluster.metadata
     if ((given ?? name) !== name) throw anotherName(namesOf(sources), name, given ?? name)
     await declareAndShow(cli, declared, options)

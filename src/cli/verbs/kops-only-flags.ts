@@ -57,7 +57,10 @@ const lacking: { flags: string[]; usual?: RegExp; remedy: string }[] = [
     flags: [
       '--disable-subnet-tags',
       '--etcd-clusters <list>',
-      '--api-server-count <n>',
+      ...['api-server', 'etcd', 'scheduler', 'kcm'].flatMap((role) => [
+        `--${role}-count <n>`,
+        `--${role}-size <type>`,
+      ]),
       '--kubernetes-feature-gates <list>',
       '--discovery-service <url>',
     ],

@@ -35,6 +35,7 @@ Examples:
       const { cluster, problems } = await replaceDeclared(operation, {
         sources,
         ignore: options.ignore,
+        name: options.name,
         cluster: cli.givenName(undefined, options),
       })
       const planned = await planCluster(operation, cluster)

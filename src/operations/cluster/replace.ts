@@ -4,6 +4,7 @@ import { upgradeProblems } from '../../plan/versions.ts'
 import { changedUuidProblems } from '../../spec/aws.ts'
 import { assignSeats } from '../../spec/defaults.ts'
 import { diffDeclarations } from '../../spec/difference.ts'
+import type { TranslateOptions } from '../../spec/foreign/fields.ts'
 import { namesOf, type Source } from '../../spec/input.ts'
 import { located, unfitDocuments } from '../../spec/load.ts'
 import { declaredGroups, hostGroups } from '../../spec/master-groups.ts'
@@ -25,10 +26,8 @@ import { openJournal } from '../base/journal.ts'
 import { withOperationLock } from '../base/lock.ts'
 import type { Operation } from '../operation.ts'
 
-interface ReplaceInput {
+interface ReplaceInput extends TranslateOptions {
   sources: readonly Source[]
-  /** Fields of other tools that may be dropped. */
-  ignore?: readonly string[] | undefined
   /** The cluster that was named on the command line. */
   cluster: string | undefined
   /** The text is that cluster's declaration from an editor. */
@@ -45,7 +44,7 @@ export async function replaceDeclared(
   input: ReplaceInput,
 ): Promise<{ cluster: string; problems: Problem[] }> {
   const { sources } = input
-  const [file, options] = [namesOf(sources), { ignore: input.ignore, name: input.cluster }]
+  const [file, options] = [namesOf(sources), { ignore: input.ignore, name: input.name }]
   const parsed = parseDocuments(sources, options)
   throwOnErrors(parsed.problems, file)
   const cluster = clusterOf(parsed.documents, input)

@@ -72,3 +72,6 @@ export const each = <T>(names: string, value: T): Record<string, T> =>
   )
 
 export const noSettings = 'Components cannot be configured yet.'
+
+export const taintedMasters =
+  'Masters are tainted if there is a worker. Let pods tolerate that, or add workers.'

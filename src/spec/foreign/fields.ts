@@ -9,7 +9,7 @@ import type { Path, YamlDocument } from '../yaml-source.ts'
 export interface TranslateOptions {
   /** Fields without an equivalent that may be dropped. Parts of them that have one are still translated. */
   ignore?: readonly string[] | undefined
-  /** For formats without the name of a cluster. */
+  /** Takes the place of the name in the file, except in those of kops. */
   name?: string | undefined
 }
 

@@ -1,6 +1,14 @@
 import type { Problem } from '../../common/errors.ts'
 import type { YamlDocument } from '../yaml-source.ts'
-import { clusterDocument, each, noSettings, rangeIn, smallestPodPrefix, versionIn } from './common.ts'
+import {
+  clusterDocument,
+  each,
+  noSettings,
+  rangeIn,
+  smallestPodPrefix,
+  taintedMasters,
+  versionIn,
+} from './common.ts'
 import {
   type Field,
   type Rules,
@@ -17,10 +25,12 @@ const rules: Rules = {
   usual: {
     ...each(
       `apiVersion kind metadata options k0s.versionChannel k0s.dynamicConfig k0s.config.apiVersion k0s.config.kind k0s.config.metadata
-      hosts.uploadBinary hosts.useExistingK0s hosts.k0sBinaryPath hosts.k0sDownloadURL hosts.os hosts.noTaints ${config}.telemetry
+      hosts.uploadBinary hosts.useExistingK0s hosts.k0sBinaryPath hosts.k0sDownloadURL hosts.os ${config}.telemetry
       ${config}.konnectivity ${config}.installConfig ${config}.api.k0sApiPort`,
       'any' as const,
     ),
+    'hosts.noTaints': [false],
+    [`${config}.network.calico.wireguard`]: [false],
     [`${config}.storage.type`]: ['etcd'],
     [`${config}.api.port`]: [6443],
     [`${config}.network.provider`]: ['kuberouter', 'calico', 'custom'],
@@ -30,6 +40,7 @@ const rules: Rules = {
       'hosts.privateAddress hosts.privateInterface',
       'Nodes use the address that SSH connects to, or the one of their default route.',
     ),
+    'hosts.noTaints': taintedMasters,
     'hosts.ssh.bastion.keyPath':
       'Name the key of the bastion in ~/.ssh/config, unless the hosts have the same.',
     [`${config}.api`]: 'Choose a load balancer in `balancer`.',
@@ -40,6 +51,8 @@ const rules: Rules = {
   guarded: {
     ...each('hosts.files hosts.hooks hosts.environment', 'Prepare the hosts yourself.'),
     ...each('hosts.localhost hosts.winRM', 'Hosts are reached over SSH.'),
+    [`${config}.network.calico.wireguard`]:
+      "Holdfast's own pod network is not encrypted. Set `networking.kind` to cni, and install Calico.",
     'hosts.reset': 'Remove that host from the file.',
     'hosts.dataDir': 'etcd keeps its data in /var/lib/etcd. Mount the disk there.',
     ...each(`hosts.installFlags ${config} ${config}.api.extraArgs`, noSettings),

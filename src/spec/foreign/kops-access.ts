@@ -8,7 +8,7 @@ import { subnetsOf } from './kops-groups.ts'
 type Topology = ClusterSpec['spec']['topology']
 
 const isPrivate = (subnet: Field): boolean =>
-  ['Private', 'DualStack'].includes(String(subnet.at('type').value))
+  ['Private', 'DualStack'].includes(subnet.at('type').text() ?? '')
 
 /** A cluster has one topology, and one subnet of each kind in a zone. */
 export function subnetsIn(
@@ -98,9 +98,8 @@ export function accessOf(
   if (ranges.items().some(({ value }) => value === '0.0.0.0/0')) ranges.use()
   const sshAccess = orNone(ipv4In(spec.at('sshAccess'), problems).filter((range) => !isEveryone(range)))
   const [sshKeyName, [publicKey]] = [spec.at('sshKeyName').text(), keys.map((key) => key.text())]
-  const wantsBastion = hasBastion || spec.at('topology.bastion').value !== undefined
   if (spec.at('topology.bastion').entries().length === 0) spec.at('topology.bastion').use()
-  if (!sshAccess && (wantsBastion || publicKey))
+  if (!sshAccess && (hasBastion || publicKey))
     problems.push(
       spec
         .at('sshAccess')
@@ -110,10 +109,20 @@ export function accessOf(
           'Name your own addresses here.',
         ),
     )
+  if (sshAccess && !sshKeyName && !publicKey)
+    problems.push(
+      spec
+        .at('sshAccess')
+        .problem(
+          'warning',
+          'there is no key for SSH',
+          'Set `aws.sshPublicKey`. `holdfast shell` needs none.',
+        ),
+    )
   return {
     apiAccess: isPublic ? orNone(ipv4In(ranges, problems)) : undefined,
     sshAccess,
-    bastion: sshAccess && wantsBastion,
+    bastion: sshAccess && hasBastion,
     sshKeyName,
     sshPublicKey: sshAccess && !sshKeyName ? publicKey?.trim() : undefined,
   }

@@ -20,12 +20,15 @@ export function subnetsOf(group: Field, cluster: Field): Field[] {
   return cluster
     .at('spec.subnets')
     .items()
-    .filter((subnet) => names.includes(String(subnet.at('name').value)))
+    .filter((subnet) => names.includes(subnet.at('name').text() ?? ''))
 }
 
-/** kops writes its default image into every group. */
+/** kops writes its default image into every group: one of Canonical, Debian or kops itself, by ID or alias. */
 const isStockImage = (image: string): boolean =>
-  /^[^/]+\/(ubuntu\/images\/|k8s-1\.\d+-debian-|debian-\d)/.test(image)
+  /^(099720109477|136693071363|383156758163|ubuntu|debian[0-9]*|kope[.]io)[/]/.test(image)
+
+/** kops' pkg/model/defaults/volumes.go */
+const usualDiskGib = { master: 64, node: 128 }
 
 export function translateGroup(group: Field, cluster: Field, problems: Problem[]): object {
   const [spec, given] = [group.at('spec'), roleNameOf(group)]
@@ -54,7 +57,7 @@ export function translateGroup(group: Field, cluster: Field, problems: Problem[]
     machineType: types[0],
     mixedInstancesPolicy: role === 'node' ? mixOf(spec, types, problems) : undefined,
     image: image && !isStockImage(image) ? image : undefined,
-    rootVolumeSizeGib: spec.at('rootVolumeSize').number(),
+    rootVolumeSizeGib: spec.at('rootVolumeSize').number() ?? (role && usualDiskGib[role]),
     iam: role && permissionsOf(cluster.at('spec'), role),
     securityGroups: spec.at('additionalSecurityGroups').texts(),
     nodeLabels: labelsOf(spec),

@@ -7,6 +7,9 @@ const [kubelets, members] = [['kubelet', 'masterKubelet'], 'etcdClusters.etcdMem
 const ofKubelets = (names: string): string =>
   kubelets.flatMap((one) => names.split(' ').map((name) => `${one}.${name}`)).join(' ')
 
+const encryptions =
+  'networking.cilium.enableEncryption networking.cilium.nodeEncryption networking.calico.wireguardEnabled'
+
 /** For the fields of Cluster and InstanceGroup that are not translated; see kops' pkg/apis/kops/v1alpha2. */
 export const kopsRules: Rules = {
   usual: {
@@ -24,7 +27,10 @@ export const kopsRules: Rules = {
     ),
     cloudProvider: ['aws'],
     manager: ['CloudGroup'],
+    'topology.bastion.loadBalancer.type': ['Public'],
+    ...each(encryptions, [false]),
     tenancy: ['default'],
+    associatePublicIp: [true],
     'iam.allowContainerRegistry': [true],
     'etcdClusters.manager.backupRetentionDays': [90],
     'instanceMetadata.httpPutResponseHopLimit': [1],
@@ -110,6 +116,8 @@ export const kopsRules: Rules = {
       'api.loadBalancer authentication assets egressProxy iam isolateMasters instanceProtection tenancy updatePolicy useHostCertificates associatePublicIp',
       noEquivalent,
     ),
+    ...each(encryptions, 'Turn it on when you install your pod network.'),
+    'topology.bastion.loadBalancer': 'The bastion has a public address, which only `aws.sshAccess` reaches.',
     'etcdClusters.backups': 'Set `backups.destination` to a folder of its own.',
     kubernetesApiAccess: 'The whole VPC reaches the internal load balancer, and nothing else does.',
     encryptionConfig: 'Secrets are always encrypted, with a key that Holdfast creates.',

@@ -42,11 +42,21 @@ export function fromKops(documents: readonly YamlDocument[], options: TranslateO
   const problems: Problem[] = []
   const bastions = groups.filter(({ root }) => roleNameOf(root) === 'bastion')
   const machines = groups.filter((group) => !bastions.includes(group))
-  for (const { root } of bastions) root.use()
+  for (const { root } of bastions)
+    for (const name of [
+      'image',
+      'machineType',
+      'minSize',
+      'maxSize',
+      'subnets',
+      'nodeLabels',
+      'instanceMetadata',
+    ])
+      root.at(`spec.${name}`).use()
   const parts = {
     groups: machines.map(({ root }) => root),
     keys: ofKind('SSHCredential').map(({ root }) => root.at('spec.publicKey')),
-    hasBastion: bastions.length > 0,
+    hasBastion: bastions.some(({ root }) => root.at('spec.maxSize').value !== 0),
   }
   const results = [
     translated(cluster.document, translateCluster(cluster.root, parts, problems)),
@@ -146,7 +156,7 @@ function etcdOf(spec: Field): object {
   const clusters = spec.at('etcdClusters').items()
   const base = spec.at('configBase').text()
   for (const store of clusters.map((one) => one.at('backups.backupStore')))
-    if (base && String(store.value).startsWith(`${base}/`)) store.use()
+    if (base && typeof store.value === 'string' && store.value.startsWith(`${base}/`)) store.use()
   const sizes = ETCD_NAMES.map((name) => {
     const members =
       clusters

@@ -1,11 +1,11 @@
 import type { Problem } from '../../common/errors.ts'
 import { error, warning } from '../../common/problems.ts'
 import { isObject } from '../../common/shape.ts'
-import type { Source } from '../input.ts'
+import { inputLimits, type Source } from '../input.ts'
 import { andList } from '../nearest.ts'
 import { valueAt } from '../schema-problems.ts'
 import type { YamlDocument } from '../yaml-source.ts'
-import { clusterDocument } from './common.ts'
+import { clusterDocument, taintedMasters } from './common.ts'
 import { type TranslateOptions, type Translation, translated } from './fields.ts'
 
 /** Ansible's inventories: https://docs.ansible.com/ansible/latest/inventory_guide/intro_inventory.html */
@@ -73,7 +73,7 @@ function loginOf(name: string, { variables }: InventoryHost) {
   const read = (field: keyof typeof login): string | undefined =>
     login[field]
       .map((key) => variables[key])
-      .find((value) => value != null)
+      .find((value) => typeof value === 'string' || typeof value === 'number')
       ?.toString()
   const port = read('port')
   return {
@@ -90,20 +90,22 @@ export function fromKubespray(
   { name = 'kubespray', ignore = [] }: TranslateOptions,
 ): Translation {
   const all = [...hostsIn(document.value)]
-  const namesIn = (...groups: string[]): string[] =>
-    all.filter(([, host]) => groups.some((group) => host.groups.has(group))).map(([one]) => one)
-  const [masters, members] = [
-    namesIn(...controlPlanes, 'etcd'),
-    namesIn(...controlPlanes, 'etcd', 'kube_node'),
-  ]
-  const promoted = masters.filter((one) => !namesIn(...controlPlanes).includes(one))
-  const bastion = all.find(([one]) => one === 'bastion' && !members.includes(one))
+  const isIn = ({ groups }: InventoryHost, ...names: string[]): boolean =>
+    names.some((one) => groups.has(one))
+  const isMaster = (host: InventoryHost): boolean => isIn(host, ...controlPlanes, 'etcd')
+  const used = all.filter(([, host]) => isMaster(host) || isIn(host, 'kube_node'))
+  const namesOf = (fits: (host: InventoryHost) => boolean): string[] =>
+    used.filter(([, host]) => fits(host)).map(([one]) => one)
+  const promoted = namesOf((host) => isMaster(host) && !isIn(host, ...controlPlanes))
+  const working = used.some(([, host]) => !isMaster(host))
+    ? namesOf((host) => isMaster(host) && isIn(host, 'kube_node'))
+    : []
+  const bastion = all.find((one) => one[0] === 'bastion' && !used.includes(one))
   const via = bastion && loginOf(...bastion)
   const jump = via && `${via.user ? `${via.user}@` : ''}${via.address}${via.port ? `:${via.port}` : ''}`
-  const used = all.filter(([one]) => members.includes(one))
   const hosts = used.map(([one, host]) => ({
     name: one,
-    role: masters.includes(one) ? 'master' : 'node',
+    role: isMaster(host) ? 'master' : 'node',
     ...loginOf(one, host),
     jump,
   }))
@@ -121,6 +123,9 @@ export function fromKubespray(
             'To avoid that, change the group etcd.',
           ),
         ]
+      : []),
+    ...(working.length > 0
+      ? [warning('kube_node', `${andList(working)} will run no ordinary pods`, taintedMasters)]
       : []),
     ...variableProblems(used, ignore),
   ]
@@ -166,21 +171,38 @@ export function readIniInventory({
   if (!/^\[kube[_-](control[_-]plane|master)(:children)?\]/m.test(text)) return undefined
   const groups = new Map<string, Record<string, Map<string, unknown>>>()
   let [group, part] = ['all', 'hosts']
-  for (const line of text.split('\n').map((one) => one.replace(/(^|\s)[#;].*/, '').trim())) {
+  const lines = text
+    .split('\n')
+    .map((one) => one.replace(/(^|\s)[#;].*/, '').trim())
+    .filter(Boolean)
+  const start = { file, line: 1, column: 1 }
+  if (lines.length > inputLimits.entries) {
+    const problem = error(
+      '',
+      `the inventory has more than ${inputLimits.entries} entries`,
+      'Check that this is the right file.',
+    )
+    return { documents: [], problems: [{ ...problem, ...start }] }
+  }
+  for (const line of lines) {
     const heading = /^\[([^:\]]+)(?::(vars|children))?\]$/.exec(line)
     if (heading) [group, part] = [heading[1] ?? '', heading[2] ?? 'hosts']
     const parts = groups.get(group) ?? {}
     const entries = parts[part] ?? new Map<string, unknown>()
     groups.set(group, { ...parts, [part]: entries })
-    if (heading || line === '') continue
+    if (heading) continue
     const pairs = [...line.matchAll(/(?<!\w)(\w+) *= *(?:"([^"]*)"|'([^']*)'|(\S*))/g)].map(
       ([, key = '', ...values]) => [key, values.join('')] as const,
     )
     if (part === 'vars') for (const [key, value] of pairs) entries.set(key, value)
-    else entries.set(line.split(/\s/)[0] ?? '', Object.fromEntries(pairs))
+    else {
+      const [, name = line, port] = /^(\S+?)(?::(\d+))?(?:\s|$)/.exec(line) ?? []
+      const former = entries.get(name) as Variables | undefined
+      entries.set(name, { ...former, ...(port && { ansible_port: port }), ...Object.fromEntries(pairs) })
+    }
   }
   const plain = (parts: Record<string, Map<string, unknown>>): object =>
     Object.fromEntries(Object.entries(parts).map(([name, entries]) => [name, Object.fromEntries(entries)]))
   const value = Object.fromEntries([...groups].map(([name, parts]) => [name, plain(parts)]))
-  return { documents: [{ value, locate: () => ({ file, line: 1, column: 1 }) }], problems: [] }
+  return { documents: [{ value, locate: () => start }], problems: [] }
 }

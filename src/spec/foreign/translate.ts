@@ -14,8 +14,10 @@ interface Format {
 
 const inGroup =
   (pattern: RegExp): Format['has'] =>
-  (value) =>
-    pattern.test(String(valueAt(value, ['apiVersion'])))
+  (value) => {
+    const version = valueAt(value, ['apiVersion'])
+    return typeof version === 'string' && pattern.test(version)
+  }
 
 const oneByOne =
   (from: (document: YamlDocument, options: TranslateOptions) => Translation): Format['translate'] =>
