@@ -210,7 +210,7 @@ describe('declaring', () => {
     const text =
       'apiVersion: holdfast.dev/v1\nkind: Cluster\nmetadata:\n  name: try\nspec:\n  cloudLabels: { a: b }\n'
 
-    await replaceDeclared(setup.operation, { text, file: 'c.yaml', cluster: undefined })
+    await replaceDeclared(setup.operation, { sources: [{ text, file: 'c.yaml' }], cluster: undefined })
 
     const { spec } = (await readDeclared(setup.operation.store, 'try')).declaration.cluster
     expect(spec.kubernetesVersion).toBe('1.36.3')
@@ -224,10 +224,13 @@ describe('declaring', () => {
     const { declaration } = await readDeclared(setup.operation.store, 'try')
     const { writeCluster } = await import('../../src/spec/write.ts')
     const text = writeCluster(declaration.cluster).replace('10.244.0.0/16', '10.199.0.0/16')
-    await replaceDeclared(setup.operation, { text, file: 'c.yaml', cluster: undefined })
+    await replaceDeclared(setup.operation, { sources: [{ text, file: 'c.yaml' }], cluster: undefined })
     await applyCluster(setup.operation, 'try')
 
-    const back = { text: writeCluster(declaration.cluster), file: 'c.yaml', cluster: undefined }
+    const back = {
+      sources: [{ text: writeCluster(declaration.cluster), file: 'c.yaml' }],
+      cluster: undefined,
+    }
     const replacing = replaceDeclared(setup.operation, back)
 
     await expect(replacing).rejects.toMatchObject({ code: 'invalid-input' })

@@ -187,7 +187,7 @@ describe('what is declared while this machine is being prepared', () => {
     await slow.preparing
 
     const text = writeCluster((await declared()).cluster).replace('10.244.0.0/16', '10.199.0.0/16')
-    await replaceDeclared(setup.operation, { text, file: 'c.yaml', cluster: undefined })
+    await replaceDeclared(setup.operation, { sources: [{ text, file: 'c.yaml' }], cluster: undefined })
     slow.goOn()
     await slow.ended
 

@@ -147,8 +147,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
   test('a file without the UUID keeps it, and one with another is refused', async () => {
     const replace = (aws?: { uuid: string }) =>
       replaceDeclared(operation, {
-        text: writeCluster(declared({}, aws).cluster),
-        file: 'mine.yaml',
+        sources: [{ text: writeCluster(declared({}, aws).cluster), file: 'mine.yaml' }],
         cluster,
       })
     const before = (await readDeclared(operation.store, cluster)).declaration
