@@ -44,7 +44,7 @@ export async function checkHosts(
       return why ? [`${name}: ${why}`] : []
     })
   const serving = masters.filter(
-    (node) => !node.unreachable && !node.stopped?.length && hasControlPlane(node),
+    (node) => !node.unreachable && !node.memberFault && !node.stopped?.length && hasControlPlane(node),
   )
   const unready = (await Promise.all(serving.map(({ name }) => apiservers.get(name) ?? []))).flat()
   const stopped = nodes.flatMap(({ name, stopped: names = [] }) =>
