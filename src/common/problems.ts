@@ -17,3 +17,7 @@ export const warning = (...given: Parameters<typeof error>): Problem => ({
   ...error(...given),
   severity: 'warning',
 })
+
+/** Keeps the first problem with each message. */
+export const withoutRepeats = (problems: readonly Problem[]): Problem[] =>
+  [...Map.groupBy(problems, ({ message }) => message).values()].flatMap((same) => same.slice(0, 1))

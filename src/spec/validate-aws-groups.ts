@@ -1,5 +1,5 @@
 import type { Problem } from '../common/errors.ts'
-import { warning } from '../common/problems.ts'
+import { warning, withoutRepeats } from '../common/problems.ts'
 import { nearest } from './nearest.ts'
 import type { InstanceGroupSpec } from './types.ts'
 import { type Fault, longestPolicy, permissionFaults } from './validate-iam.ts'
@@ -49,7 +49,7 @@ export function machineTypeProblems(groups: readonly InstanceGroupSpec[]): Probl
       )
     }),
   )
-  return [...Map.groupBy(found, ({ message }) => message).values()].flatMap((same) => same.slice(0, 1))
+  return withoutRepeats(found)
 }
 
 function sizeFaults({ metadata: { name }, spec: { size, maxSize, role } }: InstanceGroupSpec): Fault[] {

@@ -3,8 +3,6 @@ import { InvalidInputError } from '../../common/errors.ts'
 import { error } from '../../common/problems.ts'
 
 /** Flags of `kops create cluster` that Holdfast lacks. `usual` matches the values that ask for what Holdfast does anyway. */
-const inFile = (field: string): string =>
-  `Add --dry-run, set \`${field}\` in its output, and use \`create -f\`.`
 const lacking: { flags: string[]; usual?: RegExp; remedy: string }[] = [
   { flags: ['-v, --v <level>'], usual: /^/, remedy: '' },
   { flags: ['--channel <name>'], usual: /^stable$/, remedy: 'Choose a version with --kubernetes-version.' },
@@ -31,7 +29,10 @@ const lacking: { flags: string[]; usual?: RegExp; remedy: string }[] = [
     remedy: 'It is internal. For a public one too, name ranges in --api-access.',
   },
   { flags: ['--api-ssl-certificate <arn>'], remedy: "The API serves a certificate of the cluster's own CA." },
-  { flags: ['--api-public-name <name>', '--master-public-name <name>'], remedy: inFile('api.dnsName') },
+  {
+    flags: ['--api-public-name <name>', '--master-public-name <name>'],
+    remedy: 'Add --dry-run, set `api.dnsName` in its output, and use `create -f`.',
+  },
   {
     flags: [
       '--node-image <image>',

@@ -1,4 +1,5 @@
 import type { Problem } from '../../common/errors.ts'
+import { withoutRepeats } from '../../common/problems.ts'
 import { etcdDefaults, GIB } from '../etcd-defaults.ts'
 import { ETCD_NAMES } from '../types.ts'
 import type { YamlDocument } from '../yaml-source.ts'
@@ -69,10 +70,7 @@ export function fromKops(documents: readonly YamlDocument[], options: TranslateO
     kopsRules,
     options,
   )
-  const once = [...Map.groupBy(problems, ({ message }) => message).values()].flatMap((same) =>
-    same.slice(0, 1),
-  )
-  return { documents: results, problems: [...once, ...unused] }
+  return { documents: results, problems: [...withoutRepeats(problems), ...unused] }
 }
 
 /** A VPC needs room for the subnets of all zones. */

@@ -43,6 +43,7 @@ export function livenessKeeper(): () => Promise<void> {
     const pid = processOf('kube-apiserver')
     if (pid === undefined) return
     seen = { pid, liveness: afterProbe(pid === seen.pid ? seen.liveness : unknown, await isAlive()) }
+    if (seen.liveness.failures === 0) return
     if (!needsRestart(seen.liveness, limitsIn(ownManifests())) || processOf('kube-apiserver') !== pid) return
     print(`the apiserver has failed ${seen.liveness.failures} probes in a row, so it is restarted`)
     signal('kube-apiserver', 'SIGKILL')

@@ -120,7 +120,7 @@ function memberProblems({ etcd, nodes, facts }: SeenCluster): Problem[] {
         `etcd on ${node.name} has the IPv6 address ${peer}`,
         'Holdfast needs masters with IPv4 addresses. Add masters with `kubeadm join --control-plane`.',
       )
-    // `etcdutl snapshot restore` records http://localhost:2380 unless it is told otherwise.
+    // By default, `etcdutl snapshot restore` records http://localhost:2380.
     const isLocal = (address: string): boolean => /^(localhost$|127\.)/.test(address)
     const isOwn = !own || own.networks.length === 0 || addressesOf(own).includes(node.address)
     if (isOwn && !isLocal(peer)) return []

@@ -74,32 +74,27 @@ export function workloadProblems(
   })
 }
 
+const inUsersOf = (api: Reader, endpoint: string, problemOf: (name: string) => Problem): Promise<Problem[]> =>
+  inWorkloads(api, (name, variables) => (apiHostIn(variables) === endpoint ? [problemOf(name)] : []))
+
 /** `convert --undo` takes this name away. */
 export const dependentProblems = (api: Reader, endpoint: string): Promise<Problem[]> =>
-  inWorkloads(api, (name, variables) =>
-    apiHostIn(variables) === endpoint
-      ? [
-          error(
-            name,
-            `${name} reaches the API at ${endpoint}, which would no longer exist`,
-            'Set its KUBERNETES_SERVICE_HOST back first.',
-          ),
-        ]
-      : [],
+  inUsersOf(api, endpoint, (name) =>
+    error(
+      name,
+      `${name} reaches the API at ${endpoint}, which would no longer exist`,
+      'Set its KUBERNETES_SERVICE_HOST back first.',
+    ),
   )
 
 /** The name stays after `convert --undo`, but pods on the host's network have a copy of its present address. */
 export const outdatedAfterUndo = (api: Reader, endpoint: string): Promise<Problem[]> =>
-  inWorkloads(api, (name, variables) =>
-    apiHostIn(variables) === endpoint
-      ? [
-          warning(
-            name,
-            `${name} may look for ${endpoint} at a load balancer that is about to be removed`,
-            'Restart it afterwards with `kubectl rollout restart`.',
-          ),
-        ]
-      : [],
+  inUsersOf(api, endpoint, (name) =>
+    warning(
+      name,
+      `${name} may look for ${endpoint} at a load balancer that is about to be removed`,
+      'Restart it afterwards with `kubectl rollout restart`.',
+    ),
   )
 
 interface Policy extends KubeObject {
