@@ -6,6 +6,8 @@ export interface Source {
   text: string
   /** As the user named it. Used only in messages. */
   file: string
+  /** It is from the state store. No limits apply, because earlier releases had none. */
+  isStored?: boolean
 }
 
 /** Far above real use. Larger input would take minutes and gigabytes. */

@@ -65,13 +65,18 @@ interface Fault {
 }
 
 /** Splits a file into its documents. Empty documents are left out; broken ones have only problems. */
-export function readYaml({ text, file }: Source): { documents: YamlDocument[]; problems: Problem[] } {
+export function readYaml({ text, file, isStored }: Source): {
+  documents: YamlDocument[]
+  problems: Problem[]
+} {
   const lines = new LineCounter()
   const at = (offset: number): Position => {
     const { line, col } = lines.linePos(offset)
     return { file, line: Math.max(1, line), column: Math.max(1, col) }
   }
-  const { tokens, excess } = tokensOf(text, lines)
+  const { tokens, excess } = isStored
+    ? { tokens: [...new Parser(lines.addNewLine).parse(text)], excess: undefined }
+    : tokensOf(text, lines)
   const faults: Fault[] = excess ? [excess] : []
   const documents: YamlDocument[] = []
   // Each use of an anchor may repeat most of the text.

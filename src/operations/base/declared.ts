@@ -50,7 +50,9 @@ export async function tryReadDeclared(store: StateStore, cluster: string): Promi
     revisions[key] = revision
     texts.push(value)
   }
-  const parsed = parseDocuments(texts.map((text) => ({ text, file: `${store.location}/${cluster}` })))
+  const parsed = parseDocuments(
+    texts.map((text) => ({ text, file: `${store.location}/${cluster}`, isStored: true })),
+  )
   const joined = joinDocuments(parsed.documents)
   const problems = [...parsed.problems, ...joined.problems]
   const { declaration } = joined
