@@ -6,7 +6,7 @@ import { InOrder } from './test/e2e/support/in-order.ts'
 const integration = [
   'test/{assets,cli,exec,operations}/**/*.test.ts',
   'test/backups/bucket.test.ts',
-  'test/clouds/aws/{account,architecture,cloud,permissions,settings,stack,template-checks}.test.ts',
+  'test/clouds/aws/{account,architecture,cloud,lost-disks,permissions,settings,stack,template-checks}.test.ts',
   'test/clouds/local/{api,backups,client,cloud,daemon}*.test.ts',
   'test/clouds/local-acting/*.test.ts',
   'test/store/s3.test.ts',

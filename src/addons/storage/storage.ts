@@ -94,14 +94,17 @@ async function replaceLostFolder(duty: Duty, volume: Volume): Promise<void> {
   await reportLostData(api, volume)
 }
 
-export async function reportLostData(api: KubeApi, { spec }: Volume): Promise<void> {
+export async function reportLostData(
+  api: Pick<KubeApi, 'create'>,
+  { spec }: Volume,
+  consequence = 'The volume is empty now.',
+): Promise<void> {
   const claim = spec?.claimRef
   if (!claim) return
   await createWarningEvent(api, {
     about: { kind: 'PersistentVolumeClaim', namespace: claim.namespace, name: claim.name, uid: claim.uid },
     reason: 'DataLost',
-    message:
-      'The data of this claim is gone, and backups of etcd do not contain it. The volume is empty now.',
+    message: `The data of this claim is gone, and backups of etcd do not contain it. ${consequence}`,
   })
 }
 

@@ -100,6 +100,10 @@ export const folderToDelete = (volume: Volume): string | undefined =>
 export const volumesIn = ({ metadata }: KubeObject, annotation: string): string[] =>
   metadata?.annotations?.[annotation]?.split(',') ?? []
 
+/** The ID of the disk that EBS's driver created for a volume. */
+export const diskOf = ({ metadata, spec }: Volume): string | undefined =>
+  metadata?.annotations?.[provisionedBy] === 'ebs.csi.aws.com' ? spec?.csi?.volumeHandle : undefined
+
 /**
  * Claims whose data is gone, as `NAMESPACE/NAME`.
  * @param disks the IDs of what the cloud stores for claims
@@ -110,11 +114,15 @@ export function claimsWithoutData(
   nodes: readonly KubeObject[] = [],
 ): string[] {
   const named = nodes.flatMap((node) => volumesIn(node, dataLost))
-  const isLost = ({ metadata, spec }: Volume): boolean =>
-    metadata?.annotations?.[dataLost] !== undefined ||
-    named.includes(metadata?.name ?? '') ||
-    (metadata?.annotations?.[provisionedBy] === 'ebs.csi.aws.com' &&
-      !disks.includes(spec?.csi?.volumeHandle ?? ''))
+  const isLost = (volume: Volume): boolean => {
+    const { annotations, name = '' } = volume.metadata ?? {}
+    const disk = diskOf(volume)
+    return (
+      annotations?.[dataLost] !== undefined ||
+      named.includes(name) ||
+      (disk !== undefined && !disks.includes(disk))
+    )
+  }
   return volumes
     .filter((volume) => volume.status?.phase === 'Bound' && isLost(volume))
     .map(({ spec }) => `${spec?.claimRef?.namespace}/${spec?.claimRef?.name}`)

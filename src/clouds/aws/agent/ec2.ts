@@ -41,6 +41,8 @@ export interface Ec2 {
   /** Only queues the reboot. If the instance does not shut down, EC2 resets it after a few minutes. */
   reboot(instanceId: string): Promise<void>
   volumes(filter: (Owner & { seat: string }) | { id: string }): Promise<SeatVolume[]>
+  /** Those of the IDs that EC2 lists. */
+  existingVolumes(ids: readonly string[]): Promise<string[]>
   attachment(volumeId: string): Promise<Attachment | undefined>
   attachVolume(volumeId: string, to: Attachment): Promise<void>
   /** Waits until it can be attached, but not for long: the caller then gets an error from `attachVolume`. */
@@ -124,6 +126,11 @@ export function ec2(client: AwsClient): Ec2 {
         filters({ [`tag:${tags.cluster}`]: filter.cluster, [`tag:${tags.seat}`]: filter.seat }),
       )
       return found.filter((one) => isOwnedBy(filter, tagsOf(one))).map(volumeOf)
+    },
+    async existingVolumes(ids) {
+      // With `VolumeId`, one unknown ID would fail the whole call.
+      const found = await describeVolumes(filters({ 'volume-id': ids }))
+      return found.map((one) => textAt(one, 'volumeId'))
     },
     async attachment(volumeId) {
       const [volume] = await describeVolumes({ 'VolumeId.1': volumeId })

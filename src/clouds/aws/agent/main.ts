@@ -1,14 +1,29 @@
+import { readFileSync } from 'node:fs'
 import { metricsServer } from '../../../addons/metrics-server/metrics-server.ts'
 import { runAddons } from '../../../addons/run.ts'
+import type { Volume } from '../../../addons/storage/volumes.ts'
+import { type Duty, runController } from '../../../agent/controller.ts'
 import { runAgent } from '../../../agent/main.ts'
+import { awsClient } from '../../../aws/client.ts'
 import { loadBalancer } from '../addons/load-balancer.ts'
 import { podIdentity } from '../addons/pod-identity.ts'
 import { storage } from '../addons/storage.ts'
+import { agentSettingsFormat, settingsFile } from '../user-data.ts'
+import { ec2 } from './ec2.ts'
+import { reportLostDisks } from './lost-disks.ts'
 import { instanceMetadata } from './metadata.ts'
 import { registryCredentials } from './registry.ts'
 import { awsSurroundings } from './surroundings.ts'
 
-const addons = [storage, loadBalancer, metricsServer()]
+function watchDisks(duty: Duty): void {
+  const { region } = agentSettingsFormat.parse(readFileSync(settingsFile, 'utf8'), settingsFile)
+  const { credentials } = instanceMetadata()
+  const client = awsClient({ region, credentials, endpoint: process.env['AWS_ENDPOINT_URL'] })
+  const report = reportLostDisks(ec2(client), duty.api)
+  runController<Volume>(duty, 'persistentvolumes', (volumes) => report(volumes, Date.now()))
+}
+
+const addons = [{ ...storage, serve: watchDisks }, loadBalancer, metricsServer()]
 
 runAgent(() => awsSurroundings(instanceMetadata()), {
   runAddons: (context, ...duty) => runAddons([...addons, podIdentity(context.identity)], context, ...duty),

@@ -1,0 +1,39 @@
+import { reportLostData } from '../../../addons/storage/storage.ts'
+import { diskOf, type Volume } from '../../../addons/storage/volumes.ts'
+import type { KubeApi } from '../../../controlplane/api.ts'
+import type { Ec2 } from './ec2.ts'
+
+/** EC2 may not list a new disk at first. */
+const youngMs = 5 * 60_000
+/** Kubernetes keeps an event for this long. */
+const askEveryMs = 60 * 60_000
+/** EC2's limit. */
+const valuesPerFilter = 200
+
+/**
+ * A restore brings back volumes whose disks were deleted. Their claims get an event.
+ * @returns what to call with all volumes. It asks EC2 for each disk once an hour.
+ */
+export function reportLostDisks(
+  ec2: Pick<Ec2, 'existingVolumes'>,
+  api: () => Promise<Pick<KubeApi, 'create'>>,
+): (volumes: readonly Volume[], nowMs: number) => Promise<void> {
+  const askedAt = new Map<string, number>()
+  return async (volumes, nowMs) => {
+    for (const [id, atMs] of askedAt) if (nowMs - atMs >= askEveryMs) askedAt.delete(id)
+    const due = volumes.flatMap((volume) => {
+      const id = diskOf(volume)
+      const isYoung = nowMs - Date.parse(volume.metadata?.creationTimestamp ?? '') < youngMs
+      return id && volume.status?.phase === 'Bound' && !isYoung && !askedAt.has(id) ? [{ id, volume }] : []
+    })
+    while (due.length > 0) {
+      const batch = due.splice(0, valuesPerFilter)
+      const existing = await ec2.existingVolumes(batch.map(({ id }) => id))
+      for (const { id, volume } of batch) {
+        if (!existing.includes(id))
+          await reportLostData(await api(), volume, `Its disk ${id} does not exist. Delete the claim.`)
+        askedAt.set(id, nowMs)
+      }
+    }
+  }
+}
