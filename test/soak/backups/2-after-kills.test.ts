@@ -46,3 +46,21 @@ test('a rotation of the CAs was killed while certificates were reissued', { time
   await mustRun(['export', 'kubeconfig', clusterName])
   await worksAfterRestore()
 })
+
+test('scaling to one master was killed after the first had left', { timeout }, async () => {
+  const running = startHoldfast(['scale', 'cluster', clusterName, '--masters', '1', '--yes'], limitMs)
+  await eventually(
+    'a master is gone',
+    240_000,
+    async () => expect(await machinesOf('master')).toHaveLength(2),
+    100,
+  )
+  running.child.kill('SIGKILL')
+  expect((await running.done).code, running.said()).toBeNull()
+
+  await mustRun(restore, limitMs)
+
+  await mustRun(['update', 'cluster', clusterName, '--yes'], limitMs)
+  expect(await machinesOf('master')).toHaveLength(1)
+  await worksAfterRestore()
+})

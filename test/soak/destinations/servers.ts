@@ -10,7 +10,7 @@ import { s3ServerPrograms } from '../../aws/installed.ts'
 import { listen } from '../../aws/listen.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
-/* Real servers that speak S3, on loopback. Each has the empty bucket `backups`. */
+/* Real servers that speak S3, on loopback or the machines' bridge. Each has the empty bucket `backups`. */
 
 export const accessKey = { accessKeyId: `GK${'1'.repeat(24)}`, secretAccessKey: '2'.repeat(64) }
 const credentials = async () => accessKey
@@ -23,11 +23,11 @@ export interface S3Server {
   stop(): Promise<void>
 }
 
-async function freeAddress(): Promise<string> {
+async function freeAddress(host = '127.0.0.1'): Promise<string> {
   const server = createServer()
-  const port = await listen(server, '127.0.0.1')
+  const port = await listen(server, host)
   await new Promise((resolve) => server.close(resolve))
-  return `127.0.0.1:${port}`
+  return `${host}:${port}`
 }
 
 function start(
@@ -48,9 +48,10 @@ function start(
   }
 }
 
-export async function startMinio(): Promise<S3Server> {
+/** @param host this host's address on the machines' bridge, if they use the server themselves */
+export async function startMinio(host?: string): Promise<S3Server> {
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-minio-'))
-  const [address, data] = [await freeAddress(), join(folder, 'data')]
+  const [address, data] = [await freeAddress(host), join(folder, 'data')]
   mkdirSync(data)
   execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=4g', 'tmpfs', data])
   const env = {

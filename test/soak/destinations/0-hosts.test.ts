@@ -1,0 +1,83 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import type { Backup } from '../../../src/backups/backup.ts'
+import { sh } from '../../e2e/support/administrator.ts'
+import { hostBed } from '../../e2e/support/host-bed.ts'
+import { allowOnBridge } from '../../e2e/support/ssh-hosts.ts'
+import { eventually } from '../../e2e/support/wait.ts'
+import { accessKey, type S3Server, startMinio } from './servers.ts'
+
+const bed = hostBed('a')
+const url = 's3://backups/hosts'
+const withKey = {
+  HOLDFAST_BACKUPS_ACCESS_KEY_ID: accessKey.accessKeyId,
+  HOLDFAST_BACKUPS_SECRET_ACCESS_KEY: accessKey.secretAccessKey,
+}
+let server: S3Server
+
+const openServer = () => allowOnBridge(bed.home, Number(new URL(server.endpoint).port))
+const kubectl = (...words: string[]) => bed.run(['kubectl', '--name', 'farm', ...words])
+const backups = async (): Promise<Backup[]> =>
+  JSON.parse(await bed.run(['etcd', 'backups', 'farm', '-o', 'json']))
+
+beforeAll(async () => {
+  server = await startMinio(bed.address(1))
+  await openServer()
+})
+afterAll(() => server?.stop())
+
+test("a host's agent copies its own backups to a bucket, and its key is in no process's arguments", async () => {
+  const { name, ssh } = bed.host('a')
+  const spec = {
+    hosts: [{ name, role: 'master', ...ssh }],
+    backups: { destination: url, endpoint: server.endpoint },
+  }
+  const file = join(bed.computer, 'farm.yaml')
+  await writeFile(
+    file,
+    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
+  )
+  await bed.run(['create', '-f', file, '--accept-new-host-keys'])
+
+  bed.env = withKey
+  await bed.run(['update', 'cluster', 'farm', '--yes'])
+  bed.env = {}
+
+  await eventually(
+    'an automatic backup has a copy',
+    240_000,
+    async () =>
+      expect(await backups()).toContainEqual(expect.objectContaining({ manual: false, copiedTo: url })),
+    3_000,
+  )
+  expect(await sh(bed.host('a'), 'cat /proc/[0-9]*/cmdline; journalctl --no-pager')).not.toContain(
+    accessKey.secretAccessKey,
+  )
+})
+
+test('the host and the computer are lost: the bucket and the key bring the cluster back', async () => {
+  await kubectl('create', 'secret', 'generic', 'treasure', '--from-literal=is=gold')
+  await bed.run(['etcd', 'backup', 'now', 'farm'])
+  const key = join(await bed.newFolder(), 'backup.key')
+  await writeFile(key, await bed.run(['export', 'backup-key']))
+  await bed.replaceHosts('a')
+  await openServer()
+  bed.computer = await bed.newFolder()
+
+  bed.env = withKey
+  await bed.run([
+    'restore',
+    url,
+    `--endpoint=${server.endpoint}`,
+    '--name=farm',
+    `--key=${key}`,
+    '--accept-new-host-keys',
+    '--yes',
+  ])
+  bed.env = {}
+
+  expect(await kubectl('get', 'secret', 'treasure', '-o', 'jsonpath={.data.is}')).toBe(btoa('gold'))
+  const [{ id }] = JSON.parse(await bed.run(['etcd', 'backup', 'now', 'farm', '-o', 'json']))
+  expect(await backups()).toContainEqual(expect.objectContaining({ id, copiedTo: url }))
+})
