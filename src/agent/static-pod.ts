@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../common/errors.ts'
+import { until } from '../common/until.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
 
@@ -34,24 +34,24 @@ export async function endStaticPod(
   await rm(manifestOf(pod), { force: true })
   const started = performance.now()
   let restarted = false
-  for (;;) {
+  const hasEnded = async (isLast: boolean): Promise<boolean> => {
     const running = await runningContainers(pod)
-    if (running.length === 0) return
-    const waited = performance.now() - started
-    if (waited > timeoutMs) {
+    if (running.length === 0) return true
+    if (isLast) {
       throw new HoldfastError(
         'static-pod-not-ended',
         `${pod} is still running ${timeoutMs / 1000} s after its manifest was removed`,
       )
     }
-    if (!restarted && waited > patienceMs) {
+    if (!restarted && performance.now() - started > patienceMs) {
       restarted = true
       await command('systemctl', ['restart', 'kubelet'])
     }
     // The restarted kubelet does not know the pod, and stops nothing before it has reached an apiserver.
     if (kill || restarted) await killTasks(running)
-    await sleep(lookEveryMs)
+    return false
   }
+  await until(hasEnded, { timeoutMs, everyMs: lookEveryMs })
 }
 
 async function killTasks(ids: readonly string[]): Promise<void> {

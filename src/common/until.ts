@@ -4,6 +4,8 @@ export interface Patience {
   timeoutMs: number
   /** The pause between two looks. */
   everyMs: number
+  /** Once it is aborted there are no more pauses, so the next look has to end the wait. */
+  wakeOn?: AbortSignal
 }
 
 /**
@@ -13,7 +15,7 @@ export interface Patience {
  */
 export async function until<T>(
   look: (isLast: boolean) => T | undefined | false | Promise<T | undefined | false>,
-  { timeoutMs, everyMs }: Patience,
+  { timeoutMs, everyMs, wakeOn }: Patience,
 ): Promise<T | undefined> {
   const deadline = performance.now() + timeoutMs
   for (;;) {
@@ -21,7 +23,7 @@ export async function until<T>(
     const seen = await look(isLast)
     if (seen !== undefined && seen !== false) return seen
     if (isLast) return undefined
-    await sleep(everyMs)
+    await sleep(everyMs, undefined, { signal: wakeOn }).catch(() => {})
   }
 }
 

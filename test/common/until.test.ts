@@ -45,3 +45,9 @@ test('a wait reports each reason and returns the last one only if it remains', a
   expect(shown).toEqual(['a', 'b'])
   expect(await untilClear(() => 'stuck', short)).toBe('stuck')
 })
+
+test('a signal ends the pause early', async () => {
+  const wakeOn = AbortSignal.timeout(20)
+
+  expect(await until(() => wakeOn.aborted, { timeoutMs: 600_000, everyMs: 600_000, wakeOn })).toBe(true)
+})

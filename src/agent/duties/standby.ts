@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { until } from '../../common/until.ts'
 import type { AgentContext } from '../context.ts'
 import { agentLock } from './agent-lock.ts'
 
@@ -19,7 +20,7 @@ export async function waitForTurn(context: AgentContext, isReady: () => boolean)
   if (first?.acquired) setTimeout(() => void first.lock.release().catch(() => {}), standbyMs)
   if (first?.acquired !== false) return
   const deadline = performance.now() + standbyMs
-  while (!isReady() && performance.now() < deadline) await sleep(lookEveryMs)
+  await until(isReady, { timeoutMs: standbyMs, everyMs: lookEveryMs })
   // Start the pods that every node needs first.
   await sleep(Math.min(settleMs, Math.max(0, deadline - performance.now())))
 }

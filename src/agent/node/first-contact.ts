@@ -3,6 +3,7 @@ import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseDocument } from 'yaml'
 import { ports } from '../../common/constants.ts'
+import { until } from '../../common/until.ts'
 import { webhookPaths } from '../../controlplane/admission.ts'
 import { fromKubeconfig, type KubeApi } from '../../controlplane/api.ts'
 import { healthExclusions } from '../../controlplane/kubeadm-config.ts'
@@ -78,19 +79,20 @@ export async function waitForNetwork(
   ownNode: () => Node | undefined,
   limitMs = longestWaitMs[context.cluster.spec.networking.kind === 'cni' ? 'cni' : 'builtIn'],
 ): Promise<void> {
-  const end = performance.now() + limitMs
   let [askedMs, silences] = [performance.now(), 0]
-  while (!hasNetwork(context, ownNode()) && silences < 2 && performance.now() < end) {
+  const isOver = async (): Promise<boolean> => {
+    if (hasNetwork(context, ownNode())) return true
     context.say('control plane', 'it starts once this node has its pod network, so that it reaches webhooks')
-    await sleep(lookEveryMs)
-    if (performance.now() - askedMs < askEveryMs) continue
+    if (performance.now() - askedMs < askEveryMs) return false
     const asked = api().then((client) => client.rawGet(`/livez?${healthExclusions}`, { timeoutMs: askMs }))
     silences = await asked.then(
       () => 0,
       () => silences + 1,
     )
     askedMs = performance.now()
+    return silences >= 2
   }
+  await until(isOver, { timeoutMs: limitMs, everyMs: lookEveryMs })
 }
 
 /** kubelet must not stay with the others: during an upgrade they are older than it is. */

@@ -1,6 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { textAt } from '../../aws/xml.ts'
 import { HoldfastError } from '../../common/errors.ts'
+import { until } from '../../common/until.ts'
 import { type AwsApi, AwsRefusedError, numbered, tagsOf } from './api.ts'
 import type { Template } from './stack/template.ts'
 import { eventsOf, firstFailure } from './stack-events.ts'
@@ -138,10 +138,9 @@ async function settled(
   { onProgress, stop }: StackWork,
 ): Promise<string | undefined> {
   const name = stackName(owner.cluster)
-  const deadline = performance.now() + longestMs
-  for (;;) {
+  const look = async (isLast: boolean) => {
     const status = await stackStatus(api, owner)
-    if (!status?.endsWith('_IN_PROGRESS') || status === 'REVIEW_IN_PROGRESS') return status
+    if (!status?.endsWith('_IN_PROGRESS') || status === 'REVIEW_IN_PROGRESS') return { status }
     const events = await eventsOf(api, name, 1).catch(() => [])
     const last = events.find((event) => event.status.endsWith('_COMPLETE'))
     if (last) onProgress(`${last.type.replace('AWS::', '')} ${last.resource}`)
@@ -150,12 +149,13 @@ async function settled(
         remedy: 'Run the same command again to wait for it and continue.',
         exitCode: 130,
       })
-    if (performance.now() > deadline)
+    if (isLast)
       throw new HoldfastError(
         'aws-stack-failed',
         `CloudFormation is still working on ${name} after ${longestMs / 60_000} minutes`,
         { remedy: 'Check its events in the AWS console, then run the same command again.' },
       )
-    await sleep(pauseMs, undefined, { signal: stop }).catch(() => {})
+    return undefined
   }
+  return (await until(look, { timeoutMs: longestMs, everyMs: pauseMs, wakeOn: stop }))?.status
 }

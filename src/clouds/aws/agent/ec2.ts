@@ -1,8 +1,8 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { type AwsClient, awsError } from '../../../aws/client.ts'
 import { formEncode } from '../../../aws/sign.ts'
 import { elementsAt, parseXml, textAt, type Xml } from '../../../aws/xml.ts'
 import { HoldfastError } from '../../../common/errors.ts'
+import { until } from '../../../common/until.ts'
 import type { EtcdName, Role } from '../../../spec/types.ts'
 import { rawDiskLetters } from '../../../spec/validate-aws-groups.ts'
 import type { LivingMachine, SeatVolume } from '../../surroundings.ts'
@@ -56,8 +56,7 @@ export interface NewVolume {
 }
 
 const version = '2016-11-15'
-const creatingPauseMs = 1_500
-const mostLooks = 20
+const creating = { timeoutMs: 30_000, everyMs: 1_500 }
 
 export function ec2(client: AwsClient): Ec2 {
   async function call(action: string, parameters: Record<string, string>): Promise<Xml> {
@@ -149,8 +148,7 @@ export function ec2(client: AwsClient): Ec2 {
         ),
       })
       const volume = volumeOf(answer)
-      for (let look = 0; look < mostLooks && (await isCreating(volume.id)); look++)
-        await sleep(creatingPauseMs)
+      await until(async () => !(await isCreating(volume.id)), creating)
       return volume
     },
   }

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AwsClient } from '../../../aws/client.ts'
+import { until } from '../../../common/until.ts'
 import type { Ending } from '../../surroundings.ts'
 import { terminationHook } from '../tags.ts'
 import { callAutoScaling } from './auto-scaling.ts'
@@ -35,10 +36,7 @@ export async function untilEnding(
     },
     async proceed() {
       // After a spot interruption, the group may begin to wait later. The instance ends in any case.
-      for (let waitedMs = 0; !(await groupWaits()); waitedMs += lookEveryMs) {
-        if (waitedMs >= spotNoticeMs) return
-        await sleep(lookEveryMs)
-      }
+      if (!(await until(groupWaits, { timeoutMs: spotNoticeMs, everyMs: lookEveryMs }))) return
       await callAutoScaling(client, 'CompleteLifecycleAction', {
         ...(await hook()),
         LifecycleActionResult: 'CONTINUE',
