@@ -5,6 +5,8 @@ import { entriesFor } from './hosts-file.ts'
 
 export const endpointName = (cluster: string): string => `api.${cluster}.internal`
 
+export const urlOf = ({ name, port }: HostsCluster['endpoint']): string => `https://${name}:${port}`
+
 /**
  * The name that nodes use for the API. On each of them it will lead to a load balancer at the apiservers' port. So the
  * cluster's own name stays only if it has that port and means nothing but the API. Clients can keep using it either way,

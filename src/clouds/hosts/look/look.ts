@@ -17,7 +17,7 @@ import {
   isForMasters,
   parseClusterConfiguration,
 } from './cluster-configuration.ts'
-import { chooseEndpoint } from './endpoint-choice.ts'
+import { chooseEndpoint, urlOf } from './endpoint-choice.ts'
 import { addressesOf, type HostFacts, readHostFacts } from './host-facts.ts'
 import { addressIn } from './hosts-file.ts'
 import { addressOfType, listNodes, marksOf, type NodeObject, nameOf, whyNotReady } from './nodes.ts'
@@ -133,7 +133,7 @@ export function describeCluster(
     facts,
   )
   const nodes = hosts.map((host) => describeNode(host, etcd, endpoint.name))
-  const url = `https://${endpoint.name}:${endpoint.port}`
+  const url = urlOf(endpoint)
   const usingOldAddress = [
     ...(isForMasters(configuration, endpoint) ? [] : ['kubeadm']),
     ...(configMaps['cluster-info']['kubeconfig']?.includes(url) === false ? ['cluster-info'] : []),

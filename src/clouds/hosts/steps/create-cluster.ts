@@ -10,7 +10,7 @@ import type { ClusterSpec } from '../../../spec/types.ts'
 import { imagesService } from '../../machine-archive.ts'
 import { containerdConfig, kubeletUnit } from '../../machine-services.ts'
 import { ownAddress } from '../checks/examine.ts'
-import { endpointName } from '../look/endpoint-choice.ts'
+import { endpointName, urlOf } from '../look/endpoint-choice.ts'
 import type { SeenCluster } from '../look/look.ts'
 import { nodePath } from '../look/nodes.ts'
 import { apiPortIn } from '../manifests/static-pod.ts'
@@ -208,9 +208,7 @@ function discoveryWith({ configMaps, endpoint }: SeenCluster, token: string): st
   return JSON.stringify({
     apiVersion: 'v1',
     kind: 'Config',
-    clusters: [
-      { name, cluster: { ...clusters[0]?.cluster, server: `https://${endpoint.name}:${endpoint.port}` } },
-    ],
+    clusters: [{ name, cluster: { ...clusters[0]?.cluster, server: urlOf(endpoint) } }],
     users: [{ name, user: { token } }],
     contexts: [{ name, context: { cluster: name, user: name } }],
     'current-context': name,

@@ -17,6 +17,7 @@ import {
   withMasters,
   writeClusterConfiguration,
 } from '../look/cluster-configuration.ts'
+import { urlOf } from '../look/endpoint-choice.ts'
 import { configMapPath, type SeenCluster } from '../look/look.ts'
 import { startBalancer, stopBalancer } from './balancer.ts'
 import { startGateway, stopGateway } from './gateway.ts'
@@ -86,13 +87,11 @@ export async function nameEndpoints(context: StepContext, names: readonly string
 /** A kubelet would keep its connections past a new balancer, or through one that has just ended. Pure. */
 function needsNewConnections(seen: SeenCluster, node: HostNode, route: ApiRoute): boolean {
   const server = seen.facts.get(node.name)?.servers['kubelet.conf']
-  const isPointedNext = seen.usingOldAddress.includes(node.name) && server !== urlOf(seen)
+  const isPointedNext = seen.usingOldAddress.includes(node.name) && server !== urlOf(seen.endpoint)
   const isMoved = node.endpointAddress !== undefined && node.endpointAddress !== route.address
   const keepsBalancer = (route.targets.length === 0) === (node.targets.length === 0)
   return !isPointedNext && (isMoved || !keepsBalancer)
 }
-
-export const urlOf = ({ endpoint }: SeenCluster): string => `https://${endpoint.name}:${endpoint.port}`
 
 /** A master that no longer hears the others would claim their address too. */
 async function stopLeavingGateways(context: StepContext, { nodes }: SeenCluster): Promise<void> {
@@ -128,7 +127,7 @@ export async function useEndpoint(context: StepContext): Promise<void> {
   const seen = await context.look()
   const { endpoint, configuration, usingOldAddress } = seen
   const api = await context.api()
-  const server = urlOf(seen)
+  const server = urlOf(endpoint)
   await setServers(api, seen, { 'cluster-info': server, 'kube-proxy': server })
   if (
     usingOldAddress.includes('kube-proxy') ||

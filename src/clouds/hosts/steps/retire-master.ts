@@ -1,8 +1,9 @@
 import { apiRoute } from '../../../plan/api-route.ts'
+import { urlOf } from '../look/endpoint-choice.ts'
 import type { SeenCluster } from '../look/look.ts'
 import { markNode } from '../look/nodes.ts'
 import { stopBalancer } from './balancer.ts'
-import { restartKubeProxy, routeApi, urlOf } from './endpoint.ts'
+import { restartKubeProxy, routeApi } from './endpoint.ts'
 import { pointKubelet, restartKubelet } from './kubelet.ts'
 import { handOver, removeMember } from './members.ts'
 import { type ConnectedNode, nodesNamed, type StepContext, workingMaster } from './step-context.ts'
@@ -21,7 +22,7 @@ export async function retireMasters(context: StepContext, names: readonly string
       name,
       address: workingMaster(context, seen, node.name).node.address,
     })
-    await pointKubelet(context, leaving, urlOf(seen))
+    await pointKubelet(context, leaving, urlOf(seen.endpoint))
     await leaveControlPlane(context, seen, leaving, { keepsData: true })
     await becomeWorker(context, seen, leaving)
   }
