@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto'
-import { chown, open, readFile, realpath, rename, stat, unlink } from 'node:fs/promises'
+import { chown, open, realpath, rename, stat, unlink } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, resolve } from 'node:path'
 import { type Document, isMap, isSeq, parseDocument, Scalar, type YAMLMap, YAMLSeq } from 'yaml'
 import { HoldfastError, isErrno, messageOf } from '../common/errors.ts'
-import { makeFolder } from '../system/files.ts'
+import { makeFolder, readIfThere } from '../system/files.ts'
 import { entriesOf, type KubeconfigInput } from './kubeconfig.ts'
 import { withKubeconfigLock } from './kubeconfig-lock.ts'
 
@@ -230,15 +230,6 @@ async function followLink(file: string): Promise<string> {
   } catch (error) {
     if (!isErrno(error, 'ENOENT')) throw error
     return join(await realpath(dirname(file)), basename(file))
-  }
-}
-
-async function readIfThere(path: string): Promise<string | undefined> {
-  try {
-    return await readFile(path, 'utf8')
-  } catch (error) {
-    if (isErrno(error, 'ENOENT')) return undefined
-    throw error
   }
 }
 

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, statSync } from 'node:fs'
-import { mkdir, open, readFile, rename, rm } from 'node:fs/promises'
+import { mkdir, open, readFile, rename, rm, statfs } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { isErrno, messageOf } from '../common/errors.ts'
 
@@ -47,6 +47,10 @@ export async function readIfThere(path: string): Promise<string | undefined> {
     throw error
   }
 }
+
+/** The room on the disk of `path`, without the blocks that are reserved for root. */
+export const freeBytes = (path: string): Promise<number> =>
+  statfs(path).then(({ bavail, bsize }) => bavail * bsize)
 
 /**
  * Creates the folder `path` and its missing parents, each with `mode`, and returns the topmost one it created. Use

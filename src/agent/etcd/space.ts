@@ -1,4 +1,3 @@
-import { statfs } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../common/errors.ts'
 import { type EtcdClient, etcdClient } from '../../etcd/client.ts'
@@ -6,6 +5,7 @@ import { clientUrl } from '../../etcd/names.ts'
 import { freeSpace, type LastAttempt } from '../../etcd/space.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { diskPart } from '../../store/heartbeats.ts'
+import { freeBytes } from '../../system/files.ts'
 import type { AgentContext } from '../context.ts'
 import { readSeats } from './claim.ts'
 import { readEtcdClientPki } from './pki.ts'
@@ -34,8 +34,7 @@ export async function watchDisks({ identity, say }: AgentContext): Promise<never
   for (;;) {
     for (const etcd of ETCD_NAMES) {
       // Not mounted yet.
-      const disk = await statfs(mountPoint(etcd)).catch(() => undefined)
-      const free = disk ? disk.bavail * disk.bsize : leastFree
+      const free = await freeBytes(mountPoint(etcd)).catch(() => leastFree)
       const left = `${identity.machineId} has only ${Math.round(free / 2 ** 20)} MiB left on its disk`
       say(diskPart(etcd), free < leastFree ? left : undefined)
     }

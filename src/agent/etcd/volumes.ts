@@ -1,4 +1,4 @@
-import { mkdir, readdir, rename, stat, statfs, utimes } from 'node:fs/promises'
+import { mkdir, readdir, rename, stat, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Volume } from '../../clouds/cloud.ts'
@@ -8,7 +8,7 @@ import type { Disk } from '../../quorum/member.ts'
 import type { MemberRecord, Stamp } from '../../quorum/records.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { stampFormat } from '../../store/etcd-records.ts'
-import { syncPath } from '../../system/files.ts'
+import { freeBytes, syncPath } from '../../system/files.ts'
 import { command } from '../command.ts'
 import { type AgentContext, folders } from '../context.ts'
 import { readIfThere, writeIfChanged } from '../files.ts'
@@ -133,12 +133,12 @@ export async function lookAtDisk(etcd: EtcdName, volumeId: string, mount = mount
 async function whyNoRoom(mount: string, database: string): Promise<string | undefined> {
   const before = (await readdir(mount)).filter((name) => name.startsWith(aside)).sort()
   if (before.length === 0) return undefined
-  const { bavail, bsize } = await statfs(mount)
+  const free = await freeBytes(mount)
   const { size } = await stat(database).catch(() => ({ size: 0 }))
-  if (bavail * bsize >= size) return undefined
+  if (free >= size) return undefined
   const gib = (bytes: number) => `${(bytes / 1024 ** 3).toFixed(1)} GiB`
   return (
-    `${gib(bavail * bsize)} is free and a new copy needs ${gib(size)}: remove old data that you ` +
+    `${gib(free)} is free and a new copy needs ${gib(size)}: remove old data that you ` +
     `no longer need (${before.join(', ')} in ${mount} on this machine)`
   )
 }

@@ -1,4 +1,4 @@
-import { rename, rm, stat, statfs } from 'node:fs/promises'
+import { rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Surroundings } from '../../clouds/surroundings.ts'
 import { HoldfastError } from '../../common/errors.ts'
@@ -10,6 +10,7 @@ import { type LogEnd, readLogEnd } from '../../etcd/wal.ts'
 import { etcdToken, type MemberRecord, revisionsPerGeneration, type Stamp } from '../../quorum/records.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { stampFormat } from '../../store/etcd-records.ts'
+import { freeBytes } from '../../system/files.ts'
 import { hostLockFile, withHostLock } from '../../system/host-lock.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'
@@ -152,8 +153,7 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
 const logBytes = 2 * 64e6
 
 async function refuseFullVolume(etcd: EtcdName, machine: string, sizeBytes: number): Promise<void> {
-  const { bsize, bavail } = await statfs(mountPoint(etcd))
-  const lackingMb = Math.ceil((sizeBytes + logBytes - bsize * bavail) / 1e6)
+  const lackingMb = Math.ceil((sizeBytes + logBytes - (await freeBytes(mountPoint(etcd)))) / 1e6)
   if (lackingMb <= 0) return
   const older = await asideFolders(etcd)
   throw new HoldfastError(

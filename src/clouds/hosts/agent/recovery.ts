@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, statSync } from 'node:fs'
-import { copyFile, rename, rm, rmdir, statfs } from 'node:fs/promises'
+import { copyFile, rename, rm, rmdir } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { command } from '../../../agent/command.ts'
 import { snapshotOf } from '../../../agent/etcd/standalone.ts'
@@ -8,7 +8,7 @@ import { timeLimitMs } from '../../../common/time-limit.ts'
 import { readLogEnd } from '../../../etcd/wal.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
 import type { Copy } from '../../../quorum/recovery.ts'
-import { makeFolder } from '../../../system/files.ts'
+import { freeBytes, makeFolder } from '../../../system/files.ts'
 import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../manifests/static-pod.ts'
 import * as paths from '../paths.ts'
 import { clusterUuid, copyEtcdTools, generationOf, ownMember } from './etcd.ts'
@@ -121,8 +121,7 @@ export async function checkRoom({ sizeBytes }: { sizeBytes: number }): Promise<v
   for (const folder of folders) makeFolder(folder)
   const copies = statSync(folders[0]).dev === statSync(folders[1]).dev ? 2 : 1
   for (const folder of folders) {
-    const { bsize, bavail } = await statfs(folder)
-    const lackingMb = Math.ceil((copies * sizeBytes + reserveBytes - bsize * bavail) / 1e6)
+    const lackingMb = Math.ceil((copies * sizeBytes + reserveBytes - (await freeBytes(folder))) / 1e6)
     if (lackingMb > 0)
       throw new HoldfastError(
         'member-not-rebuilt',

@@ -1,5 +1,5 @@
 import { constants, existsSync } from 'node:fs'
-import { access, mkdir, mkdtemp, readFile, rm, stat, statfs } from 'node:fs/promises'
+import { access, mkdir, mkdtemp, readFile, rm, stat } from 'node:fs/promises'
 import { arch, freemem, homedir, totalmem } from 'node:os'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -10,6 +10,7 @@ import { connectionRemedy } from '../../../assets/remedies.ts'
 import { HoldfastError, messageOf, type Problem } from '../../../common/errors.ts'
 import { HostCommandError } from '../../../exec/host.ts'
 import { localHost } from '../../../exec/local.ts'
+import { freeBytes } from '../../../system/files.ts'
 import type { Home } from '../../../system/home.ts'
 import { isUnderSudo } from '../../../system/permission.ts'
 import type { FolderFacts, Wanted } from './disk.ts'
@@ -117,10 +118,7 @@ async function folderFacts(path: string, what: FolderFacts['what']): Promise<Fol
     () => true,
     () => false,
   )
-  const free = await statfs(there).then(
-    ({ bavail, bsize }) => bavail * bsize,
-    () => undefined,
-  )
+  const free = await freeBytes(there).catch(() => undefined)
   const device = await stat(there).then(
     ({ dev }) => dev,
     () => undefined,
