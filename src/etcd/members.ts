@@ -3,6 +3,7 @@ import { HoldfastError } from '../common/errors.ts'
 import { timeLimitMs } from '../common/time-limit.ts'
 import { untilClear } from '../common/until.ts'
 import type { Host } from '../exec/host.ts'
+import { isNearlyFull } from '../quorum/space.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { type EtcdClient, EtcdError, type EtcdMember, type EtcdStatus } from './client.ts'
 import { type EtcdAccess, type EtcdMaster, etcdClients } from './view.ts'
@@ -11,8 +12,6 @@ const answerTimeoutMs = 5_000
 const pollMs = 500
 /** etcd refuses to remove a member while another one was connected for less than five seconds. */
 const settleTimeoutMs = 60_000
-/** A database that takes more of its quota would soon be full again. */
-const fullShare = 0.9
 
 export interface Defragmented {
   etcd: EtcdName
@@ -151,8 +150,7 @@ export function etcdMembers({ names, identity, masters }: EtcdAccess): EtcdMembe
         if (!next) {
           // A member that is still full raises it again at the next write.
           const leader = answers.find(leads)?.client
-          for (const alarm of (await leader?.alarms()) ?? [])
-            if (alarm.type === 'NOSPACE') await leader?.disarm(alarm)
+          if (leader) await disarmNoSpace(leader)
           return done
         }
         const { client, machine, status } = next
@@ -180,15 +178,19 @@ export function etcdMembers({ names, identity, masters }: EtcdAccess): EtcdMembe
       for (const etcd of names) {
         const answers = await ask(etcd)
         const roomy = answers.filter(
-          ({ machine, status }) => status.dbSizeBytes < fullShare * (machine.quotaBytes?.[etcd] ?? 0),
+          ({ machine, status }) => !isNearlyFull(status.dbSizeBytes, machine.quotaBytes?.[etcd] ?? 0),
         )
         const leader = answers.find(leads)?.client
         if (!leader || roomy.length < (await leader.memberList()).members.length) continue
-        for (const alarm of await leader.alarms()) if (alarm.type === 'NOSPACE') await leader.disarm(alarm)
+        await disarmNoSpace(leader)
       }
     },
     close: clients.close,
   }
+}
+
+async function disarmNoSpace(leader: EtcdClient): Promise<void> {
+  for (const alarm of await leader.alarms()) if (alarm.type === 'NOSPACE') await leader.disarm(alarm)
 }
 
 /**
