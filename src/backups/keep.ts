@@ -41,6 +41,7 @@ export async function keepBackup(
       remedy: 'Take another backup.',
     })
   }
+  // In the local cloud, the agent hashed its own file and then sent it here in parts.
   refuseDamaged(taken, await sha256OfFile(snapshot), snapshot)
   const declared = recordIn(state, keys.clusterSpec)
   const spec =

@@ -98,6 +98,7 @@ export async function restoreBackup(
   const { before, restored } = await withOperationLock(operation, cluster, async (lock) => {
     const plan = await planRestore(operation, cluster, id, options)
     refuseRivals(plan.left)
+    // The rebuild checks this too, but only after the backup is taken and the restore is recorded as begun.
     await plan.left.checkRoom(plan.backup.sizeBytes)
     const taken = await rememberPresent(operation, plan, options)
     const result = await journalled(store, cluster, 'restore', () =>
