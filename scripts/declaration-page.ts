@@ -6,6 +6,8 @@ interface Schema {
   type?: string
   description?: string
   default?: unknown
+  /** Ours: what the column "Type" says. The field's parts get no rows. */
+  typeName?: string
   const?: string
   enum?: string[]
   anyOf?: Schema[]
@@ -59,7 +61,11 @@ const section = (schema: Schema): string =>
 function rows({ properties = {}, required = [] }: Schema, prefix: string): string[] {
   return Object.entries(properties).flatMap(([name, field]) => {
     const path = `${prefix}${name}`
-    const inner = field.items ? rows(field.items, `${path}[].`) : rows(field, `${path}.`)
+    const inner = field.typeName
+      ? []
+      : field.items
+        ? rows(field.items, `${path}[].`)
+        : rows(field, `${path}.`)
     if (inner.length > 0 && !field.description) return inner
     const preset = field.default === undefined ? '' : `\`${String(field.default)}\``
     const cells = [`\`${path}\``, typeOf(field), required.includes(name) ? 'required' : preset]
@@ -68,6 +74,7 @@ function rows({ properties = {}, required = [] }: Schema, prefix: string): strin
 }
 
 function typeOf(field: Schema): string {
+  if (field.typeName) return field.typeName
   const choices = field.const === undefined ? field.enum : [field.const]
   if (choices) return choices.map((choice) => `\`${choice}\``).join(', ')
   if (field.anyOf) return field.anyOf.map(typeOf).join(' or ')

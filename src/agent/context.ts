@@ -1,4 +1,5 @@
 import type { Identity, Surroundings } from '../clouds/surroundings.ts'
+import type { SettingsRecord } from '../settings/record.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import type { RememberingStore } from './remembering-store.ts'
 import type { WorkloadsExtras } from './workloads/context.ts'
@@ -22,6 +23,8 @@ export interface AgentContext {
   /** Something happened, so `store` must not repeat old answers. `say` with a reason does this, too. */
   wake(): void
   cluster: ClusterSpec
+  /** The declared settings that this machine was created with. */
+  settings: SettingsRecord
   /** Why each part waits, for the heartbeat and for `logs`: part → last reason; undefined when it is done. */
   say(part: string, reason: string | undefined): void
 }

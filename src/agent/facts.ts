@@ -3,6 +3,7 @@ import { totalmem } from 'node:os'
 import type { Identity } from '../clouds/surroundings.ts'
 import type { MasterFacts } from '../controlplane/kubeadm-config.ts'
 import { controlPlaneTaint } from '../controlplane/master-taint.ts'
+import { declaredKubeletFlags } from '../settings/kubelet.ts'
 import { largestSize } from '../spec/aws.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { parseStoredGroup } from '../store/declarations.ts'
@@ -36,7 +37,7 @@ export async function nodeFacts(context: AgentContext): Promise<MasterFacts> {
     zone: identity.zone,
     address: identity.address,
     providerId: identity.providerId,
-    kubeletFlags: identity.kubeletFlags,
+    kubeletFlags: { ...identity.kubeletFlags, ...declaredKubeletFlags(context.settings.settings) },
     endpoint: identity.endpoint,
     tokenIssuer: identity.settings.tokenIssuer,
     resolvConf: resolved ? resolvedConf : '/etc/resolv.conf',

@@ -13,6 +13,8 @@ import {
 } from '../controlplane/kubeadm-config.ts'
 import type { SecretsKeys } from '../pki/secrets-keys.ts'
 import { controllers } from '../quorum/components.ts'
+import type { ComponentField } from '../settings/component.ts'
+import { COMPONENT_FIELDS, COMPONENTS } from '../spec/settings/types.ts'
 import type { ClusterSpec } from '../spec/types.ts'
 import { keepServedCertificate } from './certificates/authorities.ts'
 import { useRotatingCertificate } from './certificates/rotating-certificate.ts'
@@ -92,11 +94,13 @@ export async function writeApiserverFiles(cluster: ClusterSpec, secretsKeys: Sec
 /**
  * Creates this master's certificates, kubeconfigs and kubelet configuration, and starts kubelet.
  * @param beforeStart called when the kubeconfigs are there, unless all this was done since the boot.
+ * @param adjust gives a manifest of kubeadm the declared settings.
  */
 export async function startKubelet(
   facts: MasterFacts,
   progress: (reason: string) => void,
   beforeStart: () => Promise<void>,
+  adjust: (field: ComponentField, manifest: string) => Promise<string>,
 ): Promise<void> {
   await forgetOldAddress(facts.address)
   const config = renderInitConfiguration(facts, folders.patches)
@@ -117,6 +121,10 @@ export async function startKubelet(
   await kubeadmInit(new Set(['kubelet-start']))
   await closeKubeletConfig()
   await renderManifests()
+  for (const field of COMPONENT_FIELDS) {
+    const file = join(rendered, `${COMPONENTS[field]}.yaml`)
+    await writeIfChanged(file, await adjust(field, await readFile(file, 'utf8')))
+  }
   await writeDurably(prepared, wanted)
 }
 

@@ -17,6 +17,8 @@ import { routeServices } from './node/pod-network.ts'
 import { collectGarbage, print, printAnswer, runProgram, say, waiting } from './program.ts'
 import { provenMachines } from './proven-machines.ts'
 import { type RememberingStore, rememberingStore } from './remembering-store.ts'
+import { watchFirstStart } from './settings/first-start.ts'
+import { takeSettings } from './settings/own-settings.ts'
 import { keepStopped } from './stopped.ts'
 import { feedWatchdog } from './watchdog.ts'
 import { runWorker } from './worker.ts'
@@ -48,6 +50,11 @@ async function start(open: () => Promise<Surroundings>): Promise<void> {
   )
   say('cluster', undefined)
   const cluster = asCreated(declared, identity)
+  const tell: AgentContext['say'] = (part, reason) => {
+    if (reason !== undefined) resting.wake()
+    say(part, reason)
+  }
+  const settings = await takeSettings({ identity, store, cluster, say: tell })
   const context: AgentContext = {
     workloads: superviseWorkloads({ identity, cluster, say }),
     identity,
@@ -56,11 +63,10 @@ async function start(open: () => Promise<Surroundings>): Promise<void> {
     store,
     wake: resting.wake,
     cluster,
-    say(part, reason) {
-      if (reason !== undefined) resting.wake()
-      say(part, reason)
-    },
+    settings,
+    say: tell,
   }
+  void watchFirstStart({ identity, say })
   void loadImages(context)
   void routeServices(context)
   void keepStopped(context)

@@ -41,6 +41,7 @@ import { reportOwnHealth } from './node/own-health.ts'
 import { keepOwnNode } from './node/own-node.ts'
 import { keepRegistered } from './node/registration.ts'
 import { seedNodeIfStuck } from './node/seed-node.ts'
+import { withSettings } from './settings/own-settings.ts'
 import { isMissing, isStopped, stopForGood } from './stopped.ts'
 import { tick } from './tick.ts'
 
@@ -89,6 +90,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
       await nodeFacts(context),
       (reason) => context.say('kubelet', reason),
       () => borrowOtherApiservers(context),
+      (field, manifest) => withSettings(context, field, manifest),
     )
   await until(context, 'kubelet', prepare, longestPauseMs)
   const kubeletSince = performance.now()

@@ -15,7 +15,7 @@ export type ClusterState = Record<string, string>
  * Everything that cannot be recreated. Locks, journals and heartbeats belong to machines and commands that no longer
  * exist.
  */
-const parts = ['cluster.yaml', 'groups/', 'pki/', 'etcd/', 'seats/']
+const parts = ['cluster.yaml', 'groups/', 'pki/', 'etcd/', 'seats/', 'settings/']
 
 /** `backup` ties the copy to one snapshot. */
 const copyFormat = jsonFormat(

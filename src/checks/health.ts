@@ -3,7 +3,7 @@ import type { Machine } from '../clouds/cloud.ts'
 import { messageOf } from '../common/errors.ts'
 import type { EtcdHealth, Health, MachineHealth } from '../plan/health.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
-import { stoppedOnPurpose } from '../store/heartbeats.ts'
+import { crashingPart, type Heartbeat, stoppedOnPurpose } from '../store/heartbeats.ts'
 import type { CheckContext } from './context.ts'
 import { isTrue, type Node } from './kube-shapes.ts'
 import { clusterChecks } from './list.ts'
@@ -22,7 +22,7 @@ export async function lookAtHealth(context: CheckContext): Promise<Health> {
   ])
   const seen: Seen = { failing, etcd, nodes: typeof nodes === 'string' ? undefined : nodes }
   const machines = inventory.machines.map(async (machine) =>
-    machineHealth(machine, seen, stoppedOnPurpose(await context.heartbeat(machine.id)).length > 0),
+    machineHealth(machine, seen, await context.heartbeat(machine.id)),
   )
   const counts = Map.groupBy(inventory.machines, ({ group }) => group)
   return {
@@ -62,13 +62,20 @@ async function etcdHealth(context: CheckContext, name: EtcdName): Promise<EtcdHe
   }
 }
 
-function machineHealth(machine: Machine, { failing, etcd, nodes }: Seen, isStopped: boolean): MachineHealth {
+function machineHealth(
+  machine: Machine,
+  { failing, etcd, nodes }: Seen,
+  heartbeat: Heartbeat | undefined,
+): MachineHealth {
+  const isStopped = stoppedOnPurpose(heartbeat).length > 0
+  const crash = heartbeat?.waiting[crashingPart]
   const { id, group, role, state } = machine
   const silent = role === 'master' ? ETCD_NAMES.filter((name) => !etcd[name].working.includes(id)) : []
   const node = nodes?.find(({ metadata }) => metadata?.name === id)
   const isUnready = nodes !== undefined && !isTrue(node, 'Ready')
   const [fault] = [
     ...(state === 'running' ? [] : [`it is ${state}`]),
+    ...(crash === undefined ? [] : [crash]),
     ...silent.map((name) => `its member of etcd ${name} does not work`),
     ...failing.flatMap(({ reason }) => reason.split('; ').filter((part) => names(part, id))),
     ...(isStopped && isUnready ? ['it is not Ready, and components are stopped on purpose'] : []),
@@ -79,6 +86,7 @@ function machineHealth(machine: Machine, { failing, etcd, nodes }: Seen, isStopp
     ...(fault === undefined ? {} : { fault: fault.slice(0, longestFault) }),
     ...(fault !== undefined && isIdle ? { isDown: true } : {}),
     ...(isStopped ? { isStopped } : {}),
+    ...(crash === undefined ? {} : { crash }),
   }
 }
 

@@ -1,6 +1,7 @@
 import type { Check } from './check.ts'
 import { apiserversReady, corednsAvailable, kubeProxyPods } from './components.ts'
 import { etcdVoters } from './etcd.ts'
+import { componentsStarted } from './first-start.ts'
 import { founding } from './founding.ts'
 import { balancerTargets, endpointReady, machinesRunning } from './machines.ts'
 import { kubeletsReached, mastersReady, workersReady } from './nodes.ts'
@@ -16,6 +17,7 @@ export const clusterChecks: readonly Check[] = [
   mastersReady,
   workersReady,
   apiserversReady,
+  componentsStarted,
   kubeletsReached,
   kubeProxyPods,
   corednsAvailable,

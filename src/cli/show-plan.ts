@@ -54,7 +54,7 @@ export function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, stat
 
 function markOf({ action }: PlanStep, colours: Colours): string {
   if (/^(delete|remove|terminate|retire)/.test(action)) return colours.red('-')
-  return /^(replace|upgrade|uncordon)/.test(action) ? colours.yellow('~') : colours.green('+')
+  return /^(replace|upgrade|uncordon|store)/.test(action) ? colours.yellow('~') : colours.green('+')
 }
 
 /** Machines that the plan leaves unchanged because it replaces none. */

@@ -4,7 +4,9 @@ import type { Report } from '../common/events.ts'
 import type { Host } from '../exec/host.ts'
 import type { ComponentName } from '../quorum/components.ts'
 import type { TokenIssuer } from '../spec/service-accounts.ts'
+import type { Fingerprint } from '../spec/settings/of-group.ts'
 import type { ClusterSpec, Declaration, EtcdName, Role } from '../spec/types.ts'
+import type { HostsAction } from './hosts-actions.ts'
 
 /**
  * The operator's side of a cloud. Everything is found by the cluster's name, so an interrupted command can be
@@ -206,29 +208,7 @@ export type CloudStep = StepWords &
 
 /** One step towards the declared masters of a cluster on existing hosts; see `src/plan/convert.ts`. */
 export interface ChangeHosts {
-  action:
-    | 'install-programs'
-    | 'found-cluster'
-    | 'join-hosts'
-    | 'prepare-masters'
-    | 'certify-masters'
-    | 'name-endpoint'
-    | 'use-endpoint'
-    | 'add-members'
-    | 'start-masters'
-    | 'retire-master'
-    | 'guard-etcd'
-    | 'renew-certificates'
-    | 'upgrade-node'
-    | 'remove-host'
-    | 'uncordon-hosts'
-    | 'check-balancer'
-    | 'compare-members'
-    | 'copy-agent'
-    | 'start-agent'
-    | 'restore-endpoint'
-    | 'undo-master'
-    | 'restore-hosts'
+  action: HostsAction
   nodes: readonly string[]
   /** Members of etcd that vote after this step. */
   votersAfter: number
@@ -237,8 +217,9 @@ export interface ChangeHosts {
 }
 
 /** One step of a plan. Steps run one after the other, except those marked `beside`. */
-export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep | BackupStep
-type BackupStep = StepWords & { action: 'set-backup-destination' }
+export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep | RecordStep
+/** Changes a record in the state store that machines follow. */
+type RecordStep = StepWords & { action: 'set-backup-destination' | 'store-settings' }
 
 /** Moves pods and leadership away, and terminates the machine. */
 export type NodeStep = StepWords & {
@@ -264,7 +245,9 @@ export type EtcdStep = StepWords & {
 export type UncordonStep = StepWords & { action: 'uncordon-node'; node: string }
 
 export const isCloudStep = (step: PlanStep): step is CloudStep =>
-  !['replace-machine', 'remove-member', 'uncordon-node', 'set-backup-destination'].includes(step.action)
+  !['replace-machine', 'remove-member', 'uncordon-node', 'set-backup-destination', 'store-settings'].includes(
+    step.action,
+  )
 
 /** A machine's settings at boot. They contain no secrets. */
 export interface UserData {
@@ -296,4 +279,6 @@ export interface MachineSettings {
   podSecurity?: ClusterSpec['spec']['podSecurity']
   /** Masters only. */
   tokenIssuer?: TokenIssuer
+  /** Names the record with its declared settings, if it has any. */
+  fingerprint?: Fingerprint
 }

@@ -1,4 +1,4 @@
-import { stoppedFolder } from '../common/constants.ts'
+import { registriesFolder, stoppedFolder } from '../common/constants.ts'
 
 /**
  * How systemd runs the agent, on every cloud. A small heap, one arena, few threads and no top-tier compiler keep it
@@ -47,6 +47,8 @@ disabled_plugins = ['io.containerd.nri.v1.nri', 'io.containerd.tracing.processor
   snapshotter = 'overlayfs'
   [plugins.'io.containerd.cri.v1.images'.pinned_images]
     sandbox = '${sandboxImage}'
+  [plugins.'io.containerd.cri.v1.images'.registry]
+    config_path = '${registriesFolder}'
 
 [plugins.'io.containerd.cri.v1.runtime']
   restrict_oom_score_adj = true

@@ -23,6 +23,7 @@ export const settingsShape: Shape<MachineSettings> = object<MachineSettings>({
   etcdQuotaBytes: optional(object({ main: number, events: number })),
   podSecurity: optional(oneOf('warn', 'baseline', 'restricted')),
   tokenIssuer: optional(object({ url: string, signs: boolean })),
+  fingerprint: optional(mapOf(string)),
 })
 
 /** Each cloud stores user data inside a record of its own, which has the version. */

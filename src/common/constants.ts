@@ -36,3 +36,6 @@ export const nodeLeasesPath = '/apis/coordination.k8s.io/v1/namespaces/kube-node
 
 /** On the objects that Holdfast installs in a cluster, with the name of their component. */
 export const installedLabel = 'holdfast.dev/installed'
+
+/** Where containerd finds the mirrors of each registry. */
+export const registriesFolder = '/etc/containerd/certs.d'

@@ -40,6 +40,15 @@ const leaderElection = {
   'leader-elect-retry-period': '1s',
 }
 
+export const auditLogFlags = {
+  'audit-log-path': `${auditFolder}/audit.log`,
+  'audit-log-maxage': '30',
+  'audit-log-maxbackup': '10',
+  'audit-log-maxsize': '100',
+  // Ten old logs take about as much space as the current one.
+  'audit-log-compress': 'true',
+}
+
 /** The apiserver's flags that the CIS benchmark asks for; docs/security.md lists its items. */
 const apiserverHardening = {
   profiling: 'false',
@@ -51,12 +60,7 @@ const apiserverHardening = {
   'encryption-provider-config-automatic-reload': 'true',
   'service-account-extend-token-expiration': 'false',
   'audit-policy-file': `${apiserverFolder}/audit-policy.json`,
-  'audit-log-path': `${auditFolder}/audit.log`,
-  'audit-log-maxage': '30',
-  'audit-log-maxbackup': '10',
-  'audit-log-maxsize': '100',
-  // Ten old logs take about as much space as the current one.
-  'audit-log-compress': 'true',
+  ...auditLogFlags,
 }
 
 const apiserverVolumes = [

@@ -5,6 +5,8 @@ import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 export interface MachineHealth extends Pick<Machine, 'id' | 'group' | 'role'> {
   /** What is wrong with it. */
   fault?: string
+  /** The error of a component that has never worked on it, and keeps failing. */
+  crash?: string
   /** Ending it takes nothing from the cluster: a worker that is not a ready node, or a master without a working member. */
   isDown?: true
   /** An operator stopped one of its components. */

@@ -1,14 +1,17 @@
 import type { Inventory, Machine, MachineSettings, UserData } from '../clouds/cloud.ts'
 import { defaultRootVolumeGib } from '../spec/aws.ts'
 import { tokenIssuerOf } from '../spec/service-accounts.ts'
+import { changedSettings, fingerprintOf } from '../spec/settings/of-group.ts'
 import type { Declaration, InstanceGroupSpec } from '../spec/types.ts'
 
 /** The settings for a group's new machines. */
 export function userDataFor(
-  { cluster }: Pick<Declaration, 'cluster'>,
+  declaration: Omit<Declaration, 'groups'>,
   group: InstanceGroupSpec,
   agentSha256: string,
 ): UserData & { settings: MachineSettings } {
+  const { cluster } = declaration
+  const fingerprint = fingerprintOf(declaration, group)
   const machineType = group.spec.mixedInstancesPolicy?.instances?.[0] ?? group.spec.machineType
   const { role, seat, image, rootVolumeSizeGib, rawDisks, nodeLabels, taints } = group.spec
   const { api, etcd, kubernetesVersion, podSecurity } = cluster.spec
@@ -27,6 +30,7 @@ export function userDataFor(
       ...(rawDisks?.length ? { rawDisks } : {}),
       nodeLabels,
       taints,
+      ...(fingerprint && { fingerprint }),
       ...(role === 'master'
         ? {
             apiNames: [...(api.dnsName === undefined ? [] : [api.dnsName]), ...api.extraNames],
@@ -61,6 +65,7 @@ export function differences(told: UserData, wanted: UserData): string[] {
   return [
     ...difference('Kubernetes', told.kubernetesVersion, wanted.kubernetesVersion),
     ...(had && gets ? compared.flatMap(([what, of]) => difference(what, of(had), of(gets))) : []),
+    ...changedSettings(had?.fingerprint, gets?.fingerprint),
     ...(told.agentSha256 === wanted.agentSha256 ? [] : ['agent']),
   ]
 }
@@ -82,6 +87,8 @@ export interface OutdatedMachine {
   machine: Machine
   /** See `differences`. */
   differences: string[]
+  /** Its successor's components get another version or other settings. */
+  isTrial: boolean
 }
 
 /** Machines that were created from other settings than their group has now. Pure. */
@@ -95,7 +102,12 @@ export function outdatedMachines(
   )
   return machines.flatMap((machine) => {
     const data = wanted.get(machine.group)
-    const found = data && machine.userData ? differences(machine.userData, data) : []
-    return found.length > 0 ? [{ machine, differences: found }] : []
+    const told = machine.userData
+    if (!data || !told) return []
+    const found = differences(told, data)
+    const isTrial =
+      told.kubernetesVersion !== data.kubernetesVersion ||
+      changedSettings(told.settings?.fingerprint, data.settings.fingerprint).length > 0
+    return found.length > 0 ? [{ machine, differences: found, isTrial }] : []
   })
 }

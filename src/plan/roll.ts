@@ -20,6 +20,8 @@ export interface Roll {
   tookMaster: boolean
   /** Whether a worker's successor has to prove that new machines work. */
   tookWorker: boolean
+  /** New machines get another version or other settings, so a component that crashes there will not recover. */
+  isTrial: boolean
   /** Kubernetes is not asked. */
   cloudOnly: boolean
 }
@@ -28,6 +30,8 @@ export interface Roll {
 export interface Obstacle {
   title: string
   reason: string
+  /** Waiting would not help. */
+  isFinal?: true
 }
 
 const replacements = (steps: readonly PlanStep[]): NodeStep[] =>
@@ -41,7 +45,11 @@ export function beginRoll(
   steps: readonly PlanStep[],
   { machines }: Pick<Inventory, 'machines'>,
   health: Health | undefined,
-  { outdated, cloudOnly }: { outdated: readonly string[]; cloudOnly: boolean },
+  {
+    outdated,
+    cloudOnly,
+    isTrial = false,
+  }: { outdated: readonly string[]; cloudOnly: boolean; isTrial?: boolean },
 ): Roll {
   const replaced = replacements(steps)
   const planned = replaced.map(({ machine }) => machine)
@@ -60,6 +68,7 @@ export function beginRoll(
     checks: health?.failing.map(({ name }) => name) ?? [],
     tookMaster: false,
     tookWorker: successors.some(({ id, role }) => role === 'node' && broken.includes(id)),
+    isTrial,
     cloudOnly,
   }
 }
@@ -82,9 +91,10 @@ export function afterSteps(roll: Roll, steps: readonly PlanStep[]): Roll {
   }
 }
 
-/** A check that has passed once has to keep passing. */
-export const afterLook = (roll: Roll, { failing }: Health): Roll => ({
+/** A check that has passed once has to keep passing. During an alarm, apiservers crash whatever their settings. */
+export const afterLook = (roll: Roll, { failing, etcd }: Health): Roll => ({
   ...roll,
+  isTrial: roll.isTrial && !etcd.main.alarm,
   checks: roll.checks.filter((name) => failing.some((check) => check.name === name)),
 })
 
@@ -122,7 +132,11 @@ export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] 
   const hasOldMaster = health.machines.some((machine) => machine.role === 'master' && isOld(machine))
   if (hasAlarm && (takesMaster || (next === 'end' && hasOldMaster))) return [...missing, ...voting, ...quorum]
 
-  const faults = watched.flatMap(({ id, fault }) => titled(`Machine ${id} works`, fault))
+  const faults = watched.flatMap(({ id, fault, crash }): Obstacle[] =>
+    crash === undefined || !roll.isTrial
+      ? titled(`Machine ${id} works`, fault)
+      : [{ title: `Machine ${id} does not work`, reason: crash, isFinal: true }],
+  )
   // One broken machine can make almost any check fail.
   const isExplained = hasOldFault(roll, health) || taken.some(({ fault }) => fault !== undefined)
   const checks = isExplained ? [] : health.failing.filter(({ name }) => !roll.checks.includes(name))

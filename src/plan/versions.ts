@@ -4,6 +4,8 @@ import { compareVersions, minorOf, versionNumbers } from '../spec/kubernetes-ver
 
 export { compareVersions, minorOf } from '../spec/kubernetes-version.ts'
 
+const path = 'cluster.spec.kubernetesVersion'
+
 /** The oldest Kubernetes that a master's machine was created with; undefined while there is none. */
 export const oldestMaster = ({ machines }: Pick<Inventory, 'machines'>): string | undefined =>
   machines
@@ -11,8 +13,8 @@ export const oldestMaster = ({ machines }: Pick<Inventory, 'machines'>): string 
     .sort(compareVersions)[0]
 
 /**
- * Why the machines cannot change to this version of Kubernetes. Control planes go up one minor version at a time and
- * never down (https://kubernetes.io/releases/version-skew-policy/).
+ * Why the machines cannot change to this version of Kubernetes. Control planes go up one minor version at a time, and
+ * down only to another patch (https://kubernetes.io/releases/version-skew-policy/).
  */
 export function upgradeProblems(
   wanted: string,
@@ -20,15 +22,24 @@ export function upgradeProblems(
 ): Problem[] {
   // While every machine is stopped, its group knows.
   const source = inventory.machines.length > 0 ? inventory.machines : inventory.groups
-  return versionProblems(
-    wanted,
-    source.flatMap(({ userData }) => (userData ? [userData.kubernetesVersion] : [])),
-  )
+  const running = source.flatMap(({ userData }) => (userData ? [userData.kubernetesVersion] : []))
+  const isLaterPatch = (one: string): boolean =>
+    minorOf(one) === minorOf(wanted) && compareVersions(one, wanted) > 0
+  const later = running.find(isLaterPatch)
+  const message = `Kubernetes goes back from ${later} to ${wanted}`
+  return [
+    ...versionProblems(
+      wanted,
+      running.map((one) => (isLaterPatch(one) ? wanted : one)),
+    ),
+    ...(later
+      ? [{ severity: 'warning', path, message, remedy: `If you did not mean that, write ${later}.` } as const]
+      : []),
+  ]
 }
 
 /** Why a cluster that runs these versions cannot change to another one. */
 export function versionProblems(wanted: string, running: readonly string[]): Problem[] {
-  const path = 'cluster.spec.kubernetesVersion'
   const told = running.toSorted(compareVersions)
   const [oldest, newest] = [told[0], told.at(-1)]
   if (oldest === undefined || newest === undefined) return []

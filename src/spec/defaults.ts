@@ -2,6 +2,7 @@ import { kubernetes, ports } from '../common/constants.ts'
 import { etcdDefaults } from './etcd-defaults.ts'
 import { withoutV } from './kubernetes-version.ts'
 import type { ClusterInput, InstanceGroupInput } from './schema.ts'
+import { CLUSTER_SETTINGS, settingsIn } from './settings/types.ts'
 import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
 import { freeRange } from './validate-ranges.ts'
 
@@ -68,12 +69,14 @@ export function clusterWithDefaults(
       etcd: {
         main: { ...etcd.main, ...given(spec.etcd?.main ?? {}) },
         events: { ...etcd.events, ...given(spec.etcd?.events ?? {}) },
+        ...settingsIn(spec.etcd ?? {}, ['extraArgs']),
       },
       podSecurity: spec.podSecurity ?? 'warn',
       ...(spec.dnsZone === undefined ? {} : { dnsZone: spec.dnsZone }),
       cloudLabels: spec.cloudLabels ?? {},
       addons: { storage: true, loadBalancer: true, metricsServer: true, ...given(spec.addons ?? {}) },
       ...(spec.backups === undefined ? {} : { backups: given(spec.backups) }),
+      ...settingsIn(spec, CLUSTER_SETTINGS),
       ...(spec.aws === undefined && uuid === undefined ? {} : { aws: given({ uuid, ...spec.aws }) }),
       ...(spec.hosts === undefined ? {} : { hosts: spec.hosts.map((host) => given(host)) }),
       ...(spec.balancer === undefined ? {} : { balancer: given(spec.balancer) }),

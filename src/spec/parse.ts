@@ -11,6 +11,7 @@ import { nearest } from './nearest.ts'
 import { networkingChoice } from './networking.ts'
 import { clusterSchema, instanceGroupSchema } from './schema.ts'
 import { kindOf, schemaProblems, valueAt } from './schema-problems.ts'
+import { settleSettings } from './settings/settle.ts'
 import { API_VERSION, type ClusterSpec, type InstanceGroupSpec, type Role } from './types.ts'
 import { withoutFaults } from './without-faults.ts'
 import { type Path, type Position, readYaml, type YamlDocument } from './yaml-source.ts'
@@ -122,6 +123,7 @@ function parseOne(
     problems.push(problem(['apiVersion'], `apiVersion cannot be ${kindOf(version)}`, `Write ${API_VERSION}.`))
     value.apiVersion = API_VERSION
   }
+  settleSettings(value.spec, document.locate([]).file)
   if (kind === 'Cluster') {
     problems.push(...settleNetworking(value, problem))
     settleRoles(value)

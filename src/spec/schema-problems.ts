@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import type { Problem } from '../common/errors.ts'
 import { nearest, orList } from './nearest.ts'
+import { secretRemedy } from './settings/schema.ts'
 import { type Path, pathText, type YamlDocument } from './yaml-source.ts'
 
 /** Names in kops and Kubernetes for fields that have another name here. */
@@ -21,7 +22,14 @@ const otherWords: Record<string, string> = {
   nonMasqueradeCIDR: 'podCidr',
   serviceClusterIPRange: 'serviceCidr',
   networkCIDR: 'machineCidr',
-  kubeProxy: 'addons',
+  kubeAPIServer: 'apiServer',
+  kubeControllerManager: 'controllerManager',
+  kubeScheduler: 'scheduler',
+  fileAssets: 'files',
+  hooks: 'bootScripts',
+  sysctlParameters: 'sysctls',
+  egressProxy: 'httpProxy',
+  local: 'extraArgs',
   kubeDNS: 'addons',
 }
 
@@ -122,6 +130,7 @@ function describeIssue(
           : `Write ${orList(values)}.`,
     }
   }
+  if (issue.message === secretRemedy) return { message: `${name} must be a reference`, remedy: secretRemedy }
   // Such fields name what they accept.
   if (issue.code === 'invalid_union' || issue.code === 'invalid_format')
     return { message: `${name} cannot be ${kindOf(value)}`, remedy: issue.message }

@@ -1,13 +1,14 @@
 import { z } from 'zod'
-import { defaultBackupInterval, defaultRetention } from './backups.ts'
 import { BALANCER_KINDS } from './balancer.ts'
 import { etcdDefaults, GIB } from './etcd-defaults.ts'
 import { DNS_LABEL, DNS_NAME } from './names.ts'
 import { NETWORKING_KINDS } from './networking.ts'
-import { DURATION, defaultRepairAfter } from './repair.ts'
+import { defaultRepairAfter } from './repair.ts'
 import { awsGroupFields, awsSchema } from './schema-aws.ts'
-import { count, text } from './schema-fields.ts'
-import { API_VERSION, type EtcdName, type Retention } from './types.ts'
+import { backupsSchema } from './schema-backups.ts'
+import { count, duration, text } from './schema-fields.ts'
+import { args, clusterSettingsFields, nodeSettingsFields } from './settings/schema.ts'
+import { API_VERSION, type EtcdName } from './types.ts'
 
 /*
  * The file format: structure and types only. `validate.ts` checks how values fit together (ranges, zones,
@@ -19,15 +20,6 @@ const countOrShare = (description: string, preset: number) => {
   const error = 'Write a number of machines, or a share of the group such as 25%.'
   const share = z.string().regex(/^\d+%$/, { error })
   return z.union([z.int().nonnegative(), share], { error }).meta({ description, default: preset })
-}
-
-const duration = (description: string, preset: string) => {
-  const error = 'Write a duration such as 90s, 5m or 1h.'
-  return z
-    .string({ error })
-    .regex(new RegExp(DURATION), { error })
-    .meta({ description, default: preset })
-    .optional()
 }
 
 const etcd = (name: EtcdName) =>
@@ -47,23 +39,6 @@ const etcd = (name: EtcdName) =>
     .optional()
 
 const addon = (description: string) => z.boolean().meta({ description, default: true }).optional()
-
-const kept = (period: keyof Retention) =>
-  count(`How many ${period} backups are kept.`, { minimum: 0, default: defaultRetention[period] }).optional()
-
-const backups = z
-  .strictObject({
-    interval: duration('How often masters back up etcd: from 5m to 24h.', defaultBackupInterval),
-    retention: z
-      .strictObject({ hourly: kept('hourly'), daily: kept('daily'), weekly: kept('weekly') })
-      .optional(),
-    destination: text(
-      'Gets a copy of each backup: `s3://BUCKET/FOLDER`, or a folder on the local cloud.',
-    ).optional(),
-    endpoint: text("The bucket's server if it is not AWS, such as `https://s3.example.com`.").optional(),
-    region: text("The bucket's region, if its server needs one.", { pattern: '^[\\w-]+$' }).optional(),
-  })
-  .meta({ description: 'Automatic backups.' })
 
 export const clusterSchema = z
   .strictObject({
@@ -144,7 +119,13 @@ export const clusterSchema = z
               .optional(),
           })
           .optional(),
-        etcd: z.strictObject({ main: etcd('main'), events: etcd('events') }).optional(),
+        etcd: z
+          .strictObject({
+            main: etcd('main'),
+            events: etcd('events'),
+            extraArgs: args('Flags of every member of etcd.'),
+          })
+          .optional(),
         podSecurity: z
           .enum(['warn', 'baseline', 'restricted'])
           .meta({
@@ -172,7 +153,8 @@ export const clusterSchema = z
             description: 'Existing hosts always have kube-proxy and CoreDNS. `adopt` turns the others off.',
           })
           .optional(),
-        backups: backups.optional(),
+        backups: backupsSchema.optional(),
+        ...clusterSettingsFields,
         aws: awsSchema.optional(),
         hosts: z
           .array(
@@ -247,6 +229,7 @@ export const instanceGroupSchema = z
         .array(text('For example dedicated=gpu:NoSchedule.'))
         .meta({ description: 'Taints of the nodes, such as `dedicated=gpu:NoSchedule`.' })
         .optional(),
+      ...nodeSettingsFields,
       rollingUpdate: z
         .strictObject({
           maxSurge: countOrShare('Machines that start before others are replaced.', 1).optional(),

@@ -1,3 +1,5 @@
+import type { Arg, ClusterSettings, NodeSettings } from './settings/types.ts'
+
 /** What a user declares, after defaults have been applied. The zod schemas in `schema.ts` define the file format. */
 export const API_VERSION = 'holdfast.dev/v1'
 
@@ -9,7 +11,7 @@ export interface ClusterSpec {
   apiVersion: typeof API_VERSION
   kind: 'Cluster'
   metadata: { name: string }
-  spec: {
+  spec: ClusterSettings & {
     cloud: 'local' | 'aws' | 'hosts'
     kubernetesVersion: string
     /** Every zone that groups may use. */
@@ -27,7 +29,7 @@ export interface ClusterSpec {
     }
     egress: 'none' | 'nat'
     api: { port: number; dnsName?: string; extraNames: string[] }
-    etcd: { main: EtcdSpec; events: EtcdSpec }
+    etcd: { main: EtcdSpec; events: EtcdSpec; extraArgs?: Arg[] | undefined }
     /** Which pods are refused. `warn` refuses none and warns about those below `baseline`. */
     podSecurity: 'warn' | 'baseline' | 'restricted'
     dnsZone?: string
@@ -162,7 +164,7 @@ export interface InstanceGroupSpec {
   apiVersion: typeof API_VERSION
   kind: 'InstanceGroup'
   metadata: { name: string; cluster: string }
-  spec: {
+  spec: NodeSettings & {
     role: Role
     zones: string[]
     size: number
@@ -204,6 +206,8 @@ export interface InstanceGroupSpec {
 export interface Declaration {
   cluster: ClusterSpec
   groups: InstanceGroupSpec[]
+  /** How often the text of each reference has changed, by `referenceKey`. It is stored beside the documents. */
+  inputVersions?: Record<string, number>
 }
 
 /** Its machines share the operator's host, so that host's routes, packages and memory matter. */

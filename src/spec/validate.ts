@@ -2,6 +2,7 @@ import type { Problem } from '../common/errors.ts'
 import { backupProblems } from './backups.ts'
 import { balancerProblems } from './balancer.ts'
 import { repairProblems } from './repair.ts'
+import { settingsProblems } from './settings/validate.ts'
 import type { Declaration } from './types.ts'
 import { cloudProblems } from './validate-cloud.ts'
 import { clusterProblems } from './validate-cluster.ts'
@@ -28,6 +29,7 @@ export function validateDeclaration(declaration: Declaration, circumstances: Cir
     ...groupProblems(declaration),
     ...repairProblems(declaration.groups),
     ...backupProblems(declaration.cluster),
+    ...settingsProblems(declaration),
     ...masterProblems(declaration),
     ...cloudProblems(declaration),
     ...balancerProblems(declaration.cluster.spec),

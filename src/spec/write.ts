@@ -1,4 +1,5 @@
 import { Document, isMap, isScalar } from 'yaml'
+import { CLUSTER_SETTINGS, NODE_SETTINGS, settingsIn } from './settings/types.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 
 const clusterComments: Record<string, string> = {
@@ -67,6 +68,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
       etcd: {
         main: { volumeSizeGib: etcd.main.volumeSizeGib, quotaBytes: etcd.main.quotaBytes },
         events: { volumeSizeGib: etcd.events.volumeSizeGib, quotaBytes: etcd.events.quotaBytes },
+        ...settingsIn(etcd, ['extraArgs']),
       },
       podSecurity: spec.podSecurity,
       dnsZone: spec.dnsZone,
@@ -78,6 +80,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
         ...present({ kubeProxy: addons.kubeProxy, coreDns: addons.coreDns }),
       },
       backups: spec.backups && present(spec.backups),
+      ...settingsIn(spec, CLUSTER_SETTINGS),
       aws: spec.aws && present(spec.aws),
       hosts: spec.hosts?.map(present),
       balancer: spec.balancer && present(spec.balancer),
@@ -105,6 +108,7 @@ function orderedGroup({ apiVersion, kind, metadata, spec }: InstanceGroupSpec): 
       securityGroups: spec.securityGroups,
       nodeLabels: sorted(spec.nodeLabels),
       taints: spec.taints,
+      ...settingsIn(spec, NODE_SETTINGS),
       rollingUpdate: spec.rollingUpdate && present(spec.rollingUpdate),
       repair: spec.repair && present(spec.repair),
     }),

@@ -25,16 +25,18 @@ type Grant = readonly [key: string, ...allowed: StoreOperation[]]
  * of an object store can express them. Only operators write declarations, their own locks and journals, and the
  * mark of a deletion.
  */
-export function grantsTo({ role, seat, machineId }: StoreIdentity): Grant[] {
+export function grantsTo({ role, group, seat, machineId }: StoreIdentity): Grant[] {
   const machine: Grant[] = [
     ['cluster.yaml', 'read'],
     ['pki/public/', 'read'],
     [`machines/${machineId}.json`, 'write'],
   ]
-  if (role !== 'master') return [...machine, [`join/${machineId}.json`, 'read']]
+  if (role !== 'master')
+    return [...machine, [`join/${machineId}.json`, 'read'], [`settings/groups/${group}/`, 'read']]
   return [
     ...machine,
     ['groups/', 'read', 'list'],
+    ['settings/', 'read', 'list'],
     ['seats/', 'read', 'list'],
     ...(seat ? [[`seats/${seat}.json`, 'write'] as const] : []),
     // An authority is created once and never replaced.

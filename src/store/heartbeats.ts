@@ -23,6 +23,15 @@ export const stoppedPart = 'stopped on purpose'
 export const stoppedOnPurpose = (heartbeat: Heartbeat | undefined): string[] =>
   heartbeat?.waiting[stoppedPart]?.split(', ') ?? []
 
+/** The part of `waiting` that says what a new machine with declared settings still has to prove. */
+export const startingPart = 'first start'
+
+/** The part of `waiting` with the error of a component that has never worked on this machine, and keeps failing. */
+export const crashingPart = 'failure'
+
+export const whyNotStartedYet = (heartbeat: Heartbeat | undefined): string | undefined =>
+  heartbeat?.waiting[crashingPart] ?? heartbeat?.waiting[startingPart]
+
 /** The part of `waiting` that says how the data of etcd's members differs. */
 export const dataPart = (etcd: EtcdName): string => `data of etcd ${etcd}`
 

@@ -28,6 +28,13 @@ export const keys = {
   /** What a master on an existing host had in /etc/kubernetes. Only backups have it, and a `restore` until it ends. */
   masterFiles: (cluster: string) => `${cluster}/pki/private/master-files.json`,
   publicServiceAccount: (cluster: string) => `${cluster}/pki/public/sa.pub`,
+  /** The texts of the declaration's references. */
+  inputs: (cluster: string) => `${cluster}/settings/inputs.json`,
+  kubeProxy: (cluster: string) => `${cluster}/settings/kube-proxy.json`,
+  /** What the machines of a group get that have this digest of a fingerprint. */
+  groupSettings: (cluster: string, group: string, digest: string) =>
+    `${cluster}/settings/groups/${group}/${digest}.json`,
+  allGroupSettings: (cluster: string) => `${cluster}/settings/groups/`,
   genesis: (cluster: string, etcd: EtcdName) => `${cluster}/etcd/${etcd}/genesis.json`,
   seat: (cluster: string, seat: string) => `${cluster}/seats/${seat}.json`,
   seats: (cluster: string) => `${cluster}/seats/`,

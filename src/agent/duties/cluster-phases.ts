@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { fromKubeconfig, isKubeReason, type KubeApi, type KubeObject } from '../../controlplane/api.ts'
-import { compareVersions } from '../../plan/versions.ts'
+import { compareVersions, minorOf } from '../../plan/versions.ts'
 import { readIfThere } from '../files.ts'
 import { adminGroup, administrators } from '../installed/access.ts'
 import { decideObject } from '../installed/decide.ts'
@@ -46,7 +46,7 @@ export const placeOf = ({ address, port }: { address: string; port: number }, ca
 /**
  * The version of Kubernetes whose objects the cluster should have. During an upgrade it stays the old one until every
  * node runs the new one: kube-proxy must not be newer than an apiserver, and its new image is only on new machines.
- * It never goes back, because a master of the former version may have the duties for a moment.
+ * A master of the former version may have the duties for a moment, so it only goes back once no node is newer.
  * @param own this master's version
  */
 export async function versionToInstall(
@@ -55,13 +55,15 @@ export async function versionToInstall(
   installed: string | undefined,
 ): Promise<string> {
   if (installed === undefined) return own
-  if (compareVersions(installed, own) >= 0) return installed
-  let isAnyOlder = false
+  const direction = Math.sign(compareVersions(own, installed))
+  if (direction === 0 || (direction < 0 && minorOf(installed) !== minorOf(own))) return installed
+  let isAnyBehind = false
   await api.each<Node>('/api/v1/nodes', ({ metadata, status }) => {
     const version = status?.nodeInfo?.kubeletVersion
-    if (metadata?.labels?.[groupLabel] && version && compareVersions(version, own) < 0) isAnyOlder = true
+    if (metadata?.labels?.[groupLabel] && version && Math.sign(compareVersions(own, version)) === direction)
+      isAnyBehind = true
   })
-  return isAnyOlder ? installed : own
+  return isAnyBehind ? installed : own
 }
 
 /**

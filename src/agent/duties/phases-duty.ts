@@ -3,6 +3,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
+import { readKubeProxy } from '../../settings/record.ts'
+import { kubeProxySettings } from '../../spec/settings/of-group.ts'
 import { parseStoredCluster, parseStoredGroup } from '../../store/declarations.ts'
 import { keys } from '../../store/keys.ts'
 import { type AgentContext, folders } from '../context.ts'
@@ -40,7 +42,7 @@ export const phasesDuty = (onJoinable: () => void): ClusterDuty => ({
   start({ context, api, signal }) {
     const keeper = startKeeper({ api, signal, say: (reason) => context.say('installed objects', reason) })
     let marker: Marker | undefined
-    let kept: object | undefined
+    let kept: { facts: ClusterFacts; adopts: boolean } | undefined
     let restUntilMs = 0
     return async () => {
       if (performance.now() < restUntilMs) return
@@ -49,7 +51,7 @@ export const phasesDuty = (onJoinable: () => void): ClusterDuty => ({
       marker = found ?? marker
       if (marker) onJoinable()
       const version = await versionToInstall(client, context.cluster.spec.kubernetesVersion, marker?.version)
-      const facts = await clusterFacts(context, version)
+      const facts = await clusterFacts(context, version, kept?.facts)
       const adopts = (marker?.revision ?? 0) < revisions.marked
       if (!isDeepStrictEqual(kept, { facts, adopts })) keeper.keep(clusterComponents(facts), { adopts })
       kept = { facts, adopts }
@@ -86,7 +88,11 @@ async function readMarkerWithRights(api: KubeApi): Promise<Marker | undefined> {
 }
 
 /** Reads the declaration again, because components may have been turned on or off since the agent started. */
-async function clusterFacts(context: AgentContext, kubernetesVersion: string): Promise<ClusterFacts> {
+async function clusterFacts(
+  context: AgentContext,
+  kubernetesVersion: string,
+  former: ClusterFacts | undefined,
+): Promise<ClusterFacts> {
   const { store, identity, cluster } = context
   const key = keys.clusterSpec(identity.cluster)
   const [facts, caPem, stored, groups] = await Promise.all([
@@ -95,10 +101,15 @@ async function clusterFacts(context: AgentContext, kubernetesVersion: string): P
     store.get(key),
     store.entries(keys.groups(identity.cluster)),
   ])
-  const { addons } = (stored ? parseStoredCluster(stored.value, key) : cluster).spec
+  const declared = stored ? parseStoredCluster(stored.value, key) : cluster
+  const { addons } = declared.spec
+  // Most clusters have no such record, and each look costs a request.
+  const mayHaveFields =
+    !former || Object.keys({ ...former.proxyFields, ...kubeProxySettings(declared) }).length > 0
+  const proxyFields = mayHaveFields ? await readKubeProxy(store, identity.cluster) : {}
   const zones = groups
     .map((group) => parseStoredGroup(group.value, group.key).spec)
     .flatMap(({ role, size, zones }) => (role === 'master' && size > 0 ? zones : []))
   const master = { ...facts, cluster: { ...cluster, spec: { ...cluster.spec, kubernetesVersion, addons } } }
-  return { master, zones: new Set(zones).size, caPem }
+  return { master, zones: new Set(zones).size, caPem, proxyFields }
 }

@@ -7,6 +7,7 @@ import { genesisFormat } from '../../store/etcd-records.ts'
 import { keys } from '../../store/keys.ts'
 import { StoreConflictError } from '../../store/store.ts'
 import { folders } from '../context.ts'
+import { withSettings } from '../settings/own-settings.ts'
 import type { Observer, Seen } from './observe.ts'
 import { startFounding, startPod, stopEtcd } from './process.ts'
 import { changeMember, type EtcdSeat, founderIds, seatOfPeerUrl } from './seat.ts'
@@ -51,7 +52,9 @@ export async function actOn(at: EtcdSeat, observer: Observer, step: MemberStep, 
         observer.founded()
         return startFounding(flags(at, seen, genesis.value, hostDir))
       }
-      return startPod(flags(at, seen, genesis.value, '/var/lib/etcd'), at.image, hostDir)
+      return startPod(flags(at, seen, genesis.value, '/var/lib/etcd'), at.image, hostDir, (pod) =>
+        withSettings(at.context, 'etcd', pod),
+      )
     }
     case 'new-attempt':
     case 'record-formed': {

@@ -48,7 +48,12 @@ async function stopFounding(etcd: EtcdName): Promise<void> {
 }
 
 /** Stops the founding process first, because two processes must never share a data folder. */
-export async function startPod(member: MemberFlags, image: string, hostDataDir: string): Promise<void> {
+export async function startPod(
+  member: MemberFlags,
+  image: string,
+  hostDataDir: string,
+  adjust: (manifest: string) => Promise<string>,
+): Promise<void> {
   await stopFounding(member.etcd)
   const pod = renderEtcdPod({
     image,
@@ -56,7 +61,7 @@ export async function startPod(member: MemberFlags, image: string, hostDataDir: 
     hostDataDir,
     hostPkiDir: folders.etcdPki,
   })
-  await writeIfChanged(manifest(member.etcd), pod)
+  await writeIfChanged(manifest(member.etcd), await adjust(pod))
 }
 
 /**

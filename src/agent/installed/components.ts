@@ -14,10 +14,12 @@ export interface ClusterFacts {
   /** How many zones have a master. */
   zones: number
   caPem: string
+  /** Declared fields of kube-proxy's configuration. */
+  proxyFields?: Record<string, unknown>
 }
 
 /** What every cluster gets besides its add-ons. The components are installed side by side. Pure. */
-export function clusterComponents({ master, zones, caPem }: ClusterFacts): Component[] {
+export function clusterComponents({ master, zones, caPem, proxyFields }: ClusterFacts): Component[] {
   const { addons, networking } = master.cluster.spec
   const cluster = {
     'certificate-authority-data': Buffer.from(caPem).toString('base64'),
@@ -37,7 +39,7 @@ export function clusterComponents({ master, zones, caPem }: ClusterFacts): Compo
       isOn: true,
       manifests: [...ofMachines, ...(networking.kind === 'cni' ? [] : ofPolicies)],
     },
-    { name: 'kubeProxy', isOn: addons.kubeProxy !== false, manifests: kubeProxy(master) },
+    { name: 'kubeProxy', isOn: addons.kubeProxy !== false, manifests: kubeProxy(master, proxyFields) },
     { name: 'coreDns', isOn: addons.coreDns !== false, manifests: coreDns(master, zones) },
     { name: 'kubeadm', isOn: true, manifests: [clusterInfo, ...ofKubeadm] },
   ]

@@ -1,4 +1,5 @@
 import { kubeProxyConfiguration, type MasterFacts } from '../../controlplane/kubeadm-config.ts'
+import { digestOf, mergeFields } from '../../spec/settings/of-group.ts'
 import { account, allowReading, bind, kubeadmTokens, serviceAccount } from './access.ts'
 import { configMap, type Manifest, systemNamespace, yamlText } from './manifest.ts'
 
@@ -8,20 +9,26 @@ const folder = '/var/lib/kube-proxy'
 const secrets = '/var/run/secrets/kubernetes.io/serviceaccount'
 
 /** kube-proxy with the names and the pod that kubeadm gives it, because guides and other tools rely on them. Pure. */
-export function kubeProxy(facts: MasterFacts): Manifest[] {
-  const config = {
+export function kubeProxy(facts: MasterFacts, declared: Record<string, unknown> = {}): Manifest[] {
+  const own = {
     ...kubeProxyConfiguration(facts),
     bindAddress: '0.0.0.0',
     clientConnection: { kubeconfig: `${folder}/kubeconfig.conf` },
     // The default, 127.0.0.1. It is listed because guides for monitoring tell users to edit this line.
     metricsBindAddress: '',
   }
-  const data = { 'config.conf': yamlText(config), 'kubeconfig.conf': kubeconfig(facts.endpoint) }
+  const data = {
+    'config.conf': yamlText(mergeFields(own, declared)),
+    'kubeconfig.conf': kubeconfig(facts.endpoint),
+  }
   return [
     serviceAccount(name),
     bind('kubeadm:node-proxier', 'system:node-proxier', account(name)),
     configMap(name, data, { labels: { app: name } }),
-    daemonSet(facts.cluster.spec.kubernetesVersion),
+    daemonSet(
+      facts.cluster.spec.kubernetesVersion,
+      Object.keys(declared).length > 0 ? digestOf(declared) : undefined,
+    ),
     ...allowReading(name, name, [kubeadmTokens]),
   ]
 }
@@ -42,7 +49,8 @@ const kubeconfig = ({ address, port }: MasterFacts['endpoint']): string =>
     users: [{ name: 'default', user: { tokenFile: `${secrets}/token` } }],
   }).trimEnd()
 
-function daemonSet(version: string): Manifest {
+/** @param settings a digest of the declared ones, so that pods restart when they change */
+function daemonSet(version: string, settings: string | undefined): Manifest {
   const container = {
     name,
     image: `registry.k8s.io/${name}:v${version}`,
@@ -73,6 +81,14 @@ function daemonSet(version: string): Manifest {
     apiVersion: 'apps/v1',
     kind: 'DaemonSet',
     metadata: { name, namespace: systemNamespace, labels },
-    spec: { selector: { matchLabels: labels }, template: { metadata: { labels }, spec: pod } },
+    spec: {
+      selector: { matchLabels: labels },
+      // It has no readiness probe, so without this a pod that crashes would count as ready, and all would be replaced.
+      ...(settings && { minReadySeconds: 10 }),
+      template: {
+        metadata: { labels, ...(settings && { annotations: { 'holdfast.dev/settings': settings } }) },
+        spec: pod,
+      },
+    },
   }
 }

@@ -63,7 +63,7 @@ const plain = new PlainAgent({ keepAlive: true })
 /** The controllers' certificates are self-signed, and nothing leaves this machine. */
 const secure = new SecureAgent({ keepAlive: true, rejectUnauthorized: false })
 
-async function isHealthy(url: string): Promise<boolean> {
+export async function isHealthy(url: string): Promise<boolean> {
   try {
     const options = {
       agent: url.startsWith('https:') ? secure : plain,

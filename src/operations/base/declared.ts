@@ -1,8 +1,10 @@
 import { HoldfastError, InvalidInputError, type Problem } from '../../common/errors.ts'
 import { FormatTooNewError } from '../../common/format.ts'
+import { readInputs, versionsOf } from '../../settings/record.ts'
 import { joinDocuments } from '../../spec/load.ts'
 import { nearest } from '../../spec/nearest.ts'
 import { parseDocuments } from '../../spec/parse.ts'
+import { referencesIn } from '../../spec/settings/references.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { refuseNewerDeclaration } from '../../store/declarations.ts'
 import { isKey, keys } from '../../store/keys.ts'
@@ -60,7 +62,14 @@ export async function tryReadDeclared(store: StateStore, cluster: string): Promi
     refuseNewerFields(cluster, problems)
     throw new InvalidInputError(`The declaration of ${cluster} in ${store.location} has errors`, problems)
   }
-  return { declaration, revisions }
+  const hasReferences = [declaration.cluster, ...declaration.groups].some(
+    ({ spec }) => referencesIn(spec).length > 0,
+  )
+  if (!hasReferences) return { declaration, revisions }
+  return {
+    declaration: { ...declaration, inputVersions: versionsOf(await readInputs(store, cluster)) },
+    revisions,
+  }
 }
 
 /** Only Holdfast writes to the store, and it writes only valid fields. So an unknown one comes from a newer release. */

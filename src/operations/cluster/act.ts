@@ -34,6 +34,7 @@ export interface Subject {
   broken?: readonly string[]
   /** The whole plan. */
   steps?: readonly PlanStep[]
+  storeSettings?: () => Promise<void>
 }
 
 type Progress = (detail: string) => void
@@ -50,6 +51,8 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
   switch (step.action) {
     case 'set-backup-destination':
       return setDestination(operation, cluster)
+    case 'store-settings':
+      return at.storeSettings?.()
     case 'uncordon-node':
       return uncordonNode(at, step.node)
     case 'replace-machine':

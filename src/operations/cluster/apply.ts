@@ -13,6 +13,7 @@ import { controlPlaneOf } from '../control-plane.ts'
 import { backupsOf, pruneBackups } from '../etcd/backup-store.ts'
 import { backUpAfter } from '../etcd/backups.ts'
 import type { Operation } from '../operation.ts'
+import { pruneSettings } from '../settings/records.ts'
 import { actOn } from './act.ts'
 import { throwOnProblems } from './create.ts'
 import { openGate } from './health.ts'
@@ -116,6 +117,7 @@ async function carryOut(
       seen: gate.seen,
       broken: plan.roll.broken,
       steps: plan.steps,
+      storeSettings: plan.settings.store,
     }
     let begun = false
     let hasGrown = false
@@ -134,6 +136,7 @@ async function carryOut(
     if (begun && !drain.cloudOnly) await untilComplete(cluster, gate.pass('end', timeoutMs))
     else if (options.wait && !drain.cloudOnly)
       await untilComplete(cluster, validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true }))
+    await pruneSettings(store, plan.settings.declaration, () => cloud.observe(cluster))
     await journal.end()
     return drain.cloudOnly === true || (gate.seen()?.failing.length ?? 0) > 0
   } catch (error) {

@@ -72,6 +72,12 @@ export const lookInside = async (
     cordoned: await cordonedNodes(context).catch(() => []),
   })).catch(rethrowTooNew)) ?? { cordoned: [] }
 
+const cannotStart = (cluster: string, { title, reason }: Obstacle): HoldfastError =>
+  new HoldfastError('cluster-incomplete', `${title}, so nothing more is changed: ${reason}`, {
+    remedy: `If a new setting or version is the cause, take it back with \`holdfast edit cluster ${cluster}\`. Then run \`holdfast rolling-update cluster ${cluster} --yes\`: it replaces this machine first.`,
+    exitCode: 3,
+  })
+
 /** Stands between the steps of a plan that replaces machines. */
 export interface Gate {
   /**
@@ -113,6 +119,8 @@ export function openGate(at: { operation: Operation; cloud: Cloud; cluster: stri
       await withContext(operation, cluster, (context) => {
         const results = async (): Promise<CheckResult[]> => {
           const found = await look(context, next)
+          const final = found.find(({ isFinal }) => isFinal)
+          if (final) throw cannotStart(cluster, final)
           const awaited = found.length === 0 && isHealing() ? (seen?.failing ?? []) : found
           return awaited.map((one) => ({ name: 'roll', ...one, ok: false }))
         }

@@ -16,12 +16,14 @@ import { readSeatRecords } from '../../store/etcd-records.ts'
 import { type Declared, readDeclared, refuseUnfinishedDeletion } from '../base/declared.ts'
 import { planDestination } from '../etcd/backup-destination.ts'
 import type { Operation } from '../operation.ts'
+import { planSettings, type SettingsPlan } from '../settings/records.ts'
 import { lookInside } from './health.ts'
 
 /** The steps of a change, and problems that prevent it. */
 export interface Plan {
   cluster: string
   declared: Declared
+  settings: SettingsPlan
   /** The same array that `applyCluster` carries out. */
   steps: readonly PlanStep[]
   /** etcd after each step. */
@@ -53,7 +55,8 @@ export async function planCluster(
 ): Promise<Plan> {
   const declared = await readDeclared(operation.store, cluster)
   await refuseUnfinishedDeletion(operation.store, cluster)
-  const declaration = change(declared.declaration)
+  const settings = await planSettings(operation, change(declared.declaration))
+  const { declaration } = settings
   const cloud = await operation.cloud(declaration.cluster.spec.cloud)
   const seats = await readSeatRecords(operation.store, cluster)
   const [inventory, found, agentSha256] = await Promise.all([
@@ -71,13 +74,18 @@ export async function planCluster(
   const general = planSteps(declaration, inventory, facts, replace)
   const copies = keepsDestination ? undefined : await planDestination(operation, declaration.cluster)
   // First, so that nothing changes if the destination does not work.
-  const steps = [...(copies?.steps ?? []), ...(await cloud.plan(cluster, general, declaration))]
+  const steps = [
+    ...(copies?.steps ?? []),
+    ...settings.steps,
+    ...(await cloud.plan(cluster, general, declaration)),
+  ]
   const quorum = simulateQuorum(steps, inventory)
   const replaced = new Set(steps.flatMap((step) => ('machine' in step ? [step.machine] : [])))
   const outdated = outdatedMachines(declaration, inventory, agentSha256)
   return {
     cluster,
     declared,
+    settings,
     steps,
     quorum,
     problems: [
@@ -89,11 +97,13 @@ export async function planCluster(
       ...volumeProblems(seats, inventory.volumes),
       ...found,
       ...(copies?.problems ?? []),
+      ...settings.problems,
       ...healthProblems(steps, health),
     ],
     outdated: outdated.filter(({ machine }) => !replaced.has(machine.id)),
     roll: beginRoll(steps, inventory, health, {
       outdated: replace && !replace.machines ? outdated.map(({ machine }) => machine.id) : [],
+      isTrial: outdated.some(({ isTrial }) => isTrial),
       cloudOnly: drain?.cloudOnly ?? false,
     }),
   }

@@ -165,7 +165,7 @@ export class Infrastructure extends Construct {
         region,
         endpoint,
         uuid: spec.aws?.uuid,
-        userData: userDataFor({ cluster }, instanceGroup, agentSha256),
+        userData: userDataFor(declaration, instanceGroup, agentSha256),
       }),
       keyName,
       hasPublicAddress: spec.topology === 'public',

@@ -1,0 +1,71 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { healthUrls } from '../../controlplane/health-urls.ts'
+import { isComponent } from '../../quorum/components.ts'
+import { crashingPart, startingPart } from '../../store/heartbeats.ts'
+import { command } from '../command.ts'
+import { type AgentContext, folders } from '../context.ts'
+import { writeDurably } from '../files.ts'
+import { isHealthy } from '../node/own-health.ts'
+import { hasManifest } from '../static-pod.ts'
+import { isStopped } from '../stopped.ts'
+import { lastWordsOfPod, lastWordsOfUnit, runsOf, whyNotStarted } from './last-words.ts'
+
+export const kubeletHealthUrl = 'http://127.0.0.1:10248/healthz'
+
+const hasWorked = join(folders.state, 'has-worked')
+const everyMs = 2_000
+/** A healthy machine is up by then, and should not pay for the search. */
+const quietMs = 20_000
+/** A component may end once because another is not there yet. kubelet waits 10 s, then 20 s, before the next runs. */
+const podRestarts = 2
+/** A member that joins may end until its peers know its address. */
+const etcdRestarts = 3
+/** systemd restarts it every second. */
+const kubeletRestarts = 10
+
+/** The words of a component that keeps ending, or that cannot be started. */
+export async function whyCrashing(component: string): Promise<string | undefined> {
+  if (component === 'kubelet') {
+    const restarts = await command('systemctl', ['show', '--value', '--property=NRestarts', 'kubelet'])
+    return Number(restarts) >= kubeletRestarts ? lastWordsOfUnit('kubelet.service') : undefined
+  }
+  if (!hasManifest(component)) return undefined
+  const runs = await runsOf(component)
+  if (!runs) return whyNotStarted(component)
+  return runs.restarts >= (component.startsWith('etcd') ? etcdRestarts : podRestarts)
+    ? lastWordsOfPod(runs)
+    : undefined
+}
+
+/**
+ * Watches a new machine until each of its components has been healthy, and reports those that crash. With declared
+ * settings it reports those that still start, too: a rolling update must not go on before they have proven the settings.
+ */
+export async function watchFirstStart({
+  identity,
+  say,
+}: Pick<AgentContext, 'identity' | 'say'>): Promise<void> {
+  if (existsSync(hasWorked)) return
+  const left = new Map(
+    Object.entries({ kubelet: kubeletHealthUrl, ...(identity.role === 'master' && healthUrls) }),
+  )
+  const began = performance.now()
+  for (;;) {
+    const crashes: string[] = []
+    for (const [component, url] of left) {
+      if ((isComponent(component) && isStopped(component)) || (await isHealthy(url))) left.delete(component)
+      else if (performance.now() - began > quietMs) {
+        const words = await whyCrashing(component).catch(() => undefined)
+        if (words) crashes.push(`${component} keeps failing: ${words}`)
+      }
+    }
+    const isAwaited = identity.settings.fingerprint !== undefined && left.size > 0
+    say(startingPart, isAwaited ? `not healthy yet: ${[...left.keys()].join(', ')}` : undefined)
+    // The first is the likely cause of the others.
+    say(crashingPart, crashes[0])
+    if (left.size === 0) return writeDurably(hasWorked, '').catch(() => {})
+    await sleep(everyMs)
+  }
+}

@@ -1,0 +1,110 @@
+import { open, readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { command } from '../command.ts'
+
+/** Why a component or a service has ended, in its own words. */
+
+const podLogs = '/var/log/pods'
+const tailBytes = 64 * 1024
+const longest = 500
+
+/** How Kubernetes' programs, etcd and Go's flag parser end. Many lines of usage may follow. */
+const fatal =
+  /"command failed"|^Error: |^F\d{4} |^panic: |"level":"(fatal|panic)"|failed to verify flags|^flag provided but|^invalid .*value .* for /
+
+/** Pure. */
+export function decisiveLine(lines: readonly string[]): string {
+  const line = lines.findLast((one) => fatal.test(one)) ?? lines.findLast((one) => one.trim() !== '') ?? ''
+  const ofEtcd = /"msg":"((?:[^"\\]|\\.)*)"(?:.*?"error":"((?:[^"\\]|\\.)*)")?/.exec(line)
+  const words = ofEtcd
+    ? ofEtcd.slice(1).filter(Boolean).join(': ')
+    : line.replace(/^[EFIW]\d{4} [^\]]*\] /, '').replace(/^"command failed" err="(.*)"$/, '$1')
+  return words.replaceAll('\\"', '"').replaceAll('\\n', ' ').slice(0, longest)
+}
+
+/** The runs of a static pod's container with its present manifest. */
+export interface Runs {
+  /** Changes with the manifest. */
+  folder: string
+  /** How often it has ended and was started again. */
+  restarts: number
+}
+
+/** Undefined if it has never started. kubelet names each log by the number of restarts before it. */
+export async function runsOf(pod: string): Promise<Runs | undefined> {
+  // Only static pods have a UID without dashes.
+  const isOwn = (name: string): boolean => name.startsWith(`kube-system_${pod}-`) && /_[0-9a-f]+$/.test(name)
+  const names = (await readdir(podLogs).catch(() => [])).filter(isOwn)
+  const found: (Runs & { changedMs: number })[] = []
+  for (const name of names) {
+    const folder = join(podLogs, name, pod.startsWith('etcd') ? 'etcd' : pod)
+    // kubelet removes the logs of pods that have ended.
+    const [logs, about] = await Promise.all([readdir(folder), stat(folder)]).catch(
+      () => [[], undefined] as const,
+    )
+    const numbers = logs.map((log) => Number.parseInt(log, 10)).filter(Number.isInteger)
+    if (about && numbers.length > 0)
+      found.push({ folder, restarts: Math.max(...numbers), changedMs: about.mtimeMs })
+  }
+  return found.sort((one, other) => other.changedMs - one.changedMs)[0]
+}
+
+/** The newest run may have only just begun. */
+export async function lastWordsOfPod({ folder, restarts }: Runs): Promise<string> {
+  const runs = await Promise.all(
+    [restarts - 1, restarts].map((run) => tailOf(join(folder, `${run}.log`)).catch(() => '')),
+  )
+  // Each line begins with its time, its stream and a flag.
+  return decisiveLine(
+    runs.flatMap((text) => text.split('\n').map((line) => line.replace(/^\S+ \S+ \S ?/, ''))),
+  )
+}
+
+async function tailOf(path: string): Promise<string> {
+  const file = await open(path)
+  try {
+    const position = Math.max(0, (await file.stat()).size - tailBytes)
+    const { buffer, bytesRead } = await file.read({ buffer: Buffer.alloc(tailBytes), position })
+    return buffer.toString('utf8', 0, bytesRead)
+  } finally {
+    await file.close()
+  }
+}
+
+const journalOf = async (match: string, lines: number): Promise<string[]> =>
+  (
+    await command('journalctl', [
+      '--boot',
+      '--no-pager',
+      '--quiet',
+      '--output=cat',
+      `--lines=${lines}`,
+      match,
+    ])
+  ).split('\n')
+
+/** What the service itself wrote last, or else systemd's reason. */
+export async function lastWordsOfUnit(unit: string): Promise<string> {
+  const [lines, result] = await Promise.all([
+    journalOf(`--unit=${unit}`, 200),
+    command('systemctl', ['show', '--value', '--property=Result', unit]),
+  ])
+  const isSystemds = (line: string): boolean =>
+    line.startsWith(`${unit}: `) || /^(Start|Stopp|Finish|Failed to start)\w* /.test(line)
+  if (result.trim() === 'timeout') return 'it took too long'
+  return (
+    decisiveLine(lines.filter((line) => !isSystemds(line))) ||
+    (lines.findLast((line) => line.includes('status=')) ?? 'it printed nothing')
+  )
+}
+
+/** kubelet's reason if it cannot even start a static pod's container, such as for a volume that does not exist. */
+export async function whyNotStarted(pod: string): Promise<string | undefined> {
+  const lines = await journalOf('--unit=kubelet', 300)
+  const failure = /MountVolume\.\S+ failed.*|(CreateContainer\w*|RunContainer)Error.*/
+  const line = lines.findLast((one) => one.includes(`${pod}-`) && failure.test(one))
+  return failure
+    .exec(line ?? '')?.[0]
+    .replaceAll('\\', '')
+    .slice(0, longest)
+}

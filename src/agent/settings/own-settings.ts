@@ -1,0 +1,70 @@
+import { readFile } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { parse, stringify } from 'yaml'
+import { messageOf } from '../../common/errors.ts'
+import { type ComponentField, componentChange } from '../../settings/component.ts'
+import { machineFiles } from '../../settings/machine-files.ts'
+import { noSettings, recordKey, type SettingsRecord, settingsRecordFormat } from '../../settings/record.ts'
+import { changePod, flagsAndMounts, type StaticPod } from '../../settings/static-pod.ts'
+import { crashingPart, startingPart } from '../../store/heartbeats.ts'
+import type { AgentContext } from '../context.ts'
+import { writeIfChanged } from '../files.ts'
+import { configureMachine } from './configure-machine.ts'
+
+const longestPauseMs = 30_000
+/** A script may fail once because the network is not quite there. */
+const patience = 3
+
+/** Reads the settings that this machine was created with, and applies those of the machine itself. Repeats until it works. */
+export async function takeSettings({
+  identity,
+  store,
+  cluster,
+  say,
+}: Pick<AgentContext, 'identity' | 'store' | 'cluster' | 'say'>): Promise<SettingsRecord> {
+  const { fingerprint } = identity.settings
+  if (!fingerprint) return noSettings
+  const key = recordKey(identity.cluster, identity.group, fingerprint)
+  for (let failures = 0; ; await sleep(Math.min(1_000 * 2 ** failures, longestPauseMs))) {
+    const found = await store
+      .recall(key)
+      .then(({ stored }) =>
+        stored
+          ? settingsRecordFormat.parse(stored.value, key)
+          : `the state store does not answer, or lacks ${key}`,
+      )
+      .catch(messageOf)
+    say(startingPart, typeof found === 'string' ? found : 'its settings are applied')
+    if (typeof found === 'string') continue
+    try {
+      await configureMachine(machineFiles(found, cluster.spec.networking), found.settings.sysctls)
+      say(startingPart, undefined)
+      say(crashingPart, undefined)
+      return found
+    } catch (error) {
+      failures += 1
+      say(failures < patience ? startingPart : crashingPart, messageOf(error))
+    }
+  }
+}
+
+/** Writes the files that the component needs for its settings, and returns its manifest with them. */
+export async function withSettings(
+  { settings, cluster }: Pick<AgentContext, 'settings' | 'cluster'>,
+  field: ComponentField,
+  manifest: string,
+): Promise<string> {
+  if (settings === noSettings) return manifest
+  const pod: StaticPod = parse(manifest)
+  const base = flagsAndMounts(pod)
+  const file = base.args.find(({ name }) => name === 'authentication-config')?.value
+  const authentication = file === undefined ? undefined : await readFile(file, 'utf8')
+  const change = componentChange(field, settings, {
+    ...base,
+    authentication,
+    kubernetesVersion: cluster.spec.kubernetesVersion,
+  })
+  for (const { path, content, mode } of change.files) await writeIfChanged(path, content, mode)
+  // kubelet reads YAML 1.1, in which `on` and `no` need quotes.
+  return stringify(changePod(pod, change), { version: '1.1', lineWidth: 0 })
+}

@@ -1,0 +1,102 @@
+import { isUtf8 } from 'node:buffer'
+import { readFile, stat } from 'node:fs/promises'
+import { parse } from 'yaml'
+import { isErrno, messageOf, type Problem } from '../../common/errors.ts'
+import { blocker } from '../../common/problems.ts'
+import type { Input } from '../../settings/record.ts'
+import { decodeInput, inputLimits } from '../../spec/input.ts'
+import { type FoundReference, referenceKey, referencesIn } from '../../spec/settings/references.ts'
+import type { Reference } from '../../spec/settings/types.ts'
+import {
+  auditPolicyFault,
+  auditRemedy,
+  caRemedy,
+  certificatesFault,
+} from '../../spec/settings/validate-access.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { pathText } from '../../spec/yaml-source.ts'
+
+/** With paths from the root of the declaration. */
+export const referencesOf = ({ cluster, groups }: Declaration): FoundReference[] =>
+  [
+    { spec: cluster.spec, root: ['cluster'] },
+    ...groups.map(({ spec }, index) => ({ spec, root: ['groups', index] })),
+  ].flatMap(({ spec, root }) =>
+    referencesIn(spec).map(({ reference, path }) => ({ reference, path: [...root, 'spec', ...path] })),
+  )
+
+export interface ReadInputs {
+  /** The stored ones, and what this computer has for the declaration's references. */
+  inputs: Record<string, Input>
+  /** Keys of the references whose stored text was used, because this computer does not have it. */
+  kept: string[]
+  problems: Problem[]
+}
+
+/** Reads the declaration's references. Messages never quote a text. */
+export async function readReferences(
+  declaration: Declaration,
+  stored: Record<string, Input>,
+): Promise<ReadInputs> {
+  const read: ReadInputs = { inputs: { ...stored }, kept: [], problems: [] }
+  for (const { reference, path } of referencesOf(declaration)) {
+    const key = referenceKey(reference)
+    const refuse = (message: string, remedy: string) =>
+      read.problems.push(blocker(pathText(path), message, remedy))
+    const before = stored[key]
+    try {
+      const found = await textAt(reference)
+      const text = found ?? before?.text
+      if (text === undefined) {
+        const isFile = 'fromFile' in reference
+        refuse(
+          `${key} ${isFile ? 'does not exist' : 'is not set'}`,
+          `${isFile ? 'Provide' : 'Set'} it for this command. The state store keeps its text.`,
+        )
+        continue
+      }
+      if (found === undefined) read.kept.push(key)
+      if (text !== before?.text) read.inputs[key] = { text, version: before ? before.version + 1 : 0 }
+      const fault = faultIn(text, path)
+      if (fault) refuse(`${key} cannot be used: ${fault.message}`, fault.remedy)
+    } catch (error) {
+      refuse(
+        `${key} cannot be read: ${messageOf(error)}`,
+        `It must be a text of at most ${inputLimits.bytes / 2 ** 20} MiB.`,
+      )
+    }
+  }
+  return read
+}
+
+/** Undefined if this computer does not have it. An empty variable is one that a CI job failed to fill. */
+async function textAt(reference: Reference): Promise<string | undefined> {
+  if ('fromEnv' in reference) return process.env[reference.fromEnv] || undefined
+  const path = reference.fromFile
+  const found = await stat(path).catch((error: unknown) =>
+    isErrno(error, 'ENOENT', 'ENOTDIR') ? undefined : Promise.reject(error),
+  )
+  if (!found) return undefined
+  if (!found.isFile()) throw new Error('it is not a file')
+  if (found.size > inputLimits.bytes) throw new Error('it is too large')
+  const bytes = await readFile(path)
+  // Plain UTF-8 keeps its line endings, and only loses a byte order mark.
+  return isUtf8(bytes) && !bytes.includes(0) ? new TextDecoder().decode(bytes) : decodeInput(bytes, 'it').text
+}
+
+function faultIn(
+  text: string,
+  path: FoundReference['path'],
+): { message: string; remedy: string } | undefined {
+  const said = (message: string | undefined, remedy: string) =>
+    message === undefined ? undefined : { message, remedy }
+  if (path.includes('trustedCas') || path.at(-1) === 'ca') return said(certificatesFault(text), caRemedy)
+  if (path.at(-1) === 'password')
+    return said(/^.+\r?\n?$/.test(text) ? undefined : 'it is not one line', 'Give only the password.')
+  if (path.at(-1) !== 'auditPolicy') return undefined
+  try {
+    return said(auditPolicyFault(parse(text)), auditRemedy)
+  } catch {
+    return said('it is not YAML', auditRemedy)
+  }
+}

@@ -1,0 +1,135 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { Inventory, PlanStep } from '../../clouds/cloud.ts'
+import type { Problem } from '../../common/errors.ts'
+import { blocker } from '../../common/problems.ts'
+import {
+  type Input,
+  inputsFormat,
+  kubeProxyFormat,
+  readInputs,
+  readKubeProxy,
+  recordKey,
+  settingsRecordFormat,
+  versionsOf,
+} from '../../settings/record.ts'
+import { andList } from '../../spec/nearest.ts'
+import { fingerprintOf, kubeProxySettings, settingsOfGroup } from '../../spec/settings/of-group.ts'
+import { referenceKey, referencesIn } from '../../spec/settings/references.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { keys } from '../../store/keys.ts'
+import type { StateStore } from '../../store/store.ts'
+import type { Operation } from '../operation.ts'
+import { askPrograms } from './ask-programs.ts'
+import { readReferences, referencesOf } from './inputs.ts'
+
+/** An agent has a small heap, and keeps its record in memory. */
+const largestRecordBytes = 2 * 2 ** 20
+
+export interface SettingsPlan {
+  /** With the versions that its references have after the step. */
+  declaration: Declaration
+  steps: PlanStep[]
+  problems: Problem[]
+  /** Carries out the step, with the texts that the plan has read. */
+  store(): Promise<void>
+}
+
+/** The step that puts the declared settings where machines find them, and what is wrong with them. Changes nothing. */
+export async function planSettings(operation: Operation, given: Declaration): Promise<SettingsPlan> {
+  const { store } = operation
+  const cluster = given.cluster.metadata.name
+  const references = referencesOf(given)
+  const stored = references.length > 0 ? await readInputs(store, cluster) : {}
+  const { inputs, kept, problems } = await readReferences(given, stored)
+  const declaration = references.length > 0 ? { ...given, inputVersions: versionsOf(inputs) } : given
+  const changed = Object.keys(inputs).filter((key) => inputs[key] !== stored[key])
+  const records = await missingRecords(store, declaration, inputs)
+  const fields = kubeProxySettings(declaration.cluster)
+  const isProxyDue = !isDeepStrictEqual(fields, await readKubeProxy(store, cluster))
+  const writes = new Map([
+    // First, so that a version never stands for two texts.
+    ...(changed.length > 0 ? [[keys.inputs(cluster), inputsFormat.write({ inputs })] as const] : []),
+    ...records.map(({ key, text }) => [key, text] as const),
+    ...(isProxyDue ? [[keys.kubeProxy(cluster), kubeProxyFormat.write({ fields })] as const] : []),
+  ])
+  const reason = [
+    records.length > 0 && `for ${andList(records.map(({ group }) => group))}`,
+    isProxyDue && 'kube-proxy restarts with them, one node at a time',
+    changed.length > 0 && `reads ${andList(changed)}`,
+    kept.length > 0 && `keeps the stored text of ${andList([...new Set(kept)])}`,
+  ]
+  const tooLarge = records.filter(({ text }) => text.length > largestRecordBytes)
+  return {
+    declaration,
+    steps:
+      writes.size > 0
+        ? [{ action: 'store-settings', where: 'settings', reason: reason.filter(Boolean).join('; ') }]
+        : [],
+    problems: [
+      ...problems,
+      ...tooLarge.map(({ group }) =>
+        blocker(
+          'cluster.spec.files',
+          `the settings of ${group} have more than ${largestRecordBytes / 2 ** 20} MiB`,
+          'Let a boot script download large files.',
+        ),
+      ),
+      ...(await askPrograms(operation, declaration, { isNew: writes.size > 0 })),
+    ],
+    async store() {
+      for (const [key, text] of writes) await store.put(key, text)
+    },
+  }
+}
+
+async function missingRecords(
+  store: StateStore,
+  declaration: Declaration,
+  inputs: Record<string, Input>,
+): Promise<{ group: string; key: string; text: string }[]> {
+  const { cluster, groups } = declaration
+  const wanted = groups.flatMap((group) => {
+    const fingerprint = fingerprintOf(declaration, group)
+    return fingerprint
+      ? { group, key: recordKey(cluster.metadata.name, group.metadata.name, fingerprint) }
+      : []
+  })
+  const present = new Set(
+    wanted.length > 0 ? await store.list(keys.allGroupSettings(cluster.metadata.name)) : [],
+  )
+  return wanted
+    .filter(({ key }) => !present.has(key))
+    .map(({ group, key }) => {
+      const settings = settingsOfGroup(cluster, group)
+      const names = referencesIn(settings).map(({ reference }) => referenceKey(reference))
+      const texts = Object.fromEntries(names.map((name) => [name, inputs[name]?.text ?? '']))
+      return { group: group.metadata.name, key, text: settingsRecordFormat.write({ settings, texts }) }
+    })
+}
+
+/** Deletes the records that neither a machine nor a group has, and the texts of former references. They may be secrets. */
+export async function pruneSettings(
+  store: StateStore,
+  declaration: Declaration,
+  observe: () => Promise<Inventory>,
+): Promise<void> {
+  const cluster = declaration.cluster.metadata.name
+  const present = await store.list(keys.allGroupSettings(cluster))
+  if (present.length === 0) return
+  const { machines, groups } = await observe()
+  const told = [...machines, ...groups].flatMap(({ userData }) => userData ?? [])
+  const used = [
+    ...told.map(({ group, settings }) => [group, settings?.fingerprint] as const),
+    ...declaration.groups.map((group) => [group.metadata.name, fingerprintOf(declaration, group)] as const),
+  ].flatMap(([group, fingerprint]) => (fingerprint ? recordKey(cluster, group, fingerprint) : []))
+  for (const key of present) if (!used.includes(key)) await store.delete(key)
+  const names = referencesOf(declaration).map(({ reference }) => referenceKey(reference))
+  const stored = await readInputs(store, cluster)
+  // Their versions stay, or a later text could get the fingerprint of a machine that still runs.
+  const unused = Object.entries(stored).filter(
+    ([name, { text }]) => !names.includes(name) && text !== undefined,
+  )
+  if (unused.length === 0) return
+  const emptied = Object.fromEntries(unused.map(([name, { version }]) => [name, { version }]))
+  await store.put(keys.inputs(cluster), inputsFormat.write({ inputs: { ...stored, ...emptied } }))
+}

@@ -1,0 +1,40 @@
+import { isObject } from '../../common/shape.ts'
+import type { Reference } from './types.ts'
+
+export const isReference = (value: unknown): value is Reference =>
+  isObject(value) && Object.keys(value).length === 1 && typeof (value.fromFile ?? value.fromEnv) === 'string'
+
+/** Names a reference in messages and in the state store. */
+export const referenceKey = (reference: Reference): string =>
+  'fromFile' in reference ? reference.fromFile : `$${reference.fromEnv}`
+
+/** The places of references, with `*` for every entry of a list. Elsewhere, `fromFile` is a name like any other. */
+const places = [
+  'auditPolicy',
+  'oidc.ca',
+  'files.*.content',
+  'bootScripts.*.script',
+  'trustedCas.*',
+  'registries.*.password',
+  'registries.*.mirrors.*.password',
+  'httpProxy.password',
+].map((place) => place.split('.'))
+
+export interface FoundReference {
+  reference: Reference
+  path: (string | number)[]
+}
+
+/** @param spec of a cluster or a group. It need not have passed the schema. */
+export function referencesIn(spec: unknown): FoundReference[] {
+  const below = (
+    value: unknown,
+    [next, ...rest]: readonly string[],
+    path: FoundReference['path'],
+  ): FoundReference[] => {
+    if (next === undefined) return isReference(value) ? [{ reference: value, path }] : []
+    if (next !== '*') return isObject(value) ? below(value[next], rest, [...path, next]) : []
+    return Array.isArray(value) ? value.flatMap((one, index) => below(one, rest, [...path, index])) : []
+  }
+  return places.flatMap((place) => below(spec, place, []))
+}

@@ -1,0 +1,164 @@
+import { X509Certificate } from 'node:crypto'
+import type { Problem } from '../../common/errors.ts'
+import { error, warning } from '../../common/problems.ts'
+import { isObject } from '../../common/shape.ts'
+import { type Path, pathText } from '../yaml-source.ts'
+import { isReference } from './references.ts'
+import type { ClusterSettings, Content, Login, Oidc, Registry } from './types.ts'
+
+const at = (path: Path, message: string, remedy: string): Problem => error(pathText(path), message, remedy)
+
+/** Checks the settings for logins, the audit log, registries, CAs and the proxy. Pure. */
+export function accessProblems(settings: ClusterSettings, root: Path): Problem[] {
+  const { oidc, auditPolicy, registries = [], trustedCas = [], httpProxy } = settings
+  const policyFault = auditPolicy && !isReference(auditPolicy) ? auditPolicyFault(auditPolicy) : undefined
+  return [
+    ...(oidc ? oidcProblems(oidc, [...root, 'oidc']) : []),
+    ...(policyFault ? [at([...root, 'auditPolicy'], policyFault, auditRemedy)] : []),
+    ...registries.flatMap((one, index) =>
+      registryProblems(one, registries.slice(0, index), [...root, 'registries', index]),
+    ),
+    ...trustedCas.flatMap((ca, index) => caProblems(ca, [...root, 'trustedCas', index])),
+    ...(httpProxy
+      ? [
+          ...urlProblems(httpProxy.url, [...root, 'httpProxy', 'url']),
+          ...loginProblems(httpProxy, [...root, 'httpProxy']),
+        ]
+      : []),
+    ...(httpProxy?.noProxy ?? []).flatMap((name, index) =>
+      /^[\w.*:/[\]-]+$/.test(name)
+        ? []
+        : at(
+            [...root, 'httpProxy', 'noProxy', index],
+            `${JSON.stringify(name)} is not a name or a range`,
+            'Give each an entry of its own.',
+          ),
+    ),
+  ]
+}
+
+/** The message does not repeat the URL, which may have a password. */
+function urlProblems(text: string, path: Path, protocol = /^https?:$/): Problem[] {
+  const url = /[\s\p{Cc}]/u.test(text) ? null : URL.parse(text)
+  if (!url || !protocol.test(url.protocol))
+    return [
+      at(
+        path,
+        'this is not a usable URL',
+        `Begin it with ${protocol.test('http:') ? 'http:// or ' : ''}https://.`,
+      ),
+    ]
+  if (url.username || url.password)
+    return [
+      at(
+        path,
+        'a URL must not have credentials',
+        'Use `username`, and `password` with `fromEnv` or `fromFile`.',
+      ),
+    ]
+  return url.search || url.hash ? [at(path, 'the URL must not have a query or a fragment', 'Remove it.')] : []
+}
+
+function loginProblems({ username, password }: Login, path: Path): Problem[] {
+  if ((username === undefined) !== (password === undefined))
+    return [at(path, 'username and password belong together', 'Set both or neither.')]
+  return username?.includes(':')
+    ? [at([...path, 'username'], 'a username cannot have a colon', 'Give the password separately.')]
+    : []
+}
+
+function registryProblems(registry: Registry, earlier: readonly Registry[], path: Path): Problem[] {
+  const { name, mirrors = [], password } = registry
+  if (!/^(\*|[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:\d{1,5})?)$/.test(name))
+    return [
+      at(
+        [...path, 'name'],
+        'this is not the name of a registry',
+        'Write it like docker.io or registry.example.com:5000, or "*".',
+      ),
+    ]
+  if (earlier.some((one) => one.name === name))
+    return [at([...path, 'name'], `${name} is given twice`, 'List all its mirrors in one entry.')]
+  if (name === '*' && password)
+    return [
+      at(
+        [...path, 'password'],
+        'every registry would get this password',
+        'Name the registry, or give it to a mirror.',
+      ),
+    ]
+  return [
+    ...loginProblems(registry, path),
+    ...mirrors.flatMap((mirror, index) => {
+      const here = [...path, 'mirrors', index]
+      const isRepeated = mirrors.findIndex(({ url }) => url === mirror.url) < index
+      return [
+        ...(isRepeated
+          ? [at(here, 'this mirror is given twice', 'Keep one of them.')]
+          : urlProblems(mirror.url, [...here, 'url'])),
+        ...loginProblems(mirror, here),
+        ...(mirror.password && mirror.url.startsWith('http:')
+          ? [warning(pathText(here), 'its password is sent in plain text', 'Use https://.')]
+          : []),
+      ]
+    }),
+  ]
+}
+
+function oidcProblems(oidc: Oidc, path: Path): Problem[] {
+  return [
+    ...urlProblems(oidc.issuerUrl, [...path, 'issuerUrl'], /^https:$/),
+    ...(['clientId', 'usernameClaim', 'groupsClaim'] as const)
+      .filter((field) => oidc[field] === '')
+      .map((field) => at([...path, field], `${field} is empty`, 'Give it a value.')),
+    ...(['usernamePrefix', 'groupsPrefix'] as const)
+      .filter((field) => oidc[field]?.startsWith('system:'))
+      .map((field) =>
+        at(
+          [...path, field],
+          "the provider's users could pose as components",
+          'Use a prefix such as "oidc:".',
+        ),
+      ),
+    ...(oidc.ca === undefined ? [] : caProblems(oidc.ca, [...path, 'ca'])),
+  ]
+}
+
+export const caRemedy = 'Give the certificate of the CA in PEM, from BEGIN CERTIFICATE to END CERTIFICATE.'
+
+function caProblems(content: Content, path: Path): Problem[] {
+  const fault = typeof content === 'string' ? certificatesFault(content) : undefined
+  return fault ? [at(path, fault, caRemedy)] : []
+}
+
+export function certificatesFault(text: string): string | undefined {
+  if (text.includes('PRIVATE KEY')) return 'it has a private key'
+  const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []
+  try {
+    return blocks.map((block) => new X509Certificate(block)).length > 0
+      ? undefined
+      : 'it has no certificate in PEM'
+  } catch {
+    return 'its certificate is damaged'
+  }
+}
+
+const levels: readonly unknown[] = ['None', 'Metadata', 'Request', 'RequestResponse']
+export const auditRemedy = `Write \`rules\`, each with a \`level\`: ${levels.join(', ')}.`
+
+/** The apiserver ignores a misspelt field, and its rule then matches more than it should. */
+const ruleFields =
+  'level users userGroups verbs resources namespaces nonResourceURLs omitStages omitManagedFields'.split(' ')
+
+export function auditPolicyFault(policy: unknown): string | undefined {
+  if (!isObject(policy) || !Array.isArray(policy.rules) || policy.rules.length === 0)
+    return 'the audit policy has no rules'
+  if ((policy.kind ?? 'Policy') !== 'Policy') return 'the audit policy must be of the kind Policy'
+  for (const [index, rule] of policy.rules.entries()) {
+    if (!isObject(rule) || !levels.includes(rule.level))
+      return `rule ${index + 1} of the audit policy has no valid level`
+    const unknown = Object.keys(rule).find((field) => !ruleFields.includes(field))
+    if (unknown) return `rule ${index + 1} of the audit policy has the unknown field ${unknown}`
+  }
+  return undefined
+}

@@ -1,0 +1,237 @@
+import { posix } from 'node:path'
+import type { Problem } from '../../common/errors.ts'
+import { error, warning } from '../../common/problems.ts'
+import { isObject } from '../../common/shape.ts'
+import { type ClusterSpec, type Declaration, runsOnThisHost } from '../types.ts'
+import { type Path, pathText } from '../yaml-source.ts'
+import { type Reserved, reservedFields, reservedFlags, reservedPaths, whyReserved } from './reserved.ts'
+import { type Arg, COMPONENT_FIELDS, type ComponentSettings, type NodeSettings } from './types.ts'
+import { accessProblems } from './validate-access.ts'
+
+type Spec = ClusterSpec['spec']
+
+const at = (path: Path, message: string, remedy: string): Problem => error(pathText(path), message, remedy)
+const hasControl = (text: string): boolean => /\p{Cc}/u.test(text)
+const isPlainPath = (path: string): boolean =>
+  /^\/.*[^/]$/.test(path) && posix.normalize(path) === path && !hasControl(path)
+const plainPath = 'Write an absolute path without "..", and without a slash at its end.'
+
+/** Checks what can be known without the components' own programs. Pure. */
+export function settingsProblems({ cluster: { spec }, groups }: Declaration): Problem[] {
+  const root = ['cluster', 'spec']
+  const etcd: Reserved = {
+    ...reservedFlags.etcd,
+    ...(!spec.hosts && { 'quota-backend-bytes': 'Use `etcd.main.quotaBytes`.' }),
+  }
+  return [
+    ...COMPONENT_FIELDS.flatMap((field) =>
+      componentProblems(spec[field], reservedFlags[field], [...root, field]),
+    ),
+    ...flagProblems(spec.etcd.extraArgs, etcd, [...root, 'etcd', 'extraArgs']),
+    ...apiserverProblems(spec.apiServer?.extraArgs ?? [], [...root, 'apiServer', 'extraArgs']),
+    ...Object.keys(spec.featureGates ?? {})
+      .filter((name) => !/^[A-Za-z0-9]+$/.test(name))
+      .map((name) =>
+        at(
+          [...root, 'featureGates', name],
+          'this is not the name of a feature gate',
+          'Use letters and digits.',
+        ),
+      ),
+    ...fieldProblems(spec.kubeProxy, 'kubeProxy', root),
+    ...(isObject(spec.kubeProxy?.clientConnection) && 'kubeconfig' in spec.kubeProxy.clientConnection
+      ? [
+          at(
+            [...root, 'kubeProxy', 'clientConnection', 'kubeconfig'],
+            'Holdfast depends on this field',
+            'Remove it.',
+          ),
+        ]
+      : []),
+    ...accessProblems(spec, root),
+    ...nodeProblems(spec, spec, root),
+    ...groups.flatMap((group, index) => nodeProblems(group.spec, spec, ['groups', index, 'spec'])),
+  ]
+}
+
+function flagProblems(flags: readonly Arg[] = [], reserved: Reserved, path: Path): Problem[] {
+  return flags.flatMap(({ name, value }, index) => {
+    const here = [...path, index]
+    if (!/^[a-z][\w.-]*$/i.test(name)) {
+      const remedy = name.startsWith('-') ? 'Leave out the dashes in front.' : 'Write its value as `value`.'
+      return at([...here, 'name'], `${JSON.stringify(name)} is not the name of a flag`, remedy)
+    }
+    // Kubernetes' programs read an underscore as a dash.
+    const remedy = whyReserved(reserved, name.replaceAll('_', '-'))
+    if (remedy) return at([...here, 'name'], `Holdfast depends on --${name}`, remedy)
+    return hasControl(value)
+      ? at(
+          [...here, 'value'],
+          `the value of --${name} has a line break or a control character`,
+          'Write it in one line.',
+        )
+      : []
+  })
+}
+
+function componentProblems(settings: ComponentSettings = {}, reserved: Reserved, path: Path): Problem[] {
+  const { extraArgs, extraVolumes = [], extraEnvs = [] } = settings
+  return [
+    ...flagProblems(extraArgs, reserved, [...path, 'extraArgs']),
+    ...extraVolumes.flatMap((volume, index) => [
+      ...nameProblems(volume.name, [...path, 'extraVolumes', index]),
+      ...(['hostPath', 'mountPath'] as const)
+        .filter((field) => !isPlainPath(volume[field].replace(/(?<=.)\/$/, '')))
+        .map((field) =>
+          at([...path, 'extraVolumes', index, field], `${field} is not a plain path`, plainPath),
+        ),
+    ]),
+    ...repeated(
+      extraVolumes.map(({ name }) => name),
+      [...path, 'extraVolumes'],
+    ),
+    ...extraEnvs.flatMap(({ name }, index) =>
+      /^[A-Za-z_]\w*$/.test(name)
+        ? []
+        : at(
+            [...path, 'extraEnvs', index],
+            `${JSON.stringify(name)} is not the name of a variable`,
+            'Use letters, digits and "_".',
+          ),
+    ),
+  ]
+}
+
+/** Flags that may be set, but not to every value. */
+function apiserverProblems(flags: readonly Arg[], path: Path): Problem[] {
+  return flags.flatMap(({ name, value }, index) => {
+    const words = value.split(',')
+    if (name === 'authorization-mode' && !(words.includes('Node') && words.includes('RBAC')))
+      return at(
+        [...path, index, 'value'],
+        'nodes and components need Node and RBAC',
+        'Write Node,RBAC and add your own.',
+      )
+    if (name === 'disable-admission-plugins' && words.includes('NodeRestriction'))
+      return at(
+        [...path, index, 'value'],
+        'without NodeRestriction, any node can change all others',
+        'Remove it from the list.',
+      )
+    return []
+  })
+}
+
+const kinds = { kubelet: 'KubeletConfiguration', kubeProxy: 'KubeProxyConfiguration' } as const
+
+function fieldProblems(
+  fields: Record<string, unknown> = {},
+  field: keyof typeof kinds,
+  root: Path,
+): Problem[] {
+  return Object.entries(fields).flatMap(([name, value]) => {
+    const here = [...root, field, name]
+    if (name === 'kind' && value !== kinds[field])
+      return at(here, `this must be a ${kinds[field]}`, 'Remove `kind`.')
+    const remedy = whyReserved(reservedFields[field], name)
+    return remedy ? at(here, `Holdfast depends on ${field}.${name}`, remedy) : []
+  })
+}
+
+/** A node's /24, less the network's own addresses and a few for pods that are ending. */
+const mostPods = 250
+
+function nodeProblems(settings: NodeSettings, cluster: Spec, root: Path): Problem[] {
+  const { kubelet, kubeletExtraArgs = [], sysctls = {}, files = [], bootScripts = [] } = settings
+  const hasTooManyPods = Number(kubelet?.maxPods) > mostPods && cluster.networking.kind !== 'cni'
+  const withRoles = root[0] === 'groups' ? Object.entries({ files, bootScripts }) : []
+  return [
+    ...fieldProblems(kubelet, 'kubelet', root),
+    ...(hasTooManyPods
+      ? [
+          warning(
+            pathText([...root, 'kubelet', 'maxPods']),
+            `a node has addresses for ${mostPods} pods`,
+            'More would not start.',
+          ),
+        ]
+      : []),
+    ...flagProblems(kubeletExtraArgs, reservedFlags.kubelet, [...root, 'kubeletExtraArgs']),
+    // systemd splits kubelet's flags at spaces, and kubeadm puts quotes around them all.
+    ...kubeletExtraArgs.flatMap(({ name, value }, index) =>
+      /[ "'\\$`]/.test(value)
+        ? at(
+            [...root, 'kubeletExtraArgs', index, 'value'],
+            `the value of --${name} cannot have spaces, quotes, "\\" or "$"`,
+            'Use the field of `kubelet` instead.',
+          )
+        : [],
+    ),
+    ...Object.entries(sysctls).flatMap(([name, value]) =>
+      sysctlProblems(name, value, cluster, [...root, 'sysctls', name]),
+    ),
+    ...files.flatMap(({ path, mode }, index) => fileProblems(path, mode, [...root, 'files', index])),
+    ...repeated(
+      files.map(({ path }) => path),
+      [...root, 'files'],
+    ),
+    ...bootScripts.flatMap(({ name }, index) => nameProblems(name, [...root, 'bootScripts', index])),
+    ...repeated(
+      bootScripts.map(({ name }) => name),
+      [...root, 'bootScripts'],
+    ),
+    ...withRoles.flatMap(([field, entries]) =>
+      entries.flatMap(({ roles }, index) =>
+        roles ? at([...root, field, index, 'roles'], 'a group has only one role', 'Remove `roles`.') : [],
+      ),
+    ),
+  ]
+}
+
+function sysctlProblems(name: string, value: string, cluster: Spec, path: Path): Problem[] {
+  if (!/^[a-z]\w*(\.[\w-]+)+$/.test(name))
+    return [
+      at(path, `${JSON.stringify(name)} is not the name of a sysctl`, 'Write it like net.core.somaxconn.'),
+    ]
+  if (hasControl(value) || value.trim() === '' || value.endsWith('\\'))
+    return [at(path, `${name} needs a value of one line`, 'Separate several numbers by spaces.')]
+  if (/^net\.(ipv4\.ip_forward|bridge\.bridge-nf-call-iptables)$/.test(name) && value !== '1')
+    return [at(path, `pods need ${name}`, 'Remove it.')]
+  return runsOnThisHost(cluster) && !name.startsWith('net.')
+    ? [
+        at(
+          path,
+          `local machines share this host's kernel, and cannot set ${name}`,
+          'Set it on this host yourself.',
+        ),
+      ]
+    : []
+}
+
+function fileProblems(file: string, mode: string | undefined, path: Path): Problem[] {
+  if (!isPlainPath(file))
+    return [at([...path, 'path'], `${JSON.stringify(file)} is not a plain path`, plainPath)]
+  const remedy = whyReserved(reservedPaths, file) ?? whyReserved(reservedPaths, `${file}/`)
+  if (remedy) return [at([...path, 'path'], `${file} cannot be declared`, remedy)]
+  return mode === undefined || /^0?[0-7]{3}$/.test(mode)
+    ? []
+    : [at([...path, 'mode'], `${mode} is not a mode`, 'Write it like "0644".')]
+}
+
+const nameProblems = (name: string, path: Path): Problem[] =>
+  /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name)
+    ? []
+    : [
+        at(
+          [...path, 'name'],
+          `${JSON.stringify(name)} cannot be a name`,
+          'Use lower-case letters, digits and dashes.',
+        ),
+      ]
+
+function repeated(names: readonly string[], path: Path): Problem[] {
+  const first = new Map(names.map((name, index) => [name, index] as const).toReversed())
+  return names.flatMap((name, index) =>
+    first.get(name) === index ? [] : at([...path, index], `${name} is given twice`, 'Keep one of them.'),
+  )
+}
