@@ -116,8 +116,10 @@ export interface DataSurvey {
   rivals: readonly string[]
   /** `restore` has created the cluster, and its data is not yet the backup's. */
   isPlaceholder: boolean
-  /** Where the cloud can tell in advance. @throws HoldfastError `member-not-rebuilt` if a master lacks room for such data */
-  checkRoom(sizeBytes: number): Promise<void>
+  /** Where the cloud can tell in advance. @throws HoldfastError `member-not-rebuilt` if a master lacks room for such a backup */
+  checkRoom(sizeBytes: number, etcd: EtcdName): Promise<void>
+  /** `checkRoom` only reads, so it needs no lock. Otherwise it may discard what a running restore has prepared. */
+  canPreviewRoom?: boolean
   /** Starts the next generation of these etcd clusters. It can be killed at any moment and run again. */
   rebuild(etcds: readonly LostEtcd[], means: RebuildMeans): Promise<void>
   /** Ends a pause that a killed `rebuild` left before it changed anything. */

@@ -1,5 +1,6 @@
 import { type Format, jsonFormat } from '../common/format.ts'
 import { boolean, number, object, optional, string } from '../common/shape.ts'
+import type { EtcdName } from '../spec/types.ts'
 
 /** `CLUSTER/deletion.json`. Only its existence matters. */
 export const deletionFormat: Format<object> = jsonFormat(object<object>({}))
@@ -7,9 +8,25 @@ export const deletionFormat: Format<object> = jsonFormat(object<object>({}))
 /** `CLUSTER/restoring.json`: the backup from which the cluster is being created again. */
 export const restoringFormat: Format<{ backup: string }> = jsonFormat(object({ backup: string }))
 
+/** By etcd: the generation that a restore or recovery founds. */
+export type Generations = { [etcd in EtcdName]?: number | undefined }
+
+/** A mark that is written before any data is exchanged. */
+export interface Attempt {
+  /** They tell whether the attempt got as far as the exchange. Earlier releases did not record them. */
+  generations?: Generations | undefined
+}
+
+const generations = optional(object<Generations>({ main: optional(number), events: optional(number) }))
+
+interface Undo extends Attempt {
+  backup: string
+  before?: string | undefined
+}
+
 /** `CLUSTER/undo.json`: the backup that `etcd restore` is putting in place, and the one that it took before. */
-export const undoFormat: Format<{ backup: string; before?: string | undefined }> = jsonFormat(
-  object<{ backup: string; before?: string | undefined }>({ backup: string, before: optional(string) }),
+export const undoFormat: Format<Undo> = jsonFormat(
+  object<Undo>({ backup: string, before: optional(string), generations }),
 )
 
 /** The data that a restore or recovery gives etcd `main`. */
@@ -20,8 +37,8 @@ export interface Restored {
 }
 
 /** `CLUSTER/rebuilt.json`. */
-export const rebuiltFormat: Format<Restored> = jsonFormat(
-  object<Restored>({ isCurrent: boolean, sizeBytes: number }),
+export const rebuiltFormat: Format<Restored & Attempt> = jsonFormat(
+  object<Restored & Attempt>({ isCurrent: boolean, sizeBytes: number, generations }),
 )
 
 /** `CLUSTER/local-home.json`: the home whose local cloud has the machines. */

@@ -132,7 +132,8 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
         '--mark-compacted',
       ]
       const { size } = await stat(snapshot)
-      await refuseFullVolume(etcd, identity.machineId, size)
+      const room = { freeBytes: await freeBytes(mountPoint(etcd)), older: await asideFolders(etcd) }
+      refuseFullVolume(etcd, identity.machineId, room, size)
       const timeoutMs = timeLimitMs(size)
       await command('etcdutl', ['snapshot', 'restore', snapshot, ...words], { timeoutMs })
       await command('sync', ['--file-system', draft], { timeoutMs })
@@ -152,10 +153,24 @@ export async function prepareGeneration(cloud: Surroundings, question: PrepareQu
 /** Two segments of the new member's log. */
 const logBytes = 2 * 64e6
 
-async function refuseFullVolume(etcd: EtcdName, machine: string, sizeBytes: number): Promise<void> {
-  const lackingMb = Math.ceil((sizeBytes + logBytes - (await freeBytes(mountPoint(etcd)))) / 1e6)
+export interface VolumeRoom {
+  freeBytes: number
+  /** The folders with data that was set aside. */
+  older: readonly string[]
+}
+
+/**
+ * Commands apply this rule too, before they change anything. Pure.
+ * @throws HoldfastError `member-not-rebuilt` if the volume has no room for the data of a snapshot of this size
+ */
+export function refuseFullVolume(
+  etcd: EtcdName,
+  machine: string,
+  { freeBytes, older }: VolumeRoom,
+  sizeBytes: number,
+): void {
+  const lackingMb = Math.ceil((sizeBytes + logBytes - freeBytes) / 1e6)
   if (lackingMb <= 0) return
-  const older = await asideFolders(etcd)
   throw new HoldfastError(
     'member-not-rebuilt',
     `The volume of etcd ${etcd} on ${machine} lacks ${lackingMb} MB for the new data`,
@@ -225,7 +240,7 @@ export async function advance(
 const controllerPods = ['kube-controller-manager', 'kube-scheduler']
 
 /** A name that no member's data has, see `lookAtDisk`. */
-const draftFolder = (etcd: EtcdName): string => join(mountPoint(etcd), '.generation.new')
+export const draftFolder = (etcd: EtcdName): string => join(mountPoint(etcd), '.generation.new')
 
 /** A task runs to completion even if its command was killed. */
 const exclusively = <T>(action: () => Promise<T>): Promise<T> =>

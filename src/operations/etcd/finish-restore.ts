@@ -15,7 +15,7 @@ import { etcdClients } from '../../etcd/view.ts'
 import { ensureClusterPki, readAuthorityCertificate } from '../../pki/cluster-pki.ts'
 import { readRotation } from '../../pki/rotation.ts'
 import { keys } from '../../store/keys.ts'
-import { type Restored, rebuiltFormat } from '../../store/marks.ts'
+import type { Restored } from '../../store/marks.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../certs/forget-old-keys.ts'
 import { validateCluster } from '../cluster/validate.ts'
@@ -26,12 +26,6 @@ import { backUpAfter } from './backups.ts'
 const askEveryMs = 200
 const etcdTimeoutMs = 10_000
 const webhooksWithinMs = 5 * 60_000
-
-/** Undefined unless a restore or recovery has not finished. */
-export async function readUnfinished({ store }: Operation, cluster: string): Promise<Restored | undefined> {
-  const stored = await store.get(keys.rebuilt(cluster))
-  return stored && rebuiltFormat.parse(stored.value, keys.rebuilt(cluster))
-}
 
 /**
  * What follows `rebuildEtcd`: fits the data to today's keys and machines, waits until the cluster works, and backs it up.

@@ -13,8 +13,8 @@ import { type Operation, openDeclared } from '../operation.ts'
 import { adoptSecretsKeys } from './backup-secrets.ts'
 import { withPlainSnapshot } from './backup-snapshot.ts'
 import { backupsOf, warnOfNewer } from './backup-store.ts'
-import { readUnfinished } from './finish-restore.ts'
 import { checkRestorable } from './restorable.ts'
+import { generationsOf, readUnfinished } from './unfinished.ts'
 
 /** Finds every copy of a cluster's data. Changes none of them. */
 export async function surveyData(
@@ -41,19 +41,21 @@ export interface RebuildOptions {
 }
 
 /**
- * Checks the backups that the decisions use. Changes nothing.
+ * Checks the backups that the decisions use, and the room for them. Changes nothing.
  * @returns the keys for Secrets that the cluster has to adopt
  */
 export async function checkBackups(
   operation: Operation,
-  { cluster, masters, etcds }: DataSurvey,
+  survey: DataSurvey,
   { source, keyFile }: RebuildOptions,
 ): Promise<SecretsKey[]> {
+  const { cluster, masters, etcds } = survey
   const lacking: SecretsKey[] = []
-  for (const { decision } of etcds) {
+  for (const { etcd, decision } of etcds) {
     if (decision.do !== 'rebuild' || !decision.from.backup) continue
     const access = { source: source ?? (await backupsOf(operation, cluster)), keyFile }
     lacking.push(...(await checkRestorable(operation, decision.from.backup, masters, access)))
+    if (survey.canPreviewRoom) await survey.checkRoom(decision.from.backup.sizeBytes, etcd)
   }
   return lacking
 }
@@ -89,11 +91,15 @@ export async function rebuildEtcd(
   const main = lost.find(({ etcd }) => etcd === 'main')
   const isOwnData = !main || (main.decision.do === 'rebuild' && main.decision.from.kind === 'member')
   // A member may have the data of an interrupted restore.
-  const isCurrent = isOwnData && (await readUnfinished(operation, cluster))?.isCurrent !== false
+  const earlier = await readUnfinished(operation, survey)
+  const isCurrent = isOwnData && earlier?.isCurrent !== false
   const sizes = survey.etcds.flatMap(({ copies }) => copies.map(({ backup }) => backup?.sizeBytes ?? 0))
   const restored = { isCurrent, sizeBytes: Math.max(0, ...sizes) }
   if (lost.length > 0) {
-    await operation.store.put(keys.rebuilt(cluster), rebuiltFormat.write(restored))
+    // An earlier attempt stays unfinished even if this one exchanges nothing.
+    const own = generationsOf(survey)
+    const generations = earlier ? earlier.generations && { ...own, ...earlier.generations } : own
+    await operation.store.put(keys.rebuilt(cluster), rebuiltFormat.write({ ...restored, generations }))
     await survey.rebuild(lost, {
       withSnapshot: (backup, use) => withPlainSnapshot(operation, backup, access, use),
       refuseLostLock: () => refuseLostLock(lock, cluster),

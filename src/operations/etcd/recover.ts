@@ -3,8 +3,9 @@ import { HoldfastError } from '../../common/errors.ts'
 import { journalled } from '../base/journal.ts'
 import { withOperationLock } from '../base/lock.ts'
 import type { Operation } from '../operation.ts'
-import { finishRestore, readUnfinished } from './finish-restore.ts'
+import { finishRestore } from './finish-restore.ts'
 import { rebuildEtcd, refuseRivals, surveyData } from './rebuild.ts'
+import { forgetFailedAttempt, readUnfinished } from './unfinished.ts'
 
 /**
  * Brings back a cluster whose etcd lost its quorum, as the next generation, from the copy with the most data. It can
@@ -27,6 +28,7 @@ export async function recoverCluster(
     options.show(left)
     // A restore that was killed early changed nothing, but left the agents paused.
     if (!left.etcds.some(isLost)) await left.resume()
+    await forgetFailedAttempt(operation, left)
     await refuseIfNeedless(operation, left, options.from)
     return journalled(operation.store, cluster, 'recover', () => rebuildEtcd(operation, left, lock, options))
   })
@@ -51,7 +53,7 @@ export async function refuseIfNeedless(operation: Operation, left: DataSurvey, f
   }
   refuseRivals(left)
   if (etcds.some(({ decision }) => decision.do === 'rebuild' || decision.do === 'finish')) return
-  if (from === undefined && (await readUnfinished(operation, cluster)))
+  if (from === undefined && (await readUnfinished(operation, left)))
     return operation.report({
       type: 'note',
       message: 'etcd has a quorum, but the last restore or recovery has not finished.',

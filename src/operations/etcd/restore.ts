@@ -15,6 +15,7 @@ import { takeBackups } from './backups.ts'
 import { finishRestore } from './finish-restore.ts'
 import { rebuildEtcd, refuseRivals, surveyData } from './rebuild.ts'
 import { checkRestorable, refuseNewerEtcd } from './restorable.ts'
+import { forgetFailedAttempt, generationsOf } from './unfinished.ts'
 
 export interface RestoreBackupOptions {
   gone?: readonly string[] | undefined
@@ -30,13 +31,15 @@ export interface RestorePlan {
   isOwn: boolean
   /** Writes since the backup, which would be lost; undefined if there is nothing to compare it with. */
   lostWrites: number | undefined
+  /** The state of all etcd clusters, as it was found. */
+  found: DataSurvey
   /** The state with the backup as the source. */
   left: DataSurvey
 }
 
 /**
  * What restoring a backup would do. Changes nothing.
- * @throws HoldfastError `backup-not-found`, and those of `checkRestorable`
+ * @throws HoldfastError `backup-not-found`, `member-not-rebuilt`, and those of `checkRestorable`
  */
 export async function planRestore(
   operation: Operation,
@@ -59,6 +62,7 @@ export async function planRestore(
   await checkRestorable(operation, backup, [], { source: store, keyFile })
   const left = await surveyData(operation, cluster, { gone })
   refuseNewerEtcd(backup, left.masters)
+  if (left.canPreviewRoom) await left.checkRoom(backup.sizeBytes, backup.etcd)
   const isOwn = backup.uuid === left.etcds.find(({ etcd }) => etcd === 'main')?.genesis.uuid
   const copies = left.etcds.find(({ etcd }) => etcd === backup.etcd)?.copies ?? []
   const [newest] = rankCopies(copies.filter(({ kind }) => kind !== 'backup'))
@@ -67,6 +71,7 @@ export async function planRestore(
     backup,
     isOwn,
     lostWrites: isComparable ? Math.max(0, newest.index - backup.index) : undefined,
+    found: left,
     left: rebuildFrom(left, backup),
   }
 }
@@ -99,7 +104,8 @@ export async function restoreBackup(
     const plan = await planRestore(operation, cluster, id, options)
     refuseRivals(plan.left)
     // The rebuild checks this too, but only after the backup is taken and the restore is recorded as begun.
-    await plan.left.checkRoom(plan.backup.sizeBytes)
+    if (!plan.left.canPreviewRoom) await plan.left.checkRoom(plan.backup.sizeBytes, plan.backup.etcd)
+    await forgetFailedAttempt(operation, plan.found)
     const taken = await rememberPresent(operation, plan, options)
     const result = await journalled(store, cluster, 'restore', () =>
       rebuildEtcd(operation, plan.left, lock, options),
@@ -115,6 +121,7 @@ const restoreCommand = (cluster: string, id: string): string =>
 
 /**
  * After an interrupted restore, the present data may be the backup's already. Then the first attempt's record counts.
+ * Otherwise `forgetFailedAttempt` has removed it.
  * @returns the backup that undoes the restore
  */
 async function rememberPresent(
@@ -132,9 +139,12 @@ async function rememberPresent(
   const taken = hasQuorum && options.backUpFirst !== false ? await backUpFirst(operation, backup) : undefined
   // The API may be the reason for this restore. The record then has the last revocation.
   if (hasQuorum && !begun) await withAdministrators(operation, left.cluster, recordBoundGroup).catch(() => {})
-  const before = begun?.backup === backup.id ? begun.before : taken
-  await store.put(key, undoFormat.write({ backup: backup.id, before }))
-  return before
+  if (begun?.backup === backup.id) return begun.before
+  await store.put(
+    key,
+    undoFormat.write({ backup: backup.id, before: taken, generations: generationsOf(left) }),
+  )
+  return taken
 }
 
 /** It names the command at once, because the restore may fail or be killed. */

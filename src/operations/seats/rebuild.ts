@@ -80,7 +80,16 @@ export async function resumeAgents({ cloud, masters }: Seats): Promise<void> {
   await Promise.all(masters.map(async ({ id }) => (await cloud.host(id)).run(resumeAgent)))
 }
 
-/** Data on a machine is rebuilt there. A backup goes to the first of the oldest masters. */
+/**
+ * The master that prepares the new data. Data on a machine is rebuilt there. A backup goes to the first of the oldest masters.
+ * @param holder the machine that has the data, unless it is a backup
+ */
+export function preparingMaster({ seats, masters }: Seats, holder?: string): Machine | undefined {
+  const bySeat = seats.toSorted((one, other) => one.seat.localeCompare(other.seat))
+  const seated = bySeat.flatMap(({ machine }) => masters.filter(({ id }) => id === machine))
+  return holder === undefined ? oldestFirst(seated)[0] : seated.find(({ id }) => id === holder)
+}
+
 async function prepare(
   left: Seats,
   { etcd, genesis, decision }: LostEtcd,
@@ -88,10 +97,8 @@ async function prepare(
 ): Promise<Stamp> {
   const { from } = decision
   if (decision.do === 'finish' && isOnVolume(from)) return from.found.stamp
-  const bySeat = [...left.seats].sort((one, other) => one.seat.localeCompare(other.seat))
-  const seated = bySeat.flatMap(({ machine }) => left.masters.filter(({ id }) => id === machine))
-  const master = isOnVolume(from) ? seated.find(({ id }) => id === from.machine) : oldestFirst(seated)[0]
-  const seat = bySeat.find(({ machine }) => machine === master?.id)
+  const master = preparingMaster(left, isOnVolume(from) ? from.machine : undefined)
+  const seat = left.seats.find(({ machine }) => machine === master?.id)
   if (!seat || !master) throw new HoldfastError('no-machine-runs', `No master of ${left.cluster} is running`)
   const host = await left.cloud.host(seat.machine)
   const question = {

@@ -66,8 +66,10 @@ export async function surveySeats(
     // The cloud proves that a machine is dead.
     rivals: [],
     isPlaceholder: false,
-    // A volume may be mounted only for the rebuild, which checks it then.
-    checkRoom: async () => {},
+    // It loads parts of the agent, which other commands do not need.
+    checkRoom: async (sizeBytes, etcd) =>
+      (await import('./room.ts')).checkRoom(operation, seen, etcd, sizeBytes),
+    canPreviewRoom: true,
     rebuild: (etcds, means) => nextGeneration(operation, seen, etcds, means),
     resume: () => resumeAgents(seen),
   }

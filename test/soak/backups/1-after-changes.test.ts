@@ -3,11 +3,14 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
 import type { Backup } from '../../../src/backups/backup.ts'
+import { keys } from '../../../src/store/keys.ts'
+import { openStore } from '../../../src/store/open.ts'
 import { call, ensure, get, type Target, targetIn, targetOf } from '../../e2e/support/client.ts'
 import { votersOf } from '../../e2e/support/expectations.ts'
 import { askJson, followHoldfast, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { loseQuorum } from '../../e2e/support/lost-quorum.ts'
-import { base, clusterName, homeFolder } from '../../e2e/support/place.ts'
+import { inside, machinesOf } from '../../e2e/support/machines.ts'
+import { base, clusterName, home, homeFolder } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
@@ -47,7 +50,36 @@ test('a backup from before a new key for Secrets is refused without the key for 
   expect(await statusOf(target, 'after')).toBe(200)
 })
 
-test('with it, Secrets are readable, what was revoked stays revoked, and watches must list again', async () => {
+test('a restore onto full volumes is refused before anything changes', async () => {
+  const restore = ['etcd', 'restore', backup.id, '--name', clusterName, '--key', savedKey]
+  const volume = '/var/lib/holdfast/volumes/main'
+  const masters = await machinesOf('master')
+  const store = await openStore(home().storeUrl)
+  // Masters may take an automatic backup at any time. That of a restore is a manual one.
+  const manualBackups = async () =>
+    (await askJson<Backup[]>(['etcd', 'backups', clusterName])).flatMap(({ id, manual }) =>
+      manual ? id : [],
+    )
+  const secretsKeys = async () => (await store.get(keys.secretsKeys(clusterName)))?.value
+  const before = [await manualBackups(), await secretsKeys()]
+  // 100 MB are too few for any restore, and enough for another segment of the running member's log.
+  const fill = `fallocate -l $(( $(stat -f -c '%a * %S' ${volume}) - 100000000 )) ${volume}/filler`
+
+  try {
+    for (const master of masters) await inside(master, fill)
+    for (const words of [restore, [...restore, '--yes']])
+      expect(await holdfast(words)).toMatchObject({ code: 1, err: expect.stringMatching(/lacks \d+ MB/) })
+  } finally {
+    await Promise.all(masters.map((master) => inside(master, `rm -f ${volume}/filler`)))
+  }
+
+  expect(await store.get(keys.undo(clusterName))).toBeUndefined()
+  expect(await store.get(keys.rebuilt(clusterName))).toBeUndefined()
+  expect([await manualBackups(), await secretsKeys()]).toEqual(before)
+  expect(await statusOf(target, 'after')).toBe(200)
+})
+
+test('with the key, Secrets are readable, what was revoked stays revoked, and watches must list again', async () => {
   const { metadata } = await get<{ metadata: { resourceVersion: string } }>(target, secrets)
   const watch = `${secrets}?watch=1&resourceVersion=${metadata.resourceVersion}`
   let isOpen = true

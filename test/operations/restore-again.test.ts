@@ -1,0 +1,179 @@
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import type { Backup } from '../../src/backups/backup.ts'
+import {
+  type ControlPlane,
+  copyOfBackup,
+  type DataCopy,
+  type DataSurvey,
+} from '../../src/clouds/control-plane.ts'
+import { HoldfastError } from '../../src/common/errors.ts'
+import { createCluster } from '../../src/operations/cluster/create.ts'
+import { recoverCluster, refuseIfNeedless } from '../../src/operations/etcd/recover.ts'
+import { planRestore, restoreBackup } from '../../src/operations/etcd/restore.ts'
+import type { Operation } from '../../src/operations/operation.ts'
+import { decideRecovery } from '../../src/quorum/recovery.ts'
+import { writeCluster } from '../../src/spec/write.ts'
+import { keys } from '../../src/store/keys.ts'
+import { rebuiltFormat, undoFormat } from '../../src/store/marks.ts'
+import { take } from '../backups/take.ts'
+import { declare, givePki, testOperation } from './support.ts'
+
+let bed: ReturnType<typeof testOperation>
+let operation: Operation
+let backup: Backup
+/** The masters' data, and the generation that the state store knows. */
+let etcd: { quorum: boolean; recorded: number; copies: DataCopy[] }
+let room: { isFull: boolean; canPreviewRoom: boolean }
+let taken: string[]
+
+const copy = (generation: number, kind: DataCopy['kind'] = 'member'): DataCopy => ({
+  kind,
+  where: 'm-a',
+  generation,
+  attempt: 1,
+  term: 3,
+  index: 900,
+})
+
+/** Every rebuild fails. The tests then say how far it got. */
+function survey(): DataSurvey {
+  const left = {
+    etcd: 'main',
+    genesis: { uuid: backup.uuid, generation: etcd.recorded, phase: 'formed' },
+    voters: 3,
+    answering: etcd.quorum ? 3 : 0,
+    quorum: etcd.quorum,
+    copies: [...etcd.copies, copyOfBackup(backup)],
+  } as const
+  return {
+    cluster: 'try',
+    masters: [],
+    etcds: [{ ...left, decision: decideRecovery(left) }],
+    rivals: [],
+    isPlaceholder: false,
+    canPreviewRoom: room.canPreviewRoom,
+    async checkRoom() {
+      if (room.isFull) throw new HoldfastError('member-not-rebuilt', 'no room')
+    },
+    rebuild: () => Promise.reject(new Error('interrupted')),
+    resume: async () => {},
+  }
+}
+
+beforeEach(async () => {
+  bed = testOperation()
+  etcd = { quorum: true, recorded: 1, copies: [copy(1)] }
+  room = { isFull: false, canPreviewRoom: true }
+  taken = []
+  const { cluster } = declare()
+  await createCluster(bed.operation, declare())
+  await givePki(bed.operation)
+  backup = await take(bed.operation, new Date(), 'data')
+  // Only on existing hosts does the control plane come from the operation, where a test can replace it.
+  const hosts = [{ name: 'a', address: '127.0.0.9', port: 9, role: 'master' }]
+  const onHosts = { ...cluster, spec: { ...cluster.spec, cloud: 'hosts', hosts } } as typeof cluster
+  await bed.operation.store.put(keys.clusterSpec('try'), writeCluster(onHosts))
+  const controlPlane: Partial<ControlPlane> = {
+    etcdNames: ['main'],
+    administrator: () => Promise.reject(new Error('no API is real here')),
+    snapshotKeys: async () => [],
+    surveyData: async () => survey(),
+    backUp: async () => ({ ...backup, id: `taken-${taken.push('main')}` }),
+  }
+  const hostsCloud = async () => ({ controlPlane: async () => controlPlane })
+  operation = { ...bed.operation, hostsCloud } as unknown as Operation
+})
+afterEach(() => bed.remove())
+
+const restore = () => restoreBackup(operation, 'try', backup.id)
+const recover = () => recoverCluster(operation, 'try', { from: undefined, show: () => {} })
+const interrupt = (command: () => Promise<unknown>) => expect(command()).rejects.toThrow('interrupted')
+
+async function marks() {
+  const undo = await operation.store.get(keys.undo('try'))
+  const rebuilt = await operation.store.get(keys.rebuilt('try'))
+  return {
+    undo: undo && undoFormat.parse(undo.value, 'undo'),
+    rebuilt: rebuilt && rebuiltFormat.parse(rebuilt.value, 'rebuilt'),
+  }
+}
+
+test('without room, a restore, its plan and a recovery from a backup are refused before any change', async () => {
+  const refusal = { code: 'member-not-rebuilt' }
+  room.isFull = true
+
+  await expect(planRestore(operation, 'try', backup.id)).rejects.toMatchObject(refusal)
+  await expect(restore()).rejects.toMatchObject(refusal)
+  etcd = { quorum: false, recorded: 1, copies: [] }
+  await expect(recover()).rejects.toMatchObject(refusal)
+
+  expect(taken).toEqual([])
+  expect(await marks()).toEqual({})
+})
+
+test('a check for room that needs the lock is left out of the plan', async () => {
+  room = { isFull: true, canPreviewRoom: false }
+
+  await planRestore(operation, 'try', backup.id)
+
+  await expect(restore()).rejects.toMatchObject({ code: 'member-not-rebuilt' })
+  expect(taken).toEqual([])
+})
+
+test.each([
+  ['nothing was exchanged', { quorum: true, recorded: 1, copies: [copy(1)] }, 'taken-2'],
+  [
+    'nothing was exchanged, and the quorum is lost',
+    { quorum: false, recorded: 1, copies: [copy(1)] },
+    undefined,
+  ],
+  ['the data is in place', { quorum: true, recorded: 2, copies: [copy(2)] }, 'taken-1'],
+  ['only a volume has the new generation', { quorum: false, recorded: 1, copies: [copy(2)] }, 'taken-1'],
+  ['that volume may be missing', { quorum: false, recorded: 1, copies: [copy(1, 'set-aside')] }, 'taken-1'],
+])('the backup that undoes a second attempt if %s', async (_, found, before) => {
+  await interrupt(restore)
+  etcd = found
+
+  await interrupt(restore)
+
+  expect((await marks()).undo?.before).toBe(before)
+})
+
+test('an attempt that fails early does not hide an earlier one that exchanged the data', async () => {
+  await interrupt(restore)
+  etcd = { quorum: true, recorded: 2, copies: [copy(2)] }
+
+  await interrupt(restore)
+  await refuseIfNeedless(operation, survey())
+  await interrupt(restore)
+
+  expect((await marks()).undo?.before).toBe('taken-1')
+})
+
+test('`recover` has nothing to finish after a restore that exchanged nothing', async () => {
+  await interrupt(restore)
+
+  await expect(refuseIfNeedless(operation, survey())).rejects.toMatchObject({ code: 'quorum-exists' })
+  await expect(recover()).rejects.toMatchObject({ code: 'quorum-exists' })
+
+  expect(await marks()).toEqual({})
+})
+
+test('a recovery that founds the generation of a failed restore does not pass for that restore', async () => {
+  await interrupt(restore)
+  etcd.quorum = false
+
+  await interrupt(recover)
+
+  expect(await marks()).toMatchObject({ undo: undefined, rebuilt: { isCurrent: true } })
+})
+
+test('marks of earlier releases name no generation, so they count', async () => {
+  await operation.store.put(keys.undo('try'), JSON.stringify({ backup: backup.id, before: 'old' }))
+  await operation.store.put(keys.rebuilt('try'), JSON.stringify({ isCurrent: false, sizeBytes: 4 }))
+
+  await interrupt(restore)
+
+  await refuseIfNeedless(operation, survey())
+  expect((await marks()).undo?.before).toBe('old')
+})
