@@ -37,8 +37,15 @@ export interface EtcdClusters {
 export interface Upkeep {
   /** Creates the keys that a plan's steps need. */
   createKeys(): Promise<void>
-  /** Runs all checks once, or with `waiting` until they pass. `isThorough` adds those that a new cluster passes late. */
-  check(options: { isThorough: boolean; waiting: Waiting | undefined }): Promise<CheckResult[]>
+  /**
+   * Runs all checks once, or with `waiting` until they pass. `isThorough` adds those that a new cluster passes late.
+   * `asApplied` only warns of workers that are declared, but that no group has been told to start.
+   */
+  check(options: {
+    isThorough: boolean
+    asApplied?: boolean
+    waiting: Waiting | undefined
+  }): Promise<CheckResult[]>
   /** @throws InvalidInputError if the masters cannot get this version of Kubernetes */
   checkUpgrade(version: string): Promise<void>
   /** @throws HoldfastError `cloud-not-there` if Holdfast cannot replace the cluster's keys */

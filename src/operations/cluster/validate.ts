@@ -12,7 +12,7 @@ import { type Operation, throwIfStopped } from '../operation.ts'
 export async function validateCluster(
   operation: Operation,
   cluster: string,
-  options: { waitMs: number; mustPass?: boolean; withAddons?: boolean },
+  options: { waitMs: number; mustPass?: boolean; withAddons?: boolean; asApplied?: boolean },
 ): Promise<CheckResult[]> {
   const controlPlane = await controlPlaneOf(operation, cluster)
   await refuseNewerRecords(operation.store, cluster)
@@ -28,6 +28,7 @@ export async function validateCluster(
   const isOnce = options.waitMs === 0 && !options.mustPass
   return controlPlane.check({
     isThorough: options.withAddons ?? false,
+    asApplied: options.asApplied ?? false,
     waiting: isOnce ? undefined : waiting,
   })
 }

@@ -56,7 +56,8 @@ export async function finishRestore(
     }),
   )
   // The other seats join one after the other, and each gets all data.
-  await validateCluster(operation, cluster, { waitMs: 2 * timeLimitMs(restored.sizeBytes), mustPass: true })
+  const waitMs = 2 * timeLimitMs(restored.sizeBytes)
+  await validateCluster(operation, cluster, { waitMs, mustPass: true, asApplied: true })
   await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
     await untilWebhooksRun(operation, cluster, api)
     await endExemption(api)
