@@ -1,142 +1,177 @@
-import { readFile, rm, writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
-import type { Backup } from '../../src/backups/backup.ts'
-import { backupFolder } from '../../src/backups/folder.ts'
-import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
-import {
-  administratorsGroup,
-  bindRecordedGroup,
-  revokeAdministrators,
-} from '../../src/controlplane/administrators.ts'
-import type { KubeApi } from '../../src/controlplane/api.ts'
-import { createCluster } from '../../src/operations/cluster/create.ts'
-import { adoptSecretsKeys } from '../../src/operations/etcd/backup-secrets.ts'
-import { withPlainSnapshot } from '../../src/operations/etcd/backup-snapshot.ts'
-import { checkRestorable } from '../../src/operations/etcd/restorable.ts'
+import { afterEach, expect, test, vi } from 'vitest'
+import { backupPrivateKey } from '../../src/backups/operator-key.ts'
+import { administratorsGroup } from '../../src/controlplane/administrators.ts'
+import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { ensureSecretsKeys } from '../../src/pki/cluster-pki.ts'
-import { nextSecretsKeys, secretsKeysFormat } from '../../src/pki/secrets-keys.ts'
-import { oldestFirst } from '../../src/plan/versions.ts'
 import { keys } from '../../src/store/keys.ts'
-import { declare, givePki, testOperation } from '../operations/support.ts'
-import { take } from './take.ts'
+import {
+  type Act,
+  authoritiesOf,
+  checkNodes,
+  checkTrust,
+  isDown,
+  loseQuorum,
+  namesUnder,
+  objectsOf,
+  older,
+  placeOf,
+  recover,
+  restoreWith,
+  revoke,
+  rotateCas,
+  rotateSecretsKey,
+  type Story,
+  scaleMasters,
+  scaleWorkers,
+  secretsPath,
+  stageOf,
+  under,
+  upgrade,
+  workersOf,
+  write,
+} from './history-acts.ts'
+import { backUp, runCommand, simulatedCluster } from './simulated-cluster.ts'
+import { playRound } from './simulated-machines.ts'
 
 /*
- * Random histories of a cluster's keys and versions, with real backups and Holdfast's own checks. Each act is one stage of
- * its command, so any command may have been killed halfway. test/quorum/restore.test.ts does the same for etcd's members.
- * A failure prints fast-check's seed.
+ * Random histories of a cluster that end with `etcd restore` or `recover`, with Holdfast's own commands and real backups and
+ * keys. test/quorum/restore.test.ts does the same for etcd's members. A failure prints fast-check's seed.
  */
 
-/** What etcd has: the key of each Secret, and the group of exported kubeconfigs. */
-interface Data {
-  secrets: string[]
-  binding?: { subjects: { name: string }[] }
+/** Each with how often it is chosen, and about how many changes it makes if it can be killed. */
+const acts: Record<string, [act: Act, weight: number, changes?: number]> = {
+  write: [write, 2],
+  'back up': [backUp, 3],
+  'rotate the key for Secrets': [rotateSecretsKey, 5],
+  'rotate the CAs': [rotateCas, 3, 46],
+  revoke: [revoke, 1],
+  upgrade: [upgrade, 1],
+  'scale masters': [scaleMasters, 1],
+  'scale workers': [scaleWorkers, 4, 4],
+  restore: [restoreWith(true), 1, 30],
+  'restore without key': [restoreWith(false), 1, 30],
+  recover: [loseQuorum, 1, 20],
 }
 
-const etcdOf = { '1.36.3': '3.6.0', '1.37.3': '3.7.0' } as const
-const acts = [
-  'write',
-  'back up',
-  'back up',
-  'rotate',
-  'rotate',
-  'revoke',
-  'upgrade',
-  'scale',
-  'restore',
-  'restore without key',
+type Step = [act: string, choice: number, killedAtPercent?: number]
+
+async function playStep(story: Story, [name, choice, percent]: Step): Promise<void> {
+  const [act, , changes] = acts[name]
+  // As the docs say after a killed restore or recovery. If it had changed nothing, this only starts the agents.
+  if (isDown(story) && !name.startsWith('restore'))
+    await recover(story).catch((error) => expect(error).toMatchObject({ code: 'quorum-exists' }))
+  if (!isDown(story)) {
+    await playRound(story)
+    // Agents restart a kubelet whose Node has been missing for a while.
+    if (await story.store.get(keys.rebuilt('try')))
+      for (const machine of story.inventory.machines) machine.registers = true
+    const names = namesUnder(secretsPath, objectsOf(story))
+    expect(story.expected, 'the data').toContainEqual(names)
+    story.expected = [names]
+  }
+
+  await act(story, choice, percent === undefined ? undefined : Math.floor((changes * percent) / 100))
+
+  const readable = (await ensureSecretsKeys(story.store, 'try')).keys.map(({ name }) => name)
+  expect(under(secretsPath, objectsOf(story)).filter(({ key }) => !readable.includes(key))).toEqual([])
+}
+
+/** Commands that were killed before the restore can still be finished. */
+async function finishKilled(story: Story): Promise<void> {
+  await runCommand(story, (operation) => applyCluster(operation, 'try', { wait: true }))
+  if (((await stageOf(story)) ?? 'done') !== 'done') await rotateCas(story, 0)
+  await playRound(story)
+
+  const { declared, running } = await workersOf(story)
+  expect(running, 'declared workers').toBe(declared)
+  checkNodes(story)
+  checkTrust(story, await authoritiesOf(story))
+}
+
+async function play(history: readonly Step[], seen: Set<string>): Promise<void> {
+  const cluster = await simulatedCluster(older)
+  const { home } = cluster.bed.operation
+  const story: Story = Object.assign(cluster, { expected: [[]], retired: [], seen })
+  try {
+    story.keyFile = join(home.dir, 'saved.key')
+    await writeFile(story.keyFile, await backupPrivateKey(home))
+    await rm(join(home.dir, 'backup.key'))
+    story.group = await administratorsGroup(placeOf(story))
+    story.authorities = new Set(await authoritiesOf(story))
+    await backUp(story)
+    for (const step of history) await playStep(story, step)
+    // The last restore may have been refused.
+    if (!isDown(story) && !(await story.store.get(keys.rebuilt('try')))) await finishKilled(story)
+  } finally {
+    cluster.bed.remove()
+  }
+}
+
+afterEach(() => vi.restoreAllMocks())
+
+/** What a few random histories could miss. */
+const examples: Step[][] = [
+  [
+    ['scale workers', 3, 25],
+    ['restore', 0],
+    ['recover', 0],
+    ['scale workers', 3, 25],
+    ['restore', 0],
+  ],
+  [
+    ['scale workers', 3],
+    ['back up', 0],
+    ['scale workers', 0],
+    ['scale workers', 2],
+    ['restore', 1],
+  ],
+  [
+    ['rotate the CAs', 0, 20],
+    ['restore', 0],
+    ['rotate the CAs', 0],
+    ['revoke', 0],
+    ['restore', 0],
+  ],
+  [...Array(3).fill(['rotate the key for Secrets', 0]), ['restore without key', 0], ['restore', 0]],
+  [
+    ['recover', 9],
+    ['recover', 1],
+    ['recover', 2, 60],
+    ['recover', 7],
+  ],
 ]
 
-async function play(history: readonly [act: string, choice: number][], seen: Set<string>): Promise<void> {
-  const bed = testOperation()
-  const { operation } = bed
-  const { store, home } = operation
-  await createCluster(operation, declare())
-  const keyFile = join(home.dir, 'saved.key')
-  let data: Data = { secrets: [] }
-  let versions: (keyof typeof etcdOf)[] = ['1.36.3', '1.36.3', '1.36.3']
-  const backups: { backup: Backup; data: Data }[] = []
-  const bind = async (_path: string, binding: Data['binding']) => void Object.assign(data, { binding })
-  const api = { tryGet: async () => data.binding, create: bind, patch: bind } as unknown as KubeApi
-  const place = { api, store, cluster: 'try' }
-  const secretsKeys = () => ensureSecretsKeys(store, 'try')
-  const masters = () => versions.map((version, at) => ({ id: `m${at}`, etcdVersion: etcdOf[version] }))
+const runs = Number(process.env.QUORUM_RUNS ?? 0)
 
-  async function backUp(): Promise<void> {
-    const backup = await take(operation, new Date(1e12 + backups.length * 1000), JSON.stringify(data), {
-      storageVersion: etcdOf[versions.toSorted()[0]],
-      secretsKeys: (await secretsKeys()).keys.map(({ name }) => name),
-    })
-    backups.push({ backup, data: structuredClone(data) })
-  }
-
-  async function rotate(): Promise<void> {
-    const record = await secretsKeys()
-    if (record.rotation === 'sign') data.secrets = data.secrets.map(() => record.keys[0].name)
-    await store.put(keys.secretsKeys('try'), secretsKeysFormat.write(nextSecretsKeys(record)))
-  }
-
-  async function restore(choice: number, hasKey: boolean): Promise<void> {
-    const chosen = backups[choice % backups.length]
-    const access = { source: backupFolder(home), keyFile: hasKey ? keyFile : undefined }
-    const [before, group] = [await store.entries('try/'), data.binding?.subjects]
-    const lacking = await checkRestorable(operation, chosen.backup, masters(), access).catch(
-      ({ code }) => code,
-    )
-    if (typeof lacking === 'string') {
-      seen.add(lacking)
-      expect(hasKey ? ['backup-too-new'] : ['backup-too-new', 'backup-key-missing']).toContain(lacking)
-      return expect(await store.entries('try/')).toEqual(before)
-    }
-    await adoptSecretsKeys(operation, 'try', lacking)
-    data = JSON.parse(
-      await withPlainSnapshot(operation, chosen.backup, access, (file) => readFile(file, 'utf8')),
-    )
-    await bindRecordedGroup(place)
-
-    seen.add(lacking.length > 0 ? 'adopted' : 'restored')
-    expect(data.secrets).toEqual(chosen.data.secrets)
-    expect(data.binding?.subjects).toEqual(group)
-    const machines = versions.map((kubernetesVersion) => ({ userData: { kubernetesVersion } }))
-    const founder = oldestFirst(machines)[0].userData.kubernetesVersion
-    expect(versions.filter((version) => version < founder)).toEqual([])
-    expect(etcdOf[founder] >= String(chosen.backup.storageVersion)).toBe(true)
-  }
-
-  try {
-    await givePki(operation)
-    await backupPublicKey(home)
-    await writeFile(keyFile, await backupPrivateKey(home))
-    await rm(join(home.dir, 'backup.key'))
-    await administratorsGroup(place)
-    await backUp()
-    for (const [act, choice] of [...history, ['restore', history.length] as const]) {
-      if (act === 'write') data.secrets.push((await secretsKeys()).keys[0].name)
-      else if (act === 'back up') await backUp()
-      else if (act === 'rotate') await rotate()
-      else if (act === 'revoke') await revokeAdministrators(place)
-      else if (act === 'upgrade') versions = versions.with(Math.max(0, versions.indexOf('1.36.3')), '1.37.3')
-      else if (act === 'scale')
-        versions = versions.length > 1 ? versions.slice(0, 1) : [...versions, ...versions, ...versions]
-      else await restore(choice, act === 'restore')
-
-      const readable = (await secretsKeys()).keys.map(({ name }) => name)
-      expect(data.secrets.filter((name) => !readable.includes(name))).toEqual([])
-    }
-  } finally {
-    bed.remove()
-  }
-}
-
-test('after any history, a backup restores with readable Secrets, or is refused before anything changes', async () => {
+test('after any history, a restore or recovery works, or is refused before anything changes', {
+  timeout: 120_000 + runs * 10_000,
+}, async () => {
   const seen = new Set<string>()
-  const histories = fc.array(fc.tuple(fc.constantFrom(...acts), fc.nat(9)), { maxLength: 30, size: 'max' })
+  const weighted = Object.entries(acts).flatMap(([name, [, weight]]) => Array(weight).fill(name))
+  const choice = fc.noBias(fc.nat(11))
+  const percent = fc.option(fc.noBias(fc.nat(99)), { nil: undefined, freq: 3 })
+  const step = fc.tuple(fc.noBias(fc.constantFrom(...weighted)), choice, percent)
+  const last = fc.tuple(fc.constantFrom('restore', 'recover'), choice)
+  const histories = fc
+    .tuple(fc.array(step, { maxLength: 16, size: 'max' }), last)
+    .map(([steps, end]) => [...steps, end])
 
   await fc.assert(
     fc.asyncProperty(histories, (history) => play(history, seen)),
-    { numRuns: Number(process.env.QUORUM_RUNS ?? 25), seed: 7 },
+    // Shrinking would take minutes.
+    {
+      examples: examples.map((one) => [one]),
+      numRuns: examples.length + (runs || 8),
+      seed: 7,
+      endOnFailure: true,
+    },
   )
 
-  expect([...seen]).toEqual(expect.arrayContaining(['adopted', 'backup-key-missing', 'restored']))
+  const stages = ['trust', 'sign', 'retire', 'done'].map((stage) => `CAs ${stage}`)
+  const left = ['a master', 'a lagging master', 'a lagging master and a new backup', 'no master']
+  const others = ['adopted', 'backup-key-missing', 'killed', 'workers -1', 'workers 1']
+  expect([...stages, ...left, ...others].filter((one) => !seen.has(one))).toEqual([])
 })
