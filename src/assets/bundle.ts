@@ -3,7 +3,7 @@ import { asStep } from '../common/events.ts'
 import { isNative } from './architecture.ts'
 import { type Bundle, writeBundle } from './bundle-file.ts'
 import { obtainBusybox } from './busybox.ts'
-import { kubectlRecipe } from './catalog.ts'
+import { helmRecipe, kubectlRecipe } from './catalog.ts'
 import { canGetLocalAssets } from './fetch.ts'
 import { machineRootRecipe } from './machine-root.ts'
 import { sha256OfFile } from './manifest.ts'
@@ -26,12 +26,14 @@ export async function bundleAssets(
   const leaves = await obtainLeaves(versions, context)
   const metricsServer = await obtainMetricsServer(versions, context)
   const kubectl = isNative(arch) ? [] : [await obtain(kubectlRecipe(versions.kubernetes), context)]
+  const helm = options.withHelm ? [await obtain(helmRecipe(), context)] : []
   const probe = await obtainProbe(context, arch)
   const busybox = root.length > 0 ? await obtainBusybox(context) : undefined
   return asStep(options.report, 'assets-bundle', `Bundle ${basename(options.file)}`, async (progress) => {
     const assets = [
       ...root,
       ...kubectl,
+      ...helm,
       ...Object.values({ ...leaves, ...metricsServer }),
       ...[probe, busybox].filter((asset) => asset !== undefined),
     ]

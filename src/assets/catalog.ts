@@ -8,7 +8,7 @@ import { layerOf } from './images.ts'
 import { writeImage } from './oci-image.ts'
 import { githubRelease, kubernetesRelease } from './official.ts'
 import type { Recipe } from './recipe.ts'
-import { type ComponentVersions, metricsServerReference } from './versions.ts'
+import { type ComponentVersions, helmVersion, metricsServerReference } from './versions.ts'
 
 type About = Pick<Recipe, 'name' | 'version' | 'title' | 'release' | 'cost'>
 /** Without a module, the asset can only be downloaded. */
@@ -89,6 +89,27 @@ export const kubectlRecipe = (version: string): Recipe =>
       variables: kubernetesVariables(version),
     },
   )
+
+/** For the operator's own system and processor. */
+export function helmRecipe(): Recipe {
+  const version = helmVersion
+  const path = `helm-v${version}-${process.platform}-${architecture()}.tar.gz`
+  return goRecipe(
+    {
+      name: `helm-${process.platform}`,
+      title: 'Helm',
+      version,
+      release: { site: 'helm', files: [{ path, checksumPath: `${path}.sha256`, programs: ['helm'] }] },
+    },
+    architecture(),
+    {
+      module: `helm-${version}`,
+      os: process.platform,
+      packages: ['helm.sh/helm/v4/cmd/helm'],
+      variables: { 'helm.sh/helm/v4/internal/version.version': `v${version}` },
+    },
+  )
+}
 
 export const etcdBinaries = ['etcd', 'etcdctl', 'etcdutl'] as const
 

@@ -9,8 +9,10 @@ export interface CommandOptions {
   env?: NodeJS.ProcessEnv
   /** The command is killed after this time. */
   timeoutMs: number
-  /** The kernel kills the program and its children when this process ends for any reason. */
-  dieWithParent?: boolean
+  /** The kernel kills the program and its children when this process ends for any reason. `alone` is for a program without children, and needs no privileges. */
+  dieWithParent?: boolean | 'alone'
+  /** For standard input. */
+  input?: string
   /** The program continues when this process ends. For work that must not stop halfway. */
   outlives?: boolean
   /** Stops the program and its children. */
@@ -44,11 +46,15 @@ export async function runCommand(
 ): Promise<string> {
   const { execa } = await import('execa')
   options.stop?.throwIfAborted()
-  const [file, ...rest] = [...(options.dieWithParent ? boundToParent() : []), program, ...args]
+  const [file, ...rest] = [
+    ...(options.dieWithParent ? boundToParent(options.dieWithParent) : []),
+    program,
+    ...args,
+  ]
   const child = execa(file ?? program, rest, {
     ...(options.cwd ? { cwd: options.cwd } : {}),
     ...(options.env ? { env: options.env } : {}),
-    stdin: 'ignore',
+    ...(options.input === undefined ? { stdin: 'ignore' } : { input: options.input }),
     all: true,
     reject: false,
     detached: true,
@@ -129,10 +135,10 @@ function signalGroup(group: number, signal: 'SIGTERM' | 'SIGKILL'): void {
  * As root, a separate PID and mount namespace also ends grandchildren and removes mounts, which a signal would leave
  * behind. Other systems than Linux have neither; there, programs outlive this process only if it gets SIGKILL.
  */
-function boundToParent(): string[] {
+function boundToParent(how: true | 'alone'): string[] {
   if (!existsSync(setpriv)) return []
   const signal = [setpriv, '--pdeathsig', 'KILL']
-  if (process.getuid?.() !== 0) return signal
+  if (how === 'alone' || process.getuid?.() !== 0) return signal
   return [...signal, 'unshare', '--pid', '--fork', '--kill-child', '--mount-proc', '--mount']
 }
 

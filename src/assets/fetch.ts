@@ -2,7 +2,7 @@ import { messageOf } from '../common/errors.ts'
 import { type Architecture, isNative } from './architecture.ts'
 import { obtainBusybox } from './busybox.ts'
 import { readAsset } from './cache.ts'
-import { kubectlRecipe } from './catalog.ts'
+import { helmRecipe, kubectlRecipe } from './catalog.ts'
 import { installMissing, missingPackages, packagesFor } from './host-packages.ts'
 import { machineRootRecipe } from './machine-root.ts'
 import { type AssetContext, assetId, obtain } from './recipe.ts'
@@ -45,6 +45,9 @@ export async function fetchAssets(given: AssetOptions): Promise<{ isComplete: bo
   await (isComplete ? resolveAssets : resolvePortableAssets)(options)
   await obtainProbe(context, arch)
   if (isComplete) await obtainBusybox(context)
+  const helm = helmRecipe()
+  if (given.withHelm || bundle?.assets.some(({ key }) => key === assetId(helm).key))
+    await obtain(helm, context)
   // The machines' kubectl does not run here. A bundle from another system has none that does.
   if (!isNative(arch)) {
     await obtain(kubectlRecipe(kubernetes), context).catch((error: unknown) => {

@@ -11,9 +11,15 @@ export interface OfficialSites {
   readonly kubernetes: string
   /** `BASE/OWNER/NAME/releases/download/vX/FILE`. */
   readonly github: string
+  /** `BASE/helm-vX-OS-ARCH.tar.gz` and `.sha256`. */
+  readonly helm?: string
 }
 
-export const officialSites: OfficialSites = { kubernetes: 'https://dl.k8s.io', github: 'https://github.com' }
+export const officialSites: OfficialSites = {
+  kubernetes: 'https://dl.k8s.io',
+  github: 'https://github.com',
+  helm: 'https://get.helm.sh',
+}
 
 /** For each of three attempts. A proxy's first answer can take several seconds. */
 const probeTimeoutMs = 10_000
@@ -21,19 +27,25 @@ const probeTimeoutMs = 10_000
 /** A site's base URL if it responds, otherwise the reason why it does not. */
 export type SiteState = { base: string; reason?: never } | { base?: never; reason: string }
 
-/** Tries both sites at once. */
+export async function probeSite(
+  base: string,
+  path: string,
+  options: DownloadOptions,
+  timeoutMs = probeTimeoutMs,
+): Promise<SiteState> {
+  const reason = await whyUnreachable(`${base}${path}`, options, timeoutMs)
+  return reason === undefined ? { base } : { reason: `${new URL(base).host} cannot be reached: ${reason}.` }
+}
+
+/** Tries the sites of the machines' assets at once. */
 export async function probeSites(
   sites: OfficialSites,
   options: DownloadOptions,
   timeoutMs = probeTimeoutMs,
-): Promise<Record<keyof OfficialSites, SiteState>> {
-  const probe = async (base: string, path: string): Promise<SiteState> => {
-    const reason = await whyUnreachable(`${base}${path}`, options, timeoutMs)
-    return reason === undefined ? { base } : { reason: `${new URL(base).host} cannot be reached: ${reason}.` }
-  }
+): Promise<Partial<Record<keyof OfficialSites, SiteState>>> {
   const [kubernetes, github] = await Promise.all([
-    probe(sites.kubernetes, '/release/stable.txt'),
-    probe(sites.github, ''),
+    probeSite(sites.kubernetes, '/release/stable.txt', options, timeoutMs),
+    probeSite(sites.github, '', options, timeoutMs),
   ])
   return { kubernetes, github }
 }

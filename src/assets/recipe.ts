@@ -66,7 +66,7 @@ export interface AssetContext {
    */
   readonly verify?: boolean
   /** Whether the official sites respond. Checked at most once. Sites that are missing are not to be used. */
-  readonly sites: () => Promise<Partial<Record<keyof OfficialSites, SiteState>>>
+  readonly sites: (needed?: keyof OfficialSites) => Promise<Partial<Record<keyof OfficialSites, SiteState>>>
   readonly estimate?: BuildEstimate
 }
 
@@ -203,7 +203,7 @@ async function download(
 ): Promise<Failure | undefined> {
   if (!release) return {}
   progress('connecting')
-  const site = (await sites())[release.site]
+  const site = (await sites(release.site))[release.site]
   stop?.throwIfAborted()
   if (!site) return {}
   if (site.base === undefined) return { message: site.reason, remedy: connectionRemedy(site.reason, env) }

@@ -19,7 +19,7 @@ import { imageReferences, nftFiles } from './images.ts'
 import type { MachineAssets, PortableAssets, RemoteAssets } from './machine-assets.ts'
 import { machineRootRecipe, rootOutdatedDays } from './machine-root.ts'
 import { nodeRecipe } from './node.ts'
-import { type OfficialSites, officialSites, probeSites } from './official.ts'
+import { type OfficialSites, officialSites, probeSite, probeSites } from './official.ts'
 import { type AssetContext, assetId, obtain, type Recipe } from './recipe.ts'
 import { runcRecipe } from './runc.ts'
 import { type ComponentVersions, componentVersions } from './versions.ts'
@@ -42,6 +42,8 @@ export interface AssetOptions {
   sites?: OfficialSites | false
   /** See `AssetContext.verify`. */
   verify?: boolean
+  /** Fetches and bundles also include Helm. */
+  withHelm?: boolean
 }
 
 /** Everything a cluster's machines are made from, except the agent's bundle. */
@@ -149,7 +151,12 @@ export async function assetContext(
     env,
     verify,
     ...(bundle ? { bundle } : {}),
-    sites: () => {
+    sites: async (needed) => {
+      // Most clusters have no charts, so Helm's site is not among those that are tried together.
+      if (needed === 'helm')
+        return sites !== false && sites.helm
+          ? { helm: await probeSite(sites.helm, '/helm4-latest-version', { env, stop }) }
+          : {}
       states ??= sites === false ? Promise.resolve({}) : probeSites(sites, { env, stop })
       return states
     },

@@ -37,6 +37,9 @@ const byMinor: Record<string, Pick<ComponentVersions, 'etcd' | 'coredns'>> = {
 /** Raise it when an image gets other files from the same components. Caches and buckets then get the new images. */
 export const imageLayout = 4
 
+/** It runs on the operator's computer. */
+export const helmVersion = '4.3.2'
+
 /** The Node of the agent: the npm packages in package.json, and the checksums of their binaries. */
 export const machineNode = {
   version: '24.21.0',

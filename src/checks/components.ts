@@ -2,6 +2,7 @@ import type { CheckOutcome } from '../clouds/check-result.ts'
 import type { Machine } from '../clouds/cloud.ts'
 import { messageOf } from '../common/errors.ts'
 import type { KubeObject } from '../controlplane/api.ts'
+import { isPlugin } from '../spec/networking.ts'
 import { type Check, failed, outcome, passed } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { condition, isTrue, type Node, type Pod } from './kube-shapes.ts'
@@ -90,7 +91,7 @@ export const corednsAvailable: Check = {
       )
     }
     if (deployment.spec?.replicas === 0) return { ...passed('it was scaled to 0'), note: 'warning' }
-    if (networking.kind === 'cni' && !(await context.nodes()).some((node) => isTrue(node, 'Ready')))
+    if (isPlugin(networking.kind) && !(await context.nodes()).some((node) => isTrue(node, 'Ready')))
       return passed('waiting for your pod network')
     if (addons.kubeProxy === false) return withoutKubeProxy
     return failed(condition(deployment, 'Available')?.message ?? 'it has not reported yet')

@@ -1,6 +1,7 @@
 import type { Machine } from '../clouds/cloud.ts'
 import { messageOf } from '../common/errors.ts'
 import { controlPlaneTaint, mastersKeepPodsAway } from '../controlplane/master-taint.ts'
+import { isPlugin } from '../spec/networking.ts'
 import type { Role } from '../spec/types.ts'
 import { describeWaiting } from '../store/heartbeats.ts'
 import { type Check, outcome } from './check.ts'
@@ -100,7 +101,7 @@ async function pairs(context: CheckContext, role: Role): Promise<Pairs> {
     if (words) waiting.set(id, words)
   }
   const awaitsNetwork =
-    context.declaration.cluster.spec.networking.kind === 'cni' &&
+    isPlugin(context.declaration.cluster.spec.networking.kind) &&
     !machines.some(({ id }) => isTrue(nodes.get(id), 'Ready'))
   return { machines, stopped, nodes, waiting, awaitsNetwork }
 }

@@ -217,7 +217,7 @@ export interface ChangeHosts {
 }
 
 /** One step of a plan. Steps run one after the other, except those marked `beside`. */
-export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep | RecordStep
+export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep | RecordStep | ChartStep
 /** Changes a record in the state store that machines follow. */
 type RecordStep = StepWords & { action: 'set-backup-destination' | 'store-settings' }
 
@@ -244,7 +244,17 @@ export type EtcdStep = StepWords & {
 /** Lifts a cordon that Holdfast made. */
 export type UncordonStep = StepWords & { action: 'uncordon-node'; node: string }
 
+/** Runs Helm for one release. */
+export type ChartStep = StepWords & {
+  action: 'install-chart' | 'upgrade-chart' | 'remove-chart'
+  namespace: string
+  release: string
+}
+
+export const isChartStep = (step: PlanStep): step is ChartStep => 'release' in step
+
 export const isCloudStep = (step: PlanStep): step is CloudStep =>
+  !isChartStep(step) &&
   !['replace-machine', 'remove-member', 'uncordon-node', 'set-backup-destination', 'store-settings'].includes(
     step.action,
   )

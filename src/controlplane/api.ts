@@ -84,7 +84,7 @@ export interface KubeApi {
     options?: WatchOptions,
   ): Promise<void>
   /** Returns the body unchanged, for `/readyz` and similar paths. */
-  rawGet(path: string, options?: { timeoutMs?: number }): Promise<string>
+  rawGet(path: string, options?: { timeoutMs?: number; accept?: string }): Promise<string>
   close(): void
 }
 

@@ -12,7 +12,7 @@ export interface UpOptions extends CallOptions {
   zones?: readonly string[]
   kubernetesVersion?: string
   /** Default: `vxlan`. With `cni` you install the pod network yourself. */
-  networking?: 'vxlan' | 'routed' | 'cni'
+  networking?: 'vxlan' | 'routed' | 'cni' | 'cilium' | 'calico' | 'flannel'
   podCidr?: string
   serviceCidr?: string
   networkCidr?: string

@@ -1,6 +1,6 @@
 import type { ControlPlane } from '../clouds/control-plane.ts'
 import { type EtcdMembers, etcdMembers } from '../etcd/members.ts'
-import type { ClusterSpec } from '../spec/types.ts'
+import type { ClusterSpec, Declaration } from '../spec/types.ts'
 import { readDeclared } from './base/declared.ts'
 import type { Operation } from './operation.ts'
 
@@ -17,9 +17,12 @@ const openers: Record<ClusterSpec['spec']['cloud'], Opener> = {
 
 /** @throws HoldfastError `cluster-not-found` */
 export async function controlPlaneOf(operation: Operation, cluster: string): Promise<ControlPlane> {
-  const { declaration } = await readDeclared(operation.store, cluster)
-  return openers[declaration.cluster.spec.cloud](operation, cluster)
+  return openControlPlane(operation, (await readDeclared(operation.store, cluster)).declaration)
 }
+
+/** The same for a caller that has read the declaration. */
+export const openControlPlane = (operation: Operation, { cluster }: Declaration): Promise<ControlPlane> =>
+  openers[cluster.spec.cloud](operation, cluster.metadata.name)
 
 /** Lets `action` change the members of etcd. */
 export async function withEtcdMembers<T>(

@@ -14,6 +14,8 @@ export interface KubeconfigInput {
   caPem: string
   certPem: string
   keyPem: string
+  /** A proxy for this server alone. */
+  proxyUrl?: string | undefined
   /** Name of the user entry. */
   user: string
   /** Name of the context, which is also the current one. */
@@ -43,6 +45,7 @@ export function entriesOf(input: KubeconfigInput) {
   const cluster = {
     server: input.server,
     ...(input.certificateName ? { 'tls-server-name': input.certificateName } : {}),
+    ...(input.proxyUrl ? { 'proxy-url': input.proxyUrl } : {}),
     'certificate-authority-data': base64(input.caPem),
   }
   const user = {

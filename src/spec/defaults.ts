@@ -1,6 +1,7 @@
 import { kubernetes, ports } from '../common/constants.ts'
 import { etcdDefaults } from './etcd-defaults.ts'
 import { withoutV } from './kubernetes-version.ts'
+import { isNetworkPreset } from './networking.ts'
 import type { ClusterInput, InstanceGroupInput } from './schema.ts'
 import { CLUSTER_SETTINGS, settingsIn } from './settings/types.ts'
 import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
@@ -45,6 +46,8 @@ export function clusterWithDefaults(
   const { podCidr, serviceCidr, machineCidr } = spec.networking ?? {}
   const others = [podCidr, serviceCidr, machineCidr, ...taken].filter((cidr) => cidr !== undefined)
   const uuid = cloud === 'aws' ? present?.aws?.uuid : undefined
+  // An empty list remains, so that the next update looks for releases to remove.
+  const charts = spec.charts ?? (present && hadCharts(present, spec) ? [] : undefined)
   const etcd = etcdDefaults[cloud === 'local' ? 'local' : 'other']
   return {
     apiVersion: input.apiVersion,
@@ -75,6 +78,7 @@ export function clusterWithDefaults(
       ...(spec.dnsZone === undefined ? {} : { dnsZone: spec.dnsZone }),
       cloudLabels: spec.cloudLabels ?? {},
       addons: { storage: true, loadBalancer: true, metricsServer: true, ...given(spec.addons ?? {}) },
+      ...(charts === undefined ? {} : { charts: charts.map((chart) => given(chart)) }),
       ...(spec.backups === undefined ? {} : { backups: given(spec.backups) }),
       ...settingsIn(spec, CLUSTER_SETTINGS),
       ...(spec.aws === undefined && uuid === undefined ? {} : { aws: given({ uuid, ...spec.aws }) }),
@@ -83,6 +87,11 @@ export function clusterWithDefaults(
     },
   }
 }
+
+const hadCharts = (present: ClusterSpec['spec'], next: NonNullable<ClusterInput['spec']>): boolean =>
+  present.charts !== undefined ||
+  (present.addons.rook === true && !next.addons?.rook) ||
+  (isNetworkPreset(present.networking.kind) && next.networking?.kind !== present.networking.kind)
 
 /** Returns the group with a default for every missing field, except seats, which `assignSeats` assigns. */
 export function groupWithDefaults(input: InstanceGroupInput): InstanceGroupSpec {

@@ -5,7 +5,7 @@ import { clusterWithDefaults, defaultZones } from './defaults.ts'
 import { type FlagReader, flagReader, type ListFlag, type NumberFlag } from './flag-values.ts'
 import { type AwsFlags, awsOf, masterFields, workerFields } from './flags-aws.ts'
 import { masterGroups, nodeGroup } from './master-groups.ts'
-import { networkingChoice } from './networking.ts'
+import { type NetworkingKind, networkingChoice } from './networking.ts'
 import { API_VERSION, type ClusterSpec, type Declaration } from './types.ts'
 import {
   type Circumstances,
@@ -159,7 +159,7 @@ function surprises(flags: ClusterFlags, { cloud, zones, aws }: ClusterSpec['spec
   ]
 }
 
-function networkingOf(flags: ClusterFlags): { kind: 'vxlan' | 'routed' | 'cni'; problems: Problem[] } {
+function networkingOf(flags: ClusterFlags): { kind: NetworkingKind; problems: Problem[] } {
   const choice = networkingChoice(flags.networking || 'vxlan')
   if ('error' in choice)
     return { kind: 'vxlan', problems: [{ severity: 'error', path: '--networking', ...choice.error }] }

@@ -2,18 +2,24 @@ import { nearest, orList } from './nearest.ts'
 import type { ClusterSpec } from './types.ts'
 
 export type NetworkingKind = ClusterSpec['spec']['networking']['kind']
-export const NETWORKING_KINDS: readonly NetworkingKind[] = ['vxlan', 'routed', 'cni']
+/** Pod networks that Holdfast installs as charts. */
+export const NETWORK_PRESETS = ['cilium', 'calico', 'flannel'] as const
+export type NetworkPreset = (typeof NETWORK_PRESETS)[number]
+export const NETWORKING_KINDS: readonly NetworkingKind[] = ['vxlan', 'routed', 'cni', ...NETWORK_PRESETS]
+
+export const isNetworkPreset = (word: string): word is NetworkPreset =>
+  NETWORK_PRESETS.some((name) => name === word)
+
+/** Whether pods provide the pod network, instead of the agent. It does not matter who installs them. */
+export const isPlugin = (kind: NetworkingKind): kind is 'cni' | NetworkPreset =>
+  kind !== 'vxlan' && kind !== 'routed'
 
 /** Replaced by `vxlan`, which does the same and is maintained. The user is always told. */
 const unmaintained = ['kopeio-vxlan', 'kopeio', 'weave']
 /** Known to kops' users, but not installed by Holdfast. */
 const notYet = [
-  'flannel',
-  'flannel-vxlan',
   'flannel-udp',
-  'calico',
   'canal',
-  'cilium',
   'cilium-etcd',
   'cilium-eni',
   'kube-router',
@@ -34,6 +40,7 @@ export type NetworkingChoice =
 export function networkingChoice(word: string): NetworkingChoice {
   const known = NETWORKING_KINDS.find((kind) => kind === word)
   if (known) return { kind: known }
+  if (word === 'flannel-vxlan') return { kind: 'flannel' }
   if (unmaintained.includes(word))
     return {
       kind: 'vxlan',
@@ -46,7 +53,7 @@ export function networkingChoice(word: string): NetworkingChoice {
     return {
       error: {
         message: `${word} is not built in yet`,
-        remedy: `Use vxlan, or cni and install ${word} yourself once the API answers.`,
+        remedy: `Use ${orList(['vxlan', ...NETWORK_PRESETS])}. Or use cni, and install ${word} yourself.`,
       },
     }
   const meant = nearest(word, NETWORKING_KINDS)

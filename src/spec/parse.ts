@@ -1,3 +1,5 @@
+import { homedir } from 'node:os'
+import { dirname, resolve } from 'node:path'
 import type { z } from 'zod'
 import type { Problem } from '../common/errors.ts'
 import { error } from '../common/problems.ts'
@@ -127,6 +129,7 @@ function parseOne(
   if (kind === 'Cluster') {
     problems.push(...settleNetworking(value, problem))
     settleRoles(value)
+    settleFolders(value, document.locate([]).file)
     return read(clusterSchema, (input) => clusterWithDefaults(input, context), document, problems)
   }
   return read(instanceGroupSchema, groupWithDefaults, document, problems)
@@ -157,6 +160,14 @@ function settleRoles(value: unknown): void {
   for (const host of Array.isArray(hosts) ? hosts.filter(isObject) : [])
     if (typeof host.role === 'string' && Object.hasOwn(otherRoles, host.role))
       host.role = otherRoles[host.role]
+}
+
+/** The folders of charts are relative to the file, like references. */
+function settleFolders(value: unknown, file: string): void {
+  const charts = valueAt(value, ['spec', 'charts'])
+  for (const chart of Array.isArray(charts) ? charts.filter(isObject) : [])
+    if (typeof chart.folder === 'string' && chart.folder !== '')
+      chart.folder = resolve(dirname(file), chart.folder.replace(/^~(?=\/)/, homedir))
 }
 
 function read<Input>(

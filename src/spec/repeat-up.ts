@@ -94,7 +94,7 @@ function asked({ path }: Difference, flags: ClusterFlags, hasNodes: boolean): bo
   if (path === 'cluster.spec.cloud') return given(flags.cloud)
   if (path === 'cluster.spec.dnsZone') return given(flags.dnsZone)
   if (path.startsWith('cluster.spec.cloudLabels')) return given(flags.cloudLabels)
-  if (/^cluster\.spec\.(addons|api|etcd)\b/.test(path)) return false
+  if (/^cluster\.spec\.(addons|api|charts|etcd)\b/.test(path)) return false
   if (path.startsWith('cluster.spec.networking.clusterDomain')) return false
   if (path.startsWith('cluster.')) return true
   if (path.startsWith('groups[nodes]') && !path.includes('.spec.'))

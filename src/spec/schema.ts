@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { BALANCER_KINDS } from './balancer.ts'
+import { chartsSchema } from './charts/schema.ts'
 import { etcdDefaults, GIB } from './etcd-defaults.ts'
 import { DNS_LABEL, DNS_NAME } from './names.ts'
 import { NETWORKING_KINDS } from './networking.ts'
@@ -75,7 +76,8 @@ export const clusterSchema = z
             kind: z
               .enum(NETWORKING_KINDS)
               .meta({
-                description: 'vxlan works everywhere; routed needs one layer-2 network; cni: bring your own.',
+                description:
+                  'vxlan works everywhere; routed needs one layer-2 network; cni: bring your own. The others are [presets](charts.md#presets).',
                 default: 'vxlan',
               })
               .optional(),
@@ -148,11 +150,16 @@ export const clusterSchema = z
             metricsServer: addon('Metrics for `kubectl top` and for autoscaling.'),
             kubeProxy: addon('Makes Services work. Turn it off if your pod network replaces it.'),
             coreDns: addon('DNS for pods. Turn it off to install your own.'),
+            rook: z
+              .boolean()
+              .meta({ description: 'Ceph on raw disks; a [preset](charts.md#rook).', default: false })
+              .optional(),
           })
           .meta({
             description: 'Existing hosts always have kube-proxy and CoreDNS. `adopt` turns the others off.',
           })
           .optional(),
+        charts: chartsSchema.optional(),
         backups: backupsSchema.optional(),
         ...clusterSettingsFields,
         aws: awsSchema.optional(),

@@ -1,3 +1,4 @@
+import type { ChartSpec } from './charts/types.ts'
 import type { Arg, ClusterSettings, NodeSettings } from './settings/types.ts'
 
 /** What a user declares, after defaults have been applied. The zod schemas in `schema.ts` define the file format. */
@@ -18,7 +19,7 @@ export interface ClusterSpec {
     zones: string[]
     topology: 'public' | 'private'
     networking: {
-      kind: 'vxlan' | 'routed' | 'cni'
+      kind: 'vxlan' | 'routed' | 'cni' | 'cilium' | 'calico' | 'flannel'
       podCidr: string
       serviceCidr: string
       /** The machines' own network. If it is not set, the local cloud chooses a free one. */
@@ -35,7 +36,9 @@ export interface ClusterSpec {
     dnsZone?: string
     cloudLabels: Record<string, string>
     /** What Holdfast installs in the cluster. false removes it. */
-    addons: Record<AddonName, boolean> & Partial<Record<CoreAddonName, boolean>>
+    addons: Record<AddonName, boolean> & Partial<Record<CoreAddonName | 'rook', boolean>>
+    /** Missing unless the cluster has or had charts, so that other clusters are never asked for releases. */
+    charts?: ChartSpec[]
     /** Earlier releases refuse this field, so it gets no stored default. */
     backups?: BackupsSpec
     aws?: AwsSpec

@@ -1,6 +1,7 @@
 import type { Problem } from '../common/errors.ts'
 import { awsZoneFault, regionOf } from './aws-zones.ts'
 import { andList } from './nearest.ts'
+import { isPlugin } from './networking.ts'
 import { type ClusterSpec, CORE_ADDON_NAMES, type Declaration, type InstanceGroupSpec } from './types.ts'
 import { awsFieldProblems } from './validate-aws.ts'
 
@@ -21,7 +22,7 @@ function coreAddonProblems({ cloud, addons, networking }: ClusterSpec['spec']): 
       message: `${name} cannot be turned off on existing hosts, where kubeadm installs it`,
       remedy: 'Remove this field.',
     }))
-  if (addons.kubeProxy !== false || networking.kind === 'cni') return []
+  if (addons.kubeProxy !== false || (isPlugin(networking.kind) && networking.kind !== 'flannel')) return []
   return [
     {
       severity: 'warning',

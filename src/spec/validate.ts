@@ -1,6 +1,7 @@
 import type { Problem } from '../common/errors.ts'
 import { backupProblems } from './backups.ts'
 import { balancerProblems } from './balancer.ts'
+import { chartProblems } from './charts/validate.ts'
 import { repairProblems } from './repair.ts'
 import { settingsProblems } from './settings/validate.ts'
 import type { Declaration } from './types.ts'
@@ -30,6 +31,7 @@ export function validateDeclaration(declaration: Declaration, circumstances: Cir
     ...repairProblems(declaration.groups),
     ...backupProblems(declaration.cluster),
     ...settingsProblems(declaration),
+    ...chartProblems(declaration),
     ...masterProblems(declaration),
     ...cloudProblems(declaration),
     ...balancerProblems(declaration.cluster.spec),

@@ -20,6 +20,7 @@ const addons = object<ClusterSpec['spec']['addons']>({
   metricsServer: boolean,
   kubeProxy: optional(boolean),
   coreDns: optional(boolean),
+  rook: optional(boolean),
 })
 
 const cluster = objectWith<ClusterSpec>({

@@ -2,6 +2,7 @@ import { type ApiCheck, failed, passed } from '../../checks/check.ts'
 import { withoutKubeProxy } from '../../checks/components.ts'
 import { type Condition, condition, isTrue } from '../../checks/kube-shapes.ts'
 import type { KubeObject } from '../../controlplane/api.ts'
+import { isPlugin } from '../../spec/networking.ts'
 
 interface ApiService extends KubeObject {
   status?: { conditions?: Condition[] }
@@ -21,7 +22,7 @@ export const metricsCheck: ApiCheck = {
     const service = services.find(({ metadata }) => metadata?.name === 'v1beta1.metrics.k8s.io')
     if (isTrue(service, 'Available')) return passed('metrics.k8s.io answers')
     const { kind } = context.declaration.cluster.spec.networking
-    if (kind === 'cni' && !nodes.some((node) => isTrue(node, 'Ready')))
+    if (isPlugin(kind) && !nodes.some((node) => isTrue(node, 'Ready')))
       return passed('waiting for your pod network')
     if (context.declaration.cluster.spec.addons.kubeProxy === false) return withoutKubeProxy
     const oldest = Math.min(...nodes.map(({ metadata }) => Date.parse(metadata?.creationTimestamp ?? '')))

@@ -3,6 +3,7 @@ import {
   kubeletConfiguration,
   type MasterFacts,
 } from '../../controlplane/kubeadm-config.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import { joining, ofKubeadm, ofMachines, ofPolicies } from './access.ts'
 import { coreDns } from './core-dns.ts'
 import { kubeProxy } from './kube-proxy.ts'
@@ -37,7 +38,7 @@ export function clusterComponents({ master, zones, caPem, proxyFields }: Cluster
     {
       name: 'access',
       isOn: true,
-      manifests: [...ofMachines, ...(networking.kind === 'cni' ? [] : ofPolicies)],
+      manifests: [...ofMachines, ...(isPlugin(networking.kind) ? [] : ofPolicies)],
     },
     { name: 'kubeProxy', isOn: addons.kubeProxy !== false, manifests: kubeProxy(master, proxyFields) },
     { name: 'coreDns', isOn: addons.coreDns !== false, manifests: coreDns(master, zones) },

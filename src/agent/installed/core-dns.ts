@@ -3,6 +3,7 @@ import { componentVersions } from '../../assets/versions.ts'
 import type { MasterFacts } from '../../controlplane/kubeadm-config.ts'
 import { controlPlaneTaint } from '../../controlplane/master-taint.ts'
 import { formatIpv4, tryRange } from '../../spec/cidr.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import { account, allow, serviceAccount } from './access.ts'
 import { configMap, type Manifest, systemNamespace } from './manifest.ts'
 
@@ -157,7 +158,7 @@ const zoneSpread = (zones: number): object => ({
  * pod network may not reach it, so those clusters keep the Service.
  */
 function apiEnvironment({ endpoint, cluster }: MasterFacts): object[] | undefined {
-  if (!isIP(endpoint.address) || cluster.spec.networking.kind === 'cni') return undefined
+  if (!isIP(endpoint.address) || isPlugin(cluster.spec.networking.kind)) return undefined
   return [
     { name: 'KUBERNETES_SERVICE_HOST', value: endpoint.address },
     { name: 'KUBERNETES_SERVICE_PORT', value: String(endpoint.port) },

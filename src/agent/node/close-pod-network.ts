@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../common/errors.ts'
 import { bridgeFilter, cniConfigFile } from '../../network/cni.ts'
 import { closedTable, policyTable } from '../../network/policies/table.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import { command } from '../command.ts'
 import type { AgentContext } from '../context.ts'
 
@@ -23,7 +24,7 @@ export async function closePodNetwork({
   cluster,
   say,
 }: Pick<AgentContext, 'cluster' | 'say'>): Promise<void> {
-  if (cluster.spec.networking.kind === 'cni') return
+  if (isPlugin(cluster.spec.networking.kind)) return
   const part = 'closing the pod network'
   try {
     await command('nft', ['-f', '-'], { input: closedTable, timeoutMs: retryMs }).catch((error: unknown) =>

@@ -8,6 +8,7 @@ import { webhookPaths } from '../../controlplane/admission.ts'
 import { fromKubeconfig, type KubeApi } from '../../controlplane/api.ts'
 import { healthExclusions } from '../../controlplane/kubeadm-config.ts'
 import { controllers } from '../../quorum/components.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import { command } from '../command.ts'
 import type { AgentContext } from '../context.ts'
 import { writeDurably } from '../files.ts'
@@ -67,7 +68,7 @@ export function hasNetwork(
   context: Pick<AgentContext, 'cluster' | 'identity'>,
   node: Node | undefined,
 ): boolean {
-  if (context.cluster.spec.networking.kind === 'cni') return isReady(node)
+  if (isPlugin(context.cluster.spec.networking.kind)) return isReady(node)
   const network = node && networkOf(node)
   return Boolean(network?.podCidr) && network?.address === context.identity.address
 }
@@ -77,7 +78,7 @@ export async function waitForNetwork(
   context: AgentContext,
   api: () => Promise<Pick<KubeApi, 'rawGet'>>,
   ownNode: () => Node | undefined,
-  limitMs = longestWaitMs[context.cluster.spec.networking.kind === 'cni' ? 'cni' : 'builtIn'],
+  limitMs = longestWaitMs[isPlugin(context.cluster.spec.networking.kind) ? 'cni' : 'builtIn'],
 ): Promise<void> {
   let [askedMs, silences] = [performance.now(), 0]
   const isOver = async (): Promise<boolean> => {

@@ -1,4 +1,5 @@
 import type { KubeApi } from '../../controlplane/api.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import type { AgentContext } from '../context.ts'
 import type { Objects } from '../object-watch.ts'
 import { type Node, watchNodes } from './node-watch.ts'
@@ -21,7 +22,7 @@ export function keepOwnNode(
       network.nudge()
       const own = nodes()?.get(context.identity.machineId)
       // A pod network of the user's own may not need ranges.
-      if (own?.spec?.podCIDR || (own && context.cluster.spec.networking.kind === 'cni'))
+      if (own?.spec?.podCIDR || (own && isPlugin(context.cluster.spec.networking.kind)))
         context.workloads.assign({})
     },
     (reason) => context.say('nodes', reason),

@@ -12,6 +12,7 @@ import {
   wantedRoutes,
   withDeparted,
 } from '../../network/pod-network.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import { command } from '../command.ts'
 import type { AgentContext } from '../context.ts'
 import { writeIfChanged } from '../files.ts'
@@ -39,7 +40,7 @@ export function keepPodNetwork(
   lookEveryMs = 30_000,
 ): { nudge(): void } {
   const { kind: declared, podCidr } = context.cluster.spec.networking
-  if (declared === 'cni') return { nudge: () => {} }
+  if (isPlugin(declared)) return { nudge: () => {} }
   const kind = declared === 'routed' ? 'routed' : 'vxlan'
   /** The state that was last written to the kernel; undefined if the kernel has to be read again. */
   let settled: string | undefined

@@ -10,6 +10,7 @@ import type { MasterFacts } from '../../controlplane/kubeadm-config.ts'
 import { putIfUnchanged } from '../../etcd/put-if-unchanged.ts'
 import { readKubeconfig } from '../../pki/kubeconfig.ts'
 import { formatIpv4, tryRange } from '../../spec/cidr.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import { command } from '../command.ts'
 import type { AgentContext } from '../context.ts'
 import { readEtcdClientPki } from '../etcd/pki.ts'
@@ -36,7 +37,7 @@ const rangeSize = 256
  * admitted kubelet's own request. Never returns, unless users bring their own pod network.
  */
 export async function seedNodeIfStuck(context: AgentContext, ownNode: () => Node | undefined): Promise<void> {
-  if (context.cluster.spec.networking.kind === 'cni') return
+  if (isPlugin(context.cluster.spec.networking.kind)) return
   let [looks, uid] = [0, ownNode()?.metadata?.uid]
   for (; ; await sleep(lookEveryMs)) {
     const own = ownNode()

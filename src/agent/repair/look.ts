@@ -5,6 +5,7 @@ import { rotationFormat } from '../../pki/rotation.ts'
 import { type ComponentName, isComponent } from '../../quorum/components.ts'
 import type { Circumstances } from '../../repair/decide.ts'
 import { isBroken, type MachineSeen } from '../../repair/health.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { parseStoredGroup } from '../../store/declarations.ts'
 import {
@@ -33,7 +34,7 @@ export function machineSeen(
 ): MachineSeen {
   const { id, group, role, state, userData } = machine
   const conditions = node?.status?.conditions
-  const waitsForUser = cluster.spec.networking.kind === 'cni' && lacksNetwork(conditions)
+  const waitsForUser = isPlugin(cluster.spec.networking.kind) && lacksNetwork(conditions)
   return {
     ...{ id, group, role, state },
     node: !node ? 'missing' : isReady(node) ? 'ready' : waitsForUser ? 'lacks-network' : 'not-ready',

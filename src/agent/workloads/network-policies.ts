@@ -12,6 +12,7 @@ import {
 } from '../../network/policies/objects.ts'
 import { renderSources, sourceTable } from '../../network/policies/sources.ts'
 import { openTable, policyTable, renderPolicies } from '../../network/policies/table.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import { policiesPart } from '../../store/heartbeats.ts'
 import { nudged } from '../controller.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
@@ -30,7 +31,7 @@ export function enforceNetworkPolicies(
   { cluster, identity, say }: Pick<WorkloadsContext, 'cluster' | 'identity' | 'say'>,
   api: () => Promise<KubeApi>,
 ): void {
-  if (cluster.spec.networking.kind === 'cni') return
+  if (isPlugin(cluster.spec.networking.kind)) return
   const tables = { policies: keptTable(policyTable), sources: keptTable(sourceTable) }
   let others: ReturnType<typeof watchOthers> | undefined
   let rules: { policies: string; sources: string } | undefined

@@ -13,6 +13,7 @@ interface AssetOptions extends CommonOptions {
   architecture?: Architecture
   bundle?: string
   verify?: boolean
+  helm?: boolean
 }
 
 export function registerAssets(program: Command, cli: Cli): void {
@@ -79,6 +80,7 @@ Examples:
       ),
   )
     .option('--bundle <file>', 'use the assets in this bundle')
+    .option('--helm', 'also get Helm, for clusters with charts')
     .action(async (_: unknown, self: Command) => {
       const options = optionsOf<AssetOptions>(self)
       const bundle = options.bundle && resolve(cli.io.cwd, options.bundle)
@@ -87,7 +89,7 @@ Examples:
       if (bundle) await (await import('../../assets/bundle-file.ts')).openBundle(bundle, wanted.architecture)
       const { fetchAssets } = await import('../../assets/fetch.ts')
       const { isComplete } = await cli.operate(options, ({ report, stop, home }) =>
-        fetchAssets({ ...wanted, cache: home.cache, report, stop }),
+        fetchAssets({ ...wanted, withHelm: options.helm ?? false, cache: home.cache, report, stop }),
       )
       const { cache } = cli.home()
       if (isComplete)
@@ -105,21 +107,24 @@ Examples:
       .command('bundle <FILE>')
       .description('Write everything into one file, for a host without internet access.')
       .addHelpText('after', '\nExamples:\n  holdfast assets bundle holdfast-assets.tar'),
-  ).action(async (file: string, _: unknown, self: Command) => {
-    const options = optionsOf<AssetOptions>(self)
-    const target = resolve(cli.io.cwd, file)
-    await cli.operate(options, async (operation) => {
-      const { bundleAssets } = await import('../../assets/bundle.ts')
-      await bundleAssets({
-        ...wantedBy(options),
-        cache: operation.home.cache,
-        report: operation.report,
-        stop: operation.stop,
-        file: target,
+  )
+    .option('--helm', 'include Helm, for clusters with charts')
+    .action(async (file: string, _: unknown, self: Command) => {
+      const options = optionsOf<AssetOptions>(self)
+      const target = resolve(cli.io.cwd, file)
+      await cli.operate(options, async (operation) => {
+        const { bundleAssets } = await import('../../assets/bundle.ts')
+        await bundleAssets({
+          ...wantedBy(options),
+          cache: operation.home.cache,
+          report: operation.report,
+          stop: operation.stop,
+          file: target,
+          withHelm: options.helm ?? false,
+        })
       })
+      cli.io.out(`Written: ${target}\n`)
     })
-    cli.io.out(`Written: ${target}\n`)
-  })
 }
 
 const wantedBy = (

@@ -1,6 +1,7 @@
 import {
   type Cloud,
   type DrainSettings,
+  isChartStep,
   isCloudStep,
   type NodeStep,
   type ObservedGroup,
@@ -17,6 +18,7 @@ import { seatFormat } from '../../store/etcd-records.ts'
 import { keys } from '../../store/keys.ts'
 import { StoreConflictError } from '../../store/store.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
+import type { ActOnChart } from '../charts/act.ts'
 import { withEtcdMembers } from '../control-plane.ts'
 import { setDestination } from '../etcd/backup-destination.ts'
 import type { Operation } from '../operation.ts'
@@ -35,6 +37,7 @@ export interface Subject {
   /** The whole plan. */
   steps?: readonly PlanStep[]
   storeSettings?: () => Promise<void>
+  actOnChart?: ActOnChart | undefined
 }
 
 type Progress = (detail: string) => void
@@ -48,6 +51,7 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
   const { operation, cloud, cluster } = at
   if (step.action === 'set-group') await removeSurplus(at, step, progress)
   if (isCloudStep(step)) return cloud.carryOut(cluster, step, operation.report, at.drain)
+  if (isChartStep(step)) return at.actOnChart?.(step, progress)
   switch (step.action) {
     case 'set-backup-destination':
       return setDestination(operation, cluster)

@@ -1,4 +1,5 @@
 import { ignoreNewer } from '../../backups/backup.ts'
+import { isChartStep } from '../../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { startEncrypting } from '../../pki/cluster-pki.ts'
 import { destinationOf } from '../../spec/backups.ts'
@@ -24,7 +25,8 @@ import { validateCluster } from './validate.ts'
 /** After this many changes during one run, the command gives up. */
 const planAttempts = 5
 
-export interface ApplyOptions extends Pick<PlanOptions, 'replace' | 'drain' | 'keepsDestination'> {
+export interface ApplyOptions
+  extends Pick<PlanOptions, 'replace' | 'drain' | 'keepsDestination' | 'keepsCharts'> {
   /** Called with the plan before its first step. */
   show?: (plan: Plan) => void
   /** Ends once every check passes. A plan that replaces machines always waits for them. */
@@ -103,6 +105,12 @@ async function carryOut(
   await cloud.refreshNetwork(cluster)
   if (plan.steps.length === 0) return false
   await fetchAssets(operation, declared.declaration.cluster)
+  const hasCharts = plan.steps.some(isChartStep)
+  // Before the first step, so that nothing changes if there is no Helm.
+  const actOnChart =
+    hasCharts && plan.charts
+      ? await (await import('../charts/act.ts')).openCharts({ operation, cloud, cluster }, plan.charts)
+      : undefined
   const journal = await openJournal(store, cluster, 'update')
   try {
     await journal.planned(plan.steps)
@@ -118,6 +126,7 @@ async function carryOut(
       broken: plan.roll.broken,
       steps: plan.steps,
       storeSettings: plan.settings.store,
+      actOnChart,
     }
     let begun = false
     let hasGrown = false
@@ -135,7 +144,10 @@ async function carryOut(
     })
     if (begun && !drain.cloudOnly) await untilComplete(cluster, gate.pass('end', timeoutMs))
     else if (options.wait && !drain.cloudOnly)
-      await untilComplete(cluster, validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true }))
+      await untilComplete(
+        cluster,
+        validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true, withCharts: hasCharts }),
+      )
     await pruneSettings(store, plan.settings.declaration, () => cloud.observe(cluster))
     await journal.end()
     return drain.cloudOnly === true || (gate.seen()?.failing.length ?? 0) > 0

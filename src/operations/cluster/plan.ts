@@ -10,10 +10,12 @@ import { volumeProblems } from '../../plan/recorded-volumes.ts'
 import { beginRoll, healthProblems, type Roll } from '../../plan/roll.ts'
 import { planSteps, type Replacements } from '../../plan/rolling-update.ts'
 import { endedBy } from '../../plan/take-back.ts'
+import { presetCharts } from '../../spec/charts/presets.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { validateDeclaration } from '../../spec/validate.ts'
 import { readSeatRecords } from '../../store/etcd-records.ts'
 import { type Declared, readDeclared, refuseUnfinishedDeletion } from '../base/declared.ts'
+import type { PlannedCharts } from '../charts/plan.ts'
 import { planDestination } from '../etcd/backup-destination.ts'
 import type { Operation } from '../operation.ts'
 import { planSettings, type SettingsPlan } from '../settings/records.ts'
@@ -24,6 +26,8 @@ export interface Plan {
   cluster: string
   declared: Declared
   settings: SettingsPlan
+  /** Missing if the cluster has never had charts. */
+  charts: PlannedCharts | undefined
   /** The same array that `applyCluster` carries out. */
   steps: readonly PlanStep[]
   /** etcd after each step. */
@@ -45,13 +49,15 @@ export interface PlanOptions {
   errorsOnly?: boolean
   /** Leaves the destination of backups as it is. */
   keepsDestination?: boolean | undefined
+  /** Leaves releases as they are, because a backup is about to replace them. */
+  keepsCharts?: boolean | undefined
 }
 
 /** Compares the declaration with what exists. Changes nothing. */
 export async function planCluster(
   operation: Operation,
   cluster: string,
-  { replace, change = (same) => same, drain, errorsOnly, keepsDestination }: PlanOptions = {},
+  { replace, change = (same) => same, drain, errorsOnly, keepsDestination, keepsCharts }: PlanOptions = {},
 ): Promise<Plan> {
   const declared = await readDeclared(operation.store, cluster)
   await refuseUnfinishedDeletion(operation.store, cluster)
@@ -73,11 +79,25 @@ export async function planCluster(
   const facts = { agentSha256, seats, cordoned, broken: brokenMachines(health) }
   const general = planSteps(declaration, inventory, facts, replace)
   const copies = keepsDestination ? undefined : await planDestination(operation, declaration.cluster)
+  const ofCloud = await cloud.plan(cluster, general, declaration)
+  const isCreated =
+    inventory.machines.length + inventory.volumes.length > 0 &&
+    !ofCloud.some(({ action }) => action === 'found-cluster')
+  const charts =
+    keepsCharts || !needsCharts(declaration)
+      ? undefined
+      : await (await import('../charts/plan.ts')).planCharts(operation, declaration, {
+          endpoint: inventory.endpoint,
+          isCreated,
+          errorsOnly: errorsOnly ?? false,
+        })
   // First, so that nothing changes if the destination does not work.
   const steps = [
     ...(copies?.steps ?? []),
     ...settings.steps,
-    ...(await cloud.plan(cluster, general, declaration)),
+    ...(charts?.first ?? []),
+    ...ofCloud,
+    ...(charts?.last ?? []),
   ]
   const quorum = simulateQuorum(steps, inventory)
   const replaced = new Set(steps.flatMap((step) => ('machine' in step ? [step.machine] : [])))
@@ -86,6 +106,7 @@ export async function planCluster(
     cluster,
     declared,
     settings,
+    charts,
     steps,
     quorum,
     problems: [
@@ -98,6 +119,7 @@ export async function planCluster(
       ...found,
       ...(copies?.problems ?? []),
       ...settings.problems,
+      ...(charts?.problems ?? []),
       ...healthProblems(steps, health),
     ],
     outdated: outdated.filter(({ machine }) => !replaced.has(machine.id)),
@@ -108,3 +130,8 @@ export async function planCluster(
     }),
   }
 }
+
+/** A cluster without masters has no API to ask. */
+const needsCharts = (declaration: Declaration): boolean =>
+  (declaration.cluster.spec.charts !== undefined || presetCharts(declaration).length > 0) &&
+  declaration.groups.some(({ spec }) => spec.role === 'master' && spec.size > 0)

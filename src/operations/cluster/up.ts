@@ -47,7 +47,11 @@ export async function up(
       await fetchAssets(operation, declaration.cluster)
       const declaredNow = await declare(operation, cluster, wanted, wasDeclared)
       const plan = await applyCluster(operation, cluster)
-      await validateCluster(operation, cluster, { waitMs: options.timeoutMs, mustPass: true })
+      await validateCluster(operation, cluster, {
+        waitMs: options.timeoutMs,
+        mustPass: true,
+        withCharts: plan.charts !== undefined,
+      })
       const { context } = await addContext(operation, await exportedEntry(operation, cluster))
       return { context, changed: declaredNow || plan.steps.length > 0 }
     } catch (error) {

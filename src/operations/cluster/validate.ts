@@ -1,8 +1,11 @@
 import type { CheckResult } from '../../clouds/check-result.ts'
-import { refuseDeleted } from '../base/declared.ts'
+import { chartsOf } from '../../spec/charts/presets.ts'
+import { readDeclared, refuseDeleted } from '../base/declared.ts'
 import { refuseNewerRecords } from '../base/newer-records.ts'
-import { controlPlaneOf } from '../control-plane.ts'
+import { openControlPlane } from '../control-plane.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
+
+const chartsPauseMs = 1_000
 
 /**
  * Runs all checks at once, or waits until all pass.
@@ -12,9 +15,16 @@ import { type Operation, throwIfStopped } from '../operation.ts'
 export async function validateCluster(
   operation: Operation,
   cluster: string,
-  options: { waitMs: number; mustPass?: boolean; withAddons?: boolean; asApplied?: boolean },
+  options: {
+    waitMs: number
+    mustPass?: boolean
+    withAddons?: boolean
+    withCharts?: boolean
+    asApplied?: boolean
+  },
 ): Promise<CheckResult[]> {
-  const controlPlane = await controlPlaneOf(operation, cluster)
+  const { declaration } = await readDeclared(operation.store, cluster)
+  const controlPlane = await openControlPlane(operation, declaration)
   await refuseNewerRecords(operation.store, cluster)
   const waiting = {
     timeoutMs: options.waitMs,
@@ -26,11 +36,27 @@ export async function validateCluster(
     },
   }
   const isOnce = options.waitMs === 0 && !options.mustPass
-  return controlPlane.check({
-    isThorough: options.withAddons ?? false,
-    asApplied: options.asApplied ?? false,
-    waiting: isOnce ? undefined : waiting,
-  })
+  const deadline = performance.now() + options.waitMs
+  const rest = () => ({ ...waiting, timeoutMs: Math.max(0, deadline - performance.now()) })
+  const check = (limit: typeof waiting) =>
+    controlPlane.check({
+      isThorough: options.withAddons ?? false,
+      asApplied: options.asApplied ?? false,
+      waiting: isOnce ? undefined : limit,
+    })
+  const results = await check(waiting)
+  // A broken application must not hold up a restore or a rotation, so only some callers ask for charts.
+  const charts = (options.withCharts ?? options.withAddons) ? chartsOf(declaration) : []
+  if (charts.length === 0) return results
+  const { checkCharts } = await import('../charts/check.ts')
+  const look = async () => [await checkCharts(operation, cluster, charts)]
+  const first = await look()
+  if (isOnce || first.every(({ ok }) => ok)) return [...results, ...first]
+  const { waitForResults } = await import('../../checks/run.ts')
+  const last = await waitForResults(look, { ...rest(), pauseMs: chartsPauseMs })
+  // Some checks pass while there is no pod network.
+  const hasNewNetwork = last.every(({ ok }) => ok) && charts.some(({ preset }) => preset?.isPodNetwork)
+  return [...(hasNewNetwork ? await check(rest()) : results), ...last]
 }
 
 /** Between the stages of a rotation. @throws HoldfastError `checks-not-passed` */

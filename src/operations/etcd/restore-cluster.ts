@@ -40,7 +40,7 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
     if (!(await store.get(keys.clusterSpec(cluster)))) await writeState(operation, { ...lost, declaration })
   })
   await backupPublicKey(operation.home, lost.privateKey)
-  await applyCluster(operation, cluster, { keepsDestination: true })
+  await applyCluster(operation, cluster, { keepsDestination: true, keepsCharts: true })
   await withOperationLock(operation, cluster, async (lock) => {
     const left = await surveyData(operation, cluster)
     const main = left.etcds.find(({ etcd }) => etcd === 'main')

@@ -10,6 +10,7 @@ import { releaseHost } from '../../clouds/hosts/steps/start-agents.ts'
 import { untilReady } from '../../clouds/hosts/steps/step-context.ts'
 import { HoldfastError, InvalidInputError, messageOf } from '../../common/errors.ts'
 import { asStep } from '../../common/events.ts'
+import { isPlugin } from '../../spec/networking.ts'
 import type { HostSpec } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
 import { keys } from '../../store/keys.ts'
@@ -139,12 +140,12 @@ export async function releaseCluster(operation: Operation, cluster: string): Pro
   const { hostOf } = cloud.access(declaration.cluster)
   await Promise.all(
     hosts.map(({ name, address }) =>
-      releaseHost(cloud, hostOf(name, address), networking.kind !== 'cni').catch((error: unknown) =>
+      releaseHost(cloud, hostOf(name, address), !isPlugin(networking.kind)).catch((error: unknown) =>
         report({ type: 'warning', message: `${name} may still have its agent. ${messageOf(error)}` }),
       ),
     ),
   )
-  if (networking.kind !== 'cni')
+  if (!isPlugin(networking.kind))
     report({
       type: 'warning',
       message: 'Without agents, NetworkPolicies are no longer enforced, and new nodes get no pod network.',

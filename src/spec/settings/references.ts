@@ -8,7 +8,7 @@ export const isReference = (value: unknown): value is Reference =>
 export const referenceKey = (reference: Reference): string =>
   'fromFile' in reference ? reference.fromFile : `$${reference.fromEnv}`
 
-/** The places of references, with `*` for every entry of a list. Elsewhere, `fromFile` is a name like any other. */
+/** The places of references, with `*` for every entry of a list and `**` for any depth. Elsewhere, `fromFile` is a name like any other. */
 const places = [
   'auditPolicy',
   'oidc.ca',
@@ -18,11 +18,21 @@ const places = [
   'registries.*.password',
   'registries.*.mirrors.*.password',
   'httpProxy.password',
+  'charts.*.password',
+  'charts.*.valuesFrom.*',
+  'charts.*.values.**',
 ].map((place) => place.split('.'))
 
 export interface FoundReference {
   reference: Reference
   path: (string | number)[]
+}
+
+/** The path ends inside the reference, because a chart's `ca` or `password` need not be what Holdfast's are. */
+function anywhere(value: unknown, path: FoundReference['path']): FoundReference[] {
+  if (isReference(value)) return [{ reference: value, path: [...path, ...Object.keys(value)] }]
+  if (Array.isArray(value)) return value.flatMap((one, index) => anywhere(one, [...path, index]))
+  return isObject(value) ? Object.entries(value).flatMap(([key, one]) => anywhere(one, [...path, key])) : []
 }
 
 /** @param spec of a cluster or a group. It need not have passed the schema. */
@@ -33,6 +43,7 @@ export function referencesIn(spec: unknown): FoundReference[] {
     path: FoundReference['path'],
   ): FoundReference[] => {
     if (next === undefined) return isReference(value) ? [{ reference: value, path }] : []
+    if (next === '**') return anywhere(value, path)
     if (next !== '*') return isObject(value) ? below(value[next], rest, [...path, next]) : []
     return Array.isArray(value) ? value.flatMap((one, index) => below(one, rest, [...path, index])) : []
   }

@@ -2,6 +2,7 @@ import { posix } from 'node:path'
 import type { Problem } from '../../common/errors.ts'
 import { error, warning } from '../../common/problems.ts'
 import { isObject } from '../../common/shape.ts'
+import { isPlugin } from '../networking.ts'
 import { type ClusterSpec, type Declaration, runsOnThisHost } from '../types.ts'
 import { type Path, pathText } from '../yaml-source.ts'
 import { type Reserved, reservedFields, reservedFlags, reservedPaths, whyReserved } from './reserved.ts'
@@ -143,7 +144,7 @@ const mostPods = 250
 
 function nodeProblems(settings: NodeSettings, cluster: Spec, root: Path): Problem[] {
   const { kubelet, kubeletExtraArgs = [], sysctls = {}, files = [], bootScripts = [] } = settings
-  const hasTooManyPods = Number(kubelet?.maxPods) > mostPods && cluster.networking.kind !== 'cni'
+  const hasTooManyPods = Number(kubelet?.maxPods) > mostPods && !isPlugin(cluster.networking.kind)
   const withRoles = root[0] === 'groups' ? Object.entries({ files, bootScripts }) : []
   return [
     ...fieldProblems(kubelet, 'kubelet', root),

@@ -1,4 +1,5 @@
 import { ports } from '../../../common/constants.ts'
+import type { NetworkingKind } from '../../../spec/networking.ts'
 
 /** Hosts that share a security group. */
 export type Side = 'load balancer' | 'masters' | 'workers' | 'bastion' | 'EC2 endpoint' | 'SSH entrance'
@@ -29,19 +30,34 @@ const tcp = (from: Rule['from'], to: Side, port: number, reason: string): Rule =
   reason,
 })
 
-const pods = (from: Side, to: Side): Rule => ({
-  from,
-  to,
-  protocol: 'udp',
-  port: vxlan,
-  reason: 'pod network (VXLAN); webhooks fail without it',
-})
+/** Cilium and Flannel use Linux's default port for VXLAN, which is older than the standard. */
+const linuxVxlan = 8472
+
+/** What else the pods of a preset need between nodes. Sources: Cilium's and Calico's system requirements. */
+const presetPorts: Partial<Record<NetworkingKind, readonly (readonly [port: number, reason: string])[]>> = {
+  cilium: [
+    [4240, 'health checks of Cilium'],
+    [4244, 'Hubble of Cilium'],
+  ],
+  calico: [[5473, 'Typha of Calico']],
+}
+
+const pods = (from: Side, to: Side, kind: NetworkingKind): Rule[] => [
+  {
+    from,
+    to,
+    protocol: 'udp',
+    port: kind === 'cilium' || kind === 'flannel' ? linuxVxlan : vxlan,
+    reason: 'pod network (VXLAN); webhooks fail without it',
+  },
+  ...(presetPorts[kind] ?? []).map(([port, reason]) => tcp(from, to, port, reason)),
+]
 
 /**
  * All allowed connections. The security groups and the table in docs/aws.md come from this list.
  * @param endpointPort the port of the cluster's endpoint.
  */
-export const rules = (endpointPort: number = api): readonly Rule[] => [
+export const rules = (endpointPort: number = api, kind: NetworkingKind = 'vxlan'): readonly Rule[] => [
   tcp('masters', 'load balancer', endpointPort, 'Kubernetes API'),
   tcp('workers', 'load balancer', endpointPort, 'Kubernetes API'),
   tcp('bastion', 'load balancer', endpointPort, 'kubectl through the bastion'),
@@ -54,13 +70,13 @@ export const rules = (endpointPort: number = api): readonly Rule[] => [
   tcp('masters', 'masters', events.client, 'etcd events, clients'),
   tcp('masters', 'masters', events.peer, 'etcd events, members'),
   tcp('masters', 'masters', kubelet, 'logs, exec and metrics'),
-  pods('masters', 'masters'),
+  ...pods('masters', 'masters', kind),
 
   tcp('workers', 'masters', api, 'pods that use the Kubernetes API'),
   tcp('workers', 'masters', kubelet, 'metrics'),
-  pods('workers', 'masters'),
+  ...pods('workers', 'masters', kind),
   tcp('masters', 'workers', kubelet, 'logs, exec and metrics'),
-  pods('masters', 'workers'),
+  ...pods('masters', 'workers', kind),
   { from: 'workers', to: 'workers', protocol: 'all', reason: 'workers reach each other on all ports' },
 
   tcp('masters', 'EC2 endpoint', https, 'volumes and machines, without the internet'),

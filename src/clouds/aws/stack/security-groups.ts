@@ -29,7 +29,10 @@ export function securityGroups(
     apiAccess: spec.aws?.apiAccess ?? [],
     sshAccess: spec.aws?.sshAccess ?? [],
   }
-  for (const rule of [...rules(spec.api.port), ...(hasBastion(spec) ? [] : withoutBastion)]) {
+  for (const rule of [
+    ...rules(spec.api.port, spec.networking.kind),
+    ...(hasBastion(spec) ? [] : withoutBastion),
+  ]) {
     const to = groups.get(rule.to)
     if (!to) continue
     if (rule.from === 'apiAccess' || rule.from === 'sshAccess') {

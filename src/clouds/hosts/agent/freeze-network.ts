@@ -8,6 +8,7 @@ import { renderMasquerade } from '../../../network/cni.ts'
 import { type NodeNetwork, podNetworkCommands, wantedRoutes } from '../../../network/pod-network.ts'
 import { sourceTable } from '../../../network/policies/sources.ts'
 import { policyTable } from '../../../network/policies/table.ts'
+import { isPlugin } from '../../../spec/networking.ts'
 import { frozenNetwork, inKubernetes, unitFile } from '../paths.ts'
 import { clusterIn } from '../settings.ts'
 import { ownSettings } from './files.ts'
@@ -37,7 +38,7 @@ export async function freezePodNetwork(): Promise<void> {
     .each<Node>('/api/v1/nodes', (node) => nodes.push(networkOf(essence(node))))
     .finally(() => api.close())
   const own = nodes.find(({ name }) => name === settings.node)
-  if (!own || kind === 'cni') return
+  if (!own || isPlugin(kind)) return
   const { device } = ownNetwork(settings.address)
   const uplink = { name: device, mtu: Number(await readFile(`/sys/class/net/${device}/mtu`, 'utf8')) }
   const nothing = { devices: [], routes: [], neighbours: [], forwarding: [] }

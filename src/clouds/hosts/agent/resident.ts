@@ -18,6 +18,7 @@ import { freeSpace, type LastAttempt } from '../../../etcd/space.ts'
 import { cniConfigFile } from '../../../network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import { hostsZone } from '../../../spec/defaults.ts'
+import { isPlugin } from '../../../spec/networking.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Identity } from '../../surroundings.ts'
 import { quotaIn } from '../manifests/static-pod.ts'
@@ -41,7 +42,7 @@ export async function runResident(): Promise<void> {
   const cluster = withWorkingAddons(clusterIn(settings))
   const identity = identityOf(settings, cluster)
   const context = { identity, cluster, say, workloads: superviseWorkloads({ identity, cluster, say }) }
-  const hasPodNetwork = cluster.spec.networking.kind !== 'cni'
+  const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
   print(`agent of ${settings.node} (${settings.role} of ${identity.cluster})`)
   // Pods that ran before the agent came must not lose their network.
   if (!existsSync(cniConfigFile) || !(await isActive('kubelet'))) await closePodNetwork(context)

@@ -3,6 +3,7 @@ import type { Problem } from '../../../common/errors.ts'
 import type { Host } from '../../../exec/host.ts'
 import { minorOf } from '../../../plan/versions.ts'
 import { overlap, tryRange } from '../../../spec/cidr.ts'
+import { isPlugin } from '../../../spec/networking.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { manifestsFolder, normalPath } from '../paths.ts'
 import { masterPort } from '../steps/balancer.ts'
@@ -161,7 +162,7 @@ export function hostProblems(
         "enforces SELinux, which may forbid the load balancer's programs in /var/lib/holdfast",
         'If the load balancer does not start, run `setenforce 0`, as kubeadm asks.',
       )
-    if (isNew && networking.kind !== 'cni' && host.dropsForwarded)
+    if (isNew && !isPlugin(networking.kind) && host.dropsForwarded)
       say(
         'warning',
         'drops forwarded packets, so pods may not reach each other',

@@ -6,6 +6,7 @@ import { inBatches } from '../../../common/batches.ts'
 import { HoldfastError } from '../../../common/errors.ts'
 import type { Host } from '../../../exec/host.ts'
 import { isMaster } from '../../../plan/host-node.ts'
+import { isPlugin } from '../../../spec/networking.ts'
 import { agentService } from '../../machine-services.ts'
 import { readWishes, settingsFor } from '../agent-settings.ts'
 import { readFiles } from '../connect/read-files.ts'
@@ -59,7 +60,7 @@ export async function startAgents(context: StepContext, names: readonly string[]
   const { cluster, agents } = context
   const seen = await context.look()
   const wishes = await readWishes(context.store, cluster, await agents.sha256())
-  const hasPodNetwork = cluster.spec.networking.kind !== 'cni'
+  const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
   const api = await context.api()
   for (const right of [
     ...(hasPodNetwork || hasAddons(cluster) ? ofPodNetwork : []),

@@ -46,7 +46,7 @@ export async function preflight(
   const built = problems(true)
   if (missing.sites.length === 0 || isDeepStrictEqual(built, unbuilt)) return unbuilt
   const states = await probeSites(probes.sites ?? officialSites, { env: process.env })
-  const [reason] = missing.sites.flatMap((site) => states[site].reason ?? [])
+  const [reason] = missing.sites.flatMap((site) => states[site]?.reason ?? [])
   if (reason === undefined) return unbuilt
   const advice = `Downloads would need no Go, but ${reason} ${connectionRemedy(reason, process.env)}`
   return built.map((one) => (one.path === 'host.go' ? { ...one, remedy: `${one.remedy} ${advice}` } : one))

@@ -1,0 +1,135 @@
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { runCommand } from '../assets/command.ts'
+import { HoldfastError, messageOf } from '../common/errors.ts'
+import { isObject } from '../common/shape.ts'
+import { defaultChartTimeout } from '../spec/charts/types.ts'
+import { durationMs } from '../spec/repair.ts'
+import { withoutPasswords } from '../system/proxy.ts'
+import { type ResolvedChart, withoutSecrets } from './inputs.ts'
+
+export interface HelmPlace {
+  binary: string
+  /** For the kubeconfig, logins and downloads. It is emptied before and after each use. */
+  folder: string
+  kubeconfig: string
+  /** Added to this process's environment. */
+  env: NodeJS.ProcessEnv
+  stop: AbortSignal
+}
+
+/** Helm's timeout applies to each hook, so the whole command gets a multiple of it. */
+const timeoutsPerCommand = 4
+const marginMs = 5 * 60_000
+const longestErrorChars = 2000
+
+/** Its message is Helm's own, without secrets. */
+export class HelmError extends Error {}
+
+type Helm = (words: readonly string[], input?: string) => Promise<void>
+
+/** The user's own repositories, plugins and `HELM_` variables have no effect, so every operator gets the same result. */
+async function withHelm(
+  { binary, folder, kubeconfig, env, stop }: HelmPlace,
+  { timeout, secrets }: { timeout: string; secrets: readonly string[] },
+  action: (helm: Helm) => Promise<void>,
+): Promise<void> {
+  const unset = Object.keys(process.env).filter((name) => name.startsWith('HELM_'))
+  const options = {
+    cwd: folder,
+    env: {
+      ...Object.fromEntries(unset.map((name) => [name, undefined])),
+      ...env,
+      KUBECONFIG: join(folder, 'kubeconfig'),
+      HELM_CONFIG_HOME: folder,
+      HELM_CACHE_HOME: join(folder, 'cache'),
+      HELM_DATA_HOME: join(folder, 'data'),
+      KUBECACHEDIR: join(folder, 'discovery'),
+    },
+    timeoutMs: timeoutsPerCommand * durationMs(timeout) + marginMs,
+    // A Helm that outlived this process would hold no lock.
+    dieWithParent: 'alone',
+    stop,
+  } as const
+  await rm(folder, { recursive: true, force: true })
+  await mkdir(folder, { recursive: true, mode: 0o700 })
+  try {
+    await writeFile(options.env.KUBECONFIG, kubeconfig, { mode: 0o600 })
+    await action(async (words, input = '') => {
+      await runCommand(binary, words, { ...options, input }).catch((error: unknown) => {
+        throw new HelmError(
+          withoutPasswords(withoutSecrets(saidBy(error), secrets)).slice(0, longestErrorChars),
+        )
+      })
+    })
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
+}
+
+/** Warnings come before the error. */
+function saidBy(error: unknown): string {
+  const result = error instanceof HoldfastError && isObject(error.cause) ? error.cause : undefined
+  if (!result) return messageOf(error)
+  if (result['timedOut']) return 'it did not finish in time'
+  const written = String(result['stderr'] ?? '').trim()
+  return /^Error: ([\s\S]*)/m.exec(written)?.[1] ?? (written || String(result['shortMessage']))
+}
+
+/** Logs in where necessary. @returns the words that name the chart */
+async function sourceOf(helm: Helm, folder: string, { chart, password }: ResolvedChart): Promise<string[]> {
+  const { repository, username, version, plainHttp } = chart
+  if (repository === undefined) return [chart.folder ?? '']
+  const name = chart.chart ?? chart.name
+  if (!repository.startsWith('oci://')) {
+    const login = username === undefined ? [] : [`--username=${username}`, '--password-stdin']
+    await helm(['repo', 'add', 'declared', repository, ...login], password)
+    return [`declared/${name}`, `--version=${version}`]
+  }
+  const words = [`${repository.replace(/\/+$/, '')}/${name}`, `--version=${version}`]
+  if (plainHttp) words.push('--plain-http')
+  if (username === undefined) return words
+  // `helm registry login` would put the password into the user's keychain.
+  const auths = {
+    [new URL(repository).host]: { auth: Buffer.from(`${username}:${password}`).toString('base64') },
+  }
+  const file = join(folder, 'registries.json')
+  await writeFile(file, JSON.stringify({ auths }), { mode: 0o600 })
+  return [...words, `--registry-config=${file}`]
+}
+
+/**
+ * Installs or upgrades a release. Values and passwords go through standard input.
+ * @param isDeployed otherwise it is installed, also over a failed attempt, so that the hooks of an installation run
+ * @throws HelmError
+ */
+export function deployRelease(
+  place: HelmPlace,
+  resolved: ResolvedChart,
+  { isDeployed, labels }: { isDeployed: boolean; labels: Record<string, string> },
+): Promise<void> {
+  const { name, namespace, wait, timeout = defaultChartTimeout } = resolved.chart
+  return withHelm(place, { timeout, secrets: resolved.secrets }, async (helm) => {
+    const words = [
+      ...(isDeployed ? ['upgrade', '--reset-values'] : ['install', '--replace']),
+      name,
+      ...(await sourceOf(helm, place.folder, resolved)),
+      `--namespace=${namespace}`,
+      `--labels=${Object.entries(labels).map((label) => label.join('='))}`,
+      '--values=-',
+      // The declaration wins over `kubectl edit`. Objects of other releases are still refused.
+      '--server-side=true',
+      '--force-conflicts',
+      `--timeout=${timeout}`,
+      ...(wait ? ['--wait'] : []),
+    ]
+    await helm(words, resolved.values)
+  })
+}
+
+/** @throws HelmError */
+export const removeRelease = (place: HelmPlace, namespace: string, name: string): Promise<void> =>
+  withHelm(place, { timeout: defaultChartTimeout, secrets: [] }, (helm) =>
+    // It waits, because an operator that is removed next may have to release finalizers first.
+    helm(['uninstall', name, `--namespace=${namespace}`, '--wait', `--timeout=${defaultChartTimeout}`]),
+  )

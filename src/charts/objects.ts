@@ -1,0 +1,148 @@
+import { isTrue, type Node } from '../checks/kube-shapes.ts'
+import type { Problem } from '../common/errors.ts'
+import { warning } from '../common/problems.ts'
+import type { KubeApi, KubeObject } from '../controlplane/api.ts'
+import { rookClusterRelease } from '../spec/charts/presets.ts'
+import { type Chart, releaseId } from '../spec/charts/types.ts'
+import { andList } from '../spec/nearest.ts'
+import { isNetworkPreset } from '../spec/networking.ts'
+import { listMetadata, readReleases } from './releases.ts'
+
+/** Helm puts this label and two annotations on every object of a release. */
+const byHelm = 'app.kubernetes.io/managed-by=Helm'
+
+type Named = { namespace: string; name: string }
+
+const belongsTo = (release: Named, { metadata }: KubeObject): boolean =>
+  metadata?.annotations?.['meta.helm.sh/release-name'] === release.name &&
+  metadata.annotations['meta.helm.sh/release-namespace'] === release.namespace
+
+interface Workload extends KubeObject {
+  metadata?: NonNullable<KubeObject['metadata']> & { generation?: number }
+  spec?: {
+    replicas?: number
+    paused?: boolean
+    updateStrategy?: { type?: string; rollingUpdate?: { partition?: number } }
+    volumeClaimTemplates?: unknown[]
+    persistentVolumeClaimRetentionPolicy?: { whenDeleted?: string }
+  }
+  status?: Record<string, number | undefined>
+}
+
+const workloadKinds = ['Deployment', 'StatefulSet', 'DaemonSet'] as const
+
+async function workloadsOf(api: KubeApi, kind: (typeof workloadKinds)[number]): Promise<Workload[]> {
+  const path = `/apis/apps/v1/${kind.toLowerCase()}s?labelSelector=${encodeURIComponent(byHelm)}`
+  return (await api.list<Workload>(path)).items.map((one) => ({ ...one, kind }))
+}
+
+/** Undefined once its rollout is complete. Pure. */
+function whyUnready({ kind, metadata, spec = {}, status = {} }: Workload): string | undefined {
+  const count = (field: string): number => status[field] ?? 0
+  const [wanted, ready, updated] =
+    kind === 'DaemonSet'
+      ? [count('desiredNumberScheduled'), count('numberReady'), count('updatedNumberScheduled')]
+      : [spec.replicas ?? 1, count('readyReplicas'), count('updatedReplicas')]
+  const { type, rollingUpdate } = spec.updateStrategy ?? {}
+  const due = type === 'OnDelete' || spec.paused ? 0 : wanted - (rollingUpdate?.partition ?? 0)
+  const subject = `${kind} ${metadata?.name}`
+  if (count('observedGeneration') < (metadata?.generation ?? 0))
+    return `${subject} has not started its rollout`
+  if (ready < wanted) return `${subject} has ${ready} of ${wanted} pods ready`
+  if (updated < due) return `${subject} has ${updated} of ${due} pods updated`
+  // The ready pods of a Deployment may all be old ones.
+  return due > 0 && count('replicas') > wanted ? `${subject} still has old pods` : undefined
+}
+
+/** What keeps the declared releases from working, one sentence each. */
+export async function chartFaults(api: KubeApi, charts: readonly Chart[]): Promise<string[]> {
+  const [releases, ...workloads] = await Promise.all([
+    readReleases(api),
+    ...workloadKinds.map((kind) => workloadsOf(api, kind)),
+  ])
+  const faults = await Promise.all(
+    charts.map(async (chart) => {
+      const release = releases.find((one) => releaseId(one) === releaseId(chart))
+      const update = 'Run `holdfast update cluster`'
+      if (!release?.own) return [`${releaseId(chart)} is not installed by Holdfast. ${update}`]
+      if (release.status !== 'deployed')
+        return [`${releaseId(chart)} has the status ${release.status}. ${update}`]
+      const own = workloads.flat().filter((one) => belongsTo(chart, one))
+      const isCeph = chart.preset && chart.name === rookClusterRelease
+      const reasons = [
+        ...own.flatMap((one) => whyUnready(one) ?? []),
+        ...(isCeph ? await cephFaults(api, chart) : []),
+      ]
+      return reasons.map((reason) => `${releaseId(chart)}: ${reason}`)
+    }),
+  )
+  const hasNetwork = charts.some(({ preset }) => preset?.isPodNetwork)
+  return [...faults.flat(), ...(hasNetwork ? await nodesWithoutNetwork(api) : [])]
+}
+
+/** Calico's pods belong to its operator, not to the release. */
+async function nodesWithoutNetwork(api: KubeApi): Promise<string[]> {
+  const { items } = await api.list<Node>('/api/v1/nodes?resourceVersion=0')
+  const lacking = items.filter(
+    (node) =>
+      !isTrue(node, 'Ready') &&
+      node.status?.conditions?.some(({ message }) => /network plugin|cni/i.test(message ?? '')),
+  )
+  return lacking.map(({ metadata }) => `${metadata?.name} has no pod network yet`)
+}
+
+/** The chart has no pods. Rook's operator starts them. */
+async function cephFaults(api: KubeApi, chart: Chart): Promise<string[]> {
+  type CephCluster = KubeObject & {
+    status?: { phase?: string; message?: string; ceph?: { health?: string } }
+  }
+  const path = `/apis/ceph.rook.io/v1/namespaces/${chart.namespace}/cephclusters`
+  return (await api.list<CephCluster>(path)).items.flatMap(({ status: { phase, message, ceph } = {} }) => {
+    if (phase !== 'Ready' && phase !== 'Connected')
+      return `Ceph is not ready: ${message ?? 'it has not reported yet'}`
+    return ceph?.health === 'HEALTH_ERR' ? 'Ceph reports HEALTH_ERR' : []
+  })
+}
+
+const holders = [
+  ['/api/v1/persistentvolumeclaims', 'the claims'],
+  ['/api/v1/persistentvolumes', 'the volumes'],
+  ['/api/v1/namespaces', 'everything in the namespaces'],
+  ['/apis/apiextensions.k8s.io/v1/customresourcedefinitions', 'every object of the CRDs'],
+] as const
+const mostNames = 5
+
+/** Warns of the data that goes with these releases. */
+export async function removalWarnings(api: KubeApi, releases: readonly Named[]): Promise<Problem[]> {
+  if (releases.length === 0) return []
+  const deletesClaims = ({ spec }: Workload) =>
+    spec?.volumeClaimTemplates?.length && spec.persistentVolumeClaimRetentionPolicy?.whenDeleted === 'Delete'
+  const found = await Promise.all([
+    ...holders.map(async ([path, what]) => ({ what, objects: await listMetadata(api, path, byHelm) })),
+    workloadsOf(api, 'StatefulSet').then((sets) => ({
+      what: 'the claims of the StatefulSets',
+      objects: sets.filter(deletesClaims),
+    })),
+  ])
+  return releases.flatMap((release) => {
+    const lost = found.flatMap(({ what, objects }) => {
+      const names = objects
+        .filter(
+          (one) =>
+            belongsTo(release, one) && one.metadata?.annotations?.['helm.sh/resource-policy'] !== 'keep',
+        )
+        .map(({ metadata }) => metadata?.name ?? '')
+      const more = names.length > mostNames ? [`${names.length - mostNames} more`] : []
+      return names.length > 0 ? `${what} ${andList([...names.slice(0, mostNames), ...more])}` : []
+    })
+    if (release.name === rookClusterRelease) lost.unshift("Ceph's pools, with the data of all their claims")
+    if (isNetworkPreset(release.name)) lost.unshift('a pod network')
+    if (lost.length === 0) return []
+    const { namespace, name } = release
+    return warning(
+      'cluster.spec.charts',
+      `removing ${releaseId(release)} deletes ${lost.join('; ')}`,
+      `To keep the release without declaring it, run \`kubectl label secret -n ${namespace} -l owner=helm,name=${name} holdfast.dev/managed-\` first.`,
+    )
+  })
+}

@@ -1,0 +1,111 @@
+import { join } from 'node:path'
+import { helmRecipe } from '../../assets/catalog.ts'
+import { obtain } from '../../assets/recipe.ts'
+import { assetContext } from '../../assets/resolve.ts'
+import { ensureRelease, ensureRemoved } from '../../charts/apply.ts'
+import { HelmError, type HelmPlace } from '../../charts/helm.ts'
+import type { ChartStep, Cloud } from '../../clouds/cloud.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { retry, untilClear } from '../../common/until.ts'
+import { type KubeApi, KubeApiError } from '../../controlplane/api.ts'
+import { renderKubeconfig } from '../../pki/kubeconfig.ts'
+import { releaseId } from '../../spec/charts/types.ts'
+import { adminEntry, withAdminApi } from '../access/admin-entry.ts'
+import { credentialsFolder } from '../access/credentials.ts'
+import { pastProxy } from '../access/proxy.ts'
+import { refuseDeleted } from '../base/declared.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
+import type { PlannedCharts } from './plan.ts'
+
+export type ActOnChart = (step: ChartStep, progress: (detail: string) => void) => Promise<void>
+
+/** The machines of a new cluster on AWS take minutes. */
+const apiWaitMs = 15 * 60_000
+const requestTimeoutMs = 35_000
+const attempts = 3
+/** An apiserver that starts or stops in the meantime, as in a new cluster. */
+const passing =
+  /cluster unreachable|connection (reset|refused)|unexpected EOF|: EOF|GOAWAY|etcdserver: |apiserver is shutting down/i
+
+/** Gets Helm, and returns what carries out the steps for charts. */
+export async function openCharts(
+  { operation, cloud, cluster }: { operation: Operation; cloud: Cloud; cluster: string },
+  planned: PlannedCharts,
+): Promise<ActOnChart> {
+  const { home, report, stop } = operation
+  const { dir } = await obtain(helmRecipe(), await assetContext({ cache: home.cache, report, stop }))
+
+  async function attempt({ action, namespace, release: name }: ChartStep): Promise<void> {
+    const entry = await adminEntry(operation, cluster)
+    const place: HelmPlace = {
+      binary: join(dir, 'helm'),
+      folder: join(credentialsFolder(home, cluster), 'helm'),
+      // The tunnel is in the kubeconfig, so that charts are still downloaded through the user's own proxy.
+      kubeconfig: renderKubeconfig({ ...entry, proxyUrl: entry.proxy }),
+      env: entry.proxy ? {} : pastProxy(process.env, entry.server),
+      stop,
+    }
+    const act = async (api: KubeApi): Promise<void> => {
+      if (action === 'remove-chart') return ensureRemoved(api, place, namespace, name)
+      const charts = planned.resolve((await cloud.observe(cluster)).endpoint)
+      const position = charts.findIndex(({ chart }) => releaseId(chart) === releaseId({ namespace, name }))
+      const resolved = charts[position]
+      if (resolved) await ensureRelease(api, place, resolved, position)
+    }
+    await withAdminApi(operation, cluster, act, { timeoutMs: requestTimeoutMs })
+  }
+
+  return async (step, progress) => {
+    let left = attempts
+    const isFinal = (error: unknown): boolean =>
+      --left === 0 ||
+      stop.aborted ||
+      !(error instanceof KubeApiError || (error instanceof HelmError && passing.test(error.message)))
+    const once = async (): Promise<void> => {
+      await untilApiAnswers(operation, cloud, cluster, progress)
+      progress('Helm is running')
+      await attempt(step)
+    }
+    try {
+      await retry(once, { timeoutMs: attempts * apiWaitMs, everyMs: 2_000 }, isFinal)
+    } catch (error) {
+      throwIfStopped(operation, cluster)
+      if (!(error instanceof HelmError)) throw error
+      const [verb] = step.action.split('-')
+      throw new HoldfastError('chart-failed', `Helm could not ${verb} ${step.where}: ${error.message}`, {
+        remedy: `Fix the cause, or take the change back with \`holdfast edit cluster ${cluster}\`. Then run \`holdfast update cluster ${cluster} --yes\`.`,
+      })
+    }
+  }
+}
+
+/** It does not wait for nodes, which may need the chart. @throws HoldfastError `chart-failed` */
+async function untilApiAnswers(
+  operation: Operation,
+  { limits }: Cloud,
+  cluster: string,
+  progress: (detail: string) => void,
+): Promise<void> {
+  const obstacle = async (): Promise<string | undefined> => {
+    throwIfStopped(operation, cluster)
+    // A new apiserver answers before it has made its namespaces.
+    const ask = (api: KubeApi) => api.get('/api/v1/namespaces/kube-system')
+    const reason = await withAdminApi(operation, cluster, ask).then(() => undefined, messageOf)
+    if (reason !== undefined) await refuseDeleted(operation.store, cluster)
+    return reason
+  }
+  const reason = await untilClear(obstacle, {
+    timeoutMs: apiWaitMs,
+    everyMs: limits.isSlow ? 5_000 : 500,
+    progress: () => progress('waiting for the API'),
+  })
+  if (reason === undefined) return
+  throw new HoldfastError(
+    'chart-failed',
+    `Charts cannot be changed, because the API does not answer: ${reason}`,
+    {
+      remedy: `See \`holdfast validate cluster ${cluster}\`, then run the same command again.`,
+      exitCode: 3,
+    },
+  )
+}

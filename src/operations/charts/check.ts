@@ -1,0 +1,25 @@
+import { chartFaults } from '../../charts/objects.ts'
+import { type Check, outcome } from '../../checks/check.ts'
+import { runCheck } from '../../checks/run.ts'
+import type { CheckResult } from '../../clouds/check-result.ts'
+import { type Chart, releaseId } from '../../spec/charts/types.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
+import type { Operation } from '../operation.ts'
+
+/** Whether the declared releases are deployed, and their workloads ready. Needs no Helm. */
+export function checkCharts(
+  operation: Operation,
+  cluster: string,
+  charts: readonly Chart[],
+): Promise<CheckResult> {
+  const check: Check<undefined> = {
+    name: 'charts',
+    title: 'Charts are deployed and ready',
+    run: async () =>
+      outcome(
+        await withAdminApi(operation, cluster, (api) => chartFaults(api, charts)),
+        charts.map(releaseId).join(', '),
+      ),
+  }
+  return runCheck(check, undefined)
+}

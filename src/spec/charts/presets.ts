@@ -1,0 +1,176 @@
+import { isNetworkPreset, type NetworkPreset } from '../networking.ts'
+import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../types.ts'
+import type { Chart, ChartSpec, Values } from './types.ts'
+
+/** Where machines reach the API without a Service. */
+export interface ApiEndpoint {
+  host: string
+  port: number
+}
+
+type PresetChart = ChartSpec & { namespace: string; values: Values }
+
+interface Facts {
+  spec: ClusterSpec['spec']
+  machines: number
+  /** Only if kube-proxy is off, and the cluster has an endpoint. */
+  api: ApiEndpoint | undefined
+}
+
+const calico = {
+  namespace: 'tigera-operator',
+  repository: 'https://docs.tigera.io/calico/charts',
+  version: 'v3.32.1',
+}
+
+/** The names of values come from each chart's values.yaml in the pinned version. */
+const networks: Record<NetworkPreset, (facts: Facts) => PresetChart[]> = {
+  cilium: ({ spec, machines, api }) => [
+    {
+      name: 'cilium',
+      namespace: 'kube-system',
+      repository: 'https://helm.cilium.io',
+      version: '1.20.2',
+      values: {
+        // Each node's part of podCidr. Cilium's own default, 10.0.0.0/8, overlaps most networks.
+        ipam: { mode: 'kubernetes' },
+        routingMode: 'tunnel',
+        tunnelProtocol: 'vxlan',
+        // Otherwise every node also runs Envoy.
+        l7Proxy: false,
+        kubeProxyReplacement: spec.addons.kubeProxy === false,
+        ...(api && { k8sServiceHost: api.host, k8sServicePort: api.port }),
+        // Without these, changed values have no effect until the pods restart.
+        rollOutCiliumPods: true,
+        // Two replicas refuse to share a node.
+        operator: { replicas: machines > 1 ? 2 : 1, rollOutPods: true },
+      },
+    },
+  ],
+  calico: ({ spec, api }) => [
+    { ...calico, name: 'calico-crds', chart: 'crd.projectcalico.org.v1', wait: true, values: {} },
+    {
+      ...calico,
+      name: 'calico',
+      chart: 'tigera-operator',
+      values: {
+        installation: {
+          // On AWS, the operator would otherwise have to guess.
+          cni: { type: 'Calico' },
+          calicoNetwork: {
+            bgp: 'Disabled',
+            // It has to match kube-proxy's mode. Only the eBPF data plane replaces kube-proxy.
+            linuxDataplane: spec.addons.kubeProxy === false ? 'BPF' : 'Nftables',
+            nodeAddressAutodetectionV4: { kubernetes: 'NodeInternalIP' },
+            ipPools: [{ cidr: spec.networking.podCidr, encapsulation: 'VXLAN', natOutgoing: 'Enabled' }],
+          },
+        },
+        // The flow logs and their web page.
+        goldmane: { enabled: false },
+        whisker: { enabled: false },
+        ...(api && { kubernetesServiceEndpoint: { host: api.host, port: String(api.port) } }),
+      },
+    },
+  ],
+  flannel: ({ spec }) => [
+    {
+      name: 'flannel',
+      namespace: 'kube-flannel',
+      repository: 'https://flannel-io.github.io/flannel',
+      version: 'v0.28.9',
+      values: { podCidr: spec.networking.podCidr, flannel: { backend: 'vxlan' } },
+    },
+  ],
+}
+
+export const rookClusterRelease = 'rook-ceph-cluster'
+
+export const groupsWithDisks = (groups: readonly InstanceGroupSpec[]): InstanceGroupSpec[] =>
+  groups.filter(({ spec }) => spec.role === 'node' && (spec.rawDisks ?? []).length > 0)
+
+/** Rook's three charts, in the order of its documentation. */
+function rook(groups: readonly InstanceGroupSpec[]): PresetChart[] {
+  const namespace = 'rook-ceph'
+  const own = { namespace, repository: 'https://charts.rook.io/release', version: 'v1.20.6' }
+  const names = groupsWithDisks(groups).map(({ metadata }) => metadata.name)
+  const matchExpressions = [{ key: 'holdfast.dev/group', operator: 'In', values: names.toSorted() }]
+  const onDisks = {
+    nodeAffinity: {
+      requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [{ matchExpressions }] },
+    },
+  }
+  const driver = (kind: string, enabled: boolean) => ({ enabled, name: `${namespace}.${kind}.csi.ceph.com` })
+  return [
+    { ...own, name: 'rook-ceph', wait: true, values: {} },
+    {
+      name: 'ceph-csi-drivers',
+      namespace,
+      repository: 'https://ceph.github.io/ceph-csi-operator',
+      version: '1.0.4',
+      values: {
+        operatorConfig: {
+          namespace,
+          driverSpecDefaults: {
+            imageSet: { name: 'rook-csi-operator-image-set-configmap' },
+            nodePlugin: { priorityClassName: 'system-node-critical' },
+            controllerPlugin: { priorityClassName: 'system-cluster-critical' },
+          },
+        },
+        drivers: {
+          rbd: driver('rbd', true),
+          cephfs: driver('cephfs', true),
+          nfs: driver('nfs', false),
+          nvmeof: driver('nvmeof', false),
+        },
+      },
+    },
+    {
+      ...own,
+      name: rookClusterRelease,
+      values: {
+        operatorNamespace: namespace,
+        // The chart's default formats every empty disk of every node.
+        cephClusterSpec:
+          names.length > 0
+            ? {
+                storage: { useAllNodes: true, useAllDevices: true },
+                placement: { osd: onDisks, prepareosd: onDisks },
+              }
+            : { storage: { useAllNodes: false, useAllDevices: false } },
+      },
+    },
+  ]
+}
+
+/** The charts that `networking.kind` and `addons.rook` stand for. Pure. */
+export function presetCharts({ cluster: { spec }, groups }: Declaration, endpoint?: ApiEndpoint): Chart[] {
+  const { kind } = spec.networking
+  const facts = {
+    spec,
+    machines: groups.reduce((sum, group) => sum + group.spec.size, 0),
+    api: spec.addons.kubeProxy === false ? endpoint : undefined,
+  }
+  const asPresets = (charts: PresetChart[], path: string, isPodNetwork: boolean): Chart[] =>
+    charts.map(({ values, ...chart }) => ({ ...chart, path, preset: { values, isPodNetwork } }))
+  const network = isNetworkPreset(kind) ? networks[kind](facts) : []
+  return [
+    ...asPresets(network, 'cluster.spec.networking.kind', true),
+    ...asPresets(spec.addons.rook ? rook(groups) : [], 'cluster.spec.addons.rook', false),
+  ]
+}
+
+/** Every release that the cluster should have, in the order of installation: presets first. Pure. */
+export function chartsOf(declaration: Declaration, endpoint?: ApiEndpoint): Chart[] {
+  const presets = presetCharts(declaration, endpoint)
+  const declared = (declaration.cluster.spec.charts ?? []).map((chart, index) => ({
+    ...chart,
+    path: `cluster.spec.charts[${index}]`,
+  }))
+  const changed = presets.map((preset) => {
+    const own = declared.find(({ name }) => name === preset.name)
+    const source = own?.folder === undefined ? {} : { repository: undefined, version: undefined }
+    return { ...preset, ...source, ...own, namespace: preset.namespace }
+  })
+  const others = declared.filter(({ name }) => !presets.some((preset) => preset.name === name))
+  return [...changed, ...others.map((chart) => ({ ...chart, namespace: chart.namespace ?? 'default' }))]
+}

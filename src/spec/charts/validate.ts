@@ -1,0 +1,117 @@
+import type { Problem } from '../../common/errors.ts'
+import { blocker, error, warning } from '../../common/problems.ts'
+import { labelFault } from '../names.ts'
+import { durationMs } from '../repair.ts'
+import { valueAt } from '../schema-problems.ts'
+import { isReference } from '../settings/references.ts'
+import type { Declaration } from '../types.ts'
+import { chartsOf, groupsWithDisks, presetCharts, rookClusterRelease } from './presets.ts'
+import { type Chart, type ChartSpec, releaseId } from './types.ts'
+
+/** Helm's limit. */
+const longestName = 53
+const exactVersion = /^v?\d+\.\d+\.\d+(-[\w.-]+)?(\+[\w.-]+)?$/
+/** The chart's pools keep three copies on different nodes. */
+const cephNodes = 3
+
+type Fault = [field: string, message: string, remedy: string]
+
+const wholeFile: Fault = ['values', 'a reference stands for one value', 'List a values file in `valuesFrom`.']
+
+export function chartProblems(declaration: Declaration): Problem[] {
+  const presets = presetCharts(declaration)
+  const seen = new Set<string>()
+  const own = (declaration.cluster.spec.charts ?? []).flatMap((chart, index) => {
+    const preset = presets.find(({ name }) => name === chart.name)
+    const id = releaseId({ ...chart, namespace: preset?.namespace ?? chart.namespace ?? 'default' })
+    const twice: Fault[] = seen.has(id) ? [['name', `${id} is declared twice`, 'Rename or remove one.']] : []
+    seen.add(id)
+    const repository = chart.repository ?? (chart.folder === undefined ? preset?.repository : undefined)
+    const faults = [
+      ...twice,
+      ...nameFaults(chart, preset),
+      ...(repository === undefined
+        ? folderFaults(chart)
+        : repositoryFaults({ ...preset, ...chart }, repository)),
+      ...timeoutFaults(chart),
+      ...(isReference(chart.values) ? [wholeFile] : []),
+    ]
+    return faults.map(([field, ...words]) => error(`cluster.spec.charts[${index}].${field}`, ...words))
+  })
+  return [...own, ...rookProblems(declaration)]
+}
+
+function nameFaults({ name, namespace }: ChartSpec, preset: Chart | undefined): Fault[] {
+  const ofName = labelFault(name, longestName)
+  const ofNamespace = namespace === undefined ? undefined : labelFault(namespace)
+  if (ofName) return [['name', `the name of a release ${ofName}`, 'Choose another name.']]
+  if (ofNamespace) return [['namespace', `the namespace ${ofNamespace}`, 'Choose another name.']]
+  if (preset && namespace !== undefined && namespace !== preset.namespace)
+    return [['namespace', `the preset installs ${name} in ${preset.namespace}`, 'Remove this field.']]
+  return []
+}
+
+function folderFaults(chart: ChartSpec): Fault[] {
+  if (!chart.folder)
+    return [['name', `${chart.name} has no chart`, 'Add `repository` and `version`, or `folder`.']]
+  return (['chart', 'version', 'username', 'password', 'plainHttp'] as const)
+    .filter((field) => chart[field] !== undefined)
+    .map((field) => [field, `a chart in a folder has no ${field}`, 'Remove this field.'])
+}
+
+function repositoryFaults(spec: ChartSpec, repository: string): Fault[] {
+  const { name, chart, version, folder, username, password, plainHttp } = spec
+  if (folder !== undefined) return [['folder', `${name} has both a repository and a folder`, 'Remove one.']]
+  const url = /^(https?|oci):\/\/[^\s/]\S*$/.test(repository) ? URL.parse(repository) : null
+  const faults: (Fault | false)[] = [
+    // Neither message repeats the address, which may contain a password.
+    !url && ['repository', 'the repository is not a URL', 'Write https://HOST/PATH or oci://HOST/PATH.'],
+    Boolean(url?.username || url?.password) && [
+      'repository',
+      'the address contains a login',
+      'Use `username` and `password`.',
+    ],
+    chart !== undefined &&
+      !/^\w[\w.-]*$/.test(chart) && [
+        'chart',
+        `"${chart}" is not the name of a chart`,
+        'Write only its name, such as cert-manager. The rest belongs in `repository`.',
+      ],
+    !exactVersion.test(version ?? '') && [
+      version === undefined ? 'name' : 'version',
+      `${name} needs an exact version`,
+      'Write one such as `version: 1.2.3`, so that every update installs the same chart.',
+    ],
+    (username === undefined) !== (password === undefined) && [
+      username === undefined ? 'password' : 'username',
+      'a login needs both a username and a password',
+      'Add the other field.',
+    ],
+    plainHttp === true &&
+      url?.protocol !== 'oci:' && ['plainHttp', 'plainHttp is for oci:// only', 'Remove this field.'],
+  ]
+  return faults.filter((fault) => fault !== false)
+}
+
+function timeoutFaults({ timeout }: ChartSpec): Fault[] {
+  if (timeout === undefined || (durationMs(timeout) > 0 && durationMs(timeout) <= durationMs('24h')))
+    return []
+  return [['timeout', `the timeout cannot be ${timeout}`, 'Use 1s to 24h.']]
+}
+
+function rookProblems(declaration: Declaration): Problem[] {
+  const { cluster, groups } = declaration
+  if (!cluster.spec.addons.rook) return []
+  const path = 'cluster.spec.addons.rook'
+  const own = chartsOf(declaration).find(({ name }) => name === rookClusterRelease)
+  // The user may have chosen the disks.
+  if (own?.valuesFrom?.length || valueAt(own?.values, ['cephClusterSpec', 'storage'])) return []
+  const workers = groupsWithDisks(groups).reduce((sum, { spec }) => sum + spec.size, 0)
+  const nameThem = `them in the values of the chart ${rookClusterRelease}, under cephClusterSpec.storage.`
+  if (cluster.spec.cloud !== 'aws') return [blocker(path, 'Rook has no disks', `Name ${nameThem}`)]
+  if (groupsWithDisks(groups).length === 0)
+    return [blocker(path, 'Rook has no disks', `Give a group of workers \`rawDisks\`, or name ${nameThem}`)]
+  if (workers >= cephNodes) return []
+  const message = `Ceph keeps ${cephNodes} copies, but only ${workers} of the workers have raw disks`
+  return [warning(path, message, 'Add workers, or its claims will not work.')]
+}
