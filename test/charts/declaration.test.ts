@@ -1,0 +1,158 @@
+import { describe, expect, test } from 'vitest'
+import { rules } from '../../src/clouds/aws/stack/rules.ts'
+import { chartsOf } from '../../src/spec/charts/presets.ts'
+import { loadDeclaration } from '../../src/spec/load.ts'
+import { parseDocuments } from '../../src/spec/parse.ts'
+import { writeDeclaration } from '../../src/spec/write.ts'
+import { declarationText, declared, load } from './support.ts'
+
+const web = { name: 'web', repository: 'https://charts.example.com', version: '1.2.3' }
+const aws = { cloud: 'aws', zones: ['eu-west-1a'] }
+const api = { host: 'api.internal', port: 443 }
+
+describe('declared charts', () => {
+  test('paths begin at the file, and the stored form reads the same', () => {
+    const values = { auth: [{ key: { fromFile: 'key' } }], on: 'no' }
+    const declaration = declared({
+      charts: [{ name: 'own', folder: 'charts/own', valuesFrom: [{ fromFile: '../own.yaml' }], values }],
+    })
+
+    expect(declaration.cluster.spec.charts).toEqual([
+      {
+        name: 'own',
+        folder: '/team/charts/own',
+        valuesFrom: [{ fromFile: '/own.yaml' }],
+        values: { auth: [{ key: { fromFile: '/team/key' } }], on: 'no' },
+      },
+    ])
+    expect(loadDeclaration([{ text: writeDeclaration(declaration), file: '/x' }]).declaration).toEqual(
+      declaration,
+    )
+  })
+
+  test.each<[object, string]>([
+    [{ name: 'web' }, 'name'],
+    [{ ...web, name: 'Web' }, 'name'],
+    [{ ...web, namespace: '--all' }, 'namespace'],
+    [{ ...web, version: undefined }, 'name'],
+    [{ ...web, version: '^1.2.0' }, 'version'],
+    [{ ...web, folder: 'web' }, 'folder'],
+    [{ ...web, chart: 'bitnami/web' }, 'chart'],
+    [{ ...web, repository: 'bitnami' }, 'repository'],
+    [{ ...web, repository: 'https://me:hunter2@charts.example.com' }, 'repository'],
+    [{ ...web, username: 'me' }, 'username'],
+    [{ ...web, username: 'me', password: 'hunter2' }, 'password'],
+    [{ ...web, plainHttp: true }, 'plainHttp'],
+    [{ ...web, timeout: '0s' }, 'timeout'],
+    [{ ...web, values: { fromFile: 'values.yaml' } }, 'values'],
+    [{ name: 'web', folder: 'web', version: '1.2.3' }, 'version'],
+    [{ name: 'cilium', namespace: 'other' }, 'namespace'],
+  ])('%j is refused at %s', (chart, field) => {
+    const { declaration, problems } = load({ networking: { kind: 'cilium' }, charts: [chart] })
+
+    expect(declaration).toBeUndefined()
+    expect(problems.map(({ path }) => path.split('charts[0].')[1])).toEqual([field])
+    expect(JSON.stringify(problems)).not.toContain('hunter2')
+  })
+
+  test('a name is unique in its namespace', () => {
+    expect(load({ charts: [web, { ...web, namespace: 'other' }] }).problems).toEqual([])
+    expect(load({ charts: [web, { ...web, namespace: 'default' }] }).problems).toHaveLength(1)
+  })
+
+  test.each<[object, unknown]>([
+    [{}, undefined],
+    [{ charts: [web] }, []],
+    [{ charts: [] }, []],
+    [{ addons: { rook: true } }, []],
+  ])('a file without charts replaces %j and leaves %j', (before, charts) => {
+    const present = declared(before).cluster.spec
+
+    const [cluster] = parseDocuments([{ text: declarationText({}), file: '/x' }], { present }).documents
+
+    expect(cluster?.kind === 'Cluster' && cluster.spec.charts).toEqual(charts)
+  })
+})
+
+describe('presets', () => {
+  const valuesOf = (kind: string, addons = {}) =>
+    chartsOf(declared({ networking: { kind, podCidr: '10.77.0.0/16' }, addons }), api).at(-1)?.preset?.values
+
+  test.each(['vxlan', 'routed', 'cni'])('%s has no chart', (kind) => {
+    expect(valuesOf(kind)).toBeUndefined()
+  })
+
+  test('each network gets the range of pods', () => {
+    expect(valuesOf('flannel')).toMatchObject({ podCidr: '10.77.0.0/16' })
+    expect(valuesOf('cilium')).toMatchObject({ ipam: { mode: 'kubernetes' }, l7Proxy: false })
+    expect(valuesOf('calico')).toMatchObject({
+      installation: { calicoNetwork: { ipPools: [{ cidr: '10.77.0.0/16', encapsulation: 'VXLAN' }] } },
+    })
+  })
+
+  test('without kube-proxy, Cilium and Calico replace it and get the endpoint', () => {
+    const off = { kubeProxy: false }
+
+    expect(valuesOf('cilium')).not.toHaveProperty('k8sServiceHost')
+    expect(valuesOf('cilium', off)).toMatchObject({
+      kubeProxyReplacement: true,
+      k8sServiceHost: 'api.internal',
+      k8sServicePort: 443,
+    })
+    expect(valuesOf('calico', off)).toMatchObject({
+      installation: { calicoNetwork: { linuxDataplane: 'BPF' } },
+      kubernetesServiceEndpoint: { host: 'api.internal', port: '443' },
+    })
+    expect(load({ networking: { kind: 'flannel' }, addons: off }).problems).toMatchObject([
+      { severity: 'warning' },
+    ])
+  })
+
+  test('an entry changes a preset, which stays first', () => {
+    const charts = [web, { name: 'cilium', version: '1.20.3', values: { l7Proxy: true } }]
+
+    expect(chartsOf(declared({ networking: { kind: 'cilium' }, charts }))).toMatchObject([
+      {
+        ...charts[1],
+        namespace: 'kube-system',
+        repository: 'https://helm.cilium.io',
+        preset: { isPodNetwork: true },
+      },
+      { name: 'web', namespace: 'default' },
+    ])
+  })
+
+  test.each([
+    ['cilium', ['udp 8472', 'tcp 4240', 'tcp 4244']],
+    ['calico', ['udp 4789', 'tcp 5473']],
+    ['flannel', ['udp 8472']],
+  ] as const)('masters on AWS accept the ports of %s', (kind, ports) => {
+    const open = rules(443, kind).filter(({ from, to }) => from === 'workers' && to === 'masters')
+
+    expect(open.map(({ protocol, port }) => `${protocol} ${port}`)).toEqual([
+      'tcp 6443',
+      'tcp 10250',
+      ...ports,
+    ])
+  })
+
+  test('Rook takes disks only in groups with raw disks', () => {
+    const groups = { disks: { size: 3, rawDisks: [{ sizeGib: 100 }] }, others: {} }
+
+    const charts = chartsOf(declared({ ...aws, addons: { rook: true } }, groups))
+
+    expect(charts.map(({ name }) => name)).toEqual(['rook-ceph', 'ceph-csi-drivers', 'rook-ceph-cluster'])
+    expect(JSON.stringify(charts[2]?.preset)).toContain('"operator":"In","values":["disks"]')
+  })
+
+  test('without raw disks, Rook takes none until the user names some', () => {
+    const rook = { addons: { rook: true } }
+    const charts = [{ name: 'rook-ceph-cluster', values: { cephClusterSpec: { storage: { nodes: [] } } } }]
+
+    expect(load(rook).problems).toMatchObject([{ path: 'cluster.spec.addons.rook', blocks: 'update' }])
+    expect(load({ ...rook, charts }).problems).toEqual([])
+    expect(chartsOf(declared(rook)).at(-1)?.preset?.values).toMatchObject({
+      cephClusterSpec: { storage: { useAllDevices: false } },
+    })
+  })
+})

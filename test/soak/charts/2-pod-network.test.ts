@@ -1,0 +1,57 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, expect, test } from 'vitest'
+import { busyboxArchive, busyboxRecipe } from '../../../src/assets/busybox.ts'
+import { declarationText, writeChart } from '../../charts/support.ts'
+import { isReady, nodes, targetOf } from '../../e2e/support/client.ts'
+import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
+import { base, smallName } from '../../e2e/support/place.ts'
+import { folderOf, helmBinary } from './support.ts'
+
+/** Stands in for Flannel, whose image test machines cannot pull. It is a pod network for one node. */
+const network = `apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: network}
+spec:
+  selector: {matchLabels: {app: network}}
+  template:
+    metadata: {labels: {app: network}}
+    spec:
+      hostNetwork: true
+      tolerations: [{operator: Exists}]
+      terminationGracePeriodSeconds: 1
+      volumes: [{name: cni, hostPath: {path: /etc/cni/net.d, type: DirectoryOrCreate}}]
+      containers:
+        - name: network
+          image: holdfast.dev/busybox:1
+          imagePullPolicy: Never
+          volumeMounts: [{name: cni, mountPath: /cni}]
+          command: [sh, -c, 'echo "$NETWORK" >/cni/10-test.conflist; exec httpd -f -p 127.0.0.1:8099']
+          env:
+            - name: NETWORK
+              value: >-
+                {"cniVersion": "1.0.0", "name": "test", "plugins": [{"type": "bridge", "isDefaultGateway": true,
+                "ipam": {"type": "host-local", "subnet": "{{ .Values.podCidr }}"} }]}
+`
+
+afterAll(() => holdfast(['delete', 'cluster', smallName, '--yes']))
+
+test("a new cluster gets a preset's chart while no node is Ready", async () => {
+  await helmBinary()
+  const file = join(base, 'preset.yaml')
+  const charts = [{ name: 'flannel', folder: writeChart(join(base, 'network'), { 'network.yaml': network }) }]
+  const spec = { egress: 'none', podSecurity: 'baseline', networking: { kind: 'flannel' }, charts }
+  writeFileSync(file, declarationText(spec, {}, smallName))
+  await mustRun(['create', '-f', file])
+
+  const { steps } = await askJson<{ steps: { action: string }[] }>(['update', 'cluster', smallName, '--yes'])
+  expect(steps.at(-1)?.action).toBe('install-chart')
+  // Without its image, the network cannot start.
+  expect((await holdfast(['validate', 'cluster', smallName])).code).toBe(3)
+
+  await mustRun(['load', 'image', busyboxArchive(await folderOf(busyboxRecipe())), '--name', smallName])
+  await mustRun(['up', smallName, '--wait', '3m'])
+
+  expect((await nodes(targetOf(smallName))).map(isReady)).toEqual([true])
+  expect(await askJson(['update', 'cluster', smallName])).toMatchObject({ steps: [] })
+})
