@@ -39,7 +39,7 @@ export interface Upkeep {
   createKeys(): Promise<void>
   /**
    * Runs all checks once, or with `waiting` until they pass. `isThorough` adds those that a new cluster passes late.
-   * `asApplied` only warns of workers that are declared, but that no group has been told to start.
+   * `asApplied` only warns of machines that `update cluster` has yet to add or remove.
    */
   check(options: {
     isThorough: boolean

@@ -21,6 +21,8 @@ const node = (kubeletVersion: string, label = 'nodes') => ({
 test.each([
   ['a new cluster', undefined, [], '1.37.3'],
   ['an upgrade whose nodes are all new', '1.36.3', [node('v1.37.3'), node('v1.37.3')], '1.37.3'],
+  ['a patch that is being taken back', '1.37.4', [node('v1.37.3'), node('v1.37.4')], '1.37.4'],
+  ['a patch that was taken back', '1.37.4', [node('v1.37.3'), node('v1.37.3')], '1.37.3'],
   ['an upgrade with an old node left', '1.36.3', [node('v1.37.3'), node('v1.36.3')], '1.36.3'],
   ['an old node that Holdfast did not create', '1.36.3', [node('v1.37.3'), node('v1.30.0', '')], '1.37.3'],
   ['a master that is older than the cluster', '1.38.0', [node('v1.37.3')], '1.38.0'],

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { asCreated, nodeFacts } from '../../src/agent/facts.ts'
 import type { Identity } from '../../src/clouds/surroundings.ts'
+import { noSettings } from '../../src/settings/record.ts'
 import { declare } from '../operations/support.ts'
 
 const identity = {
@@ -11,7 +12,7 @@ const identity = {
 }
 
 test('a node has the labels and taints that its machine was created with', async () => {
-  const facts = await nodeFacts({ identity } as unknown as AgentContext)
+  const facts = await nodeFacts({ identity, settings: noSettings } as unknown as AgentContext)
   expect(facts.nodeLabels).toEqual({ 'holdfast.dev/group': 'nodes', disk: 'fast' })
   expect(facts.taints).toEqual(['gpu=yes:NoSchedule'])
 })
@@ -30,6 +31,7 @@ test.each([
   const facts = await nodeFacts({
     identity: { ...identity, role: 'master', settings: { nodeLabels: {}, taints: [] } },
     store,
+    settings: noSettings,
     cluster: { spec: { cloud: 'aws' } },
   } as unknown as AgentContext)
 

@@ -35,6 +35,7 @@ function healthOf(
   const machines = ids.map((id): MachineHealth => {
     const own = { id, ...placeOf(id) }
     if (has('silent', id)) return { ...own, fault: 'silent', isDown: true }
+    if (has('crashes', id)) return { ...own, fault: `${id}: fails`, crash: 'wrong flag' }
     if (has('stopped', id)) return { ...own, fault: 'stopped', isStopped: true }
     if (has('unready', id))
       return { ...own, fault: `${id} is not Ready`, ...(isWorker(id) ? { isDown: true } : {}) }
@@ -62,7 +63,11 @@ test.each(cases.map(([title = '', ...lines]) => ({ title, lines })))('$title', (
     return { id, ...placeOf(id), userData } as Machine
   })
   const steps = [...words('plan'), ...words('outdated')].map(stepFor)
-  const options = { outdated: words('outdated'), cloudOnly: lines.includes('cloudonly') }
+  const options = {
+    outdated: words('outdated'),
+    cloudOnly: lines.includes('cloudonly'),
+    isTrial: lines.includes('trial'),
+  }
   const begun = beginRoll(steps, { machines }, healthOf(ids, masters.length, faults('before'), []), options)
   const present = ids.flatMap((id) =>
     words('ended').includes(id) ? [] : [words('replaced').includes(id) ? `${id}2` : id],
@@ -75,5 +80,7 @@ test.each(cases.map(([title = '', ...lines]) => ({ title, lines })))('$title', (
 
   if (next === 'end') expect(found.length === 0 && mayHeal(roll, now)).toBe(lines.includes('may heal'))
   const expected = lines.flatMap((line) => /^-> (?!go$)(.*)/.exec(line)?.[1] ?? [])
-  expect(found.map(({ reason }) => reason)).toEqual(expected.map((part) => expect.stringContaining(part)))
+  expect(found.map(({ reason, isFinal }) => (isFinal ? `final: ${reason}` : reason))).toEqual(
+    expected.map((part) => expect.stringContaining(part)),
+  )
 })

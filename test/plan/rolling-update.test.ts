@@ -97,6 +97,7 @@ describe('an upgrade', () => {
     ['1.36.3', []],
     ['1.37.3', []],
     ['1.38.0', ['Kubernetes cannot go from 1.36.3 to 1.38.0 at once']],
+    ['1.36.1', ['Kubernetes goes back from 1.36.3 to 1.36.1']],
     ['1.35.9', ['Kubernetes cannot go back from 1.36.3 to 1.35.9']],
   ])('from 1.36.3 to %s', (version, messages) => {
     expect(upgradeProblems(version, there).map(({ message }) => message)).toEqual(messages)

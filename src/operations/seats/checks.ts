@@ -2,12 +2,9 @@ import { addonChecks } from '../../addons/checks.ts'
 import { nothingBlocks } from '../../checks/admission.ts'
 import { agentsReport } from '../../checks/agents.ts'
 import { recentBackups } from '../../checks/backups.ts'
-import type { Check } from '../../checks/check.ts'
 import { type CheckContext, createCheckContext } from '../../checks/context.ts'
 import { roomOnDisks, sameData } from '../../checks/etcd-data.ts'
 import { clusterChecks } from '../../checks/list.ts'
-import { machinesRunning } from '../../checks/machines.ts'
-import { workersReady } from '../../checks/nodes.ts'
 import { noRepairs } from '../../checks/repairs.ts'
 import { builtInRoles } from '../../checks/roles.ts'
 import { runChecks, waitForChecks } from '../../checks/run.ts'
@@ -18,12 +15,13 @@ import type { Cloud } from '../../clouds/cloud.ts'
 import type { Upkeep } from '../../clouds/control-plane.ts'
 import { rethrowTooNew } from '../../common/format.ts'
 import { hasOnlyLegacyMasters, replaceLegacyMachines } from '../../plan/legacy-machines.ts'
-import type { Declaration, EtcdName } from '../../spec/types.ts'
+import type { EtcdName } from '../../spec/types.ts'
 import { readGenesis } from '../../store/etcd-records.ts'
 import { readHeartbeat } from '../../store/heartbeats.ts'
 import { operatorCredentials } from '../access/credentials.ts'
 import { backupsOf, warnOfNewer } from '../etcd/backup-store.ts'
 import { type Operation, openDeclared } from '../operation.ts'
+import { checksAsApplied } from './as-applied.ts'
 
 /** For clouds whose machines take minutes. They may also limit how often they are asked. */
 const slowPauseMs = 2_000
@@ -61,33 +59,6 @@ export async function checkSeats(
   } finally {
     context.close()
   }
-}
-
-/** After `edit`, or a killed `scale`, a group of workers may be smaller than declared. No wait would change that. */
-async function checksAsApplied(
-  { report }: Operation,
-  cloud: Cloud,
-  declared: Declaration,
-): Promise<readonly Check[]> {
-  const cluster = declared.cluster.metadata.name
-  // The checks report a cloud that does not answer.
-  const inventory = await cloud.observe(cluster).catch(rethrowTooNew)
-  if (!inventory) return clusterChecks
-  const groups = declared.groups.map((group) => {
-    const { metadata, spec } = group
-    const size = inventory.groups.find(({ name }) => name === metadata.name)?.size ?? 0
-    if (spec.role === 'master' || size >= spec.size) return group
-    const message = `Group ${metadata.name} has ${size} of its ${spec.size} declared workers. Start the others with \`holdfast update cluster ${cluster} --yes\`.`
-    report({ type: 'warning', message })
-    return { ...group, spec: { ...spec, size } }
-  })
-  const declaration = { ...declared, groups }
-  // The masters' taints still follow what is declared.
-  return clusterChecks.map((check) =>
-    check === machinesRunning || check === workersReady
-      ? { ...check, run: (context) => check.run({ ...context, declaration }) }
-      : check,
-  )
 }
 
 /** Legacy masters take no backups and install no add-ons. That is no failure of theirs, but the operator must know. */
