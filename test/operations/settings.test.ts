@@ -20,6 +20,9 @@ const forMasters = { path: '/etc/tokens', content: 'only masters', roles: ['mast
 
 async function cluster(spec: object) {
   const bed = testOperation()
+  // Like the real clouds, it tells which user data a group has.
+  bed.cloud.before = (step) =>
+    void (step.action === 'set-group' && Object.assign(step.group, { userData: step.userData }))
   await createCluster(bed.operation, declared(spec))
   const stored = async () => JSON.stringify(await bed.operation.store.entries('try/'))
   return {

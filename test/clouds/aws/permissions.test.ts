@@ -65,7 +65,7 @@ describe('permissions', () => {
   })
 
   test('of workers: what they need to join, and no authority’s key', () => {
-    const read = ['cluster.yaml', 'pki/public/*', 'machines/*.json', 'join/*.json']
+    const read = ['cluster.yaml', 'pki/public/*', 'machines/*.json', 'join/*.json', 'settings/groups/nodes/*']
     expect(statements('nodesRole')).toEqual([
       `s3:GetObject\n  ${bucket}/.holdfast/assets/*\n  ${read.map((key) => `${cluster}/${key}`).join('\n  ')}`,
       `s3:PutObject\n  ${cluster}/machines/*.json`,
