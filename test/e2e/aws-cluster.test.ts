@@ -37,6 +37,14 @@ const says = (text: string) =>
     expect(await cluster.holdfast('get', 'machines', name, '-o', 'json')).toContain(text),
   )
 
+async function declareSpec(fields: object): Promise<void> {
+  const documents = parseAllDocuments(await cluster.holdfast('get', 'cluster', name, '-o', 'yaml'))
+  for (const [field, value] of Object.entries(fields)) documents[0].setIn(['spec', field], value)
+  const file = join(cluster.computer, 'cluster.yaml')
+  writeFileSync(file, documents.join(''))
+  await cluster.holdfast('replace', '-f', file)
+}
+
 async function withFault(fault: Fault, action: () => Promise<unknown>): Promise<void> {
   await cluster.whileWriting(async () => {
     theBed().front.fault = fault
@@ -239,11 +247,7 @@ describe.skipIf(why)(
 
     onBed('masters copy backups to a second bucket with their role, a large one in parts', async () => {
       await theBed().addDestination('offsite')
-      const documents = parseAllDocuments(await cluster.holdfast('get', 'cluster', name, '-o', 'yaml'))
-      documents[0].setIn(['spec', 'backups'], { destination: 's3://offsite/copies' })
-      const file = join(cluster.computer, 'cluster.yaml')
-      writeFileSync(file, documents.join(''))
-      await cluster.holdfast('replace', '-f', file)
+      await declareSpec({ backups: { destination: 's3://offsite/copies' } })
       const configMaps = '/api/v1/namespaces/default/configmaps'
       const names = Array.from({ length: 70 }, (_, at) => `filling-${at}`)
       for (const one of names)
@@ -262,13 +266,20 @@ describe.skipIf(why)(
       await cluster.works()
     })
 
-    soak('a rolling update replaces every machine', async () => {
+    soak('a rolling update gives every machine new settings, and a secret from the bucket', async () => {
       const before = ids(aws.machines())
+      writeFileSync(join(cluster.computer, 'secret'), 'rumpelstiltskin')
+      const files = [{ path: '/etc/secret', content: { fromFile: 'secret' } }]
+      await declareSpec({ files, kubelet: { maxPods: 70 }, apiServer: { extraArgs: { 'event-ttl': '2h' } } })
 
-      await cluster.whileWriting(() =>
-        cluster.holdfast('rolling-update', 'cluster', name, '--force', '--yes'),
+      await cluster.whileWriting(() => cluster.holdfast('rolling-update', 'cluster', name, '--yes'))
+
+      expect(await cluster.holdfast('shell', cluster.worker().id, 'cat', '/etc/secret')).toContain(
+        'rumpelstiltskin',
       )
-
+      expect((await nodes(cluster.client())).map(({ status }) => status.capacity.pods)).toEqual(
+        Array(4).fill('70'),
+      )
       expect(ids(aws.machines()).filter((id) => !before.includes(id))).toHaveLength(4)
     })
 
