@@ -20,7 +20,7 @@ export async function startCompany({ cidr, device }: { cidr: string; device: str
   const dir = mkdtempSync(join(tmpdir(), 'holdfast-company-'))
   const address = cidr.replace(/\.0\/24$/, '.180')
   const write = (name: string, text: string) => writeFileSync(join(dir, name), text)
-  const authority = await createAuthority('company')
+  const authority = await createAuthority('company CA')
   const names = { dnsNames: ['images.company.example'], ipAddresses: [address] }
   const { certPem, keyPem } = await issueCertificate(authority, {
     commonName: 'company',
