@@ -9,7 +9,10 @@ export interface CommandOptions {
   env?: NodeJS.ProcessEnv
   /** The command is killed after this time. */
   timeoutMs: number
-  /** The kernel kills the program and its children when this process ends for any reason. `alone` is for a program without children, and needs no privileges. */
+  /**
+   * The kernel kills the program and its children when this process ends for any reason. `alone` is for a program
+   * without children, and also works for root in a container.
+   */
   dieWithParent?: boolean | 'alone'
   /** For standard input. */
   input?: string

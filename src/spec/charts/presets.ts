@@ -48,6 +48,7 @@ const networks: Record<NetworkPreset, (facts: Facts) => PresetChart[]> = {
     },
   ],
   calico: ({ spec, api }) => [
+    // Helm's record of this release takes 950 KB, and a Secret holds 1 MiB. Check that with a new version.
     { ...calico, name: 'calico-crds', chart: 'crd.projectcalico.org.v1', wait: true, values: {} },
     {
       ...calico,
@@ -55,7 +56,6 @@ const networks: Record<NetworkPreset, (facts: Facts) => PresetChart[]> = {
       chart: 'tigera-operator',
       values: {
         installation: {
-          // On AWS, the operator would otherwise have to guess.
           cni: { type: 'Calico' },
           calicoNetwork: {
             bgp: 'Disabled',
@@ -68,7 +68,11 @@ const networks: Record<NetworkPreset, (facts: Facts) => PresetChart[]> = {
         // The flow logs and their web page.
         goldmane: { enabled: false },
         whisker: { enabled: false },
-        ...(api && { kubernetesServiceEndpoint: { host: api.host, port: String(api.port) } }),
+        // The operator has to resolve the endpoint's name before CoreDNS runs.
+        ...(api && {
+          kubernetesServiceEndpoint: { host: api.host, port: String(api.port) },
+          dnsPolicy: 'Default',
+        }),
       },
     },
   ],

@@ -1,6 +1,7 @@
 import type { Problem } from '../../common/errors.ts'
 import { blocker, error, warning } from '../../common/problems.ts'
 import { labelFault } from '../names.ts'
+import { isNetworkPreset } from '../networking.ts'
 import { durationMs } from '../repair.ts'
 import { valueAt } from '../schema-problems.ts'
 import { isReference } from '../settings/references.ts'
@@ -38,7 +39,20 @@ export function chartProblems(declaration: Declaration): Problem[] {
     ]
     return faults.map(([field, ...words]) => error(`cluster.spec.charts[${index}].${field}`, ...words))
   })
-  return [...own, ...rookProblems(declaration)]
+  return [...own, ...imageProblems(declaration), ...rookProblems(declaration)]
+}
+
+function imageProblems({ cluster: { spec } }: Declaration): Problem[] {
+  const { kind } = spec.networking
+  if (!isNetworkPreset(kind) || spec.egress !== 'none' || spec.cloud === 'hosts' || spec.registries) return []
+  const message = `without egress, machines cannot pull the images of ${kind}`
+  return [
+    warning(
+      'cluster.spec.egress',
+      message,
+      'Declare a mirror in `registries`, or use `holdfast load image`.',
+    ),
+  ]
 }
 
 function nameFaults({ name, namespace }: ChartSpec, preset: Chart | undefined): Fault[] {

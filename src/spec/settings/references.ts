@@ -8,7 +8,10 @@ export const isReference = (value: unknown): value is Reference =>
 export const referenceKey = (reference: Reference): string =>
   'fromFile' in reference ? reference.fromFile : `$${reference.fromEnv}`
 
-/** The places of references, with `*` for every entry of a list and `**` for any depth. Elsewhere, `fromFile` is a name like any other. */
+/**
+ * The places of references, with `*` for every entry of a list and `**` for any depth. Elsewhere, `fromFile` is a name
+ * like any other.
+ */
 const places = [
   'auditPolicy',
   'oidc.ca',
