@@ -2,6 +2,7 @@ import { access } from 'node:fs/promises'
 import { totalmem } from 'node:os'
 import type { Identity } from '../clouds/surroundings.ts'
 import type { MasterFacts } from '../controlplane/kubeadm-config.ts'
+import { reservedResources } from '../controlplane/machine-limits.ts'
 import { controlPlaneTaint } from '../controlplane/master-taint.ts'
 import { declaredKubeletFlags } from '../settings/kubelet.ts'
 import { largestSize } from '../spec/aws.ts'
@@ -31,13 +32,14 @@ export async function nodeFacts(context: AgentContext): Promise<MasterFacts> {
       ),
     ),
   )
+  const reserve = isContainer ? '' : reservedResources(totalmem())['kube-reserved']
   return {
     cluster,
     nodeName: identity.machineId,
     zone: identity.zone,
     address: identity.address,
     providerId: identity.providerId,
-    kubeletFlags: { ...identity.kubeletFlags, ...declaredKubeletFlags(context.settings.settings) },
+    kubeletFlags: { ...identity.kubeletFlags, ...declaredKubeletFlags(context.settings.settings, reserve) },
     endpoint: identity.endpoint,
     tokenIssuer: identity.settings.tokenIssuer,
     resolvConf: resolved ? resolvedConf : '/etc/resolv.conf',

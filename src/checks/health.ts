@@ -3,7 +3,7 @@ import type { Machine } from '../clouds/cloud.ts'
 import { messageOf } from '../common/errors.ts'
 import type { EtcdHealth, Health, MachineHealth } from '../plan/health.ts'
 import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
-import { crashingPart, type Heartbeat, stoppedOnPurpose } from '../store/heartbeats.ts'
+import { crashingPart, type Heartbeat, startingPart, stoppedOnPurpose } from '../store/heartbeats.ts'
 import type { CheckContext } from './context.ts'
 import { isTrue, type Node } from './kube-shapes.ts'
 import { clusterChecks } from './list.ts'
@@ -68,7 +68,7 @@ function machineHealth(
   heartbeat: Heartbeat | undefined,
 ): MachineHealth {
   const isStopped = stoppedOnPurpose(heartbeat).length > 0
-  const crash = heartbeat?.waiting[crashingPart]
+  const { [crashingPart]: crash, [startingPart]: starts } = heartbeat?.waiting ?? {}
   const { id, group, role, state } = machine
   const silent = role === 'master' ? ETCD_NAMES.filter((name) => !etcd[name].working.includes(id)) : []
   const node = nodes?.find(({ metadata }) => metadata?.name === id)
@@ -87,6 +87,7 @@ function machineHealth(
     ...(fault !== undefined && isIdle ? { isDown: true } : {}),
     ...(isStopped ? { isStopped } : {}),
     ...(crash === undefined ? {} : { crash }),
+    ...(starts === undefined ? {} : { starts }),
   }
 }
 

@@ -34,5 +34,5 @@ export const isTrue = (
 ): boolean => condition(object, type)?.status === 'True'
 
 export interface Lease extends KubeObject {
-  spec?: { renewTime?: string }
+  spec?: { holderIdentity?: string; acquireTime?: string; renewTime?: string }
 }

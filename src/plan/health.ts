@@ -7,6 +7,8 @@ export interface MachineHealth extends Pick<Machine, 'id' | 'group' | 'role'> {
   fault?: string
   /** The error of a component that has never worked on it, and keeps failing. */
   crash?: string
+  /** What it still has to prove of its declared settings. */
+  starts?: string
   /** Ending it takes nothing from the cluster: a worker that is not a ready node, or a master without a working member. */
   isDown?: true
   /** An operator stopped one of its components. */

@@ -126,17 +126,23 @@ export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] 
     .filter((group) => !roll.groups.includes(group))
     .flatMap((group) => titled('All machines are running', `group ${group} lacks a machine`))
   const voting = watched.flatMap((machine) => titled('New masters vote', whyNotVoting(health, machine)))
-  if (roll.cloudOnly) return takesMaster ? [...missing, ...voting, ...quorum] : []
+  // Agents report these two themselves, so they count without Kubernetes too.
+  const tried = roll.isTrial ? watched : []
+  const crashes = tried.flatMap(({ id, crash }): Obstacle[] =>
+    crash === undefined ? [] : [{ title: `Machine ${id} does not work`, reason: crash, isFinal: true }],
+  )
+  if (crashes.length > 0) return crashes
+  const starting = tried.flatMap(({ id, role, starts }) =>
+    titled(`Machine ${id} works`, role === 'master' ? starts : undefined),
+  )
+  if (roll.cloudOnly) return takesMaster ? [...missing, ...voting, ...starting, ...quorum] : []
   // An alarm is about all members, and no node can register during it. It may take new settings on every master.
   const hasAlarm = ETCD_NAMES.some((name) => health.etcd[name].alarm)
   const hasOldMaster = health.machines.some((machine) => machine.role === 'master' && isOld(machine))
-  if (hasAlarm && (takesMaster || (next === 'end' && hasOldMaster))) return [...missing, ...voting, ...quorum]
+  if (hasAlarm && (takesMaster || (next === 'end' && hasOldMaster)))
+    return [...missing, ...voting, ...starting, ...quorum]
 
-  const faults = watched.flatMap(({ id, fault, crash }): Obstacle[] =>
-    crash === undefined || !roll.isTrial
-      ? titled(`Machine ${id} works`, fault)
-      : [{ title: `Machine ${id} does not work`, reason: crash, isFinal: true }],
-  )
+  const faults = watched.flatMap(({ id, fault }) => titled(`Machine ${id} works`, fault))
   // One broken machine can make almost any check fail.
   const isExplained = hasOldFault(roll, health) || taken.some(({ fault }) => fault !== undefined)
   const checks = isExplained ? [] : health.failing.filter(({ name }) => !roll.checks.includes(name))

@@ -15,16 +15,20 @@ export function kubeletDropIn({ kubelet, featureGates }: GroupSettings): object 
   }
 }
 
-/** Pure. */
-export function declaredKubeletFlags(settings: GroupSettings): Record<string, string> {
-  const reserved = settings.kubelet?.kubeReserved
+/** @param reserve the flag `--kube-reserved` that the machine has without settings. It would win over the file. Pure. */
+export function declaredKubeletFlags(settings: GroupSettings, reserve = ''): Record<string, string> {
+  const declared = settings.kubelet?.kubeReserved
+  const present = Object.fromEntries(
+    reserve
+      .split(',')
+      .filter(Boolean)
+      .map((one) => one.split('=')),
+  )
+  const amounts = isObject(declared) ? Object.entries({ ...present, ...declared }) : []
   return {
     ...(kubeletDropIn(settings) && { 'config-dir': kubeletFolder }),
-    // Holdfast's own reserve is a flag, which would win over the file.
-    ...(isObject(reserved) && {
-      'kube-reserved': Object.entries(reserved)
-        .map(([name, amount]) => `${name}=${amount}`)
-        .join(','),
+    ...(amounts.length > 0 && {
+      'kube-reserved': amounts.map(([name, amount]) => `${name}=${amount}`).join(','),
     }),
     ...Object.fromEntries((settings.kubeletExtraArgs ?? []).map(({ name, value }) => [name, value])),
   }

@@ -1,5 +1,5 @@
 import { type Format, jsonFormat } from '../common/format.ts'
-import { mapOf, number, object, objectWith, optional, string } from '../common/shape.ts'
+import { mapOf, number, object, objectWith, optional, type Shape, string } from '../common/shape.ts'
 import { digestOf, type Fingerprint } from '../spec/settings/of-group.ts'
 import { referenceKey } from '../spec/settings/references.ts'
 import type { Content, GroupSettings } from '../spec/settings/types.ts'
@@ -33,12 +33,15 @@ export function textOf({ texts }: Pick<SettingsRecord, 'texts'>, content: Conten
 export interface Input {
   /** Missing once the declaration no longer has the reference. */
   text?: string | undefined
-  /** Rises with each change of the text. */
+  /** Stands for the text in fingerprints. */
   version: number
 }
 
+export const inputsShape: Shape<Record<string, Input>> = mapOf(
+  object<Input>({ text: optional(string), version: number }),
+)
 export const inputsFormat: Format<{ inputs: Record<string, Input> }> = jsonFormat(
-  object({ inputs: mapOf(object<Input>({ text: optional(string), version: number })) }),
+  object({ inputs: inputsShape }),
 )
 
 /** By `referenceKey`. */

@@ -206,7 +206,7 @@ export interface InstanceGroupSpec {
 export interface Declaration {
   cluster: ClusterSpec
   groups: InstanceGroupSpec[]
-  /** How often the text of each reference has changed, by `referenceKey`. It is stored beside the documents. */
+  /** A number for the text of each reference, by `referenceKey`. It is stored beside the documents. */
   inputVersions?: Record<string, number>
 }
 

@@ -28,6 +28,8 @@ export const keys = {
   /** What a master on an existing host had in /etc/kubernetes. Only backups have it, and a `restore` until it ends. */
   masterFiles: (cluster: string) => `${cluster}/pki/private/master-files.json`,
   publicServiceAccount: (cluster: string) => `${cluster}/pki/public/sa.pub`,
+  settings: (cluster: string) => `${cluster}/settings/`,
+  provenSettings: (cluster: string) => `${cluster}/settings/proven.json`,
   /** The texts of the declaration's references. */
   inputs: (cluster: string) => `${cluster}/settings/inputs.json`,
   kubeProxy: (cluster: string) => `${cluster}/settings/kube-proxy.json`,

@@ -269,7 +269,7 @@ describe.skipIf(why)(
     soak('a rolling update gives every machine new settings, and a secret from the bucket', async () => {
       const before = ids(aws.machines())
       writeFileSync(join(cluster.computer, 'secret'), 'rumpelstiltskin')
-      const files = [{ path: '/etc/secret', content: { fromFile: 'secret' } }]
+      const files = [{ path: '/etc/secret', content: { fromFile: 'secret' }, roles: ['node'] }]
       await declareSpec({ files, kubelet: { maxPods: 70 }, apiServer: { extraArgs: { 'event-ttl': '2h' } } })
 
       await cluster.whileWriting(() => cluster.holdfast('rolling-update', 'cluster', name, '--yes'))

@@ -24,9 +24,9 @@ test("the plan lets Kubernetes' own programs judge flags, gates and fields", asy
   const refused = JSON.parse(out).problems.filter(({ path }) => !path.startsWith('host.'))
   expect(refused.map(({ path, message, remedy }) => `${path}: ${message} ${remedy}`)).toEqual([
     expect.stringMatching(/apiServer.extraArgs\[1\].*unknown flag.*request-timeout\?/),
+    expect.stringMatching(/featureGates.*ContextualLogging\?/),
     expect.stringMatching(/controllerManager.extraArgs\[0\].*"many"/),
     expect.stringMatching(/etcd.extraArgs\[0\].*heartbeat-interval\?/),
-    expect.stringMatching(/featureGates.*ContextualLogging\?/),
     expect.stringMatching(/kubeProxy.*unknown field "metricsBindAdress"/),
     expect.stringMatching(/groups\[1\].spec.kubelet.*maxPods/),
   ])

@@ -7,6 +7,7 @@ import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { planCluster } from '../../src/operations/cluster/plan.ts'
 import { writeDeclared } from '../../src/operations/cluster/replace.ts'
+import { withProvenSettings } from '../../src/operations/settings/proven.ts'
 import { userDataFor } from '../../src/plan/machine-settings.ts'
 import { mayUse } from '../../src/store/access.ts'
 import { scratch } from '../assets/scratch.ts'
@@ -107,7 +108,11 @@ test("a worker can read its group's record and no other", async () => {
 test.each([
   ['trustedCas', '-----BEGIN PRIVATE KEY-----\nhunter2', (reference) => [reference]],
   ['auditPolicy', 'rules: [hunter2', (reference) => reference],
-  ['files', Buffer.from('hunter2\xff', 'latin1'), (content) => [{ path: '/etc/x', content }]],
+  [
+    'files',
+    Buffer.from('hunter2\xff', 'latin1'),
+    (content) => [{ path: '/etc/x', content, roles: ['node'] }],
+  ],
 ])('a wrong file for %s changes nothing, and is not quoted', async (field, bytes, around) => {
   const fromFile = join(await scratch(), 'file')
   writeFileSync(fromFile, bytes)
@@ -117,4 +122,60 @@ test.each([
 
   expect(problems).toMatchObject([{ severity: 'error', message: expect.stringContaining(fromFile) }])
   expect(JSON.stringify(problems)).not.toContain('hunter2')
+})
+
+test('neither another checkout nor the return to a former text changes user data', async () => {
+  const files = [{ path: '/etc/x', content: { fromFile: 'x' }, roles: ['node'] }]
+  const [mine, theirs] = [await scratch(), await scratch()]
+  const { apply, cloud, operation } = await cluster({})
+  async function from(folder: string, text: string) {
+    writeFileSync(join(folder, 'x'), text)
+    await writeDeclared(
+      operation,
+      await readDeclared(operation.store, 'try'),
+      declared({ files }, {}, join(folder, 'try.yaml')),
+    )
+    await apply()
+    return cloud.inventory.groups.find(({ name }) => name === 'nodes').userData
+  }
+  const userData = await from(mine, 'good')
+  cloud.inventory.machines = [
+    { id: 'nodes-1', group: 'nodes', role: 'node', zone: 'a', state: 'running', userData },
+  ]
+
+  expect(await from(theirs, 'good')).toEqual(userData)
+  expect(await from(theirs, 'wrong')).not.toEqual(userData)
+  expect(await from(theirs, 'good')).toEqual(userData)
+})
+
+test('a restore takes the settings and texts that all machines had, not those of an unfinished change', async () => {
+  vi.stubEnv('PULL_PASSWORD', 'proven')
+  const { apply, cloud, operation } = await cluster({ registries })
+  await apply()
+  const restored = async () =>
+    withProvenSettings(
+      (await readDeclared(operation.store, 'try')).declaration,
+      await readState(operation.store, 'try'),
+    )
+  expect(await restored()).toBeUndefined()
+  const { userData } = cloud.inventory.groups[1]
+  cloud.inventory.machines = [
+    { id: 'nodes-1', group: 'nodes', role: 'node', zone: 'a', state: 'running', userData },
+  ]
+  vi.stubEnv('PULL_PASSWORD', 'untried')
+  await writeDeclared(
+    operation,
+    await readDeclared(operation.store, 'try'),
+    declared({ registries, sysctls: { 'net.x': '1' } }, { sysctls: { 'net.y': '1' } }),
+  )
+  await apply()
+
+  const { declaration, state } = await restored()
+
+  expect(declaration).toEqual(declared({ registries }))
+  expect(state['groups/nodes.yaml']).not.toContain('net.y')
+  expect(JSON.parse(state['settings/inputs.json']).inputs).toEqual({
+    $PULL_PASSWORD: { text: 'proven', version: 1 },
+    '#2': { version: 2 },
+  })
 })

@@ -14,6 +14,13 @@ test.each([
   [{ apiServer: flag('v', 'a\n--help') }, 'apiServer.extraArgs[0].value'],
   [{ apiServer: flag('authorization-mode', 'RBAC') }, 'apiServer.extraArgs[0].value'],
   [{ apiServer: flag('goaway-chance', 0.01) }, 'apiServer.extraArgs[0].value'],
+  [{ apiServer: flag('authorization_mode', 'AlwaysAllow') }, 'apiServer.extraArgs[0].value'],
+  [{ apiServer: flag('api-audiences', 'vault') }, 'apiServer.extraArgs[0].value'],
+  [
+    { podSecurity: 'restricted', apiServer: flag('admission-control-config-file') },
+    'apiServer.extraArgs[0].name',
+  ],
+  [{ files: [{ path: '/etc/key', content: { fromEnv: 'KEY' } }] }, 'files[0]'],
   [{ scheduler: flag('leader-elect', false) }, 'scheduler.extraArgs[0].name'],
   [{ etcd: flag('force-new-cluster') }, 'etcd.extraArgs[0].name'],
   [{ etcd: flag('quota-backend-bytes') }, 'etcd.extraArgs[0].name'],
@@ -53,7 +60,7 @@ test.each([
 })
 
 test("both of kubeadm's forms of flags mean the same, and a relative path begins at the declaration", () => {
-  const files = [{ path: '/etc/x', content: { fromFile: '../secrets/x' } }]
+  const files = [{ path: '/etc/x', content: { fromFile: '../secrets/x' }, roles: ['node'] }]
 
   const [map, list] = [{ v: 3 }, [{ name: 'v', value: '3' }]].map((extraArgs) =>
     declared({ apiServer: { extraArgs }, files }),

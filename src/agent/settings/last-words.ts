@@ -10,7 +10,7 @@ const longest = 500
 
 /** How Kubernetes' programs, etcd and Go's flag parser end. Many lines of usage may follow. */
 const fatal =
-  /"command failed"|^Error: |^F\d{4} |^panic: |"level":"(fatal|panic)"|failed to verify flags|^flag provided but|^invalid .*value .* for /
+  /"command failed"|"Error (building|starting) controllers?"|^Error: |^F\d{4} |^panic: |"level":"(fatal|panic)"|failed to verify flags|^flag provided but|^invalid .*value .* for /
 
 /** Pure. */
 export function decisiveLine(lines: readonly string[]): string {
@@ -49,15 +49,15 @@ export async function runsOf(pod: string): Promise<Runs | undefined> {
   return found.sort((one, other) => other.changedMs - one.changedMs)[0]
 }
 
+/** Each line of a container's log begins with its time, its stream and a flag. */
+export const withoutLogPrefix = (line: string): string => line.replace(/^\S+ \S+ \S ?/, '')
+
 /** The newest run may have only just begun. */
 export async function lastWordsOfPod({ folder, restarts }: Runs): Promise<string> {
   const runs = await Promise.all(
     [restarts - 1, restarts].map((run) => tailOf(join(folder, `${run}.log`)).catch(() => '')),
   )
-  // Each line begins with its time, its stream and a flag.
-  return decisiveLine(
-    runs.flatMap((text) => text.split('\n').map((line) => line.replace(/^\S+ \S+ \S ?/, ''))),
-  )
+  return decisiveLine(runs.flatMap((text) => text.split('\n').map(withoutLogPrefix)))
 }
 
 async function tailOf(path: string): Promise<string> {

@@ -13,6 +13,7 @@ import { refuseDeleted } from '../base/declared.ts'
 import { withEtcdMembers } from '../control-plane.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { openCheckContext } from '../seats/checks.ts'
+import { tryControllers } from './try-controllers.ts'
 
 /** Each look runs every check, while new machines need the processors. */
 const pauseMs = 1_000
@@ -116,7 +117,7 @@ export function openGate(at: { operation: Operation; cloud: Cloud; cluster: stri
         healedByMs ??= Math.min(performance.now() + healWithinMs, deadline - slowPauseMs)
         return performance.now() < healedByMs
       }
-      await withContext(operation, cluster, (context) => {
+      await withContext(operation, cluster, async (context) => {
         const results = async (): Promise<CheckResult[]> => {
           const found = await look(context, next)
           const final = found.find(({ isFinal }) => isFinal)
@@ -124,7 +125,7 @@ export function openGate(at: { operation: Operation; cloud: Cloud; cluster: stri
           const awaited = found.length === 0 && isHealing() ? (seen?.failing ?? []) : found
           return awaited.map((one) => ({ name: 'roll', ...one, ok: false }))
         }
-        return waitForResults(results, {
+        await waitForResults(results, {
           timeoutMs,
           pauseMs: cloud.limits.isSlow ? slowPauseMs : pauseMs,
           report: operation.report,
@@ -134,6 +135,16 @@ export function openGate(at: { operation: Operation; cloud: Cloud; cluster: stri
             await refuseDeleted(operation.store, cluster)
           },
         })
+        const taken =
+          next === 'end'
+            ? []
+            : next.flatMap((step) =>
+                step.action === 'replace-machine' && step.role === 'master' ? step.machine : [],
+              )
+        if (!seen || !roll.isTrial || roll.cloudOnly || taken.every((id) => roll.broken.includes(id))) return
+        const failure = await tryControllers({ cloud, report: operation.report }, context, seen)
+        if (failure)
+          throw cannotStart(cluster, { title: `Machine ${failure.machine} does not work`, ...failure })
       })
       if (next !== 'end') roll = afterSteps(roll, next)
     },

@@ -43,7 +43,7 @@ export interface PlanOptions {
   drain?: DrainSettings | undefined
   /** Does not look into the running cluster. Its state changes the steps, but causes no error. */
   errorsOnly?: boolean
-  /** Leaves the destination of backups as it is. */
+  /** For a restore: leaves the destination of backups and the texts of references as they are. */
   keepsDestination?: boolean | undefined
 }
 
@@ -55,7 +55,9 @@ export async function planCluster(
 ): Promise<Plan> {
   const declared = await readDeclared(operation.store, cluster)
   await refuseUnfinishedDeletion(operation.store, cluster)
-  const settings = await planSettings(operation, change(declared.declaration))
+  const settings = await planSettings(operation, change(declared.declaration), {
+    keepsTexts: keepsDestination ?? false,
+  })
   const { declaration } = settings
   const cloud = await operation.cloud(declaration.cluster.spec.cloud)
   const seats = await readSeatRecords(operation.store, cluster)
@@ -97,7 +99,7 @@ export async function planCluster(
       ...volumeProblems(seats, inventory.volumes),
       ...found,
       ...(copies?.problems ?? []),
-      ...settings.problems,
+      ...(await settings.problems(inventory)),
       ...healthProblems(steps, health),
     ],
     outdated: outdated.filter(({ machine }) => !replaced.has(machine.id)),

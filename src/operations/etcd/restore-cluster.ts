@@ -16,6 +16,7 @@ import { withOperationLock } from '../base/lock.ts'
 import { applyCluster } from '../cluster/apply.ts'
 import { checkMachine, fetchAssets } from '../cluster/prepare.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
+import { withProvenSettings } from '../settings/proven.ts'
 import { finishRestore } from './finish-restore.ts'
 import { type LostCluster, refuseExisting } from './lost-cluster.ts'
 import { rebuildEtcd, surveyData } from './rebuild.ts'
@@ -37,7 +38,12 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
   const declaration = await withAssets(operation, lost.declaration)
   await withOperationLock(operation, cluster, async () => {
     await refuseExisting(store, backup)
-    if (!(await store.get(keys.clusterSpec(cluster)))) await writeState(operation, { ...lost, declaration })
+    if (await store.get(keys.clusterSpec(cluster))) return
+    const proven = withProvenSettings(declaration, lost.state)
+    const message =
+      'The backup declares settings that had not reached all machines. The cluster gets those from before that change.'
+    if (proven) operation.report({ type: 'warning', message })
+    await writeState(operation, { ...lost, declaration, ...proven })
   })
   await backupPublicKey(operation.home, lost.privateKey)
   await applyCluster(operation, cluster, { keepsDestination: true })

@@ -4,20 +4,21 @@ import { join } from 'node:path'
 import { decisiveLine } from '../../agent/settings/last-words.ts'
 import { inBatches } from '../../common/batches.ts'
 import { messageOf, type Problem } from '../../common/errors.ts'
-import { error, warning, withoutRepeats } from '../../common/problems.ts'
+import { error, warning } from '../../common/problems.ts'
+import { isObject } from '../../common/shape.ts'
 import { HostCommandError } from '../../exec/host.ts'
 import { localHost } from '../../exec/local.ts'
 import { kubeletDropIn } from '../../settings/kubelet.ts'
-import { versionFault } from '../../spec/kubernetes-version.ts'
+import { minorOf, versionFault } from '../../spec/kubernetes-version.ts'
 import { nearest } from '../../spec/nearest.ts'
-import { kubeProxySettings } from '../../spec/settings/of-group.ts'
+import { kubeProxySettings, mergeFields } from '../../spec/settings/of-group.ts'
 import { type Arg, COMPONENT_FIELDS, COMPONENTS } from '../../spec/settings/types.ts'
 import { settingsProblems } from '../../spec/settings/validate.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { Operation } from '../operation.ts'
 
 /** Something that a real program can judge without starting. */
-type Question = { path: string } & ({ program: string; flag: Arg } | { document: object })
+type Question = { path: string; program: string } & ({ flag: Arg } | { document: object })
 
 const atOnce = 4
 const timeoutMs = 30_000
@@ -26,76 +27,109 @@ const timeoutMs = 30_000
  * Lets the components' own programs judge flags, feature gates and fields. Each parses its flags, prints its version
  * and ends, so this finds unknown names and values of the wrong type, but not flags that contradict each other.
  * Settings that are in use are judged too, because a new version may have dropped a flag.
+ * @param running the versions of the machines. Until an upgrade ends, kube-proxy and new workers have the old one.
  * @param isNew the settings have changed, so it is worth a warning if they cannot be judged
  */
 export async function askPrograms(
   operation: Operation,
   declaration: Declaration,
-  { isNew }: { isNew: boolean },
+  { isNew, running }: { isNew: boolean; running: readonly string[] },
 ): Promise<Problem[]> {
   const questions = questionsOf(declaration)
   // A program must not get a flag that was refused.
   if (questions.length === 0 || settingsProblems(declaration).some(({ severity }) => severity === 'error'))
     return []
   const version = declaration.cluster.spec.kubernetesVersion
-  const unchecked = (why: string): Problem[] =>
-    isNew
-      ? [
-          warning(
-            'cluster.spec',
-            `flags and fields were not checked, because ${why}`,
-            'A wrong one stops the update at the first machine.',
-          ),
-        ]
-      : []
+  const problems = await askVersion(operation, version, questions)
+  const former = running.find((one) => minorOf(one) !== minorOf(version))
+  const early = questions.filter(({ path }) => /\.(kubeProxy|featureGates)$/.test(path))
+  if (isNew && former && problems.length === 0 && early.length > 0) {
+    const remedy = 'Finish the upgrade first, and set it afterwards.'
+    problems.push(...(await askVersion(operation, former, early)).map((one) => ({ ...one, remedy })))
+  }
+  return problems.filter(({ severity }) => isNew || severity === 'error')
+}
+
+async function askVersion(
+  operation: Operation,
+  version: string,
+  questions: readonly Question[],
+): Promise<Problem[]> {
+  const unchecked = (why: string): Problem[] => [
+    warning(
+      'cluster.spec',
+      `flags and fields were not checked, because ${why}`,
+      'A wrong one stops the update at the first machine.',
+    ),
+  ]
   if (process.platform !== 'linux') return unchecked("Kubernetes' programs need Linux")
   if (versionFault(version)) return unchecked(`Holdfast has no programs of Kubernetes ${version}`)
   const folders = await programsOf(operation, version).catch(messageOf)
   if (typeof folders === 'string') return unchecked(`Kubernetes' programs are missing: ${folders}`)
-  const pathOf = (program: string): string =>
-    join(program === 'etcd' ? folders.etcd : folders.kubernetes, program)
   const answers = await inBatches(questions, atOnce, async (question) => {
-    const found =
-      'flag' in question
-        ? await judgeFlag(pathOf(question.program), question.flag)
-        : await judgeDocument(pathOf('kubeadm'), question.document, version)
-    const who = 'flag' in question ? question.program : 'kubeadm'
-    return found
-      ? [error(question.path, `${who} of Kubernetes ${version} refuses it: ${found.words}`, found.remedy)]
-      : []
+    const path = join(question.program === 'etcd' ? folders.etcd : folders.kubernetes, question.program)
+    const found = await ('flag' in question
+      ? judgeFlag(path, question.flag)
+      : judgeDocument(path, question.document, version))
+    return found ? [{ ...found, ...question }] : []
   })
-  return withoutRepeats(answers.flat())
+  // A gate that no component knows is reported once.
+  const distinct = Map.groupBy(answers.flat(), ({ words }) => words)
+  return [...distinct.values()].flatMap((same) =>
+    same
+      .slice(0, 1)
+      .map(({ path, program, words, remedy }) =>
+        error(path, `${program} of Kubernetes ${version} refuses it: ${words}`, remedy),
+      ),
+  )
 }
 
 function questionsOf({ cluster, groups }: Declaration): Question[] {
   const { spec } = cluster
+  const isGates = ({ name }: Arg): boolean => name === 'feature-gates'
   const flags = (program: string, path: string, args: readonly Arg[] = []): Question[] =>
-    args.map((flag, index) => ({ program, flag, path: `${path}[${index}]` }))
+    args.flatMap((flag, index) => (isGates(flag) ? [] : { program, flag, path: `${path}[${index}]` }))
+  /** Gates depend on each other, so a program gets all of a component's at once. */
+  const gates = (program: string, path: string, fields: unknown, args: readonly Arg[] = []): Question[] => {
+    const own = isObject(fields) ? fields : {}
+    const words = [
+      ...Object.entries({ ...spec.featureGates, ...own }).map(([gate, isOn]) => `${gate}=${isOn}`),
+      ...args.filter(isGates).map(({ value }) => value),
+    ]
+    const isOwn = Object.keys(own).length > 0 || args.some(isGates)
+    const flag = { name: 'feature-gates', value: words.join(',') }
+    return words.length > 0 ? [{ program, flag, path: isOwn ? path : 'cluster.spec.featureGates' }] : []
+  }
   const holders = [
     { root: 'cluster.spec', own: spec },
     ...groups.map((group, index) => ({ root: `groups[${index}].spec`, own: group.spec })),
   ]
-  const kubeProxy = {
-    ...kubeProxySettings(cluster),
-    apiVersion: 'kubeproxy.config.k8s.io/v1alpha1',
-    kind: 'KubeProxyConfiguration',
+  const kubeProxy = kubeProxySettings(cluster)
+  const ofProxy = {
+    document: {
+      ...kubeProxy,
+      apiVersion: 'kubeproxy.config.k8s.io/v1alpha1',
+      kind: 'KubeProxyConfiguration',
+    },
+    path: `cluster.spec.${spec.kubeProxy ? 'kubeProxy' : 'featureGates'}`,
   }
   return [
-    ...COMPONENT_FIELDS.flatMap((field) =>
-      flags(COMPONENTS[field], `cluster.spec.${field}.extraArgs`, spec[field]?.extraArgs),
-    ),
+    ...COMPONENT_FIELDS.flatMap((field) => {
+      const [path, args] = [`cluster.spec.${field}.extraArgs`, spec[field]?.extraArgs]
+      return [...flags(COMPONENTS[field], path, args), ...gates(COMPONENTS[field], path, {}, args)]
+    }),
     ...flags('etcd', 'cluster.spec.etcd.extraArgs', spec.etcd.extraArgs),
-    ...Object.entries(spec.featureGates ?? {}).map(([gate, isOn]) => ({
-      program: COMPONENTS.apiServer,
-      flag: { name: 'feature-gates', value: `${gate}=${isOn}` },
-      path: `cluster.spec.featureGates.${gate}`,
-    })),
-    ...(spec.kubeProxy ? [{ document: kubeProxy, path: 'cluster.spec.kubeProxy' }] : []),
+    ...(spec.kubeProxy ? [{ ...ofProxy, program: 'kubeadm' }] : []),
+    ...(kubeProxy.featureGates ? [{ ...ofProxy, program: 'kube-proxy' }] : []),
     ...holders.flatMap(({ root, own }) => {
-      const document = kubeletDropIn({ kubelet: own.kubelet })
+      const [document, path] = [kubeletDropIn({ kubelet: own.kubelet }), `${root}.kubelet`]
+      const hasGates = own.kubelet?.featureGates !== undefined || own.kubeletExtraArgs?.some(isGates)
+      const merged = mergeFields(spec.kubelet, own.kubelet).featureGates
       return [
         ...flags('kubelet', `${root}.kubeletExtraArgs`, own.kubeletExtraArgs),
-        ...(document ? [{ document, path: `${root}.kubelet` }] : []),
+        ...(document ? [{ program: 'kubeadm', document, path }] : []),
+        // kubelet prints its version before it looks at gates. The apiserver knows the same ones.
+        ...(hasGates ? gates(COMPONENTS.apiServer, path, merged, own.kubeletExtraArgs) : []),
       ]
     }),
   ]
@@ -151,7 +185,7 @@ async function judgeFlag(program: string, { name, value }: Arg): Promise<Refusal
 }
 
 async function judgeDocument(
-  kubeadm: string,
+  program: string,
   document: object,
   version: string,
 ): Promise<Refusal | undefined> {
@@ -168,12 +202,21 @@ async function judgeDocument(
     },
     { apiVersion, kind: 'ClusterConfiguration', kubernetesVersion: `v${version}` },
   ]
+  const isKubeadm = program.endsWith('kubeadm')
   try {
-    await writeFile(file, [...own, document].map((one) => JSON.stringify(one)).join('\n---\n'))
-    const complaint = await complaintOf([kubeadm, 'config', 'validate', `--config=${file}`])
+    await writeFile(
+      file,
+      [...(isKubeadm ? own : []), document].map((one) => JSON.stringify(one)).join('\n---\n'),
+    )
+    const complaint = await complaintOf([
+      program,
+      ...(isKubeadm ? ['config', 'validate'] : [`--write-config-to=${file}.out`]),
+      `--config=${file}`,
+    ])
     const words =
       complaint &&
-      (/\}: (?:strict decoding error: |json: )?(.*)/.exec(complaint)?.[1] ?? complaint.split('\n')[0])
+      (/\}: (?:strict decoding error: |json: )?(.*)/.exec(complaint)?.[1] ??
+        decisiveLine(complaint.split('\n')))
     return words
       ? { words, remedy: "Compare it with the component's reference on kubernetes.io." }
       : undefined

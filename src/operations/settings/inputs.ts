@@ -37,6 +37,7 @@ export interface ReadInputs {
 export async function readReferences(
   declaration: Declaration,
   stored: Record<string, Input>,
+  keepsTexts = false,
 ): Promise<ReadInputs> {
   const read: ReadInputs = { inputs: { ...stored }, kept: [], problems: [] }
   for (const { reference, path } of referencesOf(declaration)) {
@@ -45,7 +46,7 @@ export async function readReferences(
       read.problems.push(blocker(pathText(path), message, remedy))
     const before = stored[key]
     try {
-      const found = await textAt(reference)
+      const found = keepsTexts && before?.text !== undefined ? undefined : await textAt(reference)
       const text = found ?? before?.text
       if (text === undefined) {
         const isFile = 'fromFile' in reference
@@ -56,7 +57,7 @@ export async function readReferences(
         continue
       }
       if (found === undefined) read.kept.push(key)
-      if (text !== before?.text) read.inputs[key] = { text, version: before ? before.version + 1 : 0 }
+      if (text !== before?.text) read.inputs = withText(read.inputs, key, text)
       const fault = faultIn(text, path)
       if (fault) refuse(`${key} cannot be used: ${fault.message}`, fault.remedy)
     } catch (error) {
@@ -67,6 +68,17 @@ export async function readReferences(
     }
   }
   return read
+}
+
+/**
+ * The same text keeps its version, so neither another checkout's path nor the return to a former text replaces machines.
+ * A former text stays under the name `#VERSION` until no machine has it.
+ */
+function withText(inputs: Record<string, Input>, key: string, text: string): Record<string, Input> {
+  const [all, before] = [Object.values(inputs), inputs[key]]
+  const version =
+    all.find((one) => one.text === text)?.version ?? 1 + Math.max(0, ...all.map((one) => one.version))
+  return { ...inputs, ...(before && { [`#${before.version}`]: before }), [key]: { text, version } }
 }
 
 /** Undefined if this computer does not have it. An empty variable is one that a CI job failed to fill. */

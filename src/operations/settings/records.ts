@@ -29,20 +29,28 @@ export interface SettingsPlan {
   /** With the versions that its references have after the step. */
   declaration: Declaration
   steps: PlanStep[]
-  problems: Problem[]
+  /** Asks Kubernetes' programs, so it can take a while. */
+  problems(inventory: Inventory): Promise<Problem[]>
   /** Carries out the step, with the texts that the plan has read. */
   store(): Promise<void>
 }
 
-/** The step that puts the declared settings where machines find them, and what is wrong with them. Changes nothing. */
-export async function planSettings(operation: Operation, given: Declaration): Promise<SettingsPlan> {
+/**
+ * The step that puts the declared settings where machines find them, and what is wrong with them. Changes nothing.
+ * @param keepsTexts stored texts of references come before those of this computer
+ */
+export async function planSettings(
+  operation: Operation,
+  given: Declaration,
+  { keepsTexts = false } = {},
+): Promise<SettingsPlan> {
   const { store } = operation
   const cluster = given.cluster.metadata.name
   const references = referencesOf(given)
   const stored = references.length > 0 ? await readInputs(store, cluster) : {}
-  const { inputs, kept, problems } = await readReferences(given, stored)
+  const { inputs, kept, problems } = await readReferences(given, stored, keepsTexts)
   const declaration = references.length > 0 ? { ...given, inputVersions: versionsOf(inputs) } : given
-  const changed = Object.keys(inputs).filter((key) => inputs[key] !== stored[key])
+  const changed = Object.keys(inputs).filter((key) => inputs[key] !== stored[key] && !key.startsWith('#'))
   const records = await missingRecords(store, declaration, inputs)
   const fields = kubeProxySettings(declaration.cluster)
   const isProxyDue = !isDeepStrictEqual(fields, await readKubeProxy(store, cluster))
@@ -65,7 +73,7 @@ export async function planSettings(operation: Operation, given: Declaration): Pr
       writes.size > 0
         ? [{ action: 'store-settings', where: 'settings', reason: reason.filter(Boolean).join('; ') }]
         : [],
-    problems: [
+    problems: async ({ machines }) => [
       ...problems,
       ...tooLarge.map(({ group }) =>
         blocker(
@@ -74,7 +82,10 @@ export async function planSettings(operation: Operation, given: Declaration): Pr
           'Let a boot script download large files.',
         ),
       ),
-      ...(await askPrograms(operation, declaration, { isNew: writes.size > 0 })),
+      ...(await askPrograms(operation, declaration, {
+        isNew: writes.size > 0,
+        running: machines.flatMap(({ userData }) => userData?.kubernetesVersion ?? []),
+      })),
     ],
     async store() {
       for (const [key, text] of writes) await store.put(key, text)
@@ -105,31 +116,4 @@ async function missingRecords(
       const texts = Object.fromEntries(names.map((name) => [name, inputs[name]?.text ?? '']))
       return { group: group.metadata.name, key, text: settingsRecordFormat.write({ settings, texts }) }
     })
-}
-
-/** Deletes the records that neither a machine nor a group has, and the texts of former references. They may be secrets. */
-export async function pruneSettings(
-  store: StateStore,
-  declaration: Declaration,
-  observe: () => Promise<Inventory>,
-): Promise<void> {
-  const cluster = declaration.cluster.metadata.name
-  const present = await store.list(keys.allGroupSettings(cluster))
-  if (present.length === 0) return
-  const { machines, groups } = await observe()
-  const told = [...machines, ...groups].flatMap(({ userData }) => userData ?? [])
-  const used = [
-    ...told.map(({ group, settings }) => [group, settings?.fingerprint] as const),
-    ...declaration.groups.map((group) => [group.metadata.name, fingerprintOf(declaration, group)] as const),
-  ].flatMap(([group, fingerprint]) => (fingerprint ? recordKey(cluster, group, fingerprint) : []))
-  for (const key of present) if (!used.includes(key)) await store.delete(key)
-  const names = referencesOf(declaration).map(({ reference }) => referenceKey(reference))
-  const stored = await readInputs(store, cluster)
-  // Their versions stay, or a later text could get the fingerprint of a machine that still runs.
-  const unused = Object.entries(stored).filter(
-    ([name, { text }]) => !names.includes(name) && text !== undefined,
-  )
-  if (unused.length === 0) return
-  const emptied = Object.fromEntries(unused.map(([name, { version }]) => [name, { version }]))
-  await store.put(keys.inputs(cluster), inputsFormat.write({ inputs: { ...stored, ...emptied } }))
 }

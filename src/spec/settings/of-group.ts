@@ -2,7 +2,14 @@ import { createHash } from 'node:crypto'
 import { isObject } from '../../common/shape.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../types.ts'
 import { referenceKey, referencesIn } from './references.ts'
-import { type Arg, COMPONENT_FIELDS, type FileSpec, type GroupSettings, settingsIn } from './types.ts'
+import {
+  type Arg,
+  COMPONENT_FIELDS,
+  type FileSpec,
+  type GroupSettings,
+  type Reference,
+  settingsIn,
+} from './types.ts'
 
 type Fields = Record<string, unknown>
 
@@ -82,10 +89,11 @@ export function fingerprintOf(
   group: InstanceGroupSpec,
 ): Fingerprint | undefined {
   const digests = Object.entries(settingsOfGroup(cluster, group)).map(([field, value]) => {
-    const versions = referencesIn({ [field]: value }).map(
-      ({ reference }) => inputVersions[referenceKey(reference)] ?? 0,
+    const references = new Set<unknown>(referencesIn({ [field]: value }).map(({ reference }) => reference))
+    const numbered = JSON.stringify(value, (_, inner: Reference) =>
+      references.has(inner) ? (inputVersions[referenceKey(inner)] ?? 0) : inner,
     )
-    return [field, digestOf([value, versions])] as const
+    return [field, digestOf(JSON.parse(numbered))] as const
   })
   return digests.length > 0 ? Object.fromEntries(digests) : undefined
 }

@@ -77,7 +77,9 @@ export const nodeSettingsFields = {
         path: text('An absolute path on the machine.'),
         content: content('What the file contains.'),
         mode: text('In octal.', { default: '0600' }).optional(),
-        roles: roles('masters if a flag or volume of the control plane names the file, otherwise all'),
+        roles: roles(
+          'masters if a flag or volume of the control plane names the file, otherwise all; a reference needs this field',
+        ),
       }),
     )
     .meta({ description: 'Files on the machines.' })

@@ -13,8 +13,13 @@ function settleArgs(holder: unknown, field: string): void {
   if (!isObject(holder)) return
   const given = holder[field]
   const listed = isObject(given) ? Object.entries(given).map(([name, value]) => ({ name, value })) : given
+  // Kubernetes' programs read an underscore in a flag's name as a dash.
+  const plain = (name: unknown): unknown =>
+    typeof name === 'string' && field !== 'extraEnvs' ? name.replaceAll('_', '-') : name
   if (Array.isArray(listed))
-    holder[field] = listed.map((one) => (isObject(one) ? { ...one, value: asText(one.value) } : one))
+    holder[field] = listed.map((one) =>
+      isObject(one) ? { ...one, name: plain(one.name), value: asText(one.value) } : one,
+    )
 }
 
 /**

@@ -2,6 +2,7 @@ import { posix } from 'node:path'
 import type { Problem } from '../../common/errors.ts'
 import { error, warning } from '../../common/problems.ts'
 import { isObject } from '../../common/shape.ts'
+import { tokenIssuerOf } from '../service-accounts.ts'
 import { type ClusterSpec, type Declaration, runsOnThisHost } from '../types.ts'
 import { type Path, pathText } from '../yaml-source.ts'
 import { type Reserved, reservedFields, reservedFlags, reservedPaths, whyReserved } from './reserved.ts'
@@ -17,7 +18,8 @@ const isPlainPath = (path: string): boolean =>
 const plainPath = 'Write an absolute path without "..", and without a slash at its end.'
 
 /** Checks what can be known without the components' own programs. Pure. */
-export function settingsProblems({ cluster: { spec }, groups }: Declaration): Problem[] {
+export function settingsProblems({ cluster, groups }: Declaration): Problem[] {
+  const { spec } = cluster
   const root = ['cluster', 'spec']
   const etcd: Reserved = {
     ...reservedFlags.etcd,
@@ -28,7 +30,7 @@ export function settingsProblems({ cluster: { spec }, groups }: Declaration): Pr
       componentProblems(spec[field], reservedFlags[field], [...root, field]),
     ),
     ...flagProblems(spec.etcd.extraArgs, etcd, [...root, 'etcd', 'extraArgs']),
-    ...apiserverProblems(spec.apiServer?.extraArgs ?? [], [...root, 'apiServer', 'extraArgs']),
+    ...apiserverProblems(cluster, [...root, 'apiServer', 'extraArgs']),
     ...Object.keys(spec.featureGates ?? {})
       .filter((name) => !/^[A-Za-z0-9]+$/.test(name))
       .map((name) =>
@@ -61,8 +63,7 @@ function flagProblems(flags: readonly Arg[] = [], reserved: Reserved, path: Path
       const remedy = name.startsWith('-') ? 'Leave out the dashes in front.' : 'Write its value as `value`.'
       return at([...here, 'name'], `${JSON.stringify(name)} is not the name of a flag`, remedy)
     }
-    // Kubernetes' programs read an underscore as a dash.
-    const remedy = whyReserved(reserved, name.replaceAll('_', '-'))
+    const remedy = whyReserved(reserved, name)
     if (remedy) return at([...here, 'name'], `Holdfast depends on --${name}`, remedy)
     return hasControl(value)
       ? at(
@@ -103,9 +104,29 @@ function componentProblems(settings: ComponentSettings = {}, reserved: Reserved,
 }
 
 /** Flags that may be set, but not to every value. */
-function apiserverProblems(flags: readonly Arg[], path: Path): Problem[] {
-  return flags.flatMap(({ name, value }, index) => {
+function apiserverProblems(cluster: ClusterSpec, path: Path): Problem[] {
+  const { apiServer, podSecurity, networking, hosts } = cluster.spec
+  const issuers = [
+    `https://kubernetes.default.svc.${networking.clusterDomain}`,
+    ...(tokenIssuerOf(cluster) ? [tokenIssuerOf(cluster)?.url] : []),
+  ]
+  return (apiServer?.extraArgs ?? []).flatMap(({ name, value }, index) => {
     const words = value.split(',')
+    if (name === 'admission-control-config-file' && podSecurity !== 'warn')
+      return at(
+        [...path, index, 'name'],
+        `this file would replace the one that enforces ${podSecurity}`,
+        'Configure PodSecurity in your file, and set `podSecurity` to warn.',
+      )
+    if (name === 'api-audiences' && issuers.some((issuer) => !words.includes(issuer ?? ''))) {
+      const problem = at(
+        [...path, index, 'value'],
+        'tokens of running pods would be refused',
+        `Add ${issuers.join(',')}.`,
+      )
+      // An adopted cluster may have another issuer.
+      return hosts ? { ...problem, severity: 'warning' } : problem
+    }
     if (name === 'authorization-mode' && !(words.includes('Node') && words.includes('RBAC')))
       return at(
         [...path, index, 'value'],
@@ -179,6 +200,15 @@ function nodeProblems(settings: NodeSettings, cluster: Spec, root: Path): Proble
     ...repeated(
       bootScripts.map(({ name }) => name),
       [...root, 'bootScripts'],
+    ),
+    ...(root[0] === 'cluster' ? files : []).flatMap(({ content, roles }, index) =>
+      typeof content === 'string' || roles
+        ? []
+        : at(
+            [...root, 'files', index],
+            'it may be a secret, so name the machines that get it',
+            'Add `roles: [master]`, `[node]` or both.',
+          ),
     ),
     ...withRoles.flatMap(([field, entries]) =>
       entries.flatMap(({ roles }, index) =>

@@ -66,7 +66,9 @@ test('settings of every kind roll out, and no request fails', { timeout }, async
       kubelet: { maxPods: 90, kubeReserved: { memory: '200Mi' } },
       kubeProxy: { metricsBindAddress: '0.0.0.0:10249' },
       sysctls: { 'net.core.somaxconn': 1234 },
-      files: [{ path: '/etc/kubernetes/extra/tokens.csv', content: { fromEnv: 'TOKENS' } }],
+      files: [
+        { path: '/etc/kubernetes/extra/tokens.csv', content: { fromEnv: 'TOKENS' }, roles: ['master'] },
+      ],
       bootScripts: [{ name: 'count', script: 'echo "$(hostname)" >>/var/boots' }],
       oidc: {
         issuerUrl: company.issuer,
@@ -202,6 +204,11 @@ test('no secret is in the declaration, user data, a log or what commands printed
 test.each([
   ['apiServer', { extraArgs: { 'audit-log-mode': 'nonsense' } }, /kube-apiserver keeps failing: .*nonsense/],
   [
+    'controllerManager',
+    { extraArgs: { 'pv-recycler-pod-template-filepath-nfs': '/etc/missing.yaml' } },
+    /fails when it leads: .*missing\.yaml/,
+  ],
+  [
     'scheduler',
     { extraArgs: { config: '/etc/missing.yaml' } },
     /kube-scheduler keeps failing: .*missing\.yaml/,
@@ -222,7 +229,8 @@ test.each([
     const kept = (await idsOf('master')).filter((id) => before.includes(id))
     expect(kept).toHaveLength(2)
     expect(await holdfast(roll)).toMatchObject({ code: 3, err: expect.stringMatching(words) })
-    expect((await holdfast(['validate', 'cluster', clusterName])).out).toMatch(words)
+    if (field !== 'controllerManager')
+      expect((await holdfast(['validate', 'cluster', clusterName])).out).toMatch(words)
 
     await declare({ [field]: former.toJS().spec[field] })
     await mustRun(roll, limitMs)

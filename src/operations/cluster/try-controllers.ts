@@ -1,0 +1,101 @@
+import { decisiveLine, withoutLogPrefix } from '../../agent/settings/last-words.ts'
+import type { CheckContext } from '../../checks/context.ts'
+import { systemLeases } from '../../checks/controller-leases.ts'
+import type { Lease } from '../../checks/kube-shapes.ts'
+import type { Cloud, Inventory, Machine } from '../../clouds/cloud.ts'
+import { stoppedFolder } from '../../common/constants.ts'
+import { asStep, type Report } from '../../common/events.ts'
+import { until } from '../../common/until.ts'
+import type { Host } from '../../exec/host.ts'
+import type { Health } from '../../plan/health.ts'
+import { changedSettings } from '../../spec/settings/of-group.ts'
+
+const component = 'kube-controller-manager'
+const mark = `${stoppedFolder}/${component}`
+/** Removes the mark if this command is killed. */
+const timer = 'holdfast-controllers-later'
+const timeoutMs = 90_000
+/** It builds and starts all controllers within this time. */
+const provenAfterMs = 8_000
+
+/** The masters whose controller-manager has other settings than their group, and those that have the group's. Pure. */
+function byControllers({ machines, groups }: Inventory): Record<'former' | 'next', Machine[]> {
+  const isFormer = ({ group, userData }: Machine): boolean => {
+    const wanted = groups.find(({ name }) => name === group)?.userData?.settings?.fingerprint
+    const changed = changedSettings(userData?.settings?.fingerprint, wanted)
+    return changed.includes('controllerManager') || changed.includes('featureGates')
+  }
+  const masters = machines.filter(({ role }) => role === 'master')
+  return { former: masters.filter(isFormer), next: masters.filter((one) => !isFormer(one)) }
+}
+
+/**
+ * A controller-manager only builds its controllers once it leads, so a wrong flag can leave a standby healthy. Before
+ * a second master gets new settings, this stops the other controller-managers until a new one has led for a while.
+ * @returns the error of the new one, if it cannot lead
+ */
+export async function tryControllers(
+  { cloud, report }: { cloud: Cloud; report: Report },
+  context: CheckContext,
+  health: Health,
+): Promise<{ machine: string; reason: string } | undefined> {
+  const working = health.machines
+    .filter(({ fault, isStopped }) => fault === undefined && !isStopped)
+    .map(({ id }) => id)
+  const all = byControllers(await context.inventory())
+  const [former, next] = [all.former, all.next].map((some) => some.filter(({ id }) => working.includes(id)))
+  const [first] = next ?? []
+  if (!first || !former?.length || next?.length !== 1) return undefined
+  return asStep(report, 'try-controllers', `Let the controller-manager of ${first.id} lead`, async () => {
+    const host = await cloud.host(first.id)
+    const others = await Promise.all(former.map(({ id }) => cloud.host(id)))
+    try {
+      await Promise.all(others.map(pause))
+      if (await leads(context, (await host.run(['uname', '-n'])).stdout.trim())) return undefined
+    } finally {
+      await Promise.allSettled(others.map(resume))
+    }
+    const logs = `tail -qn 200 /var/log/pods/kube-system_${component}-*/${component}/*.log`
+    const lines = (await host.run(['sh', '-c', logs])).stdout.split('\n').map(withoutLogPrefix)
+    return { machine: first.id, reason: `${component} fails when it leads: ${decisiveLine(lines)}` }
+  })
+}
+
+async function pause(host: Host): Promise<void> {
+  await host.run(['systemctl', 'stop', `${timer}.timer`]).catch(() => {})
+  await host.run([
+    'systemd-run',
+    '--quiet',
+    '--collect',
+    `--unit=${timer}`,
+    '--on-active=2min',
+    '--timer-property=AccuracySec=1s',
+    'rm',
+    '-f',
+    mark,
+  ])
+  await host.writeFile(mark, '')
+}
+
+async function resume(host: Host): Promise<void> {
+  await host.run(['rm', '-f', mark])
+  await host.run(['systemctl', 'stop', `${timer}.timer`])
+}
+
+/** Each process holds the Lease under a new name that begins with its host's. */
+async function leads(context: CheckContext, hostname: string): Promise<boolean> {
+  const holders = new Set<string>()
+  const look = async (): Promise<'leads' | 'crashed' | undefined> => {
+    context.nextRound()
+    const leases = await context.objects<Lease>(systemLeases).catch(() => [])
+    const {
+      holderIdentity = '',
+      acquireTime = '',
+      renewTime = '',
+    } = leases.find(({ metadata }) => metadata?.name === component)?.spec ?? {}
+    if (!holderIdentity.startsWith(`${hostname}_`)) return undefined
+    if (holders.add(holderIdentity).size > 1) return 'crashed'
+    return Date.parse(renewTime) - Date.parse(acquireTime) >= provenAfterMs ? 'leads' : undefined
+  }
+  return (await until(look, { timeoutMs, everyMs: 1_000 })) === 'leads'
+}

@@ -1,0 +1,142 @@
+import { isDeepStrictEqual } from 'node:util'
+import { type ClusterState, recordIn } from '../../backups/state.ts'
+import type { Inventory } from '../../clouds/cloud.ts'
+import { type Format, jsonFormat } from '../../common/format.ts'
+import { mapOf, object, objectWith } from '../../common/shape.ts'
+import { type Input, inputsFormat, inputsShape, readInputs, recordKey } from '../../settings/record.ts'
+import { fingerprintOf } from '../../spec/settings/of-group.ts'
+import { referenceKey } from '../../spec/settings/references.ts'
+import {
+  CLUSTER_SETTINGS,
+  type GroupSettings,
+  NODE_SETTINGS,
+  type NodeSettings,
+  settingsIn,
+} from '../../spec/settings/types.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { writeGroup } from '../../spec/write.ts'
+import { keys } from '../../store/keys.ts'
+import type { StateStore } from '../../store/store.ts'
+import { referencesOf } from './inputs.ts'
+
+/** The settings that all machines last had at the end of an update. */
+interface Proven {
+  cluster: GroupSettings
+  groups: Record<string, NodeSettings>
+  inputs: Record<string, Input>
+}
+
+const provenFormat: Format<Proven> = jsonFormat(
+  object<Proven>({ cluster: objectWith({}), groups: mapOf(objectWith({})), inputs: inputsShape }),
+)
+
+function settingsOf({ cluster: { spec }, groups }: Declaration): Omit<Proven, 'inputs'> {
+  const own = groups.map(({ metadata, spec }) => [metadata.name, settingsIn(spec, NODE_SETTINGS)] as const)
+  return {
+    cluster: {
+      ...settingsIn(spec, CLUSTER_SETTINGS),
+      ...(spec.etcd.extraArgs && { etcd: { extraArgs: spec.etcd.extraArgs } }),
+    },
+    groups: Object.fromEntries(own.filter(([, settings]) => Object.keys(settings).length > 0)),
+  }
+}
+
+/**
+ * Ends an update. Deletes the records that neither a machine nor a group has. Once all have the declared settings, it
+ * notes them as proven and forgets former texts, which may be secrets.
+ */
+export async function pruneSettings(
+  store: StateStore,
+  declaration: Declaration,
+  observe: () => Promise<Inventory>,
+): Promise<void> {
+  const cluster = declaration.cluster.metadata.name
+  const all = await store.list(keys.settings(cluster))
+  if (all.length === 0) return
+  const { machines, groups } = await observe()
+  const declared = declaration.groups.map(
+    (group) => [group.metadata.name, fingerprintOf(declaration, group)] as const,
+  )
+  const told = [...machines, ...groups].flatMap(({ userData }) =>
+    userData ? [[userData.group, userData.settings?.fingerprint] as const] : [],
+  )
+  const used = [...told, ...declared].flatMap(([group, fingerprint]) =>
+    fingerprint ? recordKey(cluster, group, fingerprint) : [],
+  )
+  for (const key of all)
+    if (key.startsWith(keys.allGroupSettings(cluster)) && !used.includes(key)) await store.delete(key)
+  const wanted = new Map(declared)
+  if (!told.every(([group, fingerprint]) => isDeepStrictEqual(fingerprint, wanted.get(group)))) return
+  const stored = await readInputs(store, cluster)
+  const inputs = usedInputs(declaration, stored)
+  await store.put(keys.provenSettings(cluster), provenFormat.write({ ...settingsOf(declaration), inputs }))
+  if (!isDeepStrictEqual(inputs, stored))
+    await store.put(keys.inputs(cluster), inputsFormat.write({ inputs }))
+}
+
+/** The highest version stays without its text, so that no later text gets it again. */
+function usedInputs(
+  declaration: Declaration,
+  stored: Record<string, Input>,
+  later = stored,
+): Record<string, Input> {
+  const names = referencesOf(declaration).map(({ reference }) => referenceKey(reference))
+  const used = Object.entries(stored).filter(([name]) => names.includes(name))
+  const version = Math.max(
+    0,
+    ...[...Object.values(stored), ...Object.values(later)].map((one) => one.version),
+  )
+  const isInUse = version === 0 || used.some(([, one]) => one.version === version)
+  return Object.fromEntries([...used, ...(isInUse ? [] : [[`#${version}`, { version }] as const])])
+}
+
+/**
+ * A backup has the declaration as it was, with settings that were never rolled out, or that crashed the first master.
+ * `restore` starts all masters at once, so it gives them the proven ones.
+ * @returns undefined if those are the declared ones
+ */
+export function withProvenSettings(
+  declared: Declaration,
+  state: ClusterState,
+): { declaration: Declaration; state: ClusterState } | undefined {
+  // Agents on existing hosts only get a declaration that has worked.
+  if (declared.cluster.spec.hosts) return undefined
+  const [text, storedText] = [recordIn(state, keys.provenSettings), recordIn(state, keys.inputs)]
+  const proven =
+    text === undefined
+      ? { cluster: {}, groups: {}, inputs: {} }
+      : provenFormat.parse(text, 'The proven settings')
+  const stored =
+    storedText === undefined ? {} : inputsFormat.parse(storedText, 'The texts of references').inputs
+  const isSameText = Object.entries(proven.inputs).every(
+    ([name, { text }]) => text === undefined || stored[name]?.text === text,
+  )
+  if (
+    isSameText &&
+    isDeepStrictEqual(settingsOf(declared), { cluster: proven.cluster, groups: proven.groups })
+  )
+    return undefined
+  const without = <Spec extends object>(spec: Spec, names: readonly string[]): Spec =>
+    Object.fromEntries(Object.entries(spec).filter(([name]) => !names.includes(name))) as Spec
+  const { etcd, ...others }: GroupSettings = proven.cluster
+  const { spec } = declared.cluster
+  const cluster = {
+    ...declared.cluster,
+    spec: {
+      ...without(spec, CLUSTER_SETTINGS),
+      ...others,
+      etcd: { ...without(spec.etcd, ['extraArgs']), ...etcd },
+    },
+  }
+  const own: Proven['groups'] = proven.groups
+  const groups = declared.groups.map((group) => ({
+    ...group,
+    spec: { ...without(group.spec, NODE_SETTINGS), ...own[group.metadata.name] },
+  }))
+  const inputs = usedInputs({ cluster, groups }, { ...stored, ...proven.inputs }, stored)
+  const changed = [
+    [keys.inputs(''), inputsFormat.write({ inputs })],
+    ...groups.map((group) => [keys.group('', group.metadata.name), writeGroup(group)]),
+  ].map(([key = '', value]) => [key.slice(keys.cluster('').length), value])
+  return { declaration: { cluster, groups }, state: { ...state, ...Object.fromEntries(changed) } }
+}
