@@ -1,6 +1,5 @@
 import type { ChartStep } from '../clouds/cloud.ts'
 import type { Problem } from '../common/errors.ts'
-import { blocker, warning } from '../common/problems.ts'
 import { releaseId } from '../spec/charts/types.ts'
 
 /** The label of Helm's records that says a release is Holdfast's. */
@@ -67,12 +66,13 @@ export function whyOutdated(wanted: WantedRelease, release: Release): string | u
   return reasons.filter(Boolean).join(', and ') || undefined
 }
 
-export const foreignRelease = ({ path, namespace, name }: WantedRelease): Problem =>
-  blocker(
-    path,
-    `the release ${releaseId({ namespace, name })} exists, and Holdfast did not install it`,
-    `Choose another name, or hand it over with \`kubectl label secret -n ${namespace} -l owner=helm,name=${name} ${managedLabel}=true\`. Its values are then replaced by the declared ones.`,
-  )
+export const foreignRelease = ({ path, namespace, name }: WantedRelease): Problem => ({
+  severity: 'error',
+  blocks: 'update',
+  path,
+  message: `the release ${releaseId({ namespace, name })} exists, and Holdfast did not install it`,
+  remedy: `Choose another name, or hand it over with \`kubectl label secret -n ${namespace} -l owner=helm,name=${name} ${managedLabel}=true\`. Its values are then replaced by the declared ones.`,
+})
 
 const step = (
   action: ChartStep['action'],
@@ -117,11 +117,10 @@ export function planReleases(
   return plan
 }
 
-const missingFolder = ({ path, source }: WantedRelease, isNeeded: boolean): Problem =>
-  isNeeded
-    ? blocker(path, `there is no chart in ${source}`, 'Name the folder that has Chart.yaml.')
-    : warning(
-        path,
-        `there is no chart in ${source}`,
-        'Changes of its files are not noticed on this computer.',
-      )
+const missingFolder = ({ path, source }: WantedRelease, isNeeded: boolean): Problem => ({
+  path,
+  message: `there is no chart in ${source}`,
+  ...(isNeeded
+    ? { severity: 'error', blocks: 'update', remedy: 'Name the folder that has Chart.yaml.' }
+    : { severity: 'warning', remedy: 'Changes of its files are not noticed on this computer.' }),
+})

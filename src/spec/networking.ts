@@ -3,7 +3,7 @@ import type { ClusterSpec } from './types.ts'
 
 export type NetworkingKind = ClusterSpec['spec']['networking']['kind']
 /** Pod networks that Holdfast installs as charts. */
-export const NETWORK_PRESETS = ['cilium', 'calico', 'flannel'] as const
+const NETWORK_PRESETS = ['cilium', 'calico', 'flannel'] as const
 export type NetworkPreset = (typeof NETWORK_PRESETS)[number]
 export const NETWORKING_KINDS: readonly NetworkingKind[] = ['vxlan', 'routed', 'cni', ...NETWORK_PRESETS]
 

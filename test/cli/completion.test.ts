@@ -82,7 +82,14 @@ describe('in bash', () => {
   })
 
   test('values of options', async () => {
-    expect(await offered('up', '--networking', '')).toEqual(['vxlan', 'routed', 'cni'])
+    expect(await offered('up', '--networking', '')).toEqual([
+      'vxlan',
+      'routed',
+      'cni',
+      'cilium',
+      'calico',
+      'flannel',
+    ])
     expect(await offered('get', 'clusters', '-o', '')).toEqual(['table', 'json', 'yaml'])
     expect(await offered('logs', 'm', '-c', 'etcd')).toEqual(['etcd-main', 'etcd-events'])
     expect(await offered('completion', '')).toEqual(['bash', 'zsh', 'fish'])
