@@ -216,7 +216,7 @@ async function judgeDocument(
     const words =
       complaint &&
       (/\}: (?:strict decoding error: |json: )?(.*)/.exec(complaint)?.[1] ??
-        decisiveLine(complaint.split('\n')))
+        decisiveLine(complaint.split('\n')).replace('failed complete: ', ''))
     return words
       ? { words, remedy: "Compare it with the component's reference on kubernetes.io." }
       : undefined
