@@ -7,7 +7,7 @@ const folder = new URL('./testdata/foreign', import.meta.url).pathname
 
 const inline = (value: unknown): string => stringify(value, { collectionStyle: 'flow', lineWidth: 0 })
 
-/** A case's first lines can say `#: ignore FIELD`. */
+/** A case's first lines can say `#: ignore FIELD`. Its secrets are spelt `never-shown`. */
 test.each(transcripts(folder))('$name', (transcript) => {
   const ignore = transcript.circumstances.map((line) => line.replace('ignore ', ''))
 
@@ -20,5 +20,6 @@ test.each(transcripts(folder))('$name', (transcript) => {
     ({ metadata, spec }) => `group ${metadata.name}: ${inline(spec)}`,
   )
   const answer = `${declaration?.cluster.metadata.name ?? 'refused'}\n${[...fields, ...groups].join('')}${problemLines(problems)}`
+  expect(answer).not.toContain('never-shown')
   expect(answer).toBe(answerOf(folder, transcript, answer))
 })

@@ -64,14 +64,17 @@ export const smallestPodPrefix = 21
 
 /** The same rule for several fields, whose names are separated by spaces. */
 export const each = <T>(names: string, value: T): Record<string, T> =>
-  Object.fromEntries(
-    names
-      .trim()
-      .split(/\s+/)
-      .map((name) => [name, value]),
-  )
+  Object.fromEntries(words(names).map((name) => [name, value]))
 
-export const noSettings = 'Components cannot be configured yet.'
+/** Undefined if none of the fields has a value. */
+export const orNothing = <T extends object>(fields: T): T | undefined =>
+  Object.values(fields).some((value) => value !== undefined) ? fields : undefined
+
+/** Unlike `table[name]`, it finds nothing for a name such as `constructor`. */
+export const entryOf = <T>(table: Readonly<Record<string, T>>, name: string): T | undefined =>
+  Object.hasOwn(table, name) ? table[name] : undefined
+
+export const words = (text: string): string[] => text.split(/\s+/).filter(Boolean)
 
 export const taintedMasters =
   'Masters are tainted if there is a worker. Let pods tolerate that, or add workers.'

@@ -2,7 +2,7 @@ import type { Problem } from '../../common/errors.ts'
 import { error, warning } from '../../common/problems.ts'
 import { isObject } from '../../common/shape.ts'
 import { valueAt } from '../schema-problems.ts'
-import type { Path, YamlDocument } from '../yaml-source.ts'
+import type { Path, Position, YamlDocument } from '../yaml-source.ts'
 
 /** Reads the documents of other tools, and keeps track of the fields that a translation has not used. */
 
@@ -39,6 +39,8 @@ export interface Field {
   /** Marks everything in it as used. */
   use(): void
   problem(severity: Problem['severity'], message: string, remedy: string): Problem
+  /** The position of a path below it, or of the closest parent that exists. */
+  locate(path: Path): Position
   /** The values in it that nothing has used. */
   unused(): Field[]
 }
@@ -48,11 +50,15 @@ const nameOf = (path: Path): string =>
 
 const isWithin = (name: string, outer: string): boolean => name === outer || name.startsWith(`${outer}.`)
 
-export function readFields(document: YamlDocument): Field {
+export const isIgnored = (name: string, { ignore = [] }: TranslateOptions): boolean =>
+  ignore.some((outer) => isWithin(name, outer.replace(/^spec\./, '')))
+
+/** @param within the name of the field whose text is this document */
+export function readFields(document: YamlDocument, within?: string): Field {
   const used = new Set<string>()
 
   function field(path: Path): Field {
-    const [name, key] = [nameOf(path), JSON.stringify(path)]
+    const [name, key] = [nameOf(within ? [within, ...path] : path), JSON.stringify(path)]
     const value = valueAt(document.value, path)
     const take = <T>(result: T | undefined): T | undefined => {
       if (result !== undefined) used.add(key)
@@ -84,6 +90,7 @@ export function readFields(document: YamlDocument): Field {
         ...(severity === 'error' ? error : warning)(name, message, remedy),
         ...document.locate(path, 'key'),
       }),
+      locate: (inner) => document.locate([...path, ...inner]),
       unused() {
         const isOff = isObject(value) && value.enabled === false
         if (used.has(key) || isOff || value === undefined || value === null || value === '') return []
@@ -111,15 +118,11 @@ export interface Rules {
 const mostNamed = 4
 
 /** One problem for each kind of field that the translation has not used, however often it occurs. */
-export function unusedProblems(
-  roots: readonly Field[],
-  rules: Rules,
-  { ignore = [] }: TranslateOptions,
-): Problem[] {
+export function unusedProblems(roots: readonly Field[], rules: Rules, options: TranslateOptions): Problem[] {
   const { usual, dropped, guarded } = rules
   const isSilent = ({ name, value }: Field): boolean =>
     (isObject(value) && !name.includes('.')) ||
-    ignore.some((outer) => isWithin(name, outer.replace(/^spec\./, ''))) ||
+    isIgnored(name, options) ||
     Object.entries(usual).some(
       ([outer, values]) => isWithin(name, outer) && (values === 'any' || values.includes(value)),
     )
@@ -154,7 +157,42 @@ function problemOf(rule: string, fields: readonly Field[], { dropped, guarded }:
   return problem && { ...problem, path: rule }
 }
 
-/** A translated document. A problem with one of its values points to the same value in the original. */
+/** A translated setting, and the field that it comes from. */
+export interface Given<Value = unknown> {
+  name: string
+  value: Value
+  field: Field
+}
+
+/** The fields that the entries of a translated list or mapping come from. */
+const origins = new WeakMap<object, Map<string | number, Field>>()
+
+/** Their values by their names; the last one wins. Undefined if there are none. */
+export function mappingOf<Value>(given: readonly Given<Value>[]): Record<string, Value> | undefined {
+  const mapping = Object.fromEntries(given.map(({ name, value }) => [name, value]))
+  origins.set(mapping, new Map(given.map(({ name, field }) => [name, field])))
+  return given.length > 0 ? mapping : undefined
+}
+
+/** Their values. Undefined if there are none. */
+export function listOf<Value>(given: readonly Omit<Given<Value>, 'name'>[]): Value[] | undefined {
+  const list = given.map(({ value }) => value)
+  origins.set(list, new Map(given.map(({ field }, at) => [at, field])))
+  return orNone(list)
+}
+
+function originOf(value: object, path: Path): Position | undefined {
+  for (const [at, part] of [...path.entries()].reverse()) {
+    const parent = valueAt(value, path.slice(0, at))
+    const field = typeof parent === 'object' && parent ? origins.get(parent)?.get(part) : undefined
+    if (field) return field.locate(path.slice(at + 1))
+  }
+  const whole = valueAt(value, path)
+  const [first] = (typeof whole === 'object' && whole && origins.get(whole)?.values()) || []
+  return first?.locate([])
+}
+
+/** A translated document. A problem with one of its values points to its origin, or else to the same value. */
 export function translated(original: YamlDocument, value: object): YamlDocument {
   const plain: unknown = JSON.parse(JSON.stringify(value))
   const find = (wanted: unknown, within: unknown, path: Path): Path | undefined => {
@@ -167,6 +205,7 @@ export function translated(original: YamlDocument, value: object): YamlDocument 
   }
   return {
     value: plain,
-    locate: (path) => original.locate(find(valueAt(plain, path), original.value, []) ?? []),
+    locate: (path) =>
+      originOf(value, path) ?? original.locate(find(valueAt(plain, path), original.value, []) ?? []),
   }
 }

@@ -1,14 +1,7 @@
 import type { Problem } from '../../common/errors.ts'
 import type { YamlDocument } from '../yaml-source.ts'
-import {
-  clusterDocument,
-  each,
-  noSettings,
-  rangeIn,
-  smallestPodPrefix,
-  taintedMasters,
-  versionIn,
-} from './common.ts'
+import { clusterDocument, each, rangeIn, smallestPodPrefix, taintedMasters, versionIn } from './common.ts'
+import { contextOf } from './context.ts'
 import {
   type Field,
   type Rules,
@@ -18,6 +11,7 @@ import {
   translated,
   unusedProblems,
 } from './fields.ts'
+import { k0sSettings } from './k0sctl-settings.ts'
 
 const config = 'k0s.config.spec'
 
@@ -55,7 +49,9 @@ const rules: Rules = {
       "Holdfast's own pod network is not encrypted. Set `networking.kind` to cni, and install Calico.",
     'hosts.reset': 'Remove that host from the file.',
     'hosts.dataDir': 'etcd keeps its data in /var/lib/etcd. Mount the disk there.',
-    ...each(`hosts.installFlags ${config} ${config}.api.extraArgs`, noSettings),
+    'hosts.installFlags': 'Only --kubelet-extra-args is translated, if all hosts have the same.',
+    [config]: 'See which settings the declaration has.',
+    [`${config}.api.extraArgs`]: 'Give each flag a text as its value.',
   },
 }
 
@@ -71,20 +67,25 @@ export function fromK0sctl(document: YamlDocument, options: TranslateOptions): T
   const root = readFields(document)
   const [spec, problems]: [Field, Problem[]] = [root.at('spec'), []]
   const network = spec.at(`${config}.network`)
+  const ranges = {
+    podCidr: rangeIn(network.at('podCIDR'), problems, smallestPodPrefix),
+    serviceCidr: rangeIn(network.at('serviceCIDR'), problems),
+    clusterDomain: network.at('clusterDomain').text(),
+  }
+  const context = contextOf('hosts', ranges, options)
   const cluster = clusterDocument(options.name ?? root.at('metadata.name').text() ?? 'k0s-cluster', {
     cloud: 'hosts',
     kubernetesVersion: versionIn(spec.at('k0s.version'), problems),
     networking: {
       kind: network.at('provider').value === 'custom' ? 'cni' : 'vxlan',
-      podCidr: rangeIn(network.at('podCIDR'), problems, smallestPodPrefix),
-      serviceCidr: rangeIn(network.at('serviceCIDR'), problems),
-      clusterDomain: network.at('clusterDomain').text(),
+      ...ranges,
     },
+    ...k0sSettings(spec.at(config), spec.at('hosts').items(), context),
     hosts: spec.at('hosts').items().map(hostOf),
   })
   return {
     documents: [translated(document, cluster)],
-    problems: [...problems, ...unusedProblems([root], rules, options)],
+    problems: [...problems, ...context.problems(), ...unusedProblems([root], rules, options)],
   }
 }
 

@@ -2,7 +2,7 @@ import type { Problem } from '../../common/errors.ts'
 import { looksLikeAws } from '../aws-zones.ts'
 import { reservedLabel } from '../names.ts'
 import { type Role, SPOT_STRATEGIES } from '../types.ts'
-import { groupDocument } from './common.ts'
+import { entryOf, groupDocument, orNothing } from './common.ts'
 import type { Field } from './fields.ts'
 
 const roles: Record<string, Role> = {
@@ -13,6 +13,8 @@ const roles: Record<string, Role> = {
 }
 
 export const roleNameOf = (group: Field): string => group.at('spec.role').text()?.toLowerCase() ?? ''
+
+export const roleNamed = (name: string): Role | undefined => entryOf(roles, name.toLowerCase())
 
 /** The cluster's subnets that a group names. */
 export function subnetsOf(group: Field, cluster: Field): Field[] {
@@ -30,9 +32,16 @@ const isStockImage = (image: string): boolean =>
 /** kops' pkg/model/defaults/volumes.go */
 const usualDiskGib = { master: 64, node: 128 }
 
-export function translateGroup(group: Field, cluster: Field, problems: Problem[]): object {
-  const [spec, given] = [group.at('spec'), roleNameOf(group)]
-  const role = Object.hasOwn(roles, given) ? roles[given] : undefined
+/** The cluster's field for all kubelets, the one for those of masters, and the group's own. Later ones win. */
+export const kubeletsOf = (group: Field, cluster: Field): Field[] => [
+  cluster.at('spec.kubelet'),
+  ...(roleNamed(roleNameOf(group)) === 'master' ? [cluster.at('spec.masterKubelet')] : []),
+  group.at('spec.kubelet'),
+]
+
+export function translateGroup(group: Field, cluster: Field, settings: object, problems: Problem[]): object {
+  const [spec, role] = [group.at('spec'), roleNamed(roleNameOf(group))]
+  const withLabels = [...kubeletsOf(group, cluster), spec]
   const [size = role === 'master' ? 1 : 2, maxSize = size] = [
     spec.at('minSize').number(),
     spec.at('maxSize').number(),
@@ -60,8 +69,9 @@ export function translateGroup(group: Field, cluster: Field, problems: Problem[]
     rootVolumeSizeGib: spec.at('rootVolumeSize').number() ?? (role && usualDiskGib[role]),
     iam: role && permissionsOf(cluster.at('spec'), role),
     securityGroups: spec.at('additionalSecurityGroups').texts(),
-    nodeLabels: labelsOf(spec),
-    taints: spec.at('taints').texts(),
+    nodeLabels: Object.fromEntries(withLabels.flatMap(labelsOf)),
+    taints: [...new Set(withLabels.flatMap((one) => one.at('taints').texts() ?? []))],
+    ...settings,
     rollingUpdate: role === 'node' ? rollingOf([spec, cluster.at('spec')]) : undefined,
   })
 }
@@ -110,9 +120,6 @@ function mixOf(spec: Field, types: readonly string[], problems: Problem[]): obje
   return orNothing(mix)
 }
 
-const orNothing = (fields: object): object | undefined =>
-  Object.values(fields).some((value) => value !== undefined) ? fields : undefined
-
 function permissionsOf(cluster: Field, role: Role): object | undefined {
   const names = role === 'master' ? ['control-plane', 'master'] : ['node']
   const named = (field: string): Field | undefined =>
@@ -124,13 +131,11 @@ function permissionsOf(cluster: Field, role: Role): object | undefined {
 }
 
 /** kops' own label and the tags for cluster-autoscaler need no message. */
-function labelsOf(spec: Field): Record<string, string> {
+function labelsOf(spec: Field): [string, string][] {
   for (const [key, tag] of spec.at('cloudLabels').entries()) if (key.startsWith('k8s.io/cluster')) tag.use()
   const labels = spec.at('nodeLabels').entries()
   labels.find(([key]) => key === 'kops.k8s.io/instancegroup')?.[1].use()
-  return Object.fromEntries(
-    labels.filter(([key]) => !reservedLabel(key)).map(([key, label]) => [key, label.text() ?? '']),
-  )
+  return labels.filter(([key]) => !reservedLabel(key)).map(([key, label]) => [key, label.text() ?? ''])
 }
 
 /** The group's own values come first. */

@@ -1,11 +1,15 @@
-import { each, noSettings } from './common.ts'
+import { each, words } from './common.ts'
 import type { Rules } from './fields.ts'
 
 const install = 'Install it with Helm once the cluster runs.'
 const noEquivalent = 'Check that you can do without it.'
-const [kubelets, members] = [['kubelet', 'masterKubelet'], 'etcdClusters.etcdMembers']
-const ofKubelets = (names: string): string =>
-  kubelets.flatMap((one) => names.split(' ').map((name) => `${one}.${name}`)).join(' ')
+const members = 'etcdClusters.etcdMembers'
+const components = 'kubeAPIServer kubeControllerManager kubeScheduler'
+const below = (parents: string, names: string): string =>
+  words(parents)
+    .flatMap((one) => words(names).map((name) => `${one}.${name}`))
+    .join(' ')
+const ofKubelets = (names: string): string => below('kubelet masterKubelet', names)
 
 const encryptions =
   'networking.cilium.enableEncryption networking.cilium.nodeEncryption networking.calico.wireguardEnabled'
@@ -37,10 +41,9 @@ export const kopsRules: Rules = {
     'serviceAccountIssuerDiscovery.additionalAudiences': ['sts.amazonaws.com'],
     'mixedInstancesPolicy.onDemandAllocationStrategy': ['prioritized'],
     ...each(`rootVolumeType ${members}.volumeType`, ['gp2', 'gp3']),
-    ...each(ofKubelets('authenticationTokenWebhook'), [true]),
-    ...each(`isolateMasters ${ofKubelets('anonymousAuth')}`, [false]),
-    ...each(ofKubelets('authorizationMode'), ['Webhook']),
-    ...each(ofKubelets('readOnlyPort'), [0]),
+    isolateMasters: [false],
+    'kubeAPIServer.disableBasicAuth': [true],
+    'kubeScheduler.usePolicyConfigMap': [false],
   },
   dropped: {
     ...each(
@@ -53,11 +56,20 @@ export const kopsRules: Rules = {
     ),
     ...each('karpenter manager', 'Groups are auto scaling groups. Use cluster-autoscaler.'),
     ...each('kubeDNS kubeProxy metricsServer', 'Edit the objects in the cluster; Holdfast keeps your edits.'),
+    ...each('cloudControllerManager cloudConfig', 'Holdfast sets up the controllers for AWS itself.'),
     ...each(
-      `kubeScheduler cloudControllerManager cloudConfig ${ofKubelets('maxPods featureGates kubeReserved systemReserved evictionHard evictionSoft evictionSoftGracePeriod logLevel cpuCFSQuota')}`,
-      noSettings,
+      below(components, 'cpuRequest cpuLimit memoryRequest memoryLimit'),
+      "The control plane has kubeadm's requests and no limits.",
     ),
-    ...each('kubeAPIServer.featureGates kubeControllerManager.featureGates', noSettings),
+    ...each(
+      ofKubelets(
+        `apiServers requireKubeconfig allowPrivileged configureCbr0 babysitDaemons reconcileCIDR registerSchedulable
+        nonMasqueradeCIDR enableCustomMetrics networkPluginName networkPluginMTU imagePullProgressDeadline nvidiaGPUs
+        dockerDisableSharedPID enableCadvisorJsonEndpoints podInfraContainerImage`,
+      ),
+      'Current kubelets do not need it.',
+    ),
+    kubeScheduler: noEquivalent,
     ...each(
       'api.loadBalancer.idleTimeoutSeconds api.loadBalancer.subnets topology.bastion',
       'Holdfast sets up its load balancers and the bastion itself.',
@@ -71,7 +83,7 @@ export const kopsRules: Rules = {
       noEquivalent,
     ),
     ...each(
-      'etcdClusters.heartbeatInterval etcdClusters.leaderElectionTimeout etcdClusters.image etcdClusters.manager',
+      'etcdClusters.image etcdClusters.manager',
       'Holdfast runs etcd itself. See `backups` for its backups.',
     ),
     'authorization.alwaysAllow': 'Clusters always use RBAC.',
@@ -85,16 +97,26 @@ export const kopsRules: Rules = {
     nodePortAccess: 'Open these ports in a security group of your own, and add it to the groups.',
     externalLoadBalancers: 'Attach the auto scaling group yourself, or use Services of type LoadBalancer.',
     cloudLabels: "Groups have no tags of their own. Move them to the cluster's `cloudLabels`.",
-    nodeLabels: 'A node cannot give itself such a label. Use a prefix of your own.',
+    ...each(
+      `nodeLabels ${ofKubelets('nodeLabels')}`,
+      'A node cannot give itself such a label. Use a prefix of your own.',
+    ),
     networking: 'Give these settings to your pod network when you install it.',
     target: 'Holdfast deploys a CloudFormation stack.',
   },
   guarded: {
+    ...each(below(components, 'image'), "The control plane runs Kubernetes' own images."),
     ...each(
-      'kubeAPIServer kubeControllerManager kubelet masterKubelet containerd docker sysctlParameters',
-      noSettings,
+      'containerd docker',
+      "Only the cluster's mirrors are translated. Holdfast configures containerd itself.",
     ),
-    ...each('fileAssets hooks additionalUserData', 'Put them into an image, or use a DaemonSet.'),
+    sysctlParameters: 'Write each as NAME=VALUE.',
+    fileAssets:
+      'Only files with text, for masters and workers, are translated. Create others in `bootScripts`.',
+    ...each(
+      'hooks additionalUserData',
+      'Only plain scripts are translated. Rewrite it for `bootScripts`, or use a DaemonSet.',
+    ),
     ...each(
       `${members}.kmsKeyId rootVolumeEncryptionKey`,
       "Disks are encrypted with the account's default key for EBS.",
@@ -113,7 +135,7 @@ export const kopsRules: Rules = {
       'They belong to groups, so give the files of those groups too.',
     ),
     ...each(
-      'api.loadBalancer authentication assets egressProxy iam isolateMasters instanceProtection tenancy updatePolicy useHostCertificates associatePublicIp',
+      'api.loadBalancer authentication assets iam isolateMasters instanceProtection tenancy updatePolicy useHostCertificates associatePublicIp',
       noEquivalent,
     ),
     ...each(encryptions, 'Turn it on when you install your pod network.'),

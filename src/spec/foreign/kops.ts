@@ -4,8 +4,10 @@ import { etcdDefaults, GIB } from '../etcd-defaults.ts'
 import { ETCD_NAMES } from '../types.ts'
 import type { YamlDocument } from '../yaml-source.ts'
 import { clusterDocument, rangeIn, versionIn } from './common.ts'
+import { type Context, contextOf, type Ranges } from './context.ts'
 import {
   type Field,
+  mappingOf,
   readFields,
   type TranslateOptions,
   type Translation,
@@ -13,7 +15,9 @@ import {
   unusedProblems,
 } from './fields.ts'
 import { accessOf, dnsOf, subnetsIn } from './kops-access.ts'
+import { kopsComponents, kopsEtcdFlags, quotaOf } from './kops-components.ts'
 import { roleNameOf, translateGroup } from './kops-groups.ts'
+import { kopsMachines } from './kops-machines.ts'
 import { kopsRules } from './kops-rules.ts'
 
 /** A Cluster of kops with its InstanceGroups and SSHCredentials becomes a cluster on AWS. */
@@ -59,10 +63,15 @@ export function fromKops(documents: readonly YamlDocument[], options: TranslateO
     keys: ofKind('SSHCredential').map(({ root }) => root.at('spec.publicKey')),
     hasBastion: bastions.some(({ root }) => root.at('spec.maxSize').value !== 0),
   }
+  const ranges = rangesOf(cluster.root.at('spec'), problems)
+  const context = contextOf('aws', ranges, options)
+  const onMachines = kopsMachines(cluster.root, parts.groups, context)
+  const components = kopsComponents(cluster.root.at('spec'), onMachines.ofMasters, context)
+  const settings = { ...components, ...onMachines.ofCluster() }
   const results = [
-    translated(cluster.document, translateCluster(cluster.root, parts, problems)),
+    translated(cluster.document, translateCluster(cluster.root, { ...parts, settings, context }, problems)),
     ...machines.map(({ document, root }) =>
-      translated(document, translateGroup(root, cluster.root, problems)),
+      translated(document, translateGroup(root, cluster.root, onMachines.ofGroup(root), problems)),
     ),
   ]
   const unused = unusedProblems(
@@ -70,15 +79,23 @@ export function fromKops(documents: readonly YamlDocument[], options: TranslateO
     kopsRules,
     options,
   )
-  return { documents: results, problems: [...withoutRepeats(problems), ...unused] }
+  return { documents: results, problems: [...withoutRepeats(problems), ...context.problems(), ...unused] }
 }
 
 /** A VPC needs room for the subnets of all zones. */
 const smallestVpcPrefix = 22
 
+interface Parts {
+  groups: readonly Field[]
+  keys: readonly Field[]
+  hasBastion: boolean
+  settings: object
+  context: Context
+}
+
 function translateCluster(
   root: Field,
-  { groups, keys, hasBastion }: { groups: readonly Field[]; keys: readonly Field[]; hasBastion: boolean },
+  { groups, keys, hasBastion, settings, context }: Parts,
   problems: Problem[],
 ): object {
   const [spec, name] = [root.at('spec'), root.at('metadata.name').text()]
@@ -92,12 +109,12 @@ function translateCluster(
     topology,
     networking: {
       kind: podNetworkOf(spec.at('networking'), problems),
-      ...podRangesOf(spec, problems),
+      ...context.ranges,
       machineCidr: rangeIn(spec.at('networkCIDR'), problems, vpc ? undefined : smallestVpcPrefix),
-      clusterDomain: spec.at('clusterDNSDomain').text(),
     },
     api: { dnsName, extraNames: spec.at('additionalSans').texts() },
-    ...etcdOf(spec),
+    ...etcdOf(spec, context),
+    ...settings,
     dnsZone,
     cloudLabels: spec.at('cloudLabels').labels(),
     addons: {
@@ -139,7 +156,7 @@ function podNetworkOf(networking: Field, problems: Problem[]): 'vxlan' | 'cni' {
 }
 
 /** kops divides its default range like this (populate_cluster_spec.go, assignSubnets). Firewalls may rely on it. */
-function podRangesOf(spec: Field, problems: Problem[]): object {
+function rangesOf(spec: Field, problems: Problem[]): Ranges {
   const whole = spec.at('nonMasqueradeCIDR')
   const isUsual = whole.value === '100.64.0.0/10'
   if (isUsual) whole.use()
@@ -147,27 +164,31 @@ function podRangesOf(spec: Field, problems: Problem[]): object {
     podCidr: rangeIn(spec.at('podCIDR'), problems) ?? (isUsual ? '100.96.0.0/11' : undefined),
     serviceCidr:
       rangeIn(spec.at('serviceClusterIPRange'), problems) ?? (isUsual ? '100.64.0.0/13' : undefined),
+    clusterDomain: spec.at('clusterDNSDomain').text(),
   }
 }
 
-function etcdOf(spec: Field): object {
+function etcdOf(spec: Field, context: Context): object {
   const clusters = spec.at('etcdClusters').items()
   const base = spec.at('configBase').text()
   for (const store of clusters.map((one) => one.at('backups.backupStore')))
     if (base && typeof store.value === 'string' && store.value.startsWith(`${base}/`)) store.use()
   const sizes = ETCD_NAMES.map((name) => {
-    const members =
-      clusters
-        .find((one) => one.at('name').value === name)
-        ?.at('etcdMembers')
-        .items() ?? []
+    const cluster = clusters.find((one) => one.at('name').value === name)
+    const members = cluster?.at('etcdMembers').items() ?? []
     const volumeSizeGib = Math.max(0, ...members.map((member) => member.at('volumeSize').number() ?? 0))
+    const quota = cluster && quotaOf(cluster)
+    if (quota) {
+      const size = volumeSizeGib > 0 ? [{ ...quota, name: 'volumeSizeGib', value: volumeSizeGib }] : []
+      return [name, mappingOf([...size, quota])]
+    }
     // Defragmenting writes a second copy.
     const quotaBytes = Math.min(etcdDefaults.other[name].quotaBytes, ((volumeSizeGib - 0.5) * GIB) / 2)
     return [name, volumeSizeGib > 0 ? { volumeSizeGib, quotaBytes } : undefined]
   })
   const [interval] = clusters.flatMap((one) => one.at('manager.backupInterval').text() ?? [])
-  return { etcd: Object.fromEntries(sizes), backups: interval && { interval } }
+  const extraArgs = kopsEtcdFlags(clusters, context)
+  return { etcd: { ...Object.fromEntries(sizes), extraArgs }, backups: interval && { interval } }
 }
 
 function serviceAccountsOf(spec: Field): object[] | undefined {

@@ -2,7 +2,8 @@ import type { Problem } from '../../common/errors.ts'
 import { defaultZones } from '../defaults.ts'
 import { masterGroups, nodeGroup } from '../master-groups.ts'
 import type { YamlDocument } from '../yaml-source.ts'
-import { clusterDocument, each, noSettings, rangeIn, smallestPodPrefix, versionIn } from './common.ts'
+import { clusterDocument, each, rangeIn, smallestPodPrefix, versionIn } from './common.ts'
+import { contextOf } from './context.ts'
 import {
   type Rules,
   readFields,
@@ -11,20 +12,17 @@ import {
   translated,
   unusedProblems,
 } from './fields.ts'
+import { kubeadmGroupSettings, kubeadmSettings, withSettings } from './kubeadm-settings.ts'
 
 const rules: Rules = {
   usual: {
     ...each(
       `apiVersion kind certificatesDir etcd.local.dataDir apiServer.timeoutForControlPlane timeouts bootstrapTokens certificateKey
       localAPIEndpoint discovery controlPlane nodeRegistration.name nodeRegistration.criSocket nodeRegistration.imagePullPolicy
-      nodeRegistration.imagePullSerial cgroupDriver caCertificateValidityPeriod certificateValidityPeriod encryptionAlgorithm`,
+      nodeRegistration.imagePullSerial caCertificateValidityPeriod certificateValidityPeriod encryptionAlgorithm`,
       'any' as const,
     ),
     imageRepository: ['registry.k8s.io'],
-    ...each(
-      'apiServer.extraArgs.profiling controllerManager.extraArgs.profiling scheduler.extraArgs.profiling',
-      ['false'],
-    ),
     'dns.type': ['CoreDNS'],
   },
   dropped: {
@@ -36,7 +34,9 @@ const rules: Rules = {
   },
   guarded: {
     'etcd.external': 'Masters always run etcd.',
-    ...each('apiServer controllerManager scheduler etcd featureGates nodeRegistration patches', noSettings),
+    featureGates: "These are kubeadm's own gates, and Holdfast decides how kubeadm runs.",
+    patches: 'Use `extraArgs`, `extraVolumes`, `extraEnvs` and `kubelet` instead.',
+    'etcd.local': 'Only the flags of etcd can be set.',
   },
 }
 
@@ -61,23 +61,34 @@ export function fromKubeadm(documents: readonly YamlDocument[], options: Transla
   if (root.at('etcd.local').entries().length === 0) root.at('etcd.local').use()
   const written = root.at('clusterName').text()
   const name = options.name ?? written ?? 'kubernetes'
+  const networking = {
+    podCidr: rangeIn(root.at('networking.podSubnet'), problems, smallestPodPrefix),
+    serviceCidr: rangeIn(root.at('networking.serviceSubnet'), problems),
+    clusterDomain: root.at('networking.dnsDomain').text(),
+  }
+  const context = contextOf('local', networking, options)
   const cluster = clusterDocument(name, {
     cloud: 'local',
     kubernetesVersion: versionIn(root.at('kubernetesVersion'), problems),
-    networking: {
-      podCidr: rangeIn(root.at('networking.podSubnet'), problems, smallestPodPrefix),
-      serviceCidr: rangeIn(root.at('networking.serviceSubnet'), problems),
-      clusterDomain: root.at('networking.dnsDomain').text(),
-    },
-    api: { extraNames: root.at('apiServer.certSANs').texts() },
+    networking,
+    ...kubeadmSettings(roots, context),
     addons: {
       kubeProxy: root.at('proxy.disabled').boolean() ? false : undefined,
       coreDns: root.at('dns.disabled').boolean() ? false : undefined,
     },
   })
-  const groups = [...masterGroups(name, defaultZones, 3), nodeGroup(name, defaultZones, 1)]
+  const ofWorkers = roots.filter(
+    (one) => one.at('kind').value === 'JoinConfiguration' && one.at('controlPlane').value === undefined,
+  )
+  const ofMasters = roots.filter((one) => !ofWorkers.includes(one))
+  const groups = [
+    ...masterGroups(name, defaultZones, 3).map((group) =>
+      withSettings(group, kubeadmGroupSettings(ofMasters, context)),
+    ),
+    withSettings(nodeGroup(name, defaultZones, 1), kubeadmGroupSettings(ofWorkers, context)),
+  ]
   return {
     documents: [cluster, ...groups].map((value) => translated(document, value)),
-    problems: [...problems, ...unusedProblems(roots, rules, options)],
+    problems: [...problems, ...context.problems(), ...unusedProblems(roots, rules, options)],
   }
 }

@@ -6,7 +6,9 @@ import { andList } from '../nearest.ts'
 import { valueAt } from '../schema-problems.ts'
 import type { YamlDocument } from '../yaml-source.ts'
 import { clusterDocument, taintedMasters } from './common.ts'
+import { contextOf } from './context.ts'
 import { type TranslateOptions, type Translation, translated } from './fields.ts'
+import { kubespraySettings } from './kubespray-settings.ts'
 
 /** Ansible's inventories: https://docs.ansible.com/ansible/latest/inventory_guide/intro_inventory.html */
 
@@ -109,6 +111,12 @@ export function fromKubespray(
     ...loginOf(one, host),
     jump,
   }))
+  const context = contextOf('hosts', {}, { ignore })
+  const { settings, understood } = kubespraySettings(
+    document,
+    used.map(([, host]) => ({ isMaster: isMaster(host), variables: host.variables })),
+    context,
+  )
   const problems: Problem[] = [
     warning(
       '',
@@ -127,11 +135,11 @@ export function fromKubespray(
     ...(working.length > 0
       ? [warning('kube_node', `${andList(working)} will run no ordinary pods`, taintedMasters)]
       : []),
-    ...variableProblems(used, ignore),
+    ...variableProblems(used, [...ignore, ...understood]),
   ]
   return {
-    documents: [translated(document, clusterDocument(name, { cloud: 'hosts', hosts }))],
-    problems: problems.map((problem) => ({ ...problem, ...document.locate([]) })),
+    documents: [translated(document, clusterDocument(name, { cloud: 'hosts', hosts, ...settings }))],
+    problems: [...problems.map((problem) => ({ ...problem, ...document.locate([]) })), ...context.problems()],
   }
 }
 
@@ -159,7 +167,11 @@ function variableProblems(hosts: readonly [string, InventoryHost][], ignore: rea
           `${key} is dropped`,
           'Holdfast logs in with a key and ~/.ssh/config, and needs sudo without a password.',
         )
-      return error(key, `${key} cannot be translated`, `To drop it, add --ignore ${key}.`)
+      return error(
+        key,
+        `${key} cannot be translated`,
+        `Settings must be the same for all hosts, without templates. To drop it, add --ignore ${key}.`,
+      )
     })
 }
 
