@@ -40,7 +40,7 @@ Repeat \`-f\` for several files, or name a folder to read its \`.yaml\`, \`.yml\
 line endings, and use anchors and merge keys. At most 20 problems are shown; \`-o json\` has all.
 
 Together they can have ${inputLimits.bytes / 2 ** 20} MiB and ${inputLimits.groups} groups. Fields can be nested ${inputLimits.levels} levels deep, and a list or mapping can have
-${inputLimits.entries} entries.`
+${inputLimits.entries} entries. A file can have ${inputLimits.tokens} words, signs and spaces, and its aliases can add 20 times its size, up to 1 MiB.`
 
 /** The reference of all fields, as docs/declaration.md has it. */
 export function declarationPage(): string {

@@ -15,6 +15,8 @@ export const inputLimits = {
   bytes: 2 ** 20,
   levels: 50,
   entries: 5_000,
+  /** Names, values, signs, spaces and line breaks in one file. A thousand groups have about 90,000. */
+  tokens: 120_000,
   groups: 1_000,
   files: 1_100,
 } as const

@@ -1,13 +1,11 @@
 import {
   Composer,
-  type CST,
   type Document,
   isAlias,
   isMap,
   isNode,
   isScalar,
   isSeq,
-  Lexer,
   LineCounter,
   type Node,
   Parser,
@@ -17,7 +15,8 @@ import {
 } from 'yaml'
 import { messageOf, type Problem } from '../common/errors.ts'
 import { isObject } from '../common/shape.ts'
-import { inputLimits, type Source } from './input.ts'
+import type { Source } from './input.ts'
+import { aliasResolver, tokensOf } from './yaml-limits.ts'
 
 export interface Position {
   file: string
@@ -79,8 +78,7 @@ export function readYaml({ text, file, isStored }: Source): {
     : tokensOf(text, lines)
   const faults: Fault[] = excess ? [excess] : []
   const documents: YamlDocument[] = []
-  // Each use of an anchor may repeat most of the text.
-  const maxAliasCount = Math.max(100, Math.min(inputLimits.entries, (20 * inputLimits.bytes) / text.length))
+  const resolveAliases = aliasResolver(isStored ? undefined : text)
   // The library's own search for duplicates takes quadratic time.
   for (const document of new Composer({ merge: true, uniqueKeys: false }).compose(tokens)) {
     // One syntax error often causes several messages; the first one is enough.
@@ -91,8 +89,12 @@ export function readYaml({ text, file, isStored }: Source): {
     faults.push(...repeated, ...unusable)
     if (unusable.length > 0) continue
     try {
-      const value: unknown = document.toJS({ maxAliasCount })
-      refuseCycle(document)
+      const tooMuch = resolveAliases(document)
+      if (tooMuch) {
+        faults.push(tooMuch)
+        break
+      }
+      const value: unknown = document.toJS({ maxAliasCount: -1 })
       documents.push({ value, locate: (path, keyOf) => at(offsetOf(document, path, keyOf === 'key')) })
     } catch (error) {
       const message = `an alias cannot be resolved: ${messageOf(error)}`
@@ -105,33 +107,6 @@ export function readYaml({ text, file, isStored }: Source): {
     ({ offset, path = '', ...said }): Problem => ({ severity: 'error', path, ...said, ...at(offset) }),
   )
   return { documents: pasted ? [] : documents, problems }
-}
-
-/** Checks the limits while it reads, before anything recursive or slow sees the text. */
-function tokensOf(text: string, lines: LineCounter): { tokens: CST.Token[]; excess?: Fault } {
-  const parser = new Parser(lines.addNewLine)
-  const tokens: CST.Token[] = []
-  const exceeded = (what: string) => ({
-    tokens: [],
-    excess: { offset: parser.offset, message: what, remedy: 'Check that this is the right file.' },
-  })
-  let documents = 0
-  lines.addNewLine(0)
-  for (const lexeme of new Lexer().lex(text)) {
-    for (const token of parser.next(lexeme)) {
-      tokens.push(token)
-      if (token.type === 'document') documents++
-    }
-    const top = parser.stack.at(-1)
-    // The stack also has the document and the current value.
-    if (parser.stack.length > inputLimits.levels + 2)
-      return exceeded(`fields are nested more than ${inputLimits.levels} levels deep`)
-    if (top && 'items' in top && top.items.length > inputLimits.entries + 1)
-      return exceeded(`a list or mapping has more than ${inputLimits.entries} entries`)
-    if (documents > inputLimits.files)
-      return exceeded(`there are more than ${inputLimits.groups} groups or other documents`)
-  }
-  return { tokens: [...tokens, ...parser.end()] }
 }
 
 function syntaxFault({ code, message, pos: [offset] }: YAMLParseError): Fault {
@@ -180,16 +155,6 @@ function checkKeys(document: Document.Parsed): Record<'unusable' | 'repeated', F
 
 const keyText = ({ value }: Scalar): string =>
   typeof value === 'symbol' ? (value.description ?? '') : String(value)
-
-/** `toJS` accepts an alias within its own anchor, and nothing could walk the result. */
-function refuseCycle(document: Document.Parsed): void {
-  visit(document, {
-    Alias(_key, { source }, parents) {
-      if (parents.some((parent) => isNode(parent) && 'anchor' in parent && parent.anchor === source))
-        throw new Error(`*${source} contains itself`)
-    },
-  })
-}
 
 /** The position of the first alias without an anchor. */
 function brokenAlias(document: Document.Parsed): number {
