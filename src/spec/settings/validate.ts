@@ -167,6 +167,16 @@ function nodeProblems(settings: NodeSettings, cluster: Spec, root: Path): Proble
           )
         : [],
     ),
+    // It becomes a flag too.
+    ...Object.entries(isObject(kubelet?.kubeReserved) ? kubelet.kubeReserved : {})
+      .filter(([name, amount]) => !/^[\w./-]+=[\w.+-]+$/.test(`${name}=${amount}`))
+      .map(() =>
+        at(
+          [...root, 'kubelet', 'kubeReserved'],
+          'this is not an amount of a resource',
+          'Write it like memory: 1Gi.',
+        ),
+      ),
     ...Object.entries(sysctls).flatMap(([name, value]) =>
       sysctlProblems(name, value, cluster, [...root, 'sysctls', name]),
     ),
