@@ -6,6 +6,7 @@ import { andList } from './nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 import { awsGroupProblems, machineTypeProblems } from './validate-aws-groups.ts'
 import { serviceAccountProblems } from './validate-service-accounts.ts'
+import { templateTextProblems } from './validate-template-texts.ts'
 
 /** A VPC has at most a /16. With less than a /22, the smallest subnets would be too small for AWS. */
 const networkPrefixes = [16, 22] as const
@@ -21,6 +22,7 @@ export const awsFieldProblems = ({ cluster, groups }: Declaration): Problem[] =>
   ...groups.flatMap(awsGroupProblems),
   ...machineTypeProblems(groups),
   ...foreignGroupProblems(cluster, groups),
+  ...templateTextProblems({ cluster, groups }),
 ]
 
 function networkProblems({ spec }: ClusterSpec): Problem[] {

@@ -201,8 +201,7 @@ export class HoldfastCluster extends Construct {
     super(scope, id)
     const store = parseBucketUrl(props.state)
     if (!store) throw new Error(`state: "${props.state}" is not of the form s3://BUCKET`)
-    const declaration = declare(props)
-    declaration.cluster.spec.aws = { ...declaration.cluster.spec.aws, stack: Stack.of(this).stackName }
+    const declaration = declare(props, Stack.of(this).stackName)
     const { vpc, subnets, utilitySubnets, topology } = props
     const existing = vpc && {
       vpc,
@@ -237,7 +236,8 @@ export class HoldfastCluster extends Construct {
 }
 
 /** @throws Error with everything that is wrong, since a deployment would find it only after minutes. */
-function declare({ clusterName, zones, masters, workers, ...props }: HoldfastClusterProps): Declaration {
+function declare(all: HoldfastClusterProps, stack: string): Declaration {
+  const { clusterName, zones, masters, workers, ...props } = all
   const fromFlags = declarationFromFlags({
     name: clusterName,
     cloud: 'aws',
@@ -269,6 +269,7 @@ function declare({ clusterName, zones, masters, workers, ...props }: HoldfastClu
     }),
   })
   const declaration = fromFlags.declaration && withoutFlags(fromFlags.declaration, props)
+  if (declaration) declaration.cluster.spec.aws = { ...declaration.cluster.spec.aws, stack }
   const { errors, blockers } = declaration ? sortProblems(validateDeclaration(declaration)) : fromFlags
   // A VPC that is given as a construct has no ID yet.
   const wrong = [...errors, ...blockers.filter(({ remedy = '' }) => !(props.vpc && remedy.includes('--vpc')))]
