@@ -1,4 +1,4 @@
-import { Document, isMap, isScalar } from 'yaml'
+import { Document, isMap, isScalar, Scalar, visit } from 'yaml'
 import { CLUSTER_SETTINGS, NODE_SETTINGS, settingsIn } from './settings/types.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 
@@ -33,6 +33,13 @@ export const writeDeclaration = ({ cluster, groups }: Declaration): string =>
 
 function write(value: object, comments: Record<string, string>): string {
   const document = new Document(value, { aliasDuplicateObjects: false })
+  // Without quotes, `<<` would be read as a merge key, and a text of blank lines would lose its spaces.
+  visit(document, {
+    Scalar(place, node) {
+      if ((place === 'key' && node.value === '<<') || /^\s+$/.test(String(node.value)))
+        node.type = Scalar.QUOTE_DOUBLE
+    },
+  })
   for (const [path, comment] of Object.entries(comments)) {
     const parts = path.split('.')
     const parent = document.getIn(parts.slice(0, -1), true)
