@@ -8,7 +8,7 @@ import { type Field, type Given, listOf, mappingOf, orNone } from './fields.ts'
 const secretName = /(passw(or)?d|secret|token|credentials?|(api|access|private|client)[_-]?key(-data)?)$/i
 
 /** A guess: a private key, a URL with a password, a token in a header, or a value with a name such as `password`. */
-export const looksSecret = (text: string): boolean =>
+const looksSecret = (text: string): boolean =>
   /PRIVATE KEY|:\/\/[^\s/:@]*:[^\s/@]+@|\b(Bearer|Basic) [\w+/.=-]{12}/.test(text) ||
   [...text.matchAll(/(?<![\w-])([\w-]{1,80})["']?[ \t]*[:=][ \t]*["']?([^\s"']{1,8})/g)].some(
     ([, name = '', value = '']) =>
