@@ -24,6 +24,15 @@ const anyText = fc.oneof(
     '&a',
     '!t',
     '2001-01-01',
+    '<<',
+    '0644',
+    '---',
+    'a\n---\nb\n',
+    ' a\n\n',
+    'a\r\nb',
+    '\n',
+    ' \n',
+    '```\n',
   ),
 )
 /** `__proto__` is refused by the reader. */
@@ -35,6 +44,65 @@ const labels = fc.dictionary(
 const given = <T extends object>(fields: T): T =>
   Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as T
 const maybe = <T>(arbitrary: fc.Arbitrary<T>) => fc.option(arbitrary, { nil: undefined })
+
+const some = <Fields extends object>(
+  fields: { [Name in keyof Fields]: fc.Arbitrary<Fields[Name]> },
+  ...requiredKeys: (keyof Fields)[]
+) => fc.record(fields, { requiredKeys, noNullPrototype: true })
+const few = <T>(arbitrary: fc.Arbitrary<T>) => fc.array(arbitrary, { maxLength: 2 })
+const mapOf = <T>(values: fc.Arbitrary<T>) =>
+  fc.dictionary(
+    anyText.filter((key) => key !== '__proto__'),
+    values,
+    { maxKeys: 2, noNullPrototype: true },
+  )
+
+/** The reader makes paths absolute. */
+const reference = fc.constantFrom({ fromFile: '/etc/a b: #c' }, { fromEnv: 'null' })
+const content = fc.oneof(anyText, reference)
+const args = few(some({ name: anyText, value: anyText }, 'name', 'value'))
+const scalar = fc.oneof(anyText, fc.integer(), fc.boolean(), fc.constantFrom(null, 0.5))
+const configuration = mapOf(fc.oneof(scalar, few(scalar), mapOf(scalar)))
+const roles = fc.subarray(['master' as const, 'node' as const], { minLength: 1 })
+const login = { username: anyText, password: reference }
+const component = some({
+  extraArgs: args,
+  extraEnvs: args,
+  extraVolumes: few(
+    some(
+      { name: anyText, hostPath: anyText, mountPath: anyText, readOnly: fc.boolean() },
+      'name',
+      'hostPath',
+      'mountPath',
+    ),
+  ),
+})
+const nodeSettings = {
+  kubelet: configuration,
+  kubeletExtraArgs: args,
+  sysctls: labels,
+  files: few(some({ path: anyText, content, mode: anyText, roles }, 'path', 'content')),
+  bootScripts: few(some({ name: anyText, script: content, roles }, 'name', 'script')),
+}
+const clusterSettings = some({
+  ...nodeSettings,
+  apiServer: component,
+  controllerManager: component,
+  scheduler: component,
+  featureGates: mapOf(fc.boolean()),
+  kubeProxy: configuration,
+  oidc: some(
+    { issuerUrl: anyText, clientId: anyText, groupsPrefix: anyText, requiredClaims: labels, ca: content },
+    'issuerUrl',
+    'clientId',
+  ),
+  auditPolicy: fc.oneof(configuration, reference),
+  registries: few(
+    some({ name: anyText, ...login, mirrors: few(some({ url: anyText, ...login }, 'url')) }, 'name'),
+  ),
+  trustedCas: few(content),
+  httpProxy: some({ url: anyText, ...login, noProxy: few(anyText) }, 'url'),
+})
 
 /** Declarations with any words in them, valid or not: for writing and reading back. */
 export const wildDeclaration: fc.Arbitrary<Declaration> = fc
@@ -54,6 +122,9 @@ export const wildDeclaration: fc.Arbitrary<Declaration> = fc
     machineType: maybe(anyText),
     image: maybe(anyText),
     securityGroups: fc.array(anyText, { maxLength: 3 }),
+    settings: clusterSettings,
+    etcd: some({ extraArgs: args }),
+    groupSettings: some(nodeSettings),
   })
   .map((one) => {
     const { machineType, image, securityGroups, nodeLabels, taints } = one
@@ -70,11 +141,13 @@ export const wildDeclaration: fc.Arbitrary<Declaration> = fc
           api: { dnsName: one.dnsName, extraNames: one.extraNames },
           dnsZone: one.dnsZone,
           cloudLabels: one.cloudLabels,
+          etcd: one.etcd,
+          ...one.settings,
         },
       }),
       groups: [
         ...masterGroups(one.name, one.zones, one.masters, fields),
-        nodeGroup(one.name, one.zones, one.size, { ...fields, nodeLabels, taints }),
+        nodeGroup(one.name, one.zones, one.size, { ...fields, nodeLabels, taints, ...one.groupSettings }),
       ],
     }
   })

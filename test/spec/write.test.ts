@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { declarationFromFlags } from '../../src/spec/flags.ts'
+import { decodeInput } from '../../src/spec/input.ts'
 import { joinDocuments, loadDeclaration } from '../../src/spec/load.ts'
 import { parseDocuments } from '../../src/spec/parse.ts'
 import { writeDeclaration } from '../../src/spec/write.ts'
@@ -10,7 +11,7 @@ describe('a declaration written as YAML', () => {
   test('reads back as it was, whatever words are in it', () => {
     fc.assert(
       fc.property(wildDeclaration, (declaration) => {
-        const parsed = parseDocuments([{ text: writeDeclaration(declaration), file: 'x.yaml' }])
+        const parsed = parseDocuments([decodeInput(Buffer.from(writeDeclaration(declaration)), 'x.yaml')])
 
         expect(parsed.problems).toEqual([])
         expect(joinDocuments(parsed.documents).declaration).toEqual(declaration)
