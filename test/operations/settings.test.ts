@@ -36,7 +36,9 @@ async function cluster(spec: object) {
 
 test('a secret is needed once, and is in neither the plan nor user data', async () => {
   const { plan, apply, cloud, stored } = await cluster({ registries })
-  await expect(apply()).rejects.toMatchObject({ problems: [{ path: 'cluster.spec.registries[0].password' }] })
+  await expect(apply()).rejects.toMatchObject({
+    problems: [{ message: expect.stringContaining('registries[0].password') }],
+  })
   expect(cloud.done).toEqual([])
   vi.stubEnv('PULL_PASSWORD', 'hunter2')
   const planned = await plan()

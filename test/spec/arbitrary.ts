@@ -60,7 +60,9 @@ const mapOf = <T>(values: fc.Arbitrary<T>) =>
 /** The reader makes paths absolute. */
 const reference = fc.constantFrom({ fromFile: '/etc/a b: #c' }, { fromEnv: 'null' })
 const content = fc.oneof(anyText, reference)
-const args = few(some({ name: anyText, value: anyText }, 'name', 'value'))
+const args = few(
+  some({ name: anyText.map((name) => name.replaceAll('_', '-')), value: anyText }, 'name', 'value'),
+)
 const scalar = fc.oneof(anyText, fc.integer(), fc.boolean(), fc.constantFrom(null, 0.5))
 const configuration = mapOf(fc.oneof(scalar, few(scalar), mapOf(scalar)))
 const roles = fc.subarray(['master' as const, 'node' as const], { minLength: 1 })

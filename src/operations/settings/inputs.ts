@@ -50,10 +50,9 @@ export async function readReferences(
       const text = found ?? before?.text
       if (text === undefined) {
         const isFile = 'fromFile' in reference
-        refuse(
-          `${key} ${isFile ? 'does not exist' : 'is not set'}`,
-          `${isFile ? 'Provide' : 'Set'} it for this command. The state store keeps its text.`,
-        )
+        const message = `${key} ${isFile ? 'does not exist' : 'is not set'}, and ${pathText(path)} needs it`
+        const remedy = `${isFile ? 'Provide' : 'Set'} it for this command. The state store keeps its text.`
+        read.problems.push(blocker('host.environment', message, remedy))
         continue
       }
       if (found === undefined) read.kept.push(key)

@@ -30,7 +30,15 @@ export function kopsMachines(
     absorb: (path) => void absorbed.add(path),
   })
   const common = (root: Field): object => {
-    const files = assets.get(root)?.filter(({ name }) => !absorbed.has(name))
+    const files = assets
+      .get(root)
+      ?.filter(({ name }) => !absorbed.has(name))
+      // kops gives such a file to every machine. For a secret, a declaration has to say so.
+      .map((one) =>
+        typeof one.value.content === 'string'
+          ? one
+          : { ...one, value: { ...one.value, roles: one.value.roles ?? everyRole } },
+      )
     const scripts = [...userDataIn(root, context), ...hooksIn(root, context)]
     const fitted = <T extends object>(given: readonly Given<T>[] = []) =>
       listOf(
@@ -54,6 +62,8 @@ export function kopsMachines(
     }),
   }
 }
+
+const everyRole: Role[] = ['master', 'node']
 
 /** Those that apply to the role of a group. */
 function within<T extends { roles?: Role[] | undefined }>(
