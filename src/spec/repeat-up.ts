@@ -1,6 +1,7 @@
 import type { Problem } from '../common/errors.ts'
 import { type Difference, diffDeclarations, isWorkerCount } from './difference.ts'
 import { type ClusterFlags, declarationFromFlags, type FlagsResult } from './flags.ts'
+import { CLUSTER_SETTINGS } from './settings/types.ts'
 import type { Declaration } from './types.ts'
 import type { Circumstances } from './validate.ts'
 
@@ -85,6 +86,8 @@ export function repeatUp(
 const masterZones = ({ groups }: Declaration): string[] =>
   groups.flatMap(({ spec }) => (spec.role === 'master' ? [spec.zones.join()] : [])).sort()
 
+const withoutFlags = ['addons', 'api', 'backups', 'charts', 'etcd', 'podSecurity', ...CLUSTER_SETTINGS]
+
 /**
  * Whether the user gave a flag for this difference. A cluster declared in a file can have settings that flags cannot
  * express.
@@ -94,7 +97,7 @@ function asked({ path }: Difference, flags: ClusterFlags, hasNodes: boolean): bo
   if (path === 'cluster.spec.cloud') return given(flags.cloud)
   if (path === 'cluster.spec.dnsZone') return given(flags.dnsZone)
   if (path.startsWith('cluster.spec.cloudLabels')) return given(flags.cloudLabels)
-  if (/^cluster\.spec\.(addons|api|charts|etcd)\b/.test(path)) return false
+  if (withoutFlags.includes(/^cluster\.spec\.(\w+)/.exec(path)?.[1] ?? '')) return false
   if (path.startsWith('cluster.spec.networking.clusterDomain')) return false
   if (path.startsWith('cluster.')) return true
   if (path.startsWith('groups[nodes]') && !path.includes('.spec.'))

@@ -20,6 +20,18 @@ describe('up again', () => {
     expect(declaration).toEqual(existing)
   })
 
+  test('keeps what only a file can declare', () => {
+    const more = {
+      podSecurity: 'baseline',
+      backups: { interval: '1h' },
+      featureGates: { A: true },
+      charts: [],
+    }
+    const cluster = { ...existing.cluster, spec: { ...existing.cluster.spec, ...more } }
+
+    expect(repeatUp({ ...existing, cluster }, { name: 'x' }).declaration?.cluster).toEqual(cluster)
+  })
+
   test('changes the number of workers and nothing else', () => {
     const { declaration, errors } = repeatUp(existing, { name: 'x', workers: '3' })
 
