@@ -44,7 +44,7 @@ test('a missing reference, folder or values file stops the update before its fir
   const error = await applyCluster(setup.operation, 'try').catch((thrown) => thrown)
 
   expect(error.problems.map(({ path }: { path: string }) => path)).toEqual([
-    'cluster.spec.charts[0].values.key.fromEnv',
+    'host.environment',
     'cluster.spec.charts[0].valuesFrom',
     'cluster.spec.charts[1]',
   ])
