@@ -1,4 +1,5 @@
 import type { Problem } from '../common/errors.ts'
+import { isNetworkPreset } from '../spec/networking.ts'
 import { type ClusterSpec, topologyOf } from '../spec/types.ts'
 
 /** Fields that are part of what a running cluster is, each with what it takes to change it. */
@@ -49,3 +50,9 @@ export const fixedFieldProblems = (before: ClusterSpec, after: ClusterSpec): Pro
       message: `${path} is ${of(before)} and cannot become ${of(after)}: ${why}`,
       remedy: of(before) === 'not set' ? 'Leave it out.' : `Write ${of(before)}.`,
     }))
+
+/** A preset would be installed beside the present pod network, or removed from under running pods. Pure. */
+export const secondNetworkProblems = (before: ClusterSpec, after: ClusterSpec): Problem[] =>
+  [before, after].some(({ spec }) => isNetworkPreset(spec.networking.kind))
+    ? fixedFieldProblems(before, after).filter(({ path }) => path.endsWith('networking.kind'))
+    : []

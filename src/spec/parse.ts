@@ -30,7 +30,10 @@ export interface ParsedFile {
   locate(index: number, path: readonly (string | number)[]): Position
 }
 
-export interface ParseOptions extends DefaultsContext, TranslateOptions {}
+export interface ParseOptions extends DefaultsContext, TranslateOptions {
+  /** Relative paths begin in the current folder, because the file is a temporary one. */
+  isTemporary?: boolean | undefined
+}
 
 /** Reads Cluster and InstanceGroup documents, also those of other tools, and reports all problems at once. Never throws. */
 export function parseDocuments(sources: readonly Source[], options: ParseOptions = {}): ParsedFile {
@@ -88,7 +91,7 @@ const kinds = ['Cluster', 'InstanceGroup'] as const
 
 function parseOne(
   document: YamlDocument,
-  context: DefaultsContext,
+  context: ParseOptions,
 ): { spec?: SpecDocument; problems: Problem[] } {
   const { value } = document
   const problem = (path: string[], message: string, remedy: string): Problem => ({
@@ -125,11 +128,12 @@ function parseOne(
     problems.push(problem(['apiVersion'], `apiVersion cannot be ${kindOf(version)}`, `Write ${API_VERSION}.`))
     value.apiVersion = API_VERSION
   }
-  settleSettings(value.spec, document.locate([]).file)
+  const file = context.isTemporary ? '' : document.locate([]).file
+  settleSettings(value.spec, file)
   if (kind === 'Cluster') {
     problems.push(...settleNetworking(value, problem))
     settleRoles(value)
-    settleFolders(value, document.locate([]).file)
+    settleFolders(value, file)
     return read(clusterSchema, (input) => clusterWithDefaults(input, context), document, problems)
   }
   return read(instanceGroupSchema, groupWithDefaults, document, problems)

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
 import { userDataFor } from '../../src/plan/machine-settings.ts'
+import { parseDocuments } from '../../src/spec/parse.ts'
 import { changedSettings, fingerprintOf, settingsOfGroup } from '../../src/spec/settings/of-group.ts'
-import { declared, load } from './support.ts'
+import { declared, fileWith, load } from './support.ts'
 
 const flag = (name: string, value: unknown = 'x') => ({ extraArgs: { [name]: value } })
 const oidc = { issuerUrl: 'https://id.example.com', clientId: 'k' }
@@ -113,4 +114,12 @@ test('without settings, user data is as in earlier releases', () => {
     nodeLabels: {},
     taints: [],
   })
+})
+
+test('in an editor, a relative path begins in the current folder', () => {
+  const text = fileWith({ trustedCas: [{ fromFile: 'ca.pem' }] })
+
+  const { documents } = parseDocuments([{ text, file: '/tmp/edit/try.yaml' }], { isTemporary: true })
+
+  expect(documents[0].spec.trustedCas).toEqual([{ fromFile: `${process.cwd()}/ca.pem` }])
 })

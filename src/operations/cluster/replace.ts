@@ -1,5 +1,5 @@
 import { HoldfastError, InvalidInputError, type Problem } from '../../common/errors.ts'
-import { fixedFieldProblems } from '../../plan/fixed-fields.ts'
+import { fixedFieldProblems, secondNetworkProblems } from '../../plan/fixed-fields.ts'
 import { upgradeProblems } from '../../plan/versions.ts'
 import { changedUuidProblems } from '../../spec/aws.ts'
 import { assignSeats } from '../../spec/defaults.ts'
@@ -22,7 +22,7 @@ import {
   refuseUnfinishedDeletion,
   requireCluster,
 } from '../base/declared.ts'
-import { openJournal } from '../base/journal.ts'
+import { journaledKinds, openJournal } from '../base/journal.ts'
 import { withOperationLock } from '../base/lock.ts'
 import type { Operation } from '../operation.ts'
 
@@ -44,7 +44,10 @@ export async function replaceDeclared(
   input: ReplaceInput,
 ): Promise<{ cluster: string; problems: Problem[] }> {
   const { sources } = input
-  const [file, options] = [namesOf(sources), { ignore: input.ignore, name: input.name }]
+  const [file, options] = [
+    namesOf(sources),
+    { ignore: input.ignore, name: input.name, isTemporary: input.edited },
+  ]
   const parsed = parseDocuments(sources, options)
   throwOnErrors(parsed.problems, file)
   const cluster = clusterOf(parsed.documents, input)
@@ -72,6 +75,10 @@ export async function replaceDeclared(
         file,
       )
     }
+    const second = secondNetworkProblems(declared.declaration.cluster, wanted.cluster)
+    // Existing hosts have no network of Holdfast's that would tell whether the cluster exists.
+    if (second.length > 0 && (await journaledKinds(operation.store, cluster)).includes('update'))
+      throwOnErrors(second, file)
     await writeDeclared(operation, declared, wanted)
     return { cluster, problems: parsed.problems }
   })

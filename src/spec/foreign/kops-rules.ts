@@ -1,7 +1,7 @@
 import { each, words } from './common.ts'
 import type { Rules } from './fields.ts'
 
-const install = 'Install it with Helm once the cluster runs.'
+const install = 'Add its Helm chart to `charts`.'
 const noEquivalent = 'Check that you can do without it.'
 const members = 'etcdClusters.etcdMembers'
 const components = 'kubeAPIServer kubeControllerManager kubeScheduler'
@@ -101,7 +101,7 @@ export const kopsRules: Rules = {
       `nodeLabels ${ofKubelets('nodeLabels')}`,
       'A node cannot give itself such a label. Use a prefix of your own.',
     ),
-    networking: 'Give these settings to your pod network when you install it.',
+    networking: "Give these settings to your pod network's chart, as `values` in `charts`.",
     target: 'Holdfast deploys a CloudFormation stack.',
   },
   guarded: {
@@ -138,7 +138,7 @@ export const kopsRules: Rules = {
       'api.loadBalancer authentication assets iam isolateMasters instanceProtection tenancy updatePolicy useHostCertificates associatePublicIp',
       noEquivalent,
     ),
-    ...each(encryptions, 'Turn it on when you install your pod network.'),
+    ...each(encryptions, "Turn it on in the `values` of your pod network's entry in `charts`."),
     'topology.bastion.loadBalancer': 'The bastion has a public address, which only `aws.sshAccess` reaches.',
     'etcdClusters.backups': 'Set `backups.destination` to a folder of its own.',
     kubernetesApiAccess: 'The whole VPC reaches the internal load balancer, and nothing else does.',

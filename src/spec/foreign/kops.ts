@@ -1,6 +1,7 @@
 import type { Problem } from '../../common/errors.ts'
 import { withoutRepeats } from '../../common/problems.ts'
 import { etcdDefaults, GIB } from '../etcd-defaults.ts'
+import type { NetworkingKind } from '../networking.ts'
 import { ETCD_NAMES } from '../types.ts'
 import type { YamlDocument } from '../yaml-source.ts'
 import { clusterDocument, rangeIn, versionIn } from './common.ts'
@@ -136,14 +137,15 @@ function translateCluster(
 
 /** These only connect pods, as Holdfast's own network does. */
 const plainNetworks = ['classic', 'kubenet', 'kopeio', 'weave', 'flannel', 'kindnet']
-const ownNetworks = ['calico', 'canal', 'cilium', 'kuberouter', 'amazonvpc', 'romana', 'lyftvpc']
+const ownNetworks = ['canal', 'kuberouter', 'amazonvpc', 'romana', 'lyftvpc']
 
-function podNetworkOf(networking: Field, problems: Problem[]): 'vxlan' | 'cni' {
-  const known = [...plainNetworks, ...ownNetworks, 'cni', 'external']
+function podNetworkOf(networking: Field, problems: Problem[]): NetworkingKind {
+  const known = [...plainNetworks, ...ownNetworks, 'calico', 'cilium', 'cni', 'external']
   const [name, field] =
     networking.entries().find(([key, one]) => known.includes(key) && one.value !== undefined) ?? []
   if (!name || !field) return 'vxlan'
   if (field.entries().length === 0) field.use()
+  if (name === 'calico' || name === 'cilium') return name
   if (ownNetworks.includes(name))
     problems.push(
       field.problem(

@@ -7,7 +7,7 @@ import { runAgent } from '../../../agent/main.ts'
 import { awsClient } from '../../../aws/client.ts'
 import { loadBalancer } from '../addons/load-balancer.ts'
 import { podIdentity } from '../addons/pod-identity.ts'
-import { storage } from '../addons/storage.ts'
+import { storage as ebsStorage } from '../addons/storage.ts'
 import { agentSettingsFormat, settingsFile } from '../user-data.ts'
 import { ec2 } from './ec2.ts'
 import { reportLostDisks } from './lost-disks.ts'
@@ -23,7 +23,8 @@ function watchDisks(duty: Duty): void {
   runController<Volume>(duty, 'persistentvolumes', (volumes) => report(volumes, Date.now()))
 }
 
-const addons = [{ ...storage, serve: watchDisks }, loadBalancer, metricsServer()]
+const storage = { ...ebsStorage, serve: watchDisks }
+const addons = [storage, loadBalancer, metricsServer()]
 
 runAgent(() => awsSurroundings(instanceMetadata()), {
   runAddons: (context, ...duty) => runAddons([...addons, podIdentity(context.identity)], context, ...duty),
