@@ -1,7 +1,9 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
+import { changeCluster } from '../../src/operations/cluster/change.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { planCluster } from '../../src/operations/cluster/plan.ts'
+import { readInputs } from '../../src/settings/record.ts'
 import { declared } from '../charts/support.ts'
 import { declare, givePki, type TestOperation, testOperation } from './support.ts'
 
@@ -57,4 +59,33 @@ test('a restore and a cluster without charts plan none', async () => {
 
   await createCluster(setup.operation, declared({ charts: [web] }))
   expect((await planCluster(setup.operation, 'try', { keepsCharts: true })).charts).toBeUndefined()
+})
+
+test('no chart holds up a change of machines', async () => {
+  const charts = [
+    { ...web, values: { key: { fromEnv: 'CHART_UNSET' } } },
+    { name: 'own', folder: 'missing' },
+  ]
+  await createCluster(setup.operation, declared({ networking: { kind: 'cilium' }, charts }))
+  const shown = await changeCluster(setup.operation, 'try', (same) => same, { carryOut: false })
+  setup.cloud.before = () => Promise.reject(new Error('the first step began'))
+
+  const changing = changeCluster(setup.operation, 'try', (same) => same, { carryOut: true })
+
+  await expect(changing).rejects.toThrow('the first step began')
+  expect(shown.steps.filter((step) => 'release' in step)).toEqual([])
+})
+
+test('a change of machines keeps the stored texts of charts', async () => {
+  vi.stubEnv('CHART_KEY', 'stored')
+  await createCluster(
+    setup.operation,
+    declared({ charts: [{ ...web, values: { key: { fromEnv: 'CHART_KEY' } } }] }),
+  )
+  await (await planCluster(setup.operation, 'try')).settings.store()
+  vi.stubEnv('CHART_KEY', 'of another shell')
+
+  await applyCluster(setup.operation, 'try', { keepsCharts: true })
+
+  expect(await readInputs(setup.operation.store, 'try')).toMatchObject({ $CHART_KEY: { text: 'stored' } })
 })

@@ -28,16 +28,11 @@ export interface PlannedCharts extends ChartsPlan {
 export async function planCharts(
   operation: Operation,
   declaration: Declaration,
-  {
-    endpoint,
-    isCreated,
-    errorsOnly,
-  }: { endpoint: Inventory['endpoint']; isCreated: boolean; errorsOnly: boolean },
+  { endpoint, isCreated }: { endpoint: Inventory['endpoint']; isCreated: boolean },
 ): Promise<PlannedCharts> {
   const cluster = declaration.cluster.metadata.name
   const { resolve, problems } = await readCharts(operation, declaration)
   const wanted = resolve(endpoint).map((one) => one.wanted)
-  if (errorsOnly) return { first: [], last: [], problems, resolve }
   if (!isCreated) {
     const plan = planReleases(wanted, [])
     return {

@@ -18,7 +18,7 @@ export interface ChangeOptions extends ApplyOptions {
 
 /**
  * Changes a declaration, carries it out, and waits until the cluster is complete. If it is interrupted, the same
- * command continues.
+ * command continues. It leaves charts to `update`, so that none of them can hold up the repair of machines.
  * @throws InvalidInputError with all problems. Nothing was changed then.
  */
 export async function changeCluster(
@@ -27,7 +27,7 @@ export async function changeCluster(
   change: (declaration: Declaration) => Declaration,
   { carryOut, beforeChange, ...options }: ChangeOptions,
 ): Promise<Applied> {
-  const asked = { change, replace: options.replace }
+  const asked = { change, replace: options.replace, keepsCharts: true }
   if (!carryOut) return planCluster(operation, cluster, asked)
   await withOperationLock(operation, cluster, async () => {
     const plan = await planCluster(operation, cluster, { ...asked, errorsOnly: true })
@@ -36,5 +36,5 @@ export async function changeCluster(
     await beforeChange?.(plan)
     await writeDeclared(operation, declared, change(declared.declaration))
   })
-  return applyCluster(operation, cluster, { ...options, wait: true })
+  return applyCluster(operation, cluster, { ...options, wait: true, keepsCharts: true })
 }

@@ -49,7 +49,7 @@ export interface PlanOptions {
   errorsOnly?: boolean
   /** For a restore: leaves the destination of backups and the texts of references as they are. */
   keepsDestination?: boolean | undefined
-  /** Leaves releases as they are, because a backup is about to replace them. */
+  /** Leaves releases as they are, and does not read the references of charts. */
   keepsCharts?: boolean | undefined
 }
 
@@ -61,9 +61,13 @@ export async function planCluster(
 ): Promise<Plan> {
   const declared = await readDeclared(operation.store, cluster)
   await refuseUnfinishedDeletion(operation.store, cluster)
-  const settings = await planSettings(operation, change(declared.declaration), {
-    keepsTexts: keepsDestination ?? false,
-  })
+  const settings = await (keepsCharts ? planSettingsWithoutCharts : planSettings)(
+    operation,
+    change(declared.declaration),
+    {
+      keepsTexts: keepsDestination ?? false,
+    },
+  )
   const { declaration } = settings
   const cloud = await operation.cloud(declaration.cluster.spec.cloud)
   const seats = await readSeatRecords(operation.store, cluster)
@@ -91,7 +95,6 @@ export async function planCluster(
       : await (await import('../charts/plan.ts')).planCharts(operation, declaration, {
           endpoint: inventory.endpoint,
           isCreated,
-          errorsOnly: errorsOnly ?? false,
         })
   // First, so that nothing changes if the destination does not work.
   const steps = [
@@ -131,6 +134,14 @@ export async function planCluster(
       cloudOnly: drain?.cloudOnly ?? false,
     }),
   }
+}
+
+const planSettingsWithoutCharts: typeof planSettings = async (operation, given, options) => {
+  const { cluster } = given
+  const { charts: _, ...spec } = cluster.spec
+  const plan = await planSettings(operation, { ...given, cluster: { ...cluster, spec } }, options)
+  // Otherwise the update would end by forgetting the stored texts of the charts.
+  return { ...plan, declaration: { ...plan.declaration, cluster } }
 }
 
 /** A cluster without masters has no API to ask. */
