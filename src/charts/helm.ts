@@ -9,7 +9,8 @@ import { withoutPasswords } from '../system/proxy.ts'
 import { type ResolvedChart, withoutSecrets } from './inputs.ts'
 
 export interface HelmPlace {
-  binary: string
+  /** Fetches Helm if necessary. */
+  binary: () => Promise<string>
   /** For the kubeconfig, logins and downloads. It is emptied before and after each use. */
   folder: string
   kubeconfig: string
@@ -34,6 +35,7 @@ async function withHelm(
   { timeout, secrets }: { timeout: string; secrets: readonly string[] },
   action: (helm: Helm) => Promise<void>,
 ): Promise<void> {
+  const program = await binary()
   const unset = Object.keys(process.env).filter((name) => name.startsWith('HELM_'))
   const options = {
     cwd: folder,
@@ -56,7 +58,7 @@ async function withHelm(
   try {
     await writeFile(options.env.KUBECONFIG, kubeconfig, { mode: 0o600 })
     await action(async (words, input = '') => {
-      await runCommand(binary, words, { ...options, input }).catch((error: unknown) => {
+      await runCommand(program, words, { ...options, input }).catch((error: unknown) => {
         throw new HelmError(
           withoutPasswords(withoutSecrets(saidBy(error), secrets)).slice(0, longestErrorChars),
         )

@@ -7,6 +7,11 @@ import { readInputs } from '../../src/settings/record.ts'
 import { declared } from '../charts/support.ts'
 import { declare, givePki, type TestOperation, testOperation } from './support.ts'
 
+vi.mock('../../src/assets/recipe.ts', async (original) => ({
+  ...(await original()),
+  obtain: () => Promise.reject(new Error('there is no Helm')),
+}))
+
 let setup: TestOperation
 beforeEach(async () => {
   setup = testOperation()
@@ -88,4 +93,14 @@ test('a change of machines keeps the stored texts of charts', async () => {
   await applyCluster(setup.operation, 'try', { keepsCharts: true })
 
   expect(await readInputs(setup.operation.store, 'try')).toMatchObject({ $CHART_KEY: { text: 'stored' } })
+})
+
+test('a missing Helm stops a new cluster, but not the repair of one whose API is down', async () => {
+  await createCluster(setup.operation, declared({ charts: [web] }))
+  setup.cloud.before = () => Promise.reject(new Error('the first step began'))
+  await expect(applyCluster(setup.operation, 'try')).rejects.toThrow('there is no Helm')
+
+  setup.cloud.inventory.volumes.push({ id: 'a-main', seat: 'a', etcd: 'main', zone: 'a', sizeGib: 1 })
+
+  await expect(applyCluster(setup.operation, 'try')).rejects.toThrow('the first step began')
 })

@@ -27,18 +27,22 @@ const attempts = 3
 const passing =
   /cluster unreachable|connection (reset|refused)|unexpected EOF|: EOF|GOAWAY|etcdserver: |apiserver is shutting down/i
 
-/** Gets Helm, and returns what carries out the steps for charts. */
+/** Returns what carries out the steps for charts. It gets Helm now, unless the steps may turn out to do nothing. */
 export async function openCharts(
   { operation, cloud, cluster }: { operation: Operation; cloud: Cloud; cluster: string },
   planned: PlannedCharts,
 ): Promise<ActOnChart> {
   const { home, report, stop } = operation
-  const { dir } = await obtain(helmRecipe(), await assetContext({ cache: home.cache, report, stop }))
+  const binary = async (): Promise<string> => {
+    const { dir } = await obtain(helmRecipe(), await assetContext({ cache: home.cache, report, stop }))
+    return join(dir, 'helm')
+  }
+  if (!planned.isBlind) await binary()
 
   async function attempt({ action, namespace, release: name }: ChartStep): Promise<void> {
     const entry = await adminEntry(operation, cluster)
     const place: HelmPlace = {
-      binary: join(dir, 'helm'),
+      binary,
       folder: join(credentialsFolder(home, cluster), 'helm'),
       // The tunnel is in the kubeconfig, so that charts are still downloaded through the user's own proxy.
       kubeconfig: renderKubeconfig({ ...entry, proxyUrl: entry.proxy }),

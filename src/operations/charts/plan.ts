@@ -17,6 +17,8 @@ import { readReferences } from '../settings/inputs.ts'
 const answerTimeoutMs = 10_000
 
 export interface PlannedCharts extends ChartsPlan {
+  /** The API did not answer, so there is a step for every declared chart. */
+  isBlind?: boolean
   /** With the texts that the plan has read. A new cluster gets its endpoint only after the plan. */
   resolve(endpoint: Inventory['endpoint']): ResolvedChart[]
 }
@@ -63,7 +65,7 @@ export async function planCharts(
       `the releases are unknown, because the API does not answer: ${messageOf(error).split('\n')[0]}`,
       'Charts are installed or upgraded where necessary once it does. None is removed.',
     )
-    return { ...blind, problems: [...blind.problems, unknown] }
+    return { ...blind, isBlind: true, problems: [...blind.problems, unknown] }
   })
   return { ...plan, problems: [...problems, ...plan.problems], resolve }
 }
