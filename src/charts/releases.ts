@@ -43,10 +43,11 @@ export async function listMetadata(api: KubeApi, path: string, selector: string)
 /** Every release of the cluster, whoever installed it. */
 export async function readReleases(api: KubeApi): Promise<Release[]> {
   const revisions = (await listMetadata(api, '/api/v1/secrets', 'owner=helm')).map(revisionOf)
-  return [...Map.groupBy(revisions, releaseId).values()].map((all) => ({
-    ...all.reduce((newest, one) => (one.revision > newest.revision ? one : newest)),
-    isDeployed: all.some(({ isDeployed }) => isDeployed),
-  }))
+  return [...Map.groupBy(revisions, releaseId).values()].map((all) => {
+    const newest = all.reduce((newest, one) => (one.revision > newest.revision ? one : newest))
+    const isRemoved = newest.status === 'uninstalling' || newest.status === 'uninstalled'
+    return { ...newest, isDeployed: !isRemoved && all.some(({ isDeployed }) => isDeployed) }
+  })
 }
 
 function revisionOf({ metadata }: KubeObject): Release {
@@ -63,7 +64,8 @@ function revisionOf({ metadata }: KubeObject): Release {
     name: label('name'),
     revision: Number(label('version')),
     status: label('status'),
-    isDeployed: label('status') === 'deployed',
+    // A failed rollback, or an upgrade that is killed at its end, leaves no revision that says `deployed`.
+    isDeployed: ['deployed', 'superseded'].includes(label('status')),
     ...(label(managedLabel) === 'true' && { own }),
   }
 }

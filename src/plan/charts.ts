@@ -12,7 +12,7 @@ export interface Release {
   revision: number
   /** Helm's word, such as `deployed`, `failed` or `pending-upgrade`. */
   status: string
-  /** One of its revisions works. */
+  /** One of its revisions has worked, and it has not been removed since. */
   isDeployed: boolean
   /** Missing if it is not Holdfast's. */
   own?: {

@@ -218,6 +218,20 @@ test("a failed upgrade says Helm's error, and taking it back repairs it", async 
   expect(await check()).toMatchObject({ ok: true })
 })
 
+test('a release is upgraded, not installed again, after a failed rollback', async () => {
+  const fixed = object('v1', 'ConfigMap', 'fixed', 'immutable: {{ .Values.fixed }}')
+  const chart = { name: 'back', folder: chartFolder('back', { 'fixed.yaml': fixed }) }
+  for (const isFixed of [false, true]) {
+    await declare([{ ...chart, values: { fixed: isFixed } }])
+    await update()
+  }
+
+  await expect(helm('rollback', 'back', '1')).rejects.toThrow(/immutable/)
+
+  expect(await update()).toEqual(['upgrade-chart back'])
+  expect(await listed()).toEqual(['default/back app-1.0.0 deployed'])
+})
+
 const check = async () =>
   checkCharts(operation, 'try', chartsOf((await readDeclared(operation.store, 'try')).declaration))
 
