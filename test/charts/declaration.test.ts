@@ -145,6 +145,18 @@ describe('presets', () => {
     expect(JSON.stringify(charts[2]?.preset)).toContain('"operator":"In","values":["disks"]')
   })
 
+  test('Rook takes only the named disks, also where groups have raw disks', () => {
+    const groups = { disks: { size: 3, rawDisks: [{ sizeGib: 100 }] } }
+    const nodes = [{ name: 'one', devices: [{ name: 'sdb' }] }]
+    const charts = [{ name: 'rook-ceph-cluster', values: { cephClusterSpec: { storage: { nodes } } } }]
+
+    const ceph = chartsOf(declared({ ...aws, addons: { rook: true }, charts }, groups)).at(-1)
+
+    expect(ceph?.preset?.values['cephClusterSpec']).toEqual({
+      storage: { useAllNodes: false, useAllDevices: false },
+    })
+  })
+
   test('without raw disks, Rook takes none until the user names some', () => {
     const rook = { addons: { rook: true } }
     const charts = [{ name: 'rook-ceph-cluster', values: { cephClusterSpec: { storage: { nodes: [] } } } }]

@@ -1,4 +1,5 @@
 import { isNetworkPreset, type NetworkPreset } from '../networking.ts'
+import { valueAt } from '../schema-problems.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../types.ts'
 import type { Chart, ChartSpec, Values } from './types.ts'
 
@@ -93,10 +94,13 @@ export const groupsWithDisks = (groups: readonly InstanceGroupSpec[]): InstanceG
   groups.filter(({ spec }) => spec.role === 'node' && (spec.rawDisks ?? []).length > 0)
 
 /** Rook's three charts, in the order of its documentation. */
-function rook(groups: readonly InstanceGroupSpec[]): PresetChart[] {
+function rook({ cluster, groups }: Declaration): PresetChart[] {
   const namespace = 'rook-ceph'
   const own = { namespace, repository: 'https://charts.rook.io/release', version: 'v1.20.6' }
   const names = groupsWithDisks(groups).map(({ metadata }) => metadata.name)
+  const changed = cluster.spec.charts?.find(({ name }) => name === rookClusterRelease)
+  // With `useAllNodes`, Rook would ignore this list and format the disks that it leaves out.
+  const namesNodes = valueAt(changed?.values, ['cephClusterSpec', 'storage', 'nodes']) !== undefined
   const matchExpressions = [{ key: 'holdfast.dev/group', operator: 'In', values: names.toSorted() }]
   const onDisks = {
     nodeAffinity: {
@@ -135,7 +139,7 @@ function rook(groups: readonly InstanceGroupSpec[]): PresetChart[] {
         operatorNamespace: namespace,
         // The chart's default formats every empty disk of every node.
         cephClusterSpec:
-          names.length > 0
+          names.length > 0 && !namesNodes
             ? {
                 storage: { useAllNodes: true, useAllDevices: true },
                 placement: { osd: onDisks, prepareosd: onDisks },
@@ -147,11 +151,12 @@ function rook(groups: readonly InstanceGroupSpec[]): PresetChart[] {
 }
 
 /** The charts that `networking.kind` and `addons.rook` stand for. Pure. */
-export function presetCharts({ cluster: { spec }, groups }: Declaration, endpoint?: ApiEndpoint): Chart[] {
+export function presetCharts(declaration: Declaration, endpoint?: ApiEndpoint): Chart[] {
+  const { spec } = declaration.cluster
   const { kind } = spec.networking
   const facts = {
     spec,
-    machines: groups.reduce((sum, group) => sum + group.spec.size, 0),
+    machines: declaration.groups.reduce((sum, group) => sum + group.spec.size, 0),
     api: spec.addons.kubeProxy === false ? endpoint : undefined,
   }
   const asPresets = (charts: PresetChart[], path: string, isPodNetwork: boolean): Chart[] =>
@@ -159,7 +164,7 @@ export function presetCharts({ cluster: { spec }, groups }: Declaration, endpoin
   const network = isNetworkPreset(kind) ? networks[kind](facts) : []
   return [
     ...asPresets(network, 'cluster.spec.networking.kind', true),
-    ...asPresets(spec.addons.rook ? rook(groups) : [], 'cluster.spec.addons.rook', false),
+    ...asPresets(spec.addons.rook ? rook(declaration) : [], 'cluster.spec.addons.rook', false),
   ]
 }
 
