@@ -1,9 +1,16 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
+import { changeCluster } from '../../src/operations/cluster/change.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { planCluster } from '../../src/operations/cluster/plan.ts'
+import { readInputs } from '../../src/settings/record.ts'
 import { declared } from '../charts/support.ts'
 import { declare, givePki, type TestOperation, testOperation } from './support.ts'
+
+vi.mock('../../src/assets/recipe.ts', async (original) => ({
+  ...(await original()),
+  obtain: () => Promise.reject(new Error('there is no Helm')),
+}))
 
 let setup: TestOperation
 beforeEach(async () => {
@@ -57,4 +64,43 @@ test('a restore and a cluster without charts plan none', async () => {
 
   await createCluster(setup.operation, declared({ charts: [web] }))
   expect((await planCluster(setup.operation, 'try', { keepsCharts: true })).charts).toBeUndefined()
+})
+
+test('no chart holds up a change of machines', async () => {
+  const charts = [
+    { ...web, values: { key: { fromEnv: 'CHART_UNSET' } } },
+    { name: 'own', folder: 'missing' },
+  ]
+  await createCluster(setup.operation, declared({ networking: { kind: 'cilium' }, charts }))
+  const shown = await changeCluster(setup.operation, 'try', (same) => same, { carryOut: false })
+  setup.cloud.before = () => Promise.reject(new Error('the first step began'))
+
+  const changing = changeCluster(setup.operation, 'try', (same) => same, { carryOut: true })
+
+  await expect(changing).rejects.toThrow('the first step began')
+  expect(shown.steps.filter((step) => 'release' in step)).toEqual([])
+})
+
+test('a change of machines keeps the stored texts of charts', async () => {
+  vi.stubEnv('CHART_KEY', 'stored')
+  await createCluster(
+    setup.operation,
+    declared({ charts: [{ ...web, values: { key: { fromEnv: 'CHART_KEY' } } }] }),
+  )
+  await (await planCluster(setup.operation, 'try')).settings.store()
+  vi.stubEnv('CHART_KEY', 'of another shell')
+
+  await applyCluster(setup.operation, 'try', { keepsCharts: true })
+
+  expect(await readInputs(setup.operation.store, 'try')).toMatchObject({ $CHART_KEY: { text: 'stored' } })
+})
+
+test('a missing Helm stops a new cluster, but not the repair of one whose API is down', async () => {
+  await createCluster(setup.operation, declared({ charts: [web] }))
+  setup.cloud.before = () => Promise.reject(new Error('the first step began'))
+  await expect(applyCluster(setup.operation, 'try')).rejects.toThrow('there is no Helm')
+
+  setup.cloud.inventory.volumes.push({ id: 'a-main', seat: 'a', etcd: 'main', zone: 'a', sizeGib: 1 })
+
+  await expect(applyCluster(setup.operation, 'try')).rejects.toThrow('the first step began')
 })

@@ -17,6 +17,8 @@ import { readReferences } from '../settings/inputs.ts'
 const answerTimeoutMs = 10_000
 
 export interface PlannedCharts extends ChartsPlan {
+  /** The API did not answer, so there is a step for every declared chart. */
+  isBlind?: boolean
   /** With the texts that the plan has read. A new cluster gets its endpoint only after the plan. */
   resolve(endpoint: Inventory['endpoint']): ResolvedChart[]
 }
@@ -28,16 +30,11 @@ export interface PlannedCharts extends ChartsPlan {
 export async function planCharts(
   operation: Operation,
   declaration: Declaration,
-  {
-    endpoint,
-    isCreated,
-    errorsOnly,
-  }: { endpoint: Inventory['endpoint']; isCreated: boolean; errorsOnly: boolean },
+  { endpoint, isCreated }: { endpoint: Inventory['endpoint']; isCreated: boolean },
 ): Promise<PlannedCharts> {
   const cluster = declaration.cluster.metadata.name
   const { resolve, problems } = await readCharts(operation, declaration)
   const wanted = resolve(endpoint).map((one) => one.wanted)
-  if (errorsOnly) return { first: [], last: [], problems, resolve }
   if (!isCreated) {
     const plan = planReleases(wanted, [])
     return {
@@ -68,7 +65,7 @@ export async function planCharts(
       `the releases are unknown, because the API does not answer: ${messageOf(error).split('\n')[0]}`,
       'Charts are installed or upgraded where necessary once it does. None is removed.',
     )
-    return { ...blind, problems: [...blind.problems, unknown] }
+    return { ...blind, isBlind: true, problems: [...blind.problems, unknown] }
   })
   return { ...plan, problems: [...problems, ...plan.problems], resolve }
 }
