@@ -31,7 +31,7 @@ export interface ComponentChange {
 }
 
 /** Files that are made for the apiserver. */
-const folder = '/etc/kubernetes/holdfast-settings'
+export const componentFolder = '/etc/kubernetes/holdfast-settings'
 
 const valueIn = (args: readonly Arg[], name: string): string | undefined =>
   args.findLast((one) => one.name === name)?.value
@@ -117,15 +117,15 @@ function forApiserver(
   return {
     args: [
       ...admissionPlugins(base.args, extra),
-      ...made.map(([name, file]) => ({ name, value: `${folder}/${file}` })),
+      ...made.map(([name, file]) => ({ name, value: `${componentFolder}/${file}` })),
       ...log.map(([name, value]) => ({ name, value })),
     ],
     volumes: [
-      ...(made.length > 0 ? [mountOf('holdfast-settings', folder, 'DirectoryOrCreate')] : []),
+      ...(made.length > 0 ? [mountOf('holdfast-settings', componentFolder, 'DirectoryOrCreate')] : []),
       ...(needsLog ? [mountOf('holdfast-audit', auditFolder, 'DirectoryOrCreate', false)] : []),
     ],
     files: made.map(([, file, value]) => ({
-      path: `${folder}/${file}`,
+      path: `${componentFolder}/${file}`,
       content: `${JSON.stringify(value, null, 2)}\n`,
       mode: 0o600,
     })),

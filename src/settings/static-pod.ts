@@ -32,7 +32,7 @@ export function flagsAndMounts({ spec }: StaticPod): Pick<Undeclared, 'args' | '
 }
 
 /** kubelet would replace `$(NAME)`, and it turns `$$` into `$`. */
-const literal = (text: string): string => text.replaceAll('$', () => '$$')
+export const literal = (text: string): string => text.replaceAll('$', () => '$$')
 
 /** A volume replaces the mount at its path, and one with its name. Pure. */
 export function changePod<Pod extends StaticPod>(
