@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { CLUSTER_SETTINGS, settingsIn } from '../../spec/settings/types.ts'
 import type { ClusterSpec, Role } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
 import { keys } from '../../store/keys.ts'
@@ -26,14 +27,16 @@ export const readWishes = async (
   destination: (await store.get(keys.backupDestination(cluster.metadata.name)))?.value,
 })
 
-/** Workers learn neither how to log in to hosts nor where backups go. Other operators' keys stay. Pure. */
+/** Workers learn neither how to log in to hosts, nor where backups go, nor the masters' settings. Other operators' keys stay. Pure. */
 export function settingsFor(
   { cluster, agentSha256, backupKey, destination }: Wishes,
   { name, internalIp, role }: { name: string; internalIp: string; role: Role },
   facts: ReadonlyMap<string, Pick<HostFacts, 'settings'>>,
 ): AgentSettings {
   const present = [...facts.values()].flatMap(({ settings }) => settings ?? [])
-  const { hosts: _hosts, backups: _backups, balancer: _balancer, ...spec } = cluster.spec
+  const { hosts: _hosts, backups: _backups, balancer: _balancer, ...open } = cluster.spec
+  const { extraArgs: _flags, ...etcd } = open.etcd
+  const spec = { ...open, ...Object.fromEntries(CLUSTER_SETTINGS.map((name) => [name, undefined])), etcd }
   const backupKeys = [
     ...new Set([...present.flatMap((one) => one.backupKeys), ...(backupKey ? [backupKey] : [])]),
   ]
@@ -54,7 +57,9 @@ export function isSameSettings(one: AgentSettings, other: AgentSettings | undefi
   const essence = (settings: AgentSettings): unknown => {
     const { metadata, spec } = clusterIn(settings)
     const hosts = spec.hosts?.map(({ name, role }) => `${name} ${role}`).sort()
-    const declaration = [metadata, spec.networking, spec.addons, spec.backups, spec.balancer, hosts]
+    // Backups and `adopt` take the declared settings from here.
+    const declared = [settingsIn(spec, CLUSTER_SETTINGS), spec.etcd.extraArgs]
+    const declaration = [metadata, spec.networking, spec.addons, spec.backups, spec.balancer, hosts, declared]
     return JSON.parse(JSON.stringify({ ...settings, declaration }))
   }
   return other !== undefined && isDeepStrictEqual(essence(one), essence(other))

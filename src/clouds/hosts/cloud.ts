@@ -18,6 +18,7 @@ import { readWishes } from './agent-settings.ts'
 import { balancerProblems } from './checks/check-balancer.ts'
 import { examineNewcomers, type HostsLook, lookAtHosts, takeoverProblems } from './checks/check-hosts.ts'
 import { refusals } from './checks/refusals.ts'
+import { settingsProblems } from './checks/settings-problems.ts'
 import { type Access, type AccessOptions, openAccess } from './connect/access.ts'
 import { type Agents, openAgents } from './connect/agents.ts'
 import { withOperatorLock } from './connect/operator-lock.ts'
@@ -27,6 +28,7 @@ import { kubeadmControlPlane } from './control-plane.ts'
 import { backupsOfHosts } from './etcd/backups.ts'
 import { manifestsFolder } from './paths.ts'
 import { planHosts, withAgents } from './plan.ts'
+import { withSettings } from './plan-settings.ts'
 import { changeHosts } from './steps/change-hosts.ts'
 import type { StepContext } from './steps/step-context.ts'
 import { unsupported, upgradePlan } from './steps/upgrade.ts'
@@ -90,8 +92,9 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
   })
 
   async function planOf(
-    cluster: ClusterSpec,
+    declaration: Declaration,
   ): Promise<{ look: HostsLook; steps: ConvertStep[]; problems: Problem[] }> {
+    const { cluster } = declaration
     const { kubernetesVersion: wanted, hosts = [] } = cluster.spec
     const looking = looks.get(cluster) ?? lookAtHosts(access(cluster), hosts)
     looks.set(cluster, looking)
@@ -100,8 +103,12 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
     const upgrade = seen ? await upgradePlan(access(cluster), seen, wanted) : { steps: [], problems: [] }
     const steps = [
       ...planUncordonHosts(seen?.nodes ?? [], upgrade.steps),
-      ...upgrade.steps,
-      ...planHosts(cluster, seen, facts),
+      ...withSettings(
+        { upgrade: upgrade.steps, others: planHosts(cluster, seen, facts) },
+        declaration,
+        seen,
+        facts,
+      ),
     ]
     const before = (await declared(cluster.metadata.name))?.cluster.spec.kubernetesVersion
     // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
@@ -139,15 +146,17 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
         report,
       })
     },
-    async check({ cluster }) {
+    async check(declaration) {
+      const { cluster } = declaration
       if (!cluster.spec.hosts) return [noHosts]
-      const { look, steps, problems } = await planOf(cluster)
+      const { look, steps, problems } = await planOf(declaration)
       const { seen, unreachable } = look
       const severity = seen ? 'warning' : 'error'
       return [
         ...[...unreachable].map(([path, message]): Problem => ({ severity, path, message })),
         ...(seen ? await refusals(access(cluster), cluster, seen, steps) : []),
         ...problems,
+        ...(await settingsProblems(access(cluster), cluster, look, steps)),
         ...takeoverProblems(cluster, look),
         ...(await examineNewcomers(access(cluster), cluster, look, steps)),
         ...(steps.some(({ action }) => action === 'install-programs')
@@ -167,7 +176,7 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
         volumes: [],
       }
     },
-    plan: async (_, _steps, { cluster }) => (await planOf(cluster)).steps,
+    plan: async (_, _steps, declaration) => (await planOf(declaration)).steps,
     async planDeletion(cluster) {
       if ((await mastersOf(cluster)).length === 0) return []
       throw new HoldfastError(

@@ -64,3 +64,16 @@ export const frozenNetwork = {
 } as const
 export const guardFile = unitFile('kubelet.service.d/20-holdfast-etcd.conf')
 export const endpointDropIn = unitFile('kubelet.service.d/25-holdfast-endpoint.conf')
+
+/** The fingerprint of the declared settings that this host has. */
+export const fingerprintFile = `${stateFolder}/settings-fingerprint.json`
+/** The files that they consist of, and the texts of their references. */
+export const appliedFile = `${stateFolder}/settings-applied.json`
+/** Exists while they change, and has what is needed to take the change back. */
+export const settingsJournal = `${stateFolder}/settings-journal.json`
+/** What they have changed in a master's manifests. */
+export const editsFile = inKubernetes('holdfast-edits.json')
+/** The same from the master whose manifests this one has got, until it gets its own settings. */
+export const inheritedEditsFile = inKubernetes('holdfast-edits-inherited.json')
+export const kubeletFlagsFile = unitFile('kubelet.service.d/zz-holdfast-settings.conf')
+export const containerdConfigFile = '/etc/containerd/config.toml'

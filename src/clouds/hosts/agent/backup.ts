@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { readFile, statfs } from 'node:fs/promises'
 import { networkInterfaces } from 'node:os'
 import { readIfThere } from '../../../agent/files.ts'
@@ -12,6 +13,7 @@ import type { BackupStore } from '../../../backups/store.ts'
 import { recordBoundGroup } from '../../../controlplane/administrators.ts'
 import { fromKubeconfig } from '../../../controlplane/api.ts'
 import { localHost } from '../../../exec/local.ts'
+import { inputsFormat } from '../../../settings/record.ts'
 import { keys } from '../../../store/keys.ts'
 import { openMemoryStore } from '../../../store/memory.ts'
 import type { StateStore } from '../../../store/store.ts'
@@ -22,10 +24,18 @@ import { certificateIn, namesIn } from '../look/certificates.ts'
 import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.ts'
 import { clusterKeys, listNeeded, needsOf, planCopies } from '../manifests/needed-files.ts'
 import { flagIn, hostIn, versionIn } from '../manifests/static-pod.ts'
-import { backupsFolder, inKubernetes, settingsFile, stateFolder } from '../paths.ts'
+import {
+  backupsFolder,
+  editsFile,
+  inheritedEditsFile,
+  inKubernetes,
+  settingsFile,
+  stateFolder,
+} from '../paths.ts'
 import { type AgentSettings, clusterIn } from '../settings.ts'
 import { clusterUuid, copyEtcdTools, generationOf, ownMember, ownUrl } from './etcd.ts'
 import { ownSettings, readFiles } from './files.ts'
+import { readApplied } from './settings-draft.ts'
 import { ownManifests } from './static-pods.ts'
 
 export interface BackupQuestion {
@@ -50,6 +60,7 @@ async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<B
   await store.put(keys.masterFiles(cluster), masterFilesFormat.write(await readMasterFiles(settings.node)))
   if (settings.destination) await store.put(keys.backupDestination(cluster), settings.destination)
   await recordAdministrators(store, cluster)
+  await recordInputs(store, cluster)
   const keeper = {
     backups,
     store,
@@ -83,6 +94,13 @@ async function recordAdministrators(store: StateStore, cluster: string): Promise
   api?.close()
 }
 
+/** With the texts of references, `restore` needs neither their files nor their variables. */
+async function recordInputs(store: StateStore, cluster: string): Promise<void> {
+  const inputs = Object.entries((await readApplied()).texts).map(([key, text]) => [key, { text, version: 0 }])
+  if (inputs.length > 0)
+    await store.put(keys.inputs(cluster), inputsFormat.write({ inputs: Object.fromEntries(inputs) }))
+}
+
 function withDestination(own: BackupStore, { destination }: AgentSettings): BackupStore {
   if (destination === undefined) return own
   const credentials = (): Promise<never> => Promise.reject(new Error('the destination has no access key'))
@@ -107,6 +125,7 @@ async function readMasterFiles(name: string): Promise<MasterFiles> {
   const own = { name, files: await listNeeded(localHost(), needs) }
   const { copies } = planCopies(needs, own, { name, files: new Map() }, [])
   const served = certificateIn(await readIfThere(inKubernetes('pki/apiserver.crt')))
+  const edits = await readFiles({ paths: [inheritedEditsFile, editsFile].filter(existsSync).slice(0, 1) })
   return {
     name,
     address: hostIn(flagIn(pods, 'etcd', 'initial-advertise-peer-urls')),
@@ -115,6 +134,9 @@ async function readMasterFiles(name: string): Promise<MasterFiles> {
     ),
     pods,
     certificateNames: served ? namesIn(served) : [],
-    files: await readFiles({ paths: [...clusterKeys, ...copies] }),
+    files: [
+      ...(await readFiles({ paths: [...clusterKeys, ...copies] })),
+      ...edits.map((file) => ({ ...file, path: inheritedEditsFile })),
+    ],
   }
 }

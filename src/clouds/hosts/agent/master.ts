@@ -4,6 +4,7 @@ import { command } from '../../../agent/command.ts'
 import { writeDurably, writeIfChanged } from '../../../agent/files.ts'
 import { apiserverFolder } from '../../../controlplane/apiserver-files.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
+import { componentFolder } from '../../../settings/component.ts'
 import { makeFolder } from '../../../system/files.ts'
 import { nodeConfiguration } from '../look/cluster-configuration.ts'
 import type { CarriedFile } from '../manifests/master-files.ts'
@@ -128,7 +129,13 @@ export async function forgetMaster({ keepsData }: { keepsData: boolean }): Promi
   // A folder goes only if it is empty.
   for (const path of [...files.toSorted().reverse(), paths.inKubernetes('pki/etcd')])
     await rm(path, { force: true }).catch(() => rmdir(path).catch(() => {}))
-  for (const path of [paths.originalFolder, paths.copiedList, paths.kubeadmFile])
+  for (const path of [
+    componentFolder,
+    paths.editsFile,
+    paths.originalFolder,
+    paths.copiedList,
+    paths.kubeadmFile,
+  ])
     await rm(path, { recursive: true, force: true })
   for (const file of masterFiles) await moveIfThere(workersOwn(file), file)
   await command('systemctl', ['daemon-reload'])

@@ -19,6 +19,7 @@ import {
   snapshotData,
   stopControlPlane,
 } from './recovery.ts'
+import { applySettings, forgetSettings, takeBackSettings } from './settings.ts'
 
 /** The task of a killed command goes on to its end, and that of the next one waits for it. */
 const alone =
@@ -43,6 +44,9 @@ export const tasks = {
   'end-apiserver': alone(endApiserver),
   'forget-master': alone(forgetMaster),
   'freeze-pod-network': alone(freezePodNetwork),
+  'apply-settings': alone(applySettings),
+  'take-back-settings': alone(takeBackSettings),
+  'forget-settings': alone(forgetSettings),
   'follow-marks': followMarks,
   'move-pods': alone(movePods),
   backup: takeBackup,

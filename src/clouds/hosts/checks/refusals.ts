@@ -89,7 +89,7 @@ export async function refusals(
       ? [...bindingProblems(seen), ...portProblems(seen, wanted, spec.balancer)]
       : []),
     ...kubeletProxyProblems(seen),
-    ...(model || scope.upgraded.length > 0 ? copiedManifests(seen) : []),
+    ...(model || nodesIn(steps, 'upgrade-node', 'configure-host').length > 0 ? copiedManifests(seen) : []),
     ...(model
       ? [
           ...hostSpecificProblems(seen),

@@ -76,8 +76,9 @@ export function parseClusterConfiguration(text: string | undefined): ClusterConf
   )
 }
 
+/** kubeadm reads YAML 1.1, in which `on` and `no` need quotes. */
 export const writeClusterConfiguration = (configuration: ClusterConfiguration): string =>
-  stringify(configuration, { lineWidth: 0 })
+  stringify(configuration, { lineWidth: 0, version: '1.1', aliasDuplicateObjects: false })
 
 /**
  * What changes when a cluster gets several masters: one endpoint, certificates with the names of all masters, and members

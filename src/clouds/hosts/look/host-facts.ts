@@ -3,6 +3,8 @@ import { parseJson } from '../../../common/format.ts'
 import { isObject } from '../../../common/shape.ts'
 import type { Host } from '../../../exec/host.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
+import type { Fingerprint } from '../../../spec/settings/of-group.ts'
+import { fingerprintFormat } from '../applied-settings.ts'
 import { parsePrinted, printing } from '../connect/read-files.ts'
 import { dataFolderIn, imageIn, type Manifests, manifestsIn } from '../manifests/static-pod.ts'
 import { noProxyIn } from '../no-proxy.ts'
@@ -61,6 +63,10 @@ export interface HostFacts {
   /** The agent's files are there, in whatever version. */
   hasAgentFiles: boolean
   settings?: AgentSettings | undefined
+  /** Of the declared settings that it has. */
+  fingerprint?: Fingerprint | undefined
+  /** These are changing, or their change was interrupted. */
+  isConfiguring: boolean
   /** What its agent waits for; undefined if none runs. */
   waiting?: Record<string, unknown> | undefined
 }
@@ -71,7 +77,7 @@ export const kubeconfigs = ['admin.conf', 'super-admin.conf', 'kubelet.conf'] as
 const wholeFiles = [
   ...masterManifests.flatMap(paths.manifestPlaces),
   ...[paths.copiedList, paths.guardFile, paths.settingsFile, paths.installedFile, paths.statusFile],
-  ...[paths.balancerConfig, paths.gatewayConfig, '/etc/hosts'],
+  ...[paths.balancerConfig, paths.gatewayConfig, paths.fingerprintFile, '/etc/hosts'],
 ]
 
 /** Private keys and the password of a proxy stay on the host. */
@@ -85,6 +91,7 @@ text ports "$(ss -Hltn | awk '{ print $4 }')"
 text cni "$(ls /etc/cni/net.d 2>/dev/null)"
 text proxy "$(cat /proc/$(systemctl show --property=MainPID --value kubelet)/environ 2>/dev/null | tr '\\0' '\\n' | sed -n '/^no_proxy=/Ip;s/^\\(https_proxy=\\)..*/\\1set/Ip')"
 text kubeadm "$(command -v kubeadm)"
+text configuring "$(ls ${paths.settingsJournal} 2>/dev/null)"
 text stopped "$(ls ${stoppedFolder} 2>/dev/null)"
 for unit in ${paths.balancerUnit} ${paths.gatewayUnit} ${paths.agentUnit}; do text $unit "$(systemctl is-active $unit)"; done
 text backups "$(find ${paths.backupsFolder} -name '*.json' -exec stat -c %Y {} + 2>/dev/null)"
@@ -121,6 +128,7 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
   const isGuarded = said.get(paths.guardFile)?.includes(`[ -d ${dataFolderIn(pods)}/member ]`) ?? false
   const [settings, status] = [said.get(paths.settingsFile), whileActive(paths.agentUnit, paths.statusFile)]
   const waiting = parseJson(status || '{}')
+  const applied = said.get(paths.fingerprintFile)
   return {
     nodeName: files.includes('kubelet.conf')
       ? /^CN=system:node:(.+)$/m.exec(kubelet?.subject ?? '')?.[1]
@@ -166,6 +174,10 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
       settings === undefined
         ? undefined
         : settingsFormat.tryParse(settings, `${paths.settingsFile} on ${host}`),
+    fingerprint: applied
+      ? fingerprintFormat.parse(applied, `${paths.fingerprintFile} on ${host}`).fingerprint
+      : undefined,
+    isConfiguring: said.has('configuring'),
     waiting: status !== undefined && isObject(waiting) ? waiting : undefined,
   }
 }

@@ -21,6 +21,7 @@ import { chooseEndpoint, urlOf } from './endpoint-choice.ts'
 import { addressesOf, type HostFacts, readHostFacts } from './host-facts.ts'
 import { addressIn } from './hosts-file.ts'
 import { addressOfType, listNodes, marksOf, type NodeObject, nameOf, whyNotReady } from './nodes.ts'
+import { type RecordedSettings, recordedFormat, recordedKey } from './recorded-settings.ts'
 
 /** A cluster that kubeadm made, seen over SSH. */
 export interface SeenCluster extends HostsCluster {
@@ -31,6 +32,8 @@ export interface SeenCluster extends HostsCluster {
   server: string
   /** The data of kubeadm's ConfigMaps that lead nodes to the API. */
   configMaps: Record<'cluster-info' | 'kube-proxy', Record<string, string>>
+  /** The declared settings in kubeadm's ConfigMaps. */
+  recorded?: RecordedSettings
   etcd: EtcdView
   facts: ReadonlyMap<string, HostFacts>
 }
@@ -77,11 +80,13 @@ export async function lookAtCluster(lookout: Lookout): Promise<SeenCluster> {
     }),
   )
   const hosts = objects.map((object, at) => ({ object, answer: answers[at] ?? '' }))
-  return describeCluster(
+  const recorded = kubeadm[recordedKey]
+  const seen = describeCluster(
     lookout.cluster,
     { configuration, configMaps: { 'cluster-info': info, 'kube-proxy': proxy }, etcd: await viewing },
     hosts,
   )
+  return recorded ? { ...seen, recorded: recordedFormat.parse(recorded, 'kubeadm-config') } : seen
 }
 
 const externalEtcd = (): HoldfastError =>

@@ -12,7 +12,14 @@ export type Component = (typeof masterManifests)[number]
 /** The text of a master's manifests. */
 export type Manifests = Partial<Record<Component, string>>
 
-export interface Probe extends Partial<Record<'httpGet' | 'tcpSocket', { host?: string }>> {
+interface ProbeTarget {
+  host?: string
+  port?: number | string
+  path?: string
+  scheme?: string
+}
+
+export interface Probe extends Partial<Record<'httpGet' | 'tcpSocket', ProbeTarget>> {
   failureThreshold?: number
   periodSeconds?: number
 }
@@ -24,7 +31,7 @@ export interface Container extends Partial<Record<(typeof probes)[number], Probe
   args?: unknown[]
   env?: { name: string; value?: string }[]
   volumeMounts?: { name: string; mountPath: string; subPath?: string; readOnly?: boolean }[]
-  ports?: unknown
+  ports?: { name?: string; containerPort?: number }[]
 }
 
 export interface StaticPod {
@@ -75,6 +82,16 @@ export const flagIn = (manifests: Manifests, component: Component, name: string)
 
 export const apiPortIn = (manifests: Manifests): number =>
   Number(flagIn(manifests, 'kube-apiserver', 'secure-port') ?? ports.apiserver)
+
+/** Where kubelet asks whether a component is ready, or else alive. */
+export function probeUrlIn(manifest: string, component: Component): string | undefined {
+  const { readinessProbe, livenessProbe, ports: named } = mainContainer(parsePod(manifest), component)
+  const target = readinessProbe?.httpGet ?? livenessProbe?.httpGet
+  if (!target) return undefined
+  const { scheme = 'http', host = '127.0.0.1', port, path = '/' } = target
+  const number = named?.find(({ name }) => name === port)?.containerPort ?? port
+  return `${scheme.toLowerCase()}://${host.includes(':') ? `[${host}]` : host}:${number}${path}`
+}
 
 /** As in etcd, 0 means the default, and a negative number no limit. */
 export function quotaIn(manifests: Manifests): number {

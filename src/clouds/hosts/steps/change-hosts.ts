@@ -3,10 +3,12 @@ import { checkBalancers } from '../checks/check-balancer.ts'
 import { foundCluster, installPrograms, joinHosts } from './create-cluster.ts'
 import { uncordonHosts } from './drain.ts'
 import { nameEndpoints, useEndpoint } from './endpoint.ts'
+import { configureKubeProxy } from './kube-proxy.ts'
 import { certifyMasters, prepareMasters, renewCertificates, startMasters } from './masters.ts'
 import { addMembers, compareData, guardEtcd } from './members.ts'
 import { removeHosts } from './remove-host.ts'
 import { retireMasters } from './retire-master.ts'
+import { configureHosts, recordSettings } from './settings.ts'
 import { copyAgents, startAgents } from './start-agents.ts'
 import type { StepContext } from './step-context.ts'
 import { restoreEndpoint, restoreHosts, undoMasters } from './undo.ts'
@@ -32,6 +34,9 @@ const steps: Record<
   'check-balancer': checkBalancers,
   'compare-members': compareData,
   'upgrade-node': upgradeNodes,
+  'configure-host': configureHosts,
+  'record-settings': recordSettings,
+  'configure-kube-proxy': configureKubeProxy,
   'remove-host': removeHosts,
   'uncordon-hosts': uncordonHosts,
   'copy-agent': copyAgents,

@@ -24,7 +24,7 @@ import { startGateway, stopGateway } from './gateway.ts'
 import { forgetsReadiness, pointKubelet, restartKubelet } from './kubelet.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext } from './step-context.ts'
 
-const kubeProxyOn = (node: string): string =>
+export const kubeProxyOn = (node: string): string =>
   `/api/v1/namespaces/kube-system/pods?${new URLSearchParams({ labelSelector: 'k8s-app=kube-proxy', fieldSelector: `spec.nodeName=${node}` })}`
 
 /** kube-proxy has a copy of the hosts file from the time of its start. Its rules stay while it restarts. */

@@ -34,7 +34,7 @@ export const forgetsReadiness = ({ notReady, versions }: HostNode): boolean =>
  * Waits until such pods are ready again, so that a Service does not lose its pods on several nodes at once. A pod may also
  * fail for other reasons, so the wait ends without an error.
  */
-async function keepingPodsReady(
+export async function keepingPodsReady(
   context: StepContext,
   { node }: ConnectedNode,
   restart: () => Promise<unknown>,

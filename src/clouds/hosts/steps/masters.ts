@@ -9,6 +9,8 @@ import { markNode, type NodeObject, nodePath, whyNotReady } from '../look/nodes.
 import { clusterKeys, compareFiles, listNeeded, needsOf } from '../manifests/needed-files.ts'
 import { manifestsFor, masterHost } from '../manifests/new-manifests.ts'
 import { imageIn, type Manifests } from '../manifests/static-pod.ts'
+import { inheritedEditsFile } from '../paths.ts'
+import { editsFileOn } from '../plan-settings.ts'
 import { restartKubeProxy, routeApi } from './endpoint.ts'
 import { restartKubelet } from './kubelet.ts'
 import {
@@ -75,6 +77,13 @@ export async function followModel(
     await agents.run(host, 'write-files', {
       files: await agents.run(model.host, 'read-files', { paths: copies }),
     })
+  const edits = editsFileOn(seen.facts.get(source.name))
+  if (edits) {
+    const files = await agents.run(model.host, 'read-files', { paths: [edits] })
+    await agents.run(host, 'write-files', {
+      files: files.map((file) => ({ ...file, path: inheritedEditsFile })),
+    })
+  }
   return manifestsFor(source, masterHost(seen, node), initialCluster)
 }
 

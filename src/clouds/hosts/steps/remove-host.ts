@@ -34,6 +34,7 @@ export async function removeHosts(context: StepContext, names: readonly string[]
         address: undefined,
         isReleased: true,
       })
+      if (seen.facts.get(name)?.fingerprint) await context.agents.run(host, 'forget-settings')
       await removeAgent(context, host)
       await host.run(['sh', '-c', resetScript, 'sh', context.cluster.spec.networking.serviceCidr], {
         timeoutMs: resetTimeoutMs,

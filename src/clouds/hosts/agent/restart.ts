@@ -1,0 +1,121 @@
+import { readFile } from 'node:fs/promises'
+import { isIPv4 } from 'node:net'
+import { command } from '../../../agent/command.ts'
+import { isHealthy } from '../../../agent/node/own-health.ts'
+import { kubeletHealthUrl, whyCrashing } from '../../../agent/settings/first-start.ts'
+import { lastWordsOfPod, lastWordsOfUnit, runsOf, whyNotStarted } from '../../../agent/settings/last-words.ts'
+import { readinessPath } from '../../../balancer/render.ts'
+import { messageOf } from '../../../common/errors.ts'
+import { until } from '../../../common/until.ts'
+import { kubeApi } from '../../../controlplane/api.ts'
+import { parseKubeconfig } from '../../../pki/kubeconfig.ts'
+import { apiPortIn, type Component, flagIn, probeUrlIn } from '../manifests/static-pod.ts'
+import { inKubernetes } from '../paths.ts'
+import { endPod, ownManifests, processOf, writeManifest } from './static-pods.ts'
+
+/** Restarts this host's components, and waits until they work. */
+
+const patience = { timeoutMs: 4 * 60_000, everyMs: 500 }
+/** Some components answer before they have read all of their settings. Load balancers notice an apiserver in this time. */
+const settleMs = 6_000
+/** kubelet has started a static pod by then, unless something is in the way. */
+const startsWithinMs = 45_000
+
+interface Watched {
+  name: string
+  pid(): Promise<number | undefined> | number | undefined
+  /** Undefined if it is healthy. */
+  fault(): Promise<string | undefined>
+  /** Its words, once waiting is of no use. */
+  crash(isLast: boolean): Promise<string | undefined>
+}
+
+/** @throws Error with the component's own words */
+async function untilWorking({ name, pid, fault, crash }: Watched): Promise<void> {
+  let healthy: { pid: number; sinceMs: number } | undefined
+  await until(async (isLast) => {
+    const now = await pid()
+    const why = now === undefined ? 'it does not run' : await fault()
+    if (now !== undefined && why === undefined) {
+      if (healthy?.pid !== now) healthy = { pid: now, sinceMs: performance.now() }
+      return isLast || performance.now() - healthy.sinceMs >= settleMs
+    }
+    healthy = undefined
+    const words = await crash(isLast).catch(() => undefined)
+    if (words ?? isLast) throw new Error(`${name} does not work: ${words ?? why}`)
+    return false
+  }, patience)
+}
+
+const faultAt = async (url: string | undefined): Promise<string | undefined> =>
+  url === undefined || (await isHealthy(url)) ? undefined : `${url} does not report that it is healthy`
+
+/** Not at the master's own address, where another apiserver would answer. */
+function ownApiserver(): string {
+  const pods = ownManifests()
+  const bound = flagIn(pods, 'kube-apiserver', 'bind-address') ?? ''
+  return `https://${isIPv4(bound) && bound !== '0.0.0.0' ? bound : '127.0.0.1'}:${apiPortIn(pods)}`
+}
+
+/** An apiserver may be ready and yet refuse its administrators, who could then not repair it. */
+async function apiserverFault(): Promise<string | undefined> {
+  const file = inKubernetes('admin.conf')
+  const { ca = '', cert = '', key = '' } = parseKubeconfig(await readFile(file, 'utf8'), file)
+  const api = kubeApi({ server: ownApiserver(), serverName: 'kubernetes', ca, cert, key, timeoutMs: 5_000 })
+  try {
+    await api.rawGet(readinessPath)
+    await api.get('/api/v1/nodes?limit=1')
+    return undefined
+  } catch (error) {
+    return messageOf(error)
+  } finally {
+    api.close()
+  }
+}
+
+/** @param isTrial gives up as soon as it keeps ending. Otherwise its logs may still be those of a trial. */
+export async function replacePod(component: Component, manifest: string, isTrial: boolean): Promise<void> {
+  await endPod(component)
+  const old = await runsOf(component)
+  await writeManifest(component, manifest)
+  const beganMs = performance.now()
+  await untilWorking({
+    name: component,
+    pid: () => processOf(component),
+    fault: () =>
+      component === 'kube-apiserver' ? apiserverFault() : faultAt(probeUrlIn(manifest, component)),
+    async crash(isLast) {
+      if (!isTrial && !isLast) return undefined
+      const runs = await runsOf(component)
+      // With the same manifest, kubelet may go on counting the runs.
+      const count = runs ? runs.restarts - (runs.folder === old?.folder ? old.restarts : -1) : 0
+      if (!runs || count === 0)
+        return performance.now() - beganMs > startsWithinMs ? whyNotStarted(component) : undefined
+      if (count > 2) return whyCrashing(component)
+      return isLast && processOf(component) === undefined ? lastWordsOfPod(runs) : undefined
+    },
+  })
+}
+
+const kubeletProperty = async (name: string): Promise<number> =>
+  Number(await command('systemctl', ['show', '--value', `--property=${name}`, 'kubelet']))
+
+/** Containers keep running. */
+export async function restartKubelet(): Promise<void> {
+  // An administrator may have moved or closed the port.
+  const url = (await isHealthy(kubeletHealthUrl)) ? kubeletHealthUrl : undefined
+  await command('systemctl', ['daemon-reload'])
+  await command('systemctl', ['reset-failed', 'kubelet'])
+  await command('systemctl', ['restart', 'kubelet'])
+  const pid = async (): Promise<number | undefined> => (await kubeletProperty('MainPID')) || undefined
+  await untilWorking({
+    name: 'kubelet',
+    pid,
+    fault: () => faultAt(url),
+    // While it runs again, its last words are not the reason.
+    crash: async (isLast) =>
+      (isLast || (await kubeletProperty('NRestarts')) > 0) && (await pid()) === undefined
+        ? lastWordsOfUnit('kubelet.service')
+        : undefined,
+  })
+}

@@ -1,0 +1,170 @@
+import { existsSync } from 'node:fs'
+import { readdir } from 'node:fs/promises'
+import { command } from '../../../agent/command.ts'
+import { readIfThere } from '../../../agent/files.ts'
+import { type Format, jsonFormat } from '../../../common/format.ts'
+import { listOf, mapOf, number, object, string } from '../../../common/shape.ts'
+import { masterManifests } from '../../../plan/host-node.ts'
+import { type ComponentChange, componentFolder } from '../../../settings/component.ts'
+import { declaredKubeletFlags, kubeletFolder } from '../../../settings/kubelet.ts'
+import { type MachineFile, type MachineFiles, machineFiles } from '../../../settings/machine-files.ts'
+import type { SettingsRecord } from '../../../settings/record.ts'
+import type { Fingerprint } from '../../../spec/settings/of-group.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
+import { kubeletFlagsDropIn, withRegistriesFolder } from '../applied-settings.ts'
+import {
+  changeOf,
+  editManifest,
+  editsFormat,
+  type ManifestEdits,
+  withoutSettings,
+} from '../manifests/edit-manifest.ts'
+import {
+  type Component,
+  flagIn,
+  flagsOf,
+  type Manifests,
+  mainContainer,
+  mountsOf,
+  onHost,
+  parsePod,
+  versionIn,
+} from '../manifests/static-pod.ts'
+import * as paths from '../paths.ts'
+import { ownManifests } from './static-pods.ts'
+
+export interface SettingsQuestion {
+  record: SettingsRecord
+  fingerprint: Fingerprint | undefined
+  networking: ClusterSpec['spec']['networking']
+  /** Of the cluster, for an apiserver whose image does not tell. */
+  kubernetesVersion: string
+}
+
+/** What `configureMachine` was last given, and the texts that backups need. */
+export interface Applied {
+  files: MachineFiles
+  sysctls: Record<string, string>
+  texts: Record<string, string>
+}
+
+const fileList = listOf(object<MachineFile>({ path: string, content: string, mode: number }))
+
+export const appliedFormat: Format<Applied> = jsonFormat(
+  object<Applied>({
+    files: object<MachineFiles>({ plain: fileList, runtime: fileList, boot: fileList }),
+    sysctls: mapOf(string),
+    texts: mapOf(string),
+  }),
+)
+
+export const nothingApplied: Applied = { files: { plain: [], runtime: [], boot: [] }, sysctls: {}, texts: {} }
+
+export async function readApplied(): Promise<Applied> {
+  const text = await readIfThere(paths.appliedFile)
+  return text === undefined ? nothingApplied : appliedFormat.parse(text, paths.appliedFile)
+}
+
+/** Everything that new settings change on this host. */
+export interface Draft {
+  applied: Applied
+  edits: ManifestEdits
+  /** The files that are made for the apiserver. Undefined for one that it no longer needs. */
+  made: Record<string, string | undefined>
+  /** Of the components that restart. */
+  manifests: Manifests
+  restartsKubelet: boolean
+  containerdConfig: string | undefined
+}
+
+/** Changes nothing. */
+export async function draftSettings(question: SettingsQuestion): Promise<Draft> {
+  const { settings, texts } = question.record
+  const files = machineFiles(question.record, question.networking)
+  const flags = declaredKubeletFlags(settings)
+  if (Object.keys(flags).length > 0)
+    files.plain.push(kubeletFlagsDropIn(await command('systemctl', ['cat', 'kubelet']), flags))
+  const pods = await draftPods(question)
+  const made = pods.flatMap(({ change }) => change.files)
+  const old = (await readdir(componentFolder).catch(() => [])).map((name) => `${componentFolder}/${name}`)
+  const changed = await changedPaths((await readApplied()).files, [...Object.values(files).flat(), ...made])
+  const restarting = pods.filter(
+    (pod) => pod.text !== pod.present || changed.some((path) => reads(pod, path)),
+  )
+  // An apiserver only uses its own member, and would fail requests without it.
+  const withEtcd = restarting.some(({ component }) => component === 'etcd')
+  const ofKubelet = JSON.stringify([settings.kubelet, settings.kubeletExtraArgs])
+  const isOwnRuntime = settings.registries && existsSync('/opt/holdfast/bin/containerd')
+  const config = isOwnRuntime && (await readIfThere(paths.containerdConfigFile))
+  return {
+    applied: { files, sysctls: settings.sysctls ?? {}, texts },
+    edits: Object.fromEntries(pods.flatMap(({ component, edit }) => (edit ? [[component, edit]] : []))),
+    made: Object.fromEntries([
+      ...old.map((path) => [path, undefined]),
+      ...made.map(({ path, content }) => [path, content]),
+    ]),
+    manifests: Object.fromEntries(
+      pods
+        .filter((pod) => restarting.includes(pod) || (withEtcd && pod.component === 'kube-apiserver'))
+        .map(({ component, text }) => [component, text]),
+    ),
+    restartsKubelet: changed.some(
+      (path) =>
+        path === paths.kubeletFlagsFile ||
+        paths.isWithin(path, kubeletFolder) ||
+        ofKubelet.includes(JSON.stringify(path)),
+    ),
+    containerdConfig: config ? withRegistriesFolder(config) : undefined,
+  }
+}
+
+interface PodDraft extends ReturnType<typeof editManifest> {
+  component: Component
+  present: string
+  change: ComponentChange
+}
+
+async function draftPods({ record, kubernetesVersion }: SettingsQuestion): Promise<PodDraft[]> {
+  const pods = ownManifests()
+  const file = existsSync(paths.inheritedEditsFile) ? paths.inheritedEditsFile : paths.editsFile
+  const text = await readIfThere(file)
+  const edits = text === undefined ? {} : editsFormat.parse(text, file).manifests
+  const drafts: PodDraft[] = []
+  for (const component of masterManifests) {
+    const present = pods[component]
+    if (present === undefined) continue
+    const base = withoutSettings(present, component, edits[component])
+    const named = flagIn({ [component]: base }, component, 'authentication-config')
+    const path = named && hostPathIn(base, component, named)
+    const change = changeOf(base, component, record, {
+      kubernetesVersion: versionIn(pods) ?? kubernetesVersion,
+      authentication: path && (await readIfThere(path)),
+    })
+    drafts.push({ component, present, change, ...editManifest({ present, base }, component, change) })
+  }
+  return drafts
+}
+
+function hostPathIn(manifest: string, component: Component, inPod: string): string | undefined {
+  const pod = parsePod(manifest)
+  return onHost(inPod, mountsOf(pod, mainContainer(pod, component)))
+}
+
+/** Files that get another text, or that are taken back. */
+async function changedPaths(before: MachineFiles, after: readonly MachineFile[]): Promise<string[]> {
+  const changed = [...before.plain, ...before.runtime]
+    .map(({ path }) => path)
+    .filter((path) => !after.some((file) => file.path === path))
+  for (const { path, content } of after) if ((await readIfThere(path)) !== content) changed.push(path)
+  return changed
+}
+
+/** Whether a flag names the file, or a declared volume has it. The apiserver also verifies issuers and webhooks. */
+function reads({ component, text, change }: PodDraft, path: string): boolean {
+  const values = flagsOf(mainContainer(parsePod(text), component)).map(({ value }) => value)
+  return (
+    values.some((value) => value.startsWith('/') && hostPathIn(text, component, value) === path) ||
+    change.volumes.some(({ hostPath }) => paths.isWithin(path, paths.normalPath(hostPath))) ||
+    (component === 'kube-apiserver' && paths.isWithin(path, '/etc/ssl/certs'))
+  )
+}
