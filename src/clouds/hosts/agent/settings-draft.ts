@@ -16,7 +16,7 @@ import {
   changeOf,
   editManifest,
   editsFormat,
-  type ManifestEdits,
+  type MasterEdits,
   withoutSettings,
 } from '../manifests/edit-manifest.ts'
 import {
@@ -31,6 +31,7 @@ import {
   versionIn,
 } from '../manifests/static-pod.ts'
 import * as paths from '../paths.ts'
+import { copiedFiles } from './files.ts'
 import { ownManifests } from './static-pods.ts'
 
 export interface SettingsQuestion {
@@ -68,7 +69,9 @@ export async function readApplied(): Promise<Applied> {
 /** Everything that new settings change on this host. */
 export interface Draft {
   applied: Applied
-  edits: ManifestEdits
+  edits: MasterEdits | undefined
+  /** Declared files that came with another master's manifests. They are not this host's own, so they are never restored. */
+  inherited: string[]
   /** The files that are made for the apiserver. Undefined for one that it no longer needs. */
   made: Record<string, string | undefined>
   /** Of the components that restart. */
@@ -84,7 +87,10 @@ export async function draftSettings(question: SettingsQuestion): Promise<Draft> 
   const flags = declaredKubeletFlags(settings)
   if (Object.keys(flags).length > 0)
     files.plain.push(kubeletFlagsDropIn(await command('systemctl', ['cat', 'kubelet']), flags))
-  const pods = await draftPods(question)
+  const isInherited = existsSync(paths.inheritedEditsFile)
+  const former = await readEdits(isInherited ? paths.inheritedEditsFile : paths.editsFile)
+  const pods = await draftPods(question, former)
+  const edits = pods.flatMap(({ component, edit }) => (edit ? [[component, edit]] : []))
   const made = pods.flatMap(({ change }) => change.files)
   const old = (await readdir(componentFolder).catch(() => [])).map((name) => `${componentFolder}/${name}`)
   const changed = await changedPaths((await readApplied()).files, [...Object.values(files).flat(), ...made])
@@ -98,7 +104,11 @@ export async function draftSettings(question: SettingsQuestion): Promise<Draft> 
   const config = isOwnRuntime && (await readIfThere(paths.containerdConfigFile))
   return {
     applied: { files, sysctls: settings.sysctls ?? {}, texts },
-    edits: Object.fromEntries(pods.flatMap(({ component, edit }) => (edit ? [[component, edit]] : []))),
+    edits:
+      edits.length > 0
+        ? { manifests: Object.fromEntries(edits), files: (settings.files ?? []).map(({ path }) => path) }
+        : undefined,
+    inherited: isInherited ? (await copiedFiles()).filter((path) => former.files.includes(path)) : [],
     made: Object.fromEntries([
       ...old.map((path) => [path, undefined]),
       ...made.map(({ path, content }) => [path, content]),
@@ -124,11 +134,16 @@ interface PodDraft extends ReturnType<typeof editManifest> {
   change: ComponentChange
 }
 
-async function draftPods({ record, kubernetesVersion }: SettingsQuestion): Promise<PodDraft[]> {
-  const pods = ownManifests()
-  const file = existsSync(paths.inheritedEditsFile) ? paths.inheritedEditsFile : paths.editsFile
+async function readEdits(file: string): Promise<MasterEdits> {
   const text = await readIfThere(file)
-  const edits = text === undefined ? {} : editsFormat.parse(text, file).manifests
+  return text === undefined ? { manifests: {}, files: [] } : editsFormat.parse(text, file)
+}
+
+async function draftPods(
+  { record, kubernetesVersion }: SettingsQuestion,
+  { manifests: edits }: MasterEdits,
+): Promise<PodDraft[]> {
+  const pods = ownManifests()
   const drafts: PodDraft[] = []
   for (const component of masterManifests) {
     const present = pods[component]

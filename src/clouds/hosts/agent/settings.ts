@@ -108,6 +108,7 @@ async function carryOut(journal: Journal, draft: Draft, { fingerprint }: Setting
   // From here on, kubelet would read its new files if anything restarted it.
   if (draft.restartsKubelet) journal.units.push('kubelet')
   await save(journal)
+  for (const path of draft.inherited) await change(path, undefined)
   await configureMachine(draft.applied.files, draft.applied.sysctls)
   if (draft.restartsKubelet) await restartKubelet()
   const made = Object.entries(draft.made)
@@ -123,8 +124,7 @@ async function carryOut(journal: Journal, draft: Draft, { fingerprint }: Setting
     await replacePod(component, manifest, true)
   }
   for (const [path, text] of made) if (text === undefined) await change(path, undefined)
-  const hasEdits = Object.keys(draft.edits).length > 0
-  await change(paths.editsFile, hasEdits ? editsFormat.write({ manifests: draft.edits }) : undefined)
+  await change(paths.editsFile, draft.edits && editsFormat.write(draft.edits))
   await change(paths.inheritedEditsFile, undefined)
   await change(paths.appliedFile, fingerprint && appliedFormat.write(draft.applied))
   await change(paths.fingerprintFile, fingerprint && fingerprintFormat.write({ fingerprint }))
@@ -137,9 +137,11 @@ async function takeBack(): Promise<string[]> {
   const { files, manifests, units } = journalFormat.parse(text, paths.settingsJournal)
   const faults: string[] = []
   const attempt = (work: Promise<unknown>) => work.catch((error: unknown) => faults.push(messageOf(error)))
-  for (const [path, former] of Object.entries(files)) await place(path, former.text)
+  const record = files[paths.appliedFile]
+  if (record) await place(paths.appliedFile, record.text)
   const applied = await readApplied()
   await attempt(configureMachine(applied.files, applied.sysctls))
+  for (const [path, former] of Object.entries(files)) await place(path, former.text)
   if (units.includes('containerd')) await attempt(command('systemctl', ['restart', 'containerd']))
   if (units.includes('kubelet')) await attempt(restartKubelet())
   if (manifests.etcd) await attempt(endPod('kube-apiserver'))

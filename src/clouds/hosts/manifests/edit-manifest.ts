@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { stringify } from 'yaml'
 import { type Format, jsonFormat } from '../../../common/format.ts'
-import { mapOf, object, string } from '../../../common/shape.ts'
+import { listOf, mapOf, object, string } from '../../../common/shape.ts'
 import { type ComponentChange, type ComponentField, componentChange } from '../../../settings/component.ts'
 import type { SettingsRecord } from '../../../settings/record.ts'
 import { changePod, flagsAndMounts, type StaticPod } from '../../../settings/static-pod.ts'
@@ -26,8 +26,15 @@ export interface ManifestEdit {
 
 export type ManifestEdits = Partial<Record<Component, ManifestEdit>>
 
-export const editsFormat: Format<{ manifests: ManifestEdits }> = jsonFormat(
-  object<{ manifests: ManifestEdits }>({
+export interface MasterEdits {
+  manifests: ManifestEdits
+  /** The paths of the declared files. */
+  files: string[]
+}
+
+export const editsFormat: Format<MasterEdits> = jsonFormat(
+  object<MasterEdits>({
+    files: listOf(string),
     manifests: mapOf(object<ManifestEdit>({ before: string, after: string })),
   }),
 )
