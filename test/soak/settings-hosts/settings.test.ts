@@ -1,6 +1,7 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import { parse } from 'yaml'
 import { podSettings } from '../../../src/clouds/hosts/manifests/pod-settings.ts'
 import { masterManifests } from '../../../src/plan/host-node.ts'
 import { sh } from '../../e2e/support/administrator.ts'
@@ -37,26 +38,11 @@ async function declare(masters: string, settings: object, verb = 'replace'): Pro
   await bed.run([verb, '-f', file, ...(verb === 'create' ? ['--accept-new-host-keys'] : [])])
 }
 
-async function expectNoSteps(): Promise<void> {
-  expect(JSON.parse(await bed.run(['update', 'cluster', 'farm', '-o', 'json'])).steps).toEqual([])
-}
-
-const crashing = { 'audit-log-mode': 'nonsense' }
-/** It replaces a flag that the manifest has. */
-const first = { apiServer: { extraArgs: { 'audit-log-maxage': '7' } } }
-const many = {
-  ...first,
-  etcd: { extraArgs: { 'max-txn-ops': '256' } },
-  auditPolicy: { rules: [{ level: 'Request', resources: [{ group: '', resources: ['namespaces'] }] }] },
-  kubelet: { maxPods: 77 },
-  kubeProxy: { metricsBindAddress: '127.0.0.1:10333' },
-  sysctls: { 'net.ipv4.tcp_keepalive_time': '654' },
-  files: [{ path: '/etc/kubernetes/extra/word', content: { fromEnv: 'WORD' } }],
-  registries: [{ name: 'registry.test', mirrors: [{ url: 'http://127.0.0.1:5000' }] }],
-}
-
-test('a single master takes back a flag that crashes its apiserver', async () => {
-  await declare('a', {}, 'create')
+/** With `-t`, the first test that runs creates it. */
+async function ensureCluster(masters: string): Promise<void> {
+  if (target) return
+  bed.env = { TOKENS: 'rumpelstiltskin,miller,1' }
+  await declare(masters, {}, 'create')
   await bed.run(update)
   target = {
     ...targetIn(await host('a').host.readFile('/etc/kubernetes/admin.conf')),
@@ -65,6 +51,31 @@ test('a single master takes back a flag that crashes its apiserver', async () =>
   original = Object.fromEntries(
     await Promise.all(masterManifests.map(async (name) => [name, await manifest('a', name)])),
   )
+}
+
+async function expectNoSteps(): Promise<void> {
+  expect(JSON.parse(await bed.run(['update', 'cluster', 'farm', '-o', 'json'])).steps).toEqual([])
+}
+
+const crashing = { 'audit-log-mode': 'nonsense' }
+const tokens = '/etc/kubernetes/extra/tokens'
+const first = {
+  // The manifest has the first flag already.
+  apiServer: { extraArgs: { 'audit-log-maxage': '7', 'token-auth-file': tokens } },
+  files: [{ path: tokens, content: { fromEnv: 'TOKENS' } }],
+}
+const many = {
+  ...first,
+  etcd: { extraArgs: { 'max-txn-ops': '256' } },
+  auditPolicy: { rules: [{ level: 'Request', resources: [{ group: '', resources: ['namespaces'] }] }] },
+  kubelet: { maxPods: 77 },
+  kubeProxy: { metricsBindAddress: '127.0.0.1:10333' },
+  sysctls: { 'net.ipv4.tcp_keepalive_time': '654' },
+  registries: [{ name: 'registry.test', mirrors: [{ url: 'http://127.0.0.1:5000' }] }],
+}
+
+test('a single master takes back a flag that crashes its apiserver', async () => {
+  await ensureCluster('a')
   await declare('a', { apiServer: { extraArgs: crashing } })
 
   const { code, said } = await bed.start(update)
@@ -91,7 +102,23 @@ test('it does so too if the command and its task are killed', async () => {
   await get(target, '/api/v1/nodes')
 })
 
+test('a kubelet and a kube-proxy that crash get their former settings back', async () => {
+  await ensureCluster('a')
+  const proxy = parse((await configMap('kube-proxy'))['config.conf'] ?? '')
+
+  await declare('a', { kubelet: { cpuManagerPolicy: 'nonsense' } })
+  const ofKubelet = await bed.start(update)
+  await declare('a', { kubeProxy: { nodePortAddresses: ['nonsense'] } })
+  const ofProxy = await bed.start(update)
+
+  expect(ofKubelet.said).toMatch(/kubelet does not work: .*nonsense.*\n.*are back\./)
+  expect(ofProxy.said).toMatch(/kube-proxy on host-a does not work: .*nonsense.*\n.*are back\./)
+  expect(parse((await configMap('kube-proxy'))['config.conf'] ?? '')).toEqual(proxy)
+  expect(Object.keys(await configMap('kubeadm-config'))).toEqual(['ClusterConfiguration'])
+})
+
 test('new masters get the settings with the manifests of the first', async () => {
+  await ensureCluster('a')
   await declare('a', first)
   await bed.run(update)
 
@@ -102,7 +129,7 @@ test('new masters get the settings with the manifests of the first', async () =>
 })
 
 test('settings of several kinds take effect, and no request fails', async () => {
-  bed.env = { WORD: 'rumpelstiltskin' }
+  await ensureCluster('abc')
   await declare('abc', many)
   const containerd = await pidsOn('b', 'containerd')
   const scheduler = await manifest('b', 'kube-scheduler')
@@ -121,7 +148,7 @@ test('settings of several kinds take effect, and no request fails', async () => 
       grep -qa max-txn-ops=256 /proc/$(pidof etcd)/cmdline
       [ $(cat /proc/sys/net/ipv4/tcp_keepalive_time) = 654 ]
       ss -Hltn 'sport = :10333' | grep -q .
-      grep -q rumpelstiltskin /etc/kubernetes/extra/word
+      grep -q rumpelstiltskin ${tokens}
       grep -q 127.0.0.1:5000 /etc/containerd/certs.d/registry.test/hosts.toml
       [ $(grep -c rumpelstiltskin /etc/holdfast/host.json) = 0 ]`,
     )
@@ -177,10 +204,7 @@ test('removing the settings restores everything, also after kubeadm has written 
     expect(podSettings(text, 'kube-apiserver')).toEqual(
       podSettings(original['kube-apiserver'] ?? '', 'kube-apiserver'),
     )
-    await sh(
-      host(letter),
-      '[ ! -e /etc/kubernetes/extra/word ] && [ ! -e /etc/kubernetes/holdfast-settings ]',
-    )
+    await sh(host(letter), `[ ! -e ${tokens} ] && [ ! -e /etc/kubernetes/holdfast-settings ]`)
   }
   const kubeadm = await configMap('kubeadm-config')
   expect(Object.keys(kubeadm)).toEqual(['ClusterConfiguration'])
