@@ -212,3 +212,10 @@ test('removing the settings restores everything, also after kubeadm has written 
   expect(kubeadm['ClusterConfiguration']).not.toMatch(/max-txn-ops|holdfast-settings/)
   expect((await configMap('kube-proxy'))['config.conf']).not.toContain('10333')
 })
+
+test('the load balancers were told of each restart, and use every apiserver again', async () => {
+  for (const letter of 'abc') {
+    expect(await sh(host(letter), 'journalctl --no-pager --unit=holdfast-balancer')).toMatch(/enters drain/)
+    await sh(host(letter), '! systemctl is-active --quiet holdfast-drain-limit')
+  }
+})

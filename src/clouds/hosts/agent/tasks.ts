@@ -3,6 +3,7 @@ import { hostLockFile, withHostLock } from '../../../system/host-lock.ts'
 import { takeBackup } from './backup.ts'
 import { certify, renewCertificates, restoreCertificate } from './certificates.ts'
 import { followMarks, movePods } from './components.ts'
+import { drainApiserver, endDrain } from './drain-apiserver.ts'
 import { nameEndpoint, pointKubeconfigs } from './endpoint.ts'
 import { readFiles, writeFiles } from './files.ts'
 import { freezePodNetwork } from './freeze-network.ts'
@@ -47,6 +48,8 @@ export const tasks = {
   'apply-settings': alone(applySettings),
   'take-back-settings': alone(takeBackSettings),
   'forget-settings': alone(forgetSettings),
+  'drain-apiserver': drainApiserver,
+  'end-drain': endDrain,
   'follow-marks': followMarks,
   'move-pods': alone(movePods),
   backup: takeBackup,

@@ -1,6 +1,9 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { inBatches } from '../../../common/batches.ts'
 import { HoldfastError, messageOf } from '../../../common/errors.ts'
 import { untilClear } from '../../../common/until.ts'
-import { isMaster, masterManifests } from '../../../plan/host-node.ts'
+import { ownApiserver } from '../../../plan/api-route.ts'
+import { type HostNode, isMaster, masterManifests } from '../../../plan/host-node.ts'
 import {
   noSettings,
   readInputs,
@@ -21,7 +24,7 @@ import { groupOf, whyNotRestart } from '../plan-settings.ts'
 import { recordedData } from './kube-proxy.ts'
 import { keepingPodsReady } from './kubelet.ts'
 import { handOver } from './members.ts'
-import { connected, nodesNamed, type StepContext } from './step-context.ts'
+import { type ConnectedNode, connected, nodesNamed, type StepContext } from './step-context.ts'
 
 /** What the step `store-settings` has recorded for hosts of this role. */
 async function storedSettings(
@@ -50,8 +53,8 @@ export async function configureHosts(context: StepContext, names: readonly strin
     const fields = changedSettings(seen.facts.get(name)?.fingerprint, stored.fingerprint)
     const changes = (...some: string[]): boolean => some.some((field) => fields.includes(field))
     for (const one of nodesNamed(context, seen, [name])) {
-      if (changes('etcd') && seen.nodes.some((node) => node !== one.node && isMaster(node)))
-        await handOver(context, seen, one.node)
+      const hasPeers = isMaster(one.node) && seen.nodes.some((node) => node !== one.node && isMaster(node))
+      if (hasPeers && changes('etcd')) await handOver(context, seen, one.node)
       context.progress('its components restart if their settings change')
       const { networking } = context.cluster.spec
       const apply = () =>
@@ -61,9 +64,33 @@ export async function configureHosts(context: StepContext, names: readonly strin
           kubernetesVersion: seen.version,
         })
       const mayRestartKubelet = changes('kubelet', 'kubeletExtraArgs', 'featureGates', 'files')
-      await (mayRestartKubelet ? keepingPodsReady(context, one, apply) : apply())
+      const gently = hasPeers ? () => whileDrained(context, seen, one.node, apply) : apply
+      await (mayRestartKubelet ? keepingPodsReady(context, one, gently) : gently())
     }
   }
+}
+
+const hostsAtOnce = 8
+/** For the requests that the apiserver has already got. */
+const lastRequestsMs = 1_000
+
+/** A load balancer that cannot be told still notices by its own checks. */
+async function whileDrained(
+  context: StepContext,
+  { nodes }: SeenCluster,
+  master: HostNode,
+  action: () => Promise<unknown>,
+): Promise<void> {
+  const balancers = nodes.filter(({ targets, unreachable }) => targets.length > 0 && !unreachable)
+  const tell = (task: (one: ConnectedNode) => Promise<unknown>) =>
+    inBatches(balancers, hostsAtOnce, (node) =>
+      task(connected(context, node)).catch((error: unknown) => context.progress(messageOf(error))),
+    )
+  await tell(({ node, host }) =>
+    context.agents.run(host, 'drain-apiserver', { address: node === master ? ownApiserver : master.address }),
+  )
+  await sleep(lastRequestsMs)
+  await action().finally(() => tell(({ host }) => context.agents.run(host, 'end-drain')))
 }
 
 async function untilOthersWork(context: StepContext, name: string): Promise<SeenCluster> {
