@@ -137,7 +137,6 @@ test('settings of several kinds take effect, and no request fails', async () => 
 
   await bed.run(update)
 
-  await expectNoOutage()
   await expectNoSteps()
   for (const letter of 'abc') {
     const node = await get<{ status: { capacity: object } }>(target, `/api/v1/nodes/host-${letter}`)
@@ -156,6 +155,7 @@ test('settings of several kinds take effect, and no request fails', async () => 
   await sh(host('a'), `grep -q '"level":"Request"' /var/log/kubernetes/audit.log`)
   expect(await pidsOn('b', 'containerd')).toBe(containerd)
   expect(await manifest('b', 'kube-scheduler')).toBe(scheduler)
+  await expectNoOutage()
 })
 
 test('a flag that crashes the apiserver stops at the first master, and no request fails', async () => {
