@@ -84,7 +84,8 @@ export interface Draft {
 export async function draftSettings(question: SettingsQuestion): Promise<Draft> {
   const { settings, texts } = question.record
   const files = machineFiles(question.record, question.networking)
-  const flags = declaredKubeletFlags(settings)
+  const ofKubeadm = (await readIfThere('/var/lib/kubelet/kubeadm-flags.env')) ?? ''
+  const flags = declaredKubeletFlags(settings, /--kube-reserved=([^\s"]+)/.exec(ofKubeadm)?.[1])
   if (Object.keys(flags).length > 0)
     files.plain.push(kubeletFlagsDropIn(await command('systemctl', ['cat', 'kubelet']), flags))
   const isInherited = existsSync(paths.inheritedEditsFile)
