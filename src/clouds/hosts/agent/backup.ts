@@ -96,7 +96,9 @@ async function recordAdministrators(store: StateStore, cluster: string): Promise
 
 /** With the texts of references, `restore` needs neither their files nor their variables. */
 async function recordInputs(store: StateStore, cluster: string): Promise<void> {
-  const inputs = Object.entries((await readApplied()).texts).map(([key, text]) => [key, { text, version: 0 }])
+  const { texts } = await readApplied()
+  const versionOf = (text: string): number => 1 + Object.values(texts).indexOf(text)
+  const inputs = Object.entries(texts).map(([key, text]) => [key, { text, version: versionOf(text) }])
   if (inputs.length > 0)
     await store.put(keys.inputs(cluster), inputsFormat.write({ inputs: Object.fromEntries(inputs) }))
 }
