@@ -1,3 +1,5 @@
+import { homedir } from 'node:os'
+import { dirname, resolve } from 'node:path'
 import type { z } from 'zod'
 import type { Problem } from '../common/errors.ts'
 import { error } from '../common/problems.ts'
@@ -28,7 +30,10 @@ export interface ParsedFile {
   locate(index: number, path: readonly (string | number)[]): Position
 }
 
-export interface ParseOptions extends DefaultsContext, TranslateOptions {}
+export interface ParseOptions extends DefaultsContext, TranslateOptions {
+  /** Relative paths begin in the current folder, because the file is a temporary one. */
+  isTemporary?: boolean | undefined
+}
 
 /** Reads Cluster and InstanceGroup documents, also those of other tools, and reports all problems at once. Never throws. */
 export function parseDocuments(sources: readonly Source[], options: ParseOptions = {}): ParsedFile {
@@ -86,7 +91,7 @@ const kinds = ['Cluster', 'InstanceGroup'] as const
 
 function parseOne(
   document: YamlDocument,
-  context: DefaultsContext,
+  context: ParseOptions,
 ): { spec?: SpecDocument; problems: Problem[] } {
   const { value } = document
   const problem = (path: string[], message: string, remedy: string): Problem => ({
@@ -123,10 +128,12 @@ function parseOne(
     problems.push(problem(['apiVersion'], `apiVersion cannot be ${kindOf(version)}`, `Write ${API_VERSION}.`))
     value.apiVersion = API_VERSION
   }
-  settleSettings(value.spec, document.locate([]).file)
+  const file = context.isTemporary ? '' : document.locate([]).file
+  settleSettings(value.spec, file)
   if (kind === 'Cluster') {
     problems.push(...settleNetworking(value, problem))
     settleRoles(value)
+    settleFolders(value, file)
     return read(clusterSchema, (input) => clusterWithDefaults(input, context), document, problems)
   }
   return read(instanceGroupSchema, groupWithDefaults, document, problems)
@@ -157,6 +164,14 @@ function settleRoles(value: unknown): void {
   for (const host of Array.isArray(hosts) ? hosts.filter(isObject) : [])
     if (typeof host.role === 'string' && Object.hasOwn(otherRoles, host.role))
       host.role = otherRoles[host.role]
+}
+
+/** The folders of charts are relative to the file, like references. */
+function settleFolders(value: unknown, file: string): void {
+  const charts = valueAt(value, ['spec', 'charts'])
+  for (const chart of Array.isArray(charts) ? charts.filter(isObject) : [])
+    if (typeof chart.folder === 'string' && chart.folder !== '')
+      chart.folder = resolve(dirname(file), chart.folder.replace(/^~(?=\/)/, homedir))
 }
 
 function read<Input>(

@@ -46,7 +46,7 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
     await writeState(operation, { ...lost, declaration, ...proven })
   })
   await backupPublicKey(operation.home, lost.privateKey)
-  await applyCluster(operation, cluster, { keepsDestination: true })
+  await applyCluster(operation, cluster, { keepsDestination: true, keepsCharts: true })
   await withOperationLock(operation, cluster, async (lock) => {
     const left = await surveyData(operation, cluster)
     const main = left.etcds.find(({ etcd }) => etcd === 'main')
