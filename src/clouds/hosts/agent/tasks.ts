@@ -3,6 +3,7 @@ import { hostLockFile, withHostLock } from '../../../system/host-lock.ts'
 import { takeBackup } from './backup.ts'
 import { certify, renewCertificates, restoreCertificate } from './certificates.ts'
 import { followMarks, movePods } from './components.ts'
+import { drainApiserver, endDrain } from './drain-apiserver.ts'
 import { nameEndpoint, pointKubeconfigs } from './endpoint.ts'
 import { readFiles, writeFiles } from './files.ts'
 import { freezePodNetwork } from './freeze-network.ts'
@@ -19,6 +20,7 @@ import {
   snapshotData,
   stopControlPlane,
 } from './recovery.ts'
+import { applySettings, forgetSettings, takeBackSettings } from './settings.ts'
 
 /** The task of a killed command goes on to its end, and that of the next one waits for it. */
 const alone =
@@ -43,6 +45,11 @@ export const tasks = {
   'end-apiserver': alone(endApiserver),
   'forget-master': alone(forgetMaster),
   'freeze-pod-network': alone(freezePodNetwork),
+  'apply-settings': alone(applySettings),
+  'take-back-settings': alone(takeBackSettings),
+  'forget-settings': alone(forgetSettings),
+  'drain-apiserver': drainApiserver,
+  'end-drain': endDrain,
   'follow-marks': followMarks,
   'move-pods': alone(movePods),
   backup: takeBackup,
