@@ -5,7 +5,7 @@ import { type Format, jsonFormat } from '../../common/format.ts'
 import { mapOf, object, objectWith } from '../../common/shape.ts'
 import { type Input, inputsFormat, inputsShape, readInputs, recordKey } from '../../settings/record.ts'
 import { fingerprintOf } from '../../spec/settings/of-group.ts'
-import { referenceKey } from '../../spec/settings/references.ts'
+import { referenceKey, referencesIn } from '../../spec/settings/references.ts'
 import {
   CLUSTER_SETTINGS,
   type GroupSettings,
@@ -108,9 +108,12 @@ export function withProvenSettings(
       : provenFormat.parse(text, 'The proven settings')
   const stored =
     storedText === undefined ? {} : inputsFormat.parse(storedText, 'The texts of references').inputs
-  const isSameText = Object.entries(proven.inputs).every(
-    ([name, { text }]) => text === undefined || stored[name]?.text === text,
+  // Charts are not part of the trial, and their releases come back with etcd.
+  const ofCharts = referencesIn({ charts: declared.cluster.spec.charts }).map(({ reference }) =>
+    referenceKey(reference),
   )
+  const texts = Object.entries<Input>(proven.inputs).filter(([name]) => !ofCharts.includes(name))
+  const isSameText = texts.every(([name, { text }]) => text === undefined || stored[name]?.text === text)
   if (
     isSameText &&
     isDeepStrictEqual(settingsOf(declared), { cluster: proven.cluster, groups: proven.groups })
@@ -133,7 +136,7 @@ export function withProvenSettings(
     ...group,
     spec: { ...without(group.spec, NODE_SETTINGS), ...own[group.metadata.name] },
   }))
-  const inputs = usedInputs({ cluster, groups }, { ...stored, ...proven.inputs }, stored)
+  const inputs = usedInputs({ cluster, groups }, { ...stored, ...Object.fromEntries(texts) }, stored)
   const changed = [
     [keys.inputs(''), inputsFormat.write({ inputs })],
     ...groups.map((group) => [keys.group('', group.metadata.name), writeGroup(group)]),

@@ -62,7 +62,7 @@ const tokens = '/etc/kubernetes/extra/tokens'
 const first = {
   // The manifest has the first flag already.
   apiServer: { extraArgs: { 'audit-log-maxage': '7', 'token-auth-file': tokens } },
-  files: [{ path: tokens, content: { fromEnv: 'TOKENS' } }],
+  files: [{ path: tokens, content: { fromEnv: 'TOKENS' }, roles: ['master'] }],
 }
 const many = {
   ...first,
