@@ -1,4 +1,4 @@
-import type { Inventory, ObservedGroup, PlanStep } from '../clouds/cloud.ts'
+import type { Inventory, ObservedGroup, PlanStep, Volume } from '../clouds/cloud.ts'
 import type { Problem } from '../common/errors.ts'
 import { majority } from '../quorum/majority.ts'
 
@@ -33,10 +33,20 @@ const lineOf = (voters: number, running: number): QuorumLine => {
  * first on, since they form one cluster together; masters that are added later vote as they come.
  */
 export function simulateQuorum(steps: readonly PlanStep[], inventory: Inventory): QuorumLine[] {
-  const masters = inventory.groups.filter((group) => group.role === 'master')
+  // An interrupted removal leaves a group or volumes whose members have left. The plan only deletes those.
+  const removals = steps.filter((step) => step.action === 'remove-member')
+  const isLeftGroup = ({ name }: ObservedGroup): boolean =>
+    steps.some((step) => step.action === 'delete-group' && step.group === name) &&
+    !removals.some(({ group }) => group === name)
+  const isLeftVolume = ({ id, seat }: Volume): boolean =>
+    steps.some((step) => step.action === 'delete-volume' && step.volume === id) &&
+    !removals.some((one) => one.seat === seat)
+  const masters = inventory.groups.filter((group) => group.role === 'master' && !isLeftGroup(group))
   const sizes = new Map(masters.map((group) => [group.name, group.size]))
   const seats = new Set(
-    inventory.volumes.filter((volume) => volume.etcd === 'main').map((volume) => volume.seat),
+    inventory.volumes
+      .filter((volume) => volume.etcd === 'main' && !isLeftVolume(volume))
+      .map((volume) => volume.seat),
   )
   const arrivals = steps.flatMap(mastersSetBy).filter(({ size }) => size > 0)
   // A creation that was cut off has made the volumes of all its founders already.

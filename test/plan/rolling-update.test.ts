@@ -199,6 +199,9 @@ describe('fewer masters', () => {
       'delete-volume volume v4',
       '  delete-volume volume v5',
     ])
+    expect(story(withMasters(old, 1), half, undefined, [seat('c')])).toContain(
+      'remove-member master b (etcd: 1 of 1)',
+    )
   })
 
   test('a master moves to another zone by leaving and joining again', () => {
