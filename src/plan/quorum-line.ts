@@ -33,13 +33,14 @@ const lineOf = (voters: number, running: number): QuorumLine => {
  * first on, since they form one cluster together; masters that are added later vote as they come.
  */
 export function simulateQuorum(steps: readonly PlanStep[], inventory: Inventory): QuorumLine[] {
-  // An interrupted removal leaves a group or volumes whose members have left. The plan only deletes those.
+  // An interrupted removal leaves a group or volumes whose members have left. The plan that continues it only deletes those.
   const removals = steps.filter((step) => step.action === 'remove-member')
+  const deletions = removals.length > 0 ? steps : []
   const isLeftGroup = ({ name }: ObservedGroup): boolean =>
-    steps.some((step) => step.action === 'delete-group' && step.group === name) &&
+    deletions.some((step) => step.action === 'delete-group' && step.group === name) &&
     !removals.some(({ group }) => group === name)
   const isLeftVolume = ({ id, seat }: Volume): boolean =>
-    steps.some((step) => step.action === 'delete-volume' && step.volume === id) &&
+    deletions.some((step) => step.action === 'delete-volume' && step.volume === id) &&
     !removals.some((one) => one.seat === seat)
   const masters = inventory.groups.filter((group) => group.role === 'master' && !isLeftGroup(group))
   const sizes = new Map(masters.map((group) => [group.name, group.size]))
