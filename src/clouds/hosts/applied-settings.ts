@@ -54,3 +54,14 @@ export function readsRegistriesFolder(dump: string): boolean {
   const path = /config_path = ['"](.*)['"]/.exec(table ?? '')?.[1]
   return path?.replace(/\/$/, '') === registriesFolder
 }
+
+/** Why kubelet has not admitted the static pod of one of these components, according to its log. */
+export function rejectionIn(log: string, components: readonly string[]): string | undefined {
+  for (const line of log.split('\n')) {
+    const words = /(Failed to admit pod|Pod admission denied).*/.exec(line)?.[0]
+    const component = words && components.find((one) => words.includes(`"kube-system/${one}-`))
+    if (component)
+      return `kubelet rejects ${component}: ${/\b(?:err|message)="(.*)"/.exec(words)?.[1] ?? words}`
+  }
+  return undefined
+}

@@ -3,6 +3,7 @@ import { parse } from 'yaml'
 import {
   kubeletFlagsDropIn,
   readsRegistriesFolder,
+  rejectionIn,
   withRegistriesFolder,
 } from '../../../src/clouds/hosts/applied-settings.ts'
 import { writeClusterConfiguration } from '../../../src/clouds/hosts/look/cluster-configuration.ts'
@@ -149,4 +150,13 @@ test('a containerd that an earlier release installed learns where registries are
   expect(readsRegistriesFolder(earlier)).toBe(false)
   expect(readsRegistriesFolder(withRegistriesFolder(earlier) ?? '')).toBe(true)
   expect(withRegistriesFolder(containerdConfig(2))).toBeUndefined()
+})
+
+test("kubelet's log tells which component it has not admitted, and why", () => {
+  const line = (pod: string) =>
+    `I0102 03:04:05.6 7 predicate.go:1] "Failed to admit pod, unexpected error" pod="${pod}" err="no room for pods"`
+  const log = [line('shop/etcd-0'), line('kube-system/kube-scheduler-a')].join('\n')
+
+  expect(rejectionIn(log, ['etcd', 'kube-scheduler'])).toMatch(/kube-scheduler: no room for pods$/)
+  expect(rejectionIn(log, ['etcd'])).toBeUndefined()
 })

@@ -110,9 +110,13 @@ test('a kubelet and a kube-proxy that crash get their former settings back', asy
   const ofKubelet = await bed.start(update)
   await declare('a', { kubeProxy: { nodePortAddresses: ['nonsense'] } })
   const ofProxy = await bed.start(update)
+  await declare('a', { kubelet: { maxPods: 1 } })
+  const ofPods = await bed.start(update)
 
   expect(ofKubelet.said).toMatch(/kubelet does not work: .*nonsense.*\n.*are back\./)
   expect(ofProxy.said).toMatch(/kube-proxy on host-a does not work: .*nonsense.*\n.*are back\./)
+  expect(ofPods.said).toMatch(/kubelet rejects (etcd|kube-).*\n.*are back\./)
+  for (const component of masterManifests) await pidsOn('a', component)
   expect(parse((await configMap('kube-proxy'))['config.conf'] ?? '')).toEqual(proxy)
   expect(Object.keys(await configMap('kubeadm-config'))).toEqual(['ClusterConfiguration'])
 })

@@ -9,6 +9,8 @@ import { messageOf } from '../../../common/errors.ts'
 import { until } from '../../../common/until.ts'
 import { kubeApi } from '../../../controlplane/api.ts'
 import { parseKubeconfig } from '../../../pki/kubeconfig.ts'
+import { masterManifests } from '../../../plan/host-node.ts'
+import { rejectionIn } from '../applied-settings.ts'
 import { apiPortIn, type Component, flagIn, probeUrlIn } from '../manifests/static-pod.ts'
 import { inKubernetes } from '../paths.ts'
 import { endPod, ownManifests, processOf, writeManifest } from './static-pods.ts'
@@ -73,6 +75,39 @@ async function apiserverFault(): Promise<string | undefined> {
   }
 }
 
+/** Undefined if it works. */
+async function faultOf(
+  component: Component,
+  manifest = ownManifests()[component],
+): Promise<string | undefined> {
+  if (manifest === undefined || processOf(component) === undefined) return 'it does not run'
+  return component === 'kube-apiserver'
+    ? apiserverFault().catch(messageOf)
+    : faultAt(probeUrlIn(manifest, component))
+}
+
+export async function workingComponents(): Promise<Component[]> {
+  const faults = await Promise.all(masterManifests.map((component) => faultOf(component)))
+  return masterManifests.filter((_, at) => faults[at] === undefined)
+}
+
+/** Waits until all of them have worked for a while. @throws Error with the first that does not */
+export async function stillWorks(components: readonly Component[]): Promise<void> {
+  if (components.length === 0) return
+  let sinceMs = performance.now()
+  await until(async (isLast) => {
+    for (const component of components) {
+      const fault = await faultOf(component)
+      if (fault === undefined) continue
+      const rejection = await whyRejected([component])
+      if (rejection ?? isLast) throw new Error(rejection ?? `${component} does not work: ${fault}`)
+      sinceMs = performance.now()
+      return false
+    }
+    return isLast || performance.now() - sinceMs >= settleMs
+  }, patience)
+}
+
 /** @param isTrial gives up as soon as it keeps ending. Otherwise its logs may still be those of a trial. */
 export async function replacePod(component: Component, manifest: string, isTrial: boolean): Promise<void> {
   await endPod(component)
@@ -82,8 +117,7 @@ export async function replacePod(component: Component, manifest: string, isTrial
   await untilWorking({
     name: component,
     pid: () => processOf(component),
-    fault: () =>
-      component === 'kube-apiserver' ? apiserverFault() : faultAt(probeUrlIn(manifest, component)),
+    fault: () => faultOf(component, manifest),
     async crash(isLast) {
       if (!isTrial && !isLast) return undefined
       const runs = await runsOf(component)
@@ -100,7 +134,15 @@ export async function replacePod(component: Component, manifest: string, isTrial
 const kubeletProperty = async (name: string): Promise<number> =>
   Number(await command('systemctl', ['show', '--value', `--property=${name}`, 'kubelet']))
 
-/** Containers keep running. */
+/** Whether the kubelet that runs now has refused one of these pods. It does not try again until it restarts. */
+export async function whyRejected(components: readonly Component[]): Promise<string | undefined> {
+  if (components.length === 0) return undefined
+  const own = `_PID=${await kubeletProperty('MainPID').catch(() => 0)}`
+  const options = ['--boot', '--no-pager', '--quiet', '--output=cat', '--lines=1000', '--unit=kubelet']
+  return rejectionIn(await command('journalctl', [...options, own]).catch(() => ''), components)
+}
+
+/** Containers keep running, if kubelet admits their pods again. */
 export async function restartKubelet(): Promise<void> {
   // An administrator may have moved or closed the port.
   const url = (await isHealthy(kubeletHealthUrl)) ? kubeletHealthUrl : undefined

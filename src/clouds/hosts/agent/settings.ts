@@ -11,9 +11,9 @@ import { masterManifests } from '../../../plan/host-node.ts'
 import { componentFolder } from '../../../settings/component.ts'
 import { fingerprintFormat, settingsFailed } from '../applied-settings.ts'
 import { editsFormat } from '../manifests/edit-manifest.ts'
-import type { Manifests } from '../manifests/static-pod.ts'
+import type { Component, Manifests } from '../manifests/static-pod.ts'
 import * as paths from '../paths.ts'
-import { replacePod, restartKubelet } from './restart.ts'
+import { replacePod, restartKubelet, stillWorks, whyRejected, workingComponents } from './restart.ts'
 import {
   appliedFormat,
   type Draft,
@@ -32,6 +32,8 @@ interface Journal {
   manifests: Manifests
   /** Those that have been restarted. */
   units: string[]
+  /** The components that worked before the change. */
+  working?: string[] | undefined
 }
 
 const journalFormat: Format<Journal> = jsonFormat(
@@ -39,11 +41,15 @@ const journalFormat: Format<Journal> = jsonFormat(
     files: mapOf(object({ text: optional(string) })),
     manifests: mapOf(string),
     units: listOf(string),
+    working: optional(listOf(string)),
   }),
 )
 
 const save = (journal: Journal): Promise<void> =>
   writeDurably(paths.settingsJournal, journalFormat.write(journal))
+
+const workedBefore = ({ working }: Journal): Component[] =>
+  masterManifests.filter((component) => working?.includes(component))
 
 const guardUnit = 'holdfast-settings-guard.service'
 
@@ -75,7 +81,7 @@ async function removeGuard(...options: string[]): Promise<void> {
 export async function applySettings(question: SettingsQuestion): Promise<void> {
   await takeBack()
   const draft = await draftSettings(question)
-  const journal: Journal = { files: {}, manifests: {}, units: [] }
+  const journal: Journal = { files: {}, manifests: {}, units: [], working: await workingComponents() }
   await writeDurably(paths.unitFile(guardUnit), guardText, 0o644)
   await command('systemctl', ['enable', '--now', guardUnit])
   await save(journal)
@@ -94,6 +100,14 @@ async function place(path: string, text: string | undefined): Promise<void> {
   await (text === undefined ? rm(path, { force: true }) : writeIfChanged(path, text))
 }
 
+/** kubelet may admit pods by the capacity that its node had before, so only a second start shows that they still fit. */
+async function tryKubelet(working: readonly Component[]): Promise<void> {
+  await restartKubelet()
+  if (working.length > 0 && !(await whyRejected(working))) await restartKubelet()
+  const rejection = await whyRejected(working)
+  if (rejection) throw new Error(rejection)
+}
+
 async function carryOut(journal: Journal, draft: Draft, { fingerprint }: SettingsQuestion): Promise<void> {
   const change = async (path: string, text: string | undefined): Promise<void> => {
     journal.files[path] = { text: await readIfThere(path) }
@@ -110,7 +124,7 @@ async function carryOut(journal: Journal, draft: Draft, { fingerprint }: Setting
   await save(journal)
   for (const path of draft.inherited) await change(path, undefined)
   await configureMachine(draft.applied.files, draft.applied.sysctls)
-  if (draft.restartsKubelet) await restartKubelet()
+  if (draft.restartsKubelet) await tryKubelet(workedBefore(journal))
   const made = Object.entries(draft.made)
   for (const [path, text] of made) if (text !== undefined) await change(path, text)
   const present = ownManifests()
@@ -123,6 +137,7 @@ async function carryOut(journal: Journal, draft: Draft, { fingerprint }: Setting
     if (component === 'etcd') await endPod('kube-apiserver')
     await replacePod(component, manifest, true)
   }
+  await stillWorks(workedBefore(journal))
   for (const [path, text] of made) if (text === undefined) await change(path, undefined)
   await change(paths.editsFile, draft.edits && editsFormat.write(draft.edits))
   await change(paths.inheritedEditsFile, undefined)
@@ -134,7 +149,9 @@ async function carryOut(journal: Journal, draft: Draft, { fingerprint }: Setting
 async function takeBack(): Promise<string[]> {
   const text = await readIfThere(paths.settingsJournal)
   if (text === undefined) return []
-  const { files, manifests, units } = journalFormat.parse(text, paths.settingsJournal)
+  const journal = journalFormat.parse(text, paths.settingsJournal)
+  const { files, manifests, units } = journal
+  const working = workedBefore(journal)
   const faults: string[] = []
   const attempt = (work: Promise<unknown>) => work.catch((error: unknown) => faults.push(messageOf(error)))
   const record = files[paths.appliedFile]
@@ -143,12 +160,17 @@ async function takeBack(): Promise<string[]> {
   await attempt(configureMachine(applied.files, applied.sysctls))
   for (const [path, former] of Object.entries(files)) await place(path, former.text)
   if (units.includes('containerd')) await attempt(command('systemctl', ['restart', 'containerd']))
-  if (units.includes('kubelet')) await attempt(restartKubelet())
+  if (units.includes('kubelet')) {
+    await attempt(restartKubelet())
+    // It may have gone by the capacity that its node had with the wrong settings.
+    if (await whyRejected(working)) await attempt(restartKubelet())
+  }
   if (manifests.etcd) await attempt(endPod('kube-apiserver'))
   for (const component of masterManifests) {
     const manifest = manifests[component]
     if (manifest !== undefined) await attempt(replacePod(component, manifest, false))
   }
+  if (units.length > 0 && faults.length === 0) await attempt(stillWorks(working))
   await rm(paths.settingsJournal)
   return faults
 }
