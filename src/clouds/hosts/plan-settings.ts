@@ -117,3 +117,21 @@ export function whyNotRestart(nodes: readonly HostNode[], name: string): string 
   const names = andList(broken.map((node) => node.name))
   return `etcd would have no quorum without ${name}, because it does not work on ${names}`
 }
+
+/**
+ * Why the API would be away without this master, although it has peers.
+ * @param ask throws unless the apiserver of that master is ready
+ */
+export async function whyNoOtherApiserver(
+  nodes: readonly HostNode[],
+  name: string,
+  ask: (peer: HostNode) => Promise<unknown>,
+): Promise<string | undefined> {
+  const peers = nodes.filter((node) => node.name !== name && isMaster(node))
+  if (peers.length === 0) return undefined
+  return Promise.any(peers.filter(({ unreachable }) => !unreachable).map(ask)).then(
+    () => undefined,
+    () =>
+      `the API would be away without ${name}, because no apiserver is ready on ${andList(peers.map((node) => node.name))}`,
+  )
+}

@@ -2,7 +2,12 @@ import { expect, test } from 'vitest'
 import { isSameSettings, settingsFor } from '../../../src/clouds/hosts/agent-settings.ts'
 import { machineProblems, manifestProblems } from '../../../src/clouds/hosts/checks/settings-problems.ts'
 import { controlPlaneDigest } from '../../../src/clouds/hosts/look/recorded-settings.ts'
-import { groupOf, whyNotRestart, withSettings } from '../../../src/clouds/hosts/plan-settings.ts'
+import {
+  groupOf,
+  whyNoOtherApiserver,
+  whyNotRestart,
+  withSettings,
+} from '../../../src/clouds/hosts/plan-settings.ts'
 import type { ConvertStep } from '../../../src/plan/convert.ts'
 import { clusterWithDefaults } from '../../../src/spec/defaults.ts'
 import { fingerprintOf } from '../../../src/spec/settings/of-group.ts'
@@ -91,6 +96,19 @@ test('a master restarts only if the others have a quorum, or if there are none',
   expect(whyNotRestart(nodes, 'a')).toBeDefined()
   expect(whyNotRestart(nodes, 'c')).toBeUndefined()
   expect(whyNotRestart(seenWith().nodes, 'a')).toBeUndefined()
+})
+
+test('a master restarts only if another apiserver is ready, or if there is none', async () => {
+  const { nodes } = seenWith({ nodes: { b: master, c: master } })
+  const only =
+    (ready: string) =>
+    async ({ name }: { name: string }) => {
+      if (name !== ready) throw new Error('not ready')
+    }
+
+  expect(await whyNoOtherApiserver(nodes, 'a', only('a'))).toBeDefined()
+  expect(await whyNoOtherApiserver(nodes, 'a', only('c'))).toBeUndefined()
+  expect(await whyNoOtherApiserver(seenWith().nodes, 'a', only('a'))).toBeUndefined()
 })
 
 test("masters' agents learn of new settings for their backups, and workers' agents never do", () => {

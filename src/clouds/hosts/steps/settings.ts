@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { inBatches } from '../../../common/batches.ts'
 import { HoldfastError, messageOf } from '../../../common/errors.ts'
 import { untilClear } from '../../../common/until.ts'
+import { kubeApi } from '../../../controlplane/api.ts'
 import { ownApiserver } from '../../../plan/api-route.ts'
 import { type HostNode, isMaster, masterManifests } from '../../../plan/host-node.ts'
 import {
@@ -20,7 +21,7 @@ import { configMapPath, type SeenCluster } from '../look/look.ts'
 import { controlPlaneDigest, withChanges } from '../look/recorded-settings.ts'
 import { changeOf, editsFormat } from '../manifests/edit-manifest.ts'
 import { editsFile } from '../paths.ts'
-import { groupOf, whyNotRestart } from '../plan-settings.ts'
+import { groupOf, whyNoOtherApiserver, whyNotRestart } from '../plan-settings.ts'
 import { recordedData } from './kube-proxy.ts'
 import { keepingPodsReady } from './kubelet.ts'
 import { handOver } from './members.ts'
@@ -93,6 +94,11 @@ async function whileDrained(
   await action().finally(() => tell(({ host }) => context.agents.run(host, 'end-drain')))
 }
 
+async function askIfReady(context: StepContext, node: HostNode): Promise<void> {
+  const api = kubeApi(await context.apiserverOn(connected(context, node).host))
+  await api.rawGet('/readyz', { timeoutMs: 5_000 }).finally(() => api.close())
+}
+
 async function untilOthersWork(context: StepContext, name: string): Promise<SeenCluster> {
   let seen: SeenCluster | undefined
   const obstacle = async (): Promise<string | undefined> => {
@@ -101,7 +107,11 @@ async function untilOthersWork(context: StepContext, name: string): Promise<Seen
     const busy = seen.nodes.find(
       (node) => node.name !== name && node.member && seen?.facts.get(node.name)?.isConfiguring,
     )
-    return busy ? `the settings of ${busy.name} are still changing` : whyNotRestart(seen.nodes, name)
+    if (busy) return `the settings of ${busy.name} are still changing`
+    return (
+      whyNotRestart(seen.nodes, name) ??
+      whyNoOtherApiserver(seen.nodes, name, (node) => askIfReady(context, node))
+    )
   }
   const reason = await untilClear(() => obstacle().catch(messageOf), {
     timeoutMs: 5 * 60_000,
