@@ -1,6 +1,10 @@
 import { expect, test } from 'vitest'
 import { isSameSettings, settingsFor } from '../../../src/clouds/hosts/agent-settings.ts'
-import { machineProblems, manifestProblems } from '../../../src/clouds/hosts/checks/settings-problems.ts'
+import {
+  machineProblems,
+  manifestProblems,
+  unfinishedProblems,
+} from '../../../src/clouds/hosts/checks/settings-problems.ts'
 import { controlPlaneDigest } from '../../../src/clouds/hosts/look/recorded-settings.ts'
 import {
   groupOf,
@@ -121,6 +125,14 @@ test("masters' agents learn of new settings for their backups, and workers' agen
 
   expect(isSameSettings(told(flags, 'master'), told({}, 'master'))).toBe(false)
   expect(told(flags, 'node')).toEqual(told({}, 'node'))
+})
+
+test('a master that lacks a manifest while its settings change is refused, and one that joins is not', () => {
+  const half = { ...master, manifests: ['etcd'] }
+  const busy = { isConfiguring: true }
+  const { nodes, facts } = seenWith({ nodes: { b: half, c: half }, facts: { a: busy, b: busy, d: busy } })
+
+  expect(unfinishedProblems(nodes, facts).map(({ path }) => path)).toEqual(['nodes.b'])
 })
 
 const registries = { registries: [{ name: 'docker.io' }] }

@@ -3,7 +3,7 @@ import { registriesFolder } from '../../../common/constants.ts'
 import type { Problem } from '../../../common/errors.ts'
 import { error, withoutRepeats } from '../../../common/problems.ts'
 import { type ConvertStep, nodesIn, stoppedProblems } from '../../../plan/convert.ts'
-import { masterManifests } from '../../../plan/host-node.ts'
+import { type HostNode, masterManifests } from '../../../plan/host-node.ts'
 import { declaredKubeletFlags, kubeletFolder } from '../../../settings/kubelet.ts'
 import { flagsAndMounts } from '../../../settings/static-pod.ts'
 import { settingsOfGroup } from '../../../spec/settings/of-group.ts'
@@ -56,6 +56,7 @@ export async function settingsProblems(
   const [risk] = hosts.flatMap(({ name, role }) => (role === 'master' && whyNotRestart(staying, name)) || [])
   const lacksProxy = seen && cluster.spec.kubeProxy && !('config.conf' in seen.configMaps['kube-proxy'])
   return withoutRepeats([
+    ...unfinishedProblems(nodes, facts),
     ...found.flat(),
     ...stoppedProblems(
       nodes.filter(({ name, member }) => names.includes(name) || (member && names.length > 0)),
@@ -64,6 +65,19 @@ export async function settingsProblems(
     ...(lacksProxy ? [error('cluster.spec.kubeProxy', 'this cluster has no kube-proxy', 'Remove it.')] : []),
   ])
 }
+
+/** A change removes each manifest for a moment. A plan would take such a master for one that joins. Pure. */
+export const unfinishedProblems = (nodes: readonly HostNode[], facts: HostsLook['facts']): Problem[] =>
+  nodes
+    .filter(({ name, member }) => member && facts.get(name)?.isConfiguring)
+    .filter(({ manifests }) => !masterManifests.every((component) => manifests.includes(component)))
+    .map(({ name }) =>
+      error(
+        `nodes.${name}`,
+        `the settings of ${name} are still changing`,
+        'The host finishes the change or takes it back by itself. Wait a minute, then run the same command again.',
+      ),
+    )
 
 const runtimeFields = (settings: GroupSettings): string[] =>
   (['registries', 'trustedCas', 'httpProxy'] as const).filter((field) => settings[field])
