@@ -7,7 +7,13 @@ import {
   withRegistriesFolder,
 } from '../../../src/clouds/hosts/applied-settings.ts'
 import { writeClusterConfiguration } from '../../../src/clouds/hosts/look/cluster-configuration.ts'
-import { withChanges, withProxyFields } from '../../../src/clouds/hosts/look/recorded-settings.ts'
+import {
+  kubeProxyDigest,
+  lastWorking,
+  recordedFormat,
+  withChanges,
+  withProxyFields,
+} from '../../../src/clouds/hosts/look/recorded-settings.ts'
 import {
   changeOf,
   editManifest,
@@ -131,6 +137,26 @@ test("kube-proxy's fields get their former values back, also after kubeadm has r
     mode: 'nftables',
     nftables: { syncPeriod: '0s', masqueradeAll: true },
   })
+})
+
+test('after an interrupted change, kube-proxy goes back to the fields that last worked', () => {
+  const own = { mode: 'nftables', oomScoreAdj: 1 }
+  const [proven, fields] = [{ oomScoreAdj: 2 }, { oomScoreAdj: 3, nodePortAddresses: ['nonsense'] }]
+  const { next, former } = withProxyFields(JSON.stringify(own), undefined, fields)
+  const trial = { digest: '', fields, former }
+  const stored = recordedFormat.write({ kubeProxy: { ...trial, proven } })
+
+  const later = lastWorking(next, recordedFormat.parse(stored, 'record').kubeProxy)
+  const first = lastWorking(next, trial)
+
+  expect(parse(later.text)).toEqual({ ...own, ...proven })
+  expect(later.recorded).toEqual({
+    digest: kubeProxyDigest(proven),
+    fields: proven,
+    former: { oomScoreAdj: 1 },
+  })
+  expect([parse(first.text), first.recorded]).toEqual([own, undefined])
+  expect(lastWorking(later.text, later.recorded)).toEqual(later)
 })
 
 test("kubelet's command gets the flags once, and systemd expands nothing in them", () => {

@@ -29,7 +29,8 @@ interface SectionEdit {
 /** What Holdfast has changed in these ConfigMaps. Each digest says for which declaration. */
 export interface RecordedSettings {
   controlPlane?: { digest: string; edits: Record<string, SectionEdit> } | undefined
-  kubeProxy?: { digest: string; fields: Fields; former: Fields } | undefined
+  /** During a change, the digest is empty, and `proven` has the fields that last worked. */
+  kubeProxy?: { digest: string; fields: Fields; former: Fields; proven?: Fields | undefined } | undefined
 }
 
 /** An entry of kubeadm-config. `kubeadm upgrade` keeps it there, but would drop it from kube-proxy's ConfigMap. */
@@ -39,7 +40,12 @@ export const recordedFormat: Format<RecordedSettings> = jsonFormat(
   object<RecordedSettings>({
     controlPlane: optional(object({ digest: string, edits: mapOf(objectWith<SectionEdit>({})) })),
     kubeProxy: optional(
-      object({ digest: string, fields: objectWith<Fields>({}), former: objectWith<Fields>({}) }),
+      object({
+        digest: string,
+        fields: objectWith<Fields>({}),
+        former: objectWith<Fields>({}),
+        proven: optional(objectWith<Fields>({})),
+      }),
     ),
   }),
 )
@@ -156,4 +162,16 @@ export function withProxyFields(
     next: write(mergeFields(base, fields)),
     former: valuesAt(base, fields),
   }
+}
+
+/** kube-proxy's configuration and record as they last worked. After an interrupted change, the present ones are untried. */
+export function lastWorking(
+  text: string,
+  recorded: RecordedSettings['kubeProxy'],
+): { text: string; recorded: RecordedSettings['kubeProxy'] } {
+  if (recorded?.digest !== '') return { text, recorded }
+  const fields = recorded.proven ?? {}
+  const { next, former } = withProxyFields(text, recorded, fields)
+  const digest = kubeProxyDigest(fields)
+  return { text: next, recorded: digest ? { digest, fields, former } : undefined }
 }

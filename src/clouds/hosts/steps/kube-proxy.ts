@@ -7,6 +7,7 @@ import { settingsFailed } from '../applied-settings.ts'
 import { configMapPath } from '../look/look.ts'
 import {
   kubeProxyDigest,
+  lastWorking,
   type RecordedSettings,
   recordedFormat,
   recordedKey,
@@ -38,12 +39,14 @@ export async function configureKubeProxy(context: StepContext): Promise<void> {
   const [present = '', old] = [configMaps['kube-proxy']['config.conf'], recorded.kubeProxy]
   const fields = await readKubeProxy(context.store, context.cluster.metadata.name)
   const { base, next, former } = withProxyFields(present, old, fields)
+  const good = lastWorking(present, old)
+  const unfinished = { digest: '', proven: good.recorded?.fields }
   const trial = { digest: '', fields, former }
   // At each point, the record covers the fields in the ConfigMap. Without a digest, the next plan has this step.
   const move = async (from: typeof old, to: typeof old, text: string): Promise<void> => {
-    if (from) await record({ ...from, digest: '' })
+    if (from) await record({ ...from, ...unfinished })
     await write(base)
-    await record({ fields: {}, former: {}, ...to, digest: '' })
+    await record({ fields: {}, former: {}, ...to, ...unfinished })
     await write(text)
   }
   await move(old, trial, next)
@@ -53,10 +56,10 @@ export async function configureKubeProxy(context: StepContext): Promise<void> {
     restarted.unshift(name)
     const fault = await restartOn(api, name)
     if (fault === undefined) continue
-    await move(trial, old, present)
+    await move(trial, good.recorded, good.text)
     const faults: string[] = []
     for (const node of restarted) faults.push(...[(await restartOn(api, node)) ?? []].flat())
-    await record(old)
+    await record(good.recorded)
     throw settingsFailed(fault, faults)
   }
   const digest = kubeProxyDigest(fields)
