@@ -2,6 +2,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { ownAuthentication } from '../../../src/clouds/hosts/agent/settings-draft.ts'
 import { type ListedFile, listFiles } from '../../../src/clouds/hosts/connect/list-files.ts'
 import { needsOf, planCopies } from '../../../src/clouds/hosts/manifests/needed-files.ts'
 import type { Manifests } from '../../../src/clouds/hosts/manifests/static-pod.ts'
@@ -122,4 +123,34 @@ test('lists files with any name, follows links, and reports paths but no other c
     [join(volume, 'link/file')]: { kind: 'file', digest: expect.stringMatching(/^e3b0c442/) },
   })
   expect(JSON.stringify([...listing])).not.toContain('hunter2')
+})
+
+describe("an administrator's file that a setting has replaced", () => {
+  const naming = (path: string, ...volumes: string[]) =>
+    apiserver({ 'authentication-config': path }, ...volumes)['kube-apiserver'] ?? ''
+
+  test('is still needed', () => {
+    const [before, after] = [
+      naming('/etc/kubernetes/own.yaml', '/etc/kubernetes'),
+      naming(`${pki}/made.json`),
+    ]
+
+    const { wanted } = needsOf({ 'kube-apiserver': after }, { 'kube-apiserver': { before, after } })
+
+    expect(wanted.map(({ path }) => path)).toEqual(
+      expect.arrayContaining(['/etc/kubernetes/own.yaml', `${pki}/made.json`]),
+    )
+  })
+
+  test('must exist if oidc extends it', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'authentication-'))
+    onTestFinished(() => rmSync(folder, { recursive: true }))
+    const base = naming('/own/file', `${folder}:/own`)
+    const record = { settings: { oidc: { issuerUrl: 'https://id', clientId: 'k' } }, texts: {} }
+
+    await expect(ownAuthentication(base, record)).rejects.toThrow(`${folder}/file`)
+    expect(await ownAuthentication(base, { settings: {}, texts: {} })).toBeUndefined()
+    writeFileSync(`${folder}/file`, 'jwt: []')
+    expect(await ownAuthentication(base, record)).toBe('jwt: []')
+  })
 })

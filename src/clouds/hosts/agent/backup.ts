@@ -22,7 +22,7 @@ import { hostLockFile, withHostLock } from '../../../system/host-lock.ts'
 import { snapshotKeyFile, snapshotKeyOf } from '../etcd/snapshot-key.ts'
 import { certificateIn, namesIn } from '../look/certificates.ts'
 import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.ts'
-import { clusterKeys, listNeeded, needsOf, planCopies } from '../manifests/needed-files.ts'
+import { clusterKeys, listNeeded, planCopies, readNeeds } from '../manifests/needed-files.ts'
 import { flagIn, hostIn, versionIn } from '../manifests/static-pod.ts'
 import {
   backupsFolder,
@@ -123,11 +123,12 @@ async function refuseFullDisk(sizeBytes: number): Promise<void> {
 
 async function readMasterFiles(name: string): Promise<MasterFiles> {
   const pods = ownManifests()
-  const needs = needsOf(pods)
+  const editsPath = [inheritedEditsFile, editsFile].find(existsSync)
+  const needs = await readNeeds(localHost(), pods, editsPath)
   const own = { name, files: await listNeeded(localHost(), needs) }
   const { copies } = planCopies(needs, own, { name, files: new Map() }, [])
   const served = certificateIn(await readIfThere(inKubernetes('pki/apiserver.crt')))
-  const edits = await readFiles({ paths: [inheritedEditsFile, editsFile].filter(existsSync).slice(0, 1) })
+  const edits = await readFiles({ paths: editsPath ? [editsPath] : [] })
   return {
     name,
     address: hostIn(flagIn(pods, 'etcd', 'initial-advertise-peer-urls')),

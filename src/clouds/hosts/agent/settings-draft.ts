@@ -8,7 +8,7 @@ import { masterManifests } from '../../../plan/host-node.ts'
 import { type ComponentChange, componentFolder } from '../../../settings/component.ts'
 import { declaredKubeletFlags, kubeletFolder } from '../../../settings/kubelet.ts'
 import { type MachineFile, type MachineFiles, machineFiles } from '../../../settings/machine-files.ts'
-import type { SettingsRecord } from '../../../settings/record.ts'
+import { type SettingsRecord, textOf } from '../../../settings/record.ts'
 import type { Fingerprint } from '../../../spec/settings/of-group.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { kubeletFlagsDropIn, withRegistriesFolder } from '../applied-settings.ts'
@@ -150,15 +150,26 @@ async function draftPods(
     const present = pods[component]
     if (present === undefined) continue
     const base = withoutSettings(present, component, edits[component])
-    const named = flagIn({ [component]: base }, component, 'authentication-config')
-    const path = named && hostPathIn(base, component, named)
     const change = changeOf(base, component, record, {
       kubernetesVersion: versionIn(pods) ?? kubernetesVersion,
-      authentication: path && (await readIfThere(path)),
+      authentication: component === 'kube-apiserver' ? await ownAuthentication(base, record) : undefined,
     })
     drafts.push({ component, present, change, ...editManifest({ present, base }, component, change) })
   }
   return drafts
+}
+
+/** The administrator's file, which `oidc` extends. Without it, the apiserver would lose their issuers and rules. */
+export async function ownAuthentication(base: string, record: SettingsRecord): Promise<string | undefined> {
+  const named = flagIn({ 'kube-apiserver': base }, 'kube-apiserver', 'authentication-config')
+  if (!named || !record.settings.oidc) return undefined
+  const path = hostPathIn(base, 'kube-apiserver', named)
+  const declared = record.settings.files?.find((file) => file.path === path)
+  const text = declared ? textOf(record, declared.content) : path && (await readIfThere(path))
+  if (text !== undefined) return text
+  throw new Error(
+    `oidc extends the apiserver's own --authentication-config, but this host lacks ${path ?? named}. Copy it from another master.`,
+  )
 }
 
 function hostPathIn(manifest: string, component: Component, inPod: string): string | undefined {

@@ -15,11 +15,12 @@ import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Access } from '../connect/access.ts'
 import { addressesOf } from '../look/host-facts.ts'
 import { peerAddress, type SeenCluster } from '../look/look.ts'
-import { compareFiles, listNeeded, needsOf } from '../manifests/needed-files.ts'
+import { compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
 import { masterHost, modelProblems } from '../manifests/new-manifests.ts'
 import { readManifests } from '../manifests/read-manifests.ts'
 import { isManifestCopy } from '../manifests/static-pod.ts'
 import { inKubernetes, normalPath } from '../paths.ts'
+import { editsFileOn } from '../plan-settings.ts'
 import { modelAmong } from '../steps/step-context.ts'
 import { capacityProblems } from './capacity.ts'
 import {
@@ -202,8 +203,9 @@ async function copyProblems(
       scope.joining.includes(name) && !seen.nodes.some((node) => node.name === name && node.unreachable),
   )
   try {
-    const needs = needsOf(source.pods)
-    const master = { name: model.name, files: await listNeeded(hostOf(model.name, model.internalIp), needs) }
+    const host = hostOf(model.name, model.internalIp)
+    const needs = await readNeeds(host, source.pods, editsFileOn(seen.facts.get(model.name)))
+    const master = { name: model.name, files: await listNeeded(host, needs) }
     const compared = hosts.map(({ name, address }) =>
       compareFiles(needs, master, hostOf(name, address), seen.facts.get(name)?.copied ?? []),
     )

@@ -3,7 +3,9 @@ import { error } from '../../../common/problems.ts'
 import type { Host } from '../../../exec/host.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
 import { type ListedFile, type Listing, listFiles, type Wanted } from '../connect/list-files.ts'
+import { readFiles } from '../connect/read-files.ts'
 import { inKubernetes, isWithin } from '../paths.ts'
+import { editsFormat, type ManifestEdits } from './edit-manifest.ts'
 import {
   containersOf,
   flagsOf,
@@ -66,10 +68,14 @@ export interface Needs {
   mounts: Mount[]
 }
 
-/** Volumes, and paths that flags name: `/a`, `/a,/b:name` or `unix:///a`. Pure. */
-export function needsOf(manifests: Manifests): Needs {
-  const containers = masterManifests.flatMap((component) => {
-    const pod = parsePod(manifests[component] ?? '')
+/**
+ * Volumes, and paths that flags name: `/a`, `/a,/b:name` or `unix:///a`. Pure.
+ * @param edits what declared settings have replaced is needed again when they are removed
+ */
+export function needsOf(manifests: Manifests, edits: ManifestEdits = {}): Needs {
+  const texts = masterManifests.flatMap((component) => [manifests[component], edits[component]?.before])
+  const containers = texts.flatMap((text) => {
+    const pod = parsePod(text ?? '')
     return containersOf(pod).map((container) => ({
       flags: flagsOf(container),
       mounts: mountsOf(pod, container),
@@ -93,6 +99,16 @@ export function needsOf(manifests: Manifests): Needs {
     ...named.map(({ path }) => ({ path, isWhole: false })),
   ]
   return { wanted: wanted.filter(({ path }) => !outputs.includes(path) && !isNotCompared(path)), mounts }
+}
+
+/** @param editsFile where this master records its edits, if it has any */
+export async function readNeeds(
+  host: Host,
+  manifests: Manifests,
+  editsFile: string | undefined,
+): Promise<Needs> {
+  const text = editsFile && (await readFiles(host, [editsFile])).get(editsFile)
+  return needsOf(manifests, editsFile && text ? editsFormat.parse(text, editsFile).manifests : {})
 }
 
 const isNotCompared = (path: string): boolean =>

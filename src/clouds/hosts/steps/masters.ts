@@ -6,7 +6,7 @@ import type { KubeadmInput } from '../agent/kubeadm.ts'
 import { withMasters } from '../look/cluster-configuration.ts'
 import type { SeenCluster } from '../look/look.ts'
 import { markNode, type NodeObject, nodePath, whyNotReady } from '../look/nodes.ts'
-import { clusterKeys, compareFiles, listNeeded, needsOf } from '../manifests/needed-files.ts'
+import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
 import { manifestsFor, masterHost } from '../manifests/new-manifests.ts'
 import { imageIn, type Manifests } from '../manifests/static-pod.ts'
 import { inheritedEditsFile } from '../paths.ts'
@@ -64,7 +64,8 @@ export async function followModel(
   const { agents } = context
   const model = workingMaster(context, seen, node.name)
   const source = masterHost(seen, model.node)
-  const needs = needsOf(source.pods)
+  const edits = editsFileOn(seen.facts.get(source.name))
+  const needs = await readNeeds(model.host, source.pods, edits)
   const master = { name: source.name, files: await listNeeded(model.host, needs) }
   const { copies, problems } = await compareFiles(
     needs,
@@ -77,7 +78,6 @@ export async function followModel(
     await agents.run(host, 'write-files', {
       files: await agents.run(model.host, 'read-files', { paths: copies }),
     })
-  const edits = editsFileOn(seen.facts.get(source.name))
   if (edits) {
     const files = await agents.run(model.host, 'read-files', { paths: [edits] })
     await agents.run(host, 'write-files', {
