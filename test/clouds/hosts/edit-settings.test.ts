@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { declaredPaths, isKubeletFile, isMounted } from '../../../src/clouds/hosts/agent/settings-draft.ts'
 import {
   kubeletFlagsDropIn,
   readsRegistriesFolder,
@@ -22,7 +23,9 @@ import {
 } from '../../../src/clouds/hosts/manifests/edit-manifest.ts'
 import { podSettings } from '../../../src/clouds/hosts/manifests/pod-settings.ts'
 import { flagIn, probeUrlIn } from '../../../src/clouds/hosts/manifests/static-pod.ts'
+import { kubeletFlagsFile } from '../../../src/clouds/hosts/paths.ts'
 import { containerdConfig } from '../../../src/clouds/machine-services.ts'
+import { machineFiles } from '../../../src/settings/machine-files.ts'
 import type { GroupSettings } from '../../../src/spec/settings/types.ts'
 import { configurationWith, manifest } from './seen.ts'
 
@@ -185,4 +188,29 @@ test("kubelet's log tells which component it has not admitted, and why", () => {
 
   expect(rejectionIn(log, ['etcd', 'kube-scheduler'])).toMatch(/kube-scheduler: no room for pods$/)
   expect(rejectionIn(log, ['etcd'])).toBeUndefined()
+})
+
+test.each<[string, string[]]>([
+  ['/etc/kubernetes/pki/webhook.crt', [api]],
+  ['/etc/kubernetes/pki/etcd/crl', ['etcd', api]],
+  ['/etc/default/kubelet', ['kubelet']],
+  ['/etc/sysconfig/kubelet', ['kubelet']],
+  ['/usr/lib/systemd/system/kubelet.service.d/30-own.conf', ['kubelet']],
+  [kubeletFlagsFile, ['kubelet']],
+  ['/etc/motd', []],
+])('a change of %s restarts %j', (path, expected) => {
+  const pods = (['etcd', api, 'kube-scheduler'] as const).filter((one) => isMounted(manifest(one), path))
+
+  expect([...pods, ...(isKubeletFile(path) ? ['kubelet'] : [])]).toEqual(expected)
+})
+
+test("Holdfast's own files restart no pod that merely mounts them", () => {
+  const settings: GroupSettings = {
+    files: [{ path: '/etc/own', content: '' }],
+    kubelet: { maxPods: 9 },
+    registries: [{ name: 'docker.io' }],
+    sysctls: { 'vm.swappiness': '1' },
+  }
+
+  expect(declaredPaths(machineFiles({ settings, texts: {} }, {} as never))).toEqual(['/etc/own'])
 })

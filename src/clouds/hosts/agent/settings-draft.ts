@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { command } from '../../../agent/command.ts'
 import { readIfThere } from '../../../agent/files.ts'
+import { registriesFolder } from '../../../common/constants.ts'
 import { type Format, jsonFormat } from '../../../common/format.ts'
 import { listOf, mapOf, number, object, string } from '../../../common/shape.ts'
 import { masterManifests } from '../../../plan/host-node.ts'
@@ -21,6 +22,7 @@ import {
 } from '../manifests/edit-manifest.ts'
 import {
   type Component,
+  containersOf,
   flagIn,
   flagsOf,
   type Manifests,
@@ -94,9 +96,14 @@ export async function draftSettings(question: SettingsQuestion): Promise<Draft> 
   const edits = pods.flatMap(({ component, edit }) => (edit ? [[component, edit]] : []))
   const made = pods.flatMap(({ change }) => change.files)
   const old = (await readdir(componentFolder).catch(() => [])).map((name) => `${componentFolder}/${name}`)
-  const changed = await changedPaths((await readApplied()).files, [...Object.values(files).flat(), ...made])
+  const before = (await readApplied()).files
+  const changed = await changedPaths(before, [...Object.values(files).flat(), ...made])
+  const declared = declaredPaths(before, files).filter((path) => changed.includes(path))
   const restarting = pods.filter(
-    (pod) => pod.text !== pod.present || changed.some((path) => reads(pod, path)),
+    (pod) =>
+      pod.text !== pod.present ||
+      changed.some((path) => reads(pod, path)) ||
+      declared.some((path) => isMounted(pod.text, path)),
   )
   // An apiserver only uses its own member, and would fail requests without it.
   const withEtcd = restarting.some(({ component }) => component === 'etcd')
@@ -119,12 +126,7 @@ export async function draftSettings(question: SettingsQuestion): Promise<Draft> 
         .filter((pod) => restarting.includes(pod) || (withEtcd && pod.component === 'kube-apiserver'))
         .map(({ component, text }) => [component, text]),
     ),
-    restartsKubelet: changed.some(
-      (path) =>
-        path === paths.kubeletFlagsFile ||
-        paths.isWithin(path, kubeletFolder) ||
-        ofKubelet.includes(JSON.stringify(path)),
-    ),
+    restartsKubelet: changed.some((path) => isKubeletFile(path) || ofKubelet.includes(JSON.stringify(path))),
     containerdConfig: config ? withRegistriesFolder(config) : undefined,
   }
 }
@@ -195,3 +197,33 @@ function reads({ component, text, change }: PodDraft, path: string): boolean {
     (component === 'kube-apiserver' && paths.isWithin(path, '/etc/ssl/certs'))
   )
 }
+
+/** Those of the setting `files`. A control plane may mount Holdfast's files for kubelet and containerd, but never reads them. */
+export const declaredPaths = (...lists: MachineFiles[]): string[] =>
+  lists
+    .flatMap(({ plain }) => plain.map(({ path }) => path))
+    .filter(
+      (path) =>
+        ![paths.kubeletFlagsFile, kubeletFolder, registriesFolder].some((own) => paths.isWithin(path, own)),
+    )
+
+/** A file that a flag names may name any other that the pod can see. */
+export function isMounted(manifest: string, path: string): boolean {
+  const pod = parsePod(manifest)
+  return containersOf(pod).some((container) =>
+    mountsOf(pod, container).some(({ hostPath }) => paths.isWithin(path, hostPath)),
+  )
+}
+
+const kubeletFiles = [
+  kubeletFolder,
+  '/etc/default/kubelet',
+  '/etc/sysconfig/kubelet',
+  '/var/lib/kubelet/config.yaml',
+  '/var/lib/kubelet/kubeadm-flags.env',
+]
+
+/** Whether kubelet or its unit reads this file when it starts. */
+export const isKubeletFile = (path: string): boolean =>
+  kubeletFiles.some((own) => paths.isWithin(path, own)) ||
+  /\/systemd\/system\/kubelet\.service(\.d\/[^/]+\.conf)?$/.test(path)
