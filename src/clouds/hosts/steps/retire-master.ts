@@ -33,7 +33,7 @@ export async function leaveControlPlane(
   context: StepContext,
   seen: SeenCluster,
   { node, host }: ConnectedNode,
-  data: { keepsData: boolean },
+  { keepsData, forgetsSettings = false }: { keepsData: boolean; forgetsSettings?: boolean },
 ): Promise<void> {
   await handOver(context, seen, node)
   context.progress('its apiserver stops')
@@ -43,7 +43,9 @@ export async function leaveControlPlane(
   await removeMember(context, seen, node)
   // While its manifest of etcd exists, an interrupted command finds it again.
   await markNode(await context.api(), node.name, { isMaster: false, isTainted: false })
-  await context.agents.run(host, 'forget-master', data)
+  if (forgetsSettings && seen.facts.get(node.name)?.fingerprint)
+    await context.agents.run(host, 'forget-settings')
+  await context.agents.run(host, 'forget-master', { keepsData })
 }
 
 async function becomeWorker(

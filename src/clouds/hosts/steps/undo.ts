@@ -116,12 +116,13 @@ export async function restoreEndpoint(context: StepContext, names: readonly stri
   }
 }
 
+/** No update follows that would give them a worker's settings, so they lose the masters' texts and files here. */
 export async function undoMasters(context: StepContext, names: readonly string[]): Promise<void> {
   const seen = await context.look()
   for (const one of nodesNamed(context, seen, names))
     await (one.node.unreachable
       ? removeMember(context, seen, one.node)
-      : leaveControlPlane(context, seen, one, { keepsData: false }))
+      : leaveControlPlane(context, seen, one, { keepsData: false, forgetsSettings: true }))
 }
 
 /** Backups that the agents took stay. */
