@@ -1,12 +1,20 @@
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { declaredPaths, isKubeletFile, isMounted } from '../../../src/clouds/hosts/agent/settings-draft.ts'
 import {
   kubeletFlagsDropIn,
   readsRegistriesFolder,
+  rejectionIn,
   withRegistriesFolder,
 } from '../../../src/clouds/hosts/applied-settings.ts'
 import { writeClusterConfiguration } from '../../../src/clouds/hosts/look/cluster-configuration.ts'
-import { withChanges, withProxyFields } from '../../../src/clouds/hosts/look/recorded-settings.ts'
+import {
+  kubeProxyDigest,
+  lastWorking,
+  recordedFormat,
+  withChanges,
+  withProxyFields,
+} from '../../../src/clouds/hosts/look/recorded-settings.ts'
 import {
   changeOf,
   editManifest,
@@ -15,7 +23,9 @@ import {
 } from '../../../src/clouds/hosts/manifests/edit-manifest.ts'
 import { podSettings } from '../../../src/clouds/hosts/manifests/pod-settings.ts'
 import { flagIn, probeUrlIn } from '../../../src/clouds/hosts/manifests/static-pod.ts'
+import { kubeletFlagsFile } from '../../../src/clouds/hosts/paths.ts'
 import { containerdConfig } from '../../../src/clouds/machine-services.ts'
+import { machineFiles } from '../../../src/settings/machine-files.ts'
 import type { GroupSettings } from '../../../src/spec/settings/types.ts'
 import { configurationWith, manifest } from './seen.ts'
 
@@ -132,6 +142,26 @@ test("kube-proxy's fields get their former values back, also after kubeadm has r
   })
 })
 
+test('after an interrupted change, kube-proxy goes back to the fields that last worked', () => {
+  const own = { mode: 'nftables', oomScoreAdj: 1 }
+  const [proven, fields] = [{ oomScoreAdj: 2 }, { oomScoreAdj: 3, nodePortAddresses: ['nonsense'] }]
+  const { next, former } = withProxyFields(JSON.stringify(own), undefined, fields)
+  const trial = { digest: '', fields, former }
+  const stored = recordedFormat.write({ kubeProxy: { ...trial, proven } })
+
+  const later = lastWorking(next, recordedFormat.parse(stored, 'record').kubeProxy)
+  const first = lastWorking(next, trial)
+
+  expect(parse(later.text)).toEqual({ ...own, ...proven })
+  expect(later.recorded).toEqual({
+    digest: kubeProxyDigest(proven),
+    fields: proven,
+    former: { oomScoreAdj: 1 },
+  })
+  expect([parse(first.text), first.recorded]).toEqual([own, undefined])
+  expect(lastWorking(later.text, later.recorded)).toEqual(later)
+})
+
 test("kubelet's command gets the flags once, and systemd expands nothing in them", () => {
   const unit =
     '# /lib/kubelet.service\nExecStart=/bin/kubelet\n\n# /lib/10.conf\nExecStart=\nExecStart=/bin/kubelet \\\n$ARGS\n'
@@ -149,4 +179,38 @@ test('a containerd that an earlier release installed learns where registries are
   expect(readsRegistriesFolder(earlier)).toBe(false)
   expect(readsRegistriesFolder(withRegistriesFolder(earlier) ?? '')).toBe(true)
   expect(withRegistriesFolder(containerdConfig(2))).toBeUndefined()
+})
+
+test("kubelet's log tells which component it has not admitted, and why", () => {
+  const line = (pod: string) =>
+    `I0102 03:04:05.6 7 predicate.go:1] "Failed to admit pod, unexpected error" pod="${pod}" err="no room for pods"`
+  const log = [line('shop/etcd-0'), line('kube-system/kube-scheduler-a')].join('\n')
+
+  expect(rejectionIn(log, ['etcd', 'kube-scheduler'])).toMatch(/kube-scheduler: no room for pods$/)
+  expect(rejectionIn(log, ['etcd'])).toBeUndefined()
+})
+
+test.each<[string, string[]]>([
+  ['/etc/kubernetes/pki/webhook.crt', [api]],
+  ['/etc/kubernetes/pki/etcd/crl', ['etcd', api]],
+  ['/etc/default/kubelet', ['kubelet']],
+  ['/etc/sysconfig/kubelet', ['kubelet']],
+  ['/usr/lib/systemd/system/kubelet.service.d/30-own.conf', ['kubelet']],
+  [kubeletFlagsFile, ['kubelet']],
+  ['/etc/motd', []],
+])('a change of %s restarts %j', (path, expected) => {
+  const pods = (['etcd', api, 'kube-scheduler'] as const).filter((one) => isMounted(manifest(one), path))
+
+  expect([...pods, ...(isKubeletFile(path) ? ['kubelet'] : [])]).toEqual(expected)
+})
+
+test("Holdfast's own files restart no pod that merely mounts them", () => {
+  const settings: GroupSettings = {
+    files: [{ path: '/etc/own', content: '' }],
+    kubelet: { maxPods: 9 },
+    registries: [{ name: 'docker.io' }],
+    sysctls: { 'vm.swappiness': '1' },
+  }
+
+  expect(declaredPaths(machineFiles({ settings, texts: {} }, {} as never))).toEqual(['/etc/own'])
 })

@@ -1,8 +1,17 @@
 import { expect, test } from 'vitest'
 import { isSameSettings, settingsFor } from '../../../src/clouds/hosts/agent-settings.ts'
-import { machineProblems, manifestProblems } from '../../../src/clouds/hosts/checks/settings-problems.ts'
+import {
+  machineProblems,
+  manifestProblems,
+  unfinishedProblems,
+} from '../../../src/clouds/hosts/checks/settings-problems.ts'
 import { controlPlaneDigest } from '../../../src/clouds/hosts/look/recorded-settings.ts'
-import { groupOf, whyNotRestart, withSettings } from '../../../src/clouds/hosts/plan-settings.ts'
+import {
+  groupOf,
+  whyNoOtherApiserver,
+  whyNotRestart,
+  withSettings,
+} from '../../../src/clouds/hosts/plan-settings.ts'
 import type { ConvertStep } from '../../../src/plan/convert.ts'
 import { clusterWithDefaults } from '../../../src/spec/defaults.ts'
 import { fingerprintOf } from '../../../src/spec/settings/of-group.ts'
@@ -93,6 +102,19 @@ test('a master restarts only if the others have a quorum, or if there are none',
   expect(whyNotRestart(seenWith().nodes, 'a')).toBeUndefined()
 })
 
+test('a master restarts only if another apiserver is ready, or if there is none', async () => {
+  const { nodes } = seenWith({ nodes: { b: master, c: master } })
+  const only =
+    (ready: string) =>
+    async ({ name }: { name: string }) => {
+      if (name !== ready) throw new Error('not ready')
+    }
+
+  expect(await whyNoOtherApiserver(nodes, 'a', only('a'))).toBeDefined()
+  expect(await whyNoOtherApiserver(nodes, 'a', only('c'))).toBeUndefined()
+  expect(await whyNoOtherApiserver(seenWith().nodes, 'a', only('a'))).toBeUndefined()
+})
+
 test("masters' agents learn of new settings for their backups, and workers' agents never do", () => {
   const told = (settings: ClusterSettings, role: Role) =>
     settingsFor(
@@ -103,6 +125,14 @@ test("masters' agents learn of new settings for their backups, and workers' agen
 
   expect(isSameSettings(told(flags, 'master'), told({}, 'master'))).toBe(false)
   expect(told(flags, 'node')).toEqual(told({}, 'node'))
+})
+
+test('a master that lacks a manifest while its settings change is refused, and one that joins is not', () => {
+  const half = { ...master, manifests: ['etcd'] }
+  const busy = { isConfiguring: true }
+  const { nodes, facts } = seenWith({ nodes: { b: half, c: half }, facts: { a: busy, b: busy, d: busy } })
+
+  expect(unfinishedProblems(nodes, facts).map(({ path }) => path)).toEqual(['nodes.b'])
 })
 
 const registries = { registries: [{ name: 'docker.io' }] }
