@@ -178,6 +178,7 @@ describe('size and dead code', () => {
       'src/clouds/local/agent-main.ts',
       'src/clouds/aws/agent/main.ts',
       'src/clouds/hosts/agent/main.ts',
+      'src/drills/faults/main.ts',
     ]
     const sent = ['src/operations/components/probe.ts']
     const own = ['src/clouds/local/main.ts', 'src/clouds/aws/tunnel.ts']

@@ -2,7 +2,7 @@ import { isErrno, messageOf } from '../common/errors.ts'
 import { isNative } from './architecture.ts'
 import { busyboxRecipe } from './busybox.ts'
 import { type Asset, type AssetSource, assetHome, readAsset } from './cache.ts'
-import { helmRecipe, metricsServerRecipe, probeRecipe } from './catalog.ts'
+import { helmRecipe, linearizableRecipe, metricsServerRecipe, probeRecipe } from './catalog.ts'
 import { findDamage, type LookOptions } from './damage.ts'
 import { binRecipe, imagesRecipe, type Made, templateRecipe } from './derived.ts'
 import { machineRootRecipe } from './machine-root.ts'
@@ -100,7 +100,8 @@ async function lookAtAssets({
   await look(probeRecipe(versions.architecture))
   if (isLocal) await look(busyboxRecipe())
   // Only clusters with charts need it, so it is never missing.
-  if (await readAsset(cache, assetId(helmRecipe()))) await look(helmRecipe())
+  for (const optional of [helmRecipe(), linearizableRecipe()])
+    if (await readAsset(cache, assetId(optional))) await look(optional)
   const images = complete ? await look(imagesRecipe(versions, made as Made)) : absent('images')
   const bin = complete ? await look(binRecipe(versions, made as Made)) : absent('bin')
   if (!isLocal) return seen

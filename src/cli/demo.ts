@@ -2,8 +2,9 @@ import { HoldfastError } from '../common/errors.ts'
 import type { DrillReport } from '../drills/index.ts'
 import type { Verdict } from '../drills/verdict.ts'
 import type { Cli, CommonOptions } from './context.ts'
-import { watchKillMaster } from './drill-kill-master.ts'
-import { drillReportLines, lostText, seconds } from './drill-report.ts'
+import { watchDrill } from './drill-run.ts'
+import { seconds } from '../drills/clock.ts'
+import { lostText } from '../drills/report/facts.ts'
 import { printData, renderTable } from './print.ts'
 import { bringUp } from './verbs/up.ts'
 
@@ -46,11 +47,8 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
   say(`\n${bold('2.')} Start an application: two replicas behind a load balancer, with data on a claim\n`)
   const { startGuestbook } = await import('../operations/cluster/guestbook.ts')
   const application = await cli.operate(options, (operation) => startGuestbook(operation, name))
-  const kill = async (which: 'follower' | 'leader'): Promise<DrillReport> => {
-    const report = await watchKillMaster(cli, name, options, { which, application })
-    say(`${drillReportLines(report, cli.colours).join('\n')}\n`)
-    return report
-  }
+  const kill = (on: 'follower' | 'leader'): Promise<DrillReport> =>
+    watchDrill(cli, name, options, { name: 'kill-master', on, application, isPlain: true })
   say(`\n${bold('3.')} Kill a master that does not lead etcd\n`)
   const follower = await kill('follower')
   say(`\n${bold('4.')} Kill the master that leads etcd\n`)
@@ -116,7 +114,7 @@ const nextSteps = (name: string, application: string | undefined): string =>
   [
     `  holdfast --name ${name} kubectl get nodes -o wide`,
     ...(application ? [`  curl --noproxy '*' ${application}`] : []),
-    `  holdfast drill kill-master ${name} --leader --lose-volumes`,
+    `  holdfast drill run partition --name ${name}`,
     `  holdfast delete cluster ${name} --yes`,
     '',
   ].join('\n')

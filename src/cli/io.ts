@@ -1,5 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { constants, homedir } from 'node:os'
+import { isatty } from 'node:tty'
 import { HoldfastError, isErrno } from '../common/errors.ts'
 import type { ProgressEvent } from '../common/events.ts'
 import type { Probes } from '../operations/operation.ts'
@@ -32,6 +33,8 @@ export interface Io {
   caller?: { uid: number; gid: number } | undefined
   /** Runs a program on the user's terminal and returns its exit code. */
   attach(command: readonly [string, ...string[]], env?: NodeJS.ProcessEnv): Promise<number>
+  /** Asks a question with yes or no. Missing if no person can answer. */
+  confirm?: (question: string) => Promise<boolean>
   /** Calls back on each Ctrl-C until the returned function is called. */
   onInterrupt(callback: () => void): () => void
   /** Ends the process immediately. */
@@ -116,6 +119,7 @@ export function processIo(): Io {
     },
     caller,
     attach,
+    ...(isatty(0) && isatty(2) ? { confirm } : {}),
     onInterrupt(callback) {
       process.on('SIGINT', callback)
       process.on('SIGTERM', callback)
@@ -126,6 +130,15 @@ export function processIo(): Io {
     },
     exit: (code) => process.exit(code),
   }
+}
+
+async function confirm(question: string): Promise<boolean> {
+  const { createInterface } = await import('node:readline/promises')
+  const terminal = createInterface({ input: process.stdin, output: process.stderr })
+  // Ctrl-C and Ctrl-D mean no.
+  const answer = await terminal.question(`${question} [y/N] `).catch(() => '')
+  terminal.close()
+  return /^y(es)?$/i.test(answer.trim())
 }
 
 function attach(

@@ -7,6 +7,7 @@ import type { TokenIssuer } from '../spec/service-accounts.ts'
 import type { Fingerprint } from '../spec/settings/of-group.ts'
 import type { ClusterSpec, Declaration, EtcdName, Role } from '../spec/types.ts'
 import type { HostsAction } from './hosts-actions.ts'
+import type { FaultSupport, MachineLimits } from './machine-limits.ts'
 
 /**
  * The operator's side of a cloud. Everything is found by the cluster's name, so an interrupted command can be
@@ -40,6 +41,8 @@ export interface Provisioner {
 /** Reaches single machines. It works while the cluster does not. */
 export interface MachineAccess {
   readonly limits: MachineLimits
+  /** What decides which drills the cloud can do. */
+  readonly faults: FaultSupport
   /** The components that a master runs. */
   readonly masterComponents: readonly ComponentName[]
   /** Runs commands on a machine as root. */
@@ -57,15 +60,6 @@ export interface MachineAccess {
    * starts again by itself.
    */
   power(machineId: string, action: 'kill' | 'reboot'): Promise<void>
-}
-
-interface MachineLimits {
-  /** How many machines can get a large file at the same time. */
-  transfersAtOnce: number
-  /** How long a killed machine or its successor may take to run. */
-  returnsWithinMs: number
-  /** Machines take minutes, and the cloud should not be asked often. */
-  isSlow: boolean
 }
 
 /** The way from this computer to a cluster. */

@@ -3,7 +3,7 @@ import { isIP } from 'node:net'
 import { checkServerIdentity, createSecureContext, type PeerCertificate } from 'node:tls'
 import { messageOf } from '../common/errors.ts'
 import { parseKubeconfig, pemsOf, readKubeconfig } from '../pki/kubeconfig.ts'
-import { readText, sendRequest } from '../system/http.ts'
+import { readLines, readText, sendRequest } from '../system/http.ts'
 
 /**
  * How to reach one apiserver, which authority to trust and which certificate to use. Never log it: it has a private
@@ -56,7 +56,7 @@ export interface HttpAnswer {
 }
 
 export interface HttpCall {
-  method: 'GET' | 'POST' | 'DELETE'
+  method: 'GET' | 'POST' | 'PUT' | 'DELETE'
   path: string
   body?: unknown
   accept?: string
@@ -64,21 +64,28 @@ export interface HttpCall {
   timeoutMs: number
 }
 
-/** Sends requests to one apiserver, each on a new connection with a full TLS handshake. */
+/** Sends requests to one apiserver. */
 export interface ApiClient {
   /** @throws Error with the connection's error or `no answer within N ms` */
   call(call: HttpCall): Promise<HttpAnswer>
+  /** The lines of a response as they arrive, until `signal` ends it. An error's body is among them. */
+  lines(path: string, signal: AbortSignal): AsyncIterable<string>
+  /** Closes a connection that is kept. */
+  close(): void
 }
+
+/** `new`: each request has its own connection, with a full TLS handshake. */
+export type Connections = 'new' | 'reused'
 
 /** Limit for the size of a response. A page of a list is far smaller. */
 const maxBodyBytes = 16 * 1024 * 1024
 
-export function apiClient(target: ApiTarget): ApiClient {
+export function apiClient(target: ApiTarget, connections: Connections = 'new'): ApiClient {
   // Keys and certificates are parsed only once, which keeps the client cheap. Every connection still makes a full
   // handshake.
   const secureContext = createSecureContext({ ca: target.ca, cert: target.cert, key: target.key })
   const agent = new Agent({
-    keepAlive: false,
+    keepAlive: connections === 'reused',
     maxCachedSessions: 0,
     ...(target.proxy ? { proxyEnv: { HTTPS_PROXY: target.proxy } } : {}),
   })
@@ -91,7 +98,13 @@ export function apiClient(target: ApiTarget): ApiClient {
     checkServerIdentity: (_host: string, certificate: PeerCertificate) =>
       checkServerIdentity(target.serverName, certificate),
   }
+  const authorization = target.token ? { authorization: `Bearer ${target.token}` } : {}
   return {
+    close: () => agent.destroy(),
+    async *lines(path, signal) {
+      const url = new URL(path, 'https://apiserver')
+      yield* readLines(await sendRequest(url, { ...tls, headers: authorization, signal }))
+    },
     async call({ method, path, body, accept, timeoutMs }) {
       const signal = AbortSignal.timeout(timeoutMs)
       const reasonOf = (error: unknown) =>
@@ -102,7 +115,7 @@ export function apiClient(target: ApiTarget): ApiClient {
         headers: {
           accept: accept ?? 'application/json',
           ...(body === undefined ? {} : { 'content-type': 'application/json' }),
-          ...(target.token ? { authorization: `Bearer ${target.token}` } : {}),
+          ...authorization,
         },
         body: body === undefined ? undefined : JSON.stringify(body),
         signal,

@@ -1,82 +1,120 @@
-import type { Machine, Volume } from '../clouds/cloud.ts'
+import { createHash } from 'node:crypto'
+import type { Machine } from '../clouds/cloud.ts'
 import { HoldfastError } from '../common/errors.ts'
-import { until } from '../common/until.ts'
-import { type DrillContext, timingOf } from './drill.ts'
-import { wantedMasters } from './look.ts'
+import { mayLose } from '../quorum/majority.ts'
+import type { Drill, Target } from './catalog.ts'
 import type { Observation } from './observation.ts'
-import { lacksOnlyLeases, mayLoseMore, missingStrength } from './strength.ts'
+import { mayLoseMore } from './strength.ts'
 
-export interface Victim {
-  machine: Machine
-  /** The seat whose volumes it has. */
-  seat?: string
-  volumes: Volume[]
-  /** The leader of etcd `main` when the victim was chosen. */
+/** Returns a number from 0 to 1. */
+export type Random = () => number
+
+export interface Choice {
+  /** A machine, a zone, `leader` or `follower`. */
+  on?: string | undefined
+  /** Without it, the first candidate is taken. */
+  random?: Random | undefined
+  /** The address that the drill's client writes to. A machine that has it is never hit. */
+  spared?: string | undefined
+  /** Also if the fault would cost the quorum. */
+  force?: boolean | undefined
+}
+
+export interface Victims {
+  /** Masters come first. */
+  hit: [Machine, ...Machine[]]
+  others: Machine[]
+  /** The leader of etcd `main` when they were chosen. */
   leader: string
 }
 
+export const pick = <T>(items: readonly T[], random: Random | undefined): T | undefined =>
+  items[Math.floor((random?.() ?? 0) * items.length)]
+
 /**
- * Refuses a kill that could cost the quorum or would measure nothing.
- * @throws HoldfastError `drill-refused`, with what is not at full strength
+ * Chooses the machines that a drill hits. Pure.
+ * @throws HoldfastError `drill-no-victim`, or `drill-refused` if the fault would cost the quorum
  */
-export async function refuseWhenWeak(context: DrillContext): Promise<void> {
-  if (context.force) return
-  const { leasesTimeoutMs, observeEveryMs } = timingOf(context)
-  const strong = async (isLast: boolean): Promise<Observation | undefined> => {
-    const observation = await context.observer.observe()
-    const expected = { masters: wantedMasters(observation) }
-    const missing = missingStrength(observation, expected)
-    if (missing.length === 0) return observation
-    if (lacksOnlyLeases(observation, expected) && !isLast) return undefined
-    throw refusal(context, `it is not at full strength (${missing.join('; ')})`)
-  }
-  refuseTooFew(
-    context,
-    (await until(strong, { timeoutMs: leasesTimeoutMs, everyMs: observeEveryMs })) as Observation,
-  )
-}
-
-function refuseTooFew(context: DrillContext, observation: Observation): void {
-  if ((mayLoseMore(observation) ?? 0) >= 1) return
+export function chooseVictims(cluster: string, drill: Drill, observation: Observation, choice: Choice): Victims {
   const masters = observation.inventory.machines.filter(({ role }) => role === 'master').length
-  if (masters < 3) throw refusal(context, 'a drill needs at least three', 'Declare three masters')
-  throw refusal(context, 'losing any master would lose the quorum')
+  if (masters < 3 && !choice.force && drill.target !== 'worker' && drill.target !== 'masters')
+    throw refusal(cluster, drill, 'a drill needs at least three masters', 'Declare three masters')
+  const leader = observation.etcd.main?.leaderMachine
+  const validate = `Check \`holdfast validate cluster ${cluster}\` and try again.`
+  if (!leader) throw noVictim(drill, 'no master says that it leads etcd main', validate)
+  // By group, so that a seed chooses the same seat again after its machine was replaced.
+  const machines = observation.inventory.machines
+    .filter(({ state }) => state === 'running')
+    .sort((a, b) => `${a.role} ${a.group} ${a.id}`.localeCompare(`${b.role} ${b.group} ${b.id}`))
+  const all = candidates(drill, machines, observation, choice)
+  if (all.length === 0) {
+    const what = choice.on ? `${choice.on} is not among those that it can hit` : `there is no ${drill.target}`
+    throw noVictim(drill, what, `See \`holdfast get machines ${cluster}\`.`)
+  }
+  const harmless = drill.target === 'masters'
+  const allowed = all.filter((some) => harmless || !some.some(({ address }) => address === choice.spared))
+  const [first, ...more] = pick(allowed, choice.random) ?? []
+  if (!first)
+    throw noVictim(drill, "the drill's client writes to that machine", 'If there are other masters, run the drill again.')
+  const hit: Victims['hit'] = [first, ...more]
+  if (!choice.force && !harmless) refuseLossOfQuorum(cluster, drill, observation, hit)
+  return { hit, others: machines.filter((machine) => !hit.includes(machine)), leader }
 }
 
-const refusal = (
-  { cluster }: DrillContext,
+/** Each candidate is a set of machines that are hit together. */
+function candidates(
+  drill: Drill,
+  machines: readonly Machine[],
+  { etcd }: Observation,
+  { on, random }: Choice,
+): Machine[][] {
+  const masters = machines.filter(({ role }) => role === 'master')
+  const workers = machines.filter(({ role }) => role !== 'master')
+  if (drill.target === 'masters') return on === undefined ? [masters] : []
+  const leaders = masters.filter(({ id }) => id === etcd.main?.leaderMachine)
+  const followers = masters.filter((machine) => !leaders.includes(machine))
+  const quiet = followers.filter(({ id }) => id !== etcd.events?.leaderMachine)
+  const usual: Record<Exclude<Target, 'masters'>, Machine[]> = {
+    leader: leaders,
+    follower: random || quiet.length === 0 ? followers : quiet,
+    worker: workers,
+    zone: masters,
+  }
+  const possible =
+    drill.target === 'worker' ? workers : drill.target === 'zone' || drill.name === 'hang-machine' ? machines : masters
+  const named = on === 'leader' || on === 'follower' ? usual[on] : machines.filter(({ id, zone }) => id === on || zone === on)
+  const chosen = on === undefined ? usual[drill.target] : named.filter((machine) => possible.includes(machine))
+  if (drill.target !== 'zone') {
+    const ofMasters = chosen.filter(({ role }) => role === 'master')
+    return (ofMasters.length > 0 ? ofMasters : chosen).map((machine) => [machine])
+  }
+  return [...new Set(chosen.map(({ zone }) => zone))].map((name) => machines.filter(({ zone }) => zone === name))
+}
+
+function refuseLossOfQuorum(cluster: string, drill: Drill, observation: Observation, hit: readonly Machine[]): void {
+  const lost = hit.filter(({ role }) => role === 'master').length
+  if (lost === 0 || (mayLoseMore(observation) ?? 0) >= lost) return
+  const masters = observation.inventory.machines.filter(({ role }) => role === 'master').length
+  if (mayLose(masters, masters) < lost)
+    throw refusal(cluster, drill, `zone ${hit[0]?.zone} has ${lost} of ${masters} masters`, 'Spread the masters over three zones')
+  throw refusal(cluster, drill, `losing ${lost === 1 ? 'any master' : `${lost} masters`} would lose the quorum`)
+}
+
+export const refusal = (
+  cluster: string,
+  { name }: Pick<Drill, 'name'>,
   reason: string,
   remedy = `Wait with \`holdfast validate cluster ${cluster} --wait 5m\``,
-) =>
-  new HoldfastError('drill-refused', `Refusing to kill a master of ${cluster}: ${reason}`, {
+): HoldfastError =>
+  new HoldfastError('drill-refused', `Refusing to run ${name} on ${cluster}: ${reason}`, {
     remedy: `${remedy}, or use --force.`,
   })
 
-/**
- * Chooses the machine to kill by the current leaders: either the leader of etcd `main`, or a master that leads
- * neither etcd cluster. If there is no such master, one that does not lead `main`.
- * @throws HoldfastError `drill-no-victim`, or `drill-refused` if a master was lost since the drill began
- */
-export async function chooseVictim(context: DrillContext, which: 'leader' | 'follower'): Promise<Victim> {
-  const observation = await context.observer.observe()
-  const { inventory, etcd } = observation
-  const leader = etcd.main?.leaderMachine
-  const masters = inventory.machines
-    .filter((machine) => machine.role === 'master' && machine.state === 'running')
-    .sort((a, b) => a.id.localeCompare(b.id))
-  const followers = masters.filter((machine) => machine.id !== leader)
-  const machine =
-    which === 'leader'
-      ? masters.find((candidate) => candidate.id === leader)
-      : (followers.find((candidate) => candidate.id !== etcd.events?.leaderMachine) ?? followers[0])
-  if (!leader || !machine) {
-    const why = leader ? `there is no ${which}` : 'no master says that it leads etcd main'
-    throw new HoldfastError('drill-no-victim', `No master of ${context.cluster} can be chosen: ${why}`, {
-      remedy: `Check \`holdfast validate cluster ${context.cluster}\` and try again.`,
-    })
-  }
-  if (!context.force) refuseTooFew(context, observation)
-  const volumes = inventory.volumes.filter((volume) => volume.attachedTo === machine.id)
-  const seat = volumes[0]?.seat
-  return { machine, ...(seat ? { seat } : {}), volumes, leader }
+const noVictim = ({ name }: Drill, why: string, remedy: string): HoldfastError =>
+  new HoldfastError('drill-no-victim', `No machine can be chosen for ${name}: ${why}`, { remedy })
+
+/** The same seed gives the same numbers. */
+export function seededRandom(seed: number): Random {
+  let drawn = 0
+  return () => createHash('sha256').update(`${seed} ${drawn++}`).digest().readUInt32BE() / 2 ** 32
 }

@@ -16,3 +16,7 @@ export const sleep = (ms: number, signal?: AbortSignal): Promise<void> =>
     const timer = setTimeout(end, Math.max(0, ms))
     signal?.addEventListener('abort', end)
   })
+
+/** Milliseconds as people read them. */
+export const seconds = (ms: number | undefined): string =>
+  ms === undefined ? 'not reached' : `${(ms / 1000).toFixed(2)} s`

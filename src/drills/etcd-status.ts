@@ -12,6 +12,8 @@ export interface EtcdMember {
   machine?: string
   /** Number of log entries applied; undefined if it did not answer. */
   appliedIndex?: number
+  /** It answers, but hears no leader. */
+  isCutOff?: boolean
 }
 
 export interface EtcdStatus {
@@ -59,16 +61,21 @@ interface Answer {
 
 async function combine(answers: readonly Answer[]): Promise<EtcdStatus | undefined> {
   if (answers.length === 0) return undefined
-  const leader = answers.find(({ status }) => status.leaderId === status.memberId)
+  // A leader that was cut off claims to lead for a moment longer.
+  const [leader] = answers
+    .filter(({ status }) => status.leaderId === status.memberId)
+    .sort((a, b) => b.status.raftTerm - a.status.raftTerm)
   // The leader's member list is the most current. Lists that need no quorum work even without a leader.
   for (const { client } of leader ? [leader, ...answers] : answers) {
     const list = await client.memberList({ linearizable: false }).catch(() => undefined)
     if (!list) continue
+    const isMember = (id: string | undefined): boolean => list.members.some((member) => member.id === id)
     return {
       members: list.members.map(({ id, name, isLearner }) => {
         const own = answers.find(({ status }) => status.memberId === id)
         const said = own && { machine: own.machine, appliedIndex: own.status.raftAppliedIndex }
-        return { id, name, voter: !isLearner, ...said }
+        const isCutOff = leader !== undefined && own !== undefined && !isMember(own.status.leaderId)
+        return { id, name, voter: !isLearner, ...said, ...(isCutOff ? { isCutOff } : {}) }
       }),
       ...(leader ? { leaderMachine: leader.machine } : {}),
       highestIndex: Math.max(...answers.map(({ status }) => status.raftIndex)),

@@ -5,6 +5,13 @@ import { look, stopWhenAsked } from './look.ts'
 import type { StrengthCondition, StrengthExpectation } from './strength.ts'
 import type { Workload } from './workload.ts'
 
+interface Healing {
+  fault: NonNullable<DrillMoment['fault']>
+  /** When the fault ended. */
+  sinceMs: number
+  expected: Omit<StrengthExpectation, 'masters'>
+}
+
 /**
  * Waits for full strength and records when each of its conditions was met and stayed met. A timeout is a result, not
  * an error: `fullStrengthMs` is undefined then.
@@ -12,29 +19,28 @@ import type { Workload } from './workload.ts'
 export async function waitForStrength(
   context: DrillContext,
   workload: Workload,
-  fault: NonNullable<DrillMoment['fault']>,
-  replaced: NonNullable<StrengthExpectation['replaced']>,
+  { fault, sinceMs, expected }: Healing,
   progress: (detail: string) => void,
 ): Promise<Pick<DrillReport, 'fullStrengthMs' | 'milestones' | 'missing' | 'cpuBusy'>> {
   const cpuBusy = watchCpus()
   const { fullStrengthTimeoutMs, observeEveryMs } = timingOf(context)
-  const deadline = fault.atMs + fullStrengthTimeoutMs
+  const deadline = sinceMs + fullStrengthTimeoutMs
   const metSince = new Map<string, number>()
   let last: string[] = []
   const milestones = (): DrillReport['milestones'] =>
-    [...metSince].map(([name, atMs]) => ({ name, afterMs: Math.round(atMs - fault.atMs) }))
+    [...metSince].map(([name, atMs]) => ({ name, afterMs: Math.round(atMs - sinceMs) }))
   while (nowMs() < deadline) {
     stopWhenAsked(context)
     const { observation, conditions, missing } = await look(
       context,
       workload,
       { phase: 'healing', fault },
-      { replaced },
+      expected,
     )
     const seenMs = nowMs()
     for (const condition of conditions) note(metSince, condition, seenMs)
     if (missing.length === 0)
-      return { fullStrengthMs: Math.round(seenMs - fault.atMs), milestones: milestones(), cpuBusy: cpuBusy() }
+      return { fullStrengthMs: Math.round(seenMs - sinceMs), milestones: milestones(), cpuBusy: cpuBusy() }
     last = missing
     progress(missing.join('; '))
     await sleep(observation.atMs + observeEveryMs - nowMs(), context.signal)

@@ -49,20 +49,24 @@ export async function untilSteady(context: DrillContext, workload: Workload): Pr
   })
 }
 
-/** Keeps observing for a while. */
+/** Keeps observing for a while. @returns the reason if `whyToEnd` gave one before that */
 export async function lookOn(
   context: DrillContext,
   workload: Workload,
   moment: Pick<DrillMoment, 'phase' | 'fault'>,
   durationMs: number,
-): Promise<void> {
+  whyToEnd: (observation: Observation) => string | undefined = () => undefined,
+): Promise<string | undefined> {
   const { observeEveryMs } = timingOf(context)
   const deadline = nowMs() + durationMs
   while (nowMs() < deadline) {
     stopWhenAsked(context)
     const { observation } = await look(context, workload, moment)
+    const reason = whyToEnd(observation)
+    if (reason) return reason
     await sleep(Math.min(observation.atMs + observeEveryMs, deadline) - nowMs(), context.signal)
   }
+  return undefined
 }
 
 /** @throws HoldfastError `drill-stopped` if the caller's signal is aborted */

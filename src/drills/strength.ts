@@ -14,9 +14,9 @@ export interface StrengthExpectation {
   masters: number
   /**
    * After a kill: the machine that died, and the time after which the successor's kubelet must have renewed its
-   * lease.
+   * lease. `siblings` are the other machines of its group.
    */
-  replaced?: { machine: Pick<Machine, 'id' | 'group' | 'bootedAt'>; sinceMs: number }
+  replaced?: { machine: Pick<Machine, 'id' | 'group' | 'bootedAt'>; sinceMs: number; siblings?: readonly string[] }
 }
 
 /** A member with at most this many missing log entries counts as caught up. */
@@ -31,7 +31,7 @@ const leases = 'kubelets'
 export const healthyVoters = (etcd: EtcdStatus): number =>
   etcd.members.filter(
     (m) =>
-      m.voter && m.appliedIndex !== undefined && etcd.highestIndex - m.appliedIndex <= caughtUpLagEntries,
+      m.voter && !m.isCutOff && m.appliedIndex !== undefined && etcd.highestIndex - m.appliedIndex <= caughtUpLagEntries,
   ).length
 
 /**
@@ -73,23 +73,32 @@ export const missingStrength = (observation: Observation, expected: StrengthExpe
 const condition = (name: string, missing: string | undefined): StrengthCondition =>
   missing ? { name, missing } : { name }
 
-const running = (observation: Observation) =>
-  observation.inventory.machines.filter((machine) => machine.role === 'master' && machine.state === 'running')
+/** The masters, and the group of a worker that was killed. */
+const running = ({ inventory }: Observation, replaced: StrengthExpectation['replaced']): Machine[] =>
+  inventory.machines.filter(
+    ({ role, group, state }) => state === 'running' && (role === 'master' || group === replaced?.machine.group),
+  )
+
+/** A host keeps its name. Its clock is not ours, so only its own former boot tells whether it has restarted. */
+function isSuccessor(machine: Machine, replaced: StrengthExpectation['replaced']): boolean {
+  if (machine.group !== replaced?.machine.group || replaced.siblings?.includes(machine.id)) return false
+  return (
+    machine.id !== replaced.machine.id ||
+    Date.parse(machine.bootedAt) > Date.parse(replaced.machine.bootedAt) + bootRoundingMs
+  )
+}
 
 function machinesCondition(
   observation: Observation,
   { masters, replaced }: StrengthExpectation,
 ): StrengthCondition {
-  const alive = running(observation)
+  const alive = running(observation, replaced)
   const name = 'machines'
-  // A host keeps its name. Its clock is not ours, so only its own former boot tells whether it has restarted.
-  const isNew = ({ id, bootedAt }: Machine): boolean =>
-    id !== replaced?.machine.id ||
-    Date.parse(bootedAt) > Date.parse(replaced.machine.bootedAt) + bootRoundingMs
-  if (replaced && !alive.some((machine) => machine.group === replaced.machine.group && isNew(machine))) {
+  if (replaced && !alive.some((machine) => isSuccessor(machine, replaced))) {
     return { name, missing: `group ${replaced.machine.group} has no new machine yet` }
   }
-  return condition(name, alive.length < masters ? `${alive.length} of ${masters} masters run` : undefined)
+  const count = alive.filter(({ role }) => role === 'master').length
+  return condition(name, count < masters ? `${count} of ${masters} masters run` : undefined)
 }
 
 function etcdCondition(name: EtcdName, etcd: EtcdStatus | undefined, masters: number): StrengthCondition {
@@ -101,6 +110,8 @@ function etcdCondition(name: EtcdName, etcd: EtcdStatus | undefined, masters: nu
     if (etcd.members.length !== masters) return `${etcd.members.length} of ${masters} voters`
     const silent = etcd.members.filter((member) => member.appliedIndex === undefined)
     if (silent.length > 0) return `${silent.map((m) => m.name || m.id).join(', ')} does not answer`
+    const cutOff = etcd.members.filter((member) => member.isCutOff)
+    if (cutOff.length > 0) return `${cutOff.map((m) => m.name || m.id).join(', ')} hears no leader`
     const healthy = healthyVoters(etcd)
     return healthy < masters ? `${masters - healthy} not caught up` : undefined
   }
@@ -110,10 +121,9 @@ function etcdCondition(name: EtcdName, etcd: EtcdStatus | undefined, masters: nu
 function leasesCondition(observation: Observation, { replaced }: StrengthExpectation): StrengthCondition {
   const renewed = observation.leases
   if (!renewed) return { name: leases, missing: 'the API does not answer' }
-  const late = running(observation).filter((machine) => {
+  const late = running(observation, replaced).filter((machine) => {
     const renewedMs = renewed[machine.id] ?? 0
-    const successor = replaced && machine.group === replaced.machine.group
-    const since = successor
+    const since = replaced && isSuccessor(machine, replaced)
       ? Math.max(replaced.sinceMs, Date.parse(machine.bootedAt))
       : observation.atMs - leaseStaleMs
     return renewedMs < since

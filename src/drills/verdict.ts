@@ -1,3 +1,4 @@
+import { seconds } from './clock.ts'
 import type { MasterReadBack } from './readback.ts'
 import { acknowledged, type WriteRecord } from './workload.ts'
 
@@ -123,7 +124,14 @@ export interface Bounds {
   /** Limit for the failures within the window, as a fraction of `sentSinceFault`; 0.01 is one per cent. */
   failedFraction?: number
   failedAfterWindow?: number
+  /** Limit for all failures since the fault, as a fraction of `sentSinceFault`. */
+  failedOverall?: number
   fullStrengthMs?: number
+  /** Limit for the time until the cluster first reacts to a fault. */
+  detectMs?: number
+  /** The same limits for the user's own URL. */
+  probeGapMs?: number
+  probeFailedOverall?: number
 }
 
 export interface Judgement {
@@ -135,7 +143,6 @@ export interface Judgement {
 /** @param fullStrengthMs from the fault until full strength; undefined if it was not reached */
 export function judge(result: Verdict, bounds: Bounds, fullStrengthMs?: number): Judgement {
   const reasons: string[] = []
-  const seconds = (ms: number): string => `${(ms / 1000).toFixed(2)} s`
   if (result.lost.length > 0) {
     const shown = result.lost
       .slice(0, 5)
@@ -168,6 +175,7 @@ export function judge(result: Verdict, bounds: Bounds, fullStrengthMs?: number):
       `${result.failedAfterWindow} requests failed after the failover window; the limit is ${bounds.failedAfterWindow}${which}`,
     )
   }
+  reasons.push(...tooManyFailed(result, bounds.failedOverall, 'requests'))
   if (bounds.fullStrengthMs !== undefined) {
     if (fullStrengthMs === undefined) reasons.push('full strength was not reached')
     else if (fullStrengthMs > bounds.fullStrengthMs) {
@@ -177,4 +185,12 @@ export function judge(result: Verdict, bounds: Bounds, fullStrengthMs?: number):
     }
   }
   return { passed: reasons.length === 0, reasons }
+}
+
+/** One sentence if more than this fraction of the requests since the fault have failed. */
+export function tooManyFailed(result: Verdict, fraction: number | undefined, what: string): string[] {
+  if (fraction === undefined) return []
+  const failed = result.failed - result.failedBeforeFault
+  const allowed = Math.floor(result.sentSinceFault * fraction + 1e-9)
+  return failed > allowed ? [`${failed} of ${result.sentSinceFault} ${what} failed; the limit is ${allowed}`] : []
 }

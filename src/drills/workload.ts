@@ -13,6 +13,8 @@ export interface WorkloadOptions {
   timeoutMs?: number
   /** The workload stops after this many requests; default 12,000 (ten minutes). */
   maxRequests?: number
+  /** Default: a new name. */
+  namespace?: string
 }
 
 /** One create request, never retried. Times are in milliseconds from `nowMs`. */
@@ -58,6 +60,7 @@ export interface Workload extends Writer {
 }
 
 export const drillNamespacePrefix = 'holdfast-drill-'
+export const newNamespace = (): string => `${drillNamespacePrefix}${randomBytes(4).toString('hex')}`
 export const acknowledged = (record: WriteRecord): boolean => record.status === 201
 
 const setupTimeoutMs = 15_000
@@ -71,7 +74,7 @@ const setupTimeoutMs = 15_000
  */
 export async function startWorkload(options: WorkloadOptions): Promise<Workload> {
   const client = apiClient(await apiTarget(options.kubeconfig, options.context))
-  const namespace = `${drillNamespacePrefix}${randomBytes(4).toString('hex')}`
+  const { namespace = newNamespace() } = options
   await createNamespace(client, namespace)
   const path = `/api/v1/namespaces/${namespace}/configmaps`
   const create = (name: string): Promise<HttpAnswer> => {

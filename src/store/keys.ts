@@ -60,6 +60,8 @@ export const keys = {
   rebuilt: (cluster: string) => `${cluster}/rebuilt.json`,
   /** How existing hosts were before the last `convert`. */
   conversion: (cluster: string) => `${cluster}/conversion.json`,
+  /** Exists while a drill may have left a fault or a namespace. */
+  drill: (cluster: string) => `${cluster}/drill.json`,
   /** The home of the local cloud that has its machines. */
   localHome: (cluster: string) => `${cluster}/local-home.json`,
   operation: (cluster: string, id: string) => `${cluster}/operations/${id}.json`,

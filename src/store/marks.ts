@@ -1,5 +1,5 @@
 import { type Format, jsonFormat } from '../common/format.ts'
-import { boolean, number, object, optional, string } from '../common/shape.ts'
+import { boolean, listOf, number, object, optional, string } from '../common/shape.ts'
 import type { EtcdName } from '../spec/types.ts'
 
 /** `CLUSTER/deletion.json`. Only its existence matters. */
@@ -43,3 +43,18 @@ export const rebuiltFormat: Format<Restored & Attempt> = jsonFormat(
 
 /** `CLUSTER/local-home.json`: the home whose local cloud has the machines. */
 export const localHomeFormat: Format<{ home: string }> = jsonFormat(object({ home: string }))
+
+export interface RunningDrill {
+  drill: string
+  /** Its workload's namespace, which also tells one run from another. */
+  namespace: string
+  /** Machines that may have a fault. */
+  machines: string[]
+  /** `drill stop` is at work. */
+  isStopped?: boolean | undefined
+}
+
+/** `CLUSTER/drill.json`. */
+export const drillFormat: Format<RunningDrill> = jsonFormat(
+  object<RunningDrill>({ drill: string, namespace: string, machines: listOf(string), isStopped: optional(boolean) }),
+)

@@ -76,7 +76,7 @@ function faultLine(strip: Strip): Line {
   const newest = strip.faults.at(-1)
   if (newest === undefined) return []
   const marks = Array.from({ length: newest + 1 }, (_, index) => (strip.faults.includes(index) ? '▲' : ' '))
-  return [label(''), seg(marks.join(''), 'red'), seg(' killed', 'red')]
+  return [label(''), seg(marks.join(''), 'red'), seg(' fault', 'red')]
 }
 
 function etcdLine({ etcds, etcd }: Scene): Line {

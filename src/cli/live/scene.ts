@@ -104,7 +104,7 @@ function mastersOf(moment: DrillMoment, memory: SceneMemory, nowMs: number): Sce
   const { inventory, etcds, etcd } = moment.observation
   const alive = inventory.machines.filter((machine) => machine.role === 'master')
   const { fault } = moment
-  if (fault) memory.killed.set(fault.machine, fault.atMs)
+  if (fault?.kills) memory.killed.set(fault.machine, fault.atMs)
   for (const { id, group, zone } of alive) memory.seen.set(id, { group, zone, machine: id })
   const present: SceneMaster[] = alive.map((machine) => {
     const bootedMs = Date.parse(machine.bootedAt)

@@ -1,38 +1,123 @@
+import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import { InvalidInputError } from '../../common/errors.ts'
+import type { Bounds } from '../../drills/verdict.ts'
 import type { Cli, CommonOptions } from '../context.ts'
+import { faultDuration, objectiveNames, probeUrl, serviceLevels } from '../drill-options.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import { optionsOf, wholeNumber, withCommonOptions, withOutput } from '../options.ts'
 
-interface DrillOptions extends CommonOptions {
+interface KillOptions extends CommonOptions {
   leader?: boolean
   follower?: boolean
   loseVolumes?: boolean
   force?: boolean
 }
 
+interface RunOptions extends CommonOptions {
+  all?: boolean
+  on?: string
+  for?: number
+  seed?: number
+  slo?: Bounds
+  probe?: URL
+  report?: string
+  force?: boolean
+  yes?: boolean
+}
+
 const examples = `
 Examples:
-  holdfast drill kill-master try --leader
-  holdfast drill kill-master try --follower --lose-volumes`
+  holdfast drill list
+  holdfast drill run partition --name try
+  holdfast drill run hang-etcd lose-zone --on b --slo longest-gap=3s
+  holdfast drill run --all --probe http://shop.example.com/health
+  holdfast drill kill-master try --leader --lose-volumes`
 
 export function registerDrill(program: Command, cli: Cli): void {
   const drill = program
     .command('drill')
     .description('Break something on purpose and measure what happens.')
     .addHelpText('after', examples)
-  const kill = drill
-    .command('kill-master [NAME]')
-    .alias('kill-control-plane')
-    .description('Kill a master while a client writes, and measure how the cluster heals.')
-    .addHelpText('after', examples)
-  withOutput(withCommonOptions(kill))
+  const sub = (usage: string, description: string): Command =>
+    withOutput(withCommonOptions(drill.command(usage).description(description).addHelpText('after', examples)))
+  registerList(sub('list [NAME]', 'List the drills, and why a cluster would refuse some.'), cli)
+  registerRun(sub('run [DRILL...]', 'Inject faults while clients use the cluster, and judge the result.'), cli)
+  registerStop(sub('stop [NAME]', 'End a drill and undo its fault, also if the drill was killed.'), cli)
+  const kill = sub('kill-master [NAME]', 'Kill a master while a client writes, and measure how the cluster heals.')
+  registerKillMaster(kill.alias('kill-control-plane'), cli)
+}
+
+function registerList(command: Command, cli: Cli): void {
+  command.action(async (argument: string | undefined, _: unknown, self: Command) => {
+    const options = optionsOf<CommonOptions>(self)
+    const [{ allDrills, listDrills }, { declaredClusters }, { printItems }] = await Promise.all([
+      import('../../operations/drills/list.ts'),
+      import('../../operations/base/declared.ts'),
+      import('../print.ts'),
+    ])
+    const isForOne =
+      cli.givenName(argument, options) !== undefined || (await declaredClusters(await cli.store(options))).length === 1
+    const cluster = isForOne ? await cli.clusterName(argument, options) : undefined
+    const offers = cluster ? await cli.operate(options, (operation) => listDrills(operation, cluster)) : allDrills()
+    printItems(cli, options, offers, ['name', 'hits', 'lasts', 'fault'], ({ name, target, forMs, summary, refusal }) => [
+      name,
+      target,
+      forMs ? `${forMs / 1000} s` : '-',
+      refusal ? `Not possible: ${refusal}` : summary,
+    ])
+  })
+}
+
+function registerRun(command: Command, cli: Cli): void {
+  command
+    .option('--all', 'run every drill that the cluster can have')
+    .option('--on <target>', 'a machine, a zone, `leader` or `follower`')
+    .option('--for <duration>', 'how long a fault lasts, or how long `random` goes on', faultDuration)
+    .option('--seed <number>', 'repeat the choices of an earlier run', wholeNumber)
+    .option('--slo <name=limit>', `replace a limit: ${objectiveNames.join(', ')}`, serviceLevels)
+    .option('--probe <url>', 'also measure this URL, five times a second', probeUrl)
+    .option('--report <folder>', "where reports are written (default: in Holdfast's home)")
+    .option('--force', 'start even if the cluster is not healthy, or would lose its quorum')
+    .option('-y, --yes', 'do not ask, although the cluster is not local')
+    .action(async (names: string[], _: unknown, self: Command) => {
+      const options = optionsOf<RunOptions>(self)
+      const { all = false, on, seed, slo: bounds, probe, force } = options
+      if (all === names.length > 0)
+        throw new InvalidInputError('Name some drills, or use --all', [], '`holdfast drill list` shows them.')
+      if (!probe && (bounds?.probeGapMs ?? bounds?.probeFailedOverall) !== undefined)
+        throw new InvalidInputError('A limit for the probe needs a probe', [], 'Add --probe URL.')
+      const cluster = await cli.clusterName(undefined, options)
+      const reportFolder = options.report && resolve(cli.io.cwd, options.report)
+      const each = { on, seed, bounds, probe, force, forMs: options.for, reportFolder }
+      const { runDrills } = await import('../drill-run.ts')
+      const series = { names: all ? undefined : names, yes: options.yes ?? false, each }
+      const { passed } = await runDrills(cli, cluster, options, series)
+      cli.exitCode = passed ? exitCodes.ok : exitCodes.failed
+    })
+}
+
+function registerStop(command: Command, cli: Cli): void {
+  command.action(async (argument: string | undefined, _: unknown, self: Command) => {
+    const options = optionsOf<CommonOptions>(self)
+    const cluster = await cli.clusterName(argument, options)
+    const { stopDrills } = await import('../../operations/drills/stop.ts')
+    const stopped = await cli.operate(options, (operation) => stopDrills(operation, cluster))
+    const { output = 'table' } = options
+    if (output !== 'table')
+      (await import('../print.ts')).printData(cli, { cluster, drill: stopped?.drill, machines: stopped?.machines ?? [] }, output)
+    else cli.io.out(stopped ? `Stopped the drill ${stopped.drill} on ${cluster}.\n` : `${cluster} has no drill.\n`)
+  })
+}
+
+function registerKillMaster(command: Command, cli: Cli): void {
+  command
     .option('--leader', 'kill the etcd leader')
     .option('--follower', 'kill another master (default)')
     .option('--lose-volumes', 'delete its etcd volumes too')
     .option('--force', 'start even if the cluster is not healthy')
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<DrillOptions>(self)
+      const options = optionsOf<KillOptions>(self)
       if (options.leader && options.follower) {
         throw new InvalidInputError(
           'A master cannot be both leader and follower',
@@ -40,13 +125,17 @@ export function registerDrill(program: Command, cli: Cli): void {
           'Use either --leader or --follower.',
         )
       }
-      const name = await cli.clusterName(argument, options)
-      const { runKillMaster } = await import('../drill-kill-master.ts')
-      const report = await runKillMaster(cli, name, options, {
-        which: options.leader ? 'leader' : 'follower',
-        loseVolumes: options.loseVolumes === true,
-        force: options.force === true,
+      const cluster = await cli.clusterName(argument, options)
+      const { watchDrill } = await import('../drill-run.ts')
+      const report = await watchDrill(cli, cluster, options, {
+        name: options.loseVolumes ? 'lose-volumes' : 'kill-master',
+        on: options.leader ? 'leader' : 'follower',
+        force: options.force,
+        isPlain: true,
       })
+      const { output = 'table' } = options
+      // This command has one name for both drills.
+      if (output !== 'table') (await import('../print.ts')).printData(cli, { ...report, drill: 'kill-master' }, output)
       cli.exitCode = report.judgement.passed ? exitCodes.ok : exitCodes.failed
     })
 }

@@ -1,0 +1,107 @@
+import { HoldfastError } from '../common/errors.ts'
+import { seconds } from '../drills/clock.ts'
+import type { DrillReport } from '../drills/index.ts'
+import { gradeOf } from '../drills/report/facts.ts'
+import { isRefusal } from '../drills/schedule.ts'
+import { readDeclared } from '../operations/base/declared.ts'
+import { allDrills } from '../operations/drills/list.ts'
+import { type DrillOptions, findDrill, runDrill } from '../operations/drills/run.ts'
+import type { Cli, CommonOptions } from './context.ts'
+import { drillReportLines } from './drill-report.ts'
+import { createLiveView } from './live/view.ts'
+import { needsRunningCluster } from './needs-cluster.ts'
+import { printData, renderTable } from './print.ts'
+
+/** Runs a drill with its live view, and prints what it found unless programs read the output. */
+export async function watchDrill(
+  cli: Cli,
+  cluster: string,
+  options: CommonOptions,
+  drill: DrillOptions,
+): Promise<DrillReport> {
+  const view = createLiveView(cli.io, { title: `${cluster}: ${drill.name}${drill.on ? ` on ${drill.on}` : ''}` })
+  const report = await cli
+    .operate(options, (operation) =>
+      needsRunningCluster(operation, cluster, () => runDrill(operation, cluster, drill, view)),
+    )
+    .finally(() => view.close())
+  if ((options.output ?? 'table') === 'table') cli.io.out(`${drillReportLines(report, cli.colours).join('\n')}\n`)
+  return report
+}
+
+/** What `drill run -o json` prints. */
+export interface DrillRun {
+  cluster: string
+  passed: boolean
+  reports: DrillReport[]
+  skipped: { drill: string; reason: string }[]
+}
+
+interface Series {
+  /** Undefined for all drills that the cluster can have. */
+  names: readonly string[] | undefined
+  yes: boolean
+  each: Omit<DrillOptions, 'name'>
+}
+
+/** Runs drills one after the other, until one leaves the cluster harmed. */
+export async function runDrills(cli: Cli, cluster: string, options: CommonOptions, series: Series): Promise<DrillRun> {
+  const names = series.names ?? allDrills().map(({ name }) => name)
+  for (const name of names) findDrill(name)
+  if (!series.yes) await askUnlessLocal(cli, cluster, options, names)
+  const run: DrillRun = { cluster, passed: true, reports: [], skipped: [] }
+  let stopped: string | undefined
+  for (const name of names) {
+    if (stopped) {
+      run.skipped.push({ drill: name, reason: stopped })
+      continue
+    }
+    try {
+      const report = await watchDrill(cli, cluster, options, { ...series.each, name, isPatient: run.reports.length > 0 })
+      run.reports.push(report)
+      run.passed &&= report.judgement.passed
+      if (gradeOf(report) === 'failed') stopped = `${name} failed`
+    } catch (error) {
+      const isImpossible = isRefusal(error) && !series.names && !isOfWeakness(error)
+      if (!isImpossible && (run.reports.length === 0 || !isRefusal(error))) throw error
+      const { message } = error as HoldfastError
+      run.skipped.push({ drill: name, reason: message })
+      run.passed &&= isImpossible
+    }
+  }
+  run.passed &&= run.reports.length > 0
+  const { output = 'table' } = options
+  if (output !== 'table') printData(cli, run, output)
+  else if (names.length > 1) cli.io.out(`\n${summaryOf(run)}`)
+  return run
+}
+
+/** `--all` leaves out drills that a cluster cannot have, but does not pass because the cluster is weak. */
+const isOfWeakness = ({ remedy }: HoldfastError): boolean => remedy?.includes('holdfast validate') ?? false
+
+function summaryOf({ reports, skipped }: DrillRun): string {
+  const rows = reports.map((report) => [
+    report.drill,
+    { passed: 'passed', missed: 'missed a limit', failed: 'failed' }[gradeOf(report)],
+    `${report.verdict.failed} of ${report.verdict.sent}`,
+    seconds(report.verdict.longestGapMs),
+    seconds(report.fullStrengthMs),
+  ])
+  const table = renderTable(['drill', 'verdict', 'requests failed', 'longest gap', 'full strength'], rows)
+  return table + skipped.map(({ drill, reason }) => `Skipped ${drill}: ${reason}\n`).join('')
+}
+
+/** @throws HoldfastError `drill-not-confirmed` */
+async function askUnlessLocal(cli: Cli, cluster: string, options: CommonOptions, names: readonly string[]): Promise<void> {
+  const { declaration } = await readDeclared(await cli.store(options), cluster)
+  const { cloud } = declaration.cluster.spec
+  if (cloud === 'local') return
+  const offers = allDrills().filter(({ name }) => names.includes(name))
+  const faults = offers.map(({ name, summary }) => `  ${name}: ${summary}\n`).join('')
+  cli.io.err(`${cluster} is not a local cluster. Its clients and pods may notice these faults:\n${faults}`)
+  if (await cli.io.confirm?.(`Run ${names.length === 1 ? 'this drill' : 'these drills'} on ${cluster}?`)) return
+  throw new HoldfastError('drill-not-confirmed', `No drill was run on ${cluster}`, {
+    remedy: 'Add --yes to run it without a question.',
+    exitCode: 2,
+  })
+}

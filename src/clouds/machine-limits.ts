@@ -1,0 +1,17 @@
+/** How the machines of one cloud differ from those of another. */
+
+export interface FaultSupport {
+  /** etcd's data is on volumes that can be deleted. */
+  hasVolumes: boolean
+  /** The folder on a machine that has its only way to the state store. */
+  storeFolder: string | undefined
+}
+
+export interface MachineLimits {
+  /** How many machines can get a large file at the same time. */
+  transfersAtOnce: number
+  /** How long a killed machine or its successor may take to run. */
+  returnsWithinMs: number
+  /** Machines take minutes, and the cloud should not be asked often. */
+  isSlow: boolean
+}

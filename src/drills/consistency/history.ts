@@ -1,0 +1,59 @@
+import { execa } from 'execa'
+import { z } from 'zod'
+
+/** One request of a client for a register. Every value is written at most once. Times come from `nowMs`. */
+export interface Attempt {
+  register: string
+  client: number
+  /** `unknown`: a swap without a clear answer. It may take effect at any later time, or never. */
+  kind: 'read' | 'swap' | 'conflict' | 'unknown'
+  /** For a swap: the value that the client saw last. */
+  expected: string
+  /** What was read, or should be written. */
+  value: string
+  callMs: number
+  returnMs: number
+}
+
+/** The input of assets/modules/linearizable. */
+export interface Operation extends Pick<Attempt, 'register' | 'client' | 'expected' | 'value'> {
+  kind: 'read' | 'swap' | 'conflict'
+  callUs: number
+  returnUs: number
+}
+
+/** `unknown` if the check could not be made, or took too long. */
+export type Linearizable = 'yes' | 'no' | 'unknown'
+
+/**
+ * Decides the swaps without an answer, each of which would double porcupine's search. A value can only be replaced by
+ * a client that has seen it. So a swap took effect if its value was seen, provided that each register was read after
+ * its last conflict. Later conflicts are left out. Pure.
+ */
+function operationsOf(attempts: readonly Attempt[]): Operation[] {
+  const reads = attempts.filter(({ kind }) => kind === 'read')
+  const seen = new Set(reads.map(({ value }) => value))
+  const lastReadMs = new Map<string, number>()
+  for (const { register, callMs } of reads)
+    lastReadMs.set(register, Math.max(callMs, lastReadMs.get(register) ?? 0))
+  const endMs = attempts.reduce((latest, { returnMs }) => Math.max(latest, returnMs), 0)
+  const us = (ms: number): number => Math.round(ms * 1000)
+  return attempts.flatMap(({ kind, callMs, returnMs, ...rest }): Operation[] => {
+    const callUs = us(callMs)
+    if (kind === 'unknown') return seen.has(rest.value) ? [{ ...rest, kind: 'swap', callUs, returnUs: us(endMs) }] : []
+    if (kind === 'conflict' && returnMs > (lastReadMs.get(rest.register) ?? 0)) return []
+    return [{ ...rest, kind, callUs, returnUs: us(returnMs) }]
+  })
+}
+
+const resultsSchema = z.record(z.string(), z.enum(['Ok', 'Illegal', 'Unknown']))
+const checkTimeoutMs = 120_000
+
+/** @param program see `linearizableRecipe` */
+export async function checkHistory(program: string, attempts: readonly Attempt[]): Promise<Linearizable> {
+  const input = JSON.stringify(operationsOf(attempts))
+  const { stdout } = await execa(program, { input, timeout: checkTimeoutMs })
+  const results = Object.values(resultsSchema.parse(JSON.parse(stdout)))
+  if (results.includes('Illegal')) return 'no'
+  return results.length === 0 || results.includes('Unknown') ? 'unknown' : 'yes'
+}

@@ -1,0 +1,110 @@
+import { asStep, type Report } from '../common/events.ts'
+import type { Drill } from './catalog.ts'
+import type { Victims } from './choose-victim.ts'
+import { nowMs } from './clock.ts'
+import { type DrillContext, type DrillMoment, type FaultReport, timingOf } from './drill.ts'
+import { whyToStop } from './guard.ts'
+import { waitForStrength } from './heal.ts'
+import { lookOn } from './look.ts'
+import { loseVolumes } from './lose-volumes.ts'
+import type { Observation } from './observation.ts'
+import type { Bounds } from './verdict.ts'
+import type { Workload, Writer } from './workload.ts'
+
+/** One fault, from its injection until the cluster is at full strength again. */
+
+export interface Episode {
+  drill: Drill
+  victims: Victims
+  /** What the victims were chosen from. */
+  before: Observation
+  /** Missing for a fault that is over at once. */
+  forMs: number | undefined
+  bounds: Bounds
+}
+
+export interface Played extends Pick<FaultReport, 'fullStrengthMs' | 'missing' | 'milestones'> {
+  episode: Episode
+  fault: NonNullable<DrillMoment['fault']>
+  endedMs: number
+  cpuBusy: number
+  /** Why the fault was ended early. */
+  stoppedEarly?: string
+}
+
+export interface Clients {
+  workload: Workload
+  probe: Writer | undefined
+}
+
+function titleOf({ drill, victims: { hit, leader } }: Pick<Episode, 'drill' | 'victims'>): string {
+  const [{ id, role, zone }] = hit
+  if (drill.target === 'zone') return `${drill.name} on zone ${zone} (${hit.map((one) => one.id).join(', ')})`
+  if (drill.target === 'masters') return `${drill.name} on all masters`
+  const which = role !== 'master' ? 'a worker' : `${id === leader ? 'leader' : 'follower'} of etcd main`
+  return typeof drill.fault === 'string' ? `Kill the machine ${id}, ${which}` : `${drill.name} on ${id}, ${which}`
+}
+
+export async function play(context: DrillContext, clients: Clients, episode: Episode, report: Report): Promise<Played> {
+  const { drill, victims } = episode
+  const [machine] = victims.hit
+  const title = titleOf(episode)
+  const kills = typeof drill.fault === 'string'
+  const fault = { machine: machine.id, atMs: nowMs(), title, kills }
+  let stoppedEarly: string | undefined
+  if (kills) await asStep(report, 'drill-kill', title, () => kill(context, episode, report))
+  else stoppedEarly = await asStep(report, 'drill-fault', title, () => hold(context, clients, episode, fault))
+  const endedMs = episode.forMs === undefined ? fault.atMs : nowMs()
+  const siblings = victims.others.filter(({ group }) => group === machine.group).map(({ id }) => id)
+  const expected = kills ? { replaced: { machine, sinceMs: fault.atMs, siblings } } : {}
+  const healed = await asStep(report, 'drill-heal', 'Full strength again', (progress) =>
+    waitForStrength(context, clients.workload, { fault, sinceMs: endedMs, expected }, progress),
+  )
+  return { episode, fault, endedMs, ...healed, ...(stoppedEarly ? { stoppedEarly } : {}) }
+}
+
+async function kill({ cloud, cluster }: DrillContext, { drill, victims, before }: Episode, report: Report) {
+  const [{ id }] = victims.hit
+  await cloud.power(id, 'kill')
+  const volumes = before.inventory.volumes.filter(({ attachedTo }) => attachedTo === id)
+  if (drill.fault === 'kill-with-volumes') await loseVolumes(cloud, cluster, volumes, report)
+}
+
+/**
+ * Injects the fault, watches it and takes it back. Sets `fault.atMs`.
+ * @returns why it was ended early
+ */
+async function hold(
+  context: DrillContext,
+  { workload, probe }: Clients,
+  { drill, victims: { hit, others }, forMs, bounds }: Episode,
+  fault: Played['fault'],
+): Promise<string | undefined> {
+  if (typeof drill.fault === 'string') return undefined
+  const { injector, cloud } = context
+  const order = {
+    fault: drill.fault({ hit, others, support: cloud.faults }),
+    forMs: forMs ?? timingOf(context).noticeMs,
+  }
+  const ids = hit.map(({ id }) => id)
+  await context.remember?.(ids)
+  try {
+    fault.atMs = Math.min(...(await all(ids.map((id) => injector.start(id, order)))))
+    const bystanders = others.filter(({ role }) => role === 'master').map(({ id }) => id)
+    const isWorse = (observation: Observation): string | undefined => {
+      const records = { writes: workload.snapshot().records, probe: probe?.snapshot().records }
+      return whyToStop({ nowMs: nowMs(), faultMs: fault.atMs, ...records, bystanders, observation }, bounds)
+    }
+    const leftMs = fault.atMs + order.forMs - nowMs()
+    return await lookOn(context, workload, { phase: 'fault active', fault }, leftMs, isWorse)
+  } finally {
+    await all(ids.map((id) => injector.stop(id)))
+    await context.remember?.([])
+  }
+}
+
+/** Like `Promise.all`, but it waits for the others if one fails. */
+async function all<T>(promises: readonly Promise<T>[]): Promise<T[]> {
+  await Promise.allSettled(promises)
+  return Promise.all(promises)
+}

@@ -1,0 +1,38 @@
+/** A fault that a small program keeps up on one machine; see `main.ts`. */
+export type MachineFault =
+  | { kind: 'kill' | 'hang'; component: Component }
+  /** Stops the processes of Kubernetes, its pods and Holdfast. The kernel and SSH go on. */
+  | { kind: 'hang-machine' }
+  | DropPackets
+  | { kind: 'fill-disk' }
+  | { kind: 'slow-disk'; writesPerSecond: number }
+  | { kind: 'expire-certificate' }
+  /** `folder` has the socket that leads to the state store. */
+  | { kind: 'hide-store'; folder: string }
+
+export type Component = 'etcd' | 'kube-apiserver'
+
+export interface DropPackets {
+  kind: 'drop-packets'
+  /** The addresses at the other end. */
+  peers: { only: readonly string[] } | { except: readonly string[] }
+  direction: 'both' | 'incoming'
+  /** Default: all. */
+  percent?: number
+  largerThanBytes?: number
+}
+
+/** What the program is asked to do. */
+export interface FaultOrder {
+  fault: MachineFault
+  /** The fault ends by itself after this time. */
+  forMs: number
+}
+
+export const faultFiles = {
+  program: '/run/holdfast-drill.cjs',
+  /** It survives a reboot, as a replaced certificate does. */
+  folder: '/var/lib/holdfast/drill',
+} as const
+
+export const faultUnit = 'holdfast-drill.service'

@@ -1,0 +1,32 @@
+import { isIPv4 } from 'node:net'
+import type { DropPackets } from './fault.ts'
+
+export const dropTable = 'holdfast_drill'
+
+const sshPort = 22
+
+/**
+ * The input of `nft -f`. SSH stays open, so that `drill stop` gets through. The chains come before connection tracking,
+ * and so before the rules of kube-proxy and of any firewall. Pure.
+ */
+export function dropRules({ peers, direction, percent, largerThanBytes }: DropPackets): string {
+  const addresses = ('only' in peers ? peers.only : peers.except).filter((address) => isIPv4(address))
+  if (addresses.length === 0) throw new Error('the machines have no IPv4 addresses')
+  const chain = (hook: 'prerouting' | 'postrouting', device: 'iif' | 'oif', end: 'saddr' | 'daddr'): string => {
+    const matches = [
+      `ip ${end} ${'only' in peers ? '' : '!= '}{ ${addresses.join(', ')} }`,
+      ...(largerThanBytes === undefined ? [] : [`meta length > ${largerThanBytes}`]),
+      ...(percent === undefined ? [] : [`numgen random mod 100 < ${percent}`]),
+    ]
+    return `  chain ${hook} {
+    type filter hook ${hook} priority -350;
+    ${device} "lo" accept
+    tcp dport ${sshPort} accept
+    tcp sport ${sshPort} accept
+    ${matches.join(' ')} drop
+  }
+`
+  }
+  const outgoing = direction === 'both' ? chain('postrouting', 'oif', 'daddr') : ''
+  return `table inet ${dropTable} {\n${chain('prerouting', 'iif', 'saddr')}${outgoing}}\n`
+}

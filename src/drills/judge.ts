@@ -1,0 +1,157 @@
+import { type ApplicationReport, harmTo } from './application.ts'
+import { seconds } from './clock.ts'
+import { type Consistency, violationsOf } from './consistency/consistency.ts'
+import type { Attempt } from './consistency/history.ts'
+import type { DrillReport, DrillRequest, FaultReport } from './drill.ts'
+import type { Played } from './episode.ts'
+import type { Observation } from './observation.ts'
+import { probeFaults } from './probe.ts'
+import { nameOf } from './schedule.ts'
+import {
+  firstReaction,
+  type Happening,
+  happeningsOf,
+  intervalsOf,
+  type Sample,
+  type Timeline,
+  withoutRepeats,
+} from './timeline.ts'
+import { judge, type Verdict, verdict } from './verdict.ts'
+import type { WorkloadResult } from './workload.ts'
+
+/** Everything that a drill recorded. Times come from `nowMs`. */
+export interface Measured {
+  played: readonly [Played, ...Played[]]
+  writes: WorkloadResult
+  verdict: Verdict
+  samples: readonly Sample[]
+  after: Observation
+  application?: ApplicationReport
+  probe?: WorkloadResult & { url: string }
+  consistency?: Consistency
+  history?: Attempt[]
+}
+
+export interface Outcome {
+  report: DrillReport
+  timeline: Timeline
+  /** The clients' reads and updates, if they are not linearizable. */
+  history?: Attempt[]
+}
+
+/** A report's chart has room for about this many intervals. */
+const mostIntervals = 240
+
+/** Pure. */
+export function outcomeOf(cluster: string, request: DrillRequest, measured: Measured): Outcome {
+  const { played, application, consistency, history } = measured
+  const [{ episode, fault, cpuBusy }] = played
+  const { bounds, victims, before } = episode
+  const [machine] = victims.hit
+  const faults = played.map((one, index) => faultReport(one, samplesOf(measured, index)))
+  // One that never healed counts as the slowest.
+  const slowest = faults.reduce((a, b) => ((b.fullStrengthMs ?? Infinity) > (a.fullStrengthMs ?? Infinity) ? b : a))
+  const { fullStrengthMs, milestones, missing } = slowest
+  const probe = measured.probe && {
+    url: measured.probe.url,
+    verdict: verdict({ ...measured.probe, faultMs: fault.atMs, readBack: [] }),
+  }
+  const reasons = [
+    ...judge(measured.verdict, bounds, fullStrengthMs).reasons,
+    ...(consistency ? violationsOf(consistency) : []),
+    ...played.flatMap((one, index) => surprisesOf(one, faults[index], measured, index)),
+    ...(application ? harmTo(application.verdict) : []),
+    ...(probe ? probeFaults(probe, bounds) : []),
+  ]
+  const seat = before.inventory.volumes.find(({ attachedTo }) => attachedTo === machine.id)?.seat
+  const report: DrillReport = {
+    drill: nameOf(request),
+    cluster,
+    machine: machine.id,
+    ...(seat ? { seat } : {}),
+    zone: machine.zone,
+    leaderBefore: victims.leader,
+    faultAt: new Date(fault.atMs).toISOString(),
+    ...(fullStrengthMs === undefined ? {} : { fullStrengthMs }),
+    milestones,
+    ...(missing ? { missing } : {}),
+    cpuBusy,
+    faults,
+    verdict: measured.verdict,
+    ...(consistency ? { consistency } : {}),
+    ...(application ? { application } : {}),
+    ...(probe ? { probe } : {}),
+    bounds,
+    judgement: { passed: reasons.length === 0, reasons },
+  }
+  return { report, timeline: timelineOf(measured), ...(history && consistency?.linearizable === 'no' ? { history } : {}) }
+}
+
+/** From one fault until the next. */
+function samplesOf({ played, samples }: Measured, index: number): Sample[] {
+  const [fromMs = 0, toMs = Infinity] = [played[index]?.fault.atMs, played[index + 1]?.fault.atMs]
+  return samples.filter(({ atMs }) => atMs >= fromMs && atMs < toMs)
+}
+
+function faultReport(played: Played, samples: readonly Sample[]): FaultReport {
+  const { episode, fault, endedMs, fullStrengthMs, milestones, missing, stoppedEarly } = played
+  const { hit, leader } = episode.victims
+  const machines = hit.map(({ id }) => id)
+  const masters = hit.filter(({ role }) => role === 'master').map(({ id }) => id)
+  const reactedMs = firstReaction(samples, { atMs: fault.atMs, leader, masters, machines })
+  return {
+    drill: episode.drill.name,
+    title: fault.title,
+    machines,
+    at: new Date(fault.atMs).toISOString(),
+    lastedMs: Math.round(endedMs - fault.atMs),
+    ...(reactedMs === undefined ? {} : { detectedMs: Math.round(reactedMs - fault.atMs) }),
+    ...(fullStrengthMs === undefined ? {} : { fullStrengthMs }),
+    milestones,
+    ...(missing ? { missing } : {}),
+    ...(stoppedEarly ? { stoppedEarly } : {}),
+  }
+}
+
+/** One sentence for each way in which the cluster did not take a fault as it should. */
+function surprisesOf(played: Played, report: FaultReport | undefined, measured: Measured, index: number): string[] {
+  const { drill, victims, before, bounds } = played.episode
+  const leaders = samplesOf(measured, index).flatMap(({ atMs, leader }) => (leader ? [{ atMs, leader }] : []))
+  const isHit = (machine: string | undefined): boolean => victims.hit.some(({ id }) => id === machine)
+  const other = leaders.find(({ leader }) => leader !== victims.leader)
+  const hasMoved = other !== undefined && other.atMs <= played.endedMs
+  const members = ({ etcd }: Observation): string[] => etcd.main?.members.map(({ id }) => id) ?? []
+  const after = members(measured.played[index + 1]?.episode.before ?? measured.after)
+  const isReplaced = after.length > 0 && members(before).some((id) => !after.includes(id))
+  const { detectedMs } = report ?? {}
+  const isLate = bounds.detectMs !== undefined && (detectedMs ?? Infinity) > bounds.detectMs
+  return [
+    played.stoppedEarly && `it was ended early, because ${played.stoppedEarly}`,
+    drill.leader === 'stays' && !isHit(victims.leader) && other && `${victims.leader} lost the lead of etcd, although it was not hit`,
+    drill.leader === 'moves' && isHit(victims.leader) && !hasMoved && `${victims.leader} kept the lead of etcd`,
+    isReplaced && drill.fault !== 'kill-with-volumes' && 'a member of etcd was replaced, although it had its data',
+    isLate && `${detectedMs === undefined ? 'the cluster did not react' : `the cluster reacted after ${seconds(detectedMs)}`}; the limit is ${seconds(bounds.detectMs)}`,
+  ].flatMap((text) => (text ? [`${drill.name}: ${text}`] : []))
+}
+
+function timelineOf({ played, writes, probe, samples: all }: Measured): Timeline {
+  const zeroMs = played[0].fault.atMs
+  const since = (ms: number): number => Math.round(ms - zeroMs)
+  const intervalMs = 500 * Math.ceil((writes.endedMs - writes.startedMs) / 500 / mostIntervals)
+  const samples = withoutRepeats(all).map((sample) => ({ ...sample, atMs: since(sample.atMs) }))
+  const own = played.flatMap(({ fault, endedMs, fullStrengthMs }): Happening[] => [
+    { atMs: since(fault.atMs), source: 'fault', text: fault.title },
+    ...(endedMs > fault.atMs ? [{ atMs: since(endedMs), source: 'fault', text: 'The fault ends' } as const] : []),
+    ...(fullStrengthMs === undefined
+      ? []
+      : [{ atMs: since(endedMs + fullStrengthMs), source: 'observed', text: 'Full strength' } as const]),
+  ])
+  return {
+    intervalMs,
+    requests: intervalsOf(writes.records, zeroMs, intervalMs),
+    ...(probe ? { probe: intervalsOf(probe.records, zeroMs, intervalMs) } : {}),
+    samples,
+    happenings: [...own, ...happeningsOf(samples)].sort((a, b) => a.atMs - b.atMs),
+    endMs: since(writes.endedMs),
+  }
+}

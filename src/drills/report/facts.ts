@@ -1,0 +1,66 @@
+import { harmTo } from '../application.ts'
+import { seconds } from '../clock.ts'
+import { type Consistency, violationsOf } from '../consistency/consistency.ts'
+import type { DrillReport, FaultReport } from '../drill.ts'
+import { hasHealed, type Verdict } from '../verdict.ts'
+
+/** A report in words, for the terminal and for the page. */
+
+export type Grade = 'passed' | 'missed' | 'failed'
+
+export const gradeWords: Record<Grade, string> = {
+  passed: 'Passed: healed without losing an acknowledged write',
+  missed: 'Healed without losing an acknowledged write, but missed a limit',
+  failed: 'Failed',
+}
+
+/** Lost data first, then the time. */
+export function gradeOf({ verdict, judgement, fullStrengthMs, application, consistency, faults }: DrillReport): Grade {
+  if (judgement.passed) return 'passed'
+  const isHarmed =
+    (application !== undefined && harmTo(application.verdict).length > 0) ||
+    (consistency !== undefined && violationsOf(consistency).length > 0) ||
+    faults.some(({ stoppedEarly }) => stoppedEarly)
+  return hasHealed(verdict, fullStrengthMs) && !isHarmed ? 'missed' : 'failed'
+}
+
+/** Data that could not be read back is not reported as kept. */
+export const lostText = ({ lost, unread, acknowledged }: Verdict): string =>
+  `${lost.length === 0 && unread.length > 0 ? 'unknown' : lost.length} of ${acknowledged}`
+
+const requestsText = ({ sent, failed, longestGapMs }: Verdict): string =>
+  `${sent} requests, ${failed} failed, longest gap ${seconds(longestGapMs)}`
+
+type Fact = [label: string, text: string]
+
+export function factsOf({ verdict, fullStrengthMs, faults, consistency, application, probe }: DrillReport): Fact[] {
+  const since = faults.some(({ lastedMs }) => lastedMs > 0) ? 'the fault ended' : 'the kill'
+  const facts: (Fact | undefined)[] = [
+    ['requests', `${verdict.sent} sent, ${verdict.failed} failed`],
+    ['longest gap', `${seconds(verdict.longestGapMs)} between successful writes`],
+    ['writes lost', `${lostText(verdict)} acknowledged`],
+    ...(consistency ? consistencyFacts(consistency) : []),
+    ['first reaction', reactionText(faults)],
+    ['full strength', fullStrengthMs === undefined ? 'not reached' : `${seconds(fullStrengthMs)} after ${since}${atWorst(faults)}`],
+    application && ['application', `${requestsText(application.verdict)}, entries lost: ${lostText(application.verdict)}`],
+    probe && ['probe', requestsText(probe.verdict)],
+  ]
+  return facts.filter((fact) => fact !== undefined)
+}
+
+const atWorst = (faults: readonly FaultReport[]): string => (faults.length > 1 ? ', at worst' : '')
+
+function reactionText(faults: readonly FaultReport[]): string {
+  const times = faults.flatMap(({ detectedMs }) => detectedMs ?? [])
+  return times.length === 0 ? 'none' : `${seconds(Math.max(...times))} after the fault${atWorst(faults)}`
+}
+
+function consistencyFacts({ requests: { new: fresh, reused }, linearizable, watches }: Consistency): Fact[] {
+  const history = { yes: 'linearizable', no: 'NOT linearizable', unknown: 'not checked' }[linearizable]
+  const expired = watches.expired > 0 ? `; ${watches.expired} expired, which proves less` : ''
+  return [
+    ['reads, updates', `${fresh.failed} of ${fresh.sent} failed on new connections, ${reused.failed} of ${reused.sent} on reused ones`],
+    ['history', history],
+    ['watches', `${watches.events} events, ${watches.missed.length} missed, ${watches.outOfOrder.length} out of order${expired}`],
+  ]
+}

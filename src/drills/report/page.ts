@@ -1,0 +1,61 @@
+import { seconds } from '../clock.ts'
+import type { DrillReport } from '../drill.ts'
+import type { Happening, Timeline } from '../timeline.ts'
+import { timelineChart } from './chart.ts'
+import { factsOf, gradeOf, gradeWords } from './facts.ts'
+import { html, type Markup } from './markup.ts'
+
+const style = html`<style>
+:root { color-scheme: light dark; --text: light-dark(#1b2430, #e6ebf2); --dim: light-dark(#566273, #9aa7b8); --line: light-dark(#dde3ea, #2c3644);
+  --passed: light-dark(#17723f, #5fd08c); --missed: light-dark(#8a5a00, #f0be55); --failed: light-dark(#b3261e, #ff8a80); --blue: light-dark(#2f66c9, #7fb0ff) }
+body { font: 15px/1.5 system-ui, sans-serif; color: var(--text); background: light-dark(#fff, #12171f); max-width: 1040px; margin: 0 auto; padding: 24px 20px; overflow-wrap: anywhere }
+h1 { font-size: 24px; margin: 0 } h2 { font-size: 17px; margin: 32px 0 8px }
+p, th, dt { color: var(--dim) } header p { margin: 2px 0 }
+.verdict { margin: 20px 0; padding: 10px 16px; border-left: 4px solid; background: color-mix(in srgb, currentColor 7%, transparent) }
+.verdict ul { margin: 4px 0 0; color: var(--text) }
+.passed { color: var(--passed) } .missed { color: var(--missed) } .failed { color: var(--failed); fill: var(--failed) }
+dl { display: grid; grid-template-columns: max-content 1fr; gap: 4px 24px } dd { margin: 0 } dt::first-letter { text-transform: uppercase }
+table { border-collapse: collapse; width: 100% } th { text-align: left; font-weight: normal }
+th, td { padding: 5px 16px 5px 0; border-bottom: 1px solid var(--line); vertical-align: top }
+.number { text-align: right; white-space: nowrap; font-variant-numeric: tabular-nums; width: 1% } .source { white-space: nowrap; color: var(--dim); width: 1% }
+.chart { overflow-x: auto } svg { min-width: 760px; font-size: 13px } text { fill: var(--text) } .note { fill: var(--dim); font-size: 11px } .inside { font-size: 12px }
+.grid { stroke: var(--line) } .onset { stroke: var(--failed); stroke-width: 1.5 } .fault { fill: var(--failed); opacity: .08 }
+.ok { fill: var(--passed); opacity: .55 } .median { fill: var(--blue) } .slowest { fill: var(--blue); opacity: .35 }
+.good { fill: var(--passed); opacity: .2 } .weak { fill: var(--missed); opacity: .35 } .bad { fill: var(--failed); opacity: .45 }
+</style>`
+
+const sources: Record<Happening['source'], string> = { fault: 'the drill', observed: 'observed', agent: 'an agent' }
+
+/** One file that loads nothing and runs no script. Pure. */
+export function reportPage(report: DrillReport, timeline: Timeline): string {
+  const { drill, cluster, faultAt, faults, seed, judgement, missing = [] } = report
+  const grade = gradeOf(report)
+  const reasons = [...judgement.reasons, ...missing.map((one) => `still missing at the end: ${one}`)]
+  const happenings = timeline.happenings.map(
+    ({ atMs, source, text }) =>
+      html`<tr><td class="number">${seconds(atMs)}</td><td class="source">${sources[source]}</td><td>${text}</td></tr>`,
+  )
+  return html`<!doctype html>
+<html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
+<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
+<title>${drill} on ${cluster}</title>${style}
+<header><h1>${drill} on ${cluster}</h1>
+<p>${faults.length === 1 ? (faults[0]?.title ?? '') : `${faults.length} faults`} · ${faultAt.slice(0, 19).replace('T', ' ')} UTC${seed === undefined ? '' : ` · seed ${seed}`}</p></header>
+<main><div class="verdict ${grade}"><strong>${gradeWords[grade]}</strong>${reasons.length > 0 ? html`<ul>${reasons.map((one) => html`<li>${one}</li>`)}</ul>` : ''}</div>
+<dl>${factsOf(report).map(([label, text]) => html`<dt>${label}</dt><dd>${text}</dd>`)}</dl>
+<h2>Timeline</h2><div class="chart" tabindex="0" role="group" aria-label="Timeline">${timelineChart(report, timeline)}</div>
+<h2>What happened</h2><table><tr><th class="number">Time</th><th>Source</th><th>Event</th></tr>${happenings}</table>
+${failureTable(report)}</main></html>
+`.markup
+}
+
+function failureTable({ verdict: { failures } }: DrillReport): Markup {
+  if (failures.length === 0) return html``
+  // Reasons often name the object, which differs each time.
+  const groups = Map.groupBy(failures, ({ reason }) => reason.replace(/w-\d{6}/g, 'w-…'))
+  const rows = [...groups].map(([reason, some]) => {
+    const times = some.map(({ afterFaultMs }) => afterFaultMs).sort((a, b) => a - b)
+    return html`<tr><td class="number">${some.length}</td><td class="number">${seconds(times[0])}</td><td class="number">${seconds(times.at(-1))}</td><td>${reason}</td></tr>`
+  })
+  return html`<h2>Failed writes</h2><table><tr><th class="number">Count</th><th class="number">First</th><th class="number">Last</th><th>Reason</th></tr>${rows}</table>`
+}

@@ -1,0 +1,135 @@
+import { ports } from '../common/constants.ts'
+import { messageOf } from '../common/errors.ts'
+import { asStep, type Report } from '../common/events.ts'
+import { type ApiTarget, apiTarget } from './api-client.ts'
+import { startClients, whatClientsNoticed } from './application.ts'
+import { nowMs } from './clock.ts'
+import { type ConsistencyClients, startConsistencyClients } from './consistency/consistency.ts'
+import { type DrillContext, type DrillMoment, type DrillRequest, timingOf } from './drill.ts'
+import { type Clients, type Played, play } from './episode.ts'
+import { type Measured, type Outcome, outcomeOf } from './judge.ts'
+import { look, lookOn, untilSteady } from './look.ts'
+import { shownUrl, startProbe } from './probe.ts'
+import { deleteNamespace, type MasterReadBack, readBack } from './readback.ts'
+import { isRefusal, nextEpisode, refuseWhenWeak } from './schedule.ts'
+import { type Sample, sampleOf } from './timeline.ts'
+import { verdict } from './verdict.ts'
+import { startWorkload, type Workload } from './workload.ts'
+
+/** Enough for the longest drill at the usual rate. */
+const maxRequests = 40_000
+
+/**
+ * Injects faults while independent clients use the cluster, waits for full strength, reads everything back through
+ * each master and judges the result.
+ *
+ * @throws HoldfastError `drill-refused` if the fault could cost the quorum, or `drill-not-steady` if writes fail
+ * beforehand; neither harms anything. `drill-stopped` after an abort.
+ */
+export async function runDrill(given: DrillContext, request: DrillRequest, report: Report): Promise<Outcome> {
+  await refuseWhenWeak(given, request)
+  const { kubeconfig, kubeconfigContext: name, namespace } = given
+  const target = await apiTarget(kubeconfig, name)
+  // It changes nothing, so a drill that finds no victim is refused before anything is created.
+  nextEpisode(given, { ...request, random: undefined }, await given.observer.observe(), target.host)
+  const cleanUps: (() => Promise<unknown>)[] = []
+  try {
+    const probe = given.probe && (await startProbe(given.probe, maxRequests))
+    if (probe) cleanUps.push(probe.stop)
+    const application = given.application === undefined ? undefined : startClients(given.application)
+    if (application) cleanUps.push(application.stop)
+    const samples: Sample[] = []
+    let lostEntries: number | undefined
+    const watch = (moment: DrillMoment): void => {
+      samples.push(sampleOf(moment.observation))
+      const clients = application && { application: { workload: application.snapshot(), lost: lostEntries } }
+      given.watch?.({ ...moment, ...clients })
+    }
+    const context = { ...given, watch }
+    const { ratePerSecond } = timingOf(context)
+    const names = { ...(name ? { context: name } : {}), ...(namespace ? { namespace } : {}) }
+    const workload = await startWorkload({ kubeconfig, ratePerSecond, maxRequests, ...names })
+    cleanUps.push(() => deleteNamespace(target, workload.namespace), workload.stop)
+    const checked =
+      context.consistency && (await startConsistencyClients(target, workload.namespace, context.consistency, report))
+    if (checked) cleanUps.push(() => checked.stop([]))
+
+    await asStep(report, 'drill-steady', `Write ${ratePerSecond} times a second until it is steady`, () =>
+      untilSteady(context, workload),
+    )
+    const played = await playAll(context, request, { workload, probe }, target, report)
+    const faultMs = played[0].fault.atMs
+    const [writes, probed, noticed] = await Promise.all([
+      workload.stop(),
+      probe?.stop(),
+      application && whatClientsNoticed(given.application ?? '', application, faultMs),
+    ])
+    if (noticed?.verdict.unread.length === 0) lostEntries = noticed.verdict.lost.length
+    const found = await examine(context, workload, checked, target, report)
+    const seen = verdict({ ...writes, faultMs, readBack: found.read })
+    const last = played.at(-1) ?? played[0]
+    const { observation } = await look(context, workload, { phase: 'done', fault: last.fault, lost: seen.lost.length })
+    const measured: Measured = { played, writes, verdict: seen, samples, after: observation, ...found.checked }
+    if (noticed) measured.application = noticed
+    if (probed && given.probe) measured.probe = { url: shownUrl(given.probe), ...probed }
+    return outcomeOf(context.cluster, request, measured)
+  } finally {
+    for (const cleanUp of cleanUps.reverse())
+      await cleanUp().catch((error: unknown) => report({ type: 'warning', message: messageOf(error) }))
+  }
+}
+
+/** One fault, or with `random` one after the other until the time is over or the cluster does not heal. */
+async function playAll(
+  context: DrillContext,
+  request: DrillRequest,
+  clients: Clients,
+  target: ApiTarget,
+  report: Report,
+): Promise<[Played, ...Played[]]> {
+  const { afterwardsMs, atLeastMs } = timingOf(context)
+  const one = async (): Promise<Played> => {
+    const episode = nextEpisode(context, request, await context.observer.observe(), target.host)
+    const played = await play(context, clients, episode, report)
+    const { fault } = played
+    const rest = Math.max(afterwardsMs, fault.kills ? fault.atMs + atLeastMs - nowMs() : 0)
+    await lookOn(context, clients.workload, { phase: 'whole again', fault }, rest)
+    return played
+  }
+  if (request.drill !== 'random') return [await one()]
+  const endMs = nowMs() + (request.forMs ?? 0)
+  const all: Played[] = []
+  const mayGoOn = (last: Played): boolean => nowMs() < endMs && !last.stoppedEarly && !last.missing
+  for (let last: Played | undefined, refusals = 0; !last || mayGoOn(last); last = all.at(-1)) {
+    // A machine may refuse a fault, and the cluster may look weak for a moment.
+    await one().then(
+      (played) => all.push(played),
+      async (error: unknown) => {
+        if (!isRefusal(error) || (all.length === 0 && ++refusals > 10)) throw error
+        report({ type: 'note', message: messageOf(error) })
+        await lookOn(context, clients.workload, { phase: 'whole again' }, afterwardsMs)
+      },
+    )
+  }
+  return all as [Played, ...Played[]]
+}
+
+async function examine(
+  { cloud, cluster }: DrillContext,
+  workload: Workload,
+  clients: ConsistencyClients | undefined,
+  target: ApiTarget,
+  report: Report,
+): Promise<{ read: MasterReadBack[]; checked: Pick<Measured, 'consistency' | 'history'> }> {
+  const checked = clients
+    ? await asStep(report, 'drill-history', 'Check the history and the watches', () =>
+        clients.stop(workload.snapshot().records),
+      )
+    : {}
+  const read = await asStep(report, 'drill-read-back', 'Read every write back through each master', async () => {
+    const masters = (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
+    const direct = masters.map(({ id, address }) => ({ name: id, address, port: ports.apiserver }))
+    return readBack(target, direct, workload.namespace)
+  })
+  return { read, checked }
+}

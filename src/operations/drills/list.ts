@@ -1,0 +1,43 @@
+import { messageOf } from '../../common/errors.ts'
+import { type Drill, drills, randomDrill } from '../../drills/catalog.ts'
+import type { Observation } from '../../drills/observation.ts'
+import { isRefusal, nextEpisode, weaknessOf } from '../../drills/schedule.ts'
+import type { Operation } from '../operation.ts'
+import { openDrillSite } from './site.ts'
+
+export interface DrillOffer {
+  name: string
+  summary: string
+  /** What it hits by default. */
+  target: Drill['target'] | 'any'
+  /** How long its fault lasts by default; missing if it is over at once. */
+  forMs?: number
+  /** Why it would be refused now. */
+  refusal?: string
+}
+
+/** Every drill, whatever the cluster. */
+export const allDrills = (): DrillOffer[] => [
+  ...drills.map(({ name, summary, target, forMs }) => ({ name, summary, target, ...(forMs ? { forMs } : {}) })),
+  { ...randomDrill, target: 'any' },
+]
+
+/** Changes nothing. A few refusals, such as that of a disk which etcd shares, come only from the machine itself. */
+export async function listDrills(operation: Operation, cluster: string): Promise<DrillOffer[]> {
+  const site = await openDrillSite(operation, cluster)
+  const observation: Observation = await site.observer.observe()
+  const refusalOf = (name: string): string | undefined => {
+    const drill = drills.find((one) => one.name === name) ?? 'random'
+    const unsupported = drill === 'random' ? undefined : drill.unsupported?.(site.cloud.faults)
+    try {
+      return unsupported ?? weaknessOf(observation) ?? void nextEpisode(site, { drill }, observation)
+    } catch (error) {
+      if (!isRefusal(error)) throw error
+      return messageOf(error).replace(/^[^:]*: /, '')
+    }
+  }
+  return allDrills().map((offer) => {
+    const refusal = refusalOf(offer.name)
+    return refusal ? { ...offer, refusal } : offer
+  })
+}
