@@ -16,6 +16,7 @@ import { registerDemo } from './verbs/demo.ts'
 import { registerDrill } from './verbs/drill.ts'
 import { registerEdit } from './verbs/edit.ts'
 import { registerEtcd } from './verbs/etcd.ts'
+import { registerEvents } from './verbs/events.ts'
 import { registerExport } from './verbs/export.ts'
 import { registerGet } from './verbs/get.ts'
 import { registerHelp } from './verbs/help.ts'
@@ -79,6 +80,7 @@ export function buildProgram(cli: Cli): Command {
     registerExport,
     registerKubectl,
     registerLoad,
+    registerEvents,
     registerLogs,
     registerShell,
     registerComponent,

@@ -6,6 +6,8 @@ import type { ComponentName } from '../quorum/components.ts'
 import type { TokenIssuer } from '../spec/service-accounts.ts'
 import type { Fingerprint } from '../spec/settings/of-group.ts'
 import type { ClusterSpec, Declaration, EtcdName, Role } from '../spec/types.ts'
+import type { MachineEvents } from '../store/events.ts'
+import type { StateStore } from '../store/store.ts'
 import type { HostsAction } from './hosts-actions.ts'
 
 /**
@@ -85,6 +87,8 @@ export interface ClusterNetwork {
 export interface ClusterFiles {
   /** Where the cluster's backups are kept. */
   backups(cluster: string): Promise<BackupStore>
+  /** What the agents did, also on machines that are gone. */
+  events(store: StateStore, cluster: string): Promise<MachineEvents[]>
   /** Images in this folder are loaded into machines that are created later; undefined if machines cannot read one. */
   imagesFolder(cluster: string): string | undefined
 }

@@ -39,3 +39,6 @@ export const installedLabel = 'holdfast.dev/installed'
 
 /** Where containerd finds the mirrors of each registry. */
 export const registriesFolder = '/etc/containerd/certs.d'
+
+/** What a machine's agent did, on the machine's own disk. */
+export const eventsFile = '/var/lib/holdfast/events.json'

@@ -5,3 +5,15 @@ const slowestBytesPerSecond = 2 * 1024 ** 2
 /** How long one pass over so much data may take: to copy, send, hash or encrypt it. */
 export const timeLimitMs = (sizeBytes: number): number =>
   leastMs + Math.ceil((sizeBytes / slowestBytesPerSecond) * 1000)
+
+/** Stops waiting for `work` after `limitMs`. The work itself continues, and its outcome is ignored. */
+export function within<T>(
+  limitMs: number,
+  work: Promise<T>,
+  late: () => Error = () => new Error(`no answer within ${Math.round(limitMs / 1000)} s`),
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(late()), limitMs)
+    work.then(resolve, reject).finally(() => clearTimeout(timer))
+  })
+}

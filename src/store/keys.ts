@@ -42,6 +42,9 @@ export const keys = {
   seats: (cluster: string) => `${cluster}/seats/`,
   machine: (cluster: string, machine: string) => `${cluster}/machines/${machine}.json`,
   machines: (cluster: string) => `${cluster}/machines/`,
+  /** What a machine's agent did. */
+  events: (cluster: string, machine: string) => `${cluster}/events/${machine}.json`,
+  allEvents: (cluster: string) => `${cluster}/events/`,
   /** Locks between operators' commands. Machines cannot change them. */
   lock: (cluster: string, name: 'operation' | 'up') => `${cluster}/locks/${name}.json`,
   /** Locks between masters. Every master can change them. */

@@ -11,6 +11,7 @@ import type { Operation } from '../../src/operations/operation.ts'
 import { ensureClusterPki } from '../../src/pki/cluster-pki.ts'
 import { declarationFromFlags } from '../../src/spec/flags.ts'
 import type { Declaration } from '../../src/spec/types.ts'
+import { readMachineEvents } from '../../src/store/events.ts'
 import { openMemoryStore } from '../../src/store/memory.ts'
 import { resolveHome } from '../../src/system/home.ts'
 
@@ -58,6 +59,7 @@ export function instantCloud(home = { dir: '/nowhere' }): InstantCloud {
     proxy: async () => undefined,
     endpointTargets: async () => undefined,
     backups: async () => backupFolder(home),
+    events: readMachineEvents,
     imagesFolder: () => undefined,
   }
   return cloud

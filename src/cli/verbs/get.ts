@@ -4,6 +4,7 @@ import { formatProblem } from '../format-error.ts'
 import { machineHeadings, machineRow, notesOnMachines } from '../machine-row.ts'
 import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printItems, specText } from '../print.ts'
+import { registerEvents } from './events.ts'
 
 /** Names accepted for each kind, including the short names of kops and kubectl. */
 const kinds = {
@@ -17,7 +18,7 @@ type Kind = keyof typeof kinds
 export function registerGet(program: Command, cli: Cli): void {
   const get = program
     .command('get')
-    .description('List clusters, instance groups, machines or volumes.')
+    .description('List clusters, instance groups, machines, volumes or events.')
     .addHelpText(
       'after',
       `
@@ -30,6 +31,7 @@ Examples:
   registerGroups(get, cli)
   registerKind(get, cli, 'machines')
   registerKind(get, cli, 'volumes')
+  registerEvents(get, cli)
 }
 
 function registerKind(get: Command, cli: Cli, kind: Kind): void {

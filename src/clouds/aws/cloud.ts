@@ -7,6 +7,7 @@ import { HoldfastError, type Problem } from '../../common/errors.ts'
 import { componentNames } from '../../quorum/components.ts'
 import { regionIn } from '../../spec/aws-zones.ts'
 import type { Declaration } from '../../spec/types.ts'
+import { readMachineEvents } from '../../store/events.ts'
 import type { Home } from '../../system/home.ts'
 import type { Cloud, Inventory } from '../cloud.ts'
 import { type AwsApi, awsApi, numbered } from './api.ts'
@@ -114,6 +115,7 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
     limits: { transfersAtOnce: 4, returnsWithinMs: 8 * 60_000, isSlow: true },
     masterComponents: componentNames,
     backups: async () => backups,
+    events: readMachineEvents,
     imagesFolder: () => undefined,
     refreshNetwork: async () => {},
     withOperatorLock: (_, action) => action(),

@@ -26,6 +26,7 @@ import { silentHosts } from './connect/silent-hosts.ts'
 import { type Software, softwareOfHosts } from './connect/software.ts'
 import { kubeadmControlPlane } from './control-plane.ts'
 import { backupsOfHosts } from './etcd/backups.ts'
+import { fetchEvents } from './look/events.ts'
 import { manifestsFolder } from './paths.ts'
 import { planHosts, withAgents } from './plan.ts'
 import { withSettings } from './plan-settings.ts'
@@ -217,6 +218,7 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
     proxy: async () => undefined,
     endpointTargets: async () => undefined,
     backups: async (cluster) => backupsOfHosts(home, await mastersOf(cluster)),
+    events: async (copies, cluster) => fetchEvents(copies, cluster, await mastersOf(cluster)),
     imagesFolder: () => undefined,
   }
 }

@@ -5,6 +5,7 @@ import type { MachineAssets } from '../../assets/machine-assets.ts'
 import { HoldfastError } from '../../common/errors.ts'
 import type { Host } from '../../exec/host.ts'
 import { componentNames } from '../../quorum/components.ts'
+import { readMachineEvents } from '../../store/events.ts'
 import { keys } from '../../store/keys.ts'
 import { localHomeFormat } from '../../store/marks.ts'
 import type { StateStore } from '../../store/store.ts'
@@ -84,6 +85,7 @@ export function openLocalCloud({
     console: async () => undefined,
     proxy: async () => undefined,
     backups: async () => (await import('../../backups/folder.ts')).backupFolder(home),
+    events: readMachineEvents,
     imagesFolder: (cluster) => join(localPaths(home).cluster(cluster), 'images'),
     async check(declaration) {
       const { metadata, spec } = declaration.cluster

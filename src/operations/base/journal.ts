@@ -84,6 +84,17 @@ export async function journaledKinds(store: StateStore, cluster: string): Promis
   return records.map(({ key, value }) => journalFormat.parse(value, key).kind)
 }
 
+/** The journals that this release can read, oldest first. */
+export async function readJournals(store: StateStore, cluster: string): Promise<JournalRecord[]> {
+  return (await store.entries(keys.operations(cluster))).flatMap(({ key, value }) => {
+    try {
+      return [journalFormat.parse(value, key)]
+    } catch {
+      return []
+    }
+  })
+}
+
 async function dropOldest(store: StateStore, cluster: string): Promise<void> {
   const found = await store.list(keys.operations(cluster))
   for (const key of found.slice(0, Math.max(0, found.length - keptJournals + 1))) {
