@@ -113,12 +113,16 @@ export function helmRecipe(): Recipe {
 
 /** Checks a drill's history with porcupine, on the operator's own computer. */
 export const linearizableRecipe = (): Recipe =>
-  goRecipe({ name: `linearizable-${process.platform}`, title: 'Porcupine', version: '1.3.1' }, architecture(), {
-    module: 'linearizable',
-    os: process.platform,
-    packages: ['.'],
-    ownFiles: ['main.go'],
-  })
+  goRecipe(
+    { name: `linearizable-${process.platform}`, title: 'Porcupine', version: '1.3.1' },
+    architecture(),
+    {
+      module: 'linearizable',
+      os: process.platform,
+      packages: ['.'],
+      ownFiles: ['main.go'],
+    },
+  )
 
 export const etcdBinaries = ['etcd', 'etcdctl', 'etcdutl'] as const
 

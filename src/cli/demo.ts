@@ -1,10 +1,10 @@
 import { HoldfastError } from '../common/errors.ts'
+import { seconds } from '../drills/clock.ts'
 import type { DrillReport } from '../drills/index.ts'
+import { lostText } from '../drills/report/facts.ts'
 import type { Verdict } from '../drills/verdict.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { watchDrill } from './drill-run.ts'
-import { seconds } from '../drills/clock.ts'
-import { lostText } from '../drills/report/facts.ts'
 import { printData, renderTable } from './print.ts'
 import { bringUp } from './verbs/up.ts'
 

@@ -4,7 +4,8 @@ import { durationMs } from './options.ts'
 
 function fraction(text: string): number {
   const percent = text === '0' ? 0 : Number(/^(\d+(?:\.\d+)?)%$/.exec(text)?.[1])
-  if (!(percent <= 100)) throw new InvalidArgumentError('Write a share of the requests, such as 0, 0.5% or 10%.')
+  if (!(percent <= 100))
+    throw new InvalidArgumentError('Write a share of the requests, such as 0, 0.5% or 10%.')
   return percent / 100
 }
 
@@ -24,7 +25,8 @@ export function serviceLevels(text: string, earlier: Bounds = {}): Bounds {
   const limits = text.split(',').map((one) => {
     const [, name = '', value = ''] = /^([^=]*)=(.*)$/.exec(one.trim()) ?? []
     const [field, parse] = (Object.hasOwn(objectives, name) && objectives[name]) || []
-    if (!field || !parse) throw new InvalidArgumentError(`Write NAME=LIMIT. The names are ${objectiveNames.join(', ')}.`)
+    if (!field || !parse)
+      throw new InvalidArgumentError(`Write NAME=LIMIT. The names are ${objectiveNames.join(', ')}.`)
     return [field, parse(value)]
   })
   return { ...earlier, ...Object.fromEntries(limits) }
@@ -43,6 +45,7 @@ const shortestFaultMs = 5000
 
 export function faultDuration(text: string): number {
   const ms = durationMs(text)
-  if (ms < shortestFaultMs || ms > longestFaultMs) throw new InvalidArgumentError('Write a duration from 5s to 15m.')
+  if (ms < shortestFaultMs || ms > longestFaultMs)
+    throw new InvalidArgumentError('Write a duration from 5s to 15m.')
   return ms
 }

@@ -21,7 +21,8 @@ export function drillReportLines(report: DrillReport, colours: Colours): string[
 }
 
 function headline({ drill, machine, zone, leaderBefore, faults }: DrillReport, { bold }: Colours): string {
-  if (drill === 'random') return `${bold(`${faults.length} random faults`)}: ${faults.map((one) => one.drill).join(', ')}`
+  if (drill === 'random')
+    return `${bold(`${faults.length} random faults`)}: ${faults.map((one) => one.drill).join(', ')}`
   if (drill !== 'kill-master') return bold(faults[0]?.title ?? drill)
   return `${bold(`Killed ${machine}`)} in zone ${zone} (${machine === leaderBefore ? 'it led etcd main' : 'a follower'})`
 }

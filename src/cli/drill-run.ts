@@ -19,13 +19,16 @@ export async function watchDrill(
   options: CommonOptions,
   drill: DrillOptions,
 ): Promise<DrillReport> {
-  const view = createLiveView(cli.io, { title: `${cluster}: ${drill.name}${drill.on ? ` on ${drill.on}` : ''}` })
+  const view = createLiveView(cli.io, {
+    title: `${cluster}: ${drill.name}${drill.on ? ` on ${drill.on}` : ''}`,
+  })
   const report = await cli
     .operate(options, (operation) =>
       needsRunningCluster(operation, cluster, () => runDrill(operation, cluster, drill, view)),
     )
     .finally(() => view.close())
-  if ((options.output ?? 'table') === 'table') cli.io.out(`${drillReportLines(report, cli.colours).join('\n')}\n`)
+  if ((options.output ?? 'table') === 'table')
+    cli.io.out(`${drillReportLines(report, cli.colours).join('\n')}\n`)
   return report
 }
 
@@ -45,7 +48,12 @@ interface Series {
 }
 
 /** Runs drills one after the other, until one leaves the cluster harmed. */
-export async function runDrills(cli: Cli, cluster: string, options: CommonOptions, series: Series): Promise<DrillRun> {
+export async function runDrills(
+  cli: Cli,
+  cluster: string,
+  options: CommonOptions,
+  series: Series,
+): Promise<DrillRun> {
   const names = series.names ?? allDrills().map(({ name }) => name)
   for (const name of names) findDrill(name)
   if (!series.yes) await askUnlessLocal(cli, cluster, options, names)
@@ -57,7 +65,11 @@ export async function runDrills(cli: Cli, cluster: string, options: CommonOption
       continue
     }
     try {
-      const report = await watchDrill(cli, cluster, options, { ...series.each, name, isPatient: run.reports.length > 0 })
+      const report = await watchDrill(cli, cluster, options, {
+        ...series.each,
+        name,
+        isPatient: run.reports.length > 0,
+      })
       run.reports.push(report)
       run.passed &&= report.judgement.passed
       if (gradeOf(report) === 'failed') stopped = `${name} failed`
@@ -92,14 +104,20 @@ function summaryOf({ reports, skipped }: DrillRun): string {
 }
 
 /** @throws HoldfastError `drill-not-confirmed` */
-async function askUnlessLocal(cli: Cli, cluster: string, options: CommonOptions, names: readonly string[]): Promise<void> {
+async function askUnlessLocal(
+  cli: Cli,
+  cluster: string,
+  options: CommonOptions,
+  names: readonly string[],
+): Promise<void> {
   const { declaration } = await readDeclared(await cli.store(options), cluster)
   const { cloud } = declaration.cluster.spec
   if (cloud === 'local') return
   const offers = allDrills().filter(({ name }) => names.includes(name))
   const faults = offers.map(({ name, summary }) => `  ${name}: ${summary}\n`).join('')
   cli.io.err(`${cluster} is not a local cluster. Its clients and pods may notice these faults:\n${faults}`)
-  if (await cli.io.confirm?.(`Run ${names.length === 1 ? 'this drill' : 'these drills'} on ${cluster}?`)) return
+  if (await cli.io.confirm?.(`Run ${names.length === 1 ? 'this drill' : 'these drills'} on ${cluster}?`))
+    return
   throw new HoldfastError('drill-not-confirmed', `No drill was run on ${cluster}`, {
     remedy: 'Add --yes to run it without a question.',
     exitCode: 2,

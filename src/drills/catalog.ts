@@ -179,7 +179,7 @@ export const drills: readonly Drill[] = [
     fault: ({ support }) => ({ kind: 'hide-store', folder: support.storeFolder ?? '' }),
     forMs,
     unsupported: ({ storeFolder }) =>
-      storeFolder ? undefined : "machines have no way to the state store that can be cut by itself",
+      storeFolder ? undefined : 'machines have no way to the state store that can be cut by itself',
   },
 ]
 

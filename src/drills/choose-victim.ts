@@ -35,7 +35,12 @@ export const pick = <T>(items: readonly T[], random: Random | undefined): T | un
  * Chooses the machines that a drill hits. Pure.
  * @throws HoldfastError `drill-no-victim`, or `drill-refused` if the fault would cost the quorum
  */
-export function chooseVictims(cluster: string, drill: Drill, observation: Observation, choice: Choice): Victims {
+export function chooseVictims(
+  cluster: string,
+  drill: Drill,
+  observation: Observation,
+  choice: Choice,
+): Victims {
   const masters = observation.inventory.machines.filter(({ role }) => role === 'master').length
   if (masters < 3 && !choice.force && drill.target !== 'worker' && drill.target !== 'masters')
     throw refusal(cluster, drill, 'a drill needs at least three masters', 'Declare three masters')
@@ -55,7 +60,11 @@ export function chooseVictims(cluster: string, drill: Drill, observation: Observ
   const allowed = all.filter((some) => harmless || !some.some(({ address }) => address === choice.spared))
   const [first, ...more] = pick(allowed, choice.random) ?? []
   if (!first)
-    throw noVictim(drill, "the drill's client writes to that machine", 'If there are other masters, run the drill again.')
+    throw noVictim(
+      drill,
+      "the drill's client writes to that machine",
+      'If there are other masters, run the drill again.',
+    )
   const hit: Victims['hit'] = [first, ...more]
   if (!choice.force && !harmless) refuseLossOfQuorum(cluster, drill, observation, hit)
   return { hit, others: machines.filter((machine) => !hit.includes(machine)), leader }
@@ -81,23 +90,47 @@ function candidates(
     zone: masters,
   }
   const possible =
-    drill.target === 'worker' ? workers : drill.target === 'zone' || drill.name === 'hang-machine' ? machines : masters
-  const named = on === 'leader' || on === 'follower' ? usual[on] : machines.filter(({ id, zone }) => id === on || zone === on)
-  const chosen = on === undefined ? usual[drill.target] : named.filter((machine) => possible.includes(machine))
+    drill.target === 'worker'
+      ? workers
+      : drill.target === 'zone' || drill.name === 'hang-machine'
+        ? machines
+        : masters
+  const named =
+    on === 'leader' || on === 'follower'
+      ? usual[on]
+      : machines.filter(({ id, zone }) => id === on || zone === on)
+  const chosen =
+    on === undefined ? usual[drill.target] : named.filter((machine) => possible.includes(machine))
   if (drill.target !== 'zone') {
     const ofMasters = chosen.filter(({ role }) => role === 'master')
     return (ofMasters.length > 0 ? ofMasters : chosen).map((machine) => [machine])
   }
-  return [...new Set(chosen.map(({ zone }) => zone))].map((name) => machines.filter(({ zone }) => zone === name))
+  return [...new Set(chosen.map(({ zone }) => zone))].map((name) =>
+    machines.filter(({ zone }) => zone === name),
+  )
 }
 
-function refuseLossOfQuorum(cluster: string, drill: Drill, observation: Observation, hit: readonly Machine[]): void {
+function refuseLossOfQuorum(
+  cluster: string,
+  drill: Drill,
+  observation: Observation,
+  hit: readonly Machine[],
+): void {
   const lost = hit.filter(({ role }) => role === 'master').length
   if (lost === 0 || (mayLoseMore(observation) ?? 0) >= lost) return
   const masters = observation.inventory.machines.filter(({ role }) => role === 'master').length
   if (mayLose(masters, masters) < lost)
-    throw refusal(cluster, drill, `zone ${hit[0]?.zone} has ${lost} of ${masters} masters`, 'Spread the masters over three zones')
-  throw refusal(cluster, drill, `losing ${lost === 1 ? 'any master' : `${lost} masters`} would lose the quorum`)
+    throw refusal(
+      cluster,
+      drill,
+      `zone ${hit[0]?.zone} has ${lost} of ${masters} masters`,
+      'Spread the masters over three zones',
+    )
+  throw refusal(
+    cluster,
+    drill,
+    `losing ${lost === 1 ? 'any master' : `${lost} masters`} would lose the quorum`,
+  )
 }
 
 export const refusal = (

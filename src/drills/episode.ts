@@ -42,10 +42,17 @@ function titleOf({ drill, victims: { hit, leader } }: Pick<Episode, 'drill' | 'v
   if (drill.target === 'zone') return `${drill.name} on zone ${zone} (${hit.map((one) => one.id).join(', ')})`
   if (drill.target === 'masters') return `${drill.name} on all masters`
   const which = role !== 'master' ? 'a worker' : `${id === leader ? 'leader' : 'follower'} of etcd main`
-  return typeof drill.fault === 'string' ? `Kill the machine ${id}, ${which}` : `${drill.name} on ${id}, ${which}`
+  return typeof drill.fault === 'string'
+    ? `Kill the machine ${id}, ${which}`
+    : `${drill.name} on ${id}, ${which}`
 }
 
-export async function play(context: DrillContext, clients: Clients, episode: Episode, report: Report): Promise<Played> {
+export async function play(
+  context: DrillContext,
+  clients: Clients,
+  episode: Episode,
+  report: Report,
+): Promise<Played> {
   const { drill, victims } = episode
   const [machine] = victims.hit
   const title = titleOf(episode)

@@ -38,9 +38,13 @@ export function openInjector(cloud: Pick<MachineAccess, 'agentHost'>, cache: str
         remedy: 'Nothing was changed. Choose another drill or machine.',
       })
     }
-    throw new HoldfastError('fault-failed', `The fault on ${machine} did not ${task}: ${said.error.message}`, {
-      remedy: `Run \`holdfast drill stop\`, and see \`journalctl -u holdfast-drill\` in \`holdfast shell ${machine}\`.`,
-    })
+    throw new HoldfastError(
+      'fault-failed',
+      `The fault on ${machine} did not ${task}: ${said.error.message}`,
+      {
+        remedy: `Run \`holdfast drill stop\`, and see \`journalctl -u holdfast-drill\` in \`holdfast shell ${machine}\`.`,
+      },
+    )
   }
   return {
     async start(machine, order) {

@@ -50,7 +50,9 @@ export function outcomeOf(cluster: string, request: DrillRequest, measured: Meas
   const [machine] = victims.hit
   const faults = played.map((one, index) => faultReport(one, samplesOf(measured, index)))
   // One that never healed counts as the slowest.
-  const slowest = faults.reduce((a, b) => ((b.fullStrengthMs ?? Infinity) > (a.fullStrengthMs ?? Infinity) ? b : a))
+  const slowest = faults.reduce((a, b) =>
+    (b.fullStrengthMs ?? Infinity) > (a.fullStrengthMs ?? Infinity) ? b : a,
+  )
   const { fullStrengthMs, milestones, missing } = slowest
   const probe = measured.probe && {
     url: measured.probe.url,
@@ -84,7 +86,11 @@ export function outcomeOf(cluster: string, request: DrillRequest, measured: Meas
     bounds,
     judgement: { passed: reasons.length === 0, reasons },
   }
-  return { report, timeline: timelineOf(measured), ...(history && consistency?.linearizable === 'no' ? { history } : {}) }
+  return {
+    report,
+    timeline: timelineOf(measured),
+    ...(history && consistency?.linearizable === 'no' ? { history } : {}),
+  }
 }
 
 /** From one fault until the next. */
@@ -114,7 +120,12 @@ function faultReport(played: Played, samples: readonly Sample[]): FaultReport {
 }
 
 /** One sentence for each way in which the cluster did not take a fault as it should. */
-function surprisesOf(played: Played, report: FaultReport | undefined, measured: Measured, index: number): string[] {
+function surprisesOf(
+  played: Played,
+  report: FaultReport | undefined,
+  measured: Measured,
+  index: number,
+): string[] {
   const { drill, victims, before, bounds } = played.episode
   const leaders = samplesOf(measured, index).flatMap(({ atMs, leader }) => (leader ? [{ atMs, leader }] : []))
   const isHit = (machine: string | undefined): boolean => victims.hit.some(({ id }) => id === machine)
@@ -127,10 +138,19 @@ function surprisesOf(played: Played, report: FaultReport | undefined, measured: 
   const isLate = bounds.detectMs !== undefined && (detectedMs ?? Infinity) > bounds.detectMs
   return [
     played.stoppedEarly && `it was ended early, because ${played.stoppedEarly}`,
-    drill.leader === 'stays' && !isHit(victims.leader) && other && `${victims.leader} lost the lead of etcd, although it was not hit`,
-    drill.leader === 'moves' && isHit(victims.leader) && !hasMoved && `${victims.leader} kept the lead of etcd`,
-    isReplaced && drill.fault !== 'kill-with-volumes' && 'a member of etcd was replaced, although it had its data',
-    isLate && `${detectedMs === undefined ? 'the cluster did not react' : `the cluster reacted after ${seconds(detectedMs)}`}; the limit is ${seconds(bounds.detectMs)}`,
+    drill.leader === 'stays' &&
+      !isHit(victims.leader) &&
+      other &&
+      `${victims.leader} lost the lead of etcd, although it was not hit`,
+    drill.leader === 'moves' &&
+      isHit(victims.leader) &&
+      !hasMoved &&
+      `${victims.leader} kept the lead of etcd`,
+    isReplaced &&
+      drill.fault !== 'kill-with-volumes' &&
+      'a member of etcd was replaced, although it had its data',
+    isLate &&
+      `${detectedMs === undefined ? 'the cluster did not react' : `the cluster reacted after ${seconds(detectedMs)}`}; the limit is ${seconds(bounds.detectMs)}`,
   ].flatMap((text) => (text ? [`${drill.name}: ${text}`] : []))
 }
 
@@ -141,7 +161,9 @@ function timelineOf({ played, writes, probe, samples: all }: Measured): Timeline
   const samples = withoutRepeats(all).map((sample) => ({ ...sample, atMs: since(sample.atMs) }))
   const own = played.flatMap(({ fault, endedMs, fullStrengthMs }): Happening[] => [
     { atMs: since(fault.atMs), source: 'fault', text: fault.title },
-    ...(endedMs > fault.atMs ? [{ atMs: since(endedMs), source: 'fault', text: 'The fault ends' } as const] : []),
+    ...(endedMs > fault.atMs
+      ? [{ atMs: since(endedMs), source: 'fault', text: 'The fault ends' } as const]
+      : []),
     ...(fullStrengthMs === undefined
       ? []
       : [{ atMs: since(endedMs + fullStrengthMs), source: 'observed', text: 'Full strength' } as const]),

@@ -46,7 +46,10 @@ export async function startProbe(url: URL, maxRequests: number): Promise<Writer>
 }
 
 /** One sentence for each limit that was exceeded. Pure. */
-export function probeFaults({ url, verdict }: ProbeReport, { probeGapMs, probeFailedOverall }: Bounds): string[] {
+export function probeFaults(
+  { url, verdict }: ProbeReport,
+  { probeGapMs, probeFailedOverall }: Bounds,
+): string[] {
   return [
     ...(probeGapMs !== undefined && verdict.longestGapMs > probeGapMs
       ? [`${url} did not answer for ${seconds(verdict.longestGapMs)}; the limit is ${seconds(probeGapMs)}`]

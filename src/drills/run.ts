@@ -51,7 +51,8 @@ export async function runDrill(given: DrillContext, request: DrillRequest, repor
     const workload = await startWorkload({ kubeconfig, ratePerSecond, maxRequests, ...names })
     cleanUps.push(() => deleteNamespace(target, workload.namespace), workload.stop)
     const checked =
-      context.consistency && (await startConsistencyClients(target, workload.namespace, context.consistency, report))
+      context.consistency &&
+      (await startConsistencyClients(target, workload.namespace, context.consistency, report))
     if (checked) cleanUps.push(() => checked.stop([]))
 
     await asStep(report, 'drill-steady', `Write ${ratePerSecond} times a second until it is steady`, () =>
@@ -68,8 +69,19 @@ export async function runDrill(given: DrillContext, request: DrillRequest, repor
     const found = await examine(context, workload, checked, target, report)
     const seen = verdict({ ...writes, faultMs, readBack: found.read })
     const last = played.at(-1) ?? played[0]
-    const { observation } = await look(context, workload, { phase: 'done', fault: last.fault, lost: seen.lost.length })
-    const measured: Measured = { played, writes, verdict: seen, samples, after: observation, ...found.checked }
+    const { observation } = await look(context, workload, {
+      phase: 'done',
+      fault: last.fault,
+      lost: seen.lost.length,
+    })
+    const measured: Measured = {
+      played,
+      writes,
+      verdict: seen,
+      samples,
+      after: observation,
+      ...found.checked,
+    }
     if (noticed) measured.application = noticed
     if (probed && given.probe) measured.probe = { url: shownUrl(given.probe), ...probed }
     return outcomeOf(context.cluster, request, measured)
@@ -126,10 +138,15 @@ async function examine(
         clients.stop(workload.snapshot().records),
       )
     : {}
-  const read = await asStep(report, 'drill-read-back', 'Read every write back through each master', async () => {
-    const masters = (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
-    const direct = masters.map(({ id, address }) => ({ name: id, address, port: ports.apiserver }))
-    return readBack(target, direct, workload.namespace)
-  })
+  const read = await asStep(
+    report,
+    'drill-read-back',
+    'Read every write back through each master',
+    async () => {
+      const masters = (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
+      const direct = masters.map(({ id, address }) => ({ name: id, address, port: ports.apiserver }))
+      return readBack(target, direct, workload.namespace)
+    },
+  )
   return { read, checked }
 }

@@ -47,7 +47,12 @@ export async function refuseWhenWeak(context: DrillContext, request: DrillReques
  * @param spared see `Choice`
  * @throws HoldfastError `drill-refused`, `drill-no-victim`
  */
-export function nextEpisode(setting: Setting, request: DrillRequest, before: Observation, spared?: string): Episode {
+export function nextEpisode(
+  setting: Setting,
+  request: DrillRequest,
+  before: Observation,
+  spared?: string,
+): Episode {
   const { drill, forMs, random } = request
   if (drill !== 'random') return episodeOf(setting, drill, request, before, spared, forMs)
   const refusals: unknown[] = []
@@ -86,7 +91,13 @@ function episodeOf(
   }
   const victims = chooseVictims(cluster, drill, before, { on, random, spared, force })
   const own = drill.bounds?.(victims.hit.some(({ id }) => id === victims.leader)) ?? usualBounds
-  return { drill, victims, before, forMs: drill.forMs && (forMs ?? drill.forMs), bounds: limitsOf(setting, own) }
+  return {
+    drill,
+    victims,
+    before,
+    forMs: drill.forMs && (forMs ?? drill.forMs),
+    bounds: limitsOf(setting, own),
+  }
 }
 
 /** The user's limits replace the drill's. A limit for all failed requests replaces those for some of them. */

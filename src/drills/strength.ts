@@ -16,7 +16,11 @@ export interface StrengthExpectation {
    * After a kill: the machine that died, and the time after which the successor's kubelet must have renewed its
    * lease. `siblings` are the other machines of its group.
    */
-  replaced?: { machine: Pick<Machine, 'id' | 'group' | 'bootedAt'>; sinceMs: number; siblings?: readonly string[] }
+  replaced?: {
+    machine: Pick<Machine, 'id' | 'group' | 'bootedAt'>
+    sinceMs: number
+    siblings?: readonly string[]
+  }
 }
 
 /** A member with at most this many missing log entries counts as caught up. */
@@ -31,7 +35,10 @@ const leases = 'kubelets'
 export const healthyVoters = (etcd: EtcdStatus): number =>
   etcd.members.filter(
     (m) =>
-      m.voter && !m.isCutOff && m.appliedIndex !== undefined && etcd.highestIndex - m.appliedIndex <= caughtUpLagEntries,
+      m.voter &&
+      !m.isCutOff &&
+      m.appliedIndex !== undefined &&
+      etcd.highestIndex - m.appliedIndex <= caughtUpLagEntries,
   ).length
 
 /**
@@ -76,7 +83,8 @@ const condition = (name: string, missing: string | undefined): StrengthCondition
 /** The masters, and the group of a worker that was killed. */
 const running = ({ inventory }: Observation, replaced: StrengthExpectation['replaced']): Machine[] =>
   inventory.machines.filter(
-    ({ role, group, state }) => state === 'running' && (role === 'master' || group === replaced?.machine.group),
+    ({ role, group, state }) =>
+      state === 'running' && (role === 'master' || group === replaced?.machine.group),
   )
 
 /** A host keeps its name. Its clock is not ours, so only its own former boot tells whether it has restarted. */
@@ -123,9 +131,10 @@ function leasesCondition(observation: Observation, { replaced }: StrengthExpecta
   if (!renewed) return { name: leases, missing: 'the API does not answer' }
   const late = running(observation, replaced).filter((machine) => {
     const renewedMs = renewed[machine.id] ?? 0
-    const since = replaced && isSuccessor(machine, replaced)
-      ? Math.max(replaced.sinceMs, Date.parse(machine.bootedAt))
-      : observation.atMs - leaseStaleMs
+    const since =
+      replaced && isSuccessor(machine, replaced)
+        ? Math.max(replaced.sinceMs, Date.parse(machine.bootedAt))
+        : observation.atMs - leaseStaleMs
     return renewedMs < since
   })
   return condition(

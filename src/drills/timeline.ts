@@ -46,15 +46,28 @@ export function sampleOf({ atMs, etcd: { main }, inventory, endpoint }: Observat
   return {
     atMs,
     ...(main?.leaderMachine ? { leader: main.leaderMachine } : {}),
-    ...(main ? { voters: { healthy: healthyVoters(main), all: main.members.filter((m) => m.voter).length } } : {}),
-    machines: inventory.machines.filter(({ state }) => state === 'running').map(({ id }) => id).sort(),
-    ...(endpoint ? { balanced: endpoint.filter(({ up }) => up).map(({ name }) => name).sort() } : {}),
+    ...(main
+      ? { voters: { healthy: healthyVoters(main), all: main.members.filter((m) => m.voter).length } }
+      : {}),
+    machines: inventory.machines
+      .filter(({ state }) => state === 'running')
+      .map(({ id }) => id)
+      .sort(),
+    ...(endpoint
+      ? {
+          balanced: endpoint
+            .filter(({ up }) => up)
+            .map(({ name }) => name)
+            .sort(),
+        }
+      : {}),
   }
 }
 
 export const withoutRepeats = (samples: readonly Sample[]): Sample[] =>
   samples.filter(
-    (one, index) => JSON.stringify({ ...one, atMs: 0 }) !== JSON.stringify({ ...samples[index - 1], atMs: 0 }),
+    (one, index) =>
+      JSON.stringify({ ...one, atMs: 0 }) !== JSON.stringify({ ...samples[index - 1], atMs: 0 }),
   )
 
 /** Pure. */
@@ -63,7 +76,10 @@ export function intervalsOf(records: readonly WriteRecord[], zeroMs: number, int
   return [...groups]
     .sort(([a], [b]) => a - b)
     .map(([index, some]) => {
-      const times = some.filter(acknowledged).map((one) => Math.round(one.endedMs - one.scheduledMs)).sort((a, b) => a - b)
+      const times = some
+        .filter(acknowledged)
+        .map((one) => Math.round(one.endedMs - one.scheduledMs))
+        .sort((a, b) => a - b)
       const [medianMs, slowestMs] = [times[Math.floor(times.length / 2)], times.at(-1)]
       return {
         fromMs: index * intervalMs,
@@ -86,7 +102,9 @@ export function happeningsOf(samples: readonly Sample[]): Happening[] {
     return [
       ...added(now.machines, before.machines).map((id) => `${id} is down`),
       ...added(before.machines, now.machines).map((id) => `${id} runs`),
-      ...(now.leader === before.leader ? [] : [now.leader ? `${now.leader} leads etcd` : 'No leader of etcd answers']),
+      ...(now.leader === before.leader
+        ? []
+        : [now.leader ? `${now.leader} leads etcd` : 'No leader of etcd answers']),
       ...(voters(now) === voters(before) ? [] : [voters(now)]),
       ...added(now.balanced, before.balanced).map((id) => `The load balancer avoids ${id}`),
       ...added(before.balanced, now.balanced).map((id) => `The load balancer uses ${id}`),

@@ -192,5 +192,7 @@ export function tooManyFailed(result: Verdict, fraction: number | undefined, wha
   if (fraction === undefined) return []
   const failed = result.failed - result.failedBeforeFault
   const allowed = Math.floor(result.sentSinceFault * fraction + 1e-9)
-  return failed > allowed ? [`${failed} of ${result.sentSinceFault} ${what} failed; the limit is ${allowed}`] : []
+  return failed > allowed
+    ? [`${failed} of ${result.sentSinceFault} ${what} failed; the limit is ${allowed}`]
+    : []
 }

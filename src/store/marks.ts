@@ -56,5 +56,10 @@ export interface RunningDrill {
 
 /** `CLUSTER/drill.json`. */
 export const drillFormat: Format<RunningDrill> = jsonFormat(
-  object<RunningDrill>({ drill: string, namespace: string, machines: listOf(string), isStopped: optional(boolean) }),
+  object<RunningDrill>({
+    drill: string,
+    namespace: string,
+    machines: listOf(string),
+    isStopped: optional(boolean),
+  }),
 )

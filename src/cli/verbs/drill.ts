@@ -40,11 +40,19 @@ export function registerDrill(program: Command, cli: Cli): void {
     .description('Break something on purpose and measure what happens.')
     .addHelpText('after', examples)
   const sub = (usage: string, description: string): Command =>
-    withOutput(withCommonOptions(drill.command(usage).description(description).addHelpText('after', examples)))
+    withOutput(
+      withCommonOptions(drill.command(usage).description(description).addHelpText('after', examples)),
+    )
   registerList(sub('list [NAME]', 'List the drills, and why a cluster would refuse some.'), cli)
-  registerRun(sub('run [DRILL...]', 'Inject faults while clients use the cluster, and judge the result.'), cli)
+  registerRun(
+    sub('run [DRILL...]', 'Inject faults while clients use the cluster, and judge the result.'),
+    cli,
+  )
   registerStop(sub('stop [NAME]', 'End a drill and undo its fault, also if the drill was killed.'), cli)
-  const kill = sub('kill-master [NAME]', 'Kill a master while a client writes, and measure how the cluster heals.')
+  const kill = sub(
+    'kill-master [NAME]',
+    'Kill a master while a client writes, and measure how the cluster heals.',
+  )
   registerKillMaster(kill.alias('kill-control-plane'), cli)
 }
 
@@ -57,15 +65,24 @@ function registerList(command: Command, cli: Cli): void {
       import('../print.ts'),
     ])
     const isForOne =
-      cli.givenName(argument, options) !== undefined || (await declaredClusters(await cli.store(options))).length === 1
+      cli.givenName(argument, options) !== undefined ||
+      (await declaredClusters(await cli.store(options))).length === 1
     const cluster = isForOne ? await cli.clusterName(argument, options) : undefined
-    const offers = cluster ? await cli.operate(options, (operation) => listDrills(operation, cluster)) : allDrills()
-    printItems(cli, options, offers, ['name', 'hits', 'lasts', 'fault'], ({ name, target, forMs, summary, refusal }) => [
-      name,
-      target,
-      forMs ? `${forMs / 1000} s` : '-',
-      refusal ? `Not possible: ${refusal}` : summary,
-    ])
+    const offers = cluster
+      ? await cli.operate(options, (operation) => listDrills(operation, cluster))
+      : allDrills()
+    printItems(
+      cli,
+      options,
+      offers,
+      ['name', 'hits', 'lasts', 'fault'],
+      ({ name, target, forMs, summary, refusal }) => [
+        name,
+        target,
+        forMs ? `${forMs / 1000} s` : '-',
+        refusal ? `Not possible: ${refusal}` : summary,
+      ],
+    )
   })
 }
 
@@ -105,8 +122,15 @@ function registerStop(command: Command, cli: Cli): void {
     const stopped = await cli.operate(options, (operation) => stopDrills(operation, cluster))
     const { output = 'table' } = options
     if (output !== 'table')
-      (await import('../print.ts')).printData(cli, { cluster, drill: stopped?.drill, machines: stopped?.machines ?? [] }, output)
-    else cli.io.out(stopped ? `Stopped the drill ${stopped.drill} on ${cluster}.\n` : `${cluster} has no drill.\n`)
+      (await import('../print.ts')).printData(
+        cli,
+        { cluster, drill: stopped?.drill, machines: stopped?.machines ?? [] },
+        output,
+      )
+    else
+      cli.io.out(
+        stopped ? `Stopped the drill ${stopped.drill} on ${cluster}.\n` : `${cluster} has no drill.\n`,
+      )
   })
 }
 
@@ -135,7 +159,8 @@ function registerKillMaster(command: Command, cli: Cli): void {
       })
       const { output = 'table' } = options
       // This command has one name for both drills.
-      if (output !== 'table') (await import('../print.ts')).printData(cli, { ...report, drill: 'kill-master' }, output)
+      if (output !== 'table')
+        (await import('../print.ts')).printData(cli, { ...report, drill: 'kill-master' }, output)
       cli.exitCode = report.judgement.passed ? exitCodes.ok : exitCodes.failed
     })
 }

@@ -40,7 +40,8 @@ function operationsOf(attempts: readonly Attempt[]): Operation[] {
   const us = (ms: number): number => Math.round(ms * 1000)
   return attempts.flatMap(({ kind, callMs, returnMs, ...rest }): Operation[] => {
     const callUs = us(callMs)
-    if (kind === 'unknown') return seen.has(rest.value) ? [{ ...rest, kind: 'swap', callUs, returnUs: us(endMs) }] : []
+    if (kind === 'unknown')
+      return seen.has(rest.value) ? [{ ...rest, kind: 'swap', callUs, returnUs: us(endMs) }] : []
     if (kind === 'conflict' && returnMs > (lastReadMs.get(rest.register) ?? 0)) return []
     return [{ ...rest, kind, callUs, returnUs: us(returnMs) }]
   })

@@ -97,14 +97,33 @@ function requestsOf(api: ApiClient, folder: string, client: number, attempts: At
       if (status !== 200 && status !== 404) throw new Error(`status ${status}`)
       // No client writes this value, so a register that has vanished fails the check.
       const found = status === 404 ? { value: 'missing', resourceVersion: '1' } : versionOf(body)
-      attempts.push({ register, client, kind: 'read', expected: '', value: found.value, callMs, returnMs: nowMs() })
+      attempts.push({
+        register,
+        client,
+        kind: 'read',
+        expected: '',
+        value: found.value,
+        callMs,
+        returnMs: nowMs(),
+      })
       return found
     },
-    async swap(register: string, { value: expected, resourceVersion }: Version, value: string): Promise<undefined> {
+    async swap(
+      register: string,
+      { value: expected, resourceVersion }: Version,
+      value: string,
+    ): Promise<undefined> {
       const callMs = nowMs()
-      const body = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: register, resourceVersion }, data: { value } }
+      const body = {
+        apiVersion: 'v1',
+        kind: 'ConfigMap',
+        metadata: { name: register, resourceVersion },
+        data: { value },
+      }
       const path = `${folder}/${register}`
-      const answer = await api.call({ method: 'PUT', path, body, timeoutMs: requestTimeoutMs }).catch(() => undefined)
+      const answer = await api
+        .call({ method: 'PUT', path, body, timeoutMs: requestTimeoutMs })
+        .catch(() => undefined)
       const kind = answer?.status === 200 ? 'swap' : answer?.status === 409 ? 'conflict' : 'unknown'
       attempts.push({ register, client, kind, expected, value, callMs, returnMs: nowMs() })
       if (kind === 'unknown') throw new Error('no clear answer')

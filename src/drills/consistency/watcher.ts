@@ -38,7 +38,10 @@ export async function startWatcher(api: ApiClient, path: string, renewMs: number
   const stopped = new AbortController()
   const watchOnce = async (): Promise<void> => {
     const signal = AbortSignal.any([stopped.signal, AbortSignal.timeout(renewMs)])
-    for await (const line of api.lines(`${path}?watch=1&allowWatchBookmarks=true&resourceVersion=${from}`, signal)) {
+    for await (const line of api.lines(
+      `${path}?watch=1&allowWatchBookmarks=true&resourceVersion=${from}`,
+      signal,
+    )) {
       const event = eventSchema.parse(JSON.parse(line))
       if (event.type === 'ERROR') {
         result.expired = event.object.code === 410
@@ -46,7 +49,8 @@ export async function startWatcher(api: ApiClient, path: string, renewMs: number
       }
       const { metadata, data } = event.object
       from = metadata.resourceVersion
-      if (event.type !== 'BOOKMARK') result.seen.push({ write: data?.value ?? metadata.name, version: BigInt(from) })
+      if (event.type !== 'BOOKMARK')
+        result.seen.push({ write: data?.value ?? metadata.name, version: BigInt(from) })
     }
   }
   const run = async (): Promise<void> => {

@@ -12,7 +12,11 @@ const sshPort = 22
 export function dropRules({ peers, direction, percent, largerThanBytes }: DropPackets): string {
   const addresses = ('only' in peers ? peers.only : peers.except).filter((address) => isIPv4(address))
   if (addresses.length === 0) throw new Error('the machines have no IPv4 addresses')
-  const chain = (hook: 'prerouting' | 'postrouting', device: 'iif' | 'oif', end: 'saddr' | 'daddr'): string => {
+  const chain = (
+    hook: 'prerouting' | 'postrouting',
+    device: 'iif' | 'oif',
+    end: 'saddr' | 'daddr',
+  ): string => {
     const matches = [
       `ip ${end} ${'only' in peers ? '' : '!= '}{ ${addresses.join(', ')} }`,
       ...(largerThanBytes === undefined ? [] : [`meta length > ${largerThanBytes}`]),

@@ -23,19 +23,25 @@ export function timelineChart({ faults, faultAt }: DrillReport, timeline: Timeli
   const { requests, probe, samples, endMs, intervalMs, happenings } = timeline
   const fromMs = requests[0]?.fromMs ?? 0
   const x: Axis = (ms) =>
-    labelWidth + ((Math.min(Math.max(ms, fromMs), endMs) - fromMs) / (endMs - fromMs)) * (width - labelWidth - 10)
-  const spans = (label: string, describe: (sample: Sample) => Span): Lane => spanLane(label, samples, describe, x, endMs)
+    labelWidth +
+    ((Math.min(Math.max(ms, fromMs), endMs) - fromMs) / (endMs - fromMs)) * (width - labelWidth - 10)
+  const spans = (label: string, describe: (sample: Sample) => Span): Lane =>
+    spanLane(label, samples, describe, x, endMs)
   const masters = Math.max(0, ...samples.map(({ balanced }) => balanced?.length ?? 0))
   const lanes = [
     requestLane('Writes', requests, intervalMs, x),
     latencyLane(requests, intervalMs, x),
     ...(probe ? [requestLane('Probe', probe, intervalMs, x)] : []),
     spans('etcd leader', ({ leader }) => ({ text: leader ?? 'none', kind: leader ? 'good' : 'bad' })),
-    spans('Healthy voters', ({ voters }) => (voters ? share(voters.healthy, voters.all, voters.all / 2) : unknown)),
+    spans('Healthy voters', ({ voters }) =>
+      voters ? share(voters.healthy, voters.all, voters.all / 2) : unknown,
+    ),
     spans('Load balancer', ({ balanced }) => (balanced ? share(balanced.length, masters, 0) : unknown)),
     repairLane(happenings, x),
   ]
-  const tops = lanes.map((_, index) => lanes.slice(0, index).reduce((y, lane) => y + lane.height + laneGap, top))
+  const tops = lanes.map((_, index) =>
+    lanes.slice(0, index).reduce((y, lane) => y + lane.height + laneGap, top),
+  )
   const bottom = lanes.reduce((y, lane) => y + lane.height + laneGap, top)
   const bands = faults.map(({ at, lastedMs, drill, title }) => {
     const atMs = Date.parse(at) - Date.parse(faultAt)
@@ -62,9 +68,17 @@ function ticks(fromMs: number, endMs: number, x: Axis, bottom: number): Markup[]
 }
 
 /** A bar for one interval, between two heights above `base`. */
-function bar(kind: string, [left, right]: [number, number], base: number, from: number, to: number): Markup[] {
+function bar(
+  kind: string,
+  [left, right]: [number, number],
+  base: number,
+  from: number,
+  to: number,
+): Markup[] {
   if (to <= from) return []
-  return [html`<rect class="${kind}" x="${left}" y="${base - to}" width="${Math.max(0.5, right - left - 0.8)}" height="${to - from}"/>`]
+  return [
+    html`<rect class="${kind}" x="${left}" y="${base - to}" width="${Math.max(0.5, right - left - 0.8)}" height="${to - from}"/>`,
+  ]
 }
 
 function requestLane(label: string, intervals: readonly Interval[], intervalMs: number, x: Axis): Lane {
@@ -101,7 +115,13 @@ const share = (count: number, all: number, tooFew: number): Span => ({
   kind: count >= all ? 'good' : count > tooFew ? 'weak' : 'bad',
 })
 
-function spanLane(label: string, samples: readonly Sample[], describe: (sample: Sample) => Span, x: Axis, endMs: number): Lane {
+function spanLane(
+  label: string,
+  samples: readonly Sample[],
+  describe: (sample: Sample) => Span,
+  x: Axis,
+  endMs: number,
+): Lane {
   const height = 22
   const spans = samples
     .map((sample) => ({ ...describe(sample), atMs: sample.atMs }))
@@ -121,5 +141,8 @@ const repairLane = (happenings: Timeline['happenings'], x: Axis): Lane => ({
   draw: (y) =>
     happenings
       .filter(({ source }) => source === 'agent')
-      .map(({ atMs, text }) => html`<circle class="median" cx="${x(atMs)}" cy="${y + 11}" r="5"><title>${text}</title></circle>`),
+      .map(
+        ({ atMs, text }) =>
+          html`<circle class="median" cx="${x(atMs)}" cy="${y + 11}" r="5"><title>${text}</title></circle>`,
+      ),
 })

@@ -15,7 +15,14 @@ export const gradeWords: Record<Grade, string> = {
 }
 
 /** Lost data first, then the time. */
-export function gradeOf({ verdict, judgement, fullStrengthMs, application, consistency, faults }: DrillReport): Grade {
+export function gradeOf({
+  verdict,
+  judgement,
+  fullStrengthMs,
+  application,
+  consistency,
+  faults,
+}: DrillReport): Grade {
   if (judgement.passed) return 'passed'
   const isHarmed =
     (application !== undefined && harmTo(application.verdict).length > 0) ||
@@ -33,7 +40,14 @@ const requestsText = ({ sent, failed, longestGapMs }: Verdict): string =>
 
 type Fact = [label: string, text: string]
 
-export function factsOf({ verdict, fullStrengthMs, faults, consistency, application, probe }: DrillReport): Fact[] {
+export function factsOf({
+  verdict,
+  fullStrengthMs,
+  faults,
+  consistency,
+  application,
+  probe,
+}: DrillReport): Fact[] {
   const since = faults.some(({ lastedMs }) => lastedMs > 0) ? 'the fault ended' : 'the kill'
   const facts: (Fact | undefined)[] = [
     ['requests', `${verdict.sent} sent, ${verdict.failed} failed`],
@@ -41,8 +55,16 @@ export function factsOf({ verdict, fullStrengthMs, faults, consistency, applicat
     ['writes lost', `${lostText(verdict)} acknowledged`],
     ...(consistency ? consistencyFacts(consistency) : []),
     ['first reaction', reactionText(faults)],
-    ['full strength', fullStrengthMs === undefined ? 'not reached' : `${seconds(fullStrengthMs)} after ${since}${atWorst(faults)}`],
-    application && ['application', `${requestsText(application.verdict)}, entries lost: ${lostText(application.verdict)}`],
+    [
+      'full strength',
+      fullStrengthMs === undefined
+        ? 'not reached'
+        : `${seconds(fullStrengthMs)} after ${since}${atWorst(faults)}`,
+    ],
+    application && [
+      'application',
+      `${requestsText(application.verdict)}, entries lost: ${lostText(application.verdict)}`,
+    ],
     probe && ['probe', requestsText(probe.verdict)],
   ]
   return facts.filter((fact) => fact !== undefined)
@@ -59,8 +81,14 @@ function consistencyFacts({ requests: { new: fresh, reused }, linearizable, watc
   const history = { yes: 'linearizable', no: 'NOT linearizable', unknown: 'not checked' }[linearizable]
   const expired = watches.expired > 0 ? `; ${watches.expired} expired, which proves less` : ''
   return [
-    ['reads, updates', `${fresh.failed} of ${fresh.sent} failed on new connections, ${reused.failed} of ${reused.sent} on reused ones`],
+    [
+      'reads, updates',
+      `${fresh.failed} of ${fresh.sent} failed on new connections, ${reused.failed} of ${reused.sent} on reused ones`,
+    ],
     ['history', history],
-    ['watches', `${watches.events} events, ${watches.missed.length} missed, ${watches.outOfOrder.length} out of order${expired}`],
+    [
+      'watches',
+      `${watches.events} events, ${watches.missed.length} missed, ${watches.outOfOrder.length} out of order${expired}`,
+    ],
   ]
 }

@@ -24,7 +24,11 @@ th, td { padding: 5px 16px 5px 0; border-bottom: 1px solid var(--line); vertical
 .good { fill: var(--passed); opacity: .2 } .weak { fill: var(--missed); opacity: .35 } .bad { fill: var(--failed); opacity: .45 }
 </style>`
 
-const sources: Record<Happening['source'], string> = { fault: 'the drill', observed: 'observed', agent: 'an agent' }
+const sources: Record<Happening['source'], string> = {
+  fault: 'the drill',
+  observed: 'observed',
+  agent: 'an agent',
+}
 
 /** One file that loads nothing and runs no script. Pure. */
 export function reportPage(report: DrillReport, timeline: Timeline): string {

@@ -18,7 +18,12 @@ export interface DrillOffer {
 
 /** Every drill, whatever the cluster. */
 export const allDrills = (): DrillOffer[] => [
-  ...drills.map(({ name, summary, target, forMs }) => ({ name, summary, target, ...(forMs ? { forMs } : {}) })),
+  ...drills.map(({ name, summary, target, forMs }) => ({
+    name,
+    summary,
+    target,
+    ...(forMs ? { forMs } : {}),
+  })),
   { ...randomDrill, target: 'any' },
 ]
 

@@ -80,14 +80,24 @@ export async function runDrill(
 }
 
 /** Without porcupine, everything else is still checked. */
-async function consistencyOf(operation: Operation, cluster: string, proxy: string | undefined): Promise<ConsistencyOptions> {
+async function consistencyOf(
+  operation: Operation,
+  cluster: string,
+  proxy: string | undefined,
+): Promise<ConsistencyOptions> {
   const { home, report, stop } = operation
-  const checker = await obtain(linearizableRecipe(), await assetContext({ cache: home.cache, report, stop })).then(
+  const checker = await obtain(
+    linearizableRecipe(),
+    await assetContext({ cache: home.cache, report, stop }),
+  ).then(
     ({ dir }) => join(dir, 'linearizable'),
     (error: unknown) => {
       throwIfStopped(operation, cluster)
       const why = messageOf(error).split('\n')[0]
-      report({ type: 'warning', message: `Linearizability is not checked, because Go could not build porcupine: ${why}` })
+      report({
+        type: 'warning',
+        message: `Linearizability is not checked, because Go could not build porcupine: ${why}`,
+      })
       return undefined
     },
   )

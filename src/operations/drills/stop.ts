@@ -25,7 +25,7 @@ export async function withDrillRecord<T>(
 ): Promise<T> {
   const key = keys.drill(cluster)
   let record: RunningDrill = { drill, namespace: newNamespace(), machines: [] }
-  let revision = await store.put(key, drillFormat.encode(record))
+  let revision = await store.put(key, drillFormat.render(record))
   const stopped = new AbortController()
   const look = async (): Promise<void> => {
     const stored = await store.get(key)
@@ -35,14 +35,18 @@ export async function withDrillRecord<T>(
   const remember = async (machines: string[]): Promise<void> => {
     record = { ...record, machines }
     try {
-      revision = await store.put(key, drillFormat.encode(record), { ifRevision: revision })
+      revision = await store.put(key, drillFormat.render(record), { ifRevision: revision })
     } catch (error) {
       if (!(error instanceof StoreConflictError)) throw error
       throw new HoldfastError('drill-stopped', 'The drill was stopped', { exitCode: 130 })
     }
   }
   try {
-    return await action({ namespace: record.namespace, remember, signal: AbortSignal.any([stop, stopped.signal]) })
+    return await action({
+      namespace: record.namespace,
+      remember,
+      signal: AbortSignal.any([stop, stopped.signal]),
+    })
   } finally {
     clearInterval(timer)
     if (record.machines.length === 0) await store.delete(key, { ifRevision: revision }).catch(() => {})
@@ -64,7 +68,9 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
   // The fault of a machine that was replaced has gone with it.
   const { machines } = await cloud.observe(cluster)
   const hit = machines.filter(({ id, state }) => record.machines.includes(id) && state === 'running')
-  const undone = hit.map(({ id }) => asStep(report, `drill-undo-${id}`, `Undo the fault on ${id}`, () => injector.stop(id)))
+  const undone = hit.map(({ id }) =>
+    asStep(report, `drill-undo-${id}`, `Undo the fault on ${id}`, () => injector.stop(id)),
+  )
   await Promise.allSettled(undone)
   await Promise.all(undone)
   await asStep(report, 'drill-namespace', `Delete the namespace ${record.namespace}`, async () => {
@@ -79,13 +85,19 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
 }
 
 /** From then on, the drill cannot name another machine, and so injects no other fault. */
-async function markStopped({ store }: Operation, key: string, attempts = 5): Promise<RunningDrill | undefined> {
+async function markStopped(
+  { store }: Operation,
+  key: string,
+  attempts = 5,
+): Promise<RunningDrill | undefined> {
   for (let attempt = 1; ; attempt++) {
     const stored = await store.get(key)
     if (!stored) return undefined
     const record = drillFormat.parse(stored.value, key)
     try {
-      await store.put(key, drillFormat.encode({ ...record, isStopped: true }), { ifRevision: stored.revision })
+      await store.put(key, drillFormat.render({ ...record, isStopped: true }), {
+        ifRevision: stored.revision,
+      })
       return record
     } catch (error) {
       if (!(error instanceof StoreConflictError) || attempt === attempts) throw error
@@ -96,9 +108,13 @@ async function markStopped({ store }: Operation, key: string, attempts = 5): Pro
 /** Call this under the operation lock, where any drill with a record was killed. */
 export async function endLeftDrill(operation: Operation, cluster: string): Promise<void> {
   await stopDrills(operation, cluster).catch((error: unknown) => {
-    throw new HoldfastError('drill-refused', `An earlier drill on ${cluster} cannot be cleaned up: ${messageOf(error)}`, {
-      remedy: `Fix that, and run \`holdfast drill stop ${cluster}\`.`,
-      cause: error,
-    })
+    throw new HoldfastError(
+      'drill-refused',
+      `An earlier drill on ${cluster} cannot be cleaned up: ${messageOf(error)}`,
+      {
+        remedy: `Fix that, and run \`holdfast drill stop ${cluster}\`.`,
+        cause: error,
+      },
+    )
   })
 }

@@ -15,14 +15,20 @@ export async function writeReport(
   { report, timeline: own, history }: Outcome,
   folder = join(operation.home.dir, 'drills', report.cluster),
 ): Promise<DrillReport> {
-  const happenings = [...own.happenings, ...(await repairsDuring(operation, report))].sort((a, b) => a.atMs - b.atMs)
+  const happenings = [...own.happenings, ...(await repairsDuring(operation, report))].sort(
+    (a, b) => a.atMs - b.atMs,
+  )
   const timeline = { ...own, happenings }
   const base = resolve(folder, `${report.faultAt.replace(/[-:]|\.\d+/g, '')}-${report.drill}`)
   const files = { html: `${base}.html`, json: `${base}.json` }
   try {
     const first = makeFolder(dirname(base))
     await writeDurably(files.html, reportPage(report, timeline), 0o644)
-    await writeDurably(files.json, `${JSON.stringify({ ...report, timeline, history }, undefined, 2)}\n`, 0o644)
+    await writeDurably(
+      files.json,
+      `${JSON.stringify({ ...report, timeline, history }, undefined, 2)}\n`,
+      0o644,
+    )
     // Under sudo, the caller's browser has to open it.
     const { owner } = operation.kubeconfig
     const made = first ? foldersUpTo(dirname(base), first) : []
@@ -43,5 +49,9 @@ async function repairsDuring(operation: Operation, { cluster, faultAt }: DrillRe
   const events = await listEvents(operation, cluster, { sinceMs: faultMs }).catch(() => [])
   return events
     .filter(({ source, at }) => source === 'agent' && Date.parse(at) >= faultMs)
-    .map(({ at, machine, message }) => ({ atMs: Date.parse(at) - faultMs, source: 'agent', text: `${machine}: ${message}` }))
+    .map(({ at, machine, message }) => ({
+      atMs: Date.parse(at) - faultMs,
+      source: 'agent',
+      text: `${machine}: ${message}`,
+    }))
 }
