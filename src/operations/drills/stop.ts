@@ -25,7 +25,7 @@ export async function withDrillRecord<T>(
 ): Promise<T> {
   const key = keys.drill(cluster)
   let record: RunningDrill = { drill, namespace: newNamespace(), machines: [] }
-  let revision = await store.put(key, drillFormat.render(record))
+  let revision = await store.put(key, drillFormat.write(record))
   const stopped = new AbortController()
   const look = async (): Promise<void> => {
     const stored = await store.get(key)
@@ -35,7 +35,7 @@ export async function withDrillRecord<T>(
   const remember = async (machines: string[]): Promise<void> => {
     record = { ...record, machines }
     try {
-      revision = await store.put(key, drillFormat.render(record), { ifRevision: revision })
+      revision = await store.put(key, drillFormat.write(record), { ifRevision: revision })
     } catch (error) {
       if (!(error instanceof StoreConflictError)) throw error
       throw new HoldfastError('drill-stopped', 'The drill was stopped', { exitCode: 130 })
@@ -95,7 +95,7 @@ async function markStopped(
     if (!stored) return undefined
     const record = drillFormat.parse(stored.value, key)
     try {
-      await store.put(key, drillFormat.render({ ...record, isStopped: true }), {
+      await store.put(key, drillFormat.write({ ...record, isStopped: true }), {
         ifRevision: stored.revision,
       })
       return record
