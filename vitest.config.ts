@@ -9,12 +9,13 @@ const integration = [
   'test/clouds/aws/{account,architecture,cloud,lost-disks,permissions,settings,stack,template-checks}.test.ts',
   'test/clouds/local/{api,backups,client,cloud,daemon}*.test.ts',
   'test/clouds/local-acting/*.test.ts',
+  'test/drills/consistency.test.ts',
   'test/store/s3.test.ts',
 ]
 
 /** They measure short times, so nothing may run beside them. */
 const timed = [
-  'test/drills/{kill-master,workload}.test.ts',
+  'test/drills/{faults,kill-master,workload}.test.ts',
   'test/etcd/client.test.ts',
   'test/system/host-lock.test.ts',
 ]

@@ -17,6 +17,7 @@ const listed: Record<string, Area> = {
   commands: {
     also: ['02-verbs', '03-figures', '04-addons', '05-etcd-maintenance', '07-components', 'haproxy'],
   },
+  drills: { also: ['04-drills'] },
   etcd: { only: ['etcd-damaged-data', 'etcd-forgotten-member', 'etcd-quota'] },
   healing: {
     only: ['05-processes-killed', '06-reboots', '07-events-down', '08-wrong-volumes'],

@@ -3,11 +3,13 @@ import { componentVersions } from '../assets/versions.ts'
 import type { Machine } from '../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import type { KubeApi } from '../controlplane/api.ts'
+import { clientUrl } from '../etcd/names.ts'
 import { ensureClusterPki, ensureSecretsKeys } from '../pki/cluster-pki.ts'
 import { controllers } from '../quorum/components.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { writeAuthorities } from './certificates/authorities.ts'
 import { hurryKubelet } from './certificates/renew-kubelet.ts'
+import { sleepUnlessExpired } from './certificates/served-expiry.ts'
 import type { AgentContext } from './context.ts'
 import { agentLock } from './duties/agent-lock.ts'
 import { dropSuperAdmin, readMarker } from './duties/cluster-phases.ts'
@@ -17,6 +19,7 @@ import { claimSeat, readSeats } from './etcd/claim.ts'
 import { type EtcdMemberLoop, runEtcdMember } from './etcd/member.ts'
 import { ensureEtcdPki } from './etcd/pki.ts'
 import { whyNoFirstApiserver } from './etcd/seat.ts'
+import { leaveSlowDisk } from './etcd/slow-disk.ts'
 import { watchDisks } from './etcd/space.ts'
 import { nodeFacts } from './facts.ts'
 import {
@@ -41,6 +44,7 @@ import { reportOwnHealth } from './node/own-health.ts'
 import { keepOwnNode } from './node/own-node.ts'
 import { keepRegistered } from './node/registration.ts'
 import { seedNodeIfStuck } from './node/seed-node.ts'
+import { print } from './program.ts'
 import { withSettings } from './settings/own-settings.ts'
 import { isMissing, isStopped, stopForGood } from './stopped.ts'
 import { tick } from './tick.ts'
@@ -84,6 +88,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   const [main, events] = [run('main'), run('events')]
   void keepHosts(context, [main, events])
   void watchDisks(context)
+  void leaveSlowDisk(() => clientUrl(context.identity.cluster, 'main', seat), print)
 
   const prepare = async () =>
     startKubelet(
@@ -161,7 +166,7 @@ async function keepCertificates(context: AgentContext): Promise<never> {
   const renew = () => renewCertificates((reason) => context.say(part, reason))
   for (;;) {
     await until(context, part, renew, longestPauseMs)
-    await sleep(certificatesEveryMs * (0.5 + Math.random()))
+    await sleepUnlessExpired(certificatesEveryMs * (0.5 + Math.random()))
   }
 }
 

@@ -3,9 +3,9 @@ import { seconds } from '../drills/clock.ts'
 import type { DrillReport } from '../drills/index.ts'
 import { gradeOf } from '../drills/report/facts.ts'
 import { isRefusal } from '../drills/schedule.ts'
-import { readDeclared } from '../operations/base/declared.ts'
 import { allDrills } from '../operations/drills/list.ts'
 import { type DrillOptions, findDrill, runDrill } from '../operations/drills/run.ts'
+import { openDeclared } from '../operations/operation.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { drillReportLines } from './drill-report.ts'
 import { createLiveView } from './live/view.ts'
@@ -110,9 +110,8 @@ async function askUnlessLocal(
   options: CommonOptions,
   names: readonly string[],
 ): Promise<void> {
-  const { declaration } = await readDeclared(await cli.store(options), cluster)
-  const { cloud } = declaration.cluster.spec
-  if (cloud === 'local') return
+  const { cloud } = await cli.operate(options, (operation) => openDeclared(operation, cluster))
+  if (!cloud.faults.needsConsent) return
   const offers = allDrills().filter(({ name }) => names.includes(name))
   const faults = offers.map(({ name, summary }) => `  ${name}: ${summary}\n`).join('')
   cli.io.err(`${cluster} is not a local cluster. Its clients and pods may notice these faults:\n${faults}`)

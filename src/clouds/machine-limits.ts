@@ -1,6 +1,8 @@
 /** How the machines of one cloud differ from those of another. */
 
 export interface FaultSupport {
+  /** Others may depend on the cluster, so a drill asks first. */
+  needsConsent: boolean
   /** etcd's data is on volumes that can be deleted. */
   hasVolumes: boolean
   /** The folder on a machine that has its only way to the state store. */

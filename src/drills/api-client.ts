@@ -87,6 +87,9 @@ export function apiClient(target: ApiTarget, connections: Connections = 'new'): 
   const agent = new Agent({
     keepAlive: connections === 'reused',
     maxCachedSessions: 0,
+    // Node reuses no connection of a request that brings its own check.
+    checkServerIdentity: (_host: string, certificate: PeerCertificate) =>
+      checkServerIdentity(target.serverName, certificate),
     ...(target.proxy ? { proxyEnv: { HTTPS_PROXY: target.proxy } } : {}),
   })
   const tls = {
@@ -95,8 +98,6 @@ export function apiClient(target: ApiTarget, connections: Connections = 'new'): 
     hostname: target.host,
     port: target.port,
     servername: isIP(target.serverName) ? '' : target.serverName,
-    checkServerIdentity: (_host: string, certificate: PeerCertificate) =>
-      checkServerIdentity(target.serverName, certificate),
   }
   const authorization = target.token ? { authorization: `Bearer ${target.token}` } : {}
   return {

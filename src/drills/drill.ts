@@ -62,6 +62,8 @@ export interface DrillTiming {
   observeEveryMs: number
   /** After a process was killed, the cluster may look whole for this long. */
   noticeMs: number
+  /** A fault ends early after so long without a successful request, unless the limit for the gap is larger. */
+  longestOutageMs: number
   fullStrengthTimeoutMs: number
   /** How long the workload continues after full strength, to detect failures caused by the machine's return. */
   afterwardsMs: number
@@ -79,6 +81,7 @@ const drillTiming: DrillTiming = {
   steadyTimeoutMs: 30_000,
   observeEveryMs: 400,
   noticeMs: 2000,
+  longestOutageMs: 15_000,
   fullStrengthTimeoutMs: 120_000,
   afterwardsMs: 3000,
   atLeastMs: 25_000,

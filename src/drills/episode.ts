@@ -89,9 +89,10 @@ async function hold(
 ): Promise<string | undefined> {
   if (typeof drill.fault === 'string') return undefined
   const { injector, cloud } = context
+  const { noticeMs, longestOutageMs } = timingOf(context)
   const order = {
     fault: drill.fault({ hit, others, support: cloud.faults }),
-    forMs: forMs ?? timingOf(context).noticeMs,
+    forMs: forMs ?? noticeMs,
   }
   const ids = hit.map(({ id }) => id)
   await context.remember?.(ids)
@@ -100,7 +101,11 @@ async function hold(
     const bystanders = others.filter(({ role }) => role === 'master').map(({ id }) => id)
     const isWorse = (observation: Observation): string | undefined => {
       const records = { writes: workload.snapshot().records, probe: probe?.snapshot().records }
-      return whyToStop({ nowMs: nowMs(), faultMs: fault.atMs, ...records, bystanders, observation }, bounds)
+      return whyToStop(
+        { nowMs: nowMs(), faultMs: fault.atMs, ...records, bystanders, observation },
+        bounds,
+        longestOutageMs,
+      )
     }
     const leftMs = fault.atMs + order.forMs - nowMs()
     return await lookOn(context, workload, { phase: 'fault active', fault }, leftMs, isWorse)

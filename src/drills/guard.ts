@@ -14,11 +14,8 @@ export interface Situation {
   observation: Observation
 }
 
-/** A failover takes a few seconds. A larger limit for the gap replaces this one. */
-const longestOutageMs = 15_000
-
 /** Why a fault has to end now, because the cluster is worse off than planned. Pure. */
-export function whyToStop(now: Situation, bounds: Bounds): string | undefined {
+export function whyToStop(now: Situation, bounds: Bounds, longestOutageMs: number): string | undefined {
   const outage = (records: readonly WriteRecord[], limitMs = 0): string | undefined => {
     const forMs = now.nowMs - Math.max(now.faultMs, records.findLast(acknowledged)?.endedMs ?? 0)
     return forMs > Math.max(longestOutageMs, limitMs) ? seconds(forMs) : undefined

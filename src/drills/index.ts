@@ -1,1 +1,1 @@
-export type { DrillMoment, DrillReport } from './drill.ts'
+export type { DrillReport } from './drill.ts'

@@ -55,13 +55,22 @@ export interface EtcdClient extends KeyValues {
   moveLeader(target: EtcdId): Promise<void>
   /** Blocks the member while it runs. Defragment one member at a time. */
   defragment(timeoutMs?: number): Promise<void>
+  /** In Prometheus' text format. */
+  metrics(): Promise<string>
   close(): void
 }
 
 /** A thin client for etcd's JSON gateway. Every error is an EtcdError. */
 export function etcdClient(connection: EtcdConnection): EtcdClient {
   const gateway = openGateway(connection)
-  return { ...membership(gateway), ...maintenance(gateway), ...keyValues(gateway), close: gateway.close }
+  const metrics = (): Promise<string> => gateway.text('/metrics')
+  return {
+    ...membership(gateway),
+    ...maintenance(gateway),
+    ...keyValues(gateway),
+    metrics,
+    close: gateway.close,
+  }
 }
 
 /** The gateway leaves out zeros, empty values and false. 64-bit numbers are strings. */

@@ -33,6 +33,8 @@ const proxiedTimeoutMs = 10_000
 export interface Gateway {
   /** @throws EtcdError */
   call<T>(path: string, body?: object, timeoutMs?: number): Promise<T>
+  /** A page of the first endpoint that is not JSON. @throws EtcdError */
+  text(path: string): Promise<string>
   close(): void
 }
 
@@ -54,7 +56,7 @@ export function openGateway(connection: EtcdConnection): Gateway {
   const defaultTimeoutMs = connection.timeoutMs ?? 5_000
   const limitMs = connection.proxy ? proxiedTimeoutMs : connectTimeoutMs
 
-  const open = (endpoint: string, path: string, body: object, signal: AbortSignal) => {
+  const open = (endpoint: string, path: string, body: object | undefined, signal: AbortSignal) => {
     const url = new URL(path, endpoint)
     const name = url.hostname.replace(/^\[|\]$/g, '')
     return sendRequest(url, {
@@ -62,9 +64,9 @@ export function openGateway(connection: EtcdConnection): Gateway {
       hostname: connection.lookup?.(name) ?? name,
       // Check the certificate against the name, whatever the address is.
       servername: isIP(name) ? '' : name,
-      method: 'POST',
+      method: body ? 'POST' : 'GET',
       headers: { 'content-type': 'application/json', host: url.host },
-      body: JSON.stringify(body),
+      body: body && JSON.stringify(body),
       connectTimeoutMs: limitMs,
       signal,
     })
@@ -108,7 +110,16 @@ export function openGateway(connection: EtcdConnection): Gateway {
     throw refused ?? last ?? new EtcdError('unreachable', 14, '(none)', 'no endpoint was given')
   }
 
-  return { call, close: () => agent.destroy() }
+  async function text(path: string): Promise<string> {
+    const [endpoint = ''] = connection.endpoints
+    try {
+      return await readText(await open(endpoint, path, undefined, AbortSignal.timeout(defaultTimeoutMs)))
+    } catch (error) {
+      throw new EtcdError('unreachable', 14, endpoint, `${path}: ${messageOf(error)}`, error)
+    }
+  }
+
+  return { call, text, close: () => agent.destroy() }
 }
 
 const isRead = (path: string): boolean => /\/(list|range|status|hashkv)$/.test(path)

@@ -2,13 +2,13 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { coloursFor } from '../../src/cli/colours.ts'
-import { drillReportLines, lostText } from '../../src/cli/drill-report.ts'
+import { drillReportLines } from '../../src/cli/drill-report.ts'
 import { silent } from '../../src/common/events.ts'
 import { harmTo, startClients, whatClientsNoticed } from '../../src/drills/application.ts'
 import { nowMs } from '../../src/drills/clock.ts'
 import type { DrillMoment } from '../../src/drills/drill.ts'
-import { killMaster } from '../../src/drills/kill-master.ts'
-import { startStandInCluster } from './stand-in-cluster.ts'
+import { lostText } from '../../src/drills/report/facts.ts'
+import { killMaster, startStandInCluster } from './stand-in-cluster.ts'
 
 /** A guestbook that can refuse requests, or acknowledge entries and forget them. */
 async function guestbook() {

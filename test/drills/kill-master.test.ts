@@ -1,8 +1,7 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { silent } from '../../src/common/events.ts'
 import type { DrillMoment } from '../../src/drills/drill.ts'
-import { killMaster } from '../../src/drills/kill-master.ts'
-import { memberId, type StandInCluster, startStandInCluster } from './stand-in-cluster.ts'
+import { killMaster, memberId, type StandInCluster, startStandInCluster } from './stand-in-cluster.ts'
 
 const clusters: StandInCluster[] = []
 

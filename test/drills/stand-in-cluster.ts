@@ -2,8 +2,11 @@ import { createServer } from 'node:https'
 import type { Cloud, Inventory, Machine } from '../../src/clouds/cloud.ts'
 import { ports } from '../../src/common/constants.ts'
 import { HoldfastError } from '../../src/common/errors.ts'
+import { drills } from '../../src/drills/catalog.ts'
+import { nowMs } from '../../src/drills/clock.ts'
 import type { DrillContext } from '../../src/drills/drill.ts'
 import { createObserver, type ObserverOptions } from '../../src/drills/observation.ts'
+import { runDrill } from '../../src/drills/run.ts'
 import { ETCD_NAMES, type EtcdName } from '../../src/spec/types.ts'
 import { kubeconfigFor, type StandIn, type StandInPki, standInPki, startStandIn } from './stand-in.ts'
 
@@ -24,7 +27,16 @@ export interface StandInCluster {
   /** How the endpoint behaves for how long after a kill. */
   outage: { behaviour: StandIn['behaviour']; forMs: number }
   replaceAfterMs: number | undefined
+  /** Plays what a fault on a machine does. */
+  onFault(machine: string, fault: { kind: string }): void
   close(): Promise<void>
+}
+
+export const drillNamed = (name: string) => drills.find((drill) => drill.name === name)
+
+export async function killMaster(context: DrillContext, { which, loseVolumes = false }, report) {
+  const drill = drillNamed(loseVolumes ? 'lose-volumes' : 'kill-master')
+  return (await runDrill(context, { drill, on: which }, report)).report
 }
 
 export const memberId = (seat: string): string => `1029384756102938475${'abc'.indexOf(seat)}`
@@ -57,6 +69,7 @@ export async function startStandInCluster(): Promise<StandInCluster> {
     learners: new Set(),
     outage: { behaviour: 'error', forMs: 0 },
     replaceAfterMs: 200,
+    onFault: () => {},
     close: async () => {
       for (const timer of timers) clearTimeout(timer)
       for (const close of closers.values()) await close()
@@ -93,6 +106,8 @@ export async function startStandInCluster(): Promise<StandInCluster> {
 
   const cloud: Cloud & ObserverOptions['cloud'] = {
     kind: 'local',
+    limits: { isSlow: false },
+    faults: { hasVolumes: true, storeFolder: undefined },
     endpointTargets: async () => inventory.machines.map((machine) => ({ name: machine.id, up: true })),
     check: async () => [],
     clusters: async () => ['test'],
@@ -140,9 +155,21 @@ export async function startStandInCluster(): Promise<StandInCluster> {
     observeEveryMs: 50,
     fullStrengthTimeoutMs: 8000,
     afterwardsMs: 100,
+    noticeMs: 100,
     atLeastMs: 200,
   }
-  cluster.context = { cloud, cluster: 'test', kubeconfig, observer, timing }
+  const injector = {
+    async start(id, { fault }) {
+      cluster.actions.push(`${fault.kind} ${id}`)
+      cluster.onFault(id, fault)
+      return nowMs()
+    },
+    async stop(id) {
+      cluster.actions.push(`undo ${id}`)
+      endpoint.behaviour = 'serve'
+    },
+  }
+  cluster.context = { cloud, injector, cluster: 'test', kubeconfig, observer, timing }
   return cluster
 }
 

@@ -113,7 +113,7 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
     kind: 'aws',
     // An EC2 Instance Connect Endpoint carries 20 connections, and slows bulk transfers down.
     limits: { transfersAtOnce: 4, returnsWithinMs: 8 * 60_000, isSlow: true },
-    faults: { hasVolumes: true, storeFolder: undefined },
+    faults: { needsConsent: true, hasVolumes: true, storeFolder: undefined },
     masterComponents: componentNames,
     backups: async () => backups,
     events: readMachineEvents,

@@ -199,7 +199,7 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
     },
     withOperatorLock: async (cluster, action) => withOperatorLock(cluster, await mastersOf(cluster), action),
     limits: { transfersAtOnce: 8, returnsWithinMs: 9 * 60_000, isSlow: true },
-    faults: { hasVolumes: false, storeFolder: undefined },
+    faults: { needsConsent: true, hasVolumes: false, storeFolder: undefined },
     masterComponents: componentNames.filter((name) => name !== 'etcd-events'),
     host: connect,
     async agentHost(machineId) {

@@ -75,7 +75,7 @@ export function openLocalCloud({
   return {
     kind: 'local',
     limits: { transfersAtOnce: Number.POSITIVE_INFINITY, returnsWithinMs: 60_000, isSlow: false },
-    faults: { hasVolumes: true, storeFolder: '/opt/holdfast/cloud' },
+    faults: { needsConsent: false, hasVolumes: true, storeFolder: '/opt/holdfast/cloud' },
     masterComponents: componentNames,
     plan: async (_, steps) => steps,
     planDeletion: async (_, steps) => steps,

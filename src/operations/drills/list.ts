@@ -1,6 +1,5 @@
-import { messageOf } from '../../common/errors.ts'
+import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { type Drill, drills, randomDrill } from '../../drills/catalog.ts'
-import type { Observation } from '../../drills/observation.ts'
 import { isRefusal, nextEpisode, weaknessOf } from '../../drills/schedule.ts'
 import type { Operation } from '../operation.ts'
 import { openDrillSite } from './site.ts'
@@ -29,8 +28,11 @@ export const allDrills = (): DrillOffer[] => [
 
 /** Changes nothing. A few refusals, such as that of a disk which etcd shares, come only from the machine itself. */
 export async function listDrills(operation: Operation, cluster: string): Promise<DrillOffer[]> {
-  const site = await openDrillSite(operation, cluster)
-  const observation: Observation = await site.observer.observe()
+  const site = await openDrillSite(operation, cluster).catch((error: unknown) => {
+    if (!(error instanceof HoldfastError) || error.code !== 'cluster-not-made') throw error
+  })
+  if (!site) return allDrills().map((offer) => ({ ...offer, refusal: `${cluster} is not created yet` }))
+  const observation = await site.observer.observe()
   const refusalOf = (name: string): string | undefined => {
     const drill = drills.find((one) => one.name === name) ?? 'random'
     const unsupported = drill === 'random' ? undefined : drill.unsupported?.(site.cloud.faults)

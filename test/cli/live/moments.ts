@@ -84,7 +84,7 @@ export function momentAt(stage: Stage, afterMs: number): DrillMoment {
       longestGapMs: killed ? 1050 : 55,
       records,
     },
-    ...(killed ? { fault: { machine: 'm-b1', atMs: beginMs + 5000, title: 'Kill m-b1' } } : {}),
+    ...(killed ? { fault: { machine: 'm-b1', atMs: beginMs + 5000, title: 'Kill m-b1', kills: true } } : {}),
     missing: killed && !healed ? ['etcd main: b does not answer'] : [],
     ...(stage === 'done' ? { lost: 0 } : {}),
   }

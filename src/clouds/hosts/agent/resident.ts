@@ -1,8 +1,10 @@
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { sleepUnlessExpired } from '../../../agent/certificates/served-expiry.ts'
 import { command } from '../../../agent/command.ts'
 import { isDue, runApart } from '../../../agent/duties/keep-backups.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
+import { leaveSlowDisk } from '../../../agent/etcd/slow-disk.ts'
 import { writeIfChanged } from '../../../agent/files.ts'
 import { closePodNetwork } from '../../../agent/node/close-pod-network.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
@@ -26,7 +28,7 @@ import { backupsFolder, inKubernetes, statusFile } from '../paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { keepEndpointName } from './endpoint.ts'
-import { ownMember } from './etcd.ts'
+import { ownMember, ownUrl } from './etcd.ts'
 import { ownSettings } from './files.ts'
 import { livenessKeeper, probeEveryMs } from './liveness.ts'
 import { isActive, ownManifests } from './static-pods.ts'
@@ -51,7 +53,8 @@ export async function runResident(): Promise<void> {
   void repeat('name of the endpoint', 5_000, keepEndpointName)
   void repeat('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
   if (settings.role === 'master') {
-    void repeat('certificates', minuteMs, certificateKeeper())
+    void repeat('certificates', minuteMs, certificateKeeper(), sleepUnlessExpired)
+    void leaveSlowDisk(ownUrl, print)
     void sleep(minuteMs).then(() => repeat('backups', minuteMs, () => backUpIfDue(cluster)))
     void sleep(minuteMs).then(() => repeat('space of etcd', minuteMs, spaceKeeper()))
     void repeat('apiserver', probeEveryMs, livenessKeeper())
@@ -77,13 +80,18 @@ const identityOf = (
 })
 
 /** @param work returns `skipped` if the last reason still holds */
-async function repeat(part: string, everyMs: number, work: () => Promise<unknown>): Promise<never> {
+async function repeat(
+  part: string,
+  everyMs: number,
+  work: () => Promise<unknown>,
+  pause: (ms: number) => Promise<unknown> = sleep,
+): Promise<never> {
   for (;;) {
     await work().then(
       (result) => result === 'skipped' || say(part, undefined),
       (error: unknown) => say(part, messageOf(error)),
     )
-    await sleep(everyMs)
+    await pause(everyMs)
   }
 }
 

@@ -1,0 +1,78 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type EtcdClient, etcdClient } from '../../etcd/client.ts'
+import { fasterVoter, isSlow, meanSyncMs, type Syncs } from '../../quorum/slow-disk.ts'
+import { readEtcdClientPki } from './pki.ts'
+
+const lookEveryMs = 3_000
+/** After a move or an attempt, so that leadership never goes round in circles. */
+const restMs = 60_000
+
+/**
+ * Every write waits for the leader's disk, and etcd keeps a leader for as long as its heartbeats come. So a leader
+ * whose disk is much slower than another voter's hands over. Never returns.
+ * @param ownUrl of this master's member of etcd `main`
+ */
+export async function leaveSlowDisk(ownUrl: () => string, tell: (what: string) => void): Promise<never> {
+  for (;;) {
+    // A member that is down or restarts is looked after elsewhere.
+    const moved = await watchWhileItLeads(ownUrl).catch(() => undefined)
+    if (moved) tell(moved)
+    await sleep(moved ? restMs : lookEveryMs)
+  }
+}
+
+/** @returns what it did */
+async function watchWhileItLeads(ownUrl: () => string): Promise<string | undefined> {
+  const tls = await readEtcdClientPki()
+  const own = etcdClient({ ...tls, endpoints: [ownUrl()] })
+  const open = (url: string): EtcdClient => etcdClient({ ...tls, endpoints: [url], timeoutMs: lookEveryMs })
+  try {
+    for (let before: Syncs | undefined; ; await sleep(lookEveryMs)) {
+      const { memberId, leaderId } = await own.status()
+      const now = memberId === leaderId ? await syncsOf(own) : undefined
+      const moved = isSlow(meanSyncMs(before, now)) && (await handOver(own, memberId, open))
+      if (moved) return moved
+      before = now
+    }
+  } finally {
+    own.close()
+  }
+}
+
+/** Measures all voters during the same interval. */
+async function handOver(
+  own: EtcdClient,
+  ownId: string,
+  open: (url: string) => EtcdClient,
+): Promise<string | undefined> {
+  const { members } = await own.memberList({ linearizable: false })
+  const measure = async (client: EtcdClient): Promise<number | undefined> => {
+    const before = await syncsOf(client)
+    await sleep(lookEveryMs)
+    return meanSyncMs(before, await syncsOf(client))
+  }
+  const others = members
+    .filter(({ id, isLearner, clientUrls }) => id !== ownId && !isLearner && clientUrls.length > 0)
+    .map(async ({ id, name, clientUrls: [url = ''] }) => {
+      const client = open(url)
+      const meanMs = await measure(client).catch(() => undefined)
+      client.close()
+      return { id, name, meanMs }
+    })
+  const [ownMs, voters] = await Promise.all([measure(own), Promise.all(others)])
+  const next = fasterVoter(ownMs, voters)
+  if (!next) return undefined
+  const why = `a sync takes ${ownMs?.toFixed(0)} ms here, and ${next.meanMs?.toFixed(0)} ms there`
+  return own.moveLeader(next.id).then(
+    () => `handed the lead of etcd to ${next.name}: ${why}`,
+    () => `could not hand the lead of etcd to ${next.name}, although ${why}`,
+  )
+}
+
+async function syncsOf(client: EtcdClient): Promise<Syncs | undefined> {
+  const metrics = await client.metrics()
+  const value = (ending: string): number =>
+    Number(new RegExp(`^etcd_disk_wal_fsync_duration_seconds_${ending} (\\S+)$`, 'm').exec(metrics)?.[1])
+  const syncs = { count: value('count'), seconds: value('sum') }
+  return Number.isFinite(syncs.count + syncs.seconds) ? syncs : undefined
+}

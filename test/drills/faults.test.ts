@@ -1,0 +1,165 @@
+import { createServer } from 'node:http'
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { HoldfastError } from '../../src/common/errors.ts'
+import { silent } from '../../src/common/events.ts'
+import { seededRandom } from '../../src/drills/choose-victim.ts'
+import { gradeOf } from '../../src/drills/report/facts.ts'
+import { reportPage } from '../../src/drills/report/page.ts'
+import { runDrill } from '../../src/drills/run.ts'
+import { nextEpisode } from '../../src/drills/schedule.ts'
+import { drillNamed, memberId, type StandInCluster, startStandInCluster } from './stand-in-cluster.ts'
+
+let cluster: StandInCluster
+
+beforeEach(async () => {
+  cluster = await startStandInCluster()
+})
+afterEach(() => cluster.close())
+
+const run = (name: string, request = {}, context = {}) =>
+  runDrill(
+    { ...cluster.context, ...context },
+    { drill: drillNamed(name) ?? name, forMs: 400, ...request },
+    silent,
+  )
+const idOf = (seat: string) => cluster.inventory.machines.find(({ group }) => group === `master-${seat}`).id
+const electAnother = () => {
+  cluster.leaders.main = memberId('c')
+}
+
+test('how to undo a fault is saved before it is injected, and the cluster’s reaction is timed', async () => {
+  cluster.onFault = electAnother
+  const remember = async (machines) => void cluster.actions.push(`remember [${machines}]`)
+
+  const { report, timeline } = await run('partition', {}, { remember })
+
+  const leader = idOf('b')
+  expect(cluster.actions).toEqual([
+    `remember [${leader}]`,
+    `drop-packets ${leader}`,
+    `undo ${leader}`,
+    'remember []',
+  ])
+  expect(report.judgement).toEqual({ passed: true, reasons: [] })
+  expect(report.faults).toMatchObject([
+    { drill: 'partition', machines: [leader], detectedMs: expect.any(Number) },
+  ])
+  expect(report.faults[0].lastedMs).toBeGreaterThanOrEqual(400)
+  expect(timeline.samples.map((one) => one.leader)).toEqual([leader, idOf('c')])
+  expect(timeline.requests.reduce((sum, one) => sum + one.succeeded + one.failed, 0)).toBe(
+    report.verdict.sent,
+  )
+  expect(cluster.endpoint.namespaces.size).toBe(0)
+})
+
+test('a leader with a slow disk has to go, and a leader that was not hit has to stay', async () => {
+  const kept = await run('slow-disk', {}, { bounds: { detectMs: 100 } })
+  cluster.onFault = electAnother
+  const lost = await run('packet-loss')
+
+  expect(kept.report.judgement.reasons).toEqual([
+    expect.stringMatching(/kept the lead/),
+    expect.stringMatching(/did not react/),
+  ])
+  expect(lost.report.judgement.reasons).toEqual([expect.stringMatching(/lost the lead/)])
+})
+
+test('a fault ends early if no write succeeds any more', async () => {
+  cluster.onFault = () => {
+    cluster.endpoint.behaviour = 'error'
+  }
+  const timing = { ...cluster.context.timing, longestOutageMs: 200 }
+
+  const { report } = await run('hang-apiserver', { forMs: 60_000 }, { timing, bounds: { longestGapMs: 100 } })
+
+  expect(report.faults[0].stoppedEarly).toMatch(/no write succeeded/)
+  expect(cluster.actions.at(-1)).toMatch(/^undo/)
+  expect(gradeOf(report)).toBe('failed')
+})
+
+test('a fault ends early if another master goes down', async () => {
+  cluster.onFault = () => void cluster.context.cloud.power(idOf('c'), 'kill')
+
+  const { report } = await run('hang-apiserver', { on: idOf('a'), forMs: 60_000 })
+
+  expect(report.faults[0].stoppedEarly).toMatch(/^c-\d went down too/)
+})
+
+test('an interrupted drill undoes its fault', async () => {
+  const stop = new AbortController()
+  cluster.onFault = () => stop.abort()
+
+  await expect(run('hang-etcd', { forMs: 60_000 }, { signal: stop.signal })).rejects.toMatchObject({
+    code: 'drill-stopped',
+  })
+
+  expect(cluster.actions).toEqual([`hang ${idOf('b')}`, `undo ${idOf('b')}`])
+  expect(cluster.endpoint.namespaces.size).toBe(0)
+})
+
+test.each([
+  ['an unknown machine', 'partition', { on: 'nowhere' }, 'drill-no-victim'],
+  ['a cluster without workers', 'kill-worker', {}, 'drill-no-victim'],
+  ['a cloud that cannot', 'store-down', {}, 'drill-refused'],
+  ['a zone with two masters', 'lose-zone', { on: 'zone-a' }, 'drill-refused'],
+])('nothing happens with %s', async (_, name, request, code) => {
+  cluster.inventory.machines.find(({ id }) => id === idOf('b')).zone = 'zone-a'
+
+  await expect(run(name, request)).rejects.toMatchObject({ code })
+
+  expect(cluster.actions).toEqual([])
+  expect(cluster.endpoint.objects.size).toBe(0)
+})
+
+test('a seed repeats the choices, and random faults reach every master', async () => {
+  const seen = await cluster.context.observer.observe()
+  const choices = (seed: number) => {
+    const request = { drill: 'random', random: seededRandom(seed) }
+    return Array.from({ length: 60 }, () => nextEpisode(cluster.context, request, seen)).map(
+      ({ drill, victims }) => `${drill.name} ${victims.hit[0].id}`,
+    )
+  }
+
+  expect(choices(1)).toEqual(choices(1))
+  expect(choices(1)).not.toEqual(choices(2))
+  expect(new Set(choices(1).map((one) => one.split(' ')[1])).size).toBe(3)
+  expect(choices(1).join()).not.toMatch(/kill-worker|store-down/)
+})
+
+test('random faults go on after a machine has refused one', async () => {
+  const { start } = cluster.context.injector
+  let asked = 0
+  cluster.context.injector.start = (id, order) =>
+    ++asked === 1 ? Promise.reject(new HoldfastError('drill-refused', 'not here')) : start(id, order)
+  // The last choice is a lasting fault, which would take 30 s. This one is `kill-etcd`.
+  const random = () => 0.22
+
+  const { report } = await run('random', { random, forMs: 1500 })
+
+  expect(report.faults.length).toBeGreaterThan(0)
+  expect(report.faults.map(({ drill }) => drill)).toEqual(Array(asked - 1).fill('kill-etcd'))
+})
+
+async function probed() {
+  const site = { status: 302 }
+  const server = createServer((_, response) => response.writeHead(site.status).end())
+  await new Promise((resolve) => server.listen(0, '127.0.0.1', resolve))
+  onTestFinished(() => void server.close())
+  return { site, probe: new URL(`http://user:secret@127.0.0.1:${server.address().port}/health?token=secret`) }
+}
+
+test('the user’s own URL is judged too, and the report keeps text as text and has no credentials', async () => {
+  const { site, probe } = await probed()
+  cluster.onFault = () => {
+    site.status = 503
+  }
+
+  const { report, timeline } = await run('hang-apiserver', {}, { probe, bounds: { probeFailedOverall: 0 } })
+  const hostile = { atMs: 0, source: 'agent', text: '<script>alert("x")</script>' }
+  const page = reportPage(report, { ...timeline, happenings: [hostile] })
+
+  expect(report.judgement.reasons).toEqual([expect.stringMatching(/requests for http.*\/health failed/)])
+  expect(JSON.stringify(report) + page).not.toContain('secret')
+  expect(page).toContain('alert(')
+  expect(page).not.toMatch(/<script|NaN|undefined/)
+})
