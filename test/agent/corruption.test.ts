@@ -57,6 +57,10 @@ test.each([
   ['a warning with such words in it', zap('warn', 'peer said', 'walpb: crc mismatch')],
   ['a peer’s nonsense', zap('error', 'failed to read a message', 'proto: illegal wireType 7')],
   ['too little memory', 'fatal error: runtime: out of memory'],
+  [
+    'a start on a full disk',
+    zap('fatal', 'failed to read WAL, cannot be repaired', 'no space left on device'),
+  ],
   ['a full disk', zap('fatal', 'failed to save Raft hard state', 'no space left on device')],
 ])('no damage: %s', async (_, line) => {
   expect(await findCorruption('main', '/no/stamp', await logs({ [of('main')]: [line] }))).toBeUndefined()

@@ -24,6 +24,13 @@ const signs = [
   /Validation on configuration change failed.{0,40}membership: ID exists/,
 ]
 
+/**
+ * The system's errors, which say nothing about the data. etcd also reports them as a log that "cannot be repaired": it
+ * reserves the rest of the file after reading it (ReadAll in server/storage/wal/wal.go).
+ */
+const circumstances =
+  /no space left on device|disk quota exceeded|cannot allocate memory|too many open files|read-only file system|permission denied/
+
 /** etcd 3.7 crashes when its write-ahead log has no valid snapshot record. */
 const crash = /nil pointer dereference(\n.*){0,8}etcdserver\.bootstrap\(/
 
@@ -63,6 +70,7 @@ export async function findCorruption(
     .findLast(
       (one) =>
         /"level":"(fatal|panic|error)"|^.{0,60}(panic|fatal error):/.test(one) &&
+        !circumstances.test(one) &&
         signs.some((sign) => sign.test(one)),
     )
   return line?.slice(0, 300)

@@ -1,0 +1,12 @@
+import type { BadInput } from './bad-input-cases.ts'
+
+export const badDrills: BadInput[] = Object.entries({
+  'no drill': '--name try',
+  'an unknown drill': 'partition nope',
+  'a drill and all of them': 'partition --all',
+  'an unknown limit': 'partition --slo gap=3s',
+  'a share above all': 'partition --slo failed=101%',
+  'a limit for no probe': 'partition --slo probe-gap=1s',
+  'a probe that is no URL': 'partition --probe shop:80',
+  'a fault of hours': 'partition --for 2h',
+}).map(([name, words]) => ({ name, words: `drill run ${words}`, before: 'try', code: 2 }))
