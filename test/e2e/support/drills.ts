@@ -8,7 +8,7 @@ import { clusterName } from './place.ts'
 import { startWriter } from './writer.ts'
 
 /** The host is shared, so tests judge no speed. */
-const lenient = ['--slo', 'longest-gap=15s,failed=60%,full-strength=2m']
+export const lenient = ['--slo', 'longest-gap=15s,failed=60%,full-strength=2m']
 
 /** Runs a drill next to a second client, and checks its verdict, its report, and that it left nothing. */
 export async function drill(name: string, ...words: string[]) {
@@ -39,13 +39,11 @@ export async function drill(name: string, ...words: string[]) {
   return { ...report, timeline, fault: faults[0] }
 }
 
-/** Whatever a fault can leave on a machine; empty if there is nothing. */
-export const tracesOn = (machine: { id: string }): Promise<string> =>
-  inside(
-    machine,
-    `nft list tables | grep holdfast_drill; ps -eo stat,comm | grep ^T; grep holdfast-drill /proc/mounts
-    ls /var/lib/holdfast/drill/undo.json 2>/dev/null; systemctl is-active holdfast-drill | grep -x active; true`,
-  )
+/** Prints whatever a fault can leave on a machine. */
+export const traces = `nft list tables | grep holdfast_drill; ps -eo stat,comm | grep ^T; grep holdfast-drill /proc/mounts
+ls /var/lib/holdfast/drill/undo.json 2>/dev/null; systemctl is-active holdfast-drill | grep -x active; true`
+
+export const tracesOn = (machine: { id: string }): Promise<string> => inside(machine, traces)
 
 export async function nothingIsLeft(): Promise<void> {
   for (const machine of (await inventory()).machines) expect(await tracesOn(machine), machine.id).toBe('')

@@ -1,0 +1,48 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { sh } from '../../e2e/support/administrator.ts'
+import { lenient, traces } from '../../e2e/support/drills.ts'
+import { hostBed } from '../../e2e/support/host-bed.ts'
+
+const bed = hostBed('abc')
+
+test('three masters share an address, and a drill is not run without consent', async () => {
+  const hosts = bed.hosts.map(({ name, ssh }) => ({ name, role: 'master', ...ssh }))
+  const addons = { storage: false, loadBalancer: false, metricsServer: false }
+  const spec = { cloud: 'hosts', hosts, addons, balancer: { kind: 'vip', address: bed.address(100) } }
+  const file = join(bed.computer, 'farm.yaml')
+  await writeFile(
+    file,
+    JSON.stringify({ apiVersion: 'holdfast.dev/v1', kind: 'Cluster', metadata: { name: 'farm' }, spec }),
+  )
+  await bed.run(['create', '-f', file, '--accept-new-host-keys'])
+  await bed.run(['update', 'cluster', 'farm', '--yes'])
+  await bed.run(['validate', 'cluster', 'farm', '--wait', '2m'])
+
+  const offers = JSON.parse(await bed.run(['drill', 'list', '-o', 'json']))
+  const unasked = await bed.start(['drill', 'run', 'partition', '-o', 'json'])
+  const sharedDisk = await bed.start(['drill', 'run', 'full-disk', '--yes', '-o', 'json'])
+
+  const refused = offers.filter(({ refusal }) => refusal).map(({ name }) => name)
+  expect(refused).toEqual(['lose-volumes', 'kill-worker', 'lose-zone', 'store-down'])
+  expect(unasked.out).toContain('drill-not-confirmed')
+  expect(sharedDisk.out).toContain('etcd shares its disk')
+})
+
+test.each(['partition', 'hang-machine', 'hang-etcd', 'kill-apiserver', 'expired-certificate'])(
+  '%s',
+  async (name) => {
+    const { out, said } = await bed.start(['drill', 'run', name, '--yes', '-o', 'json', ...lenient])
+
+    expect(out, said).toContain('"reports"')
+    const [{ judgement, consistency, verdict, faults }] = JSON.parse(out).reports
+    console.log(
+      `${name}: ${verdict.failed} of ${verdict.sent} failed, gap ${Math.round(verdict.longestGapMs)} ms`,
+    )
+    expect(judgement, said).toEqual({ passed: true, reasons: [] })
+    expect(consistency.linearizable).toBe('yes')
+    expect(verdict.failed > 0 || faults[0].detectedMs > 0, 'the fault has hit').toBe(true)
+    for (const host of bed.hosts) expect((await sh(host, traces)).trim()).toBe('')
+  },
+)
