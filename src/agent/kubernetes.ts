@@ -21,6 +21,7 @@ import { useRotatingCertificate } from './certificates/rotating-certificate.ts'
 import { trustAuthorities } from './certificates/trust-authorities.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
+import { recordEvent } from './events/record.ts'
 import { readIfThere, writeDurably, writeIfChanged } from './files.ts'
 import {
   endRenewal,
@@ -146,6 +147,7 @@ export async function renewCertificates(progress: (reason: string) => void): Pro
     // kubeadm creates it together with the others.
     if (bypass === undefined) await rm(superAdminConf, { force: true })
   }
+  if (removed.length > 0) recordEvent('CertificatesRenewed', `renewed ${removed.join(', ')}`)
   await trustAuthorities(adminConf)
   const trustedMore = await trustAuthorities(kubeletConf)
   if (removed.includes('kubelet.conf')) await command('systemctl', ['restart', 'kubelet'])

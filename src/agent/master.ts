@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { componentVersions } from '../assets/versions.ts'
-import type { Machine } from '../clouds/cloud.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import type { KubeApi } from '../controlplane/api.ts'
 import { clientUrl } from '../etcd/names.ts'
@@ -15,12 +14,15 @@ import { agentLock } from './duties/agent-lock.ts'
 import { dropSuperAdmin, readMarker } from './duties/cluster-phases.ts'
 import { runDuties } from './duties/duties.ts'
 import { waitForTurn } from './duties/standby.ts'
-import { claimSeat, readSeats } from './etcd/claim.ts'
+import { claimSeat } from './etcd/claim.ts'
 import { type EtcdMemberLoop, runEtcdMember } from './etcd/member.ts'
 import { ensureEtcdPki } from './etcd/pki.ts'
 import { whyNoFirstApiserver } from './etcd/seat.ts'
+import { keepHosts, machinesNow, updateHosts } from './etcd/seat-names.ts'
 import { leaveSlowDisk } from './etcd/slow-disk.ts'
 import { watchDisks } from './etcd/space.ts'
+import { publishEvents, toKubernetes, toStore } from './events/publish.ts'
+import { recordEvent } from './events/record.ts'
 import { nodeFacts } from './facts.ts'
 import {
   adminConf,
@@ -37,14 +39,13 @@ import {
   returnToOwnApiserver,
   waitForNetwork,
 } from './node/first-contact.ts'
-import { writeHosts } from './node/hosts-file.ts'
 import { leaveInTime } from './node/leave.ts'
 import { isReady, type Node } from './node/node-watch.ts'
+import { ownApi } from './node/own-api.ts'
 import { reportOwnHealth } from './node/own-health.ts'
 import { keepOwnNode } from './node/own-node.ts'
 import { keepRegistered } from './node/registration.ts'
 import { seedNodeIfStuck } from './node/seed-node.ts'
-import { print } from './program.ts'
 import { withSettings } from './settings/own-settings.ts'
 import { isMissing, isStopped, stopForGood } from './stopped.ts'
 import { tick } from './tick.ts'
@@ -53,9 +54,6 @@ const retryMs = 200
 /** Between attempts that start processes. */
 const longestPauseMs = 10_000
 const calmPauseMs = 3_000
-/** After a machine came or went, or has another address. */
-const restlessMs = 20_000
-const restlessPauseMs = 400
 const membershipTermMs = 30_000
 const secretsKeysEveryMs = 5 * 60_000
 const certificatesEveryMs = 24 * 3600 * 1000
@@ -65,6 +63,11 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   const { seat } = context.identity
   if (seat === undefined) throw new HoldfastError('identity-missing', 'This master has no seat configured')
   tell(seat)
+  const { cluster, machineId } = context.identity
+  await publishEvents([
+    toStore(() => context.surroundings.store(), cluster, machineId),
+    toKubernetes(ownApi(adminConf), machineId),
+  ])
   // The apiserver completes its requests, and etcd hands its leadership to another member.
   void leaveInTime(context, stopForGood)
   await until(context, 'seat', async () => {
@@ -82,13 +85,12 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   const image = `registry.k8s.io/etcd:${componentVersions(context.cluster.spec.kubernetesVersion).etcd}-0`
   const run = (etcd: EtcdName): EtcdMemberLoop => {
     const membership = agentLock(context, `membership-${etcd}`, membershipTermMs)
-    const { cluster } = context.identity
     return runEtcdMember({ context, cluster, seat, etcd, image, membership }, ready)
   }
   const [main, events] = [run('main'), run('events')]
   void keepHosts(context, [main, events])
   void watchDisks(context)
-  void leaveSlowDisk(() => clientUrl(context.identity.cluster, 'main', seat), print)
+  void leaveSlowDisk(() => clientUrl(context.identity.cluster, 'main', seat))
 
   const prepare = async () =>
     startKubelet(
@@ -116,6 +118,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
     until(context, 'control plane', async () => {
       if (isStopped('kube-apiserver')) return
       await startApiserver(context.identity.address, votes, (reason) => context.say('control plane', reason))
+      recordEvent('ApiserverReady', `the apiserver of seat ${seat} is ready`)
     })
   if (early) await waitForNetwork(context, early.api, () => early.nodes()?.get(context.identity.machineId))
   await apiserver()
@@ -234,59 +237,5 @@ async function keepLabel(
     if (uid === undefined || uid === labelled) continue
     await until(context, 'label', label, calmPauseMs)
     labelled = uid
-  }
-}
-
-/**
- * Maps seats to addresses: those the cloud lists now, otherwise those in the records.
- * @returns the revisions of the records.
- */
-async function updateHosts(context: AgentContext, machines: readonly Machine[]): Promise<string> {
-  const records = await readSeats(context)
-  const seats = new Map(
-    records.map(({ record }) => {
-      const alive = machines.find(({ id }) => id === record.machine)
-      return [record.seat, alive?.address ?? record.address]
-    }),
-  )
-  await writeHosts(context.identity.cluster, seats)
-  return records.map(({ revision }) => revision).join()
-}
-
-const machinesNow = (context: AgentContext): Promise<readonly Machine[]> => context.glance().catch(() => [])
-
-/**
- * Runs often while machines come and go. A leader sends a new member its data once, using the seat's name, and an
- * outdated address costs ten seconds.
- */
-async function keepHosts(context: AgentContext, members: readonly EtcdMemberLoop[]): Promise<never> {
-  let formed = false
-  let known = { machines: '', seats: '' }
-  let restless = 0
-  for (;;) {
-    formed ||= members.every(({ votes }) => votes)
-    const calm = formed && performance.now() > restless
-    await sleep(formed ? (calm ? calmPauseMs : restlessPauseMs) : retryMs)
-    const machines = await machinesNow(context)
-    const there = machines
-      .map(({ id, address }) => `${id} ${address}`)
-      .sort()
-      .join()
-    const seats = await updateHosts(context, machines).then(
-      (revisions) => {
-        context.say('names', undefined)
-        return revisions
-      },
-      (error: unknown) => {
-        context.say('names', messageOf(error))
-        return known.seats
-      },
-    )
-    if (there !== known.machines) restless = performance.now() + restlessMs
-    if (there !== known.machines || seats !== known.seats) {
-      context.wake()
-      for (const member of members) member.hurry()
-    }
-    known = { machines: there, seats }
   }
 }

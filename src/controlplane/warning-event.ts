@@ -6,14 +6,12 @@ export interface Warning {
   about: { kind: string; namespace?: string | undefined; name: string; uid: string }
   reason: string
   message: string
-  /** The machine that reports it. */
-  host?: string
 }
 
 /** Events of objects without a namespace go into `default`. */
 export async function createWarningEvent(
   client: Pick<KubeApi, 'create'>,
-  { about, reason, message, host }: Warning,
+  { about, reason, message }: Warning,
 ): Promise<void> {
   const namespace = about.namespace ?? 'default'
   const now = timestamp()
@@ -25,7 +23,7 @@ export async function createWarningEvent(
     type: 'Warning',
     reason,
     message,
-    source: { component: 'holdfast', host },
+    source: { component: 'holdfast' },
     firstTimestamp: now,
     lastTimestamp: now,
     count: 1,

@@ -48,6 +48,8 @@ export function grantsTo({ role, group, seat, machineId }: StoreIdentity): Grant
     // The master with the duties writes these for everyone.
     ['join/', 'read', 'list', 'write', 'delete'],
     ['machines/', 'read', 'list', 'delete'],
+    ['events/', 'read', 'list', 'delete'],
+    [`events/${machineId}.json`, 'write'],
     ['repairs.json', 'read', 'write'],
     // No machine is repaired while an operator is at work.
     ['locks/operation.json', 'read'],

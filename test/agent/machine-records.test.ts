@@ -79,3 +79,17 @@ test('what could not be done is done the next time', async () => {
 
   expect(await store.get('try/machines/m-2.json')).toBeUndefined()
 })
+
+test('events outlive their machines, but only those of the newest thirty', async () => {
+  alive = ['m-1']
+  const ids = ['m-1', ...Array.from({ length: 32 }, (_, index) => `gone-${index + 10}`)]
+  for (const [index, id] of ids.entries()) {
+    const events = [{ at: new Date(index * 1000).toISOString(), reason: 'SeatClaimed', message: '' }]
+    await store.put(`try/events/${id}.json`, JSON.stringify({ events }))
+  }
+
+  await drop()
+
+  const kept = ids.filter((id) => id !== 'gone-10' && id !== 'gone-11')
+  expect(await store.list('try/events/')).toEqual(kept.map((id) => `try/events/${id}.json`).sort())
+})

@@ -59,8 +59,7 @@ async function cluster(networking = 'vxlan') {
         : Promise.reject(new Error('refused')),
     tryGet: async (path: string) => nodes.get(path.split('/').at(-1) ?? ''),
     patch: async (path: string) => (world.webhookCovers.test(path) ? admit() : undefined),
-    create: async (path: string, { reason }: { reason: string }) =>
-      path.endsWith('dryRun=All') ? admit() : world.events.push(reason),
+    create: async () => admit(),
   } as unknown as KubeApi
   const ask = (what: string) => async (id: string) => {
     if (world.cloudRefuses) throw new Error('not authorized')
@@ -93,6 +92,7 @@ async function cluster(networking = 'vxlan') {
       {
         monotonicMs: () => world.monotonicMs,
         wallMs: () => world.wallMs,
+        record: (reason) => world.events.includes(reason) || world.events.push(reason),
         lookAtQuorum: async () => ({ voters: 3, serving: world.serving, alarm: world.alarm }),
       },
     )
@@ -261,7 +261,7 @@ test('a refusal of the cloud is shown, and the restart is tried again', async ()
   world.cloudRefuses = false
   await pass(60)
 
-  expect([world.done, world.events]).toEqual([['restart w'], ['MachineRestarted']])
+  expect([world.done, world.events]).toEqual([['restart w'], ['RepairFailed', 'MachineRestarted']])
 })
 
 test('a coordinating master that is broken or cut off steps down', async () => {

@@ -87,6 +87,8 @@ const listings = [
   'get instancegroups try',
   'get machines try',
   'get volumes try',
+  'get events try',
+  'events try',
   'replace -f same.yaml',
   'assets list',
   'version',

@@ -1,9 +1,9 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import type { DrillReport } from '../../src/drills/index.ts'
-import { nodes, type Target, targetOf } from './support/client.ts'
+import { get, nodes, type Target, targetOf } from './support/client.ts'
 import { isNearStall, watchDisk } from './support/disk.ts'
 import { nothingLost, nothingStale, slack, votersOf } from './support/expectations.ts'
-import { holdfast } from './support/holdfast.ts'
+import { askJson, holdfast } from './support/holdfast.ts'
 import { etcdIds, inside, inventory, machinesOf, masterOf } from './support/machines.ts'
 import { clusterName, isSoak } from './support/place.ts'
 import { deployProbe, servicesWork } from './support/probe.ts'
@@ -135,6 +135,26 @@ describe.each(kills)('a master is killed: $which, its volumes lost: $loses', ({ 
       expect(journal.includes(`etcd ${etcd}: add-learner`)).toBe(loses)
       expect(journal.includes(`etcd ${etcd}: promote`)).toBe(loses)
     }
+  })
+
+  test('`events` and Kubernetes tell the story of the repair', async () => {
+    const { id } = await masterOf(seat)
+    const joining = loses ? ['EtcdDataLost', 'EtcdMemberRemoved', 'EtcdLearnerAdded'] : []
+    const story = ['SeatClaimed', ...joining, 'EtcdMemberStarted', 'ApiserverReady']
+    const inOrder = (events) =>
+      [...new Set(events.map(({ reason }) => reason))].filter((one) => story.includes(one))
+
+    await eventually('the events are there', 60_000, async () => {
+      const all = await askJson(['events', clusterName])
+      const own = all.filter(({ machine }) => machine === id)
+      expect(inOrder(own)).toEqual(story)
+      expect(own[0].message).toContain(report.machine)
+      const { items } = await get(
+        target,
+        `/api/v1/events?fieldSelector=involvedObject.name=${id},source=holdfast`,
+      )
+      expect(inOrder(items)).toEqual(story)
+    })
   })
 
   test('the cluster is the same and works', async () => {

@@ -42,10 +42,11 @@ test('nothing is deleted without a name, or without --yes', async () => {
 })
 
 /**
- * Backups and their key outlive clusters, and so does the store's own bookkeeping, as docs/local.md says: its lock, and the highest
+ * Backups, their key and the reports of drills outlive clusters, and so does the store's own bookkeeping, as docs/local.md says: its lock, and the highest
  * revision of a deleted key.
  */
-const bookkeeping = /^store(\/\.holdfast(\/(floor|write\.lock))?)?$|^backups(\/|$)|^backup\.(key|pub)$/
+const bookkeeping =
+  /^store(\/\.holdfast(\/(floor|write\.lock))?)?$|^(backups|drills)(\/|$)|^backup\.(key|pub)$/
 
 test('delete leaves no difference on this host, and in the kubeconfig nothing of its own', async () => {
   const during = hostState()

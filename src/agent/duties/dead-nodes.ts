@@ -3,6 +3,7 @@ import { messageOf } from '../../common/errors.ts'
 import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
 import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
+import { recordEvent } from '../events/record.ts'
 import { deadNodes } from '../node/node-watch.ts'
 import { hasEnded } from '../proven-machines.ts'
 import type { Look } from './duty.ts'
@@ -40,6 +41,7 @@ export function removeDeadNodes({
       await forEach(steps, (step) => step()).catch((error: unknown) => {
         throw new Error(`${name}: ${messageOf(error)}`)
       })
+      recordEvent('DeadNodeDeleted', `deleted the node ${name}: its machine is gone`, name)
     })
 }
 

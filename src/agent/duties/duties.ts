@@ -4,6 +4,7 @@ import { messageOf } from '../../common/errors.ts'
 import type { KubeApi } from '../../controlplane/api.ts'
 import type { HeldLock } from '../../store/lock.ts'
 import type { AgentContext } from '../context.ts'
+import { recordEvent } from '../events/record.ts'
 import { isReady, type Node } from '../node/node-watch.ts'
 import type { Objects } from '../object-watch.ts'
 import { agentLock } from './agent-lock.ts'
@@ -69,6 +70,7 @@ export async function runDuties(
   }
 
   function beginTerm(): { runRound(): void; end(): void } {
+    recordEvent('CoordinatorElected', 'this master coordinates the cluster now')
     const ended = new AbortController()
     setMaxListeners(0, ended.signal)
     const given = { context, api, signal: ended.signal, stepDown }

@@ -8,6 +8,7 @@ import { keys } from '../../store/keys.ts'
 import { command } from '../command.ts'
 import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
+import { recordEvent } from '../events/record.ts'
 import { longestTaskMs, parseTaskAnswer, taskNodeFlags } from '../tasks/protocol.ts'
 
 /** A starting cluster needs its CPUs for other things. */
@@ -32,7 +33,7 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
       const due = (): EtcdName[] => ETCD_NAMES.filter((etcd) => isDue(taken, etcd, Date.now(), everyMs))
       // A list may cost money, and while the known backups are recent it would change nothing.
       if (due().length > 0) taken = await backups.list(new Date(Date.now() - everyMs))
-      const work = due().map((etcd) => () => runApart('backup', { etcd, manual: false }))
+      const work = due().map((etcd) => () => backUp(etcd, { etcd, manual: false }))
       if (backups.prune && performance.now() - prunedMs > pruneEveryMs) {
         prunedMs = performance.now()
         work.push(() => runApart('prune-backups', {}))
@@ -46,6 +47,15 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
     await rest(lookEveryMs)
   }
   context.say('backups', undefined)
+}
+
+/** Takes a scheduled backup. @param question of the task `backup`, which differs between clouds */
+export async function backUp(etcd: EtcdName, question: object): Promise<void> {
+  await runApart('backup', question).catch((error: unknown) => {
+    recordEvent('BackupFailed', `could not back up etcd ${etcd}: ${messageOf(error)}`)
+    throw error
+  })
+  recordEvent('BackupTaken', `backed up etcd ${etcd}`)
 }
 
 /** A new interval applies to running machines. */

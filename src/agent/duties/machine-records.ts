@@ -1,10 +1,12 @@
 import type { Machine } from '../../clouds/cloud.ts'
+import { readMachineEvents, surplusRecords } from '../../store/events.ts'
 import { keys } from '../../store/keys.ts'
+import { type StateStore, StoreDeniedError } from '../../store/store.ts'
 import type { AgentContext } from '../context.ts'
 
 /**
- * Deletes heartbeats of machines that the cloud no longer lists. Their names are never used again. The store is only
- * read if machines came or went since the last call.
+ * Deletes heartbeats of machines that the cloud no longer lists, and all but the newest records of their events. Their
+ * names are never used again. The store is only read if machines came or went since the last call.
  */
 export function forgetDeadMachines(
   context: Pick<AgentContext, 'identity' | 'surroundings' | 'store'>,
@@ -21,6 +23,20 @@ export function forgetDeadMachines(
     // Read after the store: a machine that has written a heartbeat is listed for as long as it lives.
     const alive = (await context.surroundings.machines()).map(({ id }) => keys.machine(cluster, id))
     for (const key of written) if (!alive.includes(key)) await context.store.delete(key)
+    // A local cloud or a role of an earlier release denies this.
+    await forgetEvents(context.store, cluster, machines).catch((error: unknown) => {
+      if (!(error instanceof StoreDeniedError)) throw error
+    })
     cleanedFor = present
   }
+}
+
+async function forgetEvents(
+  store: StateStore,
+  cluster: string,
+  machines: readonly Pick<Machine, 'id'>[],
+): Promise<void> {
+  const alive = machines.map(({ id }) => id)
+  for (const machine of surplusRecords(await readMachineEvents(store, cluster), alive))
+    await store.delete(keys.events(cluster, machine))
 }

@@ -7,6 +7,7 @@ import { genesisFormat } from '../../store/etcd-records.ts'
 import { keys } from '../../store/keys.ts'
 import { StoreConflictError } from '../../store/store.ts'
 import { folders } from '../context.ts'
+import { recordMemberStep } from '../events/member-events.ts'
 import { withSettings } from '../settings/own-settings.ts'
 import type { Observer, Seen } from './observe.ts'
 import { startFounding, startPod, stopEtcd } from './process.ts'
@@ -15,6 +16,13 @@ import { dataDir, setAside, stampDisk } from './volumes.ts'
 
 /** Carries out one step. If the agent is killed halfway, the next look decides what is left to do. */
 export async function actOn(at: EtcdSeat, observer: Observer, step: MemberStep, seen: Seen): Promise<void> {
+  if (['remove-members', 'add-learner', 'promote'].includes(step.do))
+    return changeMembership(at, observer, step)
+  await changeOwn(at, observer, step, seen)
+  recordMemberStep(at.etcd, step)
+}
+
+async function changeOwn(at: EtcdSeat, observer: Observer, step: MemberStep, seen: Seen): Promise<void> {
   const { context, cluster, etcd } = at
   const { disk } = seen.observation
   const { genesis } = seen
@@ -83,11 +91,6 @@ export async function actOn(at: EtcdSeat, observer: Observer, step: MemberStep, 
       return
     case 'record-voter':
       await changeMember(at, { state: 'voter', memberId: step.id })
-      return
-    case 'remove-members':
-    case 'add-learner':
-    case 'promote':
-      await changeMembership(at, observer, step)
   }
 }
 
@@ -136,7 +139,8 @@ async function changeMembership(at: EtcdSeat, observer: Observer, intended: Memb
       const volumeId = disk.kind === 'not-proven' ? '' : disk.volumeId
       await changeMember(at, { state: 'learner', memberId: added.id, volumeId, epoch: seen.seat.epoch })
       await stampDisk(etcd, newStamp(at, seen, seen.genesis.value, added.id, clusterId))
-    }
+    } else return
+    recordMemberStep(etcd, step)
   } finally {
     await taken.lock.release().catch(() => {})
   }

@@ -4,6 +4,7 @@ import { seatFormat } from '../../store/etcd-records.ts'
 import { keys } from '../../store/keys.ts'
 import { StoreConflictError, StoreUnavailableError } from '../../store/store.ts'
 import type { AgentContext } from '../context.ts'
+import { recordEvent } from '../events/record.ts'
 import { hasEnded } from '../proven-machines.ts'
 import type { Recalled } from '../remembering-store.ts'
 
@@ -80,6 +81,8 @@ export async function claimSeat(
       return { held: false, reason: `seat ${seat} was taken by ${winner?.machine ?? 'no machine yet'}` }
     }
   }
+  const before = found ? `from ${found.record.machine}, which is gone` : 'as its first machine'
+  recordEvent('SeatClaimed', `took seat ${seat} ${before}`)
   return { held: true, epoch: record.epoch }
 }
 

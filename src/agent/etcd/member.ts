@@ -5,6 +5,7 @@ import { EtcdError } from '../../etcd/errors.ts'
 import { podName } from '../../etcd/static-pod.ts'
 import { decideMember } from '../../quorum/member.ts'
 import { StoreConflictError, StoreUnavailableError } from '../../store/store.ts'
+import { recordMemberStep } from '../events/member-events.ts'
 import { isStopped } from '../stopped.ts'
 import { tick } from '../tick.ts'
 import { actOn } from './act.ts'
@@ -66,8 +67,8 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
     // A member that has been stuck for long does not recover by being watched more often.
     const settled = votes || (seen.observation.stalled?.ms ?? 0) > hopefulMs
     if (step.do === 'idle') return running === 'pod' && cluster !== undefined && settled
-    if (step.do !== 'wait' && step.do !== 'refuse' && step.do !== 'stop')
-      await actOn(at, observer, step, seen)
+    if (step.do === 'refuse' || step.do === 'stop') recordMemberStep(at.etcd, step)
+    else if (step.do !== 'wait') await actOn(at, observer, step, seen)
     // Give the member a moment. If it exits at once, it must not be started ten times a second.
     if (step.do === 'found') await sleep(foundingPauseMs)
     // A founder has already answered and will be back in a moment. The apiserver waits for it.

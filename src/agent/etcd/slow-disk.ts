@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type EtcdClient, etcdClient } from '../../etcd/client.ts'
 import { fasterVoter, isSlow, meanSyncMs, type Syncs } from '../../quorum/slow-disk.ts'
+import { recordEvent } from '../events/record.ts'
 import { readEtcdClientPki } from './pki.ts'
 
 const lookEveryMs = 3_000
@@ -12,11 +13,11 @@ const restMs = 60_000
  * whose disk is much slower than another voter's hands over. Never returns.
  * @param ownUrl of this master's member of etcd `main`
  */
-export async function leaveSlowDisk(ownUrl: () => string, tell: (what: string) => void): Promise<never> {
+export async function leaveSlowDisk(ownUrl: () => string): Promise<never> {
   for (;;) {
     // A member that is down or restarts is looked after elsewhere.
     const moved = await watchWhileItLeads(ownUrl).catch(() => undefined)
-    if (moved) tell(moved)
+    if (moved) recordEvent('EtcdDiskSlow', moved)
     await sleep(moved ? restMs : lookEveryMs)
   }
 }

@@ -7,6 +7,7 @@ import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { diskPart } from '../../store/heartbeats.ts'
 import { freeBytes } from '../../system/files.ts'
 import type { AgentContext } from '../context.ts'
+import { recordEvent } from '../events/record.ts'
 import { readSeats } from './claim.ts'
 import { readEtcdClientPki } from './pki.ts'
 import { mountPoint } from './volumes.ts'
@@ -56,7 +57,9 @@ async function look(context: AgentContext, etcd: EtcdName, last: LastAttempt): P
   const members = await seatClients(context.identity.cluster, etcd, seats)
   try {
     const clients = members.map(({ client }) => client)
-    return await freeSpace(clients, context.cluster.spec.etcd[etcd].quotaBytes, last)
+    return await freeSpace(clients, context.cluster.spec.etcd[etcd].quotaBytes, last, (what) =>
+      recordEvent('EtcdDefragmented', `etcd ${etcd}: ${what}`),
+    )
   } finally {
     for (const { client } of members) client.close()
   }

@@ -1,10 +1,9 @@
 import { messageOf } from '../../common/errors.ts'
 import { timestamp } from '../../common/timestamp.ts'
-import type { KubeApi } from '../../controlplane/api.ts'
-import { createWarningEvent } from '../../controlplane/warning-event.ts'
 import type { Repair, Verdict } from '../../repair/decide.ts'
 import { repairPart } from '../../store/heartbeats.ts'
 import type { AgentContext } from '../context.ts'
+import type { recordEvent } from '../events/record.ts'
 
 /** With more broken machines, they share their reasons. */
 const mostNotes = 20
@@ -20,8 +19,11 @@ export interface RepairNotes {
   acted(verdict: Verdict & { do: Repair }, refusal?: unknown): void
 }
 
-/** Tells operators about repairs, through the heartbeat and the journal. Each change costs a write, so times are fixed. */
-export function repairNotes({ say }: Pick<AgentContext, 'say'>, wallMs: () => number): RepairNotes {
+/** Tells operators about repairs, through the heartbeat and events. Each change costs a write, so times are fixed. */
+export function repairNotes(
+  { say }: Pick<AgentContext, 'say'>,
+  { wallMs, record }: { wallMs(): number; record: typeof recordEvent },
+): RepairNotes {
   const said = new Map<string, { words: string; dueMs: number }>()
   const refusals = new Map<string, string>()
 
@@ -56,20 +58,10 @@ export function repairNotes({ say }: Pick<AgentContext, 'say'>, wallMs: () => nu
       if (refusal === undefined) refusals.delete(machine.id)
       else refusals.set(machine.id, `; the last attempt failed: ${messageOf(refusal)}`)
       note(machine.id, `${problem}; it ${refusal === undefined ? 'is being' : 'was not'} ${done[repair]}`)
+      const { id } = machine
+      const reason = repair === 'restart' ? 'MachineRestarted' : 'MachineReplaced'
+      if (refusal === undefined) record(reason, `Holdfast ${done[repair]} the machine ${id}: ${problem}`, id)
+      else record('RepairFailed', `could not ${repair} the machine ${id}: ${messageOf(refusal)}`, id)
     },
   }
-}
-
-/** `kubectl describe node` shows events whose UID is the node's name, as kubelet writes them. */
-export async function recordRepair(
-  client: Pick<KubeApi, 'create'>,
-  { machine: { id }, problem, do: repair }: Verdict & { do: Repair },
-  by: string,
-): Promise<void> {
-  await createWarningEvent(client, {
-    about: { kind: 'Node', name: id, uid: id },
-    reason: repair === 'restart' ? 'MachineRestarted' : 'MachineReplaced',
-    message: `Holdfast ${done[repair]} the machine ${id}: ${problem}`,
-    host: by,
-  })
 }

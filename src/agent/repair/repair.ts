@@ -5,9 +5,10 @@ import { decideRepairs, type Repair, type Verdict } from '../../repair/decide.ts
 import { isBroken, type MachineSeen } from '../../repair/health.ts'
 import { noHistory, type RepairHistory, withoutSettled, withStep } from '../../repair/history.ts'
 import type { Look, Term, Work } from '../duties/duty.ts'
+import { recordEvent } from '../events/record.ts'
 import type { Node } from '../node/node-watch.ts'
 import { circumstancesOf, lookAtQuorum, machineSeen, whyNoApi } from './look.ts'
-import { recordRepair, repairNotes } from './notes.ts'
+import { repairNotes } from './notes.ts'
 import { readRepairs, type StoredHistory, writeRepairs } from './record.ts'
 
 const lookEveryMs = 4_500
@@ -20,9 +21,15 @@ export interface RepairSenses {
   monotonicMs(): number
   wallMs(): number
   lookAtQuorum: typeof lookAtQuorum
+  record: typeof recordEvent
 }
 
-const real: RepairSenses = { monotonicMs: () => performance.now(), wallMs: () => Date.now(), lookAtQuorum }
+const real: RepairSenses = {
+  monotonicMs: () => performance.now(),
+  wallMs: () => Date.now(),
+  lookAtQuorum,
+  record: recordEvent,
+}
 
 type Action = Verdict & { do: Repair }
 const isAction = (verdict: Verdict): verdict is Action => verdict.do === 'restart' || verdict.do === 'replace'
@@ -35,7 +42,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
   const { context, api, signal } = term
   const { store, surroundings, identity } = context
   const self = identity.machineId
-  const notes = repairNotes(context, senses.wallMs)
+  const notes = repairNotes(context, senses)
   const circumstances = circumstancesOf(term, senses.monotonicMs, senses.lookAtQuorum)
   let clocks: Clocks = new Map()
   let stored: StoredHistory | undefined
@@ -105,8 +112,6 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     }
     notes.acted(action)
     if (repair === 'restart') await save(withStep(history, machine, 'restarted', machines))
-    // The journal has the line even if etcd events is down.
-    await recordRepair(await api(), action, self).catch(() => {})
   }
 
   async function care(seen: Look, elapsedMs: number): Promise<void> {

@@ -42,7 +42,8 @@ export async function startFault(order: FaultOrder): Promise<{ agoMs: number }> 
     : { code: 'fault-failed', message: `${faultUnit} did not answer within ${injectTimeoutMs / 1000} s` }
   if ('atMs' in outcome) return { agoMs: Date.now() - outcome.atMs }
   await stopFault()
-  throw new HoldfastError(outcome.code, outcome.message)
+  if (outcome.code === 'drill-refused') throw new HoldfastError('drill-refused', outcome.message)
+  throw new HoldfastError('fault-failed', outcome.message)
 }
 
 /** Ends the fault, if there is one, and leaves nothing behind. */

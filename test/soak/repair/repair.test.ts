@@ -43,7 +43,10 @@ const replaced = (machine: Machine) =>
 async function eventsOf({ id }: Machine): Promise<string[]> {
   const chosen = `--field-selector=involvedObject.name=${id},source=holdfast`
   const reasons = await mustKubectl(['get', 'events', chosen, '-o=jsonpath={.items[*].reason}'])
-  return reasons.split(' ').filter(Boolean).sort()
+  return reasons
+    .split(' ')
+    .filter((reason) => reason.startsWith('Machine'))
+    .sort()
 }
 
 beforeAll(async () => {

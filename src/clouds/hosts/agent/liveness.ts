@@ -1,4 +1,4 @@
-import { print } from '../../../agent/program.ts'
+import { recordEvent } from '../../../agent/events/record.ts'
 import { readText, sendRequest } from '../../../system/http.ts'
 import { apiPortIn, type Manifests, mainContainer, type Probe, parsePod } from '../manifests/static-pod.ts'
 import { ownManifests, processOf, signal } from './static-pods.ts'
@@ -45,7 +45,10 @@ export function livenessKeeper(): () => Promise<void> {
     seen = { pid, liveness: afterProbe(pid === seen.pid ? seen.liveness : unknown, await isAlive()) }
     if (seen.liveness.failures === 0) return
     if (!needsRestart(seen.liveness, limitsIn(ownManifests())) || processOf('kube-apiserver') !== pid) return
-    print(`the apiserver has failed ${seen.liveness.failures} probes in a row, so it is restarted`)
+    recordEvent(
+      'ApiserverRestarted',
+      `restarted the apiserver: it failed ${seen.liveness.failures} probes in a row`,
+    )
     signal('kube-apiserver', 'SIGKILL')
   }
 }

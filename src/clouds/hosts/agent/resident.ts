@@ -2,11 +2,14 @@ import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { sleepUnlessExpired } from '../../../agent/certificates/served-expiry.ts'
 import { command } from '../../../agent/command.ts'
-import { isDue, runApart } from '../../../agent/duties/keep-backups.ts'
+import { backUp, isDue, runApart } from '../../../agent/duties/keep-backups.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { leaveSlowDisk } from '../../../agent/etcd/slow-disk.ts'
+import { publishEvents, toKubernetes } from '../../../agent/events/publish.ts'
+import { recordEvent } from '../../../agent/events/record.ts'
 import { writeIfChanged } from '../../../agent/files.ts'
 import { closePodNetwork } from '../../../agent/node/close-pod-network.ts'
+import { ownApi } from '../../../agent/node/own-api.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
 import { routeServices } from '../../../agent/node/pod-network.ts'
 import { collectGarbage, print, say, waiting } from '../../../agent/program.ts'
@@ -53,8 +56,9 @@ export async function runResident(): Promise<void> {
   void repeat('name of the endpoint', 5_000, keepEndpointName)
   void repeat('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
   if (settings.role === 'master') {
+    await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), settings.node)])
     void repeat('certificates', minuteMs, certificateKeeper(), sleepUnlessExpired)
-    void leaveSlowDisk(ownUrl, print)
+    void leaveSlowDisk(ownUrl)
     void sleep(minuteMs).then(() => repeat('backups', minuteMs, () => backUpIfDue(cluster)))
     void sleep(minuteMs).then(() => repeat('space of etcd', minuteMs, spaceKeeper()))
     void repeat('apiserver', probeEveryMs, livenessKeeper())
@@ -102,7 +106,9 @@ function certificateKeeper(): () => Promise<void> {
     const isOld = ownCertificates().some(
       (one) => one.expiresMs - Date.now() < Math.max(30 * dayMs, share * lifetimeMs(one)),
     )
-    if (isOld) await runApart('renew-certificates', {})
+    if (!isOld) return
+    await runApart('renew-certificates', {})
+    recordEvent('CertificatesRenewed', 'renewed the certificates of this master before they expire')
   }
 }
 
@@ -123,7 +129,7 @@ async function backUpIfDue({ metadata, spec }: ClusterSpec): Promise<'skipped' |
   const taken = await backupsInFolder(backupsFolder).list(metadata.name, ignoreNewer)
   if (!isDue(taken, 'main', Date.now(), backupIntervalMs(spec))) return 'skipped'
   const { leads, urls } = await roleInEtcd()
-  if (!leads || urls.length === 1) await runApart('backup', {})
+  if (!leads || urls.length === 1) await backUp('main', {})
   return undefined
 }
 
@@ -135,7 +141,8 @@ function spaceKeeper(): () => Promise<void> {
     if (!leads) return
     const tls = await readEtcdClientPki()
     const clients = urls.map((url) => etcdClient({ ...tls, endpoints: [url] }))
-    const reason = await freeSpace(clients, quotaIn(ownManifests()), last).finally(() => {
+    const tell = (what: string): void => recordEvent('EtcdDefragmented', `etcd main: ${what}`)
+    const reason = await freeSpace(clients, quotaIn(ownManifests()), last, tell).finally(() => {
       for (const client of clients) client.close()
     })
     if (reason) throw new Error(reason)

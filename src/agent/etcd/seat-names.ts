@@ -1,0 +1,68 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Machine } from '../../clouds/cloud.ts'
+import { messageOf } from '../../common/errors.ts'
+import type { AgentContext } from '../context.ts'
+import { writeHosts } from '../node/hosts-file.ts'
+import { readSeats } from './claim.ts'
+import type { EtcdMemberLoop } from './member.ts'
+
+const formingPauseMs = 200
+const calmPauseMs = 3_000
+/** After a machine came or went, or has another address. */
+const restlessMs = 20_000
+const restlessPauseMs = 400
+
+/**
+ * Maps seats to addresses: those the cloud lists now, otherwise those in the records.
+ * @returns the revisions of the records.
+ */
+export async function updateHosts(context: AgentContext, machines: readonly Machine[]): Promise<string> {
+  const records = await readSeats(context)
+  const seats = new Map(
+    records.map(({ record }) => {
+      const alive = machines.find(({ id }) => id === record.machine)
+      return [record.seat, alive?.address ?? record.address]
+    }),
+  )
+  await writeHosts(context.identity.cluster, seats)
+  return records.map(({ revision }) => revision).join()
+}
+
+export const machinesNow = (context: AgentContext): Promise<readonly Machine[]> =>
+  context.glance().catch(() => [])
+
+/**
+ * Runs often while machines come and go. A leader sends a new member its data once, using the seat's name, and an
+ * outdated address costs ten seconds.
+ */
+export async function keepHosts(context: AgentContext, members: readonly EtcdMemberLoop[]): Promise<never> {
+  let formed = false
+  let known = { machines: '', seats: '' }
+  let restless = 0
+  for (;;) {
+    formed ||= members.every(({ votes }) => votes)
+    const calm = formed && performance.now() > restless
+    await sleep(formed ? (calm ? calmPauseMs : restlessPauseMs) : formingPauseMs)
+    const machines = await machinesNow(context)
+    const there = machines
+      .map(({ id, address }) => `${id} ${address}`)
+      .sort()
+      .join()
+    const seats = await updateHosts(context, machines).then(
+      (revisions) => {
+        context.say('names', undefined)
+        return revisions
+      },
+      (error: unknown) => {
+        context.say('names', messageOf(error))
+        return known.seats
+      },
+    )
+    if (there !== known.machines) restless = performance.now() + restlessMs
+    if (there !== known.machines || seats !== known.seats) {
+      context.wake()
+      for (const member of members) member.hurry()
+    }
+    known = { machines: there, seats }
+  }
+}

@@ -1,0 +1,82 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { timestamp } from '../../common/timestamp.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
+import { type AgentEvent, eventsFormat } from '../../store/events.ts'
+import { keys } from '../../store/keys.ts'
+import type { StateStore } from '../../store/store.ts'
+import { loadEvents, recordedEvents, saveEvents } from './record.ts'
+
+/** Takes all events of this machine to one place. If it throws, it is called again. */
+export type Destination = (events: readonly AgentEvent[]) => Promise<unknown>
+
+const lookEveryMs = 500
+const longestPauseMs = 15_000
+/** Kubernetes deletes events after an hour. */
+const kubernetesKeepsMs = 3_600_000
+
+/** Keeps the events on this machine's disk and in each destination. One that is down holds up no other. */
+export async function publishEvents(destinations: readonly Destination[]): Promise<void> {
+  await loadEvents()
+  for (const destination of [saveEvents, ...destinations]) void keepCurrent(destination)
+}
+
+async function keepCurrent(destination: Destination): Promise<never> {
+  let sent: readonly AgentEvent[] | undefined
+  for (let pauseMs = lookEveryMs; ; await sleep(pauseMs)) {
+    const events = recordedEvents()
+    if (events === sent || events.length === 0) continue
+    try {
+      await destination(events)
+      sent = events
+      pauseMs = lookEveryMs
+    } catch {
+      // Whatever is down is reported by the parts that depend on it.
+      pauseMs = Math.min(2 * pauseMs, longestPauseMs)
+    }
+  }
+}
+
+export const toStore =
+  (store: () => StateStore, cluster: string, machine: string): Destination =>
+  (events) =>
+    store().put(keys.events(cluster, machine), eventsFormat.write({ events: [...events] }))
+
+/** Much happens while no apiserver answers, so events arrive later, with the time at which they happened. */
+export function toKubernetes(
+  api: () => Promise<Pick<KubeApi, 'create' | 'tryGet'>>,
+  machine: string,
+): Destination {
+  const created = new WeakSet<AgentEvent>()
+  return async (events) => {
+    const client = await api()
+    for (const event of events) {
+      if (created.has(event) || Date.now() - Date.parse(event.at) > kubernetesKeepsMs) continue
+      const object = kubernetesEvent(event, machine)
+      await client.create(eventsPath, object).catch(async (error: unknown) => {
+        // An earlier agent of this machine may have created it.
+        if (!(await client.tryGet(`${eventsPath}/${object.metadata.name}`))) throw error
+      })
+      created.add(event)
+    }
+  }
+}
+
+const eventsPath = '/api/v1/namespaces/default/events'
+
+/** `kubectl describe node` shows events whose UID is the node's name, as kubelet writes them. */
+function kubernetesEvent({ at, reason, severity, message, node }: AgentEvent, machine: string) {
+  const [name, time] = [node ?? machine, timestamp(Date.parse(at))]
+  return {
+    apiVersion: 'v1',
+    kind: 'Event',
+    metadata: { name: `${machine.slice(0, 200)}.holdfast-${Date.parse(at)}`, namespace: 'default' },
+    involvedObject: { apiVersion: 'v1', kind: 'Node', name, uid: name },
+    type: severity === 'normal' ? 'Normal' : 'Warning',
+    reason,
+    message,
+    source: { component: 'holdfast', host: machine },
+    firstTimestamp: time,
+    lastTimestamp: time,
+    count: 1,
+  }
+}

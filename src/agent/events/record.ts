@@ -1,0 +1,83 @@
+import { eventsFile } from '../../common/constants.ts'
+import { type AgentEvent, asMessage, eventsFormat, eventsIn, eventsPerMachine } from '../../store/events.ts'
+import { readIfThere, writeIfChanged } from '../files.ts'
+import { print } from '../program.ts'
+
+/** docs/events.md describes each. */
+const severities = {
+  SeatClaimed: 'normal',
+  EtcdMemberStarted: 'normal',
+  EtcdLearnerAdded: 'normal',
+  EtcdLearnerPromoted: 'normal',
+  EtcdMemberRemoved: 'warning',
+  EtcdMemberRestarted: 'warning',
+  EtcdDataLost: 'warning',
+  EtcdDataSetAside: 'warning',
+  EtcdNeedsOperator: 'warning',
+  EtcdDefragmented: 'normal',
+  EtcdDiskSlow: 'warning',
+  ApiserverReady: 'normal',
+  ApiserverRestarted: 'warning',
+  CertificatesRenewed: 'normal',
+  CoordinatorElected: 'normal',
+  DeadNodeDeleted: 'normal',
+  MachineRestarted: 'warning',
+  MachineReplaced: 'warning',
+  RepairFailed: 'warning',
+  BackupTaken: 'normal',
+  BackupFailed: 'warning',
+} as const
+
+export type Reason = keyof typeof severities
+
+/** A loop that repeats an action must not push everything else out of the list. */
+const repeatAfterMs = 10 * 60_000
+/** Neither must the routine. */
+const backupsKept = 8
+
+/** Returns the same list if the event repeats a recent one. Pure. */
+export function withEvent(events: readonly AgentEvent[], event: AgentEvent): readonly AgentEvent[] {
+  const atMs = Date.parse(event.at)
+  const repeats = (one: AgentEvent): boolean =>
+    one.reason === event.reason &&
+    one.message === event.message &&
+    Math.abs(atMs - Date.parse(one.at)) < repeatAfterMs
+  if (events.some(repeats)) return events
+  // The time identifies an event.
+  const taken = new Set(events.map(({ at }) => Date.parse(at)))
+  let freeMs = atMs
+  while (taken.has(freeMs)) freeMs++
+  const all = [...events, { ...event, at: new Date(freeMs).toISOString() }]
+  const oldBackups = all.filter(({ reason }) => reason === 'BackupTaken').slice(0, -backupsKept)
+  return all.filter((one) => !oldBackups.includes(one)).slice(-eventsPerMachine)
+}
+
+let recorded: readonly AgentEvent[] = []
+
+/** The events of this machine, oldest first. It is the same list until one is added. */
+export const recordedEvents = (): readonly AgentEvent[] => recorded
+
+/**
+ * Notes what the agent did. It waits for nothing and never throws, so it cannot hold up a repair.
+ * @param node the machine that it was done to, if that is not this one
+ */
+export function recordEvent(reason: Reason, text: string, node?: string): void {
+  const event = {
+    at: new Date().toISOString(),
+    reason,
+    severity: severities[reason],
+    message: asMessage(text),
+  }
+  const before = recorded
+  recorded = withEvent(before, node ? { ...event, node } : event)
+  if (recorded !== before) print(`${reason}: ${event.message}`)
+}
+
+/** Continues the list of this machine's earlier agents. */
+export async function loadEvents(): Promise<void> {
+  const earlier = eventsIn(await readIfThere(eventsFile).catch(() => undefined))
+  recorded = [...earlier, ...recorded].slice(-eventsPerMachine)
+}
+
+export const saveEvents = (events: readonly AgentEvent[]): Promise<unknown> =>
+  writeIfChanged(eventsFile, eventsFormat.write({ events: [...events] }))
