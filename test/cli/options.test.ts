@@ -90,12 +90,15 @@ const listings = [
   'get events try',
   'events try',
   'replace -f same.yaml',
+  'drill list',
   'assets list',
   'version',
 ]
 const needACluster = [
   'validate cluster',
   'drill kill-master',
+  'drill run',
+  'drill stop',
   'delete instance',
   'certs list',
   'component status',

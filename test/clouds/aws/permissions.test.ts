@@ -41,7 +41,9 @@ describe('permissions', () => {
       ...['seats/b.json', 'etcd/main/genesis.json', 'etcd/events/genesis.json'].map(
         (key) => `${cluster}/${key}`,
       ),
-      ...['agent-locks/*', 'join/*', 'machines/*', 'repairs.json'].map((key) => `${cluster}/${key}`),
+      ...['agent-locks/*', 'join/*', 'machines/*', 'events/*', 'repairs.json'].map(
+        (key) => `${cluster}/${key}`,
+      ),
     ])
     expect(create).toBe(`s3:PutObject\n  ${cluster}/pki/*\n  {"Null":{"s3:if-none-match":"false"}}`)
     expect(list).toBe(listing)
