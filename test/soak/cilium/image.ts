@@ -1,0 +1,111 @@
+import { copyFileSync, cpSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { execa } from 'execa'
+import { architecture } from '../../../src/assets/architecture.ts'
+import { type GoBuild, goBuild, goIngredients } from '../../../src/assets/go-build.ts'
+import { debianRootRecipe } from '../../../src/assets/machine-root.ts'
+import type { Recipe } from '../../../src/assets/recipe.ts'
+import { sha256OfFile } from '../../../src/exec/local.ts'
+import { folderOf } from '../charts/support.ts'
+
+/** Test machines reach no registry, so Cilium is built from its Go module, which also has the chart and the BPF sources. */
+
+const cilium = 'github.com/cilium/cilium'
+const module = join(import.meta.dirname, 'module')
+export const version = '1.20.2'
+export const reference = `holdfast.dev/cilium:${version}`
+
+const programs: GoBuild = {
+  module,
+  packages: [
+    'daemon',
+    'operator',
+    'cilium-dbg',
+    'cilium-health/responder',
+    'plugins/cilium-cni',
+    'tools/mount',
+    'tools/sysctlfix',
+  ].map((path) => `${cilium}/${path}`),
+  tags: ['ipam_provider_operator'],
+  variables: { [`${cilium}/pkg/version.ciliumVersion`]: version },
+  renames: {
+    daemon: 'cilium-agent',
+    operator: 'cilium-operator-generic',
+    responder: 'cilium-health-responder',
+    mount: 'cilium-mount',
+    sysctlfix: 'cilium-sysctlfix',
+  },
+}
+
+const programsRecipe: Recipe = {
+  name: 'cilium',
+  version,
+  title: `Cilium ${version}`,
+  ingredients: goIngredients(programs),
+  build: (dir, making) => goBuild(programs, dir, making),
+}
+
+/** The agent compiles its BPF programs on each node. Cilium's own image has this version of clang too. */
+const rootRecipe = debianRootRecipe('cilium-root', "Root of Cilium's image", [
+  'bpftool',
+  'clang-19',
+  'iproute2',
+  'ipset',
+  'iptables',
+  'kmod',
+])
+
+async function sources(): Promise<string> {
+  const { stdout } = await execa('go', ['mod', 'download', '-json', cilium], { cwd: module })
+  return JSON.parse(stdout).Dir
+}
+
+export const chartFolder = async (): Promise<string> => join(await sources(), 'install/kubernetes/cilium')
+
+/** Puts Cilium's files where the chart's commands expect them. */
+async function install(root: string): Promise<void> {
+  const from = await sources()
+  cpSync(await folderOf(programsRecipe), join(root, 'usr/bin'), { recursive: true })
+  mkdirSync(join(root, 'opt/cni/bin'), { recursive: true })
+  renameSync(join(root, 'usr/bin/cilium-cni'), join(root, 'opt/cni/bin/cilium-cni'))
+  symlinkSync('cilium-dbg', join(root, 'usr/bin/cilium'))
+  symlinkSync('clang-19', join(root, 'usr/bin/clang'))
+  cpSync(join(from, 'bpf'), join(root, 'var/lib/cilium/bpf'), { recursive: true })
+  const scripts = {
+    'init-container.sh': 'images/cilium',
+    'install-plugin.sh': 'plugins/cilium-cni',
+    'cni-uninstall.sh': 'plugins/cilium-cni',
+  }
+  for (const [name, folder] of Object.entries(scripts))
+    copyFileSync(join(from, folder, name), join(root, name))
+  await execa('chmod', ['755', ...Object.keys(scripts)], { cwd: root })
+}
+
+/** Compilers and headers for other targets, which would double the image. */
+const unused = ['./usr/lib/gcc', './usr/include', '*.a']
+
+/** Writes one image for agent and operator, in the format of `docker save`. */
+export async function writeCiliumImage(dir: string): Promise<string> {
+  const own = join(dir, 'own')
+  mkdirSync(own, { recursive: true })
+  await install(own)
+  const layers = { 'debian.tar': await folderOf(rootRecipe), 'cilium.tar': own }
+  const digests: string[] = []
+  for (const [name, from] of Object.entries(layers)) {
+    await execa('tar', ['-cf', join(dir, name), ...unused.map((one) => `--exclude=${one}`), '-C', from, '.'])
+    digests.push(`sha256:${await sha256OfFile(join(dir, name))}`)
+  }
+  const config = {
+    architecture: architecture(),
+    os: 'linux',
+    config: { Env: ['PATH=/usr/sbin:/usr/bin:/sbin:/bin'] },
+    rootfs: { type: 'layers', diff_ids: digests },
+  }
+  const manifest = [{ Config: 'config.json', RepoTags: [reference], Layers: Object.keys(layers) }]
+  writeFileSync(join(dir, 'config.json'), JSON.stringify(config))
+  writeFileSync(join(dir, 'manifest.json'), JSON.stringify(manifest))
+  const members = ['manifest.json', 'config.json', ...Object.keys(layers)]
+  await execa('tar', ['-cf', 'image.tar', '--remove-files', ...members], { cwd: dir })
+  rmSync(own, { recursive: true })
+  return join(dir, 'image.tar')
+}
