@@ -1,6 +1,6 @@
 import type { Duty } from '../agent/controller.ts'
 import type { KubeObject } from '../controlplane/api.ts'
-import { createWarningEvent } from '../controlplane/warning-event.ts'
+import { createWarningEvent } from '../controlplane/kubernetes-event.ts'
 
 /**
  * Tells users why their objects are waiting. Each reason is reported once as an event, which `kubectl describe`

@@ -24,7 +24,7 @@ export interface MachineEvents {
 export const eventsPerMachine = 100
 const longestMessage = 500
 /** The records of this many machines that are gone are kept. */
-const goneMachinesKept = 30
+export const goneMachinesKept = 30
 
 /** One line of limited length, without control characters. */
 export function asMessage(text: string): string {

@@ -46,15 +46,17 @@ test('what a machine said goes once the cloud lists it no more, and nothing else
 
 test('the store is asked when machines came or went, and not otherwise', async () => {
   alive = ['m-1', 'm-2', 'w-1']
+  await drop()
+  const perChange = lists
   for (let round = 0; round < 5; round += 1) await drop()
   alive = ['w-1', 'm-2', 'm-1']
   await drop()
-  expect(lists).toBe(1)
+  expect(lists).toBe(perChange)
 
   alive = ['m-1', 'w-1']
   await drop()
 
-  expect(lists).toBe(2)
+  expect(lists).toBe(2 * perChange)
   expect(await store.get('try/machines/m-2.json')).toBeUndefined()
 })
 

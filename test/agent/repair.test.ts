@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
+import { withEvent } from '../../src/agent/events/record.ts'
 import { essence, type Node } from '../../src/agent/node/node-watch.ts'
 import { ownHealth } from '../../src/agent/node/own-health.ts'
 import { rememberingStore } from '../../src/agent/remembering-store.ts'
@@ -11,6 +12,7 @@ import type { Machine } from '../../src/clouds/cloud.ts'
 import { type KubeApi, KubeApiError } from '../../src/controlplane/api.ts'
 import { noteStopped } from '../../src/operations/components/stopped-note.ts'
 import { restrictStore } from '../../src/store/access.ts'
+import type { AgentEvent } from '../../src/store/events.ts'
 import { heartbeatFormat } from '../../src/store/heartbeats.ts'
 import { keys } from '../../src/store/keys.ts'
 import { openMemoryStore } from '../../src/store/memory.ts'
@@ -45,7 +47,7 @@ async function cluster(networking = 'vxlan') {
       requests: 0,
     },
     done: [] as string[],
-    events: [] as string[],
+    events: [] as readonly AgentEvent[],
     said: new Map<string, string | undefined>(),
   }
   const admit = async (): Promise<void> => {
@@ -92,7 +94,10 @@ async function cluster(networking = 'vxlan') {
       {
         monotonicMs: () => world.monotonicMs,
         wallMs: () => world.wallMs,
-        record: (reason) => world.events.includes(reason) || world.events.push(reason),
+        record: (reason, message) => {
+          const at = new Date(world.wallMs).toISOString()
+          world.events = withEvent(world.events, { at, reason, message, severity: 'warning' })
+        },
         lookAtQuorum: async () => ({ voters: 3, serving: world.serving, alarm: world.alarm }),
       },
     )
@@ -110,6 +115,8 @@ async function cluster(networking = 'vxlan') {
   }
   return { world, term, pass: term('a') }
 }
+
+const reasons = ({ events }: { events: readonly AgentEvent[] }) => events.map(({ reason }) => reason)
 
 test('a healthy cluster costs no request to the state store', async () => {
   const { world, pass } = await cluster()
@@ -132,7 +139,7 @@ test('a worker is announced, restarted, and replaced by the next coordinating ma
   await term('b')(70)
 
   expect(world.done).toEqual(['restart w', 'terminate w'])
-  expect(world.events).toEqual(['MachineRestarted', 'MachineReplaced'])
+  expect(reasons(world)).toEqual(['MachineRestarted', 'MachineReplaced'])
 })
 
 test('two masters that both think they coordinate restart a machine once', async () => {
@@ -261,7 +268,7 @@ test('a refusal of the cloud is shown, and the restart is tried again', async ()
   world.cloudRefuses = false
   await pass(60)
 
-  expect([world.done, world.events]).toEqual([['restart w'], ['RepairFailed', 'MachineRestarted']])
+  expect([world.done, reasons(world)]).toEqual([['restart w'], ['RepairFailed', 'MachineRestarted']])
 })
 
 test('a coordinating master that is broken or cut off steps down', async () => {

@@ -1,5 +1,5 @@
 import type { Machine } from '../../clouds/cloud.ts'
-import { readMachineEvents, surplusRecords } from '../../store/events.ts'
+import { goneMachinesKept, readMachineEvents, surplusRecords } from '../../store/events.ts'
 import { keys } from '../../store/keys.ts'
 import { type StateStore, StoreDeniedError } from '../../store/store.ts'
 import type { AgentContext } from '../context.ts'
@@ -37,6 +37,9 @@ async function forgetEvents(
   machines: readonly Pick<Machine, 'id'>[],
 ): Promise<void> {
   const alive = machines.map(({ id }) => id)
+  const living = new Set(alive.map((id) => keys.events(cluster, id)))
+  const gone = (await store.list(keys.allEvents(cluster))).filter((key) => !living.has(key))
+  if (gone.length <= goneMachinesKept) return
   for (const machine of surplusRecords(await readMachineEvents(store, cluster), alive))
     await store.delete(keys.events(cluster, machine))
 }

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { timestamp } from '../../common/timestamp.ts'
 import type { KubeApi } from '../../controlplane/api.ts'
+import { createEvent, eventsPath, type KubernetesEvent } from '../../controlplane/kubernetes-event.ts'
 import { type AgentEvent, eventsFormat } from '../../store/events.ts'
 import { keys } from '../../store/keys.ts'
 import type { StateStore } from '../../store/store.ts'
@@ -51,32 +51,28 @@ export function toKubernetes(
     const client = await api()
     for (const event of events) {
       if (created.has(event) || Date.now() - Date.parse(event.at) > kubernetesKeepsMs) continue
-      const object = kubernetesEvent(event, machine)
-      await client.create(eventsPath, object).catch(async (error: unknown) => {
+      const object = forKubernetes(event, machine)
+      await createEvent(client, object).catch(async (error: unknown) => {
         // An earlier agent of this machine may have created it.
-        if (!(await client.tryGet(`${eventsPath}/${object.metadata.name}`))) throw error
+        if (!(await client.tryGet(`${eventsPath()}/${object.name}`))) throw error
       })
       created.add(event)
     }
   }
 }
 
-const eventsPath = '/api/v1/namespaces/default/events'
-
 /** `kubectl describe node` shows events whose UID is the node's name, as kubelet writes them. */
-function kubernetesEvent({ at, reason, severity, message, node }: AgentEvent, machine: string) {
-  const [name, time] = [node ?? machine, timestamp(Date.parse(at))]
+function forKubernetes(
+  { at, reason, severity, message, node }: AgentEvent,
+  machine: string,
+): KubernetesEvent {
   return {
-    apiVersion: 'v1',
-    kind: 'Event',
-    metadata: { name: `${machine.slice(0, 200)}.holdfast-${Date.parse(at)}`, namespace: 'default' },
-    involvedObject: { apiVersion: 'v1', kind: 'Node', name, uid: name },
+    about: { kind: 'Node', name: node ?? machine, uid: node ?? machine },
     type: severity === 'normal' ? 'Normal' : 'Warning',
     reason,
     message,
-    source: { component: 'holdfast', host: machine },
-    firstTimestamp: time,
-    lastTimestamp: time,
-    count: 1,
+    atMs: Date.parse(at),
+    name: `${machine.slice(0, 200)}.holdfast-${Date.parse(at)}`,
+    host: machine,
   }
 }

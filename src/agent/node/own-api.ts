@@ -2,17 +2,19 @@ import { stat } from 'node:fs/promises'
 import { admissionTimeoutMs } from '../../controlplane/admission.ts'
 import { fromKubeconfig, type KubeApi } from '../../controlplane/api.ts'
 
-/** A client with this machine's rights. It reads the certificate when it is created, so a renewed one gets a new client. */
+const clients = new Map<string, { client: KubeApi; mtimeMs: number }>()
+
+/**
+ * A client with this machine's rights, shared by all parts of the process. It reads the certificate when it is created,
+ * so a renewed one gets a new client.
+ */
 export function ownApi(kubeconfig: string): () => Promise<KubeApi> {
-  let made: { client: KubeApi; mtimeMs: number } | undefined
   return async () => {
     const { mtimeMs } = await stat(kubeconfig)
-    if (made?.mtimeMs !== mtimeMs) {
-      made = {
-        client: await fromKubeconfig(kubeconfig, { timeoutMs: 5_000, writeTimeoutMs: admissionTimeoutMs }),
-        mtimeMs,
-      }
-    }
-    return made.client
+    const made = clients.get(kubeconfig)
+    if (made?.mtimeMs === mtimeMs) return made.client
+    const client = await fromKubeconfig(kubeconfig, { timeoutMs: 5_000, writeTimeoutMs: admissionTimeoutMs })
+    clients.set(kubeconfig, { client, mtimeMs })
+    return client
   }
 }

@@ -108,7 +108,8 @@ export async function watchForOutage(target: Target): Promise<() => Promise<void
     const [writes, stalls, wasSaturated] = [await writer.stop(), await endDisk(), endProcessors()]
     console.log(expect.getState().currentTestName, JSON.stringify(writes))
     expect(writes.lost).toEqual([])
-    expect(writes.failures.join('; ')).toBe('')
+    const stalled = `the disk stalled at ${stalls.map(({ fromMs }) => new Date(fromMs).toISOString().slice(11, 21))}`
+    expect(writes.failed, [...writes.failures, stalled].join('; ')).toBe(0)
     const long = writes.pauses.filter(({ fromMs, toMs }) => toMs - fromMs > longestPauseMs)
     expect(
       long.filter(({ fromMs, toMs }) => !wasSaturated(fromMs, toMs) && !isNearStall(fromMs, stalls)),

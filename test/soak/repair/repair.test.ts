@@ -45,7 +45,7 @@ async function eventsOf({ id }: Machine): Promise<string[]> {
   const reasons = await mustKubectl(['get', 'events', chosen, '-o=jsonpath={.items[*].reason}'])
   return reasons
     .split(' ')
-    .filter((reason) => reason.startsWith('Machine'))
+    .filter((reason) => /^(Machine|Repair)/.test(reason))
     .sort()
 }
 
