@@ -5,11 +5,12 @@ import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import { type Home, resolveHome } from '../../../src/system/home.ts'
 import { get, type KubeList, type Target } from './client.ts'
 import { isNearStall, watchDisk } from './disk.ts'
+import { beyondOneElection } from './election.ts'
 import { followAt, type OnLine, runAt } from './operator.ts'
 import { watchProcessors } from './processors.ts'
 import { startHosts, stopHosts, type TestHost } from './ssh-hosts.ts'
 import { defined, eventually } from './wait.ts'
-import { startWriter } from './writer.ts'
+import { startWriter, timeOf } from './writer.ts'
 
 const lastWords = `{
 journalctl --no-pager --lines=15 --unit='holdfast-*'; journalctl --no-pager --lines=6 --unit=kubelet
@@ -95,8 +96,8 @@ const patienceMs = 20_000
 const longestPauseMs = 3_000
 
 /**
- * Writes until the returned function is called. No request may fail, and writes may pause only while this host's
- * processors or disk hold them up.
+ * Writes until the returned function is called. Only while this host's processors or disk hold the machines up may
+ * writes pause, or etcd lose its leader once. No other request may fail.
  */
 export async function watchForOutage(target: Target): Promise<() => Promise<void>> {
   const [writer, endDisk, endProcessors] = [
@@ -108,12 +109,15 @@ export async function watchForOutage(target: Target): Promise<() => Promise<void
     const [writes, stalls, wasSaturated] = [await writer.stop(), await endDisk(), endProcessors()]
     console.log(expect.getState().currentTestName, JSON.stringify(writes))
     expect(writes.lost).toEqual([])
-    const stalled = `the disk stalled at ${stalls.map(({ fromMs }) => new Date(fromMs).toISOString().slice(11, 21))}`
-    expect(writes.failed, [...writes.failures, stalled].join('; ')).toBe(0)
+    const wasHeldUp = (fromMs: number, toMs: number) =>
+      wasSaturated(fromMs, toMs) || isNearStall(fromMs, stalls)
+    const evidence = [
+      ...writes.failures,
+      `the disk stalled at: ${stalls.map(({ fromMs }) => timeOf(fromMs))}`,
+    ]
+    expect(beyondOneElection(writes.runs, wasHeldUp), evidence.join('; ')).toEqual([])
     const long = writes.pauses.filter(({ fromMs, toMs }) => toMs - fromMs > longestPauseMs)
-    expect(
-      long.filter(({ fromMs, toMs }) => !wasSaturated(fromMs, toMs) && !isNearStall(fromMs, stalls)),
-    ).toEqual([])
+    expect(long.filter(({ fromMs, toMs }) => !wasHeldUp(fromMs, toMs))).toEqual([])
   }
 }
 

@@ -1,6 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { call, ensure, get, type KubeList, remove, type Target } from './client.ts'
 
+/** Requests that were sent close together and failed for the same reason. */
+export interface FailedRun {
+  fromMs: number
+  toMs: number
+  count: number
+  reason: string
+}
+
 export interface Writes {
   sent: number
   acknowledged: number
@@ -9,6 +17,8 @@ export interface Writes {
   slow: number
   /** When requests failed and why, with one line for each run of them. */
   failures: string[]
+  /** The same runs as data. */
+  runs: FailedRun[]
   /** The longest time between two acknowledgements. */
   longestGapMs: number
   /** Times of more than a second without one, in milliseconds since the epoch. */
@@ -37,16 +47,21 @@ interface Failure {
   reason: string
 }
 
-function describeRuns(failures: readonly Failure[]): string[] {
-  const runs: Failure[][] = []
-  for (const failure of failures.toSorted((one, other) => one.sentMs - other.sentMs)) {
-    const last = runs.at(-1)?.at(-1)
-    if (last?.reason === failure.reason && failure.sentMs - last.sentMs < 1_000) runs.at(-1)?.push(failure)
-    else runs.push([failure])
+function runsOf(failures: readonly Failure[]): FailedRun[] {
+  const runs: FailedRun[] = []
+  for (const { sentMs, reason } of failures.toSorted((one, other) => one.sentMs - other.sentMs)) {
+    const last = runs.at(-1)
+    if (last?.reason === reason && sentMs - last.toMs < 1_000)
+      Object.assign(last, { toMs: sentMs, count: last.count + 1 })
+    else runs.push({ fromMs: sentMs, toMs: sentMs, count: 1, reason })
   }
-  const timeOf = (failure?: Failure): string => new Date(failure?.sentMs ?? 0).toISOString().slice(11, 21)
-  return runs.map((run) => `${timeOf(run[0])} to ${timeOf(run.at(-1))}: ${run.length} × ${run[0]?.reason}`)
+  return runs
 }
+
+export const timeOf = (ms: number): string => new Date(ms).toISOString().slice(11, 21)
+
+const describe = ({ fromMs, toMs, count, reason }: FailedRun): string =>
+  `${timeOf(fromMs)} to ${timeOf(toMs)}: ${count} × ${reason}`
 
 let count = 0
 
@@ -117,7 +132,8 @@ export async function startWriter(target: Target, timeoutMs = 1_000): Promise<Wr
       acknowledged: acknowledged.size,
       failed,
       slow,
-      failures: describeRuns(failures),
+      failures: runsOf(failures).map(describe),
+      runs: runsOf(failures),
       longestGapMs: Math.round(longestGapMs),
       pauses,
       lost,
