@@ -7,8 +7,8 @@ const leaderLost = /^500 .*(etcdserver: (request timed out|leader changed|no lea
 const electionMs = 2_000
 
 /**
- * All machines share this host's processors and disk. If those hold up etcd's leader for a second, the others elect a
- * new one, and what they had forwarded to the old one is lost.
+ * All machines share this host's processors and disk. If a sync of etcd's leader is held up for more than a second, the
+ * others elect a new leader, and the writes that the old one took meanwhile are lost.
  * @returns the failures that one such election does not explain
  */
 export function beyondOneElection(
