@@ -24,10 +24,10 @@ const etcds = ['main', 'events'] as const
 /** Requests may fail for this long after a follower is killed. */
 const windowMs = 2_000
 /**
- * The bench allows none later. Here the host is shared, and a request that gets no CPU time fails after a second. Those
- * have a limit of their own, below the third of all requests that a dead master behind the load balancer would cost.
+ * The bench allows none later. Here, requests that time out while the processors are saturated do not count, because their
+ * number measures the host. local-acting.test.ts checks that the load balancer drops a dead machine.
  */
-const lateShares = { starved: 0.25, other: 0.01 }
+const lateShare = 0.01
 
 /** 00-demo.test.ts kills a follower and the leader that keep their volumes. The soak tries every combination. */
 const kills = [
@@ -84,19 +84,13 @@ describe.each(kills)('a master is killed: $which, its volumes lost: $loses', ({ 
       // All masters share this host's disk: what fails while it stalls is not the kill's doing.
       const counted = failures.filter(({ afterFaultMs }) => !isNearStall(faultMs + afterFaultMs, stalls))
       const soon = counted.filter(({ afterFaultMs }) => afterFaultMs <= windowMs)
-      const late = Object.groupBy(
-        counted.filter(({ afterFaultMs }) => afterFaultMs > windowMs),
-        ({ afterFaultMs, reason }) =>
-          reason.startsWith('no answer') &&
-          wasSaturated(faultMs + afterFaultMs, faultMs + afterFaultMs + 1_000)
-            ? 'starved'
-            : 'other',
-      )
+      const isStarved = ({ afterFaultMs, reason }) =>
+        reason.startsWith('no answer') && wasSaturated(faultMs + afterFaultMs, faultMs + afterFaultMs + 1_000)
+      const late = counted.filter((one) => one.afterFaultMs > windowMs && !isStarved(one))
       expect(soon.length).toBeLessThanOrEqual(Math.ceil(verdict.sentSinceFault * 0.01 * slack))
-      for (const [kind, some] of Object.entries(late))
-        expect(some.length, `${kind}: ${JSON.stringify(some.slice(0, 5))}`).toBeLessThanOrEqual(
-          Math.ceil(verdict.sentSinceFault * lateShares[kind]),
-        )
+      expect(late.length, JSON.stringify(late.slice(0, 5))).toBeLessThanOrEqual(
+        Math.ceil(verdict.sentSinceFault * lateShare),
+      )
     }
   })
 
