@@ -46,17 +46,16 @@ test('what a machine said goes once the cloud lists it no more, and nothing else
 
 test('the store is asked when machines came or went, and not otherwise', async () => {
   alive = ['m-1', 'm-2', 'w-1']
-  await drop()
-  const perChange = lists
   for (let round = 0; round < 5; round += 1) await drop()
   alive = ['w-1', 'm-2', 'm-1']
   await drop()
-  expect(lists).toBe(perChange)
+  // One listing of heartbeats, and one of events.
+  expect(lists).toBe(2)
 
   alive = ['m-1', 'w-1']
   await drop()
 
-  expect(lists).toBe(2 * perChange)
+  expect(lists).toBe(4)
   expect(await store.get('try/machines/m-2.json')).toBeUndefined()
 })
 

@@ -127,13 +127,14 @@ export async function startWriter(target: Target, timeoutMs = 1_000): Promise<Wr
     const lost = await missing()
     await remove(target, `/api/v1/namespaces/${namespace}`)
     const failed = sent - acknowledged.size
+    const runs = runsOf(failures)
     return {
       sent,
       acknowledged: acknowledged.size,
       failed,
       slow,
-      failures: runsOf(failures).map(describe),
-      runs: runsOf(failures),
+      failures: runs.map(describe),
+      runs,
       longestGapMs: Math.round(longestGapMs),
       pauses,
       lost,
