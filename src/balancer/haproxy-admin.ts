@@ -1,6 +1,7 @@
 import { open } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { basename, dirname } from 'node:path'
+import { HoldfastError } from '../common/errors.ts'
 import { backend, patientBackend, type Slot, slots } from './render.ts'
 
 const answerTimeoutMs = 2_000
@@ -28,6 +29,19 @@ export async function askHaproxy(socketPath: string, commands: readonly string[]
     return await exchange(`/proc/self/fd/${folder.fd}/${basename(socketPath)}`, `${commands.join(';')}\n`)
   } finally {
     await folder.close()
+  }
+}
+
+/** For a successful command HAProxy returns nothing or the change it made; otherwise it returns a reason. */
+export async function command(socket: string, commands: readonly string[]): Promise<void> {
+  if (commands.length === 0) return
+  const answer = (await askHaproxy(socket, commands)).trim()
+  const complaints = answer.split('\n').filter((line) => line && !/changed|no need to change/.test(line))
+  if (complaints.length > 0) {
+    throw new HoldfastError(
+      'balancer-refused',
+      `HAProxy refused \`${commands.join('; ')}\`: ${complaints.join(' ')}`,
+    )
   }
 }
 

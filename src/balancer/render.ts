@@ -22,8 +22,6 @@ export interface BalancerConfig {
   slots: SlotTable
   /** Default: `balancerTimes.checkIntervalMs`. */
   checkIntervalMs?: number
-  /** HAProxy itself closes connections through a server that fails its checks. */
-  closesSessions?: boolean
   /** Answers HTTP requests on this port of 127.0.0.1 with 200 while this server passes its checks, otherwise with 503. */
   health?: { port: number; address: string }
   /** Also accepts connections to other ports that the kernel hands over with `tproxy`. */
@@ -61,10 +59,14 @@ export const balancerTimes = {
   /** Interval while its state changes, so that the second check follows immediately. */
   fastCheckIntervalMs: 50,
   checkTimeoutMs: 500,
-  patientCheckIntervalMs: 2_000,
-  patientCheckTimeoutMs: 5_000,
-  /** HAProxy counts a check's TLS handshake as part of the connection, and the apiserver has to process it. */
-  patientConnectTimeoutMs: 1_500,
+  /** For a server that is down. */
+  patientRetryIntervalMs: 2_000,
+  patientCheckTimeoutMs: 10_000,
+  /**
+   * HAProxy counts a check's TLS handshake as part of the connection, and the apiserver has to process it. It is also the
+   * interval between checks, because HAProxy waits no longer than that. `unackedTimeoutMs` finds a dead machine sooner.
+   */
+  patientConnectTimeoutMs: 5_000,
   connectTimeoutMs: 300,
   /** A machine that was switched off acknowledges nothing. Its connections end after this time. */
   unackedTimeoutMs: 1_500,
@@ -99,8 +101,7 @@ export const readinessPath =
  * master out after at most 1.05 s (400 + 300 connecting + 50 + 300). Usually it happens much sooner, because of
  * failed connections or because the local cloud removes it. Until then, a connection to it is retried on another
  * master after 300 ms.
- * The local cloud does not use `closesSessions`, because it also closes connections that are about to be retried.
- * Connections to a dead machine end by the kernel's timeouts, and `setTargets` closes the rest.
+ * Connections to a dead machine end by the kernel's timeouts. dead-sessions.ts closes the rest.
  */
 export function renderHaproxy(config: BalancerConfig): string {
   const times = balancerTimes
@@ -145,7 +146,7 @@ ${backendSection(config, {
   name: patientBackend,
   connectMs: times.patientConnectTimeoutMs,
   checkMs: times.patientCheckTimeoutMs,
-  check: `inter ${times.patientCheckIntervalMs}ms fastinter ${times.fastCheckIntervalMs}ms downinter ${times.patientCheckIntervalMs}ms fall ${times.fall} rise 1`,
+  check: `inter ${times.patientConnectTimeoutMs}ms fastinter ${times.fastCheckIntervalMs}ms downinter ${times.patientRetryIntervalMs}ms fall ${times.fall} rise 1`,
 })}
 `
 }
@@ -179,7 +180,7 @@ function backendSection(
   option httpchk
   http-check send meth GET uri ${readinessPath} ver HTTP/1.1 hdr Host kubernetes hdr Connection close
   http-check expect status ${checkIdentity ? '200,401' : '200'}
-  default-server weight 100 slowstart ${times.slowStartSeconds}s check check-ssl verify none ${checkIdentity?.file ? `crt ${checkIdentity.file} ` : ''}${check} observe layer4 error-limit ${times.connectionErrors} on-error mark-down tcp-ut ${times.unackedTimeoutMs}ms${config.closesSessions ? ' on-marked-down shutdown-sessions' : ''}
+  default-server weight 100 slowstart ${times.slowStartSeconds}s check check-ssl verify none ${checkIdentity?.file ? `crt ${checkIdentity.file} ` : ''}${check} observe layer4 error-limit ${times.connectionErrors} on-error mark-down tcp-ut ${times.unackedTimeoutMs}ms
 ${slots.map((slot) => serverLine(slot, config)).join('\n')}`
 }
 

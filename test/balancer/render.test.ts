@@ -31,7 +31,7 @@ describe('haproxy.cfg', () => {
     )
     expect(text).toMatch(/check-ssl verify none inter 400ms fastinter 50ms .*observe layer4/)
     expect(text).toMatch(/^backend apiservers\n(.*\n)*? {2}timeout check 500ms\n/m)
-    expect(text).toMatch(/^backend apiservers-patient\n(.*\n)*? {2}timeout check 5000ms\n/m)
+    expect(text).toMatch(/^backend apiservers-patient\n(.*\n)*? {2}timeout check 10000ms\n/m)
     expect(text).toMatch(/timeout connect 300ms/)
   })
 

@@ -214,25 +214,26 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
       await ensureBalancer(home, cluster, [one, two])
       await up(['one', 'two'])
       for (const server of servers) {
-        server.handshakeTakesMs = 500
+        server.handshakeTakesMs = 2_000
         server.checkTakesMs = 1_000
       }
       await up([])
       // Longer than two of the patient checks.
-      await sleep(4_500)
-      const watch = ask('/watch', 5_000).then(
+      await sleep(12_000)
+      const watch = ask('/watch', 30_000).then(
         () => 'ended well',
         () => 'cut',
       )
 
-      expect(await answers(4)).toEqual(new Set(['one', 'two']))
+      const slowAnswers = async () => new Set(await Promise.all([1, 2, 3, 4].map(() => ask('/', 5_000))))
+      expect(await slowAnswers()).toEqual(new Set(['one', 'two']))
       await sleep(1_100)
       await closeDeadSessions(home, cluster)
       expect(await Promise.race([watch, sleep(200, 'goes on')])).toBe('goes on')
 
       const [first, second] = servers
       if (first) first.ready = false
-      await until(async () => !(await answers(4)).has('one'), 6_000)
+      await until(async () => !(await slowAnswers()).has('one'), 20_000)
 
       if (second) Object.assign(second, { handshakeTakesMs: 0, checkTakesMs: 0 })
       await up(['two'])
@@ -244,7 +245,7 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
             () => false,
             () => true,
           ),
-        6_000,
+        12_000,
       )
     },
   )

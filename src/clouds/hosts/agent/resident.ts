@@ -29,6 +29,7 @@ import type { Identity } from '../../surroundings.ts'
 import { quotaIn } from '../manifests/static-pod.ts'
 import { backupsFolder, inKubernetes, statusFile } from '../paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
+import { closeEveryMs, sessionKeeper } from './balancer.ts'
 import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { keepEndpointName } from './endpoint.ts'
 import { ownMember, ownUrl } from './etcd.ts'
@@ -54,6 +55,7 @@ export async function runResident(): Promise<void> {
   if (hasPodNetwork) void routeServices(context)
   if (hasPodNetwork || settings.hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
   void repeat('name of the endpoint', 5_000, keepEndpointName)
+  void repeat('load balancer', closeEveryMs, sessionKeeper())
   void repeat('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
   if (settings.role === 'master') {
     await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), settings.node)])

@@ -88,8 +88,6 @@ export async function startBalancer(
     apiserverPort: port,
     ...(master ? { isTransparent: true } : { checkIntervalMs }),
     checkIdentity: { file: await identityFor(host, ready) },
-    // kubelet would wait for minutes on a connection to an apiserver whose etcd is down.
-    closesSessions: true,
     ...(master?.shared ? { health: { port: healthPort, address: ownApiserver } } : {}),
     slots: assignSlots(
       {},
@@ -220,6 +218,8 @@ export async function stopBalancer(host: Host): Promise<void> {
   await removeUnits(host, { remove: [unit], files: [redirectFile, balancerFolder] })
 }
 
-/** The balancer of commit dd27bbd needs anonymous requests, and a firewall may reject its redirection. Pure. */
-export const isOutdated = (config: string | undefined): boolean =>
-  config?.includes('expect status 200\n') ?? false
+/**
+ * Earlier balancers close the connections of a busy apiserver. That of commit dd27bbd also needs anonymous requests, and a
+ * firewall may reject its redirection. Pure.
+ */
+export const isOutdated = (config = ''): boolean => /expect status 200\n|shutdown-sessions/.test(config)

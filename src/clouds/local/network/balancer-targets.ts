@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { askHaproxy, type SlotState, slotStates } from '../../../balancer/haproxy-admin.ts'
+import { closeSessions } from '../../../balancer/dead-sessions.ts'
+import { command, slotStates } from '../../../balancer/haproxy-admin.ts'
 import {
   assignSlots,
   type BalancerTarget,
@@ -10,7 +11,6 @@ import {
   type SlotTable,
 } from '../../../balancer/render.ts'
 import { ports } from '../../../common/constants.ts'
-import { HoldfastError } from '../../../common/errors.ts'
 import { until } from '../../../common/until.ts'
 import { writeDurably } from '../../../system/files.ts'
 
@@ -61,12 +61,6 @@ export async function applyTargets(
   }
 }
 
-export const closeSessions = (socket: string, which: readonly Pick<SlotState, 'slot'>[]): Promise<void> =>
-  command(
-    socket,
-    which.flatMap(({ slot }) => backends.map((backend) => `shutdown sessions server ${backend}/${slot}`)),
-  )
-
 /** Commands for one slot in both backends, in this order. */
 export const setServer = (slot: Slot, what: string): string[] =>
   backends.map((backend) => `set server ${backend}/${slot} ${what}`)
@@ -89,19 +83,6 @@ export async function untilIdle(
     { timeoutMs, everyMs: 20 },
   )
   return left
-}
-
-/** For a successful command HAProxy returns nothing or the change it made; otherwise it returns a reason. */
-export async function command(socket: string, commands: readonly string[]): Promise<void> {
-  if (commands.length === 0) return
-  const answer = (await askHaproxy(socket, commands)).trim()
-  const complaints = answer.split('\n').filter((line) => line && !/changed|no need to change/.test(line))
-  if (complaints.length > 0) {
-    throw new HoldfastError(
-      'balancer-refused',
-      `HAProxy refused \`${commands.join('; ')}\`: ${complaints.join(' ')}`,
-    )
-  }
 }
 
 export async function readSlots(path: string): Promise<SlotTable> {

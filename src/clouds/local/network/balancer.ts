@@ -1,6 +1,7 @@
 import { mkdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type SlotState, slotStates } from '../../../balancer/haproxy-admin.ts'
+import { closeDeadSessionsAt } from '../../../balancer/dead-sessions.ts'
+import { command, type SlotState, slotStates } from '../../../balancer/haproxy-admin.ts'
 import { ensureProgramRoot, haproxyBinary, haproxySource } from '../../../balancer/haproxy-root.ts'
 import {
   assignSlots,
@@ -26,19 +27,9 @@ import type { Home } from '../../../system/home.ts'
 import { withHostLock } from '../../../system/host-lock.ts'
 import { localPaths } from '../records/records.ts'
 import type { LocalCluster } from '../types.ts'
-import {
-  applyTargets,
-  closeSessions,
-  command,
-  drainTimeoutMs,
-  readSlots,
-  setServer,
-  untilIdle,
-} from './balancer-targets.ts'
+import { applyTargets, drainTimeoutMs, readSlots, setServer, untilIdle } from './balancer-targets.ts'
 
 const startTimeoutMs = 20_000
-/** If an apiserver has not answered its checks for this long, its connections are closed. */
-const silentSeconds = 4
 const adminSocket = '/run/admin.sock'
 
 export interface BalancerServer extends BalancerTarget, Omit<SlotState, 'address'> {}
@@ -189,25 +180,9 @@ export async function drainTarget(
   return untilIdle(folders.socket, [slot], timeoutMs)
 }
 
-/**
- * Closes connections to targets that are not ready, so that clients reconnect to another one immediately. Does
- * nothing if no target is ready. A target that does not answer may just be busy, so it gets more time. Cheap enough
- * to call in a loop.
- * @throws if the balancer does not run
- */
-export async function closeDeadSessions(home: Home, cluster: LocalCluster): Promise<void> {
-  const { socket } = foldersOf(home, cluster)
-  const states = await slotStates(socket)
-  if (!states.some(({ state }) => state === 'up')) return
-  const dead = states.filter(
-    ({ state, sessions, sinceSeconds, check }) =>
-      state === 'down' && sessions > 0 && sinceSeconds >= (saysNotReady(check) ? 1 : silentSeconds),
-  )
-  await closeSessions(socket, dead)
-}
-
-/** How HAProxy reports a check that got a response other than 200. */
-const saysNotReady = (check: string): boolean => check.includes('L7STS')
+/** @throws if the balancer does not run */
+export const closeDeadSessions = (home: Home, cluster: LocalCluster): Promise<void> =>
+  closeDeadSessionsAt(foldersOf(home, cluster).socket)
 
 /** undefined if it does not run. */
 export async function balancerState(home: Home, cluster: LocalCluster): Promise<BalancerState | undefined> {

@@ -1,13 +1,30 @@
+import { existsSync } from 'node:fs'
 import { command } from '../../../agent/command.ts'
 import { agentFiles } from '../../../agent/tasks/protocol.ts'
+import { closeDeadSessionsAt } from '../../../balancer/dead-sessions.ts'
 import { askHaproxy, slotStates } from '../../../balancer/haproxy-admin.ts'
 import { backends } from '../../../balancer/render.ts'
-import { balancerUnit } from '../paths.ts'
+import { balancerConfig, balancerUnit } from '../paths.ts'
 
-/*
- * A load balancer that finds an apiserver down closes its connections, also those with a request under way. So it is told
- * beforehand to send no new ones there.
- */
+/** What the agent tells this host's load balancer. */
+
+async function adminSocket(): Promise<string> {
+  const pid = await command('systemctl', ['show', '--value', '--property=MainPID', balancerUnit])
+  // The unit has a /run of its own.
+  return `/proc/${pid.trim()}/root/run/admin.sock`
+}
+
+export const closeEveryMs = 1_000
+
+/** Closes connections through apiservers that are down. Workers behind a shared balancer have none of their own. */
+export function sessionKeeper(): () => Promise<void> {
+  let socket = ''
+  return async () => {
+    if (!existsSync(balancerConfig)) return
+    if (!existsSync(socket)) socket = await adminSocket()
+    if (existsSync(socket)) await closeDeadSessionsAt(socket)
+  }
+}
 
 const limitUnit = 'holdfast-drain-limit'
 /** The command that began a drain may be killed. */
@@ -15,9 +32,7 @@ const longestDrainSeconds = 600
 
 /** @param address undefined to use all apiservers again */
 async function setDrained(address: string | undefined): Promise<void> {
-  const pid = await command('systemctl', ['show', '--value', '--property=MainPID', balancerUnit])
-  // The unit has a /run of its own.
-  const socket = `/proc/${pid.trim()}/root/run/admin.sock`
+  const socket = await adminSocket()
   const used = (await slotStates(socket)).filter(({ state }) => state !== 'maint')
   const commands = used.flatMap((one) =>
     backends.map(
@@ -29,7 +44,7 @@ async function setDrained(address: string | undefined): Promise<void> {
 
 const stopLimit = (): Promise<unknown> => command('systemctl', ['stop', limitUnit]).catch(() => {})
 
-/** This host's load balancer sends no new connections to this apiserver for a while. */
+/** Sends no new connections to this apiserver for a while, so that no request is under way when it stops. */
 export async function drainApiserver({ address }: { address: string }): Promise<void> {
   await stopLimit()
   const later = `sleep ${longestDrainSeconds}; exec ${agentFiles.node} ${agentFiles.bundle} end-drain`

@@ -1,0 +1,45 @@
+import { command, type SlotState, slotStates } from './haproxy-admin.ts'
+import { backends } from './render.ts'
+
+/*
+ * A client that keeps its connection, such as kubelet, would wait for minutes on an apiserver whose etcd is down. But every
+ * client that loses its connection connects and lists again. If the apiservers are only busy, that makes them slower
+ * still, until none passes a check. So HAProxy never closes connections by itself.
+ */
+
+/** For an apiserver that says that it is not ready. */
+const notReadySeconds = 1
+/** For one that does not answer its checks. */
+const silentSeconds = 4
+
+/** How HAProxy reports a check that got a response other than 200. */
+const saysNotReady = (check: string): boolean => check.includes('L7STS')
+
+/** The servers whose clients are better off with another. A silent one needs another that has been well as long. Pure. */
+export function toAbandon(states: readonly SlotState[]): SlotState[] {
+  const isOtherUp = (seconds: number): boolean =>
+    states.some(({ state, sinceSeconds }) => state === 'up' && sinceSeconds >= seconds)
+  return states.filter(
+    ({ state, sessions, sinceSeconds, check }) =>
+      state === 'down' &&
+      sessions > 0 &&
+      (saysNotReady(check)
+        ? sinceSeconds >= notReadySeconds && isOtherUp(0)
+        : sinceSeconds >= silentSeconds && isOtherUp(silentSeconds)),
+  )
+}
+
+export async function closeSessions(
+  socket: string,
+  which: readonly Pick<SlotState, 'slot'>[],
+): Promise<void> {
+  const commands = which.flatMap(({ slot }) =>
+    backends.map((name) => `shutdown sessions server ${name}/${slot}`),
+  )
+  await command(socket, commands)
+}
+
+/** Cheap enough to call in a loop. @throws if the balancer does not run */
+export async function closeDeadSessionsAt(socket: string): Promise<void> {
+  await closeSessions(socket, toAbandon(await slotStates(socket)))
+}
