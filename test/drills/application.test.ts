@@ -77,7 +77,9 @@ test('a drill fails if the application loses data, although the cluster heals', 
   onTestFinished(cluster.close)
   state.does = 'forget'
   const moments: DrillMoment[] = []
-  const context = { ...cluster.context, bounds: {}, application: url, watch: moments.push.bind(moments) }
+  // Other tests run beside this one, so it judges no speed.
+  const bounds = { longestGapMs: Infinity, failedOverall: 1 }
+  const context = { ...cluster.context, bounds, application: url, watch: moments.push.bind(moments) }
 
   const report = await killMaster(context, { which: 'follower' }, silent)
 

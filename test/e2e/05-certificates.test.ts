@@ -32,7 +32,8 @@ test('certificates of kubeadm near their end are made again while their master w
   await eventually('it serves with the short one', 120_000, async () =>
     expect(await daysServed()).toBeLessThan(11),
   )
-  const writer = await startWriter(target)
+  // Two controllers start meanwhile, and a slow answer is no failure.
+  const writer = await startWriter(target, 20_000)
 
   await inside(master, 'systemctl restart holdfast-agent')
 
