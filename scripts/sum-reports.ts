@@ -1,6 +1,6 @@
 /**
- * Summarizes the reports of `scripts/test.sh`: failures and their reasons, the slowest files, and `N passed, N
- * failed` as the last line.
+ * Summarizes the reports of `scripts/test.sh`: the slowest files, failures and their reasons, and `N passed, N failed`
+ * as the last line. Logs are often cut to their last lines, so failures come last and are short.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
@@ -23,14 +23,16 @@ interface TestFile {
   assertionResults: { status: string; fullName: string; failureMessages: string[] }[]
 }
 
-/** The first lines of an error say what is wrong; what follows is shown above. */
-const reasonLines = 15
+/** The start of an error says what is wrong; the rest is shown above. */
+const reasonLength = 500
 const slowestShown = 10
 
+const failures: string[] = []
+
 function tell(name: string, what: string, reason: string): void {
-  console.log(`failed: ${relative('.', name)}: ${what}`)
-  const lines = reason.split('\n').filter((line) => !line.includes('/node_modules/'))
-  for (const line of lines.slice(0, reasonLines)) console.log(`  ${line}`)
+  const [message = '', ...stack] = reason.split(/\n\s+at /)
+  const place = /test\/\S+\.ts:\d+/.exec(stack.join('\n'))?.[0] ?? relative('.', name)
+  failures.push(`failed: ${place}: ${what}\n  ${message.replace(/\s+/g, ' ').slice(0, reasonLength)}`)
 }
 
 const folder = process.argv[2] ?? '.'
@@ -63,7 +65,7 @@ for (const file of readdirSync(folder).filter((name) => name.endsWith('.status')
   // The whole run can fail without a failed test: an unhandled rejection, a hook, no report at all.
   if (!ok && failed === failedBefore) {
     failed += 1
-    console.log(`failed: ${name}`)
+    failures.push(`failed: ${name}`)
   }
 }
 
@@ -71,6 +73,7 @@ const took = ({ startTime, endTime }: TestFile): number => endTime - startTime
 console.log('\nThe slowest files:')
 for (const file of files.sort((one, other) => took(other) - took(one)).slice(0, slowestShown))
   console.log(`${Math.round(took(file) / 1000)} s`.padStart(7), relative('.', file.name))
+for (const failure of failures) console.log(failure)
 if (skipped > 0) console.log(`${skipped} not run`)
 console.log(`${passed} passed, ${failed} failed`)
 process.exitCode = failed > 0 ? 1 : 0
