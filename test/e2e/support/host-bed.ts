@@ -5,12 +5,13 @@ import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import { type Home, resolveHome } from '../../../src/system/home.ts'
 import { get, type KubeList, type Target } from './client.ts'
 import { isNearStall, watchDisk } from './disk.ts'
-import { beyondOneElection } from './election.ts'
 import { followAt, type OnLine, runAt } from './operator.ts'
+import { beyondOverload } from './overload.ts'
+import { isSoak } from './place.ts'
 import { watchProcessors } from './processors.ts'
 import { startHosts, stopHosts, type TestHost } from './ssh-hosts.ts'
 import { defined, eventually } from './wait.ts'
-import { startWriter, timeOf } from './writer.ts'
+import { describeRun, startWriter, timeOf } from './writer.ts'
 
 const lastWords = `{
 journalctl --no-pager --lines=15 --unit='holdfast-*'; journalctl --no-pager --lines=6 --unit=kubelet
@@ -97,7 +98,7 @@ const longestPauseMs = 3_000
 
 /**
  * Writes until the returned function is called. Only while this host's processors or disk hold the machines up may
- * writes pause, or etcd lose its leader once. No other request may fail.
+ * writes pause. In a soak, no request may fail. `npm test` excuses those that run out of time meanwhile.
  */
 export async function watchForOutage(target: Target): Promise<() => Promise<void>> {
   const [writer, endDisk, endProcessors] = [
@@ -107,15 +108,19 @@ export async function watchForOutage(target: Target): Promise<() => Promise<void
   ]
   return async () => {
     const [writes, stalls, wasSaturated] = [await writer.stop(), await endDisk(), endProcessors()]
-    console.log(expect.getState().currentTestName, JSON.stringify(writes))
+    console.log(
+      expect.getState().currentTestName,
+      JSON.stringify({ ...writes, slowAtMs: writes.slowAtMs.length }),
+    )
     expect(writes.lost).toEqual([])
     const wasHeldUp = (fromMs: number, toMs: number) =>
       wasSaturated(fromMs, toMs) || isNearStall(fromMs, stalls)
+    const counted = isSoak ? writes.runs : beyondOverload(writes, wasHeldUp)
     const evidence = [
-      ...writes.failures,
+      ...counted.map(describeRun),
       `the disk stalled at: ${stalls.map(({ fromMs }) => timeOf(fromMs))}`,
     ]
-    expect(beyondOneElection(writes.runs, wasHeldUp), evidence.join('; ')).toEqual([])
+    expect(counted, evidence.join('; ')).toEqual([])
     const long = writes.pauses.filter(({ fromMs, toMs }) => toMs - fromMs > longestPauseMs)
     expect(long.filter(({ fromMs, toMs }) => !wasHeldUp(fromMs, toMs))).toEqual([])
   }

@@ -13,8 +13,8 @@ export interface Writes {
   sent: number
   acknowledged: number
   failed: number
-  /** Acknowledged after more than a second. */
-  slow: number
+  /** When those were sent that were acknowledged after more than a second. */
+  slowAtMs: number[]
   /** When requests failed and why, with one line for each run of them. */
   failures: string[]
   /** The same runs as data. */
@@ -60,7 +60,7 @@ function runsOf(failures: readonly Failure[]): FailedRun[] {
 
 export const timeOf = (ms: number): string => new Date(ms).toISOString().slice(11, 21)
 
-const describe = ({ fromMs, toMs, count, reason }: FailedRun): string =>
+export const describeRun = ({ fromMs, toMs, count, reason }: FailedRun): string =>
   `${timeOf(fromMs)} to ${timeOf(toMs)}: ${count} × ${reason}`
 
 let count = 0
@@ -81,7 +81,7 @@ export async function startWriter(target: Target, timeoutMs = 1_000): Promise<Wr
   const underWay = new Set<Promise<void>>()
   const failures: Failure[] = []
   let sent = 0
-  let slow = 0
+  const slowAtMs: number[] = []
   let last = performance.now()
   let longestGapMs = 0
   let stopped = false
@@ -104,7 +104,7 @@ export async function startWriter(target: Target, timeoutMs = 1_000): Promise<Wr
     )
     if (reason !== undefined) return void failures.push({ sentMs, reason })
     acknowledged.add(name)
-    if (Date.now() - sentMs > 1_000) slow++
+    if (Date.now() - sentMs > 1_000) slowAtMs.push(sentMs)
     endGap()
   }
   const loop = (async () => {
@@ -132,8 +132,8 @@ export async function startWriter(target: Target, timeoutMs = 1_000): Promise<Wr
       sent,
       acknowledged: acknowledged.size,
       failed,
-      slow,
-      failures: runs.map(describe),
+      slowAtMs,
+      failures: runs.map(describeRun),
       runs,
       longestGapMs: Math.round(longestGapMs),
       pauses,

@@ -1,0 +1,23 @@
+import type { FailedRun, Writes } from './writer.ts'
+
+/** What a client sees if etcd, an apiserver or the load balancer's checks run out of time. */
+const outOfTime = /^no answer|^(429|500|504) .*(etcdserver|raft|[Tt]ime|Too many)|ECONNRESET|socket|EPIPE/
+
+const nearMs = 10_000
+
+/**
+ * All machines share this host's processors and disk. If those hold them up for seconds, etcd loses its leader and
+ * apiservers fail their checks. A fault of Holdfast fails requests while those around it are fast, or lets none through.
+ * @returns the failures that an overloaded host does not explain
+ */
+export function beyondOverload(
+  { runs, slowAtMs }: Pick<Writes, 'runs' | 'slowAtMs'>,
+  wasHeldUp: (fromMs: number, toMs: number) => boolean,
+): FailedRun[] {
+  const isExplained = ({ reason, fromMs, toMs }: FailedRun): boolean =>
+    outOfTime.test(reason) &&
+    toMs - fromMs <= nearMs &&
+    wasHeldUp(fromMs, toMs + 1_000) &&
+    slowAtMs.some((atMs) => atMs >= fromMs - nearMs && atMs <= toMs + nearMs)
+  return runs.filter((run) => !isExplained(run))
+}

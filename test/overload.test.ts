@@ -1,0 +1,21 @@
+import { expect, test } from 'vitest'
+import { beyondOverload } from './e2e/support/overload.ts'
+
+const status = (message: string) => `500 {"kind":"Status","status":"Failure","message":"${message}"}`
+const lost = { fromMs: 60_000, toMs: 60_500, count: 4, reason: status('etcdserver: request timed out') }
+const [starved, idle] = [() => true, () => false]
+
+test('a test of outages excuses a time-out only on a starved host, while other writes were slow', () => {
+  expect(beyondOverload({ runs: [lost], slowAtMs: [59_000] }, starved)).toEqual([])
+  expect(beyondOverload({ runs: [lost], slowAtMs: [59_000] }, idle)).toEqual([lost])
+  expect(beyondOverload({ runs: [lost], slowAtMs: [10_000] }, starved)).toEqual([lost])
+})
+
+test.each([
+  { ...lost, reason: 'connect ECONNREFUSED 10.0.0.1:6443' },
+  { ...lost, reason: '403 forbidden' },
+  { ...lost, reason: status('failed calling webhook') },
+  { ...lost, toMs: 75_000 },
+])('it excuses no other failure: $reason until $toMs', (run) => {
+  expect(beyondOverload({ runs: [run], slowAtMs: [59_000] }, starved)).toEqual([run])
+})
