@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
 import { initPid, killMachine } from '../../src/clouds/local/machine/machine.ts'
 import { kubernetes } from '../../src/common/constants.ts'
@@ -6,6 +7,7 @@ import type { DrillReport } from '../../src/drills/index.ts'
 import { hasHealed } from '../../src/drills/verdict.ts'
 import { editConfiguration, kubectl, sh, stateOf } from './support/administrator.ts'
 import {
+  call,
   ensure,
   get,
   isReady,
@@ -133,15 +135,25 @@ test('every master has the patches of the first, and reads its Secrets', async (
   }
 })
 
-test('validate names a member that hangs', async () => {
+test('validate names a member that hangs, and clients that watch through its apiserver lose their connection', async () => {
   const signal = (name: string) => sh(host('c'), `pkill -${name} -x etcd`)
+  const path = '/api/v1/namespaces/kept/secrets?watch=1&timeoutSeconds=60'
+  let cut = 0
+  const watches = 30
+  for (let count = 0; count < watches; count++) {
+    call(throughB(), 'GET', path, undefined, 90_000).catch(() => cut++)
+    await sleep(50)
+  }
   await signal('STOP')
   const began = performance.now()
 
   const { code, said } = await start(['validate', 'cluster', 'shop'])
 
   console.log(`validate took ${Math.round(performance.now() - began)} ms`)
-  await signal('CONT')
+  await eventually('watches are cut', 40_000, async () => expect(cut).toBeGreaterThan(0)).finally(() =>
+    signal('CONT'),
+  )
+  expect(cut).toBeLessThan(watches)
   expect(code).not.toBe(0)
   expect(said).toMatch(/Every member of etcd votes.*host-c/)
 })

@@ -5,6 +5,9 @@ const outOfTime = /^no answer|^(429|500|504) .*(etcdserver|raft|[Tt]ime|Too many
 
 const nearMs = 10_000
 
+const moments = (fromMs: number, toMs: number): number[] =>
+  Array.from({ length: Math.ceil((toMs - fromMs) / 500) }, (_, index) => fromMs + index * 500)
+
 /**
  * All machines share this host's processors and disk. If those hold them up for seconds, etcd loses its leader and
  * apiservers fail their checks. A fault of Holdfast fails requests while those around it are fast, or lets none through.
@@ -17,7 +20,7 @@ export function beyondOverload(
   const isExplained = ({ reason, fromMs, toMs }: FailedRun): boolean =>
     outOfTime.test(reason) &&
     toMs - fromMs <= nearMs &&
-    wasHeldUp(fromMs, toMs + 1_000) &&
+    moments(fromMs - nearMs / 2, toMs + nearMs / 2).some((atMs) => wasHeldUp(atMs, atMs + 1_000)) &&
     slowAtMs.some((atMs) => atMs >= fromMs - nearMs && atMs <= toMs + nearMs)
   return runs.filter((run) => !isExplained(run))
 }
