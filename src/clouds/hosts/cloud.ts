@@ -21,6 +21,7 @@ import { refusals } from './checks/refusals.ts'
 import { settingsProblems } from './checks/settings-problems.ts'
 import { type Access, type AccessOptions, openAccess } from './connect/access.ts'
 import { type Agents, openAgents } from './connect/agents.ts'
+import { findHost } from './connect/find-host.ts'
 import { withOperatorLock } from './connect/operator-lock.ts'
 import { silentHosts } from './connect/silent-hosts.ts'
 import { type Software, softwareOfHosts } from './connect/software.ts'
@@ -62,7 +63,11 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
   /** A plan needs the same look twice. */
   const looks = new WeakMap<ClusterSpec, Promise<HostsLook>>()
 
+  /** The clusters that this command has reached. */
+  const inUse = new Set<string>()
+
   function access({ metadata, spec }: ClusterSpec, isImpatient = false): Access {
+    inUse.add(metadata.name)
     const key = JSON.stringify([metadata.name, spec.hosts, isImpatient])
     const found =
       accesses.get(key) ?? openAccess(metadata.name, spec.hosts ?? [], { ...options, isImpatient })
@@ -124,12 +129,11 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
   }
 
   async function connect(machineId: string): Promise<SshHost> {
-    for (const name of await clusters()) {
-      const cluster = (await declared(name))?.cluster
-      const found = cluster?.spec.hosts?.find((host) => host.name === machineId)
-      if (cluster && found) return access(cluster).hostOf(found.name, found.address)
-    }
-    throw new HoldfastError('machine-not-found', `There is no machine "${machineId}"`, { exitCode: 2 })
+    const all = await Promise.all(
+      (await clusters()).map(async (name) => (await declared(name))?.cluster ?? []),
+    )
+    const { cluster, host } = findHost(all.flat(), machineId, inUse)
+    return access(cluster).hostOf(host.name, host.address)
   }
 
   return {

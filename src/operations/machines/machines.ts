@@ -1,5 +1,5 @@
 import type { Cloud, Machine } from '../../clouds/cloud.ts'
-import { HoldfastError } from '../../common/errors.ts'
+import { HoldfastError, InvalidInputError } from '../../common/errors.ts'
 import { nearest } from '../../spec/nearest.ts'
 import { declaredClusters } from '../base/declared.ts'
 import { type Operation, openDeclared } from '../operation.ts'
@@ -17,17 +17,30 @@ export async function findMachine(
   const clusters = cluster === undefined ? await declaredClusters(operation.store) : [cluster]
   const known: string[] = []
   const failures: unknown[] = []
+  const found: Awaited<ReturnType<typeof findMachine>>[] = []
   for (const candidate of clusters) {
     try {
-      const { cloud } = await openDeclared(operation, candidate)
+      const { cloud, declaration } = await openDeclared(operation, candidate)
+      // Only the names that users give to hosts can repeat.
+      if (found.length > 0 && !declaration.cluster.spec.hosts?.some((host) => host.name === name)) continue
       const { machines } = await cloud.observe(candidate)
       const machine = machines.find(({ id }) => id === name)
-      if (machine) return { cloud, cluster: candidate, machine }
+      if (machine) found.push({ cloud, cluster: candidate, machine })
       known.push(...machines.map(({ id }) => id))
     } catch (error) {
       failures.push(error)
     }
   }
+  const [only, other] = found
+  if (other) {
+    const names = found.map((one) => one.cluster).join(', ')
+    throw new InvalidInputError(
+      `Several clusters have a machine "${name}": ${names}`,
+      [],
+      'Name one with --name or in HOLDFAST_CLUSTER.',
+    )
+  }
+  if (only) return only
   if (failures.length > 0) throw failures[0]
   throw machineNotFound(name, known)
 }
