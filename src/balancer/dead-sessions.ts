@@ -1,5 +1,5 @@
 import { command, type SlotState, slotStates } from './haproxy-admin.ts'
-import { backends } from './render.ts'
+import { backends, patientBackend } from './render.ts'
 
 /*
  * A client that keeps its connection, such as kubelet, would wait for minutes on an apiserver whose etcd is down. But every
@@ -39,7 +39,16 @@ export async function closeSessions(
   await command(socket, commands)
 }
 
+/** The patient checks are seconds apart. They could miss an apiserver that restarts and is not ready yet. */
+const isSurelyDown = ({ state, check }: SlotState): boolean =>
+  state === 'down' && (saysNotReady(check) || check.includes('L4CON'))
+
 /** Cheap enough to call in a loop. @throws if the balancer does not run */
 export async function closeDeadSessionsAt(socket: string): Promise<void> {
-  await closeSessions(socket, toAbandon(await slotStates(socket)))
+  const states = await slotStates(socket)
+  await closeSessions(socket, toAbandon(states))
+  await command(
+    socket,
+    states.filter(isSurelyDown).map(({ slot }) => `set server ${patientBackend}/${slot} health down`),
+  )
 }

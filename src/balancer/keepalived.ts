@@ -15,8 +15,8 @@ export interface KeepalivedConfig {
 const priorityStep = 20
 
 /**
- * keepalived.conf for a master. The address leaves a master whose apiserver is not ready for two seconds, and does not return
- * on its own. Masters send their messages to each other directly, because many networks drop multicast.
+ * keepalived.conf for a master. The address leaves a master whose apiserver has failed its patient checks for two seconds, and does not
+ * return on its own. Masters send their messages to each other directly, because many networks drop multicast.
  */
 export function renderKeepalived({ address, device, own, masters, check }: KeepalivedConfig): string {
   const place = [own, ...masters].sort().indexOf(own)

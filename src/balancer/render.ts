@@ -78,6 +78,8 @@ export const balancerTimes = {
    * send it all of them at once, because the others hold the watches.
    */
   slowStartSeconds: 60,
+  /** After a reload, the former process keeps its connections for this long. Nothing checks their apiservers. */
+  afterReload: '15m',
   /** Failed checks in a row that take a server out. Two, so that one slow response does not. */
   fall: 2,
   rise: 2,
@@ -118,6 +120,7 @@ export function renderHaproxy(config: BalancerConfig): string {
   stats timeout 10s
   ssl-server-verify none
   spread-checks 0
+  hard-stop-after ${times.afterReload}
 
 defaults
   mode tcp

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { askHaproxy } from '../../src/balancer/haproxy-admin.ts'
 import {
   balancerState,
   closeDeadSessions,
@@ -180,6 +181,12 @@ describe.skipIf(process.getuid?.() !== 0)('a real HAProxy before two TLS servers
 
     expect(await stale).toBe('cut')
     expect(await fresh).toBe('two')
+
+    // The patient checks may not have noticed it yet.
+    const stats = await askHaproxy(join(folder, 'local/clusters/try/balancer/root/run/admin.sock'), [
+      'show stat',
+    ])
+    expect(stats).toMatch(/^apiservers-patient,a,.*,DOWN,/m)
   })
 
   soak(
