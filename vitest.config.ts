@@ -15,7 +15,7 @@ const integration = [
 
 /** They measure short times, so nothing may run beside them. */
 const timed = [
-  'test/drills/{faults,kill-master,workload}.test.ts',
+  'test/drills/{application,faults,kill-master,workload}.test.ts',
   'test/etcd/client.test.ts',
   'test/system/host-lock.test.ts',
 ]

@@ -77,7 +77,7 @@ test('a drill fails if the application loses data, although the cluster heals', 
   onTestFinished(cluster.close)
   state.does = 'forget'
   const moments: DrillMoment[] = []
-  // Other tests run beside this one, so it judges no speed.
+  // The host may be busy, so it judges no speed.
   const bounds = { longestGapMs: Infinity, failedOverall: 1 }
   const context = { ...cluster.context, bounds, application: url, watch: moments.push.bind(moments) }
 
