@@ -22,6 +22,7 @@ import { addressesOf, type HostFacts, readHostFacts } from './host-facts.ts'
 import { addressIn } from './hosts-file.ts'
 import { addressOfType, listNodes, marksOf, type NodeObject, nameOf, whyNotReady } from './nodes.ts'
 import { type RecordedSettings, recordedFormat, recordedKey } from './recorded-settings.ts'
+import { withoutStragglers } from './stragglers.ts'
 
 /** A cluster that kubeadm made, seen over SSH. */
 export interface SeenCluster extends HostsCluster {
@@ -69,16 +70,12 @@ export async function lookAtCluster(lookout: Lookout): Promise<SeenCluster> {
   ])
   const configuration = parseClusterConfiguration(kubeadm['ClusterConfiguration'])
   if (configuration.etcd?.external) throw externalEtcd()
-  const answers = await Promise.all(
-    objects.map((object) => {
-      const asked = askHost(lookout, object)
-      if (!lookout.isImpatient) return asked
-      const givenUp = Promise.all([viewing, patience]).then(([view]) =>
-        isDown(object, view) ? 'SSH does not answer' : asked,
-      )
-      return Promise.race([asked, givenUp])
-    }),
-  )
+  const asked = objects.map((object) => askHost(lookout, object))
+  const down = async (): Promise<boolean[]> =>
+    viewing.then((view) => objects.map((object) => isDown(object, view)))
+  const answers = await (lookout.isImpatient
+    ? withoutStragglers(asked, down(), patience)
+    : Promise.all(asked))
   const hosts = objects.map((object, at) => ({ object, answer: answers[at] ?? '' }))
   const recorded = kubeadm[recordedKey]
   const seen = describeCluster(
