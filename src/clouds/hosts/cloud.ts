@@ -129,9 +129,11 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
   }
 
   async function connect(machineId: string): Promise<SshHost> {
-    const all = await Promise.all(
-      (await clusters()).map(async (name) => (await declared(name))?.cluster ?? []),
-    )
+    // The declaration of another cluster may be damaged, or of a newer release.
+    const readable = async (name: string) =>
+      (await declared(name).catch((error: unknown) => (inUse.has(name) ? Promise.reject(error) : undefined)))
+        ?.cluster ?? []
+    const all = await Promise.all((await clusters()).map(readable))
     const { cluster, host } = findHost(all.flat(), machineId, inUse)
     return access(cluster).hostOf(host.name, host.address)
   }
