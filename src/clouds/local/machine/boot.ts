@@ -63,7 +63,7 @@ export const kubeletTunables = [
  * nspawn mounts control groups read-only, but containerd and kubelet write to them. A plain remount leaves cgroup
  * v1's `memory` read-only, hence `bind`. Container mounts must reach kubelet, hence shared. /proc/sys stays read-only
  * except for the machine's own network, so that neither systemd nor a package changes the host's kernel. Settings
- * that this kernel does not know are skipped.
+ * that this kernel does not know are skipped. Cilium needs /sys/fs/bpf, which nspawn's own /sys lacks.
  */
 export function bootScript(network: BootNetwork): string {
   const prefixLength = network.cidr.split('/')[1] ?? '24'
@@ -72,6 +72,11 @@ export function bootScript(network: BootNetwork): string {
     .join('\n')
   return `# Written by Holdfast before each boot.
 mount --make-rshared /
+if [ "$(stat -f -c %T /sys)" = tmpfs ] && mount -o remount,rw /sys; then
+  mkdir -p /sys/fs/bpf
+  mount -o remount,bind,ro /sys
+fi || true
+mountpoint -q /sys/fs/bpf || mount -t bpf bpf /sys/fs/bpf || true
 if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
   mount -o remount,bind,rw /sys/fs/cgroup
 else
