@@ -135,11 +135,11 @@ test('every master has the patches of the first, and reads its Secrets', async (
   }
 })
 
-test('validate names a member that hangs, and clients that watch through its apiserver lose their connection', async () => {
+test('validate names a member that hangs; in the soak, watches through its apiserver are cut', async () => {
   const signal = (name: string) => sh(host('c'), `pkill -${name} -x etcd`)
   const path = '/api/v1/namespaces/kept/secrets?watch=1&timeoutSeconds=60'
   let cut = 0
-  const watches = 30
+  const watches = isSoak ? 30 : 0
   for (let count = 0; count < watches; count++) {
     call(throughB(), 'GET', path, undefined, 90_000).catch(() => cut++)
     await sleep(50)
@@ -150,10 +150,11 @@ test('validate names a member that hangs, and clients that watch through its api
   const { code, said } = await start(['validate', 'cluster', 'shop'])
 
   console.log(`validate took ${Math.round(performance.now() - began)} ms`)
-  await eventually('watches are cut', 40_000, async () => expect(cut).toBeGreaterThan(0)).finally(() =>
-    signal('CONT'),
-  )
-  expect(cut).toBeLessThan(watches)
+  if (isSoak) {
+    await eventually('watches are cut', 40_000, async () => expect(cut).toBeGreaterThan(0))
+    expect(cut).toBeLessThan(watches)
+  }
+  await signal('CONT')
   expect(code).not.toBe(0)
   expect(said).toMatch(/Every member of etcd votes.*host-c/)
 })
