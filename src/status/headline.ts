@@ -1,0 +1,134 @@
+import type { Observation } from '../drills/observation.ts'
+import { healthyVoters } from '../drills/strength.ts'
+import { mayLose } from '../quorum/majority.ts'
+import { votes } from './machines.ts'
+import type { Headline, MachineStatus } from './status.ts'
+
+export interface Situation {
+  cluster: string
+  observation: Observation
+  machines: readonly MachineStatus[]
+  /** When the control plane was first seen below full strength. */
+  weakSinceMs: number
+  /** How long a dead master or its successor may take to return. */
+  returnsWithinMs: number
+}
+
+/** How many more masters may fail before the API stops, in words, or what the cluster is waiting for. Pure. */
+export function headlineOf(situation: Situation): Headline {
+  const { cluster, observation, machines, weakSinceMs: sinceMs, returnsWithinMs } = situation
+  const masters = machines.filter(({ isMaster }) => isMaster)
+  if (observation.inventory.groups.length === 0 && machines.length === 0) return notCreated(cluster)
+  const margin = marginOf(observation)
+  const awaited = awaitedIn(observation, masters)
+  const isOverdue = observation.atMs - sinceMs > returnsWithinMs
+  const stopped = masters.filter((master) => master.stopped.length > 0)
+  const stoppedText = stopped.map(({ id, stopped }) => `${stopped.join(', ')} on ${id}`).join('; ')
+
+  if (margin === undefined) return withoutEtcd(situation, masters, stoppedText)
+  if (margin < 0) return withoutQuorum(situation, isOverdue, stoppedText)
+  if (observation.endpoint?.every(({ up }) => !up))
+    return {
+      level: 'critical',
+      text: 'The API is down: no apiserver is ready',
+      sinceMs,
+      detail: awaitedText(awaited),
+    }
+  const text = marginText(margin, masters.length)
+  if (stopped.length > 0) return { level: 'warning', text, detail: `Stopped on purpose: ${stoppedText}.` }
+  if (awaited === undefined) return { level: 'good', text, ...workersDetail(machines) }
+  return {
+    level: 'warning',
+    text: `${isOverdue ? 'Degraded' : 'Recovering'}: waiting for ${awaited}`,
+    sinceMs,
+    detail: `${text}.`,
+  }
+}
+
+export const notCreated = (cluster: string): Headline => ({
+  level: 'unknown',
+  text: 'Not created yet',
+  detail: `Run \`holdfast update cluster ${cluster} --yes\`.`,
+})
+
+const awaitedText = (awaited: string | undefined): string => `Waiting for ${awaited ?? 'an apiserver'}.`
+
+/** The API needs a quorum of etcd `main` and one apiserver. It does not need etcd `events`. */
+function marginOf({ etcd: { main }, endpoint }: Observation): number | undefined {
+  if (!main) return undefined
+  const ofEtcd = mayLose(main.members.filter(({ voter }) => voter).length, healthyVoters(main))
+  const apiservers = endpoint?.filter(({ up }) => up).length
+  return apiservers ? Math.min(ofEtcd, apiservers - 1) : ofEtcd
+}
+
+function marginText(margin: number, masters: number): string {
+  if (margin > 0) return `Can lose ${margin} more ${margin === 1 ? 'master' : 'masters'}`
+  return masters === 1 ? 'Cannot lose its only master' : 'Cannot lose another master'
+}
+
+/** The first thing that the control plane lacks. */
+function awaitedIn(
+  { inventory, etcd, etcds }: Observation,
+  masters: readonly MachineStatus[],
+): string | undefined {
+  const empty = inventory.groups.find(
+    ({ name, role, size }) =>
+      role === 'master' && masters.filter(({ group }) => group === name).length < size,
+  )
+  if (empty) return `a new machine in ${empty.name}`
+  const off = inventory.machines.find(({ role, state }) => role === 'master' && state !== 'running')
+  if (off) return `${off.id} to start`
+  for (const name of etcds) {
+    if (!etcd[name]?.leaderMachine) return `a leader of etcd ${name}`
+    const late = masters.find(({ members }) => members.some((one) => one.etcd === name && !votes(one.state)))
+    const lacksVolume =
+      inventory.volumes.length > 0 &&
+      !inventory.volumes.some((one) => one.etcd === name && one.attachedTo === late?.id)
+    if (late) return lacksVolume ? `the volume of ${late.id}` : `etcd ${name} on ${late.id}`
+    const homeless = etcd[name].members.find(({ machine }) => machine === undefined)
+    if (homeless) return `the member ${homeless.name || homeless.id} of etcd ${name}`
+  }
+  const avoided = masters.find(({ isBalanced }) => isBalanced === false)
+  return avoided && `the apiserver of ${avoided.id}`
+}
+
+/** Masters that still have their data restore the quorum by themselves, and `recover` can lose writes. */
+function withoutQuorum(
+  { cluster, weakSinceMs: sinceMs }: Situation,
+  isOverdue: boolean,
+  stopped: string,
+): Headline {
+  const common = { level: 'critical', sinceMs } as const
+  if (stopped)
+    return {
+      ...common,
+      text: 'Quorum lost: start etcd',
+      detail: `Stopped on purpose: ${stopped}. Run \`holdfast component start --name ${cluster}\`.`,
+    }
+  const advice = `\`holdfast recover ${cluster}\` shows what is left, and changes nothing without --yes.`
+  return isOverdue
+    ? { ...common, text: 'Quorum lost: run recover', detail: advice }
+    : {
+        ...common,
+        text: 'Quorum lost: waiting for masters to return',
+        detail: `If their data is gone, they will not. ${advice}`,
+      }
+}
+
+/** If an apiserver is ready, etcd works and only this computer cannot reach it. */
+function withoutEtcd(situation: Situation, masters: readonly MachineStatus[], stopped: string): Headline {
+  const { observation, weakSinceMs: sinceMs, returnsWithinMs } = situation
+  if (masters.some(({ isBalanced }) => isBalanced))
+    return { level: 'unknown', text: 'The API answers, but etcd cannot be reached from here', sinceMs }
+  const lost = withoutQuorum(situation, observation.atMs - sinceMs > returnsWithinMs, stopped)
+  return stopped
+    ? lost
+    : { ...lost, text: 'No master answers', detail: `Check this computer's way to them. ${lost.detail}` }
+}
+
+function workersDetail(machines: readonly MachineStatus[]): Pick<Headline, 'detail'> {
+  const count = machines.filter(({ level }) => level === 'warning' || level === 'critical').length
+  return count === 0
+    ? {}
+    : { detail: `${count} ${count === 1 ? 'machine needs' : 'machines need'} attention.` }
+}
