@@ -30,6 +30,7 @@ import { registerReplace } from './verbs/replace.ts'
 import { registerRestore } from './verbs/restore.ts'
 import { registerRollingUpdate } from './verbs/rolling-update.ts'
 import { registerShell } from './verbs/shell.ts'
+import { registerSupportBundle } from './verbs/support-bundle.ts'
 import { registerUi } from './verbs/ui.ts'
 import { registerUp } from './verbs/up.ts'
 import { registerUpdate } from './verbs/update.ts'
@@ -84,6 +85,7 @@ export function buildProgram(cli: Cli): Command {
     registerUi,
     registerEvents,
     registerLogs,
+    registerSupportBundle,
     registerShell,
     registerComponent,
     registerDrill,
