@@ -2,48 +2,58 @@ import type { Observation } from '../drills/observation.ts'
 import { healthyVoters } from '../drills/strength.ts'
 import { mayLose } from '../quorum/majority.ts'
 import { votes } from './machines.ts'
-import type { Headline, MachineStatus } from './status.ts'
+import type { Headline, Level, MachineStatus } from './status.ts'
 
 export interface Situation {
   cluster: string
   observation: Observation
   machines: readonly MachineStatus[]
-  /** When the control plane was first seen below full strength. */
-  weakSinceMs: number
+  /** The headline of the observation before. Its time goes on while the level stays. */
+  before: Headline | undefined
   /** How long a dead master or its successor may take to return. */
   returnsWithinMs: number
 }
 
 /** How many more masters may fail before the API stops, in words, or what the cluster is waiting for. Pure. */
 export function headlineOf(situation: Situation): Headline {
-  const { cluster, observation, machines, weakSinceMs: sinceMs, returnsWithinMs } = situation
+  const { observation, machines } = situation
   const masters = machines.filter(({ isMaster }) => isMaster)
-  if (observation.inventory.groups.length === 0 && machines.length === 0) return notCreated(cluster)
   const margin = marginOf(observation)
   const awaited = awaitedIn(observation, masters)
-  const isOverdue = observation.atMs - sinceMs > returnsWithinMs
-  const stopped = masters.filter((master) => master.stopped.length > 0)
-  const stoppedText = stopped.map(({ id, stopped }) => `${stopped.join(', ')} on ${id}`).join('; ')
+  const down = { level: 'critical', sinceMs: since(situation, 'critical') } as const
 
-  if (margin === undefined) return withoutEtcd(situation, masters, stoppedText)
-  if (margin < 0) return withoutQuorum(situation, isOverdue, stoppedText)
+  if (margin === undefined) return withoutEtcd(situation, masters)
+  if (margin < 0) return withoutQuorum(situation, masters)
+  const alarm = observation.etcd.main?.alarm
+  if (alarm) return { ...down, text: `Writes fail: etcd ${alarm === 'NOSPACE' ? 'is full' : 'is corrupt'}` }
   if (observation.endpoint?.every(({ up }) => !up))
     return {
-      level: 'critical',
+      ...down,
       text: 'The API is down: no apiserver is ready',
-      sinceMs,
-      detail: awaitedText(awaited),
+      detail: `Waiting for ${awaited ?? 'an apiserver'}.`,
     }
   const text = marginText(margin, masters.length)
-  if (stopped.length > 0) return { level: 'warning', text, detail: `Stopped on purpose: ${stoppedText}.` }
+  const stopped = stoppedOn(masters)
+  if (stopped) return { level: 'warning', text, detail: `Stopped on purpose: ${stopped}.` }
   if (awaited === undefined) return { level: 'good', text, ...workersDetail(machines) }
   return {
     level: 'warning',
-    text: `${isOverdue ? 'Degraded' : 'Recovering'}: waiting for ${awaited}`,
-    sinceMs,
+    text: `${isOverdue(situation, 'warning') ? 'Degraded' : 'Recovering'}: waiting for ${awaited}`,
+    sinceMs: since(situation, 'warning'),
     detail: `${text}.`,
   }
 }
+
+const since = ({ before, observation }: Situation, level: Level): number =>
+  (before?.level === level ? before.sinceMs : undefined) ?? observation.atMs
+
+const isOverdue = (situation: Situation, level: Level): boolean =>
+  situation.observation.atMs - since(situation, level) > situation.returnsWithinMs
+
+const stoppedOn = (masters: readonly MachineStatus[]): string =>
+  masters
+    .flatMap(({ id, stopped }) => (stopped.length > 0 ? `${stopped.join(', ')} on ${id}` : []))
+    .join('; ')
 
 export const notCreated = (cluster: string): Headline => ({
   level: 'unknown',
@@ -51,12 +61,12 @@ export const notCreated = (cluster: string): Headline => ({
   detail: `Run \`holdfast update cluster ${cluster} --yes\`.`,
 })
 
-const awaitedText = (awaited: string | undefined): string => `Waiting for ${awaited ?? 'an apiserver'}.`
-
 /** The API needs a quorum of etcd `main` and one apiserver. It does not need etcd `events`. */
 function marginOf({ etcd: { main }, endpoint }: Observation): number | undefined {
   if (!main) return undefined
-  const ofEtcd = mayLose(main.members.filter(({ voter }) => voter).length, healthyVoters(main))
+  const seen = mayLose(main.members.filter(({ voter }) => voter).length, healthyVoters(main))
+  // A leader gives up within two seconds of losing its majority. So it reaches members that this computer does not.
+  const ofEtcd = main.leaderMachine ? Math.max(0, seen) : seen
   const apiservers = endpoint?.filter(({ up }) => up).length
   return apiservers ? Math.min(ofEtcd, apiservers - 1) : ofEtcd
 }
@@ -93,12 +103,10 @@ function awaitedIn(
 }
 
 /** Masters that still have their data restore the quorum by themselves, and `recover` can lose writes. */
-function withoutQuorum(
-  { cluster, weakSinceMs: sinceMs }: Situation,
-  isOverdue: boolean,
-  stopped: string,
-): Headline {
-  const common = { level: 'critical', sinceMs } as const
+function withoutQuorum(situation: Situation, masters: readonly MachineStatus[]): Headline {
+  const { cluster } = situation
+  const common = { level: 'critical', sinceMs: since(situation, 'critical') } as const
+  const stopped = stoppedOn(masters.filter((master) => master.stopped.includes('etcd-main')))
   if (stopped)
     return {
       ...common,
@@ -106,7 +114,7 @@ function withoutQuorum(
       detail: `Stopped on purpose: ${stopped}. Run \`holdfast component start --name ${cluster}\`.`,
     }
   const advice = `\`holdfast recover ${cluster}\` shows what is left, and changes nothing without --yes.`
-  return isOverdue
+  return isOverdue(situation, 'critical')
     ? { ...common, text: 'Quorum lost: run recover', detail: advice }
     : {
         ...common,
@@ -116,14 +124,12 @@ function withoutQuorum(
 }
 
 /** If an apiserver is ready, etcd works and only this computer cannot reach it. */
-function withoutEtcd(situation: Situation, masters: readonly MachineStatus[], stopped: string): Headline {
-  const { observation, weakSinceMs: sinceMs, returnsWithinMs } = situation
+function withoutEtcd(situation: Situation, masters: readonly MachineStatus[]): Headline {
   if (masters.some(({ isBalanced }) => isBalanced))
-    return { level: 'unknown', text: 'The API answers, but etcd cannot be reached from here', sinceMs }
-  const lost = withoutQuorum(situation, observation.atMs - sinceMs > returnsWithinMs, stopped)
-  return stopped
-    ? lost
-    : { ...lost, text: 'No master answers', detail: `Check this computer's way to them. ${lost.detail}` }
+    return { level: 'unknown', text: 'The API answers, but etcd cannot be reached from here' }
+  const lost = withoutQuorum(situation, masters)
+  if (masters.some(({ stopped }) => stopped.includes('etcd-main'))) return lost
+  return { ...lost, text: 'No master answers', detail: `Check this computer's way to them. ${lost.detail}` }
 }
 
 function workersDetail(machines: readonly MachineStatus[]): Pick<Headline, 'detail'> {

@@ -28,7 +28,14 @@ export interface Summary {
   seenMs?: number | undefined
 }
 
-export type MemberState = 'leader' | 'follower' | 'learner' | 'behind' | 'cut off' | 'without a leader' | 'silent'
+export type MemberState =
+  | 'leader'
+  | 'follower'
+  | 'learner'
+  | 'behind'
+  | 'cut off'
+  | 'without a leader'
+  | 'silent'
 
 export interface MachineStatus {
   id: string

@@ -41,7 +41,7 @@ export function startJob(given: Operation, cluster: string, action: CheckedActio
   const job: Job = { title: titleOf(action), state: 'running', startedMs: Date.now(), steps: [], lines: [] }
   const cancelled = new AbortController()
   const stop = AbortSignal.any([given.stop, cancelled.signal])
-  const operation = { ...given, stop, report: (event: ProgressEvent) => note(job, event) }
+  const operation = given.another({ stop, report: (event) => note(job, event) })
   const ended = run(operation, cluster, action, job).then(
     (state) => void Object.assign(job, { state }),
     (error: unknown) => {

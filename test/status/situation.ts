@@ -16,6 +16,7 @@ export function situation({
   workers = 1,
   details = {},
   weakForMs = 0,
+  lostForMs = 0,
   atMs = Date.now(),
 } = {}) {
   const all = [...seats]
@@ -81,7 +82,7 @@ export function situation({
         cluster: 'try',
         observation,
         machines,
-        weakSinceMs: atMs - weakForMs,
+        before: { level: lostForMs ? 'critical' : 'warning', sinceMs: atMs - lostForMs - weakForMs },
         returnsWithinMs: 60_000,
       })
     },

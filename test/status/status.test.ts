@@ -14,9 +14,13 @@ test.each([
   [{ unready: 'b', weakForMs: 61_000 }, 'warning', 'Degraded: waiting for the apiserver of master-b'],
   [{ silent: 'b', details: stopped('b') }, 'warning', 'Cannot lose another master'],
   [{ unready: 'abc' }, 'critical', 'The API is down: no apiserver is ready'],
-  [{ gone: 'bc' }, 'critical', 'Quorum lost: waiting for masters to return'],
-  [{ gone: 'bc', weakForMs: 61_000 }, 'critical', 'Quorum lost: run recover'],
-  [{ silent: 'bc', weakForMs: 61_000, details: stopped('b', 'c') }, 'critical', 'Quorum lost: start etcd'],
+  [{ gone: 'bc', weakForMs: 3_600_000 }, 'critical', 'Quorum lost: waiting for masters to return'],
+  [
+    { gone: 'bc', lostForMs: 61_000, details: { 'master-a': { stopped: ['kube-scheduler'] } } },
+    'critical',
+    'Quorum lost: run recover',
+  ],
+  [{ silent: 'bc', lostForMs: 61_000, details: stopped('b', 'c') }, 'critical', 'Quorum lost: start etcd'],
   [{ silent: 'abc' }, 'critical', 'No master answers'],
 ])('the headline of %j', (options, level, text) => {
   expect(situation(options).headline).toMatchObject({ level, text })
@@ -31,6 +35,21 @@ test('etcd that only this computer cannot reach is no lost quorum', () => {
   seen.observation.etcd = {}
 
   expect(seen.headline.level).toBe('unknown')
+})
+
+test('while a leader answers, the quorum is not lost, whoever else is out of reach', () => {
+  const seen = situation({ silent: 'bc' })
+  seen.observation.etcd.main.leaderMachine = 'master-a'
+  seen.observation.endpoint[0].up = true
+
+  expect(seen.headline).toMatchObject({ level: 'warning', detail: 'Cannot lose another master.' })
+})
+
+test('a full etcd is critical, although every member answers', () => {
+  const seen = situation()
+  seen.observation.etcd.main.alarm = 'NOSPACE'
+
+  expect(seen.headline).toMatchObject({ level: 'critical', text: 'Writes fail: etcd is full' })
 })
 
 test('a silent worker is named, and leaves the margin alone', () => {

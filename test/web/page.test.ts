@@ -102,7 +102,7 @@ test('it follows changes, keeps the token out of the address, and marks what is 
   expect(page.url()).not.toContain('token')
   expect(await page.locator('button, summary, select').count()).toBe(0)
 
-  served.view = viewOf({ gone: 'bc', weakForMs: 90_000 })
+  served.view = viewOf({ gone: 'bc', lostForMs: 90_000 })
   await page.reload()
   await headline(page, /^Quorum lost: run recover/)
   await expectUsable(page, 'quorum-lost')

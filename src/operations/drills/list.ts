@@ -38,7 +38,10 @@ export async function listDrills(operation: Operation, cluster: string): Promise
 }
 
 /** Pure. */
-export function drillOffers(site: DrillContext, observation: Observation): DrillOffer[] {
+export function drillOffers(
+  site: Pick<DrillContext, 'cluster' | 'cloud'>,
+  observation: Observation,
+): DrillOffer[] {
   const refusalOf = (name: string): string | undefined => {
     const drill = drills.find((one) => one.name === name) ?? 'random'
     const unsupported = drill === 'random' ? undefined : drill.unsupported?.(site.cloud.faults)

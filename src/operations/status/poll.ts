@@ -14,7 +14,11 @@ const limitMs = 120_000
 const retryMs = 10_000
 
 /** Reads again and again until `stop`, one read at a time. */
-export function poll<T>(read: () => Promise<T>, everyMs: number, stop: AbortSignal): Poll<T> {
+export function poll<T>(
+  read: () => Promise<T>,
+  pause: number | ((last: T | undefined) => number),
+  stop: AbortSignal,
+): Poll<T> {
   let waking = new AbortController()
   const wake = (): void => waking.abort()
   const polled: Poll<T> = { known: {}, refresh: wake }
@@ -25,6 +29,7 @@ export function poll<T>(read: () => Promise<T>, everyMs: number, stop: AbortSign
         (value) => ({ value, atMs: Date.now() }),
         (error: unknown) => ({ ...polled.known, error: messageOf(error) }),
       )
+      const everyMs = typeof pause === 'number' ? pause : pause(polled.known.value)
       await sleep(polled.known.error ? Math.min(everyMs, retryMs) : everyMs, waking.signal)
     }
   }

@@ -71,7 +71,7 @@ export async function firstToExpire(operation: Operation, cluster: string): Prom
 }
 
 export async function pendingSteps(operation: Operation, cluster: string): Promise<Fact<'pending'>> {
-  const { steps } = await planCluster(operation, cluster, { errorsOnly: true })
+  const { steps } = await planCluster(operation, cluster, { errorsOnly: true, stepsOnly: true })
   return steps.map(({ where, reason }) => `${where}: ${reason}`)
 }
 

@@ -1,5 +1,6 @@
-import type { Inventory } from '../../clouds/cloud.ts'
+import type { Cloud, Inventory } from '../../clouds/cloud.ts'
 import { silent } from '../../common/events.ts'
+import type { Observation } from '../../drills/observation.ts'
 import { happeningsOf, type Sample, sampleOf } from '../../drills/timeline.ts'
 import { headlineOf, notCreated } from '../../status/headline.ts'
 import { machinesOf } from '../../status/machines.ts'
@@ -7,7 +8,8 @@ import { masterOffers } from '../../status/offers.ts'
 import type { ClusterStatus, Headline, Offer, Summary, TimelineEntry } from '../../status/status.ts'
 import { drillOffers } from '../drills/list.ts'
 import { type Operation, openDeclared } from '../operation.ts'
-import { lastingObserver, type Observed } from './observe.ts'
+import { lastingStore } from './lasting-store.ts'
+import { lastingObserver } from './observe.ts'
 import { type Poll, poll } from './poll.ts'
 import { firstToExpire, lastBackup, machineDetails, pendingSteps, recordedEntries } from './sources.ts'
 
@@ -21,8 +23,15 @@ export interface ClusterWatch {
 
 /** Pauses between reads. On slow clouds, each read costs a connection or money. */
 const paces = {
-  fast: { observation: 300, details: 1_000, events: 1_000, backup: 10_000, rarely: 120_000 },
-  slow: { observation: 2_000, details: 10_000, events: 15_000, backup: 60_000, rarely: 600_000 },
+  fast: { observation: 300, store: 0, details: 1_000, events: 1_000, backup: 10_000, rarely: 120_000 },
+  slow: {
+    observation: 2_000,
+    store: 15_000,
+    details: 30_000,
+    events: 15_000,
+    backup: 60_000,
+    rarely: 600_000,
+  },
 }
 const mostEntries = 200
 
@@ -32,9 +41,10 @@ const mostEntries = 200
  * @throws HoldfastError `cluster-not-found`
  */
 export async function watchCluster(given: Operation, cluster: string): Promise<ClusterWatch> {
-  const operation = { ...given, report: silent }
+  const pace = paces[(await openDeclared(given, cluster)).cloud.limits.isSlow ? 'slow' : 'fast']
+  const store = lastingStore(given.store, pace.store)
+  const operation = given.another({ store, report: silent, stop: given.stop })
   const { cloud, declaration } = await openDeclared(operation, cluster)
-  const pace = paces[cloud.limits.isSlow ? 'slow' : 'fast']
   const every = <T>(ms: number, read: (operation: Operation, cluster: string) => Promise<T>): Poll<T> =>
     poll(() => read(operation, cluster), ms, operation.stop)
   const startSlowSources = () => ({
@@ -47,7 +57,7 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
   const seen: TimelineEntry[] = []
   const levels: ClusterStatus['levels'] = []
   let last: Sample | undefined
-  let weakSinceMs: number | undefined
+  let before: Headline | undefined
   let declared = declaration
 
   const details = every(pace.details, async () => {
@@ -56,34 +66,32 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
     declared = now
     return machineDetails(operation, cluster)
   })
-  const observe = lastingObserver(operation, cluster)
+  const observe = lastingObserver(operation, cloud, cluster)
   const observed = every(pace.observation, async () => {
     const now = await observe()
     if (now) remember(now)
     return now
   })
 
-  function headlineFor({ observation }: Observed): Headline {
+  function headlineFor(observation: Observation): Headline {
     return headlineOf({
       cluster,
       observation,
       machines: machinesOf(observation, details.known.value ?? {}),
-      weakSinceMs: weakSinceMs ?? observation.atMs,
+      before,
       returnsWithinMs: cloud.limits.returnsWithinMs,
     })
   }
 
-  function remember(now: Observed): void {
-    // The observer's own clock stands still while this computer sleeps.
-    now.observation.atMs = Date.now()
-    const sample = sampleOf(now.observation)
+  function remember(now: Observation): void {
+    const sample = sampleOf(now)
     const news = last ? happeningsOf([last, sample]) : []
     if (last && last.machines.join() !== sample.machines.join()) slow?.pending.refresh()
     if (news.length > 0) details.refresh()
     last = sample
     seen.push(...news.map(({ atMs, text }) => ({ atMs, by: 'observed', text })))
-    const { level, sinceMs } = headlineFor(now)
-    weakSinceMs = sinceMs
+    before = headlineFor(now)
+    const { level } = before
     if (level !== levels.at(-1)?.level) levels.push({ atMs: sample.atMs, level })
     for (const list of [seen, levels]) list.splice(0, list.length - mostEntries)
   }
@@ -91,7 +99,7 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
   function summary(): Summary {
     const { value, atMs: seenMs, error } = observed.known
     const { cloud: kind, kubernetesVersion } = declared.cluster.spec
-    const inventory = value?.observation.inventory
+    const inventory = value?.inventory
     const known = value ? headlineFor(value) : value === null ? notCreated(cluster) : looking
     return {
       ...{ name: cluster, cloud: kind, kubernetesVersion, seenMs },
@@ -104,9 +112,9 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
   function status(): ClusterStatus {
     slow ??= startSlowSources()
     const { value } = observed.known
-    const machines = value ? machinesOf(value.observation, details.known.value ?? {}) : []
+    const machines = value ? machinesOf(value, details.known.value ?? {}) : []
     const { events, backup, certificates, pending } = slow
-    const groups = value?.observation.inventory.groups ?? []
+    const groups = value?.inventory.groups ?? []
     return {
       ...summary(),
       zones: [
@@ -121,9 +129,16 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
         .sort((a, b) => a.atMs - b.atMs)
         .slice(-mostEntries)
         .reverse(),
-      troubles: [...new Set([details.known.error, events.known.error].filter((one) => one !== undefined))],
+      troubles: [
+        ...new Set(
+          [store.trouble(), details.known.error, events.known.error].filter((one) => one !== undefined),
+        ),
+      ],
       offers: value
-        ? [...clusterOffers(value), ...masterOffers(value.observation, machines, cloud.masterComponents)]
+        ? [
+            ...clusterOffers({ cluster, cloud }, value),
+            ...masterOffers(value, machines, cloud.masterComponents),
+          ]
         : [],
     }
   }
@@ -144,7 +159,7 @@ const countOf = (inventory: Inventory | undefined, role: 'master' | 'node'): Sum
   wanted: (inventory?.groups ?? []).reduce((sum, one) => sum + (one.role === role ? one.size : 0), 0),
 })
 
-function clusterOffers({ site, observation }: Observed): Offer[] {
+function clusterOffers(site: { cluster: string; cloud: Cloud }, observation: Observation): Offer[] {
   const consent = site.cloud.faults.needsConsent
     ? ' This is not a local cluster: its clients and pods may notice.'
     : ''

@@ -9,6 +9,7 @@ import { asStep, silent } from '../../common/events.ts'
 import { within } from '../../common/time-limit.ts'
 import { version } from '../../common/version.ts'
 import type { KubeObject } from '../../controlplane/api.ts'
+import { readInputs } from '../../settings/record.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { listCertificates } from '../certs/certificates.ts'
 import { listMachines } from '../cluster/lists.ts'
@@ -19,7 +20,6 @@ import { listEvents } from '../events/events.ts'
 import { pods, units } from '../machines/log-sources.ts'
 import { journalCommand, podLogScript } from '../machines/logs.ts'
 import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
-import { readInputs } from '../settings/records.ts'
 import { redactor, withoutFreeTexts } from './redact.ts'
 
 export interface SupportBundle {
@@ -85,7 +85,7 @@ export async function writeSupportBundle(
         (error: unknown) => void missing.push(redact(`${folder}: ${messageOf(error)}`)),
       )
       if (!isThere)
-        return collect(`${folder}/console.log`, async () => (await cloud.console(machine.id)) ?? '')
+        return collect(`${folder}/boot.log`, async () => (await cloud.console(machine.id)) ?? '')
       for (const [name, words] of Object.entries(logCommands(cloud, machine, lines)))
         await collect(`${folder}/${name}`, () => run(words))
       return undefined

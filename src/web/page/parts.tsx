@@ -4,7 +4,7 @@ import type { Headline, Known, Level } from '../../status/status.ts'
 /** Small parts that several views share. */
 
 /** Even slow clouds are observed more often. */
-export const oldMs = 10_000
+export const oldMs = 15_000
 
 export function duration(ms: number): string {
   const seconds = Math.max(0, Math.round(ms / 1000))
@@ -15,7 +15,11 @@ export function duration(ms: number): string {
 
 /** How long it has been so. */
 export const lasting = ({ level, sinceMs }: Headline, nowMs: number): string =>
-  sinceMs === undefined ? '' : level === 'warning' ? `, ${duration(nowMs - sinceMs)}` : ` (${duration(nowMs - sinceMs)})`
+  sinceMs === undefined
+    ? ''
+    : level === 'warning'
+      ? `, ${duration(nowMs - sinceMs)}`
+      : ` (${duration(nowMs - sinceMs)})`
 
 /** Each level has a shape as well as a colour. The text beside it says the same. */
 const marks: Record<Level, string> = { good: '✓', warning: '!', critical: '✕', unknown: '?' }
