@@ -81,11 +81,11 @@ function awaitedIn(
   { inventory, etcd, etcds }: Observation,
   masters: readonly MachineStatus[],
 ): string | undefined {
-  const empty = inventory.groups.find(
-    ({ name, role, size }) =>
-      role === 'master' && masters.filter(({ group }) => group === name).length < size,
-  )
-  if (empty) return `a new machine in ${empty.name}`
+  const groups = inventory.groups.filter(({ role }) => role === 'master')
+  // The groups of existing hosts have other names than their machines say, but are always complete.
+  const isShort = masters.length < groups.reduce((sum, { size }) => sum + size, 0)
+  const empty = groups.find(({ name, size }) => masters.filter(({ group }) => group === name).length < size)
+  if (isShort && empty) return `a new machine in ${empty.name}`
   const off = inventory.machines.find(({ role, state }) => role === 'master' && state !== 'running')
   if (off) return `${off.id} to start`
   for (const name of etcds) {

@@ -94,10 +94,9 @@ test.runIf(isSoak)('it refuses what would cost the quorum, and works while the A
   await expectUsable(page, 'api-down')
   const late = startHoldfast(['ui', clusterName, '--read-only'], timeout)
   try {
-    await headline(
-      await open(String((await once(late.child.stdout, 'data'))[0]).trim()),
-      /^Quorum lost: start etcd/,
-    )
+    const tab = await open(String((await once(late.child.stdout, 'data'))[0]).trim())
+    await headline(tab, /^Quorum lost: start etcd/)
+    await tab.close()
   } finally {
     late.child.kill('SIGINT')
   }

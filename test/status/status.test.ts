@@ -52,6 +52,13 @@ test('a full etcd is critical, although every member answers', () => {
   expect(seen.headline).toMatchObject({ level: 'critical', text: 'Writes fail: etcd is full' })
 })
 
+test('existing hosts are complete, whatever their groups are called', () => {
+  const seen = situation()
+  for (const group of seen.observation.inventory.groups) group.name += '-hosts'
+
+  expect(seen.headline.level).toBe('good')
+})
+
 test('a silent worker is named, and leaves the margin alone', () => {
   const seen = situation()
   seen.observation.leases['nodes-0'] -= 60_000
