@@ -92,7 +92,12 @@ async function drill(operation: Operation, cluster: string, name: string, job: J
       phase === 'done' ? job.drill?.cells : stripOf(records, [], nowMs(), strip.cells, strip.cellMs).cells
     job.drill = { phase, sent, failed, longestGapMs, cells: (cells ?? []).map((cell) => cell ?? null) }
   }
-  const report = await runDrill(operation, cluster, { name }, { watch, report: operation.report })
+  const report = await runDrill(
+    operation,
+    cluster,
+    { name, isPatient: true },
+    { watch, report: operation.report },
+  )
   const grade = gradeOf(report)
   job.lines.push(gradeWords[grade], ...report.judgement.reasons)
   job.facts = factsOf(report)

@@ -5,6 +5,7 @@ import { askJson, mustRun, startHoldfast } from './support/holdfast.ts'
 import { follower, leads, machinesOf } from './support/machines.ts'
 import { clusterName, isSoak } from './support/place.ts'
 import { mustBeWell, sharedCluster } from './support/state.ts'
+import { eventually } from './support/wait.ts'
 
 const open = useBrowser()
 let ui: ReturnType<typeof startHoldfast>
@@ -42,7 +43,12 @@ test('the page shows the cluster, and a drill from its start to its verdict', as
   await expectUsable(page, 'whole')
 
   await page.getByRole('combobox').selectOption(isSoak ? 'kill-master' : 'kill-apiserver')
-  await page.getByRole('button', { name: 'Run drill' }).click()
+  // On a busy host, the button may be refused for a moment just when it is pressed.
+  await eventually('the page asks', timeout, async () => {
+    if (!(await page.getByRole('dialog').isVisible()))
+      await page.getByRole('button', { name: 'Run drill' }).click()
+    await page.getByRole('dialog').waitFor({ timeout: 5_000 })
+  })
   await page.getByRole('dialog').getByRole('button', { name: /^Run/ }).click()
 
   await page.getByText(/^[1-9]\d* writes, \d+ failed/).waitFor()

@@ -16,7 +16,11 @@ export function useBrowser() {
   })
   afterAll(() => browser?.close())
   return async (url: string, { allowsErrors = false, ...options } = {}) => {
-    const context = await browser.newContext({ viewport: { width: 1200, height: 800 }, ...options })
+    const context = await browser.newContext({
+      viewport: { width: 1200, height: 800 },
+      reducedMotion: 'reduce',
+      ...options,
+    })
     const page = await context.newPage()
     page.setDefaultTimeout(60_000)
     const errors: string[] = []

@@ -10,6 +10,7 @@ import { controlPlaneOf } from '../control-plane.ts'
 import type { Operation } from '../operation.ts'
 import { poll } from './poll.ts'
 
+const apiTimeoutMs = 3_000
 /** Keys are rotated, and a cluster may be created again. */
 const renewMs = { well: 10 * 60_000, silent: 30_000 }
 /** On existing hosts, each look at the machines runs a command on every one. */
@@ -45,7 +46,8 @@ export function lastingObserver(
     const atMs = Date.now()
     const masters = inventory.machines.filter(({ role, state }) => role === 'master' && state === 'running')
     own.forgetOthers(masters)
-    const ask = async (master: Machine, path: string) => (await own.api(master)).rawGet(path, { timeoutMs })
+    const ask = async (master: Machine, path: string) =>
+      (await own.api(master)).rawGet(path, { timeoutMs: apiTimeoutMs })
     const whoIsReady = () =>
       Promise.all(
         masters.map(async (one) => ({
@@ -56,8 +58,9 @@ export function lastingObserver(
           ),
         })),
       )
+    // A load balancer that finds no apiserver in time still uses those that are only slow.
     const balanced = cloud.endpointTargets(cluster).then(
-      (targets) => targets ?? whoIsReady(),
+      (targets) => (targets?.some(({ up }) => up) ? targets : whoIsReady()),
       () => undefined,
     )
     const [etcd, endpoint, leases] = await Promise.all([
