@@ -27,16 +27,19 @@ const backupSlackSeconds = 15 * 60
 function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
   const own = `cluster="${name}"`
   const etcd = `${own},job=~"etcd-main|etcd-events"`
-  const weak = `max by (etcd) (holdfast_etcd_healthy_voters{${own}}) < max by (etcd) (holdfast_etcd_voters{${own}} + holdfast_etcd_learners{${own}})`
-  const unready = `count(holdfast_apiserver_ready{${own}} == 1) < max(holdfast_etcd_voters{${own}})`
-  const degraded = `count((${weak}) or (${unready}))`
+  // A job is also down if Prometheus cannot reach the agents.
+  const whileScraped = `and on () max(up{${own},job="holdfast"}) == 1`
+  const members = `max by (etcd) (holdfast_etcd_voters{${own}} + holdfast_etcd_learners{${own}})`
+  const lacking = `max(${members} - max by (etcd) (holdfast_etcd_healthy_voters{${own}}))`
+  const unready = `count(holdfast_apiserver_ready{${own}} == 0)`
+  const stopped = `(count(holdfast_stopped_components{${own},serving="true"} > 0) or vector(0))`
   const backupSeconds = (2 * backupIntervalMs) / 1000 + backupSlackSeconds
   const backup = `max(max_over_time(holdfast_backup_timestamp_seconds{${own},etcd="main"}[${backupSeconds}s]))`
   return [
     {
       alert: 'HoldfastQuorumLost',
       severity: 'critical',
-      expr: `max(holdfast_etcd_margin{${own},etcd="main"}) < 0 or max(up{${own},job="etcd-main"}) == 0`,
+      expr: `max(holdfast_etcd_margin{${own},etcd="main"}) < 0 or max(up{${own},job="etcd-main"}) == 0 ${whileScraped}`,
       for: '1m',
       summary: 'etcd has no quorum, so the API takes no writes.',
       section: 'the-api-does-not-answer',
@@ -58,9 +61,17 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
       section: 'prometheus-reaches-no-master',
     },
     {
+      alert: 'HoldfastMasterNotScraped',
+      severity: 'warning',
+      expr: `up{${own},job="holdfast"} == 0 ${whileScraped}`,
+      for: '15m',
+      summary: 'Prometheus does not reach {{ $labels.instance }}.',
+      section: 'prometheus-reaches-no-master',
+    },
+    {
       alert: 'HoldfastMasterDown',
       severity: 'info',
-      expr: degraded,
+      expr: `${lacking} > 0 or ${unready}`,
       for: '0s',
       summary: 'A master does not serve.',
       section: 'a-master-is-down',
@@ -68,15 +79,15 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
     {
       alert: 'HoldfastMasterStaysDown',
       severity: 'critical',
-      expr: `${degraded} unless max(holdfast_stopped_components{${own}}) > 0`,
+      expr: `${lacking} > ${stopped} or ${unready} > ${stopped}`,
       for: '15m',
-      summary: 'A master has not served for 15 minutes, and nothing was stopped on purpose.',
+      summary: 'A master has not served for 15 minutes, although it was not stopped on purpose.',
       section: 'a-master-is-down',
     },
     {
       alert: 'HoldfastComponentStopped',
       severity: 'warning',
-      expr: `holdfast_stopped_components{${own}} > 0`,
+      expr: `sum by (instance) (holdfast_stopped_components{${own}}) > 0`,
       for: '1h',
       summary: 'A component on {{ $labels.instance }} has been stopped for an hour.',
       section: 'a-master-is-down',
@@ -84,7 +95,7 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
     {
       alert: 'HoldfastControllerDown',
       severity: 'critical',
-      expr: `max by (job) (up{${own},job=~"kube-controller-manager|kube-scheduler"}) == 0`,
+      expr: `max by (job) (up{${own},job=~"kube-controller-manager|kube-scheduler"}) == 0 ${whileScraped}`,
       for: '10m',
       summary: '{{ $labels.job }} answers on no master.',
       section: 'a-machine-runs-but-does-not-work',

@@ -15,13 +15,15 @@ export interface ScrapedCluster {
   /** The URL of the API. */
   server: string
   etcds: readonly EtcdName[]
+  /** If given, the configuration lists them, and does not ask the API. */
+  masters?: readonly { id: string; address: string }[] | undefined
 }
 
 /**
  * Prometheus finds the masters through the API, because their addresses change. It keeps the last ones while the API is
  * down. Pure.
  */
-export function prometheusConfig({ name, server, etcds }: ScrapedCluster): object {
+export function prometheusConfig({ name, server, etcds, masters }: ScrapedCluster): object {
   const tls_config = {
     ca_file: fileNames.ca,
     cert_file: fileNames.certificate,
@@ -29,7 +31,20 @@ export function prometheusConfig({ name, server, etcds }: ScrapedCluster): objec
     // Agents show the apiserver's certificate, which has this name on every master.
     server_name: 'kubernetes',
   }
-  const masters = { role: 'node', label: 'node-role.kubernetes.io/control-plane' }
+  const selectors = [{ role: 'node', label: 'node-role.kubernetes.io/control-plane' }]
+  const discovery = masters
+    ? {
+        static_configs: masters.map(({ id, address }) => ({
+          targets: [`${address}:${ports.metrics}`],
+          labels: { instance: id },
+        })),
+      }
+    : { kubernetes_sd_configs: [{ role: 'node', api_server: server, tls_config, selectors }] }
+  const toAgent = {
+    source_labels: ['__meta_kubernetes_node_address_InternalIP'],
+    target_label: '__address__',
+    replacement: `$1:${ports.metrics}`,
+  }
   const scraped = jobs.filter((job) => job !== 'etcd-events' || etcds.includes('events'))
   return {
     global: { scrape_interval: '15s', evaluation_interval: '15s' },
@@ -39,13 +54,9 @@ export function prometheusConfig({ name, server, etcds }: ScrapedCluster): objec
       scheme: 'https',
       metrics_path: `/metrics/${job}`,
       tls_config,
-      kubernetes_sd_configs: [{ role: 'node', api_server: server, tls_config, selectors: [masters] }],
+      ...discovery,
       relabel_configs: [
-        {
-          source_labels: ['__meta_kubernetes_node_address_InternalIP'],
-          target_label: '__address__',
-          replacement: `$1:${ports.metrics}`,
-        },
+        ...(masters ? [] : [toAgent]),
         { target_label: 'job', replacement: job },
         { target_label: 'cluster', replacement: name },
       ],

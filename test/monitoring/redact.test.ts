@@ -1,11 +1,20 @@
 import { expect, test } from 'vitest'
 import { redactor, withoutFreeTexts } from '../../src/operations/support/redact.ts'
 
-const redact = redactor(['hunter-two\n', 'c0ffee-c0ffee-42,robot,1\n'])
+const redact = redactor([
+  'hunter-two\n',
+  'c0ffee-c0ffee-42,robot,1\n',
+  'Xk29fq&Lm83zPw',
+  'db:\n  password: "horsebattery"\n',
+  '-----BEGIN EC PRIVATE KEY-----\nAAAAAAAA',
+])
 
 test.each([
   ['login with hunter-two failed', 'hunter-two'],
   [`auth ${btoa('hunter-two\n')}`, btoa('hunter-two\n').slice(0, 10)],
+  ['password=Xk29fq&Lm83zPw', 'Lm83zPw'],
+  ['tried horsebattery', 'horsebattery'],
+  ['API_KEY=sesame1 DB_SECRET=sesame1', 'sesame1'],
   ['unknown c0ffee-c0ffee-42', 'c0ffee'],
   ['kubeadm join abcdef.0123456789abcdef', '0123456789abcdef'],
   ['proxy http://me:sesame@proxy:3128', 'sesame'],

@@ -59,9 +59,7 @@ export function ownMetrics(
       isApiserverReady().then((isReady) => [['holdfast_apiserver_ready', Number(isReady)]]),
       ofBackups(),
       ofCertificates(),
-      readdir(stoppedFolder)
-        .catch(() => [])
-        .then((names) => [['holdfast_stopped_components', names.filter(isComponent).length]]),
+      ofStopped(),
     ]
     return [
       ...(await Promise.all(parts.map((part) => within(partLimitMs, part).catch(() => [])))).flat(),
@@ -91,6 +89,15 @@ async function ofEtcd(etcd: EtcdName, url: string): Promise<Sample[]> {
     ['holdfast_etcd_healthy_voters', healthy, { etcd }],
     ['holdfast_etcd_learners', members.length - voters.length, { etcd }],
     ['holdfast_etcd_margin', mayLose(voters.length, healthy), { etcd }],
+  ]
+}
+
+async function ofStopped(): Promise<Sample[]> {
+  const names = (await readdir(stoppedFolder).catch(() => [])).filter(isComponent)
+  const serving = names.filter((name) => /^(etcd-|kube-apiserver)/.test(name)).length
+  return [
+    ['holdfast_stopped_components', serving, { serving: 'true' }],
+    ['holdfast_stopped_components', names.length - serving, { serving: 'false' }],
   ]
 }
 

@@ -55,7 +55,7 @@ export async function serveMetrics(source: MetricsSource): Promise<never> {
 }
 
 function metricsServer(source: MetricsSource): Server {
-  const own = ownMetrics(source, () =>
+  const own = ownMetrics(source, async () =>
     askOnLoopback(source.apiserverPort(), readinessPath, {}, 3_000).then(
       (answer) => answer.resume().statusCode === 200,
       () => false,

@@ -17,6 +17,7 @@ interface MonitoringOptions extends CommonOptions {
   folder?: string
   runbookUrl?: string
   validFor: number
+  static?: boolean
   force?: boolean
 }
 
@@ -77,18 +78,19 @@ function registerMonitoring(parent: Command, cli: Cli): void {
         .argParser(durationMs)
         .default(yearMs, '8760h'),
     )
+    .option('--static', 'list the present masters, instead of finding them through the API')
     .option('--force', 'replace files of the same names')
     .addHelpText('after', examples)
   withCommonOptions(monitoring).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<MonitoringOptions>(self)
-    const { validFor: lastsMs, runbookUrl, force } = options
+    const { validFor: lastsMs, runbookUrl, force, static: isStatic } = options
     const name = await cli.clusterName(argument, options)
     const folder = resolve(cli.io.cwd, options.folder ?? `${name}-monitoring`)
     const { exportMonitoring } = await import('../../operations/access/export-monitoring.ts')
     const isNew = !existsSync(folder)
     const files = await cli.operate(options, (operation) =>
       needsRunningCluster(operation, name, () =>
-        exportMonitoring(operation, name, { folder, lastsMs, runbookUrl, force }),
+        exportMonitoring(operation, name, { folder, lastsMs, runbookUrl, force, isStatic }),
       ),
     )
     const { caller } = cli.io

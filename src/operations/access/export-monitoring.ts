@@ -9,9 +9,8 @@ import { monitoringGroup } from '../../monitoring/names.ts'
 import { fileNames, prometheusConfig } from '../../monitoring/scrape.ts'
 import { backupIntervalMs } from '../../spec/backups.ts'
 import { folderFault, makeFolder } from '../../system/files.ts'
-import { readDeclared } from '../base/declared.ts'
 import { openControlPlane } from '../control-plane.ts'
-import type { Operation } from '../operation.ts'
+import { type Operation, openDeclared } from '../operation.ts'
 import { withAdminApi } from './admin-entry.ts'
 
 export interface MonitoringOptions {
@@ -19,6 +18,8 @@ export interface MonitoringOptions {
   lastsMs: number
   /** Default: the file in this installation. */
   runbookUrl?: string | undefined
+  /** Lists the present masters, for a Prometheus that cannot ask Kubernetes. */
+  isStatic?: boolean | undefined
   /** Replaces files of the same names. */
   force?: boolean | undefined
 }
@@ -48,15 +49,18 @@ const yaml = (value: object): string => stringify(value, { aliasDuplicateObjects
 export async function exportMonitoring(
   operation: Operation,
   name: string,
-  { folder, lastsMs, force, runbookUrl = ownRunbook }: MonitoringOptions,
+  { folder, lastsMs, force, isStatic, runbookUrl = ownRunbook }: MonitoringOptions,
 ): Promise<string[]> {
-  const { declaration } = await readDeclared(operation.store, name)
+  const { declaration, cloud } = await openDeclared(operation, name)
+  const masters = isStatic
+    ? (await cloud.observe(name)).machines.filter(({ role }) => role === 'master')
+    : undefined
   const controlPlane = await openControlPlane(operation, declaration)
   const { server, lastingServer, caPem } = await controlPlane.administrator()
   const { certPem, keyPem } = await controlPlane.issueCertificate(monitoringGroup, lastsMs, 'prometheus')
   const files = {
     'prometheus.yml': yaml(
-      prometheusConfig({ name, server: lastingServer ?? server, etcds: controlPlane.etcdNames }),
+      prometheusConfig({ name, server: lastingServer ?? server, etcds: controlPlane.etcdNames, masters }),
     ),
     [fileNames.rules]: yaml(
       alertRules({ name, runbookUrl, backupIntervalMs: backupIntervalMs(declaration.cluster.spec) }),
@@ -84,14 +88,15 @@ export async function exportMonitoring(
       'Add --force to replace them, or name another --folder.',
     )
 
-  await withAdminApi(operation, name, async (api) => {
-    for (const [plural, right] of Object.entries(rights))
-      await api.patch(
-        `/apis/${rbac}/v1/${plural}/${monitoringGroup}`,
-        { apiVersion: `${rbac}/v1`, metadata, ...right },
-        { type: 'apply' },
-      )
-  })
+  if (!isStatic)
+    await withAdminApi(operation, name, async (api) => {
+      for (const [plural, right] of Object.entries(rights))
+        await api.patch(
+          `/apis/${rbac}/v1/${plural}/${monitoringGroup}`,
+          { apiVersion: `${rbac}/v1`, metadata, ...right },
+          { type: 'apply' },
+        )
+    })
   try {
     makeFolder(folder, 0o755)
     for (const [file, text] of Object.entries(files))

@@ -34,7 +34,7 @@ const limitMs = 60_000
 const machinesAtOnce = 4
 
 /**
- * Collects what helps to explain a fault. It changes nothing, and goes on without whatever is down. It never reads keys,
+ * Collects what helps to explain a fault. It changes nothing, and goes on without whatever is down. It never writes keys,
  * Secrets, ConfigMaps or the specs of pods.
  */
 export async function writeSupportBundle(
@@ -84,8 +84,7 @@ export async function writeSupportBundle(
         () => true,
         (error: unknown) => void missing.push(redact(`${folder}: ${messageOf(error)}`)),
       )
-      if (!isThere)
-        return collect(`${folder}/boot.log`, async () => (await cloud.console(machine.id)) ?? '')
+      if (!isThere) return collect(`${folder}/boot.log`, async () => (await cloud.console(machine.id)) ?? '')
       for (const [name, words] of Object.entries(logCommands(cloud, machine, lines)))
         await collect(`${folder}/${name}`, () => run(words))
       return undefined

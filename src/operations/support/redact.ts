@@ -6,7 +6,7 @@ const shortestSecret = 6
 
 /** What looks like a secret in any text. The first group stays. */
 const shapes = [
-  /()-----BEGIN [A-Z ]*PRIVATE KEY-----[\s\S]*?(?:-----END [A-Z ]*PRIVATE KEY-----|$)/g,
+  /()-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[\s\S]{0,8000}?-----END [A-Z ]*PRIVATE KEY-----|[\s\S]{0,4000})/g,
   // A kubeconfig has keys in Base64.
   /()LS0tLS1CRUdJTi[\w+/=]+/g,
   /()AGE-SECRET-KEY-\w+/g,
@@ -15,7 +15,7 @@ const shapes = [
   /(\b[a-z0-9]{6}\.)[a-z0-9]{16}\b/g,
   /(\w:\/\/)[^\s/@]+(?=@)/g,
   /(\b(?:Bearer|Basic) )[\w.+/=~-]{12,}/g,
-  /(\b[\w-]*(?:password|passwd|secret[_-]?(?:access[_-]?)?key|client[_-]?secret|token|signature|credential)\\?"?(?:=|: ?)\\?"?)[^\s"\\&,]{6,}/gi,
+  /((?:password|passwd|(?:secret|access|api)[_-]?key|[_-]secret|token|signature|credential)\\?"?(?:=|: ?)\\?"?)[^\s"\\&,]{6,}/gi,
 ]
 
 /**
@@ -27,14 +27,26 @@ export function redactor(known: readonly string[]): (text: string) => string {
     const lines = text.split('\n').map((line) => line.trim())
     // Words of plain letters are mostly the names of fields.
     const words = text.split(/[\s,:="']+/).filter((word) => word.length >= 12 && /\d/.test(word))
-    return [text.trim(), Buffer.from(text).toString('base64').replace(/=+$/, ''), ...lines, ...words]
+    const values = lines.flatMap(
+      (line) => /(?:password|secret|token|key)\w*"?\s*[:=]\s*["']?([^"']+)/i.exec(line)?.[1] ?? [],
+    )
+    return [
+      ...values,
+      text.trim(),
+      Buffer.from(text).toString('base64').replace(/=+$/, ''),
+      ...lines,
+      ...words,
+    ]
   })
   const secrets = [...new Set(parts)]
     .filter(({ length }) => length >= shortestSecret)
+    // The shapes need the first and last lines of keys.
+    .filter((part) => !/^-----.*-----$/.test(part))
     .sort((a, b) => b.length - a.length)
   return (text) => {
-    const plain = shapes.reduce((left, shape) => left.replaceAll(shape, `$1${removed}`), text)
-    return secrets.reduce((left, secret) => left.replaceAll(secret, removed), plain)
+    // First, because a shape may match only a part of one.
+    const plain = secrets.reduce((left, secret) => left.replaceAll(secret, removed), text)
+    return shapes.reduce((left, shape) => left.replaceAll(shape, `$1${removed}`), plain)
   }
 }
 

@@ -16,3 +16,12 @@ export async function prometheusProgram(name: 'prometheus' | 'promtool'): Promis
     await execa('dpkg-deb', ['--extract', file, 'root'], { cwd })
   return program
 }
+
+/** Unlike Debian's, it can ask Kubernetes for its targets. */
+export async function condaPrometheus(): Promise<string> {
+  const folder = join(resolveHome().cache, 'tests', 'prometheus-conda')
+  const program = join(folder, 'bin/prometheus')
+  if (!existsSync(program))
+    await execa('micromamba', ['create', '-y', '-p', folder, '-c', 'conda-forge', 'prometheus=2.34.0'])
+  return program
+}

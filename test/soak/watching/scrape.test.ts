@@ -9,12 +9,13 @@ import { inside, machinesOf } from '../../e2e/support/machines.ts'
 import { base, clusterName } from '../../e2e/support/place.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
 import { eventually } from '../../e2e/support/wait.ts'
-import { prometheusProgram } from './prometheus.ts'
+import { condaPrometheus, prometheusProgram } from './prometheus.ts'
 
 const folder = join(base, 'monitoring')
 const read = (name: string) => readFileSync(join(folder, name), 'utf8')
-const address = '127.0.0.1:19090'
-let prometheus: ReturnType<typeof execa>
+/** Debian's gets a list of the masters. The other one finds them. */
+const [listing, address] = ['127.0.0.1:19091', '127.0.0.1:19090']
+const servers: ReturnType<typeof execa>[] = []
 const agentsKb = async () =>
   Promise.all(
     (await machinesOf('master')).map((master) =>
@@ -25,24 +26,32 @@ const agentsKb = async () =>
     ),
   )
 
+async function start(program: string, at: string, own: string, ...words: string[]) {
+  await mustRun(['export', 'monitoring', clusterName, '--folder', own, ...words])
+  // Only faster than exported.
+  writeFileSync(
+    join(own, 'fast.yml'),
+    readFileSync(join(own, 'prometheus.yml'), 'utf8').replaceAll('15s', '5s'),
+  )
+  const flags = [
+    `--config.file=${own}/fast.yml`,
+    `--storage.tsdb.path=${own}/data`,
+    `--web.listen-address=${at}`,
+    '--log.level=error',
+  ]
+  servers.push(execa(program, flags, { reject: false, timeout: 30 * 60_000, stderr: 'inherit' }))
+}
+
 beforeAll(async () => {
   await sharedCluster()
   await mustRun(['etcd', 'backup', 'now', clusterName])
-  await mustRun(['export', 'monitoring', clusterName, '--folder', folder])
   console.log(`before the first scrape, agents use ${await agentsKb()} kB`)
-  // Only faster than exported.
-  writeFileSync(join(folder, 'fast.yml'), read('prometheus.yml').replaceAll('15s', '5s'))
-  const flags = [
-    `--config.file=${folder}/fast.yml`,
-    `--storage.tsdb.path=${folder}/data`,
-    `--web.listen-address=${address}`,
-  ]
-  prometheus = execa(await prometheusProgram('prometheus'), flags, { reject: false, timeout: 30 * 60_000 })
+  await start(await condaPrometheus(), address, folder)
 })
 
 afterAll(async () => {
-  prometheus.kill()
-  await prometheus
+  for (const server of servers) server.kill()
+  await Promise.all(servers)
 })
 
 async function query(expr: string) {
@@ -55,8 +64,8 @@ async function query(expr: string) {
 
 const firing = async () => (await query('ALERTS{alertstate="firing"}')).map(({ metric }) => metric.alertname)
 
-async function allAreScraped() {
-  const { data } = await (await fetch(`http://${address}/api/v1/targets?state=active`)).json()
+async function allAreScraped(at = address) {
+  const { data } = await (await fetch(`http://${at}/api/v1/targets?state=active`)).json()
   const masters = (await machinesOf('master')).map(({ id }) => id)
   const jobs = ['holdfast', 'etcd-main', 'etcd-events', 'kube-controller-manager', 'kube-scheduler']
   expect(
@@ -67,7 +76,7 @@ async function allAreScraped() {
 }
 
 test('Prometheus finds every master and scrapes all five jobs; no alert is pending', async () => {
-  await eventually('all are scraped', 90_000, allAreScraped)
+  await eventually('all are scraped', 90_000, () => allAreScraped())
 
   await eventually('all is well', 60_000, async () => expect(await query('ALERTS')).toEqual([]))
   expect((await query('holdfast_etcd_margin')).map(({ value }) => value[1])).toEqual(Array(6).fill('1'))
@@ -114,7 +123,13 @@ test('a drill makes an alert fire and end, and the new master is scraped', async
     eventually('it fires', 120_000, async () => expect(await firing()).toEqual(['HoldfastMasterDown'])),
   ])
 
-  await eventually('all are scraped', 120_000, allAreScraped)
+  await eventually('all are scraped', 120_000, () => allAreScraped())
   await eventually('it ends', 60_000, async () => expect(await firing()).toEqual([]))
   await mustBeWell()
+})
+
+test('Debian’s Prometheus scrapes a list of the masters', async () => {
+  await start(await prometheusProgram('prometheus'), listing, `${folder}-static`, '--static')
+
+  await eventually('all are scraped', 60_000, () => allAreScraped(listing))
 })
