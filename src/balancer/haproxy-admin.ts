@@ -2,7 +2,7 @@ import { open } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { basename, dirname } from 'node:path'
 import { HoldfastError } from '../common/errors.ts'
-import { backend, patientBackend, type Slot, slots } from './render.ts'
+import { backend, backends, patientBackend, type Slot, slots } from './render.ts'
 
 const answerTimeoutMs = 2_000
 
@@ -44,6 +44,10 @@ export async function command(socket: string, commands: readonly string[]): Prom
     )
   }
 }
+
+/** Commands for one slot in both backends, in this order. */
+export const setServer = (slot: Slot, what: string): string[] =>
+  backends.map((name) => `set server ${name}/${slot} ${what}`)
 
 function exchange(path: string, request: string): Promise<string> {
   return new Promise((resolve, reject) => {

@@ -4,20 +4,26 @@ import { nearest } from '../../spec/nearest.ts'
 import { declaredClusters } from '../base/declared.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 
+interface FoundMachine {
+  cloud: Cloud
+  cluster: string
+  machine: Machine
+}
+
 /**
  * Finds a machine by name, in one cluster or in all of them. An unreadable cluster does not affect the others.
  * @throws HoldfastError `machine-not-found`, with the most similar name; or the reason why a cluster could not be
- * read.
+ * read. InvalidInputError if several clusters have it.
  */
 export async function findMachine(
   operation: Operation,
   name: string,
   cluster?: string,
-): Promise<{ cloud: Cloud; cluster: string; machine: Machine }> {
+): Promise<FoundMachine> {
   const clusters = cluster === undefined ? await declaredClusters(operation.store) : [cluster]
   const known: string[] = []
   const failures: unknown[] = []
-  const found: Awaited<ReturnType<typeof findMachine>>[] = []
+  const found: FoundMachine[] = []
   for (const candidate of clusters) {
     try {
       const { cloud, declaration } = await openDeclared(operation, candidate)

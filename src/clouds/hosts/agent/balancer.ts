@@ -2,8 +2,7 @@ import { existsSync } from 'node:fs'
 import { command } from '../../../agent/command.ts'
 import { agentFiles } from '../../../agent/tasks/protocol.ts'
 import { closeDeadSessionsAt } from '../../../balancer/dead-sessions.ts'
-import { askHaproxy, slotStates } from '../../../balancer/haproxy-admin.ts'
-import { backends } from '../../../balancer/render.ts'
+import { askHaproxy, setServer, slotStates } from '../../../balancer/haproxy-admin.ts'
 import { balancerConfig, balancerUnit } from '../paths.ts'
 
 /** What the agent tells this host's load balancer. */
@@ -35,9 +34,7 @@ async function setDrained(address: string | undefined): Promise<void> {
   const socket = await adminSocket()
   const used = (await slotStates(socket)).filter(({ state }) => state !== 'maint')
   const commands = used.flatMap((one) =>
-    backends.map(
-      (name) => `set server ${name}/${one.slot} state ${one.address === address ? 'drain' : 'ready'}`,
-    ),
+    setServer(one.slot, `state ${one.address === address ? 'drain' : 'ready'}`),
   )
   await askHaproxy(socket, commands)
 }

@@ -71,10 +71,9 @@ export async function lookAtCluster(lookout: Lookout): Promise<SeenCluster> {
   const configuration = parseClusterConfiguration(kubeadm['ClusterConfiguration'])
   if (configuration.etcd?.external) throw externalEtcd()
   const asked = objects.map((object) => askHost(lookout, object))
-  const down = async (): Promise<boolean[]> =>
-    viewing.then((view) => objects.map((object) => isDown(object, view)))
+  const downIn = (view: EtcdView): boolean[] => objects.map((object) => isDown(object, view))
   const answers = await (lookout.isImpatient
-    ? withoutStragglers(asked, down(), patience)
+    ? withoutStragglers(asked, viewing.then(downIn), patience)
     : Promise.all(asked))
   const hosts = objects.map((object, at) => ({ object, answer: answers[at] ?? '' }))
   const recorded = kubeadm[recordedKey]

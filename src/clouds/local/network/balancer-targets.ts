@@ -1,15 +1,8 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { closeSessions } from '../../../balancer/dead-sessions.ts'
-import { command, slotStates } from '../../../balancer/haproxy-admin.ts'
-import {
-  assignSlots,
-  type BalancerTarget,
-  backends,
-  balancerTimes,
-  type Slot,
-  type SlotTable,
-} from '../../../balancer/render.ts'
+import { command, setServer, slotStates } from '../../../balancer/haproxy-admin.ts'
+import { assignSlots, type BalancerTarget, balancerTimes, type SlotTable } from '../../../balancer/render.ts'
 import { ports } from '../../../common/constants.ts'
 import { until } from '../../../common/until.ts'
 import { writeDurably } from '../../../system/files.ts'
@@ -60,10 +53,6 @@ export async function applyTargets(
     ])
   }
 }
-
-/** Commands for one slot in both backends, in this order. */
-export const setServer = (slot: Slot, what: string): string[] =>
-  backends.map((backend) => `set server ${backend}/${slot} ${what}`)
 
 /** Waits until these slots have no connections. Returns the number left after `timeoutMs`. */
 export async function untilIdle(

@@ -1,7 +1,7 @@
 import { mkdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { closeDeadSessionsAt } from '../../../balancer/dead-sessions.ts'
-import { command, type SlotState, slotStates } from '../../../balancer/haproxy-admin.ts'
+import { command, type SlotState, setServer, slotStates } from '../../../balancer/haproxy-admin.ts'
 import { ensureProgramRoot, haproxyBinary, haproxySource } from '../../../balancer/haproxy-root.ts'
 import {
   assignSlots,
@@ -27,7 +27,7 @@ import type { Home } from '../../../system/home.ts'
 import { withHostLock } from '../../../system/host-lock.ts'
 import { localPaths } from '../records/records.ts'
 import type { LocalCluster } from '../types.ts'
-import { applyTargets, drainTimeoutMs, readSlots, setServer, untilIdle } from './balancer-targets.ts'
+import { applyTargets, drainTimeoutMs, readSlots, untilIdle } from './balancer-targets.ts'
 
 const startTimeoutMs = 20_000
 const adminSocket = '/run/admin.sock'
