@@ -1,6 +1,6 @@
 /** Compiles the sources into lib/. `scripts/pack.sh` runs this on Holdfast's own Node. */
 import { execFileSync } from 'node:child_process'
-import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { bundleAgent } from '../src/assets/agent-bundle.ts'
@@ -27,6 +27,12 @@ try {
 } finally {
   rmSync(scratch, { recursive: true })
 }
+
+// `holdfast ui` bundles the page when it starts.
+cpSync(join(root, 'src/web/page'), join(lib, 'web/page'), {
+  recursive: true,
+  filter: (path) => !path.endsWith('.json'),
+})
 
 // esbuild follows the nearest tsconfig.json. It must not find the project's, which an installed package lacks.
 writeFileSync(join(lib, 'tsconfig.json'), '{}\n')

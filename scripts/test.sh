@@ -26,7 +26,7 @@ printf 'Node %s\n' "$(node --version)"
 ./holdfast assets fetch || exit 1
 node scripts/install-for-tests.ts || exit 1
 check lint biome check .
-check types tsc --noEmit
+check types npm run --silent types
 tests unit
 tests integration
 if [ "${HOLDFAST_TEST_E2E:-1}" = 1 ]; then

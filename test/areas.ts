@@ -30,6 +30,7 @@ const listed: Record<string, Area> = {
   recovery: { only: ['14-recovery-killed'], also: ['13-recover'] },
   up: { only: ['10-host-reboot', '11-up-killed'] },
   upgrade: { only: ['13-upgrade'] },
+  watching: { also: ['04-page', '04-support-bundle'] },
 }
 
 const paths = (names: string[] = []): string[] => names.map((name) => `test/e2e/${name}.test.ts`)

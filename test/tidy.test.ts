@@ -17,7 +17,7 @@ interface SourceFile {
 
 function filesBelow(folder: string): SourceFile[] {
   return readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })
-    .filter((name) => name.endsWith('.ts'))
+    .filter((name) => /\.tsx?$/.test(name))
     .sort()
     .map((name) => {
       const path = join(folder, name)
@@ -185,6 +185,7 @@ describe('size and dead code', () => {
     const entries = [
       'src/cli/main.ts',
       'src/library/index.ts',
+      'src/web/page/main.tsx',
       'src/clouds/aws/cdk.ts',
       ...own,
       ...sent,

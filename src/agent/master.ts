@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { componentVersions } from '../assets/versions.ts'
+import { ports } from '../common/constants.ts'
 import { HoldfastError, messageOf } from '../common/errors.ts'
 import type { KubeApi } from '../controlplane/api.ts'
 import { clientUrl } from '../etcd/names.ts'
@@ -13,6 +14,7 @@ import type { AgentContext } from './context.ts'
 import { agentLock } from './duties/agent-lock.ts'
 import { dropSuperAdmin, readMarker } from './duties/cluster-phases.ts'
 import { runDuties } from './duties/duties.ts'
+import { recentBackups } from './duties/keep-backups.ts'
 import { waitForTurn } from './duties/standby.ts'
 import { claimSeat } from './etcd/claim.ts'
 import { type EtcdMemberLoop, runEtcdMember } from './etcd/member.ts'
@@ -33,6 +35,7 @@ import {
   waitForApiserver,
   writeApiserverFiles,
 } from './kubernetes.ts'
+import { serveMetrics } from './metrics/serve.ts'
 import {
   borrowOtherApiservers,
   isBorrowing,
@@ -91,6 +94,12 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   void keepHosts(context, [main, events])
   void watchDisks(context)
   void leaveSlowDisk(() => clientUrl(context.identity.cluster, 'main', seat))
+  void serveMetrics({
+    seat,
+    etcdUrls: () => ({ main: clientUrl(cluster, 'main', seat), events: clientUrl(cluster, 'events', seat) }),
+    apiserverPort: () => ports.apiserver,
+    recentBackups: () => recentBackups(context),
+  })
 
   const prepare = async () =>
     startKubelet(

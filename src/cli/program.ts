@@ -30,6 +30,8 @@ import { registerReplace } from './verbs/replace.ts'
 import { registerRestore } from './verbs/restore.ts'
 import { registerRollingUpdate } from './verbs/rolling-update.ts'
 import { registerShell } from './verbs/shell.ts'
+import { registerSupportBundle } from './verbs/support-bundle.ts'
+import { registerUi } from './verbs/ui.ts'
 import { registerUp } from './verbs/up.ts'
 import { registerUpdate } from './verbs/update.ts'
 import { registerUpgrade } from './verbs/upgrade.ts'
@@ -80,8 +82,10 @@ export function buildProgram(cli: Cli): Command {
     registerExport,
     registerKubectl,
     registerLoad,
+    registerUi,
     registerEvents,
     registerLogs,
+    registerSupportBundle,
     registerShell,
     registerComponent,
     registerDrill,

@@ -20,7 +20,7 @@ export interface ApiAccess {
   /** @throws HoldfastError `cluster-not-made`, `no-master` */
   administrator(): Promise<Administrator>
   /** A certificate with the rights of this group, for a limited time. */
-  issueCertificate(group: string, lastsMs: number): Promise<CertificatePair>
+  issueCertificate(group: string, lastsMs: number, user?: string): Promise<CertificatePair>
   /** One master's own apiserver, as an administrator. */
   apiserver(master: Machine): Promise<KubeConnection>
 }

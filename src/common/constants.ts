@@ -2,6 +2,10 @@
 export const ports = {
   apiserver: 6443,
   kubelet: 10250,
+  'kube-controller-manager': 10257,
+  'kube-scheduler': 10259,
+  /** The agents of masters. */
+  metrics: 10270,
   etcd: {
     main: { client: 2379, peer: 2380, metrics: 2381 },
     events: { client: 4002, peer: 2382, metrics: 2383 },

@@ -6,6 +6,6 @@ export const healthUrls = {
   'etcd-main': `http://127.0.0.1:${ports.etcd.main.metrics}/readyz`,
   'etcd-events': `http://127.0.0.1:${ports.etcd.events.metrics}/readyz`,
   'kube-apiserver': `https://127.0.0.1:${ports.apiserver}/readyz?${healthExclusions}`,
-  'kube-controller-manager': 'https://127.0.0.1:10257/healthz',
-  'kube-scheduler': 'https://127.0.0.1:10259/readyz',
+  'kube-controller-manager': `https://127.0.0.1:${ports['kube-controller-manager']}/healthz`,
+  'kube-scheduler': `https://127.0.0.1:${ports['kube-scheduler']}/readyz`,
 } as const

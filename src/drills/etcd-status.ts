@@ -1,7 +1,7 @@
 import type { Machine } from '../clouds/cloud.ts'
-import { ports } from '../common/constants.ts'
-import { type EtcdClient, type EtcdConnection, type EtcdIdentity, etcdClient } from '../etcd/client.ts'
-import type { EtcdName } from '../spec/types.ts'
+import type { EtcdClient, EtcdConnection, EtcdIdentity } from '../etcd/client.ts'
+import { type EtcdClients, etcdClients } from '../etcd/view.ts'
+import { ETCD_NAMES, type EtcdName } from '../spec/types.ts'
 
 /** One member of an etcd cluster, as reported by itself and its peers. */
 export interface EtcdMember {
@@ -22,6 +22,8 @@ export interface EtcdStatus {
   leaderMachine?: string
   /** The highest log index reported by any member. */
   highestIndex: number
+  /** `NOSPACE` or `CORRUPT`. With either, it takes no writes. */
+  alarm?: string
 }
 
 /** Asks the given machines about both etcd clusters. A cluster without any answer is left out. */
@@ -31,26 +33,27 @@ export type EtcdProbe = (machines: readonly Machine[]) => Promise<Partial<Record
 export function etcdProbe(identity: EtcdIdentity & Pick<EtcdConnection, 'proxy'>): EtcdProbe {
   // A tunnel first checks that its machine still answers.
   const timeoutMs = identity.proxy ? 3000 : 1000
-  const clients = new Map<string, EtcdClient>()
-  const clientAt = (endpoint: string): EtcdClient => {
-    const client = clients.get(endpoint) ?? etcdClient({ ...identity, endpoints: [endpoint], timeoutMs })
-    clients.set(endpoint, client)
-    return client
-  }
-  const probe = async (machines: readonly Machine[], etcd: EtcdName): Promise<EtcdStatus | undefined> => {
+  const clients = etcdClients(identity, timeoutMs)
+  return (machines) => askMembers(clients, machines, ETCD_NAMES)
+}
+
+export async function askMembers(
+  clients: EtcdClients,
+  machines: readonly Machine[],
+  etcds: readonly EtcdName[],
+): ReturnType<EtcdProbe> {
+  const probe = async (etcd: EtcdName): Promise<[EtcdName, EtcdStatus][]> => {
     const answers = await Promise.all(
-      machines.map(async ({ id, address }) => {
-        const client = clientAt(`https://${address}:${ports.etcd[etcd].client}`)
+      machines.map(async (machine) => {
+        const client = clients.of(machine, etcd)
         const status = await client.status().catch(() => undefined)
-        return status && { machine: id, client, status }
+        return status && { machine: machine.id, client, status }
       }),
     )
-    return combine(answers.filter((answer) => answer !== undefined))
+    const combined = await combine(answers.filter((answer) => answer !== undefined))
+    return combined ? [[etcd, combined]] : []
   }
-  return async (machines) => {
-    const [main, events] = await Promise.all([probe(machines, 'main'), probe(machines, 'events')])
-    return { ...(main ? { main } : {}), ...(events ? { events } : {}) }
-  }
+  return Object.fromEntries((await Promise.all(etcds.map(probe))).flat())
 }
 
 interface Answer {
@@ -69,6 +72,7 @@ async function combine(answers: readonly Answer[]): Promise<EtcdStatus | undefin
   for (const { client } of leader ? [leader, ...answers] : answers) {
     const list = await client.memberList({ linearizable: false }).catch(() => undefined)
     if (!list) continue
+    const alarm = /alarm:\s*(\w+)/.exec(answers.flatMap(({ status }) => status.errors).join())?.[1]
     const isMember = (id: string | undefined): boolean => list.members.some((member) => member.id === id)
     return {
       members: list.members.map(({ id, name, isLearner }) => {
@@ -78,6 +82,7 @@ async function combine(answers: readonly Answer[]): Promise<EtcdStatus | undefin
         return { id, name, voter: !isLearner, ...said, ...(isCutOff ? { isCutOff } : {}) }
       }),
       ...(leader ? { leaderMachine: leader.machine } : {}),
+      ...(alarm ? { alarm } : {}),
       highestIndex: Math.max(...answers.map(({ status }) => status.raftIndex)),
     }
   }

@@ -81,8 +81,12 @@ export async function createObserver(options: ObserverOptions): Promise<Observer
 async function readLeases(api: ApiClient): Promise<Record<string, number>> {
   const answer = await api.call({ method: 'GET', path: nodeLeasesPath, timeoutMs })
   if (answer.status !== 200) throw new Error(`status ${answer.status}`)
+  return leasesIn(answer.body)
+}
+
+export function leasesIn(body: string): Record<string, number> {
   try {
-    const list = leasesSchema.parse(JSON.parse(answer.body))
+    const list = leasesSchema.parse(JSON.parse(body))
     return Object.fromEntries(list.items.map((item) => [item.metadata.name, Date.parse(item.spec.renewTime)]))
   } catch (error) {
     throw new Error(`unexpected list of leases: ${messageOf(error)}`)

@@ -1,7 +1,7 @@
 import type { Machine } from '../clouds/cloud.ts'
 import { mayLose } from '../quorum/majority.ts'
 import type { EtcdName } from '../spec/types.ts'
-import type { EtcdStatus } from './etcd-status.ts'
+import type { EtcdMember, EtcdStatus } from './etcd-status.ts'
 import type { Observation } from './observation.ts'
 
 /** One condition of full strength. It is met if `missing` is undefined; otherwise `missing` says why not. */
@@ -26,20 +26,17 @@ export interface StrengthExpectation {
 /** A member with at most this many missing log entries counts as caught up. */
 const caughtUpLagEntries = 100
 /** kubelet renews its lease every 10 s. An older lease means that it has stopped. */
-const leaseStaleMs = 45_000
+export const leaseStaleMs = 45_000
 /** A host tells the time of its boot in whole seconds. */
 const bootRoundingMs = 1_000
 const leases = 'kubelets'
 
+export const isCaughtUp = ({ highestIndex }: EtcdStatus, { appliedIndex }: EtcdMember): boolean =>
+  appliedIndex !== undefined && highestIndex - appliedIndex <= caughtUpLagEntries
+
 /** The number of voters that answered and are caught up. */
 export const healthyVoters = (etcd: EtcdStatus): number =>
-  etcd.members.filter(
-    (m) =>
-      m.voter &&
-      !m.isCutOff &&
-      m.appliedIndex !== undefined &&
-      etcd.highestIndex - m.appliedIndex <= caughtUpLagEntries,
-  ).length
+  etcd.members.filter((m) => m.voter && !m.isCutOff && isCaughtUp(etcd, m)).length
 
 /**
  * How many more masters can be lost before writes stop. Negative if writes have already stopped; undefined if etcd

@@ -23,6 +23,8 @@ export interface Operation {
   cloud(kind: ClusterSpec['spec']['cloud']): Promise<Cloud>
   localCloud(): Promise<LocalCloud>
   hostsCloud(): Promise<HostsCloud>
+  /** One that shares no connections or remembered answers with this one. */
+  another(changes: Partial<Pick<Operation, 'store' | 'report' | 'stop'>>): Operation
   /** The agent's bundle. Created once. */
   agent(): Promise<{ path: string; sha256: string }>
   /**
@@ -176,6 +178,7 @@ export function openOperation(options: OperationOptions): Operation {
     cloud: (kind) => clouds[kind](),
     localCloud,
     hostsCloud,
+    another: (changes) => openOperation({ ...options, ...changes }),
     agent,
     assets,
   }

@@ -44,6 +44,7 @@ const printed: Record<string, string> = {
   ProgressEvent: `${source('common/events.ts')}.ProgressEvent`,
   Quorum: `${source('plan/quorum-line.ts')}.QuorumLine`,
   Recovery: returned('cli/verbs/recover.ts', 'leftData'),
+  SupportBundle: `${source('operations/support/bundle.ts')}.SupportBundle`,
   Verdict: `${source('drills/verdict.ts')}.Verdict`,
   Volume: `${source('clouds/cloud.ts')}.Volume`,
 }

@@ -58,6 +58,10 @@ export async function backUp(etcd: EtcdName, question: object): Promise<void> {
   recordEvent('BackupTaken', `backed up etcd ${etcd}`)
 }
 
+/** At least those of the last two intervals. */
+export const recentBackups = async (context: AgentContext): Promise<Backup[]> =>
+  context.surroundings.backups.list(new Date(Date.now() - 2 * (await declaredIntervalMs(context))))
+
 /** A new interval applies to running machines. */
 async function declaredIntervalMs({ store, identity, cluster }: AgentContext): Promise<number> {
   const { key, stored } = await store.recall(keys.clusterSpec(identity.cluster))

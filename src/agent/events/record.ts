@@ -54,6 +54,11 @@ export function withEvent(events: readonly AgentEvent[], event: AgentEvent): rea
 
 let recorded: readonly AgentEvent[] = []
 
+/** Since this agent started, with repeats. Prometheus sees no increase unless a counter begins at 0. */
+export const eventCounts: Record<string, number> = Object.fromEntries(
+  Object.keys(severities).map((reason) => [reason, 0]),
+)
+
 /** The events of this machine, oldest first. It is the same list until one is added. */
 export const recordedEvents = (): readonly AgentEvent[] => recorded
 
@@ -68,6 +73,7 @@ export function recordEvent(reason: Reason, text: string, node?: string): void {
     severity: severities[reason],
     message: asMessage(text),
   }
+  eventCounts[reason] = (eventCounts[reason] ?? 0) + 1
   const before = recorded
   recorded = withEvent(before, node ? { ...event, node } : event)
   if (recorded !== before) print(`${reason}: ${event.message}`)

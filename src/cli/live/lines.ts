@@ -1,5 +1,6 @@
+import type { Strip } from '../../drills/strip.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import type { Counters, Scene, SceneMaster, Strip } from './scene.ts'
+import type { Counters, Scene, SceneMaster } from './scene.ts'
 
 export type Style = 'plain' | 'bold' | 'dim' | 'red' | 'green' | 'yellow' | 'cyan'
 export interface Segment {

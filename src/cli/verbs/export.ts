@@ -1,3 +1,4 @@
+import { chownSync, existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
 import type { Operation } from '../../operations/operation.ts'
@@ -12,10 +13,21 @@ interface ExportOptions extends CommonOptions {
   validFor?: number
 }
 
+interface MonitoringOptions extends CommonOptions {
+  folder?: string
+  runbookUrl?: string
+  validFor: number
+  static?: boolean
+  force?: boolean
+}
+
+const yearMs = 8760 * 3_600_000
+
 const examples = `
 Examples:
   holdfast export kubeconfig try
   holdfast export kubeconfig try --kubeconfig ./try.yaml
+  holdfast export monitoring try --folder monitoring
   holdfast export backup-key >backup.key`
 
 export const validForOption = (): Option =>
@@ -26,7 +38,7 @@ export const validForOption = (): Option =>
 export function registerExport(program: Command, cli: Cli): void {
   const parent = program
     .command('export')
-    .description('Write a cluster’s kubeconfig, or the key for backups.')
+    .description('Write a cluster’s kubeconfig, its files for Prometheus, or the key for backups.')
     .addHelpText('after', examples)
   const kubeconfig = parent
     .command('kubeconfig [NAME]')
@@ -41,6 +53,7 @@ export function registerExport(program: Command, cli: Cli): void {
     const options = optionsOf<ExportOptions>(self)
     await exportKubeconfig(cli, await cli.clusterName(argument, options), options)
   })
+  registerMonitoring(parent, cli)
   const backupKey = parent
     .command('backup-key')
     .description('Print the private key that opens your backups, also with age.')
@@ -51,6 +64,42 @@ export function registerExport(program: Command, cli: Cli): void {
     if (key === undefined) await backupPublicKey(cli.home())
     cli.data(await writeKeyFile(await backupPrivateKey(cli.home(), key && resolve(cli.io.cwd, key))))
     cli.io.err(`${keepIt}\n`)
+  })
+}
+
+function registerMonitoring(parent: Command, cli: Cli): void {
+  const monitoring = parent
+    .command('monitoring [NAME]')
+    .description('Write Prometheus’ configuration, alert rules and a dashboard for Grafana.')
+    .option('--folder <path>', 'where to write them (default: NAME-monitoring)')
+    .option('--runbook-url <url>', 'where alerts link to (default: the runbook of this installation)')
+    .addOption(
+      new Option('--valid-for <duration>', 'how long the certificate works')
+        .argParser(durationMs)
+        .default(yearMs, '8760h'),
+    )
+    .option('--static', 'list the present masters, instead of finding them through the API')
+    .option('--force', 'replace files of the same names')
+    .addHelpText('after', examples)
+  withCommonOptions(monitoring).action(async (argument: string | undefined, _: unknown, self: Command) => {
+    const options = optionsOf<MonitoringOptions>(self)
+    const { validFor: lastsMs, runbookUrl, force, static: isStatic } = options
+    const name = await cli.clusterName(argument, options)
+    const folder = resolve(cli.io.cwd, options.folder ?? `${name}-monitoring`)
+    const { exportMonitoring } = await import('../../operations/access/export-monitoring.ts')
+    const isNew = !existsSync(folder)
+    const files = await cli.operate(options, (operation) =>
+      needsRunningCluster(operation, name, () =>
+        exportMonitoring(operation, name, { folder, lastsMs, runbookUrl, force, isStatic }),
+      ),
+    )
+    const { caller } = cli.io
+    if (caller)
+      for (const path of [...(isNew ? [folder] : []), ...files]) chownSync(path, caller.uid, caller.gid)
+    cli.io.out(`${files.join('\n')}\n`)
+    cli.io.err(
+      `The certificate works for ${inUnits(lastsMs)}. Try it: prometheus --config.file=${files[0]}\n`,
+    )
   })
 }
 

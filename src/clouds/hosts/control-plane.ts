@@ -64,8 +64,8 @@ export function kubeadmControlPlane({
 
   return {
     administrator: () => administratorOf(context, cluster.spec),
-    issueCertificate: async (group, lastsMs) =>
-      issuePair((await context.readyMaster()).host, { name: 'kubernetes-admin', group, lastsMs }),
+    issueCertificate: async (group, lastsMs, name = 'kubernetes-admin') =>
+      issuePair((await context.readyMaster()).host, { name, group, lastsMs }),
     apiserver: ({ id, address }) => context.apiserverOn(context.hostOf(id, address)),
     etcdNames: ['main'],
     etcdAccess: context.etcd,

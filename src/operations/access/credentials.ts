@@ -87,6 +87,7 @@ export async function exportedPair(
   cluster: string,
   group: string,
   lastsMs: number,
+  user?: string,
 ): Promise<CertificatePair> {
   const { ca } = await ensureClusterPki(store, cluster)
   const file = join(credentialsFolder(home, cluster), 'exported.json')
@@ -97,12 +98,12 @@ export async function exportedPair(
     if (organizations.includes(group) && leftMs > lastsMs / 2 && leftMs <= lastsMs) return kept
   }
   const made = await issueCertificate(ca, {
-    commonName: 'kubernetes-admin',
+    commonName: user ?? 'kubernetes-admin',
     organizations: [group],
     usages: 'client',
     days: lastsMs / dayMs,
   })
-  await writePrivate(file, pairFormat.write(made))
+  if (user === undefined) await writePrivate(file, pairFormat.write(made))
   return made
 }
 

@@ -47,6 +47,8 @@ export interface PlanOptions {
   drain?: DrainSettings | undefined
   /** Does not look into the running cluster. Its state changes the steps, but causes no error. */
   errorsOnly?: boolean
+  /** Leaves out the problems that the cloud and the programs would find. Their checks open ports on hosts. */
+  stepsOnly?: boolean
   /** For a restore: leaves the destination of backups and the texts of references as they are. */
   keepsDestination?: boolean | undefined
   /** Leaves releases as they are, and does not read the references of charts. */
@@ -57,7 +59,15 @@ export interface PlanOptions {
 export async function planCluster(
   operation: Operation,
   cluster: string,
-  { replace, change = (same) => same, drain, errorsOnly, keepsDestination, keepsCharts }: PlanOptions = {},
+  {
+    replace,
+    change = (same) => same,
+    drain,
+    errorsOnly,
+    stepsOnly,
+    keepsDestination,
+    keepsCharts,
+  }: PlanOptions = {},
 ): Promise<Plan> {
   const declared = await readDeclared(operation.store, cluster)
   await refuseUnfinishedDeletion(operation.store, cluster)
@@ -73,7 +83,7 @@ export async function planCluster(
   const seats = await readSeatRecords(operation.store, cluster)
   const [inventory, found, agentSha256] = await Promise.all([
     cloud.observe(cluster),
-    cloud.check(declaration),
+    stepsOnly ? [] : cloud.check(declaration),
     cloud.agentSha256(),
   ])
   const plain = planSteps(declaration, inventory, { agentSha256, seats }, replace)
@@ -123,7 +133,7 @@ export async function planCluster(
       ...volumeProblems(seats, inventory.volumes),
       ...found,
       ...(copies?.problems ?? []),
-      ...(await settings.problems(inventory)),
+      ...(stepsOnly ? [] : await settings.problems(inventory)),
       ...(charts?.problems ?? []),
       ...healthProblems(steps, health),
     ],

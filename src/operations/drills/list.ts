@@ -1,5 +1,7 @@
 import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { type Drill, drills, randomDrill } from '../../drills/catalog.ts'
+import type { DrillContext } from '../../drills/drill.ts'
+import type { Observation } from '../../drills/observation.ts'
 import { isRefusal, nextEpisode, weaknessOf } from '../../drills/schedule.ts'
 import type { Operation } from '../operation.ts'
 import { openDrillSite } from './site.ts'
@@ -32,7 +34,14 @@ export async function listDrills(operation: Operation, cluster: string): Promise
     if (!(error instanceof HoldfastError) || error.code !== 'cluster-not-made') throw error
   })
   if (!site) return allDrills().map((offer) => ({ ...offer, refusal: `${cluster} is not created yet` }))
-  const observation = await site.observer.observe()
+  return drillOffers(site, await site.observer.observe())
+}
+
+/** Pure. */
+export function drillOffers(
+  site: Pick<DrillContext, 'cluster' | 'cloud'>,
+  observation: Observation,
+): DrillOffer[] {
   const refusalOf = (name: string): string | undefined => {
     const drill = drills.find((one) => one.name === name) ?? 'random'
     const unsupported = drill === 'random' ? undefined : drill.unsupported?.(site.cloud.faults)

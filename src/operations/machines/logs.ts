@@ -53,16 +53,20 @@ export async function logsCommand(
     const words = [component, lines, ...(follow ? ['-F'] : [])]
     return cloud.terminal(machine.id, ['sh', '-c', podLogScript(), 'logs', ...words])
   }
-  const unit = units[component]
   return cloud.terminal(machine.id, [
-    'journalctl',
-    '--no-pager',
-    '--output=short-iso',
-    `--lines=${lines}`,
-    ...(unit ? [`--unit=${unit}`] : []),
+    ...journalCommand(units[component], tailLines),
     ...(follow ? ['--follow'] : []),
   ])
 }
+
+/** Without a unit, the whole journal. */
+export const journalCommand = (unit: string | undefined, lines: number): [string, ...string[]] => [
+  'journalctl',
+  '--no-pager',
+  '--output=short-iso',
+  `--lines=${lines}`,
+  ...(unit ? [`--unit=${unit}`] : []),
+]
 
 const whyClosed = async (cloud: Cloud, machine: string): Promise<string | undefined> =>
   (await cloud.host(machine)).run(['true']).then(() => undefined, messageOf)

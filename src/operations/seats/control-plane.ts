@@ -48,7 +48,7 @@ export async function seatControlPlane(operation: Operation, cluster: string): P
 
   return {
     administrator: () => administratorOf(operation, cloud, cluster),
-    issueCertificate: (group, lastsMs) => exportedPair(operation, cluster, group, lastsMs),
+    issueCertificate: (group, lastsMs, user) => exportedPair(operation, cluster, group, lastsMs, user),
     async apiserver({ address }) {
       const { admin, caPem, proxy } = await operatorCredentials(operation, cluster)
       return {

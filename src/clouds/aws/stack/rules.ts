@@ -70,10 +70,12 @@ export const rules = (endpointPort: number = api, kind: NetworkingKind = 'vxlan'
   tcp('masters', 'masters', events.client, 'etcd events, clients'),
   tcp('masters', 'masters', events.peer, 'etcd events, members'),
   tcp('masters', 'masters', kubelet, 'logs, exec and metrics'),
+  tcp('masters', 'masters', ports.metrics, 'metrics of the control plane'),
   ...pods('masters', 'masters', kind),
 
   tcp('workers', 'masters', api, 'pods that use the Kubernetes API'),
   tcp('workers', 'masters', kubelet, 'metrics'),
+  tcp('workers', 'masters', ports.metrics, 'metrics of the control plane'),
   ...pods('workers', 'masters', kind),
   tcp('masters', 'workers', kubelet, 'logs, exec and metrics'),
   ...pods('masters', 'workers', kind),

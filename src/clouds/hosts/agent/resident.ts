@@ -8,6 +8,7 @@ import { leaveSlowDisk } from '../../../agent/etcd/slow-disk.ts'
 import { publishEvents, toKubernetes } from '../../../agent/events/publish.ts'
 import { recordEvent } from '../../../agent/events/record.ts'
 import { writeIfChanged } from '../../../agent/files.ts'
+import { serveMetrics } from '../../../agent/metrics/serve.ts'
 import { closePodNetwork } from '../../../agent/node/close-pod-network.ts'
 import { ownApi } from '../../../agent/node/own-api.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
@@ -26,7 +27,7 @@ import { hostsZone } from '../../../spec/defaults.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Identity } from '../../surroundings.ts'
-import { quotaIn } from '../manifests/static-pod.ts'
+import { apiPortIn, quotaIn } from '../manifests/static-pod.ts'
 import { backupsFolder, inKubernetes, statusFile } from '../paths.ts'
 import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
 import { closeEveryMs, sessionKeeper } from './balancer.ts'
@@ -61,6 +62,11 @@ export async function runResident(): Promise<void> {
     await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), settings.node)])
     void repeat('certificates', minuteMs, certificateKeeper(), sleepUnlessExpired)
     void leaveSlowDisk(ownUrl)
+    void serveMetrics({
+      etcdUrls: () => ({ main: ownUrl() }),
+      apiserverPort: () => Number(apiPortIn(ownManifests())),
+      recentBackups: () => backupsInFolder(backupsFolder).list(identity.cluster, ignoreNewer),
+    })
     void sleep(minuteMs).then(() => repeat('backups', minuteMs, () => backUpIfDue(cluster)))
     void sleep(minuteMs).then(() => repeat('space of etcd', minuteMs, spaceKeeper()))
     void repeat('apiserver', probeEveryMs, livenessKeeper())

@@ -1,0 +1,126 @@
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Backup } from '../../backups/backup.ts'
+import { stoppedFolder } from '../../common/constants.ts'
+import { within } from '../../common/time-limit.ts'
+import { type EtcdClient, etcdClient } from '../../etcd/client.ts'
+import type { Sample } from '../../monitoring/exposition.ts'
+import { certificateInfo } from '../../pki/certificates.ts'
+import { isComponent } from '../../quorum/components.ts'
+import { mayLose } from '../../quorum/majority.ts'
+import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import type { AgentEvent } from '../../store/events.ts'
+import { folders } from '../context.ts'
+import { readEtcdClientPki } from '../etcd/pki.ts'
+import { eventCounts, recordedEvents } from '../events/record.ts'
+import { waiting } from '../program.ts'
+
+/** What differs between the masters of the clouds. */
+export interface MetricsSource {
+  /** The client URL of this master's member of each etcd cluster. */
+  etcdUrls(): Partial<Record<EtcdName, string>>
+  apiserverPort(): number
+  /** Newest first. */
+  recentBackups(): Promise<Backup[]>
+  seat?: string
+}
+
+const etcdTimeoutMs = 2_000
+/** A list may cost money. */
+const backupsEveryMs = 5 * 60_000
+/** Prometheus gives up after ten seconds. */
+const partLimitMs = 7_000
+
+export async function withEtcd<T>(url: string, action: (client: EtcdClient) => Promise<T>): Promise<T> {
+  const client = etcdClient({ ...(await readEtcdClientPki()), endpoints: [url], timeoutMs: etcdTimeoutMs })
+  return action(client).finally(() => client.close())
+}
+
+/** Everything is found out during a scrape, so an agent that is not scraped does nothing. A part that fails is left out. */
+export function ownMetrics(
+  source: MetricsSource,
+  isApiserverReady: () => Promise<boolean>,
+): () => Promise<Sample[]> {
+  let backups: { atMs: number; list: Promise<Backup[]> } | undefined
+  const newest = new Map<EtcdName, number>()
+  async function ofBackups(): Promise<Sample[]> {
+    if (!backups || performance.now() - backups.atMs > backupsEveryMs)
+      backups = { atMs: performance.now(), list: source.recentBackups() }
+    for (const { etcd, takenAt } of await backups.list.catch(() => [])) {
+      const takenMs = Date.parse(takenAt)
+      if (takenMs <= Date.now() && takenMs > (newest.get(etcd) ?? 0)) newest.set(etcd, takenMs)
+    }
+    return [...newest].map(([etcd, ms]) => ['holdfast_backup_timestamp_seconds', ms / 1000, { etcd }])
+  }
+  return async () => {
+    const urls = source.etcdUrls()
+    const parts: Promise<Sample[]>[] = [
+      ...ETCD_NAMES.flatMap((etcd) => (urls[etcd] ? ofEtcd(etcd, urls[etcd]) : [])),
+      isApiserverReady().then((isReady) => [['holdfast_apiserver_ready', Number(isReady)]]),
+      ofBackups(),
+      ofCertificates(),
+      ofStopped(),
+    ]
+    return [
+      ...(await Promise.all(parts.map((part) => within(partLimitMs, part).catch(() => [])))).flat(),
+      ...Object.keys(waiting).map((part): Sample => ['holdfast_agent_waiting', 1, { part }]),
+      ...Object.entries(eventCounts).map(
+        ([reason, count]): Sample => ['holdfast_events_total', count, { reason }],
+      ),
+      ...(source.seat ? takeoverIn(recordedEvents(), source.seat) : []),
+      ['holdfast_agent_resident_memory_bytes', process.memoryUsage.rss()],
+    ]
+  }
+}
+
+async function ofEtcd(etcd: EtcdName, url: string): Promise<Sample[]> {
+  const { members } = await withEtcd(url, (own) => own.memberList({ linearizable: false }))
+  const voters = members.filter(({ isLearner }) => !isLearner)
+  const answers = await Promise.all(
+    voters.map(
+      ({ clientUrls: [at] }) => at && withEtcd(at, (member) => member.status()).catch(() => undefined),
+    ),
+  )
+  const healthy = answers.filter(
+    (status) => status && members.some(({ id }) => id === status.leaderId),
+  ).length
+  return [
+    ['holdfast_etcd_voters', voters.length, { etcd }],
+    ['holdfast_etcd_healthy_voters', healthy, { etcd }],
+    ['holdfast_etcd_learners', members.length - voters.length, { etcd }],
+    ['holdfast_etcd_margin', mayLose(voters.length, healthy), { etcd }],
+  ]
+}
+
+async function ofStopped(): Promise<Sample[]> {
+  const names = (await readdir(stoppedFolder).catch(() => [])).filter(isComponent)
+  const serving = names.filter((name) => /^(etcd-|kube-apiserver)/.test(name)).length
+  return [
+    ['holdfast_stopped_components', serving, { serving: 'true' }],
+    ['holdfast_stopped_components', names.length - serving, { serving: 'false' }],
+  ]
+}
+
+async function ofCertificates(): Promise<Sample[]> {
+  const files = (await readdir(folders.pki, { recursive: true })).filter((file) =>
+    /^(etcd\/)?[^/]+\.crt$/.test(file),
+  )
+  const read = async (file: string): Promise<Sample[]> => {
+    const { notAfter } = certificateInfo(await readFile(join(folders.pki, file), 'utf8'))
+    return [['holdfast_certificate_expiry_timestamp_seconds', notAfter.getTime() / 1000, { file }]]
+  }
+  return (await Promise.all(files.map((file) => read(file).catch(() => [])))).flat()
+}
+
+/** Pure. */
+export function takeoverIn(events: readonly AgentEvent[], seat: string): Sample[] {
+  const [claimed, ready] = ['SeatClaimed', 'ApiserverReady'].map((reason) => {
+    const first = events.find((event) => event.reason === reason)
+    return first && Date.parse(first.at) / 1000
+  })
+  if (claimed === undefined) return []
+  const since: Sample = ['holdfast_seat_claimed_timestamp_seconds', claimed, { seat }]
+  return ready === undefined
+    ? [since]
+    : [since, ['holdfast_seat_takeover_duration_seconds', ready - claimed, { seat }]]
+}

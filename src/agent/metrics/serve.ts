@@ -1,0 +1,111 @@
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { createServer, type Server } from 'node:https'
+import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { TLSSocket } from 'node:tls'
+import { readinessPath } from '../../balancer/render.ts'
+import { ports } from '../../common/constants.ts'
+import { messageOf } from '../../common/errors.ts'
+import { exposition } from '../../monitoring/exposition.ts'
+import { monitoringGroup } from '../../monitoring/names.ts'
+import { parseKubeconfig } from '../../pki/kubeconfig.ts'
+import { ETCD_NAMES } from '../../spec/types.ts'
+import { sendRequest } from '../../system/http.ts'
+import { folders } from '../context.ts'
+import { adminConf } from '../kubernetes.ts'
+import { print } from '../program.ts'
+import { type MetricsSource, ownMetrics, withEtcd } from './own-metrics.ts'
+
+/*
+ * Controllers and etcd's metrics listen only on loopback, and a certificate for etcd could also change its data. So the agent
+ * passes them on. It checks clients itself, because the API may be down just when metrics matter.
+ */
+
+const renewEveryMs = 10_000
+const limitMs = 9_000
+/** The agent's heap is small, and it must go on healing whoever connects. */
+const mostConnections = 40
+
+/** Serves the metrics of a master. Never returns, and never throws. */
+export async function serveMetrics(source: MetricsSource): Promise<never> {
+  const server = metricsServer(source)
+  let [used, said] = ['', '']
+  for (;;) {
+    try {
+      const [ca, cert, key] = await Promise.all(
+        ['ca.crt', 'apiserver.crt', 'apiserver.key'].map((name) => readFile(join(folders.pki, name), 'utf8')),
+      )
+      if (`${ca}${cert}${key}` !== used) {
+        server.setSecureContext({ ca, cert, key })
+        // Their certificates may be of an authority that was replaced.
+        server.closeAllConnections()
+        used = `${ca}${cert}${key}`
+      }
+      if (!server.listening) await once(server.listen(ports.metrics, '0.0.0.0'), 'listening')
+    } catch (error) {
+      // It is no reason to wait: the cluster works without metrics.
+      if (used && messageOf(error) !== said) print(`metrics: ${messageOf(error)}`)
+      said = messageOf(error)
+    }
+    await sleep(renewEveryMs)
+  }
+}
+
+function metricsServer(source: MetricsSource): Server {
+  const own = ownMetrics(source, async () =>
+    askOnLoopback(source.apiserverPort(), readinessPath, {}, 3_000).then(
+      (answer) => answer.resume().statusCode === 200,
+      () => false,
+    ),
+  )
+  async function answer(request: IncomingMessage, response: ServerResponse): Promise<unknown> {
+    const organizations = [(request.socket as TLSSocket).getPeerCertificate().subject?.O].flat()
+    if (!organizations.includes(monitoringGroup)) return response.writeHead(403).end()
+    const job = request.url?.replace(/^\/metrics\//, '')
+    const text = (content: string) =>
+      response.writeHead(200, { 'content-type': 'text/plain; version=0.0.4' }).end(content)
+    if (job === 'holdfast') return text(exposition(await own()))
+    const etcd = ETCD_NAMES.find((name) => job === `etcd-${name}`)
+    const url = etcd && source.etcdUrls()[etcd]
+    if (url) return text(await withEtcd(url, (client) => client.metrics()))
+    if (job !== 'kube-controller-manager' && job !== 'kube-scheduler') return response.writeHead(404).end()
+    const wishes = { 'accept-encoding': request.headers['accept-encoding'] ?? 'identity' }
+    const passed = await askOnLoopback(ports[job], '/metrics', wishes, limitMs)
+    const kept = Object.entries(passed.headers).filter(([name]) => /^content-(type|encoding)$/.test(name))
+    return pipeline(passed, response.writeHead(passed.statusCode ?? 502, Object.fromEntries(kept)))
+  }
+  const options = { requestCert: true, rejectUnauthorized: true, handshakeTimeout: limitMs }
+  const server = createServer(options, (request, response) =>
+    answer(request, response).catch((error: unknown) =>
+      response.headersSent ? response.destroy() : response.writeHead(502).end(messageOf(error)),
+    ),
+  )
+  // Prometheus keeps its connections between scrapes.
+  return Object.assign(
+    server.on('error', () => {}),
+    { maxConnections: mostConnections, keepAliveTimeout: 70_000 },
+  )
+}
+
+/** The controllers' certificates are self-signed. */
+async function askOnLoopback(
+  port: number,
+  path: string,
+  headers: Record<string, string>,
+  timeoutMs: number,
+): Promise<IncomingMessage> {
+  const { cert, key } = parseKubeconfig(await readFile(adminConf, 'utf8'), adminConf)
+  const options = {
+    cert,
+    key,
+    headers,
+    agent: false,
+    rejectUnauthorized: false,
+    signal: AbortSignal.timeout(timeoutMs),
+  }
+  const answer = await sendRequest(new URL(`https://127.0.0.1:${port}${path}`), options)
+  return answer.on('error', () => {})
+}

@@ -1,0 +1,136 @@
+import { repairReasons } from './names.ts'
+
+interface Panel {
+  title: string
+  expr: string
+  legend?: string
+  unit?: string
+  /** A figure instead of a chart. Its colour changes at these values, beginning with the first colour. */
+  steps?: readonly [first: string, ...(readonly [from: number, color: string])[]]
+}
+
+const own = 'cluster="$cluster"'
+const etcd = `${own},job=~"etcd-main|etcd-events"`
+const daySeconds = 86_400
+
+const figures: Panel[] = [
+  {
+    title: 'Masters that may fail',
+    expr: `max(holdfast_etcd_margin{${own},etcd="main"})`,
+    steps: ['red', [0, 'orange'], [1, 'green']],
+  },
+  {
+    title: 'Ready apiservers',
+    expr: `sum(holdfast_apiserver_ready{${own}})`,
+    steps: ['red', [1, 'orange'], [2, 'green']],
+  },
+  {
+    title: 'Age of the last backup',
+    expr: `time() - max(holdfast_backup_timestamp_seconds{${own},etcd="main"})`,
+    unit: 's',
+    steps: ['text'],
+  },
+  {
+    title: 'Until a certificate expires',
+    expr: `min(holdfast_certificate_expiry_timestamp_seconds{${own}}) - time()`,
+    unit: 's',
+    steps: ['red', [7 * daySeconds, 'orange'], [21 * daySeconds, 'green']],
+  },
+]
+
+const byMember = '{{job}} {{instance}}'
+
+const charts: Panel[] = [
+  {
+    title: 'Healthy voters',
+    expr: `max by (etcd) (holdfast_etcd_healthy_voters{${own}})`,
+    legend: '{{etcd}}',
+  },
+  { title: 'Leader of etcd', expr: `etcd_server_is_leader{${own},job="etcd-main"}`, legend: '{{instance}}' },
+  {
+    title: 'Repairs in the last hour',
+    expr: `sum by (reason) (round(increase(holdfast_events_total{${own},reason=~"${repairReasons.join('|')}"}[1h])))`,
+    legend: '{{reason}}',
+  },
+  {
+    title: 'Parts of agents that wait',
+    expr: `count(holdfast_agent_waiting{${own}}) or 0 * max(up{${own}})`,
+    legend: 'parts',
+  },
+  {
+    title: 'Time until a new master served',
+    expr: `holdfast_seat_takeover_duration_seconds{${own}}`,
+    legend: '{{instance}}',
+    unit: 's',
+  },
+  {
+    title: 'Sync of etcd’s log, 99th percentile',
+    expr: `histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{${etcd}}[5m]))`,
+    legend: byMember,
+    unit: 's',
+  },
+  {
+    title: 'Share of etcd’s quota',
+    expr: `etcd_mvcc_db_total_size_in_bytes{${etcd}} / etcd_server_quota_backend_bytes{${etcd}}`,
+    legend: byMember,
+    unit: 'percentunit',
+  },
+  {
+    title: 'Work that waits for controllers',
+    expr: `sum(workqueue_depth{${own},job="kube-controller-manager"})`,
+    legend: 'items',
+  },
+  {
+    title: 'Pods that wait for the scheduler',
+    expr: `sum by (queue) (scheduler_pending_pods{${own},job="kube-scheduler"})`,
+    legend: '{{queue}}',
+  },
+]
+
+const datasource = { type: 'prometheus', uid: '$datasource' }
+/** Grafana's grid has 24 columns. */
+const figure = { w: 6, h: 4 }
+const chart = { w: 8, h: 8 }
+
+function panelOf({ title, expr, legend, unit = 'short', steps }: Panel, index: number): object {
+  const at = index - figures.length
+  const [first, ...others] = steps ?? ['green']
+  const thresholds = {
+    mode: 'absolute',
+    steps: [{ value: null, color: first }, ...others.map(([value, color]) => ({ value, color }))],
+  }
+  return {
+    id: index + 1,
+    type: steps ? 'stat' : 'timeseries',
+    title,
+    datasource,
+    gridPos: steps
+      ? { ...figure, x: index * figure.w, y: 0 }
+      : { ...chart, x: (at % 3) * chart.w, y: figure.h + Math.floor(at / 3) * chart.h },
+    fieldConfig: { defaults: { unit, thresholds }, overrides: [] },
+    targets: [{ refId: 'A', datasource, expr, ...(steps ? { instant: true } : { legendFormat: legend }) }],
+  }
+}
+
+/** For Grafana. It serves every cluster, and starts with this one. Pure. */
+export const dashboard = (cluster: string): object => ({
+  uid: 'holdfast',
+  title: 'Holdfast',
+  schemaVersion: 39,
+  refresh: '30s',
+  time: { from: 'now-6h', to: 'now' },
+  templating: {
+    list: [
+      { name: 'datasource', type: 'datasource', query: 'prometheus' },
+      {
+        name: 'cluster',
+        type: 'query',
+        datasource,
+        query: 'label_values(up{job="holdfast"}, cluster)',
+        refresh: 2,
+        current: { text: cluster, value: cluster },
+      },
+    ],
+  },
+  panels: [...figures, ...charts].map(panelOf),
+})

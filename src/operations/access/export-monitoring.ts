@@ -1,0 +1,110 @@
+import { readdir, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { stringify } from 'yaml'
+import { InvalidInputError, isErrno } from '../../common/errors.ts'
+import { alertRules } from '../../monitoring/alerts.ts'
+import { dashboard } from '../../monitoring/dashboard.ts'
+import { monitoringGroup } from '../../monitoring/names.ts'
+import { fileNames, prometheusConfig } from '../../monitoring/scrape.ts'
+import { backupIntervalMs } from '../../spec/backups.ts'
+import { folderFault, makeFolder } from '../../system/files.ts'
+import { openControlPlane } from '../control-plane.ts'
+import { type Operation, openDeclared } from '../operation.ts'
+import { withAdminApi } from './admin-entry.ts'
+
+export interface MonitoringOptions {
+  folder: string
+  lastsMs: number
+  /** Default: the file in this installation. */
+  runbookUrl?: string | undefined
+  /** Lists the present masters, for a Prometheus that cannot ask Kubernetes. */
+  isStatic?: boolean | undefined
+  /** Replaces files of the same names. */
+  force?: boolean | undefined
+}
+
+const rbac = 'rbac.authorization.k8s.io'
+const metadata = { name: monitoringGroup }
+/** Prometheus finds the masters among the nodes. */
+const rights = {
+  clusterroles: {
+    kind: 'ClusterRole',
+    rules: [{ apiGroups: [''], resources: ['nodes'], verbs: ['get', 'list', 'watch'] }],
+  },
+  clusterrolebindings: {
+    kind: 'ClusterRoleBinding',
+    roleRef: { apiGroup: rbac, kind: 'ClusterRole', name: monitoringGroup },
+    subjects: [{ apiGroup: rbac, kind: 'Group', name: monitoringGroup }],
+  },
+}
+
+const yaml = (value: object): string => stringify(value, { aliasDuplicateObjects: false, lineWidth: 0 })
+
+/**
+ * Writes what Prometheus and Grafana need, and lets its certificate list nodes.
+ * @returns the paths of the files
+ * @throws InvalidInputError if the folder cannot be used, or has such files already
+ */
+export async function exportMonitoring(
+  operation: Operation,
+  name: string,
+  { folder, lastsMs, force, isStatic, runbookUrl = ownRunbook }: MonitoringOptions,
+): Promise<string[]> {
+  const { declaration, cloud } = await openDeclared(operation, name)
+  const masters = isStatic
+    ? (await cloud.observe(name)).machines.filter(({ role }) => role === 'master')
+    : undefined
+  const controlPlane = await openControlPlane(operation, declaration)
+  const { server, lastingServer, caPem } = await controlPlane.administrator()
+  const { certPem, keyPem } = await controlPlane.issueCertificate(monitoringGroup, lastsMs, 'prometheus')
+  const files = {
+    'prometheus.yml': yaml(
+      prometheusConfig({ name, server: lastingServer ?? server, etcds: controlPlane.etcdNames, masters }),
+    ),
+    [fileNames.rules]: yaml(
+      alertRules({ name, runbookUrl, backupIntervalMs: backupIntervalMs(declaration.cluster.spec) }),
+    ),
+    'dashboard.json': `${JSON.stringify(dashboard(name), null, 2)}\n`,
+    [fileNames.ca]: caPem,
+    [fileNames.certificate]: certPem,
+    [fileNames.key]: keyPem,
+  }
+  const unusable = (error: unknown): never => {
+    throw new InvalidInputError(
+      `${folder} cannot be used: ${folderFault(error)}`,
+      [],
+      'Name another one with --folder.',
+    )
+  }
+  const present = await readdir(folder).catch((error: unknown) =>
+    isErrno(error, 'ENOENT') ? [] : unusable(error),
+  )
+  const taken = present.filter((file) => Object.hasOwn(files, file))
+  if (taken.length > 0 && !force)
+    throw new InvalidInputError(
+      `${folder} already has ${taken.join(', ')}`,
+      [],
+      'Add --force to replace them, or name another --folder.',
+    )
+
+  if (!isStatic)
+    await withAdminApi(operation, name, async (api) => {
+      for (const [plural, right] of Object.entries(rights))
+        await api.patch(
+          `/apis/${rbac}/v1/${plural}/${monitoringGroup}`,
+          { apiVersion: `${rbac}/v1`, metadata, ...right },
+          { type: 'apply' },
+        )
+    })
+  try {
+    makeFolder(folder, 0o755)
+    for (const [file, text] of Object.entries(files))
+      await writeFile(join(folder, file), text, { mode: file === fileNames.key ? 0o600 : 0o644 })
+  } catch (error) {
+    unusable(error)
+  }
+  return Object.keys(files).map((file) => join(folder, file))
+}
+
+const ownRunbook = pathToFileURL(join(import.meta.dirname, '..', '..', '..', 'docs', 'runbook.md')).href

@@ -1,0 +1,151 @@
+import { chmod } from 'node:fs/promises'
+import { type TarEntry, textEntry, withFolders, writeTarball } from '../../assets/tar.ts'
+import { ignoreNewer } from '../../backups/backup.ts'
+import { readDestination } from '../../backups/destination.ts'
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import { inBatches } from '../../common/batches.ts'
+import { messageOf } from '../../common/errors.ts'
+import { asStep, silent } from '../../common/events.ts'
+import { within } from '../../common/time-limit.ts'
+import { version } from '../../common/version.ts'
+import type { KubeObject } from '../../controlplane/api.ts'
+import { readInputs } from '../../settings/record.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
+import { listCertificates } from '../certs/certificates.ts'
+import { listMachines } from '../cluster/lists.ts'
+import { validateCluster } from '../cluster/validate.ts'
+import { backupsOf } from '../etcd/backup-store.ts'
+import { etcdStatus } from '../etcd/maintenance.ts'
+import { listEvents } from '../events/events.ts'
+import { pods, units } from '../machines/log-sources.ts'
+import { journalCommand, podLogScript } from '../machines/logs.ts'
+import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
+import { redactor, withoutFreeTexts } from './redact.ts'
+
+export interface SupportBundle {
+  file: string
+  /** Paths in the archive. */
+  files: string[]
+  /** What could not be collected, and why. The archive has this list too. */
+  missing: string[]
+}
+
+const limitMs = 60_000
+const machinesAtOnce = 4
+
+/**
+ * Collects what helps to explain a fault. It changes nothing, and goes on without whatever is down. It never writes keys,
+ * Secrets, ConfigMaps or the specs of pods.
+ */
+export async function writeSupportBundle(
+  operation: Operation,
+  cluster: string,
+  { file, lines }: { file: string; lines: number },
+): Promise<SupportBundle> {
+  const { cloud, declaration } = await openDeclared(operation, cluster)
+  const redact = redactor(await knownSecrets(operation, cluster))
+  const entries: TarEntry[] = []
+  const missing: string[] = []
+  const asText = (value: unknown): string =>
+    typeof value === 'string'
+      ? redact(value)
+      : `${JSON.stringify(value, (_, one) => (typeof one === 'string' ? redact(one) : one), 2)}\n`
+  const collect = (path: string, read: () => Promise<unknown>): Promise<unknown> =>
+    within(limitMs, read()).then(
+      (value) => entries.push(textEntry(path, asText(value))),
+      (error: unknown) => missing.push(redact(`${path}: ${messageOf(error).split('\n')[0]}`)),
+    )
+
+  const sources = Object.entries({
+    'holdfast.json': async () => ({
+      version,
+      platform: `${process.platform} ${process.arch}`,
+      at: new Date(),
+    }),
+    'declaration.json': async () => withoutFreeTexts(declaration),
+    ...stateSources({ ...operation, report: silent }, cluster),
+  })
+  await asStep(operation.report, 'state', `Collect the state of ${cluster}`, () =>
+    Promise.all(sources.map(([path, read]) => collect(path, read))),
+  )
+  const machines = await cloud.observe(cluster).then(
+    ({ machines: found }) => found,
+    () => [],
+  )
+  await asStep(operation.report, 'logs', `Collect the logs of ${machines.length} machines`, (progress) =>
+    inBatches(machines, machinesAtOnce, async (machine) => {
+      throwIfStopped(operation, cluster)
+      progress(machine.id)
+      // A tar header has room for 100 bytes.
+      const folder = `machines/${machine.id.slice(0, 60)}`
+      const run = async (words: [string, ...string[]]) =>
+        (await (await cloud.host(machine.id)).run(words, { timeoutMs: limitMs })).stdout
+      const isThere = await run(['true']).then(
+        () => true,
+        (error: unknown) => void missing.push(redact(`${folder}: ${messageOf(error)}`)),
+      )
+      if (!isThere) return collect(`${folder}/boot.log`, async () => (await cloud.console(machine.id)) ?? '')
+      for (const [name, words] of Object.entries(logCommands(cloud, machine, lines)))
+        await collect(`${folder}/${name}`, () => run(words))
+      return undefined
+    }),
+  )
+  entries.push(textEntry('missing.txt', missing.map((line) => `${line}\n`).join('')))
+  entries.sort((one, other) => one.path.localeCompare(other.path))
+  await writeTarball(withFolders(entries, []), file)
+  await chmod(file, 0o600)
+  return { file, files: entries.map(({ path }) => path), missing }
+}
+
+/** Without them, no bundle is written. */
+async function knownSecrets({ store }: Operation, cluster: string): Promise<string[]> {
+  const [inputs, destination] = await Promise.all([
+    readInputs(store, cluster),
+    readDestination(store, cluster),
+  ])
+  return [...Object.values(inputs).map(({ text }) => text), destination?.accessKey?.secretAccessKey].filter(
+    (text) => text !== undefined,
+  )
+}
+
+function stateSources(operation: Operation, cluster: string): Record<string, () => Promise<unknown>> {
+  type Found = KubeObject & Record<string, unknown>
+  const list = (path: string, fields: readonly string[]) => () =>
+    withAdminApi(operation, cluster, async (api) =>
+      (await api.list<Found>(path)).items.map((item) => ({
+        name: item.metadata?.name,
+        ...Object.fromEntries(fields.map((field) => [field, item[field]])),
+      })),
+    )
+  const ofEvents = ['lastTimestamp', 'type', 'reason', 'message']
+  return {
+    'machines.json': () => listMachines(operation, cluster),
+    'validate.json': () => validateCluster(operation, cluster, { waitMs: 0 }),
+    'etcd.json': () => etcdStatus(operation, cluster),
+    'events.json': () => listEvents(operation, cluster),
+    'certificates.json': () => listCertificates(operation, cluster),
+    'backups.json': async () => (await backupsOf(operation, cluster)).list(cluster, ignoreNewer),
+    'kubernetes/nodes.json': list('/api/v1/nodes', ['spec', 'status']),
+    'kubernetes/system-pods.json': list('/api/v1/namespaces/kube-system/pods', ['status']),
+    'kubernetes/system-events.json': list('/api/v1/namespaces/kube-system/events', ofEvents),
+  }
+}
+
+function logCommands(
+  { masterComponents }: Cloud,
+  { role }: Machine,
+  lines: number,
+): Record<string, [string, ...string[]]> {
+  const own = role === 'master' ? masterComponents.filter((name) => pods.includes(name)) : []
+  return Object.fromEntries([
+    ...Object.entries(units).map(([name, unit]) => [`${name}.log`, journalCommand(unit, lines)]),
+    ...[...own, 'kube-proxy'].map((name) => [
+      `${name}.log`,
+      ['sh', '-c', podLogScript(), 'logs', name, String(lines)],
+    ]),
+    ['disks.txt', ['df', '-h', '--local']],
+    ['memory.txt', ['cat', '/proc/meminfo']],
+    ['routes.txt', ['ip', 'route']],
+    ['failed-units.txt', ['systemctl', '--failed', '--no-pager']],
+  ])
+}

@@ -1,0 +1,131 @@
+/** What the page shows. The browser imports these types, so this file imports nothing. Times are milliseconds since 1970. */
+
+export type Level = 'good' | 'warning' | 'critical' | 'unknown'
+
+export interface Headline {
+  level: Level
+  text: string
+  /** Since when it has been waiting. */
+  sinceMs?: number
+  detail?: string
+}
+
+/** The last answer of a source. It stays while the source fails, and `atMs` tells its age. */
+export interface Known<T> {
+  value?: T
+  atMs?: number
+  error?: string
+}
+
+export interface Summary {
+  name: string
+  cloud?: string | undefined
+  kubernetesVersion?: string | undefined
+  headline: Headline
+  masters: { running: number; wanted: number }
+  workers: { running: number; wanted: number }
+  /** When the machines and etcd were last observed. */
+  seenMs?: number | undefined
+}
+
+export type MemberState =
+  | 'leader'
+  | 'follower'
+  | 'learner'
+  | 'behind'
+  | 'cut off'
+  | 'without a leader'
+  | 'silent'
+
+export interface MachineStatus {
+  id: string
+  group: string
+  zone: string
+  address: string
+  isMaster: boolean
+  level: Level
+  /** In a few words. */
+  state: string
+  kubernetesVersion?: string | undefined
+  members: { etcd: string; state: MemberState }[]
+  /** Whether the load balancer uses its apiserver; missing if that is unknown. */
+  isBalanced?: boolean | undefined
+  /** Components that were stopped on purpose. */
+  stopped: string[]
+  /** What its agent is waiting for, and what happens to it if it is broken. */
+  notes: string[]
+  /** How it differs from its group. */
+  differences: string[]
+}
+
+export type Action =
+  | { kind: 'drill'; drill: string }
+  | { kind: 'back-up' }
+  | { kind: 'move-leader'; machine: string; seat: string }
+  | { kind: 'stop' | 'start'; machine: string; component: string }
+
+/** A button. */
+export interface Offer {
+  action: Action
+  label: string
+  /** What happens. An offer that has this asks before it acts. */
+  warning?: string | undefined
+  /** Why the command would refuse it now. */
+  refusal?: string | undefined
+}
+
+export interface TimelineEntry {
+  atMs: number
+  /** A machine, `operator`, or `observed` for what the page's server saw itself. */
+  by: string
+  text: string
+  isWarning?: boolean
+}
+
+export interface ClusterStatus extends Summary {
+  zones: string[]
+  machines: MachineStatus[]
+  /** Each change of the headline's level, oldest first. */
+  levels: { atMs: number; level: Level }[]
+  /** null if there is none. */
+  backup: Known<{ id: string; takenMs: number; copiedTo?: string | undefined } | null>
+  /** The first to expire on the masters. */
+  certificates: Known<{ name: string; machine: string; isCa: boolean; expiresMs: number }[]>
+  /** The steps of `update cluster`. */
+  pending: Known<string[]>
+  /** Newest first. */
+  timeline: TimelineEntry[]
+  /** Sources that fail now, and that have no place of their own. */
+  troubles: string[]
+  offers: Offer[]
+}
+
+/** An action that runs, or the last one. */
+export interface Job {
+  title: string
+  state: 'running' | 'done' | 'missed' | 'failed'
+  startedMs: number
+  steps: { id: string; title: string; state: 'running' | 'done' | 'failed'; detail?: string | undefined }[]
+  /** Notes and warnings, then its result or its error. */
+  lines: string[]
+  drill?: {
+    phase: string
+    sent: number
+    failed: number
+    longestGapMs: number
+    /** Oldest first: the share of acknowledged writes in each half second. */
+    cells: (number | null)[]
+  }
+  facts?: [label: string, text: string][]
+}
+
+export interface ClusterView extends ClusterStatus {
+  job?: Job | undefined
+}
+
+/** Every answer has the server's time, because the browser's clock may differ behind a tunnel. */
+export interface Answer<T> {
+  nowMs: number
+  isReadOnly: boolean
+  content: T
+}

@@ -1,0 +1,116 @@
+import { once } from 'node:events'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { expectUsable, useBrowser } from '../web/browser.ts'
+import { askJson, mustRun, startHoldfast } from './support/holdfast.ts'
+import { follower, leads, machinesOf } from './support/machines.ts'
+import { clusterName, isSoak } from './support/place.ts'
+import { mustBeWell, sharedCluster } from './support/state.ts'
+import { eventually } from './support/wait.ts'
+
+const open = useBrowser()
+let ui: ReturnType<typeof startHoldfast>
+let url: string
+
+beforeAll(async () => {
+  await sharedCluster()
+  ui = startHoldfast(['ui', clusterName], 30 * 60_000)
+  url = String((await once(ui.child.stdout, 'data'))[0]).trim()
+})
+
+afterAll(async () => {
+  ui.child.kill('SIGINT')
+  expect((await ui.done).code).toBe(0)
+})
+
+const timeout = 180_000
+const headline = (page, name: RegExp) => page.getByRole('heading', { level: 1, name }).waitFor({ timeout })
+const outcome = (page, name: RegExp) => page.getByRole('heading', { level: 2, name }).waitFor({ timeout })
+const whole = /^Can lose 1 more master/
+
+/** A button waits until it is no longer refused. */
+async function press(page, machine: string, name: string): Promise<void> {
+  const card = page.getByRole('article', { name: machine })
+  if ((await card.locator('details').getAttribute('open')) === null) await card.getByText('Actions').click()
+  await card.getByRole('button', { name }).click()
+  if (name.startsWith('Stop')) await page.getByRole('dialog').getByRole('button', { name }).click()
+}
+
+test('the page shows the cluster, and a drill from its start to its verdict', async () => {
+  const page = await open(url)
+  await headline(page, whole)
+  for (const { id } of await machinesOf('master')) await page.getByRole('article', { name: id }).waitFor()
+  for (const text of [/\d+ days left/, 'No changes are pending']) await page.getByText(text).first().waitFor()
+  await expectUsable(page, 'whole')
+
+  await page.getByRole('combobox').selectOption(isSoak ? 'kill-master' : 'kill-apiserver')
+  // On a busy host, the button may be refused for a moment just when it is pressed.
+  await eventually('the page asks', timeout, async () => {
+    if (!(await page.getByRole('dialog').isVisible()))
+      await page.getByRole('button', { name: 'Run drill' }).click()
+    await page.getByRole('dialog').waitFor({ timeout: 5_000 })
+  })
+  await page.getByRole('dialog').getByRole('button', { name: /^Run/ }).click()
+
+  await page.getByText(/^[1-9]\d* writes, \d+ failed/).waitFor()
+  await page
+    .getByText(/^The load balancer avoids master/)
+    .first()
+    .waitFor()
+  if (isSoak) await headline(page, /^Recovering: waiting for the apiserver/)
+  await expectUsable(page, 'drill')
+  // The host is shared, so a limit may be missed.
+  await outcome(page, /^Drill: .*: (done|missed a limit|failed)/)
+  expect(await page.getByRole('region', { name: 'Action' }).textContent()).toContain(
+    'without losing an acknowledged write',
+  )
+  await headline(page, whole)
+  await expectUsable(page, 'verdict')
+  await mustBeWell()
+})
+
+test.runIf(isSoak)('buttons back up and move the leader', async () => {
+  const page = await open(url)
+  const next = await follower()
+
+  await page.getByRole('button', { name: 'Back up now' }).click()
+  await outcome(page, /^Back up etcd: done/)
+  const backups = await askJson(['etcd', 'backups', clusterName])
+  await page.getByText(backups.find(({ etcd }) => etcd === 'main').id, { exact: true }).waitFor()
+
+  await press(page, next.id, 'Make it the leader')
+  await outcome(page, /the leader: done/)
+  expect(await leads(next, 'main')).toBe(true)
+})
+
+test.runIf(isSoak)('it refuses what would cost the quorum, and works while the API is down', async () => {
+  const page = await open(url)
+  const [first, second] = (await machinesOf('master')).map(({ id }) => id)
+
+  await press(page, first, 'Stop etcd-main')
+  await outcome(page, /^Stop etcd-main .*: done/)
+  await headline(page, /^Cannot lose another master/)
+  const other = page.getByRole('article', { name: second })
+  await other.getByText('Actions').click()
+  await other.getByText(/^Not now: etcd main would lose its quorum/).waitFor()
+  await page.getByText(/^Not now: it is not at full strength/).waitFor()
+  await expectUsable(page, 'refused')
+
+  await mustRun(['component', 'stop', 'etcd-main', '--on', second, '--force', '--name', clusterName])
+  await headline(page, /^Quorum lost: start etcd/)
+  await expectUsable(page, 'api-down')
+  const late = startHoldfast(['ui', clusterName, '--read-only'], timeout)
+  try {
+    const tab = await open(String((await once(late.child.stdout, 'data'))[0]).trim())
+    await headline(tab, /^Quorum lost: start etcd/)
+    await tab.close()
+  } finally {
+    late.child.kill('SIGINT')
+  }
+
+  for (const id of [first, second]) {
+    await press(page, id, 'Start etcd-main')
+    await outcome(page, new RegExp(`^Start etcd-main on ${id}: done`))
+  }
+  await headline(page, whole)
+  await mustBeWell()
+})

@@ -1,0 +1,27 @@
+import { existsSync, mkdirSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { execa } from 'execa'
+import { resolveHome } from '../../../src/system/home.ts'
+
+/** A program of Debian's Prometheus. Installing the package would start a server on this host. */
+export async function prometheusProgram(name: 'prometheus' | 'promtool'): Promise<string> {
+  const cwd = join(resolveHome().cache, 'tests', 'prometheus')
+  const program = join(cwd, 'root/usr/bin', name)
+  if (existsSync(program)) return program
+  mkdirSync(cwd, { recursive: true })
+  // Debian 13 has a package of its own for promtool.
+  await execa('apt-get', ['download', 'prometheus'], { cwd })
+  await execa('apt-get', ['download', 'promtool'], { cwd, reject: false })
+  for (const file of readdirSync(cwd).filter((one) => one.endsWith('.deb')))
+    await execa('dpkg-deb', ['--extract', file, 'root'], { cwd })
+  return program
+}
+
+/** Unlike Debian's, it can ask Kubernetes for its targets. */
+export async function condaPrometheus(): Promise<string> {
+  const folder = join(resolveHome().cache, 'tests', 'prometheus-conda')
+  const program = join(folder, 'bin/prometheus')
+  if (!existsSync(program))
+    await execa('micromamba', ['create', '-y', '-p', folder, '-c', 'conda-forge', 'prometheus=2.34.0'])
+  return program
+}
