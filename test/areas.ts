@@ -15,7 +15,8 @@ const listed: Record<string, Area> = {
   'aws-master': { only: ['aws-master'] },
   changes: { only: ['09-workers', '12-five-masters'], also: ['05-certificates', '10-changes'] },
   commands: {
-    also: ['02-verbs', '03-figures', '04-addons', '05-etcd-maintenance', '07-components', 'haproxy'],
+    only: ['03-figures'],
+    also: ['02-verbs', '04-addons', '05-etcd-maintenance', '07-components', 'haproxy'],
   },
   drills: { also: ['04-drills'] },
   etcd: { only: ['etcd-damaged-data', 'etcd-forgotten-member', 'etcd-quota'] },

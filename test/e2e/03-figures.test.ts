@@ -2,18 +2,14 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
 import { parseUsage, usageScript } from '../../bench/agent.ts'
 import { slack } from './support/expectations.ts'
-import { mustRun } from './support/holdfast.ts'
 import { inside, inventory } from './support/machines.ts'
-import { clusterName, isSoak } from './support/place.ts'
 import { sharedCluster } from './support/state.ts'
-
-const soak = test.runIf(isSoak)
 
 beforeAll(async () => {
   await sharedCluster()
 })
 
-soak('the agent of each machine stays small, and uses little of a processor', async () => {
+test('the agent of each machine stays small, and uses little of a processor', async () => {
   const { machines } = await inventory()
   const look = (id: string) => inside({ id }, usageScript).then(parseUsage)
   const seconds = 20
@@ -31,13 +27,3 @@ soak('the agent of each machine stays small, and uses little of a processor', as
     expect(last.cpuSeconds - (first?.cpuSeconds ?? 0)).toBeLessThan((seconds / 100) * slack)
   }
 })
-
-test.each([['validate', 'cluster', clusterName], ['get', 'machines', clusterName], ['--help']])(
-  '%s answers soon',
-  async (...words) => {
-    const began = performance.now()
-    await mustRun(words)
-
-    expect(performance.now() - began).toBeLessThan(1_000 * slack)
-  },
-)

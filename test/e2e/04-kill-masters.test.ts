@@ -2,7 +2,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import type { DrillReport } from '../../src/drills/index.ts'
 import { get, nodes, type Target, targetOf } from './support/client.ts'
 import { isNearStall, watchDisk } from './support/disk.ts'
-import { nothingLost, nothingStale, slack, votersOf } from './support/expectations.ts'
+import { inTime, nothingLost, nothingStale, slack, votersOf } from './support/expectations.ts'
 import { askJson, holdfast } from './support/holdfast.ts'
 import { etcdIds, inside, inventory, machinesOf, masterOf } from './support/machines.ts'
 import { clusterName, isSoak } from './support/place.ts'
@@ -78,8 +78,8 @@ describe.each(kills)('a master is killed: $which, its volumes lost: $loses', ({ 
     expect(verdict.acknowledged).toBeGreaterThan(100)
     expect(verdict.recovered).toBe(true)
     nothingLost(writes, 50)
-    expect(verdict.longestGapMs).toBeLessThan(3_000 * slack)
-    expect(report.fullStrengthMs).toBeLessThan(defined(bounds.fullStrengthMs, 'bound') * slack)
+    inTime(verdict.longestGapMs, 3_000)
+    inTime(defined(report.fullStrengthMs, 'full strength'), defined(bounds.fullStrengthMs, 'bound'))
     if (which === 'follower') {
       // All masters share this host's disk: what fails while it stalls is not the kill's doing.
       const counted = failures.filter(({ afterFaultMs }) => !isNearStall(faultMs + afterFaultMs, stalls))

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { parseAllDocuments, stringify } from 'yaml'
 import { nodes, type Target, targetOf } from './support/client.ts'
-import { nothingLost, nothingStale, slack, votersOf } from './support/expectations.ts'
+import { inTime, nothingLost, nothingStale, votersOf } from './support/expectations.ts'
 import { followHoldfast, holdfast, mustRun } from './support/holdfast.ts'
 import { inventory, machinesOf } from './support/machines.ts'
 import { base, clusterName, isSoak } from './support/place.ts'
@@ -57,7 +57,7 @@ describe('a rolling update of the masters, while a client writes', () => {
     const writes = await writer.stop()
     console.log(`three masters replaced: ${JSON.stringify({ ...writes, lost: writes.lost.length })}`)
     nothingLost(writes, 200)
-    expect(writes.longestGapMs).toBeLessThan(1_500 * slack)
+    inTime(writes.longestGapMs, 1_500)
     const after = await idsOf('master')
     expect(after.filter((id) => before.includes(id))).toEqual([])
     expect(after).toContain(afterFirst.find((id) => !before.includes(id)))
@@ -91,7 +91,7 @@ soak('three masters become one and three again, while a client writes', async ()
   const writes = await writer.stop()
   console.log(`three, one, three masters: ${JSON.stringify({ ...writes, lost: writes.lost.length })}`)
   nothingLost(writes, 100)
-  expect(writes.longestGapMs).toBeLessThan(1_500 * slack)
+  inTime(writes.longestGapMs, 1_500)
   for (const etcd of ['main', 'events'] as const) await votersOf(etcd)
   await mustBeWell()
 })
