@@ -18,7 +18,7 @@ export const bringUp: Measurement = {
       const up = await timeUp(bench)
       ours.push(up.seconds)
       work.push(up.processorSeconds)
-      theirs.push(await withKubeadmCluster(bench.folder, bench.say))
+      theirs.push(await withKubeadmCluster(bench, async ({ upSeconds }) => upSeconds))
       bench.say(`round ${round}: up ${up.seconds.toFixed(1)} s, kubeadm ${theirs.at(-1)?.toFixed(1)} s`)
     }
     return [

@@ -112,7 +112,11 @@ const shape = z.looseObject({
   judgement: z.looseObject({ passed: z.boolean() }),
 })
 
-async function drill(bench: Bench, which: 'follower' | 'leader', loseVolumes: boolean): Promise<DrillReport> {
+export async function drill(
+  bench: Bench,
+  which: 'follower' | 'leader',
+  loseVolumes: boolean,
+): Promise<DrillReport> {
   const args = [
     'drill',
     'kill-master',

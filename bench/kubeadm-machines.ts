@@ -7,7 +7,6 @@ import { initPid, killMachine, removeMachine, startMachine } from '../src/clouds
 import { deleteNetwork, ensureNetwork } from '../src/clouds/local/network/network.ts'
 import { localPaths, removeClusterFolder, writeRecord } from '../src/clouds/local/records/records.ts'
 import type { LocalCluster, LocalMachine } from '../src/clouds/local/types.ts'
-import { kubernetes } from '../src/common/constants.ts'
 import { silent } from '../src/common/events.ts'
 import type { Host } from '../src/exec/host.ts'
 import { nspawnHost } from '../src/exec/nspawn.ts'
@@ -17,6 +16,14 @@ export interface KubeadmMachine extends LocalMachine {
   host: Host
 }
 
+export interface BareMachines {
+  masters: readonly [KubeadmMachine, KubeadmMachine, KubeadmMachine]
+  worker: KubeadmMachine
+  kill(machine: KubeadmMachine): Promise<unknown>
+  /** A fifth machine, for a new master. */
+  bootSpare(): Promise<KubeadmMachine>
+}
+
 const name = 'kubeadm'
 const bootTimeoutMs = 30_000
 const plan = [
@@ -24,6 +31,7 @@ const plan = [
   { id: 'kubeadm-2', role: 'master' },
   { id: 'kubeadm-3', role: 'master' },
   { id: 'kubeadm-4', role: 'node' },
+  { id: 'kubeadm-5', role: 'master' },
 ] as const
 
 /**
@@ -32,7 +40,8 @@ const plan = [
  */
 export async function withBareMachines<T>(
   folder: string,
-  action: (machines: KubeadmMachine[]) => Promise<T>,
+  kubernetesVersion: string,
+  action: (machines: BareMachines) => Promise<T>,
 ): Promise<T> {
   const dir = join(folder, 'kubeadm')
   const home = resolveHome({ ...process.env, HOLDFAST_HOME: dir })
@@ -43,18 +52,24 @@ export async function withBareMachines<T>(
     await writeRecord(localPaths(home).clusterRecord(name), { ...cluster, network })
     const entry = fileURLToPath(new URL('../src/clouds/local/agent-main.ts', import.meta.url))
     const [assets, bundle] = await Promise.all([
-      resolveAssets({ kubernetesVersion: kubernetes.defaultVersion, cache: home.cache, report: silent }),
+      resolveAssets({ kubernetesVersion, cache: home.cache, report: silent }),
       bundleAgent(entry, home.cache),
     ])
     const all = { ...assets, agentBundle: bundle.path, agentSha256: bundle.sha256 }
     const prefix = network.cidr.split('.').slice(0, 3).join('.')
-    const machines = plan.map((planned, index) => machineOf(home, planned, `${prefix}.${10 + index}`))
-    for (const machine of machines) {
-      const { host, ...record } = machine
+    const boot = async (index: 0 | 1 | 2 | 3 | 4): Promise<KubeadmMachine> => {
+      const machine = machineOf(home, plan[index], `${prefix}.${10 + index}`)
+      const { host: _, ...record } = machine
       machine.process = await startMachine(home, record, { bare: true }, all)
+      await untilBare(machine)
+      return machine
     }
-    await Promise.all(machines.map(untilBare))
-    return await action(machines)
+    return await action({
+      masters: [await boot(0), await boot(1), await boot(2)],
+      worker: await boot(3),
+      kill: ({ host: _, ...record }) => killMachine(home, record),
+      bootSpare: () => boot(4),
+    })
   } finally {
     await clear(home, cluster)
     await rm(dir, { recursive: true, force: true })

@@ -1,69 +1,97 @@
 import { randomBytes } from 'node:crypto'
 import { componentVersions } from '../src/assets/versions.ts'
 import { cgroupVersion } from '../src/clouds/local/machine/cgroup.ts'
-import { kubernetes } from '../src/common/constants.ts'
+import { kubernetes, ports } from '../src/common/constants.ts'
+import { retry } from '../src/common/until.ts'
 import { initConfiguration, joinConfiguration, type KubeadmFacts, podNetwork } from './kubeadm-config.ts'
-import { type KubeadmMachine, withBareMachines } from './kubeadm-machines.ts'
+import { type BareMachines, type KubeadmMachine, withBareMachines } from './kubeadm-machines.ts'
+import type { Bench } from './measurement.ts'
 import { quietDisk } from './quiet-disk.ts'
 
 const phaseTimeoutMs = 240_000
 const configuration = '/root/kubeadm.yaml'
 
-/**
- * What people do by hand: `kubeadm init`, two control-plane joins one after the other, one worker
- * join, then waiting until all nodes are Ready and CoreDNS is Available. A fresh PKI each time.
- *
- * @returns seconds from the first command; the machines are booted already.
- */
-export async function withKubeadmCluster(folder: string, say: (text: string) => void): Promise<number> {
-  return withBareMachines(folder, async (machines) => {
-    const [first, ...others] = machines
-    if (!first) throw new Error('no machine to begin with')
+export interface KubeadmCluster extends BareMachines {
+  /** From the first command until it worked. The machines had booted already. */
+  upSeconds: number
+  kubectl(...words: string[]): Promise<void>
+  join(machine: KubeadmMachine): Promise<void>
+  /** Until the apiserver of this master is ready, and its node. */
+  untilServing(master: KubeadmMachine): Promise<void>
+  /** Until all nodes are Ready and CoreDNS is Available. */
+  untilAvailable(): Promise<void>
+}
+
+/** What people do by hand: `kubeadm init`, two control-plane joins one after the other, and one worker join. */
+export async function withKubeadmCluster<T>(
+  bench: Pick<Bench, 'folder' | 'say'>,
+  action: (cluster: KubeadmCluster) => Promise<T>,
+  version: string = kubernetes.defaultVersion,
+): Promise<T> {
+  return withBareMachines(bench.folder, version, async (bare) => {
+    const [first, ...others] = [...bare.masters, bare.worker] as const
     const facts: KubeadmFacts = {
-      kubernetesVersion: kubernetes.defaultVersion,
-      etcdVersion: componentVersions(kubernetes.defaultVersion).etcd,
+      kubernetesVersion: version,
+      etcdVersion: componentVersions(version).etcd,
       controlPlane: first.address,
       cgroupDriver: cgroupVersion() === 2 ? 'systemd' : 'cgroupfs',
       token: `${randomBytes(3).toString('hex')}.${randomBytes(8).toString('hex')}`,
       certificateKey: randomBytes(32).toString('hex'),
     }
-    for (const [index, machine] of machines.entries()) {
-      const network = podNetwork(`10.244.${index + 1}.0/24`)
-      await machine.host.writeFile('/etc/cni/net.d/10-bench.conflist', network, { mode: 0o644 })
-      const text =
-        machine === first
-          ? initConfiguration(facts, machine.id, machine.address)
-          : joinConfiguration(facts, machine.id, machine.address, machine.role)
-      await machine.host.writeFile(configuration, text)
-    }
+    const cluster = { ...bare, ...commandsOn(first, facts) }
     await quietDisk()
     const began = performance.now()
     const passed = (): number => (performance.now() - began) / 1000
-    await kubeadm(first, 'init', ['--upload-certs', '--skip-token-print'])
+    const init = initConfiguration(facts, first.id, first.address)
+    await kubeadm(first, init, ['init', '--upload-certs', '--skip-token-print'])
     const times = [passed()]
     for (const machine of others) {
-      await kubeadm(machine, 'join', [])
+      await cluster.join(machine)
       times.push(passed())
     }
-    await untilAvailable(first)
-    const total = passed()
-    say(
-      `kubeadm: init and joins done at ${times.map((time) => time.toFixed(1)).join(', ')} s, all at ${total.toFixed(1)} s`,
+    await cluster.untilAvailable()
+    const upSeconds = passed()
+    bench.say(
+      `kubeadm: init and joins done at ${times.map((time) => time.toFixed(1)).join(', ')} s, all at ${upSeconds.toFixed(1)} s`,
     )
-    return total
+    return action({ ...cluster, upSeconds })
   })
 }
 
-async function kubeadm(machine: KubeadmMachine, verb: 'init' | 'join', more: string[]): Promise<void> {
-  const command = ['kubeadm', verb, '--config', configuration, '--ignore-preflight-errors=all', ...more]
-  await machine.host.run(['env', ...command], { timeoutMs: phaseTimeoutMs })
+function commandsOn(
+  first: KubeadmMachine,
+  facts: KubeadmFacts,
+): Omit<KubeadmCluster, keyof BareMachines | 'upSeconds'> {
+  // The first master is the endpoint, so the API is away while its apiserver restarts.
+  const kubectl = async (...words: string[]): Promise<void> => {
+    const command = ['kubectl', '--kubeconfig=/etc/kubernetes/admin.conf', ...words] as const
+    await retry(() => first.host.run(command, { timeoutMs: phaseTimeoutMs }), {
+      timeoutMs: phaseTimeoutMs,
+      everyMs: 500,
+    })
+  }
+  const waitFor = (condition: string, ...what: string[]): Promise<void> =>
+    kubectl('wait', '--timeout=180s', `--for=condition=${condition}`, ...what)
+  return {
+    kubectl,
+    join: (machine) =>
+      kubeadm(machine, joinConfiguration(facts, machine.id, machine.address, machine.role), ['join']),
+    async untilServing({ id, address }) {
+      await kubectl(`--server=https://${address}:${ports.apiserver}`, 'get', '--raw=/readyz')
+      await waitFor('Ready', `node/${id}`)
+    },
+    async untilAvailable() {
+      await waitFor('Ready', 'nodes', '--all')
+      await waitFor('Available', '--namespace=kube-system', 'deployment/coredns')
+    },
+  }
 }
 
-async function untilAvailable(first: KubeadmMachine): Promise<void> {
-  const wait = ['kubectl', '--kubeconfig=/etc/kubernetes/admin.conf', 'wait', '--timeout=180s'] as const
-  await first.host.run([...wait, '--for=condition=Ready', 'nodes', '--all'], { timeoutMs: phaseTimeoutMs })
-  await first.host.run(
-    [...wait, '--namespace=kube-system', '--for=condition=Available', 'deployment/coredns'],
-    { timeoutMs: phaseTimeoutMs },
-  )
+async function kubeadm({ id, host }: KubeadmMachine, config: string, verb: string[]): Promise<void> {
+  const network = podNetwork(`10.244.${id.slice(-1)}.0/24`)
+  await host.writeFile('/etc/cni/net.d/10-bench.conflist', network, { mode: 0o644 })
+  await host.writeFile(configuration, config)
+  await host.run(['env', 'kubeadm', ...verb, '--config', configuration, '--ignore-preflight-errors=all'], {
+    timeoutMs: phaseTimeoutMs,
+  })
 }

@@ -8,12 +8,14 @@ import { agent } from './agent.ts'
 import { answers } from './answers.ts'
 import { bringUp } from './bring-up.ts'
 import { changes, components } from './changes.ts'
+import { failover } from './failover.ts'
 import { kills, killsWithVolumes } from './kills.ts'
 import { largeBackups } from './large-backups.ts'
 import { largeCluster } from './large-cluster.ts'
 import type { Measurement } from './measurement.ts'
 import { openBench } from './open-bench.ts'
 import { recovery } from './recovery.ts'
+import { replacement } from './replacement.ts'
 import {
   allHold,
   type BenchResults,
@@ -23,6 +25,7 @@ import {
   thisMachine,
   withResults,
 } from './table.ts'
+import { upgrade } from './upgrade.ts'
 
 /** In this order, so that the idle cluster is measured before anything is killed. */
 const measurements: readonly Measurement[] = [
@@ -33,7 +36,10 @@ const measurements: readonly Measurement[] = [
   changes,
   kills,
   killsWithVolumes,
+  failover,
   recovery,
+  replacement,
+  upgrade,
   largeCluster,
   largeBackups,
 ]

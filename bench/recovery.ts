@@ -124,7 +124,7 @@ async function loseTwoMasters(bench: Bench): Promise<void> {
   const assets = async (): Promise<never> => {
     throw new Error('the bench creates machines only through the command line')
   }
-  const cloud = openLocalCloud({ home, storeUrl: home.storeUrl, assets })
+  const cloud = openLocalCloud({ home, storeUrl: home.storeUrl, assets, agent: assets })
   const { stdout } = await bench.holdfast(['etcd', 'status', bench.cluster, '--output', 'json'])
   const leader = (JSON.parse(stdout) as MemberStatus[]).find(
     ({ etcd, state }) => etcd === 'main' && state === 'leader',

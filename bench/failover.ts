@@ -1,0 +1,68 @@
+import { join } from 'node:path'
+import { z } from 'zod'
+import { type Verdict, verdict } from '../src/drills/verdict.ts'
+import { startWorkload, type Workload } from '../src/drills/workload.ts'
+import { pemsOf, readKubeconfig, renderKubeconfig } from '../src/pki/kubeconfig.ts'
+import { drill } from './kills.ts'
+import type { Bench, Figure, Measurement } from './measurement.ts'
+import { otherBalancers, startOther } from './other-balancers.ts'
+
+/** Low, because three of these clients run beside those of the drill. */
+const ratePerSecond = 5
+/** Longer than nginx's limit for a connection, so that a request that it saves does not count as failed. */
+const timeoutMs = 3_000
+const names = ['Holdfast', ...otherBalancers.map(({ name }) => name)]
+
+/** One client for each load balancer, in front of the same masters, through the same kill. */
+export const failover: Measurement = {
+  name: 'failover',
+  title: 'A follower killed, behind three load balancers',
+  async run(bench) {
+    await bench.ensureCluster()
+    const rounds: Verdict[][] = []
+    for (let round = 1; round <= bench.rounds; round += 1) rounds.push(await throughOneKill(bench))
+    return names.flatMap((name, index): Figure[] => {
+      const own = rounds.flatMap((verdicts) => verdicts[index] ?? [])
+      const failed = own.map((one) => (100 * (one.failed - one.failedBeforeFault)) / one.sentSinceFault)
+      const slow = own.map(({ latency }) => (latency?.p99Ms ?? Number.NaN) / 1000)
+      return [
+        { name: `${name}: failed requests`, unit: '%', values: failed, judged: 'median' },
+        { name: `${name}: 99th percentile of the others`, unit: 's', values: slow, judged: 'median' },
+      ]
+    })
+  },
+}
+
+async function throughOneKill(bench: Bench): Promise<Verdict[]> {
+  const masters = await mastersOf(bench)
+  const stops: (() => Promise<void>)[] = []
+  const clients: Workload[] = []
+  try {
+    for (const other of otherBalancers)
+      stops.push(await startOther(other, join(bench.folder, `balancer-${other.port}`), masters))
+    for (const port of [undefined, ...otherBalancers.map((other) => other.port)])
+      clients.push(await startClient(bench, port))
+    const faultMs = Date.parse((await drill(bench, 'follower', false)).faultAt)
+    const results = await Promise.all(clients.map((client) => client.stop()))
+    return results.map((result) => verdict({ ...result, faultMs, readBack: [] }))
+  } finally {
+    for (const client of clients) await client.stop()
+    for (const stop of stops) await stop()
+  }
+}
+
+async function mastersOf(bench: Bench): Promise<string[]> {
+  const { stdout } = await bench.holdfast(['get', 'machines', bench.cluster, '--output', 'json'])
+  const machines = z.array(z.object({ role: z.string(), address: z.string() })).parse(JSON.parse(stdout))
+  return machines.filter(({ role }) => role === 'master').map(({ address }) => address)
+}
+
+/** @param port on loopback. Without one, the client uses the cluster's own endpoint. */
+async function startClient(bench: Bench, port: number | undefined): Promise<Workload> {
+  const entry = await readKubeconfig(join(bench.folder, 'kubeconfig'), `holdfast-${bench.cluster}`)
+  const server = port ? `https://127.0.0.1:${port}` : entry.server
+  const { ca: caPem = '', cert: certPem = '', key: keyPem = '' } = await pemsOf(entry)
+  const identity = { caPem, certPem, keyPem, certificateName: 'kubernetes' }
+  const content = renderKubeconfig({ cluster: 'bench', user: 'bench', context: 'bench', server, ...identity })
+  return startWorkload({ kubeconfig: { content }, ratePerSecond, timeoutMs })
+}

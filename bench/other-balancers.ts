@@ -1,0 +1,92 @@
+import { assetContext } from '../src/assets/resolve.ts'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { architecture } from '../src/assets/architecture.ts'
+import { nginxStream } from '../src/balancer/nginx.ts'
+import { gatewayArchive, haproxyArchive } from '../src/clouds/hosts/steps/gateway-archive.ts'
+import { ports } from '../src/common/constants.ts'
+import { silent } from '../src/common/events.ts'
+import { localHost } from '../src/exec/local.ts'
+import { resolveHome } from '../src/system/home.ts'
+
+/** A load balancer as others configure it. It listens on loopback. */
+export interface OtherBalancer {
+  name: string
+  port: number
+  archive: typeof haproxyArchive
+  command: readonly string[]
+  config(port: number, masters: readonly string[]): string
+}
+
+const configFile = '/etc/balancer.conf'
+
+export const otherBalancers: readonly OtherBalancer[] = [
+  {
+    name: 'nginx as in the manual procedure',
+    port: 18443,
+    archive: gatewayArchive,
+    command: ['/usr/sbin/nginx', '-e', 'stderr', '-c', configFile],
+    config: (port, masters) => `load_module ${nginxStream};
+daemon off;
+user nobody nogroup;
+pid /run/nginx.pid;
+events {}
+stream {
+  upstream masters {
+${masters.map((one) => `    server ${one}:${ports.apiserver} max_fails=3 fail_timeout=30s;`).join('\n')}
+  }
+  server {
+    listen 127.0.0.1:${port};
+    proxy_connect_timeout 1s;
+    proxy_timeout 3s;
+    proxy_pass masters;
+  }
+}
+`,
+  },
+  {
+    // The values are those of roles/kubernetes/node/templates/loadbalancer in kubernetes-sigs/kubespray, commit 2cfbbcb7.
+    name: 'HAProxy as in Kubespray',
+    port: 18444,
+    archive: haproxyArchive,
+    command: ['/usr/sbin/haproxy', '-db', '-f', configFile],
+    config: (port, masters) => `listen masters
+  bind 127.0.0.1:${port}
+  mode tcp
+  maxconn 4000
+  balance leastconn
+  retries 5
+  option redispatch
+  option httpchk GET /healthz
+  timeout connect 30s
+  timeout check 30s
+  timeout client 5m
+  timeout server 15m
+  default-server check check-ssl verify none inter 15s fall 2 rise 2 slowstart 60s
+${masters.map((one, index) => `  server m${index} ${one}:${ports.apiserver}`).join('\n')}
+`,
+  },
+]
+
+/** @returns a function that stops it and removes `root` */
+export async function startOther(
+  { port, archive, command, config }: OtherBalancer,
+  root: string,
+  masters: readonly string[],
+): Promise<() => Promise<void>> {
+  const file = await archive(architecture(), await assetContext({ cache: resolveHome().cache, report: silent }))
+  await rm(root, { recursive: true, force: true })
+  await mkdir(join(root, 'dev'), { recursive: true })
+  await localHost().run(['tar', '-xf', file, '-C', root])
+  await localHost().run(['mknod', '-m', '666', join(root, 'dev/null'), 'c', '1', '3'])
+  await writeFile(join(root, configFile), config(port, masters))
+  const child = spawn('chroot', [root, ...command], { stdio: ['ignore', 'ignore', 'inherit'] })
+  const ended = once(child, 'exit')
+  return async () => {
+    child.kill()
+    await ended
+    await rm(root, { recursive: true, force: true })
+  }
+}
