@@ -104,7 +104,7 @@ function summaryOf({ reports, skipped }: DrillRun): string {
 }
 
 /** @throws HoldfastError `drill-not-confirmed` */
-async function askUnlessLocal(
+export async function askUnlessLocal(
   cli: Cli,
   cluster: string,
   options: CommonOptions,

@@ -1,4 +1,3 @@
-import type { Machine } from '../clouds/cloud.ts'
 import type { FaultSupport } from '../clouds/machine-limits.ts'
 import type { DropPackets, MachineFault } from './faults/fault.ts'
 import type { Bounds } from './verdict.ts'
@@ -24,9 +23,9 @@ export interface Drill {
 }
 
 export interface Place {
-  /** The machines that get the fault, and the cluster's others. */
-  hit: readonly Machine[]
-  others: readonly Machine[]
+  /** The addresses of the machines that get the fault, and of the cluster's others. */
+  hit: readonly string[]
+  others: readonly string[]
   support: FaultSupport
 }
 
@@ -42,12 +41,11 @@ const killBounds =
 export const usualBounds: Bounds = { longestGapMs: 5000, failedOverall: 0.2, fullStrengthMs: 60_000 }
 
 const forMs = 20_000
-const addresses = (machines: readonly Machine[]): string[] => machines.map(({ address }) => address)
 
 /** The load balancer and clients still reach the machine, which is the harder case. */
 const dropBetweenMachines =
   (which: Omit<DropPackets, 'kind' | 'peers'>) =>
-  ({ others }: Place): DropPackets => ({ kind: 'drop-packets', peers: { only: addresses(others) }, ...which })
+  ({ others }: Place): DropPackets => ({ kind: 'drop-packets', peers: { only: others }, ...which })
 
 const killMaster: Drill = {
   name: 'kill-master',
@@ -112,7 +110,7 @@ export const drills: readonly Drill[] = [
     name: 'lose-zone',
     summary: 'Cut all machines of a zone off from everything outside it',
     target: 'zone',
-    fault: ({ hit }) => ({ kind: 'drop-packets', peers: { except: addresses(hit) }, direction: 'both' }),
+    fault: ({ hit }) => ({ kind: 'drop-packets', peers: { except: hit }, direction: 'both' }),
     forMs,
     leader: 'moves',
   },
@@ -152,7 +150,7 @@ export const drills: readonly Drill[] = [
     name: 'full-disk',
     summary: 'Fill the disk of an etcd member, and restart the member',
     target: 'follower',
-    fault: () => ({ kind: 'fill-disk' }),
+    fault: ({ support }) => ({ kind: 'fill-disk', isOnVolume: support.hasVolumes }),
     forMs,
     leader: 'stays',
   },
@@ -186,7 +184,7 @@ export const drills: readonly Drill[] = [
 /** It chooses among the others again and again. */
 export const randomDrill = {
   name: 'random',
-  summary: 'Inject random faults, one after the other',
+  summary: 'Inject random faults, one after the other; some kill machines or delete volumes',
   forMs: 180_000,
 } as const
 

@@ -31,6 +31,8 @@ export interface DrillContext {
   kubeconfigContext?: string
   observer: Observer
   injector: Injector
+  /** The internal addresses of each Node. An existing host may be known by another one, which only SSH uses. */
+  nodeAddresses?: () => Promise<Record<string, string[]>>
   /** For the workload. Default: a new name. */
   namespace?: string
   /** Saves which machines may have a fault. It is called before they get one. */

@@ -1,3 +1,4 @@
+import type { Machine } from '../clouds/cloud.ts'
 import { asStep, type Report } from '../common/events.ts'
 import type { Drill } from './catalog.ts'
 import type { Victims } from './choose-victim.ts'
@@ -5,7 +6,7 @@ import { nowMs } from './clock.ts'
 import { type DrillContext, type DrillMoment, type FaultReport, timingOf } from './drill.ts'
 import { whyToStop } from './guard.ts'
 import { waitForStrength } from './heal.ts'
-import { lookOn } from './look.ts'
+import { lookOn, stopWhenAsked } from './look.ts'
 import { loseVolumes } from './lose-volumes.ts'
 import type { Observation } from './observation.ts'
 import type { Bounds } from './verdict.ts'
@@ -57,6 +58,9 @@ export async function play(
   const [machine] = victims.hit
   const title = titleOf(episode)
   const kills = typeof drill.fault === 'string'
+  // `drill stop` may have come since the last look at its record, and a kill cannot be undone.
+  if (kills) await context.remember?.([])
+  stopWhenAsked(context)
   const fault = { machine: machine.id, atMs: nowMs(), title, kills }
   let stoppedEarly: string | undefined
   if (kills) await asStep(report, 'drill-kill', title, () => kill(context, episode, report))
@@ -90,8 +94,12 @@ async function hold(
   if (typeof drill.fault === 'string') return undefined
   const { injector, cloud } = context
   const { noticeMs, longestOutageMs } = timingOf(context)
+  const ofNodes = (await context.nodeAddresses?.()) ?? {}
+  const addresses = (machines: readonly Machine[]): string[] => [
+    ...new Set(machines.flatMap(({ id, address }) => [address, ...(ofNodes[id] ?? [])])),
+  ]
   const order = {
-    fault: drill.fault({ hit, others, support: cloud.faults }),
+    fault: drill.fault({ hit: addresses(hit), others: addresses(others), support: cloud.faults }),
     forMs: forMs ?? noticeMs,
   }
   const ids = hit.map(({ id }) => id)

@@ -1,12 +1,13 @@
 import { z } from 'zod'
 import type { Cloud, EndpointTarget, Inventory, Machine } from '../clouds/cloud.ts'
-import { nodeLeasesPath, ports } from '../common/constants.ts'
+import { nodeLeasesPath } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
 import type { EtcdIdentity } from '../etcd/client.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { type ApiClient, type ApiTarget, apiClient, apiTarget, type KubeconfigSource } from './api-client.ts'
 import { nowMs } from './clock.ts'
 import { type EtcdStatus, etcdProbe } from './etcd-status.ts'
+import { clientOf, type OwnApiserver } from './readback.ts'
 
 /** The state of a cluster at one moment. Parts that did not answer are undefined. */
 export interface Observation {
@@ -27,10 +28,11 @@ export interface ObserverOptions {
   context?: string
   etcds: readonly EtcdName[]
   /** For all of them. */
-  etcdIdentity: EtcdIdentity
+  etcdIdentity: EtcdIdentity & { proxy?: string | undefined }
+  ownApiserver(master: Machine): Promise<OwnApiserver>
 }
 
-export interface Observer {
+export interface Observer extends Pick<ObserverOptions, 'ownApiserver'> {
   /** Throws only if the cloud itself does not answer. */
   observe(): Promise<Observation>
 }
@@ -40,18 +42,26 @@ const leasesSchema = z.object({
     z.object({ metadata: z.object({ name: z.string() }), spec: z.object({ renewTime: z.string() }) }),
   ),
 })
-const timeoutMs = 1000
+/** Each connection through a tunnel starts a process. */
+const limitFor = ({ proxy }: { proxy?: string | undefined }): number => (proxy ? 3000 : 1000)
 
 /**
  * Observes a cluster from outside: the cloud, its etcd clusters, the API and the load balancer. If the balancer does not
  * tell what it sees, the apiservers are asked whether they are ready.
  */
 export async function createObserver(options: ObserverOptions): Promise<Observer> {
-  const { cloud, cluster, etcds } = options
+  const { cloud, cluster, etcds, ownApiserver } = options
   const target = await apiTarget(options.kubeconfig, options.context)
   const api = apiClient(target)
   const askEtcd = etcdProbe(options.etcdIdentity)
+  const askWhetherReady = async (master: Machine): Promise<EndpointTarget> => ({
+    name: master.id,
+    up: await ownApiserver(master)
+      .then((own) => isReady(target, own))
+      .catch(() => false),
+  })
   return {
+    ownApiserver,
     async observe() {
       const atMs = nowMs()
       const inventory = await cloud.observe(cluster)
@@ -60,9 +70,9 @@ export async function createObserver(options: ObserverOptions): Promise<Observer
       )
       const [etcd, leases, endpoint] = await Promise.all([
         askEtcd(masters).catch(() => ({})),
-        readLeases(api).catch(() => undefined),
+        readLeases(api, limitFor(target)).catch(() => undefined),
         cloud.endpointTargets(cluster).then(
-          (targets) => targets ?? Promise.all(masters.map((master) => askWhetherReady(target, master))),
+          (targets) => targets ?? Promise.all(masters.map(askWhetherReady)),
           () => undefined,
         ),
       ])
@@ -78,7 +88,7 @@ export async function createObserver(options: ObserverOptions): Promise<Observer
   }
 }
 
-async function readLeases(api: ApiClient): Promise<Record<string, number>> {
+async function readLeases(api: ApiClient, timeoutMs: number): Promise<Record<string, number>> {
   const answer = await api.call({ method: 'GET', path: nodeLeasesPath, timeoutMs })
   if (answer.status !== 200) throw new Error(`status ${answer.status}`)
   return leasesIn(answer.body)
@@ -93,8 +103,11 @@ export function leasesIn(body: string): Record<string, number> {
   }
 }
 
-async function askWhetherReady(target: ApiTarget, { id, address }: Machine): Promise<EndpointTarget> {
-  const client = apiClient({ ...target, host: address, port: ports.apiserver })
-  const answer = await client.call({ method: 'GET', path: '/readyz', timeoutMs }).catch(() => undefined)
-  return { name: id, up: answer?.status === 200 }
+async function isReady(target: ApiTarget, own: OwnApiserver): Promise<boolean> {
+  const answer = await clientOf(target, own).call({
+    method: 'GET',
+    path: '/readyz',
+    timeoutMs: limitFor(own),
+  })
+  return answer.status === 200
 }

@@ -5,11 +5,19 @@ import type { ApiTarget } from './api-client.ts'
 import { type ApiClient, apiClient } from './api-client.ts'
 import { drillNamespacePrefix } from './workload.ts'
 
-export interface ReadBackMaster {
-  name: string
+/** The way to one master's own apiserver. On existing hosts, a master's address leads to a load balancer instead. */
+export interface OwnApiserver {
   address: string
   port: number
+  proxy?: string | undefined
 }
+
+export interface ReadBackMaster extends OwnApiserver {
+  name: string
+}
+
+export const clientOf = (target: ApiTarget, { address, port, proxy }: OwnApiserver): ApiClient =>
+  apiClient({ ...target, host: address, port, ...(proxy ? { proxy } : {}) })
 
 /** The objects in the namespace, as returned by one master's own apiserver. */
 export interface MasterReadBack {
@@ -42,8 +50,9 @@ export async function readBack(
 ): Promise<MasterReadBack[]> {
   const results: MasterReadBack[] = []
   // One after another, because three full lists at once would slow each other down.
-  for (const { name, address, port } of masters) {
-    const client = apiClient({ ...target, host: address, port })
+  for (const master of masters) {
+    const { name, address, port } = master
+    const client = clientOf(target, master)
     const result = await retry(() => listNames(client, namespace), { timeoutMs, everyMs: 500 }).then(
       (names) => ({ master: name, names }),
       (error: unknown) => ({ master: name, error: `${address}:${port}: ${messageOf(error)}` }),

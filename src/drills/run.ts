@@ -1,4 +1,3 @@
-import { ports } from '../common/constants.ts'
 import { messageOf } from '../common/errors.ts'
 import { asStep, type Report } from '../common/events.ts'
 import { type ApiTarget, apiTarget } from './api-client.ts'
@@ -127,7 +126,7 @@ async function playAll(
 }
 
 async function examine(
-  { cloud, cluster }: DrillContext,
+  { cloud, cluster, observer }: DrillContext,
   workload: Workload,
   clients: ConsistencyClients | undefined,
   target: ApiTarget,
@@ -144,8 +143,14 @@ async function examine(
     'Read every write back through each master',
     async () => {
       const masters = (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
-      const direct = masters.map(({ id, address }) => ({ name: id, address, port: ports.apiserver }))
-      return readBack(target, direct, workload.namespace)
+      const read: MasterReadBack[] = []
+      for (const master of masters) {
+        const own = await observer.ownApiserver(master).catch((error: unknown) => {
+          read.push({ master: master.id, error: messageOf(error) })
+        })
+        if (own) read.push(...(await readBack(target, [{ name: master.id, ...own }], workload.namespace)))
+      }
+      return read
     },
   )
   return { read, checked }

@@ -90,7 +90,9 @@ function episodeOf(
     })
   }
   const victims = chooseVictims(cluster, drill, before, { on, random, spared, force })
-  const own = drill.bounds?.(victims.hit.some(({ id }) => id === victims.leader)) ?? usualBounds
+  const hitsLeader = victims.hit.some(({ id }) => id === victims.leader)
+  // A load balancer of AWS takes ten seconds to drop a dead master.
+  const own = (cloud.limits.isSlow && !hitsLeader ? undefined : drill.bounds?.(hitsLeader)) ?? usualBounds
   return {
     drill,
     victims,

@@ -101,6 +101,12 @@ test.each([
   expect(await checkHistory(checker, history(...lines))).toBe(expected)
 })
 
-test('a watch whose version expired is not blamed for later writes', () => {
-  expect(watchFaults({ seen: [], expired: true }, ['a']).missed).toEqual([])
+test('a watch whose version expired is blamed for earlier writes, but not for later ones', () => {
+  const expected = [...'abc'].map((write, index) => ({
+    write,
+    startedMs: 10 * index,
+    endedMs: 10 * index + 5,
+  }))
+
+  expect(watchFaults({ seen: [{ write: 'b', version: 2n }], expired: true }, expected).missed).toEqual(['a'])
 })

@@ -1,8 +1,13 @@
+import { mkdirSync, mkdtempSync } from 'node:fs'
 import { createServer } from 'node:http'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { HoldfastError } from '../../src/common/errors.ts'
 import { silent } from '../../src/common/events.ts'
 import { seededRandom } from '../../src/drills/choose-victim.ts'
+import { neighbourOf } from '../../src/drills/faults/disk.ts'
+import { sshPortsIn } from '../../src/drills/faults/packets.ts'
 import { gradeOf } from '../../src/drills/report/facts.ts'
 import { reportPage } from '../../src/drills/report/page.ts'
 import { runDrill } from '../../src/drills/run.ts'
@@ -162,4 +167,39 @@ test('the user’s own URL is judged too, and the report keeps text as text and 
   expect(JSON.stringify(report) + page).not.toContain('secret')
   expect(page).toContain('alert(')
   expect(page).not.toMatch(/<script|NaN|undefined/)
+})
+
+test('a drill that is stopped just before its kill kills nothing', async () => {
+  const remember = () => Promise.reject(new HoldfastError('drill-stopped', 'The drill was stopped'))
+
+  await expect(run('lose-volumes', {}, { remember })).rejects.toMatchObject({ code: 'drill-stopped' })
+
+  expect(cluster.actions).toEqual([])
+})
+
+test('a partition includes the addresses that only the Nodes have', async () => {
+  const orders = []
+  const { injector } = cluster.context
+  const start = (id, order) => orders.push(order) && injector.start(id, order)
+  const nodeAddresses = async () => ({ [idOf('a')]: ['192.0.2.7'] })
+
+  await run('partition', {}, { injector: { ...injector, start }, nodeAddresses })
+
+  expect(orders[0].fault.peers.only).toContain('192.0.2.7')
+})
+
+test('network faults spare every port of sshd', () => {
+  const sockets = `LISTEN 0      128          0.0.0.0:2222       0.0.0.0:*    users:(("sshd",pid=612,fd=3))
+LISTEN 0      128             [::]:2222          [::]:*    users:(("sshd",pid=612,fd=4))
+LISTEN 0      4096       127.0.0.1:2379       0.0.0.0:*    users:(("etcd",pid=900,fd=8))`
+
+  expect(sshPortsIn(sockets)).toEqual([22, 2222])
+})
+
+test('a disk is not etcd’s alone if anything lies beside its folder or above', async () => {
+  const disk = mkdtempSync(join(tmpdir(), 'hf-disk-'))
+  for (const folder of ['kubernetes/etcd', 'lost+found', 'postgres'])
+    mkdirSync(join(disk, folder), { recursive: true })
+
+  expect(await neighbourOf(join(disk, 'kubernetes/etcd'))).toBe(join(disk, 'postgres'))
 })

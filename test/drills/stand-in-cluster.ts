@@ -142,6 +142,7 @@ export async function startStandInCluster(): Promise<StandInCluster> {
   }
   const kubeconfig = { content: kubeconfigFor(`https://${net}.200:${endpoint.port}`, pki) }
   const observer = await createObserver({
+    ownApiserver: async ({ address }) => ({ address, port: ports.apiserver }),
     cloud,
     cluster: 'test',
     kubeconfig,

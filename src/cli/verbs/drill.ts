@@ -12,6 +12,7 @@ interface KillOptions extends CommonOptions {
   follower?: boolean
   loseVolumes?: boolean
   force?: boolean
+  yes?: boolean
 }
 
 interface RunOptions extends CommonOptions {
@@ -140,6 +141,7 @@ function registerKillMaster(command: Command, cli: Cli): void {
     .option('--follower', 'kill another master (default)')
     .option('--lose-volumes', 'delete its etcd volumes too')
     .option('--force', 'start even if the cluster is not healthy')
+    .option('-y, --yes', 'do not ask, although the cluster is not local')
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
       const options = optionsOf<KillOptions>(self)
       if (options.leader && options.follower) {
@@ -150,9 +152,12 @@ function registerKillMaster(command: Command, cli: Cli): void {
         )
       }
       const cluster = await cli.clusterName(argument, options)
-      const { watchDrill } = await import('../drill-run.ts')
+      const { askUnlessLocal, watchDrill } = await import('../drill-run.ts')
+      const name = options.loseVolumes ? 'lose-volumes' : 'kill-master'
+      // Scripts run this command without `--yes`.
+      if (cli.io.confirm && !options.yes) await askUnlessLocal(cli, cluster, options, [name])
       const report = await watchDrill(cli, cluster, options, {
-        name: options.loseVolumes ? 'lose-volumes' : 'kill-master',
+        name,
         on: options.leader ? 'leader' : 'follower',
         force: options.force,
         isPlain: true,

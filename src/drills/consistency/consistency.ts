@@ -26,7 +26,7 @@ export interface Consistency {
     missed: string[]
     /** Events that came twice, or after a later one. */
     outOfOrder: string[]
-    /** Watches whose version expired. Nothing is proven about what they missed. */
+    /** Watches whose version expired. Nothing is proven about later writes. */
     expired: number
   }
 }
@@ -63,8 +63,12 @@ export async function startConsistencyClients(
   const end: ConsistencyClients['stop'] = async (creates) => {
     const { attempts: history, requests } = await clients.stop()
     const expected = [
-      ...creates.filter((one) => acknowledged(one) && one.startedMs > sinceMs).map(({ name }) => name),
-      ...history.filter(({ kind, callMs }) => kind === 'swap' && callMs > sinceMs).map(({ value }) => value),
+      ...creates
+        .filter((one) => acknowledged(one) && one.startedMs > sinceMs)
+        .map(({ name, startedMs, endedMs }) => ({ write: name, startedMs, endedMs })),
+      ...history
+        .filter(({ kind, callMs }) => kind === 'swap' && callMs > sinceMs)
+        .map(({ value, callMs, returnMs }) => ({ write: value, startedMs: callMs, endedMs: returnMs })),
     ]
     const watched = await Promise.all(watchers.map((one) => one.stop(expected)))
     const faults = watched.map((one) => watchFaults(one, expected))

@@ -18,7 +18,7 @@ export interface WatchResult {
 
 export interface Watcher {
   /** Waits a while for these writes first. */
-  stop(expected: readonly string[]): Promise<WatchResult>
+  stop(expected: readonly Expected[]): Promise<WatchResult>
 }
 
 const eventSchema = z.union([
@@ -73,17 +73,29 @@ export async function startWatcher(api: ApiClient, path: string, renewMs: number
   }
 }
 
+/** An acknowledged write. Times come from `nowMs`. */
+export interface Expected {
+  write: string
+  startedMs: number
+  endedMs: number
+}
+
 /**
- * What is wrong with a watch.
+ * What is wrong with a watch. One that has expired owes only the writes that came before one that it saw.
  * @param expected acknowledged writes that began after the watch. Pure.
  */
 export function watchFaults(
   { seen, expired }: WatchResult,
-  expected: readonly string[],
+  expected: readonly Expected[],
 ): { missed: string[]; outOfOrder: string[] } {
   const writes = new Set(seen.map(({ write }) => write))
+  const lastSeenMs = expected.reduce(
+    (last, one) => (writes.has(one.write) ? Math.max(last, one.startedMs) : last),
+    0,
+  )
+  const owed = expected.filter(({ endedMs }) => !expired || endedMs < lastSeenMs)
   return {
-    missed: expired ? [] : expected.filter((write) => !writes.has(write)),
+    missed: owed.map(({ write }) => write).filter((write) => !writes.has(write)),
     // Also an event that comes twice.
     outOfOrder: seen
       .filter(({ version }, index) => version <= (seen[index - 1]?.version ?? -1n))

@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { copyFile, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -13,6 +14,13 @@ const validMs = 1000
 /** Prepares an expired certificate with the apiserver's names. @returns what puts it in place */
 export async function expiredCertificate(): Promise<() => Promise<void>> {
   if (!existsSync(join(pki, 'ca.key'))) throw cannotInject("the CA's key is not on this machine")
+  const [ca, served] = [await certificateIn('ca.crt'), await certificateIn('apiserver.crt')]
+  if (!served.verify(ca.publicKey))
+    throw cannotInject("another CA signed the apiserver's certificate, so a renewal would lose it")
+  // Only the agent renews it if the machine loses its power meanwhile.
+  await command('systemctl', ['is-active', 'holdfast-agent']).catch(() => {
+    throw cannotInject('no agent runs that could renew the certificate')
+  })
   const scratch = await mkdtemp(join(faultFiles.folder, 'pki-'))
   try {
     await renewBriefly(scratch)
@@ -26,6 +34,9 @@ export async function expiredCertificate(): Promise<() => Promise<void>> {
     await rm(scratch, { recursive: true })
   }
 }
+
+const certificateIn = async (name: string): Promise<X509Certificate> =>
+  new X509Certificate(await readFile(join(pki, name)))
 
 /** The key comes first. It is written first, too, so it tells whether anything was replaced. */
 async function readPair(folder: string): Promise<[FileContent, FileContent]> {

@@ -1,6 +1,6 @@
 import { existsSync, openSync } from 'node:fs'
-import { readFile, realpath, rm, stat, statfs, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { readdir, readFile, realpath, rm, stat, statfs, writeFile } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
 import { command } from '../../agent/command.ts'
 import { cannotInject, pidOf } from './processes.ts'
 import { saveUndo, signal } from './undo.ts'
@@ -9,25 +9,31 @@ import { saveUndo, signal } from './undo.ts'
 const leftBytes = 2 ** 20
 const cgroups = '/sys/fs/cgroup'
 
-async function findEtcd(): Promise<{ pid: number; dataDir: string }> {
+async function findEtcd(): Promise<{ pid: number; dir: string; dataDir: string }> {
   const pid = await pidOf('etcd')
   const flag = '--data-dir='
   const words = (await readFile(`/proc/${pid}/cmdline`, 'utf8')).split('\0')
   const dir = words.findLast((word) => word.startsWith(flag))?.slice(flag.length)
   if (dir === undefined) throw cannotInject('etcd has no flag --data-dir')
-  return { pid, dataDir: join(`/proc/${pid}/root`, dir) }
+  return { pid, dir, dataDir: join(`/proc/${pid}/root`, dir) }
 }
 
 /**
  * Fills the disk of etcd `main` until this process ends: the file has no name, so nothing has to be undone. etcd is
  * killed too, because a running member may not need new space for hours.
  */
-export async function fillDisk(): Promise<void> {
-  const { pid, dataDir } = await findEtcd()
+export async function fillDisk(isOnVolume: boolean): Promise<void> {
+  const { pid, dir, dataDir } = await findEtcd()
   const { dev } = await stat(dataDir)
   for (const other of ['/', '/var/log', '/var/lib/kubelet', '/var/lib/containerd']) {
     if ((await stat(other).catch(() => undefined))?.dev === dev)
       throw cannotInject(`etcd shares its disk with ${other}, so a full one would evict pods`)
+  }
+  if (!isOnVolume) {
+    // A subvolume of btrfs or ZFS has a device number of its own, but shares its space.
+    await wholeDiskOf(dataDir)
+    const other = await neighbourOf(await realpath(dir))
+    if (other) throw cannotInject(`etcd shares its disk with ${other}`)
   }
   const path = join(dataDir, 'holdfast-drill')
   const filler = openSync(path, 'w', 0o600)
@@ -39,6 +45,14 @@ export async function fillDisk(): Promise<void> {
   // A file system keeps a few of its free blocks for itself, but fallocate takes the others before it fails.
   await allocate(bfree).catch(() => allocate(bavail))
   signal(pid, 'SIGKILL')
+}
+
+/** Something outside this folder that is on the same file system. */
+export async function neighbourOf(folder: string): Promise<string | undefined> {
+  const parent = dirname(folder)
+  if (parent === folder || (await stat(parent)).dev !== (await stat(folder)).dev) return undefined
+  const other = (await readdir(parent)).find((name) => ![basename(folder), 'lost+found'].includes(name))
+  return other ? join(parent, other) : neighbourOf(parent)
 }
 
 /** Limits the writes of etcd `main` through its control group. Other processes keep the disk's full speed. */

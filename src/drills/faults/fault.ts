@@ -4,7 +4,8 @@ export type MachineFault =
   /** Stops the processes of Kubernetes, its pods and Holdfast. The kernel and SSH go on. */
   | { kind: 'hang-machine' }
   | DropPackets
-  | { kind: 'fill-disk' }
+  /** Holdfast's volumes hold nothing but etcd's data. */
+  | { kind: 'fill-disk'; isOnVolume: boolean }
   | { kind: 'slow-disk'; writesPerSecond: number }
   | { kind: 'expire-certificate' }
   /** `folder` has the socket that leads to the state store. */

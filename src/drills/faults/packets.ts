@@ -3,13 +3,20 @@ import type { DropPackets } from './fault.ts'
 
 export const dropTable = 'holdfast_drill'
 
-const sshPort = 22
+/** Port 22, and wherever sshd listens according to `ss -ltnp`. Pure. */
+export function sshPortsIn(sockets: string): number[] {
+  const ofSshd = [...sockets.matchAll(/^\S+\s+\d+\s+\d+\s+\S+:(\d+)\s.*"sshd"/gm)]
+  return [...new Set([22, ...ofSshd.map(([, port]) => Number(port))])]
+}
 
 /**
  * The input of `nft -f`. SSH stays open, so that `drill stop` gets through. The chains come before connection tracking,
  * and so before the rules of kube-proxy and of any firewall. Pure.
  */
-export function dropRules({ peers, direction, percent, largerThanBytes }: DropPackets): string {
+export function dropRules(
+  { peers, direction, percent, largerThanBytes }: DropPackets,
+  sshPorts: readonly number[],
+): string {
   const addresses = ('only' in peers ? peers.only : peers.except).filter((address) => isIPv4(address))
   if (addresses.length === 0) throw new Error('the machines have no IPv4 addresses')
   const chain = (
@@ -25,8 +32,8 @@ export function dropRules({ peers, direction, percent, largerThanBytes }: DropPa
     return `  chain ${hook} {
     type filter hook ${hook} priority -350;
     ${device} "lo" accept
-    tcp dport ${sshPort} accept
-    tcp sport ${sshPort} accept
+    tcp dport { ${sshPorts.join(', ')} } accept
+    tcp sport { ${sshPorts.join(', ')} } accept
     ${matches.join(' ')} drop
   }
 `

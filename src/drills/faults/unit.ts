@@ -8,7 +8,7 @@ import { makeFolder, readIfThere, writeDurably } from '../../system/files.ts'
 import { expiredCertificate } from './certificate.ts'
 import { fillDisk, slowDisk } from './disk.ts'
 import { type FaultOrder, faultFiles, faultUnit, type MachineFault } from './fault.ts'
-import { dropRules, dropTable } from './packets.ts'
+import { dropRules, dropTable, sshPortsIn } from './packets.ts'
 import { cannotInject, hang, machineHanger, pidOf } from './processes.ts'
 import { saveUndo, signal, undoAll } from './undo.ts'
 
@@ -85,14 +85,16 @@ async function prepare(fault: MachineFault): Promise<() => Promise<unknown>> {
     }
     case 'hang-machine':
       return machineHanger()
-    case 'drop-packets':
+    case 'drop-packets': {
       await command('nft', ['--version']).catch(() => {
         throw cannotInject('nft is missing. Install the package nftables')
       })
+      const rules = dropRules(fault, sshPortsIn(await command('ss', ['--no-header', '-ltnp'])))
       await saveUndo({ do: 'delete-table', table: dropTable })
-      return () => command('nft', [dropRules(fault)])
+      return () => command('nft', [rules])
+    }
     case 'fill-disk':
-      return fillDisk
+      return () => fillDisk(fault.isOnVolume)
     case 'slow-disk':
       return () => slowDisk(fault.writesPerSecond)
     case 'expire-certificate':

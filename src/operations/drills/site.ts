@@ -1,9 +1,12 @@
-import type { Machine } from '../../clouds/cloud.ts'
-import type { EtcdClusters } from '../../clouds/control-plane.ts'
+import { z } from 'zod'
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import type { ControlPlane } from '../../clouds/control-plane.ts'
+import { apiClient, apiTarget, type KubeconfigSource } from '../../drills/api-client.ts'
 import type { DrillContext, DrillRequest } from '../../drills/drill.ts'
 import { openInjector } from '../../drills/injector.ts'
 import { createObserver } from '../../drills/observation.ts'
-import { type KubeconfigInput, renderKubeconfig } from '../../pki/kubeconfig.ts'
+import type { OwnApiserver } from '../../drills/readback.ts'
+import { renderKubeconfig } from '../../pki/kubeconfig.ts'
 import { adminEntry } from '../access/admin-entry.ts'
 import { controlPlaneOf } from '../control-plane.ts'
 import { type Operation, openDeclared } from '../operation.ts'
@@ -19,42 +22,107 @@ export async function openDrillSite(
   cluster: string,
   request?: DrillRequest,
 ): Promise<DrillContext> {
-  const { cloud } = await openDeclared(operation, cluster)
+  const { cloud, declaration } = await openDeclared(operation, cluster)
   const controlPlane = await controlPlaneOf(operation, cluster)
-  const { machines } = await cloud.observe(cluster)
   const entry = await adminEntry(operation, cluster)
-  const kubeconfig = {
-    content: renderKubeconfig(request ? await pastVictim(entry, machines, controlPlane, request) : entry),
-    proxy: await cloud.proxy(cluster, { pastMasters: true }),
+  const logins = (declaration.cluster.spec.hosts ?? []).map(({ address }) => address)
+  const usual = {
+    server: entry.server,
+    proxy: (await cloud.proxy(cluster, { pastMasters: true })) ?? entry.proxy,
   }
+  const { server, proxy } = request
+    ? await pastVictim(usual, { cloud, cluster, controlPlane, logins }, request)
+    : usual
+  const kubeconfig = { content: renderKubeconfig({ ...entry, server }), proxy }
   const { names, identity } = await controlPlane.etcdAccess()
-  // A way through a master would end with the victim.
-  const etcdIdentity = { ...identity, proxy: await cloud.proxy(cluster) }
-  const observer = await createObserver({ cloud, cluster, kubeconfig, etcds: names, etcdIdentity })
+  const observer = await createObserver({
+    cloud,
+    cluster,
+    kubeconfig,
+    etcds: names,
+    etcdIdentity: { ...identity, proxy: (await cloud.proxy(cluster)) ?? identity.proxy },
+    ownApiserver: (master) => ownApiserver(controlPlane, master),
+  })
   const { returnsWithinMs, isSlow } = cloud.limits
   const timing = isSlow
-    ? { fullStrengthTimeoutMs: returnsWithinMs, observeEveryMs, ...(kubeconfig.proxy ? proxied : {}) }
+    ? { fullStrengthTimeoutMs: returnsWithinMs, observeEveryMs, ...(proxy ? proxied : {}) }
     : {}
-  return { cloud, cluster, kubeconfig, observer, timing, injector: openInjector(cloud, operation.home.cache) }
+  return {
+    cloud,
+    cluster,
+    kubeconfig,
+    observer,
+    timing,
+    injector: openInjector(cloud, operation.home.cache),
+    nodeAddresses: () => nodeAddresses(kubeconfig),
+  }
+}
+
+async function ownApiserver(controlPlane: ControlPlane, master: Machine): Promise<OwnApiserver> {
+  const { server, proxy } = await controlPlane.apiserver(master)
+  const { hostname, port } = new URL(server)
+  return { address: hostname, port: Number(port), proxy }
+}
+
+interface Way {
+  server: string
+  proxy: string | undefined
+}
+
+interface Masters {
+  cloud: Cloud
+  cluster: string
+  controlPlane: ControlPlane
+  /** The addresses that SSH uses for existing hosts. */
+  logins: readonly string[]
 }
 
 /**
  * Where masters share no address, a client has that of one master. It must not be the victim's, or the drill would only
- * measure how long that machine is gone.
+ * measure how long that machine is gone. The same goes for the master that SSH leads through.
  */
 async function pastVictim(
-  entry: KubeconfigInput,
-  machines: readonly Machine[],
-  { etcdStatus }: EtcdClusters,
+  usual: Way,
+  { cloud, cluster, controlPlane, logins }: Masters,
   { drill, on }: DrillRequest,
-): Promise<KubeconfigInput> {
-  const { hostname } = new URL(entry.server)
-  if (!machines.some(({ address }) => address === hostname)) return entry
+): Promise<Way> {
+  const { machines } = await cloud.observe(cluster)
+  const { hostname } = new URL(usual.server)
+  const isAdvertised = machines.some(({ address }) => address === hostname)
+  if (!isAdvertised && !logins.includes(hostname)) return usual
   const target = on ?? (drill === 'random' ? 'leader' : drill.target)
-  const members = await etcdStatus()
+  const members = await controlPlane.etcdStatus()
   const spared = machines.find(({ id, zone }) => {
     const state = members.find(({ machine }) => machine === id)?.state
     return (state === 'leader' || state === 'follower') && ![state, id, zone].includes(target)
   })
-  return spared ? { ...entry, server: entry.server.replace(hostname, spared.address) } : entry
+  if (!spared) return usual
+  const isReached = isAdvertised && !usual.proxy
+  const proxy = isReached ? undefined : (await controlPlane.apiserver(spared)).proxy
+  return { server: usual.server.replace(hostname, spared.address), proxy }
+}
+
+const nodesSchema = z.object({
+  items: z.array(
+    z.object({
+      metadata: z.object({ name: z.string() }),
+      status: z.object({
+        addresses: z.array(z.object({ type: z.string(), address: z.string() })).default([]),
+      }),
+    }),
+  ),
+})
+
+async function nodeAddresses(kubeconfig: KubeconfigSource): Promise<Record<string, string[]>> {
+  const api = apiClient(await apiTarget(kubeconfig))
+  const { status, body } = await api.call({ method: 'GET', path: '/api/v1/nodes', timeoutMs: 20_000 })
+  if (status !== 200) throw new Error(`The nodes cannot be listed: status ${status}`)
+  return Object.fromEntries(
+    nodesSchema
+      .parse(JSON.parse(body))
+      .items.map(({ metadata, status }) => [
+        metadata.name,
+        status.addresses.filter(({ type }) => type === 'InternalIP').map(({ address }) => address),
+      ]),
+  )
 }

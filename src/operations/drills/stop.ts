@@ -65,17 +65,21 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
   if (!record) return undefined
   const { cloud } = await openDeclared(operation, cluster)
   const injector = openInjector(cloud, operation.home.cache)
-  // The fault of a machine that was replaced has gone with it.
+  // The fault of a machine that was replaced has gone with it. A host that does not answer may still have its own.
   const { machines } = await cloud.observe(cluster)
-  const hit = machines.filter(({ id, state }) => record.machines.includes(id) && state === 'running')
+  const hit = machines.filter(
+    ({ id, state, trouble }) =>
+      record.machines.includes(id) && (state === 'running' || (trouble && !cloud.faults.hasVolumes)),
+  )
   const undone = hit.map(({ id }) =>
     asStep(report, `drill-undo-${id}`, `Undo the fault on ${id}`, () => injector.stop(id)),
   )
   await Promise.allSettled(undone)
   await Promise.all(undone)
   await asStep(report, 'drill-namespace', `Delete the namespace ${record.namespace}`, async () => {
-    const content = renderKubeconfig(await adminEntry(operation, cluster))
-    await deleteNamespace(await apiTarget({ content, proxy: await cloud.proxy(cluster) }), record.namespace)
+    const entry = await adminEntry(operation, cluster)
+    const proxy = (await cloud.proxy(cluster)) ?? entry.proxy
+    await deleteNamespace(await apiTarget({ content: renderKubeconfig(entry), proxy }), record.namespace)
   })
   // The next drill may have begun meanwhile.
   const now = await store.get(key)

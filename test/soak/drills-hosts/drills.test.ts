@@ -30,19 +30,29 @@ test('three masters share an address, and a drill is not run without consent', a
   expect(sharedDisk.out).toContain('etcd shares its disk')
 })
 
-test.each(['partition', 'hang-machine', 'hang-etcd', 'kill-apiserver', 'expired-certificate'])(
-  '%s',
-  async (name) => {
-    const { out, said } = await bed.start(['drill', 'run', name, '--yes', '-o', 'json', ...lenient])
+async function passes(name: string) {
+  const { out, said } = await bed.start(['drill', 'run', name, '--yes', '-o', 'json', ...lenient])
 
-    expect(out, said).toContain('"reports"')
-    const [{ judgement, consistency, verdict, faults }] = JSON.parse(out).reports
-    console.log(
-      `${name}: ${verdict.failed} of ${verdict.sent} failed, gap ${Math.round(verdict.longestGapMs)} ms`,
+  expect(out, said).toContain('"reports"')
+  const [{ judgement, consistency, verdict, faults }] = JSON.parse(out).reports
+  console.log(
+    `${name}: ${verdict.failed} of ${verdict.sent} failed, gap ${Math.round(verdict.longestGapMs)} ms`,
+  )
+  expect(judgement, said).toEqual({ passed: true, reasons: [] })
+  expect(consistency.linearizable).toBe('yes')
+  expect(faults[0].detectedMs, 'the drill has seen its fault').toBeGreaterThan(0)
+  for (const host of bed.hosts) expect((await sh(host, traces)).trim()).toBe('')
+}
+
+test.each(['partition', 'hang-machine', 'hang-etcd', 'kill-apiserver', 'expired-certificate'])('%s', passes)
+
+test('a drill works although the operator reaches nothing but SSH', async () => {
+  const rule = `ip saddr ${bed.address(1)} tcp dport != 22 reject with tcp reset`
+  for (const host of bed.hosts)
+    await sh(
+      host,
+      `nft 'table ip bastion { chain in { type filter hook prerouting priority -400; ${rule}; }; }'`,
     )
-    expect(judgement, said).toEqual({ passed: true, reasons: [] })
-    expect(consistency.linearizable).toBe('yes')
-    expect(verdict.failed > 0 || faults[0].detectedMs > 0, 'the fault has hit').toBe(true)
-    for (const host of bed.hosts) expect((await sh(host, traces)).trim()).toBe('')
-  },
-)
+
+  await passes('hang-apiserver')
+})
