@@ -1,9 +1,9 @@
-import { assetContext } from '../src/assets/resolve.ts'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { architecture } from '../src/assets/architecture.ts'
+import { assetContext } from '../src/assets/resolve.ts'
 import { nginxStream } from '../src/balancer/nginx.ts'
 import { gatewayArchive, haproxyArchive } from '../src/clouds/hosts/steps/gateway-archive.ts'
 import { ports } from '../src/common/constants.ts'
@@ -76,7 +76,10 @@ export async function startOther(
   root: string,
   masters: readonly string[],
 ): Promise<() => Promise<void>> {
-  const file = await archive(architecture(), await assetContext({ cache: resolveHome().cache, report: silent }))
+  const file = await archive(
+    architecture(),
+    await assetContext({ cache: resolveHome().cache, report: silent }),
+  )
   await rm(root, { recursive: true, force: true })
   await mkdir(join(root, 'dev'), { recursive: true })
   await localHost().run(['tar', '-xf', file, '-C', root])

@@ -132,6 +132,7 @@ describe('presets', () => {
     expect(open.map(({ protocol, port }) => `${protocol} ${port}`)).toEqual([
       'tcp 6443',
       'tcp 10250',
+      'tcp 10270',
       ...ports,
     ])
   })

@@ -99,6 +99,7 @@ const needACluster = [
   'drill kill-master',
   'drill run',
   'drill stop',
+  'support-bundle',
   'delete instance',
   'certs list',
   'component status',
