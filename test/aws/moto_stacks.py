@@ -57,7 +57,8 @@ def delete_nat_gateway(cls, name, definition, account_id, region):
     gateway = backend.nat_gateways.get(name)
     if gateway:
         gateway.state = "deleted"
-        backend.delete_network_interface(gateway._eni.id)
+        # moto deletes in any order, so the interface may have gone with its network.
+        backend.enis.pop(gateway._eni.id, None)
 
 
 NatGateway.delete_from_cloudformation_json = classmethod(delete_nat_gateway)
