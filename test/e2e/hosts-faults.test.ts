@@ -78,7 +78,10 @@ function askOften(tries: number): string {
 test.each(['per-node', 'vip', 'nginx', 'external'] as const)(
   'behind the balancer %s, workers get past an apiserver that hangs or is killed',
   async (kind) => {
-    const mine = loadBalancer(() => [...'abc'].map((letter) => host(letter).address))
+    const mine = loadBalancer(
+      () => [...'abc'].map((letter) => host(letter).address),
+      () => true,
+    )
     mine.listen(apiserverPort, address(1))
     const value = { 'per-node': '', vip: `=${address(100)}`, nginx: '=host-d', external: `=${address(1)}` }[
       kind

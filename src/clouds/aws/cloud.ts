@@ -104,7 +104,7 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
     return seen
   }
 
-  const host: Cloud['host'] = (machineId) => access(homeOf(machineId).region, machineId)
+  const host: Cloud['host'] = async (machineId) => access(homeOf(machineId).region, machineId)
   const backups = store
     ? backupBucket({ ...store, credentials, endpoint, region: options.region }, options.home.dir)
     : backupFolder(options.home)

@@ -13,12 +13,15 @@ import type { SshHost } from '../../../exec/ssh.ts'
 import { parseKubeconfig } from '../../../pki/kubeconfig.ts'
 import { apiPortIn, flagIn, hostIn, type Manifests, manifestsIn, quotaIn } from '../manifests/static-pod.ts'
 import { inKubernetes, manifestPlaces } from '../paths.ts'
+import { hedge } from './hedge.ts'
 import { readFiles } from './read-files.ts'
 
 /** The clients that other clouds use, connected through SSH. Their keys come from the masters and stay in memory. */
 export interface Clients {
   /** The API, through the first master whose apiserver is ready. @throws HoldfastError `no-master` */
   api(): Promise<KubeApi>
+  /** For reading only: an apiserver stays ready for a moment after its etcd began to hang, so a slow one is not asked alone. */
+  readApi<T>(read: (api: KubeApi) => Promise<T>): Promise<T>
   /** That master, and how to reach its apiserver. */
   readyMaster(): Promise<{ host: SshHost; manifests: Manifests; connection: KubeConnection }>
   /** A master's own apiserver. */
@@ -37,7 +40,7 @@ export interface ClientOptions {
 /** kubeadm puts this name into every apiserver's certificate. */
 export const certificateName = 'kubernetes'
 const requestTimeoutMs = 20_000
-/** A member's own host has this long to connect, before other masters try. */
+/** One master has this long, before the others try too. */
 const headStartMs = 1_000
 
 const files = {
@@ -111,11 +114,11 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
     }
   }
 
-  const readyHost = (): Promise<SshHost> =>
-    first(async (host) => {
-      await (await apiOn(host)).rawGet(readinessPath, { timeoutMs })
-      return host
-    })
+  async function onceReady(host: SshHost): Promise<SshHost> {
+    await (await apiOn(host)).rawGet(readinessPath, { timeoutMs })
+    return host
+  }
+  const readyHost = (): Promise<SshHost> => first(onceReady)
 
   let etcdProxy: Promise<string> | undefined
   const etcdOn = oncePerHost(async (host) => {
@@ -138,6 +141,12 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
 
   return {
     api: async () => apiOn(await readyHost()),
+    async readApi(read) {
+      const chosen = await readyHost()
+      const others = masters.filter((host) => host !== chosen)
+      const askOthers = () => others.map((host) => onceReady(host).then(apiOn).then(read))
+      return hedge(apiOn(chosen).then(read), askOthers, headStartMs)
+    },
     async readyMaster() {
       const host = await readyHost()
       return { host, manifests: (await filesOn(host)).manifests, connection: await apiserverOn(host) }

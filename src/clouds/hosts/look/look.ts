@@ -39,7 +39,7 @@ export interface SeenCluster extends HostsCluster {
   facts: ReadonlyMap<string, HostFacts>
 }
 
-export interface Lookout extends Pick<Clients, 'api' | 'etcd'> {
+export interface Lookout extends Pick<Clients, 'readApi' | 'etcd'> {
   /** Connects to a node. Called with each node's name and InternalIP. */
   hostOf(name: string, address: string): Host
   /** Names the endpoint if the cluster has none yet. */
@@ -61,13 +61,14 @@ export async function lookAtCluster(lookout: Lookout): Promise<SeenCluster> {
   const viewing = lookout.etcd().then(({ clients, masters }) => viewEtcd(clients, masters, 'main'))
   const patience = sleep(impatienceMs, undefined, { ref: false })
   viewing.catch(() => {})
-  const api = await lookout.api()
-  const [objects, kubeadm, info, proxy] = await Promise.all([
-    listNodes(api),
-    readConfigMap(api, 'kubeadm-config'),
-    readConfigMap(api, 'cluster-info'),
-    readConfigMap(api, 'kube-proxy'),
-  ])
+  const [objects, kubeadm, info, proxy] = await lookout.readApi((api) =>
+    Promise.all([
+      listNodes(api),
+      readConfigMap(api, 'kubeadm-config'),
+      readConfigMap(api, 'cluster-info'),
+      readConfigMap(api, 'kube-proxy'),
+    ]),
+  )
   const configuration = parseClusterConfiguration(kubeadm['ClusterConfiguration'])
   if (configuration.etcd?.external) throw externalEtcd()
   const asked = objects.map((object) => askHost(lookout, object))
