@@ -70,9 +70,10 @@ export interface ClusterNetwork {
   refreshNetwork(cluster: string): Promise<void>
   /**
    * URL of an HTTPS proxy on this computer that leads to the machines and the endpoint while this process runs; undefined
-   * if there is none. With `pastMasters`, the way to the endpoint survives a master's death.
+   * if there is none.
+   * @param through the ID of the master that it should lead through
    */
-  proxy(cluster: string, options?: { pastMasters: boolean }): Promise<string | undefined>
+  proxy(cluster: string, through?: string): Promise<string | undefined>
   /** Each master's health according to the load balancer; undefined if the cloud cannot tell. */
   endpointTargets(cluster: string): Promise<EndpointTarget[] | undefined>
 }

@@ -29,6 +29,8 @@ export interface DrillContext {
   kubeconfig: KubeconfigSource
   /** The kubeconfig context to use instead of the current one. */
   kubeconfigContext?: string
+  /** The address of a machine that the clients depend on, so it is never hit. Default: the kubeconfig's server. */
+  spared?: string | undefined
   observer: Observer
   injector: Injector
   /** The internal addresses of each Node. An existing host may be known by another one, which only SSH uses. */

@@ -30,7 +30,12 @@ export async function runDrill(given: DrillContext, request: DrillRequest, repor
   const { kubeconfig, kubeconfigContext: name, namespace } = given
   const target = await apiTarget(kubeconfig, name)
   // It changes nothing, so a drill that finds no victim is refused before anything is created.
-  nextEpisode(given, { ...request, random: undefined }, await given.observer.observe(), target.host)
+  nextEpisode(
+    given,
+    { ...request, random: undefined },
+    await given.observer.observe(),
+    given.spared ?? target.host,
+  )
   const cleanUps: (() => Promise<unknown>)[] = []
   try {
     const probe = given.probe && (await startProbe(given.probe, maxRequests))
@@ -100,7 +105,12 @@ async function playAll(
 ): Promise<[Played, ...Played[]]> {
   const { afterwardsMs, atLeastMs } = timingOf(context)
   const one = async (): Promise<Played> => {
-    const episode = nextEpisode(context, request, await context.observer.observe(), target.host)
+    const episode = nextEpisode(
+      context,
+      request,
+      await context.observer.observe(),
+      context.spared ?? target.host,
+    )
     const played = await play(context, clients, episode, report)
     const { fault } = played
     const rest = Math.max(afterwardsMs, fault.kills ? fault.atMs + atLeastMs - nowMs() : 0)

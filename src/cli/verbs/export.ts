@@ -1,6 +1,6 @@
 import { chownSync, existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { type Command, Option } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { Operation } from '../../operations/operation.ts'
 import { inUnits } from '../../store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
@@ -67,12 +67,23 @@ export function registerExport(program: Command, cli: Cli): void {
   })
 }
 
+/** Each alert adds its own section to it. */
+function runbookUrl(text: string): string {
+  if (!URL.canParse(text) || text.includes('#'))
+    throw new InvalidArgumentError('Write a whole URL without #, such as https://wiki.example.com/runbook.')
+  return text
+}
+
 function registerMonitoring(parent: Command, cli: Cli): void {
   const monitoring = parent
     .command('monitoring [NAME]')
     .description('Write Prometheus’ configuration, alert rules and a dashboard for Grafana.')
     .option('--folder <path>', 'where to write them (default: NAME-monitoring)')
-    .option('--runbook-url <url>', 'where alerts link to (default: the runbook of this installation)')
+    .option(
+      '--runbook-url <url>',
+      'where alerts link to (default: the runbook of this installation)',
+      runbookUrl,
+    )
     .addOption(
       new Option('--valid-for <duration>', 'how long the certificate works')
         .argParser(durationMs)

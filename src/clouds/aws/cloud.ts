@@ -194,14 +194,14 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
       return host.command(command, true)
     },
     console: (machineId) => consoleOf(homeOf(machineId), machineId),
-    async proxy(cluster, { pastMasters } = { pastMasters: false }) {
+    async proxy(cluster, through) {
       const { network } = inventories.get(cluster) ?? (await observe(cluster))
       if (!network) return undefined
       const { api } = await known(cluster)
       if (!(await sshEntrance(api, network.device))) return undefined
       const latest = () => inventories.get(cluster) ?? nothing
-      const key = `${cluster} ${pastMasters}`
-      const proxy = proxies.get(key) ?? clusterProxy(latest, (id) => access(api.region, id), pastMasters)
+      const key = `${cluster} ${through ?? ''}`
+      const proxy = proxies.get(key) ?? clusterProxy(latest, (id) => access(api.region, id), through)
       proxies.set(key, proxy)
       return proxy
     },

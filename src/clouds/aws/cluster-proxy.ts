@@ -21,25 +21,25 @@ type Access = (id: string) => Promise<SshHost>
 /**
  * Leads to a cluster's apiservers, etcd and internal load balancer through one of the masters.
  * @param latest what is there now: masters are replaced while a command runs.
- * @param pastMasters leads to the load balancer through a worker, if there is one.
+ * @param through the master to use, for as long as it runs
  * @returns the proxy's URL.
  */
 export async function clusterProxy(
   latest: () => Inventory,
   access: Access,
-  pastMasters: boolean,
+  through?: string,
 ): Promise<string> {
-  const running = (wanted: Machine['role']) => () =>
-    latest().machines.filter(({ role, state }) => role === wanted && state === 'running')
-  const workers = running('node')
-  const master = oneOf(running('master'), access)
-  const nearEndpoint = pastMasters && workers().length > 0 ? oneOf(workers, access) : master
+  const master = oneOf(() => {
+    const running = latest().machines.filter(({ role, state }) => role === 'master' && state === 'running')
+    const named = running.filter(({ id }) => id === through)
+    return named.length > 0 ? named : running
+  }, access)
 
   const { endpoint: first } = latest()
   let isLetIn = first?.certificateName ? accepts(first.address, first.port) : undefined
 
   // Checks do not wait that long for an answer. Machines that still boot are tried again later.
-  await Promise.allSettled([master(), nearEndpoint(), isLetIn])
+  await Promise.allSettled([master(), isLetIn])
   return connectProxy(async (address, port) => {
     const { endpoint, machines } = latest()
     if (address === endpoint?.address) {
@@ -48,7 +48,7 @@ export async function clusterProxy(
         isLetIn ??= accepts(address, port)
         if (await isLetIn) return 'direct'
       }
-      return (await nearEndpoint()).connection(endpoint.certificateName ?? address, port)
+      return (await master()).connection(endpoint.certificateName ?? address, port)
     }
     const isKnown = portsOfMasters.includes(port) && machines.some((machine) => machine.address === address)
     return isKnown ? (await master()).connection(address, port) : undefined

@@ -52,6 +52,16 @@ export async function exportMonitoring(
   { folder, lastsMs, force, isStatic, runbookUrl = ownRunbook }: MonitoringOptions,
 ): Promise<string[]> {
   const { declaration, cloud } = await openDeclared(operation, name)
+  const unusable = (error: unknown): never => {
+    throw new InvalidInputError(
+      `${folder} cannot be used: ${folderFault(error)}`,
+      [],
+      'Name another one with --folder.',
+    )
+  }
+  const present = await readdir(folder).catch((error: unknown) =>
+    isErrno(error, 'ENOENT') ? [] : unusable(error),
+  )
   const masters = isStatic
     ? (await cloud.observe(name)).machines.filter(({ role }) => role === 'master')
     : undefined
@@ -70,16 +80,6 @@ export async function exportMonitoring(
     [fileNames.certificate]: certPem,
     [fileNames.key]: keyPem,
   }
-  const unusable = (error: unknown): never => {
-    throw new InvalidInputError(
-      `${folder} cannot be used: ${folderFault(error)}`,
-      [],
-      'Name another one with --folder.',
-    )
-  }
-  const present = await readdir(folder).catch((error: unknown) =>
-    isErrno(error, 'ENOENT') ? [] : unusable(error),
-  )
   const taken = present.filter((file) => Object.hasOwn(files, file))
   if (taken.length > 0 && !force)
     throw new InvalidInputError(

@@ -26,13 +26,10 @@ export async function openDrillSite(
   const controlPlane = await controlPlaneOf(operation, cluster)
   const entry = await adminEntry(operation, cluster)
   const logins = (declaration.cluster.spec.hosts ?? []).map(({ address }) => address)
-  const usual = {
-    server: entry.server,
-    proxy: (await cloud.proxy(cluster, { pastMasters: true })) ?? entry.proxy,
-  }
-  const { server, proxy } = request
-    ? await pastVictim(usual, { cloud, cluster, controlPlane, logins }, request)
-    : usual
+  const masters = { cloud, cluster, controlPlane, logins }
+  const { tunnel, spared } = await tunnelPastVictim(masters, request)
+  const usual = { server: entry.server, proxy: tunnel ?? entry.proxy }
+  const { server, proxy } = request ? await pastVictim(usual, masters, request) : usual
   const kubeconfig = { content: renderKubeconfig({ ...entry, server }), proxy }
   const { names, identity } = await controlPlane.etcdAccess()
   const observer = await createObserver({
@@ -40,8 +37,8 @@ export async function openDrillSite(
     cluster,
     kubeconfig,
     etcds: names,
-    etcdIdentity: { ...identity, proxy: (await cloud.proxy(cluster)) ?? identity.proxy },
-    ownApiserver: (master) => ownApiserver(controlPlane, master),
+    etcdIdentity: { ...identity, proxy: tunnel ?? identity.proxy },
+    ownApiserver: (master) => ownApiserver(controlPlane, master, tunnel),
   })
   const { returnsWithinMs, isSlow } = cloud.limits
   const timing = isSlow
@@ -51,6 +48,7 @@ export async function openDrillSite(
     cloud,
     cluster,
     kubeconfig,
+    spared,
     observer,
     timing,
     injector: openInjector(cloud, operation.home.cache),
@@ -58,10 +56,14 @@ export async function openDrillSite(
   }
 }
 
-async function ownApiserver(controlPlane: ControlPlane, master: Machine): Promise<OwnApiserver> {
+async function ownApiserver(
+  controlPlane: ControlPlane,
+  master: Machine,
+  tunnel?: string,
+): Promise<OwnApiserver> {
   const { server, proxy } = await controlPlane.apiserver(master)
   const { hostname, port } = new URL(server)
-  return { address: hostname, port: Number(port), proxy }
+  return { address: hostname, port: Number(port), proxy: tunnel ?? proxy }
 }
 
 interface Way {
@@ -77,25 +79,41 @@ interface Masters {
   logins: readonly string[]
 }
 
+/** A voter that the drill does not aim at. */
+async function masterToSpare(
+  { cloud, cluster, controlPlane }: Masters,
+  { drill, on }: DrillRequest,
+): Promise<Machine | undefined> {
+  const target = on ?? (drill === 'random' ? 'leader' : drill.target)
+  const [{ machines }, members] = await Promise.all([cloud.observe(cluster), controlPlane.etcdStatus()])
+  return machines.find(({ id, zone }) => {
+    const state = members.find(({ machine }) => machine === id)?.state
+    return (state === 'leader' || state === 'follower') && ![state, id, zone].includes(target)
+  })
+}
+
+/** A cloud's own tunnel leads through one master. Through the victim, every other machine would look down. */
+async function tunnelPastVictim(
+  masters: Masters,
+  request: DrillRequest | undefined,
+): Promise<{ tunnel: string | undefined; spared?: string }> {
+  const { cloud, cluster } = masters
+  const tunnel = await cloud.proxy(cluster)
+  const spared = tunnel && request && (await masterToSpare(masters, request))
+  return spared ? { tunnel: await cloud.proxy(cluster, spared.id), spared: spared.address } : { tunnel }
+}
+
 /**
  * Where masters share no address, a client has that of one master. It must not be the victim's, or the drill would only
  * measure how long that machine is gone. The same goes for the master that SSH leads through.
  */
-async function pastVictim(
-  usual: Way,
-  { cloud, cluster, controlPlane, logins }: Masters,
-  { drill, on }: DrillRequest,
-): Promise<Way> {
+async function pastVictim(usual: Way, masters: Masters, request: DrillRequest): Promise<Way> {
+  const { cloud, cluster, controlPlane, logins } = masters
   const { machines } = await cloud.observe(cluster)
   const { hostname } = new URL(usual.server)
   const isAdvertised = machines.some(({ address }) => address === hostname)
   if (!isAdvertised && !logins.includes(hostname)) return usual
-  const target = on ?? (drill === 'random' ? 'leader' : drill.target)
-  const members = await controlPlane.etcdStatus()
-  const spared = machines.find(({ id, zone }) => {
-    const state = members.find(({ machine }) => machine === id)?.state
-    return (state === 'leader' || state === 'follower') && ![state, id, zone].includes(target)
-  })
+  const spared = await masterToSpare(masters, request)
   if (!spared) return usual
   const isReached = isAdvertised && !usual.proxy
   const proxy = isReached ? undefined : (await controlPlane.apiserver(spared)).proxy

@@ -1,15 +1,18 @@
+import { accessSync, constants, mkdirSync } from 'node:fs'
 import { chmod } from 'node:fs/promises'
+import { dirname } from 'node:path'
 import { type TarEntry, textEntry, withFolders, writeTarball } from '../../assets/tar.ts'
 import { ignoreNewer } from '../../backups/backup.ts'
 import { readDestination } from '../../backups/destination.ts'
 import type { Cloud, Machine } from '../../clouds/cloud.ts'
 import { inBatches } from '../../common/batches.ts'
-import { messageOf } from '../../common/errors.ts'
+import { InvalidInputError, messageOf } from '../../common/errors.ts'
 import { asStep, silent } from '../../common/events.ts'
 import { within } from '../../common/time-limit.ts'
 import { version } from '../../common/version.ts'
 import type { KubeObject } from '../../controlplane/api.ts'
 import { readInputs } from '../../settings/record.ts'
+import { folderFault } from '../../system/files.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { listCertificates } from '../certs/certificates.ts'
 import { listMachines } from '../cluster/lists.ts'
@@ -44,6 +47,7 @@ export async function writeSupportBundle(
 ): Promise<SupportBundle> {
   const { cloud, declaration } = await openDeclared(operation, cluster)
   const redact = redactor(await knownSecrets(operation, cluster))
+  makeRoomFor(file)
   const entries: TarEntry[] = []
   const missing: string[] = []
   const asText = (value: unknown): string =>
@@ -95,6 +99,20 @@ export async function writeSupportBundle(
   await writeTarball(withFolders(entries, []), file)
   await chmod(file, 0o600)
   return { file, files: entries.map(({ path }) => path), missing }
+}
+
+/** Collecting may take minutes, so a wrong path is refused first. */
+function makeRoomFor(file: string): void {
+  try {
+    mkdirSync(dirname(file), { recursive: true })
+    accessSync(dirname(file), constants.W_OK)
+  } catch (error) {
+    throw new InvalidInputError(
+      `${file} cannot be written: ${folderFault(error)}`,
+      [],
+      'Name another --file.',
+    )
+  }
 }
 
 /** Without them, no bundle is written. */

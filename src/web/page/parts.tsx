@@ -13,13 +13,15 @@ export function duration(ms: number): string {
   return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} days`
 }
 
+const unbroken = (text: string): string => text.replace(' ', '\u00a0')
+
 /** How long it has been so. */
 export const lasting = ({ level, sinceMs }: Headline, nowMs: number): string =>
   sinceMs === undefined
     ? ''
     : level === 'warning'
-      ? `, ${duration(nowMs - sinceMs)}`
-      : ` (${duration(nowMs - sinceMs)})`
+      ? `, ${unbroken(duration(nowMs - sinceMs))}`
+      : ` (${unbroken(duration(nowMs - sinceMs))})`
 
 /** Each level has a shape as well as a colour. The text beside it says the same. */
 const marks: Record<Level, string> = { good: '✓', warning: '!', critical: '✕', unknown: '?' }

@@ -48,7 +48,6 @@ test('an operator whom the public load balancer does not let in reaches the inte
   const proxy = await clusterProxy(
     () => inventory,
     async () => ({ run: async () => ({}), connection }) as unknown as SshHost,
-    false,
   )
 
   const [answer, socket] = await once(
@@ -58,4 +57,30 @@ test('an operator whom the public load balancer does not let in reaches the inte
   socket.destroy()
 
   expect([answer.statusCode, reached]).toEqual([200, ['internal']])
+})
+
+test('a tunnel leads through the master that a drill spares, and through another one once that is gone', async () => {
+  const machines = ['i-1', 'i-2'].map((id, at) => ({
+    id,
+    role: 'master',
+    state: 'running',
+    address: `10.0.0.${at}`,
+  }))
+  const used: string[] = []
+  const access = async (id: string) =>
+    ({ run: async () => ({}), connection: () => (used.push(id) ? ['cat'] : []) }) as unknown as SshHost
+  const proxy = await clusterProxy(() => ({ machines }) as Inventory, access, 'i-2')
+  const connect = async () => {
+    const [, socket] = await once(
+      request(proxy, { method: 'CONNECT', path: '10.0.0.0:6443' }).end(),
+      'connect',
+    )
+    socket.destroy()
+  }
+
+  await connect()
+  machines.pop()
+  await connect()
+
+  expect(used).toEqual(['i-2', 'i-1'])
 })

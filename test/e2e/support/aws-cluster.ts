@@ -5,11 +5,12 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, type TestContext } from 'vitest'
 import { parseUsage, usageScript } from '../../../bench/agent.ts'
 import type { Volume } from '../../../src/clouds/cloud.ts'
+import type { ClusterView } from '../../../src/status/status.ts'
 import type { Bed } from '../../aws/bed.ts'
 import type { Aws } from '../../aws/real-account.ts'
 import { isReady, nodes, type Target, targetOf } from './client.ts'
 import { nothingLost } from './expectations.ts'
-import { expectConformance, runAt } from './operator.ts'
+import { expectConformance, type OnLine, runAt } from './operator.ts'
 import { defined, eventually } from './wait.ts'
 import { startWriter } from './writer.ts'
 
@@ -23,8 +24,9 @@ export function clusterOn(aws: Aws | Bed, name: string, state: string) {
   const patience = bed ? 1 : 5
   let target: Target | undefined
 
-  const start = (words: readonly string[]) =>
+  const start = (words: readonly string[], onLine?: OnLine) =>
     runAt(computer, words, {
+      onLine,
       env: { ...aws.env, KOPS_STATE_STORE: state },
       before: bed?.outside,
       timeoutMs: 500_000 * patience,
@@ -74,6 +76,20 @@ export function clusterOn(aws: Aws | Bed, name: string, state: string) {
       const servername = exported.servername ?? new URL(exported.server).hostname
       target = bed ? { ...exported, server: `https://${bed.gateway}:6443`, servername } : exported
       return exported.server
+    },
+
+    /** Runs `holdfast ui` meanwhile. The action gets a function that asks it what the page would show. */
+    async withPage(action: (view: () => Promise<ClusterView>) => Promise<void>): Promise<void> {
+      const started = Promise.withResolvers<{ link: URL; kill: () => void }>()
+      const ended = start(['ui', name], (line, kill) => {
+        if (line.startsWith('http://')) started.resolve({ link: new URL(line), kill })
+      }).then(({ said }) => started.reject(new Error(said)))
+      const { link, kill } = await started.promise
+      const headers = { authorization: `Bearer ${new URLSearchParams(link.hash.slice(1)).get('token')}` }
+      const view = async () =>
+        (await (await fetch(`${link.origin}/api/clusters/${name}`, { headers })).json()).content
+      await action(view).finally(kill)
+      await ended
     },
 
     /** Seconds until every check passes. */
