@@ -1,9 +1,9 @@
 import { join } from 'node:path'
-import { z } from 'zod'
 import { type Verdict, verdict } from '../src/drills/verdict.ts'
 import { startWorkload, type Workload } from '../src/drills/workload.ts'
 import { pemsOf, readKubeconfig, renderKubeconfig } from '../src/pki/kubeconfig.ts'
 import { drill } from './kills.ts'
+import { mastersOf } from './masters.ts'
 import type { Bench, Figure, Measurement } from './measurement.ts'
 import { otherBalancers, startOther } from './other-balancers.ts'
 
@@ -34,7 +34,7 @@ export const failover: Measurement = {
 }
 
 async function throughOneKill(bench: Bench): Promise<Verdict[]> {
-  const masters = await mastersOf(bench)
+  const masters = (await mastersOf(bench)).map(({ address }) => address)
   const stops: (() => Promise<void>)[] = []
   const clients: Workload[] = []
   try {
@@ -49,12 +49,6 @@ async function throughOneKill(bench: Bench): Promise<Verdict[]> {
     for (const client of clients) await client.stop()
     for (const stop of stops) await stop()
   }
-}
-
-async function mastersOf(bench: Bench): Promise<string[]> {
-  const { stdout } = await bench.holdfast(['get', 'machines', bench.cluster, '--output', 'json'])
-  const machines = z.array(z.object({ role: z.string(), address: z.string() })).parse(JSON.parse(stdout))
-  return machines.filter(({ role }) => role === 'master').map(({ address }) => address)
 }
 
 /** @param port on loopback. Without one, the client uses the cluster's own endpoint. */

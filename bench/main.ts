@@ -13,7 +13,9 @@ import { kills, killsWithVolumes } from './kills.ts'
 import { largeBackups } from './large-backups.ts'
 import { largeCluster } from './large-cluster.ts'
 import type { Measurement } from './measurement.ts'
+import { metrics } from './metrics.ts'
 import { openBench } from './open-bench.ts'
+import { page } from './page.ts'
 import { recovery } from './recovery.ts'
 import { replacement } from './replacement.ts'
 import {
@@ -32,6 +34,8 @@ const measurements: readonly Measurement[] = [
   bringUp,
   agent,
   answers,
+  metrics,
+  page,
   components,
   changes,
   kills,
@@ -77,7 +81,7 @@ async function main(): Promise<number> {
   const bench = await openBench({ folder: flags.folder, rounds, idleSeconds: Number(flags.idle) })
   const file = join(flags.out ?? import.meta.dirname, 'results.json')
   const docs = join(import.meta.dirname, '..', 'docs')
-  const page = await readFile(join(docs, 'measurements.md'), 'utf8')
+  const text = await readFile(join(docs, 'measurements.md'), 'utf8')
   const results: BenchResults = { machine: thisMachine(), sections: flags.only ? await earlier(file) : [] }
   // Checked before the results are written, because they would count as a change.
   const commit = describeCommit()
@@ -95,7 +99,7 @@ async function main(): Promise<number> {
       // Saved after each one, so that an interrupted run keeps its results.
       await mkdir(dirname(file), { recursive: true })
       await writeFile(file, `${JSON.stringify(results, null, 2)}\n`)
-      await writeFile(join(flags.out ?? docs, 'measurements.md'), withResults(page, results))
+      await writeFile(join(flags.out ?? docs, 'measurements.md'), withResults(text, results))
     }
   } finally {
     if (!flags.keep) await bench.deleteCluster()

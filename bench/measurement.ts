@@ -1,3 +1,6 @@
+import type { ChildProcessByStdio } from 'node:child_process'
+import type { Readable } from 'node:stream'
+
 /** One line of the table: what was measured, every value, and the bound that must hold. */
 export interface Figure {
   name: string
@@ -29,6 +32,8 @@ export interface Bench {
   say(text: string): void
   /** Runs the product by its start script, under the bench's own home. */
   holdfast(args: readonly string[], options?: { timeoutMs?: number; mayFail?: boolean }): Promise<CommandRun>
+  /** The same for a command that runs until it is ended. */
+  start(args: readonly string[]): ChildProcessByStdio<null, Readable, null>
   /** Starts the bench's cluster if necessary. Most measurements share it. */
   ensureCluster(): Promise<void>
   deleteCluster(): Promise<void>

@@ -39,6 +39,7 @@ export async function openBench(options: {
     folder,
     cluster,
     holdfast,
+    start: (args) => spawn(startScript, args, { env, stdio: ['ignore', 'pipe', 'inherit'] }),
     say: (text) => void process.stderr.write(`${text}\n`),
     async ensureCluster() {
       if (!up) await holdfast(upArguments(cluster), { timeoutMs: 3_600_000 })
