@@ -2,9 +2,12 @@ import { stringify } from 'yaml'
 import type { ClusterSpec, InstanceGroupSpec } from '../spec/types.ts'
 import type { Cli, CommonOptions, OutputFormat } from './context.ts'
 
+/** Quotes texts such as `no`, which many readers of YAML take for something else. */
+const compat = 'yaml-1.1'
+
 /** Prints a value for programs. */
 export function printData(cli: Cli, value: unknown, format: Exclude<OutputFormat, 'table'>): void {
-  cli.data(format === 'json' ? `${JSON.stringify(value, undefined, 2)}\n` : stringify(value))
+  cli.data(format === 'json' ? `${JSON.stringify(value, undefined, 2)}\n` : stringify(value, { compat }))
 }
 
 /** Prints a list in the format that was asked for; by default as a table. */
@@ -37,4 +40,4 @@ export function renderTable(headings: readonly string[], rows: readonly (readonl
 
 /** Documents as one YAML text, ready for `create -f` and `replace -f`. */
 export const specText = (documents: readonly (ClusterSpec | InstanceGroupSpec)[]): string =>
-  documents.map((document) => stringify(document, { lineWidth: 0 })).join('---\n')
+  documents.map((document) => stringify(document, { lineWidth: 0, compat })).join('---\n')

@@ -32,7 +32,7 @@ export const writeDeclaration = ({ cluster, groups }: Declaration): string =>
   [writeCluster(cluster), ...groups.map(writeGroup)].join('---\n')
 
 function write(value: object, comments: Record<string, string>): string {
-  const document = new Document(value, { aliasDuplicateObjects: false })
+  const document = new Document(value, { aliasDuplicateObjects: false, compat: 'yaml-1.1' })
   // Without quotes, `<<` would be read as a merge key, and a text of blank lines would lose its spaces.
   visit(document, {
     Scalar(place, node) {

@@ -15,6 +15,7 @@ import {
 } from 'yaml'
 import { messageOf, type Problem } from '../common/errors.ts'
 import { isObject } from '../common/shape.ts'
+import { ambiguousValues } from './charts/ambiguous-values.ts'
 import type { Source } from './input.ts'
 import { aliasResolver, tokensOf } from './yaml-limits.ts'
 
@@ -88,6 +89,7 @@ export function readYaml({ text, file, isStored }: Source): {
     const { unusable, repeated } = checkKeys(document)
     faults.push(...repeated, ...unusable)
     if (unusable.length > 0) continue
+    if (!isStored) faults.push(...ambiguousValues(document))
     try {
       const tooMuch = resolveAliases(document)
       if (tooMuch) {

@@ -1,5 +1,7 @@
 import { describe, expect, test } from 'vitest'
+import { specText } from '../../src/cli/print.ts'
 import { rules } from '../../src/clouds/aws/stack/rules.ts'
+import { kubeProxyChangeProblems } from '../../src/spec/charts/kube-proxy-change.ts'
 import { chartsOf } from '../../src/spec/charts/presets.ts'
 import { loadDeclaration } from '../../src/spec/load.ts'
 import { parseDocuments } from '../../src/spec/parse.ts'
@@ -9,6 +11,13 @@ import { declarationText, declared, load } from './support.ts'
 const web = { name: 'web', repository: 'https://charts.example.com', version: '1.2.3' }
 const aws = { cloud: 'aws', zones: ['eu-west-1a'] }
 const api = { host: 'api.internal', port: 443 }
+
+test('AlwaysPullImages needs a way to a registry', () => {
+  const apiServer = { extraArgs: { 'enable-admission-plugins': 'AlwaysPullImages' } }
+
+  expect(load({ apiServer, egress: 'none' }).problems).toMatchObject([{ blocks: 'update' }])
+  expect(load({ apiServer, egress: 'nat' }).problems).toEqual([])
+})
 
 describe('declared charts', () => {
   test('paths begin at the file, and the stored form reads the same', () => {
@@ -53,6 +62,17 @@ describe('declared charts', () => {
     expect(declaration).toBeUndefined()
     expect(problems.map(({ path }) => path.split('charts[0].')[1])).toEqual([field])
     expect(JSON.stringify(problems)).not.toContain('hunter2')
+  })
+
+  test.each(['no', 'On', '0400'])('the value %s needs quotes, and is printed with them', (text) => {
+    const declaration = declared({ charts: [{ ...web, values: { list: [{ one: text }] } }] })
+    const printed = specText([declaration.cluster, ...declaration.groups])
+    const problemsOf = (one: string) => loadDeclaration([{ text: one, file: '/x' }]).problems
+
+    expect(problemsOf(printed)).toEqual([])
+    expect(problemsOf(printed.replace(`"${text}"`, text))).toMatchObject([
+      { severity: 'error', message: expect.stringContaining('than in a values file') },
+    ])
   })
 
   test('a name is unique in its namespace', () => {
@@ -106,6 +126,25 @@ describe('presets', () => {
     expect(load({ networking: { kind: 'flannel' }, addons: off }).problems).toMatchObject([
       { severity: 'warning' },
     ])
+  })
+
+  test('kube-proxy is turned off only after its replacement was declared', () => {
+    const cilium = { networking: { kind: 'cilium' } }
+    const ready = { ...cilium, charts: [{ name: 'cilium', values: { k8sServiceHost: 'api.internal' } }] }
+    const off = declared({ ...ready, addons: { kubeProxy: false } }).cluster
+
+    expect(kubeProxyChangeProblems(declared(cilium).cluster, off)).toMatchObject([{ severity: 'error' }])
+    expect(kubeProxyChangeProblems(declared(ready).cluster, off)).toEqual([])
+    expect(kubeProxyChangeProblems(off, off)).toEqual([])
+  })
+
+  test('Rook warns of machines that are too small for it', () => {
+    const disks = { size: 3, rawDisks: [{ sizeGib: 100 }] }
+    const said = (group: object) =>
+      JSON.stringify(load({ ...aws, addons: { rook: true } }, { group }).problems)
+
+    expect(said(disks)).toContain('4 GiB')
+    expect(said({ ...disks, machineType: 'm6i.xlarge' })).not.toContain('4 GiB')
   })
 
   test('an entry changes a preset, which stays first', () => {

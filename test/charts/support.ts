@@ -16,7 +16,7 @@ export function declarationText(spec: object, workers: Record<string, object> = 
       spec: { role: 'node', zones, ...own },
     })),
   ]
-    .map((document) => stringify(document))
+    .map((document) => stringify(document, { compat: 'yaml-1.1' }))
     .join('---\n')
 }
 

@@ -8,6 +8,7 @@ import { exportKubeconfig, validForOption } from './export.ts'
 interface UpdateOptions extends CommonOptions, DrainFlags {
   yes?: boolean
   admin?: boolean
+  deleteData?: boolean
   validFor?: number
 }
 
@@ -27,6 +28,7 @@ export function registerUpdate(program: Command, cli: Cli): void {
     .addHelpText('after', examples)
   withDrainOptions(withHostKeys(withOutput(withCommonOptions(cluster))))
     .option('-y, --yes', 'carry out the plan')
+    .option('--delete-data', 'also remove charts whose claims, namespaces or CRDs go with them')
     .option('--admin', 'with --yes: wait until the cluster works, and add it to your kubeconfig')
     .addOption(validForOption())
     .action(async (argument: string | undefined, _: unknown, self: Command) => {
@@ -35,11 +37,12 @@ export function registerUpdate(program: Command, cli: Cli): void {
       if (!options.yes) {
         const { planCluster } = await import('../../operations/cluster/plan.ts')
         const plan = await cli.operate(options, (operation) => planCluster(operation, name))
+        const flags = `${options.admin ? ' --admin' : ''}${plan.charts?.losses?.length ? ' --delete-data' : ''}`
         showPlan(
           cli,
           {
             ...plan,
-            command: `update cluster ${name}${drainWords(options)}${options.admin ? ' --admin' : ''} --yes`,
+            command: `update cluster ${name}${drainWords(options)}${flags} --yes`,
           },
           options,
           'planned',
@@ -48,7 +51,11 @@ export function registerUpdate(program: Command, cli: Cli): void {
       }
       const { applyCluster } = await import('../../operations/cluster/apply.ts')
       const applied = await cli.operate(options, (operation) =>
-        applyCluster(operation, name, { drain: drainSettings(options), wait: options.admin ?? false }),
+        applyCluster(operation, name, {
+          drain: drainSettings(options),
+          wait: options.admin ?? false,
+          deletesData: options.deleteData,
+        }),
       )
       showPlan(cli, applied, options, 'done')
       if (options.admin) await exportKubeconfig(cli, name, options)

@@ -19,6 +19,8 @@ const answerTimeoutMs = 10_000
 export interface PlannedCharts extends ChartsPlan {
   /** The API did not answer, so there is a step for every declared chart. */
   isBlind?: boolean
+  /** The data that its removals delete. `problems` has these too. */
+  losses?: Problem[]
   /** With the texts that the plan has read. A new cluster gets its endpoint only after the plan. */
   resolve(endpoint: Inventory['endpoint']): ResolvedChart[]
 }
@@ -54,7 +56,7 @@ export async function planCharts(
         api,
         removed.map(({ namespace, release }) => ({ namespace, name: release })),
       )
-      return { ...found, problems: [...found.problems, ...lost] }
+      return { ...found, losses: lost, problems: [...found.problems, ...lost] }
     },
     { timeoutMs: answerTimeoutMs },
   ).catch((error: unknown) => {

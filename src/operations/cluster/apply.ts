@@ -1,6 +1,6 @@
 import { ignoreNewer } from '../../backups/backup.ts'
 import { isChartStep } from '../../clouds/cloud.ts'
-import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { HoldfastError, InvalidInputError, messageOf } from '../../common/errors.ts'
 import { startEncrypting } from '../../pki/cluster-pki.ts'
 import { destinationOf } from '../../spec/backups.ts'
 import { readGenesis } from '../../store/etcd-records.ts'
@@ -27,8 +27,8 @@ const planAttempts = 5
 
 export interface ApplyOptions
   extends Pick<PlanOptions, 'replace' | 'drain' | 'keepsDestination' | 'keepsCharts'> {
-  /** Called with the plan before its first step. */
-  show?: (plan: Plan) => void
+  /** Removes charts even if data goes with them. */
+  deletesData?: boolean | undefined
   /** Ends once every check passes. A plan that replaces machines always waits for them. */
   wait?: boolean
   /** How long a new machine may take until every check passes again. Default 10 minutes. */
@@ -58,7 +58,7 @@ export async function applyCluster(
     for (let attempt = 1; ; attempt++) {
       const plan = await planCluster(operation, cluster, options)
       throwOnProblems(plan.problems, `The declaration of ${cluster} has errors`)
-      options.show?.(plan)
+      if (!options.deletesData) refuseLosses(plan)
       try {
         const mayBeIncomplete = await carryOut(operation, plan, lock, options)
         // Otherwise masters with an older agent could not read Secrets any more.
@@ -73,6 +73,16 @@ export async function applyCluster(
       }
     }
   })
+}
+
+/** A file that only leaves out a chart is enough to remove it, and `--yes` often runs unattended. */
+function refuseLosses({ cluster, charts }: Plan): void {
+  if (!charts?.losses?.length) return
+  throw new InvalidInputError(
+    `Updating ${cluster} would delete data`,
+    charts.losses,
+    `Nothing was changed. To delete it, run \`holdfast update cluster ${cluster} --delete-data --yes\`.`,
+  )
 }
 
 /** Masters may reach a new destination in another way than the operator. A new cluster takes its first backup soon. */

@@ -2,6 +2,7 @@ import { HoldfastError, InvalidInputError, type Problem } from '../../common/err
 import { fixedFieldProblems, secondNetworkProblems } from '../../plan/fixed-fields.ts'
 import { upgradeProblems } from '../../plan/versions.ts'
 import { changedUuidProblems } from '../../spec/aws.ts'
+import { kubeProxyChangeProblems } from '../../spec/charts/kube-proxy-change.ts'
 import { assignSeats } from '../../spec/defaults.ts'
 import { diffDeclarations } from '../../spec/difference.ts'
 import type { TranslateOptions } from '../../spec/foreign/fields.ts'
@@ -70,6 +71,7 @@ export async function replaceDeclared(
       throwOnErrors(
         [
           ...fixedFieldProblems(declared.declaration.cluster, wanted.cluster),
+          ...kubeProxyChangeProblems(declared.declaration.cluster, wanted.cluster),
           ...upgradeProblems(wanted.cluster.spec.kubernetesVersion, inventory),
         ],
         file,

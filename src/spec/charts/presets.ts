@@ -40,6 +40,8 @@ const networks: Record<NetworkPreset, (facts: Facts) => PresetChart[]> = {
         // Otherwise every node also runs Envoy.
         l7Proxy: false,
         kubeProxyReplacement: spec.addons.kubeProxy === false,
+        // Cilium serves `hostPort` by itself only while it replaces kube-proxy.
+        ...(spec.addons.kubeProxy !== false && { cni: { chainingMode: 'portmap' } }),
         ...(api && { k8sServiceHost: api.host, k8sServicePort: api.port }),
         // Without these, changed values have no effect until the pods restart.
         rollOutCiliumPods: true,

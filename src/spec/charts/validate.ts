@@ -39,7 +39,12 @@ export function chartProblems(declaration: Declaration): Problem[] {
     ]
     return faults.map(([field, ...words]) => error(`cluster.spec.charts[${index}].${field}`, ...words))
   })
-  return [...own, ...imageProblems(declaration), ...rookProblems(declaration)]
+  return [
+    ...own,
+    ...imageProblems(declaration),
+    ...rookProblems(declaration),
+    ...rookSizeProblems(declaration),
+  ]
 }
 
 function imageProblems({ cluster: { spec } }: Declaration): Problem[] {
@@ -128,4 +133,20 @@ function rookProblems(declaration: Declaration): Problem[] {
   if (workers >= cephNodes) return []
   const message = `Ceph keeps ${cephNodes} copies, but only ${workers} of the workers have raw disks`
   return [warning(path, message, 'Add workers, or its claims will not work.')]
+}
+
+/** The default type of machines has 4 GiB. */
+function rookSizeProblems(declaration: Declaration): Problem[] {
+  const own = chartsOf(declaration).find(({ name }) => name === rookClusterRelease)
+  if (!own?.preset || own.valuesFrom?.length || valueAt(own.values, ['cephClusterSpec', 'resources']))
+    return []
+  return groupsWithDisks(declaration.groups)
+    .filter(({ spec }) => spec.machineType === undefined && !spec.mixedInstancesPolicy?.instances)
+    .map(({ metadata }) =>
+      warning(
+        'cluster.spec.addons.rook',
+        `Ceph asks for 4 GiB and a processor for each disk, which the default machines of ${metadata.name} cannot give`,
+        'Set a `machineType` such as m6i.xlarge, or lower cephClusterSpec.resources in the values.',
+      ),
+    )
 }

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import type { Problem } from '../../common/errors.ts'
-import { error, warning } from '../../common/problems.ts'
+import { blocker, error, warning } from '../../common/problems.ts'
 import { isObject } from '../../common/shape.ts'
 import { isPlugin } from '../networking.ts'
 import { tokenIssuerOf } from '../service-accounts.ts'
@@ -106,7 +106,7 @@ function componentProblems(settings: ComponentSettings = {}, reserved: Reserved,
 
 /** Flags that may be set, but not to every value. */
 function apiserverProblems(cluster: ClusterSpec, path: Path): Problem[] {
-  const { apiServer, podSecurity, networking, hosts } = cluster.spec
+  const { apiServer, podSecurity, networking, hosts, egress, registries } = cluster.spec
   const issuers = [
     `https://kubernetes.default.svc.${networking.clusterDomain}`,
     ...(tokenIssuerOf(cluster) ? [tokenIssuerOf(cluster)?.url] : []),
@@ -128,6 +128,13 @@ function apiserverProblems(cluster: ClusterSpec, path: Path): Problem[] {
       // An adopted cluster may have another issuer.
       return hosts ? { ...problem, severity: 'warning' } : problem
     }
+    const cannotPull = egress === 'none' && !hosts && !registries
+    if (name === 'enable-admission-plugins' && words.includes('AlwaysPullImages') && cannotPull)
+      return blocker(
+        pathText([...path, index, 'value']),
+        'without egress, AlwaysPullImages would keep kube-proxy and CoreDNS from starting',
+        'Declare a mirror in `registries`, or leave that plugin out.',
+      )
     if (name === 'authorization-mode' && !(words.includes('Node') && words.includes('RBAC')))
       return at(
         [...path, index, 'value'],

@@ -72,7 +72,7 @@ async function declare(charts: object[] | undefined, address = '127.0.0.1'): Pro
 /** Checks that the steps are those of the plan, and that none is left. */
 async function update(): Promise<string[]> {
   const shown = await planCluster(operation, 'try')
-  const { steps } = await applyCluster(operation, 'try')
+  const { steps } = await applyCluster(operation, 'try', { deletesData: true })
   expect(steps).toEqual(shown.steps)
   expect((await planCluster(operation, 'try')).steps).toEqual([])
   return steps.filter(isChartStep).map(({ action, release }) => `${action} ${release}`)
@@ -235,7 +235,7 @@ test('a release is upgraded, not installed again, after a failed rollback', asyn
 const check = async () =>
   checkCharts(operation, 'try', chartsOf((await readDeclared(operation.store, 'try')).declaration))
 
-test('the check waits for workloads, and a removal warns of claims', async () => {
+test('the check waits for workloads, and a removal of claims needs consent', async () => {
   const pod = '{metadata: {labels: {a: b}}, spec: {containers: [{name: a, image: a}]}}'
   const claim = 'spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}'
   const folder = chartFolder('db', {
@@ -266,6 +266,9 @@ test('the check waits for workloads, and a removal warns of claims', async () =>
   await declare(undefined)
   const { problems } = await planCluster(operation, 'try')
   expect(problems).toMatchObject([{ severity: 'warning', message: expect.stringMatching(/claims orders$/) }])
+  await expect(applyCluster(operation, 'try')).rejects.toMatchObject({ exitCode: 2, problems })
+  expect(await bare.api.tryGet('/api/v1/namespaces/default/persistentvolumeclaims/orders')).toBeDefined()
+  expect(await update()).toEqual(['remove-chart db'])
 })
 
 test('takes versions from a repository with a login, and reaches the API through a tunnel', async () => {

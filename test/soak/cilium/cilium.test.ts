@@ -6,8 +6,9 @@ import { ensure, isReady, nodes, targetOf } from '../../e2e/support/client.ts'
 import { drill } from '../../e2e/support/drills.ts'
 import { askJson, mustRun } from '../../e2e/support/holdfast.ts'
 import { kubectl, mustKubectl } from '../../e2e/support/kubectl.ts'
+import { machinesOf } from '../../e2e/support/machines.ts'
 import { base, clusterName } from '../../e2e/support/place.ts'
-import { deployProbe, loadProbe, probes, servicesWork } from '../../e2e/support/probe.ts'
+import { deployProbe, loadProbe, probeImage, probes, servicesWork } from '../../e2e/support/probe.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 import { helmBinary } from '../charts/support.ts'
 import { chartFolder, reference, writeCiliumImage } from './image.ts'
@@ -62,6 +63,21 @@ test('Cilium carries the traffic of pods between machines', async () => {
   await servicesWork(clusterName, 4 * minutes)
 
   expect(await mustKubectl(['get', 'ciliumendpoints', '-o', 'name'])).toContain('on-workers')
+})
+
+test('a hostPort leads to its pod', async () => {
+  const target = targetOf(clusterName)
+  const ports = [{ containerPort: 8080, hostPort: 18080 }]
+  await ensure(target, '/api/v1/namespaces/default/pods', {
+    metadata: { name: 'on-host' },
+    spec: { containers: [{ name: 'probe', image: probeImage, imagePullPolicy: 'Never', ports }] },
+  })
+  const [worker] = await machinesOf('node')
+
+  await eventually('it answers', minutes, async () => {
+    const answer = await fetch(`http://${worker.address}:18080/`, { signal: AbortSignal.timeout(2_000) })
+    expect((await answer.text()).trim()).toBe('on-host')
+  })
 })
 
 test('a master is killed: no write is lost, and its successor joins the pod network', async () => {
