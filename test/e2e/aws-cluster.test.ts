@@ -1,10 +1,9 @@
 import { randomUUID } from 'node:crypto'
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { parseAllDocuments } from 'yaml'
-import { agentFiles } from '../../src/agent/tasks/protocol.ts'
 import type { DrillReport } from '../../src/drills/index.ts'
 import { hasHealed } from '../../src/drills/verdict.ts'
 import type { ListedBackup } from '../../src/operations/etcd/backups.ts'
@@ -13,6 +12,7 @@ import { type Bed, startBed, storePlace } from '../aws/bed.ts'
 import { whyNoMoto } from '../aws/moto.ts'
 import { type Aws, openRealAccount, realSettings } from '../aws/real-account.ts'
 import { type AwsCluster, callsOf, clusterOn, ids } from './support/aws-cluster.ts'
+import { expectDrillsPastVictim, expectMetrics, expectPageAndBundle } from './support/aws-watching.ts'
 import { ensure, get, nodes, remove } from './support/client.ts'
 import { nothingLost, slack } from './support/expectations.ts'
 import { isSoak } from './support/place.ts'
@@ -132,60 +132,15 @@ describe.skipIf(why)(
       await cluster.works()
     })
 
-    soak('a partition is watched from the other side, and a killed worker is no outage', async () => {
-      for (const drill of ['partition', 'kill-worker']) {
-        const { out, said } = await cluster.start([
-          'drill',
-          'run',
-          drill,
-          '--name',
-          name,
-          '--yes',
-          '-o',
-          'json',
-        ])
+    soak('a partition is watched from the other side, and a killed worker is no outage', () =>
+      expectDrillsPastVictim(cluster, name),
+    )
 
-        expect(out, said).toContain('verdict')
-        const [{ verdict, fullStrengthMs, stoppedEarly }] = [JSON.parse(out)].flat()
-        console.log(`${drill}: ${verdict.failed} of ${verdict.sent} failed, gap ${verdict.longestGapMs} ms`)
-        expect(stoppedEarly, said).toBeUndefined()
-        expect(hasHealed(verdict, fullStrengthMs), said).toBe(true)
-        await cluster.works()
-      }
-    })
+    soak('the page’s server sees every master, and a support bundle has their logs', () =>
+      expectPageAndBundle(cluster, name),
+    )
 
-    soak('the page’s server sees every master, and a support bundle has their logs', async () => {
-      await cluster.withPage(async (view) => {
-        await eventually('it is whole', 60_000, async () =>
-          expect((await view()).headline.text).toBe('Can lose 1 more master'),
-        )
-      })
-
-      const file = join(cluster.computer, 'support.tar.gz')
-      const { files } = JSON.parse(
-        await cluster.holdfast('support-bundle', name, '--file', file, '-o', 'json'),
-      )
-      for (const { id } of cluster.masters()) expect(files.join()).toContain(id)
-    })
-
-    onBed('the exported certificate gets a master’s metrics on a worker', async () => {
-      const folder = join(cluster.computer, 'monitoring')
-      await cluster.holdfast('export', 'monitoring', name, '--folder', folder)
-      const read = (file: string) => readFileSync(join(folder, file), 'utf8')
-      const identity = { ca: read('ca.crt'), cert: read('client.crt'), key: read('client.key') }
-      const master = { host: cluster.masterIn(0).address, port: 10270, servername: 'kubernetes', ...identity }
-      // Security groups let only the cluster's nodes in.
-      const ask = (job: string) => {
-        const request = JSON.stringify({ ...master, path: `/metrics/${job}` })
-        const script = `https.get(${request}, (answer) => answer.pipe(process.stdout))`
-        return cluster.holdfast('shell', cluster.worker().id, '--', agentFiles.node, '-e', script)
-      }
-
-      const metrics = (await ask('holdfast')) + (await ask('etcd-main'))
-
-      expect(metrics).toMatch(/^holdfast_etcd_margin\{etcd="main"\} 1$/m)
-      expect(metrics).toMatch(/^etcd_server_has_leader 1$/m)
-    })
+    onBed('the exported certificate gets a master’s metrics on a worker', () => expectMetrics(cluster, name))
 
     onBed('a deleted volume is replaced, and one that is attached elsewhere is waited for', async () => {
       const before = await cluster.volumes()
