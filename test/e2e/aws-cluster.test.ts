@@ -3,7 +3,6 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { parseAllDocuments } from 'yaml'
 import type { DrillReport } from '../../src/drills/index.ts'
 import { hasHealed } from '../../src/drills/verdict.ts'
 import type { ListedBackup } from '../../src/operations/etcd/backups.ts'
@@ -37,14 +36,6 @@ const says = (text: string) =>
   eventually(`a machine says "${text}"`, 90_000, async () =>
     expect(await cluster.holdfast('get', 'machines', name, '-o', 'json')).toContain(text),
   )
-
-async function declareSpec(fields: object): Promise<void> {
-  const documents = parseAllDocuments(await cluster.holdfast('get', 'cluster', name, '-o', 'yaml'))
-  for (const [field, value] of Object.entries(fields)) documents[0].setIn(['spec', field], value)
-  const file = join(cluster.computer, 'cluster.yaml')
-  writeFileSync(file, documents.join(''))
-  await cluster.holdfast('replace', '-f', file)
-}
 
 async function withFault(fault: Fault, action: () => Promise<unknown>): Promise<void> {
   await cluster.whileWriting(async () => {
@@ -258,7 +249,7 @@ describe.skipIf(why)(
 
     onBed('masters copy backups to a second bucket with their role, a large one in parts', async () => {
       await theBed().addDestination('offsite')
-      await declareSpec({ backups: { destination: 's3://offsite/copies' } })
+      await cluster.declareSpec({ backups: { destination: 's3://offsite/copies' } })
       const configMaps = '/api/v1/namespaces/default/configmaps'
       const names = Array.from({ length: 70 }, (_, at) => `filling-${at}`)
       for (const one of names)
@@ -281,7 +272,11 @@ describe.skipIf(why)(
       const before = ids(aws.machines())
       writeFileSync(join(cluster.computer, 'secret'), 'rumpelstiltskin')
       const files = [{ path: '/etc/secret', content: { fromFile: 'secret' }, roles: ['node'] }]
-      await declareSpec({ files, kubelet: { maxPods: 70 }, apiServer: { extraArgs: { 'event-ttl': '2h' } } })
+      await cluster.declareSpec({
+        files,
+        kubelet: { maxPods: 70 },
+        apiServer: { extraArgs: { 'event-ttl': '2h' } },
+      })
 
       await cluster.whileWriting(() => cluster.holdfast('rolling-update', 'cluster', name, '--yes'))
 

@@ -1,8 +1,9 @@
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, type TestContext } from 'vitest'
+import { parseAllDocuments } from 'yaml'
 import { parseUsage, usageScript } from '../../../bench/agent.ts'
 import type { Volume } from '../../../src/clouds/cloud.ts'
 import type { ClusterView } from '../../../src/status/status.ts'
@@ -76,6 +77,14 @@ export function clusterOn(aws: Aws | Bed, name: string, state: string) {
       const servername = exported.servername ?? new URL(exported.server).hostname
       target = bed ? { ...exported, server: `https://${bed.gateway}:6443`, servername } : exported
       return exported.server
+    },
+
+    async declareSpec(fields: object): Promise<void> {
+      const documents = parseAllDocuments(await holdfast('get', 'cluster', name, '-o', 'yaml'))
+      for (const [field, value] of Object.entries(fields)) documents[0].setIn(['spec', field], value)
+      const file = join(computer, 'cluster.yaml')
+      writeFileSync(file, documents.join(''))
+      await holdfast('replace', '-f', file)
     },
 
     /** Runs `holdfast ui` meanwhile. The action gets a function that asks it what the page would show. */
