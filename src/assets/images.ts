@@ -66,9 +66,12 @@ async function imageContent(
       }
     }
     case 'pause': {
-      const layer = await layerOf([['catatonit', join(programRoot(sources.pause), 'usr/bin/catatonit')]])
-      // People also name /pause as a container's command.
-      const pause = textEntry('pause', '#!/catatonit -P\n', 0o755)
+      const root = programRoot(sources.pause)
+      const layer = await layerOf([
+        ['bin/busybox', join(root, 'bin/busybox')],
+        ['bin/pause', join(root, 'usr/bin/catatonit')],
+      ])
+      const pause = textEntry('pause', pauseScript, 0o755)
       return { layer: [...layer, pause], entrypoint: ['/pause'], user: '65535:65535' }
     }
     default: {
@@ -81,6 +84,12 @@ async function imageContent(
     }
   }
 }
+
+/** People also name /pause as a container's command. `kubeadm upgrade` waits for a Job that runs it with `-v`. */
+const pauseScript = `#!/bin/busybox sh
+[ "$1" != -v ] || exec /bin/pause -V
+exec /bin/pause -P
+`
 
 /**
  * Without these, nft lists `6` where kube-proxy wrote `tcp`. kube-proxy then takes its own entries for stale ones, and

@@ -35,7 +35,7 @@ const byMinor: Record<string, Pick<ComponentVersions, 'etcd' | 'coredns'>> = {
 }
 
 /** Raise it when an image gets other files from the same components. Caches and buckets then get the new images. */
-export const imageLayout = 4
+export const imageLayout = 5
 
 /** It runs on the operator's computer. */
 export const helmVersion = '4.3.2'

@@ -1,4 +1,4 @@
-import { execFileSync, spawn } from 'node:child_process'
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync } from 'node:fs'
@@ -19,6 +19,14 @@ async function rootOf(name: string): Promise<string> {
   execFileSync('tar', ['-xf', blob(layers[0].digest), '-C', root])
   return root
 }
+
+test('/pause -v ends well, as the health check of `kubeadm upgrade` expects', async () => {
+  const { status } = spawnSync('chroot', ['--userspec=65535:65535', await rootOf('pause'), '/pause', '-v'], {
+    timeout: 10_000,
+  })
+
+  expect(status).toBe(0)
+})
 
 test('/pause waits, and ends well when it is asked to', async () => {
   const child = spawn('chroot', ['--userspec=65535:65535', await rootOf('pause'), '/pause'])

@@ -2,15 +2,15 @@ import type { Architecture } from '../architecture.ts'
 import type { Recipe } from '../recipe.ts'
 import { programsRecipe } from './programs.ts'
 
-/** Kubernetes publishes its `pause` only as an image. catatonit has a mode that does the same, and is static. */
+/** Kubernetes publishes its `pause` only as an image. catatonit has a mode that does the same. Both programs are static. */
 export const pauseRecipe = (arch: Architecture): Recipe =>
   programsRecipe(
     {
       name: 'pause',
       title: 'pause',
       suite: 'bookworm',
-      packages: ['catatonit'],
-      programs: ['/usr/bin/catatonit'],
+      packages: ['busybox-static', 'catatonit'],
+      programs: ['/bin/busybox', '/usr/bin/catatonit'],
     },
     arch,
   )

@@ -64,7 +64,7 @@ test('a user without root, apt or a compiler gets everything for machines with a
   expect([...machines.keys()]).toEqual(
     expect.arrayContaining([
       'node',
-      'catatonit',
+      'pause',
       'nft',
       'nft.old',
       'haproxy',
