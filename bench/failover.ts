@@ -7,7 +7,7 @@ import { mastersOf } from './masters.ts'
 import type { Bench, Figure, Measurement } from './measurement.ts'
 import { otherBalancers, startOther } from './other-balancers.ts'
 
-/** Low, because three of these clients run beside those of the drill. */
+/** Low, because four of these clients run beside those of the drill. */
 const ratePerSecond = 5
 /** Longer than nginx's limit for a connection, so that a request that it saves does not count as failed. */
 const timeoutMs = 3_000
@@ -16,7 +16,7 @@ const names = ['Holdfast', ...otherBalancers.map(({ name }) => name)]
 /** One client for each load balancer, in front of the same masters, through the same kill. */
 export const failover: Measurement = {
   name: 'failover',
-  title: 'A follower killed, behind three load balancers',
+  title: 'A follower killed, behind four load balancers',
   async run(bench) {
     await bench.ensureCluster()
     const rounds: Verdict[][] = []

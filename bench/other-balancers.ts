@@ -17,43 +17,55 @@ export interface OtherBalancer {
   port: number
   archive: typeof haproxyArchive
   command: readonly string[]
-  config(port: number, masters: readonly string[]): string
+  config(masters: readonly string[]): string
 }
 
 const configFile = '/etc/balancer.conf'
 
-export const otherBalancers: readonly OtherBalancer[] = [
-  {
-    name: 'nginx as in the manual procedure',
-    port: 18443,
-    archive: gatewayArchive,
-    command: ['/usr/sbin/nginx', '-e', 'stderr', '-c', configFile],
-    config: (port, masters) => `load_module ${nginxStream};
+const nginx = (
+  name: string,
+  port: number,
+  { ofUpstream, ofServer, idle }: Record<'ofUpstream' | 'ofServer' | 'idle', string>,
+): OtherBalancer => ({
+  name,
+  port,
+  archive: gatewayArchive,
+  command: ['/usr/sbin/nginx', '-e', 'stderr', '-c', configFile],
+  config: (masters) => `load_module ${nginxStream};
 daemon off;
 user nobody nogroup;
 pid /run/nginx.pid;
 events {}
 stream {
   upstream masters {
-${masters.map((one) => `    server ${one}:${ports.apiserver} max_fails=3 fail_timeout=30s;`).join('\n')}
+    ${ofUpstream}
+${masters.map((one) => `    server ${one}:${ports.apiserver} ${ofServer};`).join('\n')}
   }
   server {
     listen 127.0.0.1:${port};
     proxy_connect_timeout 1s;
-    proxy_timeout 3s;
+    proxy_timeout ${idle};
     proxy_pass masters;
   }
 }
 `,
-  },
+})
+
+/** Kubespray's values are those of roles/kubernetes/node/templates/loadbalancer in kubernetes-sigs/kubespray. */
+export const otherBalancers: readonly OtherBalancer[] = [
+  nginx('nginx as in the manual procedure', 18443, {
+    ofUpstream: '',
+    ofServer: 'max_fails=3 fail_timeout=30s',
+    idle: '3s',
+  }),
+  nginx('nginx as in Kubespray', 18445, { ofUpstream: 'least_conn;', ofServer: '', idle: '10m' }),
   {
-    // The values are those of roles/kubernetes/node/templates/loadbalancer in kubernetes-sigs/kubespray, commit 2cfbbcb7.
     name: 'HAProxy as in Kubespray',
     port: 18444,
     archive: haproxyArchive,
     command: ['/usr/sbin/haproxy', '-db', '-f', configFile],
-    config: (port, masters) => `listen masters
-  bind 127.0.0.1:${port}
+    config: (masters) => `listen masters
+  bind 127.0.0.1:18444
   mode tcp
   maxconn 4000
   balance leastconn
@@ -72,7 +84,7 @@ ${masters.map((one, index) => `  server m${index} ${one}:${ports.apiserver}`).jo
 
 /** @returns a function that stops it and removes `root` */
 export async function startOther(
-  { port, archive, command, config }: OtherBalancer,
+  { archive, command, config }: OtherBalancer,
   root: string,
   masters: readonly string[],
 ): Promise<() => Promise<void>> {
@@ -84,7 +96,7 @@ export async function startOther(
   await mkdir(join(root, 'dev'), { recursive: true })
   await localHost().run(['tar', '-xf', file, '-C', root])
   await localHost().run(['mknod', '-m', '666', join(root, 'dev/null'), 'c', '1', '3'])
-  await writeFile(join(root, configFile), config(port, masters))
+  await writeFile(join(root, configFile), config(masters))
   const child = spawn('chroot', [root, ...command], { stdio: ['ignore', 'ignore', 'inherit'] })
   const ended = once(child, 'exit')
   return async () => {

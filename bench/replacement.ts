@@ -1,7 +1,12 @@
+import { join } from 'node:path'
+import { ports } from '../src/common/constants.ts'
 import { retry } from '../src/common/until.ts'
+import { kubeApi } from '../src/controlplane/api.ts'
+import { readKubeconfig } from '../src/pki/kubeconfig.ts'
 import { drill } from './kills.ts'
 import { type KubeadmCluster, withKubeadmCluster } from './kubeadm.ts'
-import { besideKubeadm, type Measurement } from './measurement.ts'
+import { mastersOf } from './masters.ts'
+import { type Bench, besideKubeadm, type Measurement } from './measurement.ts'
 
 /** Both lose a follower with its data. Nothing is counted for kubeadm's operator, who would have to wake up first. */
 export const replacement: Measurement = {
@@ -12,8 +17,7 @@ export const replacement: Measurement = {
     const theirs: number[] = []
     for (let round = 1; round <= bench.rounds; round += 1) {
       await bench.ensureCluster()
-      const { fullStrengthMs = Number.POSITIVE_INFINITY } = await drill(bench, 'follower', true)
-      ours.push(fullStrengthMs / 1000)
+      ours.push(await healOurs(bench))
       await bench.deleteCluster()
       theirs.push(await withKubeadmCluster(bench, replaceLastMaster))
       bench.say(
@@ -22,6 +26,40 @@ export const replacement: Measurement = {
     }
     return besideKubeadm('from the kill until the new master votes and serves', ours, theirs)
   },
+}
+
+/** The drill's full strength asks less of the new master than `untilServing` asks of kubeadm's. The later of the two counts. */
+async function healOurs(bench: Bench): Promise<number> {
+  const former = (await mastersOf(bench)).map(({ id }) => id)
+  const [{ faultAt, fullStrengthMs = Number.POSITIVE_INFINITY }, servingAtMs] = await Promise.all([
+    drill(bench, 'follower', true),
+    untilNewMasterServes(bench, former),
+  ])
+  return Math.max(fullStrengthMs, servingAtMs - Date.parse(faultAt)) / 1000
+}
+
+interface Node {
+  metadata: { name: string }
+  status: { addresses?: { type: string; address: string }[]; conditions?: { type: string; status: string }[] }
+}
+
+async function untilNewMasterServes(bench: Bench, former: readonly string[]): Promise<number> {
+  const entry = await readKubeconfig(join(bench.folder, 'kubeconfig'), `holdfast-${bench.cluster}`)
+  const api = kubeApi({ ...entry, timeoutMs: 2_000 })
+  const look = async (): Promise<number> => {
+    const { items } = await api.list<Node>(
+      '/api/v1/nodes?labelSelector=node-role.kubernetes.io/control-plane',
+    )
+    const { addresses, conditions } =
+      items.find(({ metadata }) => !former.includes(metadata.name))?.status ?? {}
+    if (!conditions?.some(({ type, status }) => type === 'Ready' && status === 'True'))
+      throw new Error('no new master is ready')
+    const address = addresses?.find(({ type }) => type === 'InternalIP')?.address
+    const own = kubeApi({ ...entry, server: `https://${address}:${ports.apiserver}`, timeoutMs: 2_000 })
+    await own.rawGet('/readyz').finally(own.close)
+    return Date.now()
+  }
+  return retry(look, { timeoutMs: 300_000, everyMs: 500 }).finally(api.close)
 }
 
 /** The token and the uploaded certificates of `kubeadm init` are still valid, which saves kubeadm two more commands. */
