@@ -32,7 +32,8 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
   const members = `max by (etcd) (holdfast_etcd_voters{${own}} + holdfast_etcd_learners{${own}})`
   const lacking = `max(${members} - max by (etcd) (holdfast_etcd_healthy_voters{${own}}))`
   const unready = `count(holdfast_apiserver_ready{${own}} == 0)`
-  const stopped = `(count(holdfast_stopped_components{${own},serving="true"} > 0) or vector(0))`
+  const stopped = (kinds: string): string =>
+    `(count(sum by (instance) (holdfast_stopped_components{${own},kind=~"${kinds}"}) > 0) or vector(0))`
   const backupSeconds = (2 * backupIntervalMs) / 1000 + backupSlackSeconds
   const backup = `max(max_over_time(holdfast_backup_timestamp_seconds{${own},etcd="main"}[${backupSeconds}s]))`
   return [
@@ -79,7 +80,7 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
     {
       alert: 'HoldfastMasterStaysDown',
       severity: 'critical',
-      expr: `${lacking} > ${stopped} or ${unready} > ${stopped}`,
+      expr: `${lacking} > ${stopped('etcd')} or ${unready} > ${stopped('etcd|apiserver')}`,
       for: '15m',
       summary: 'A master has not served for 15 minutes, although it was not stopped on purpose.',
       section: 'a-master-is-down',

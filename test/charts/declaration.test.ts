@@ -130,11 +130,14 @@ describe('presets', () => {
 
   test('kube-proxy is turned off only after its replacement was declared', () => {
     const cilium = { networking: { kind: 'cilium' } }
-    const ready = { ...cilium, charts: [{ name: 'cilium', values: { k8sServiceHost: 'api.internal' } }] }
+    const withValues = (values: object) => ({ ...cilium, charts: [{ name: 'cilium', values }] })
+    const endpoint = { k8sServiceHost: 'api.internal', k8sServicePort: 443 }
+    const ready = withValues({ ...endpoint, kubeProxyReplacement: true })
     const off = declared({ ...ready, addons: { kubeProxy: false } }).cluster
 
     expect(kubeProxyChangeProblems(declared(cilium).cluster, off)).toMatchObject([{ severity: 'error' }])
     expect(kubeProxyChangeProblems(declared(ready).cluster, off)).toEqual([])
+    expect(kubeProxyChangeProblems(declared(withValues(endpoint)).cluster, off)).toHaveLength(1)
     expect(kubeProxyChangeProblems(off, off)).toEqual([])
   })
 

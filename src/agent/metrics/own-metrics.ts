@@ -94,10 +94,14 @@ async function ofEtcd(etcd: EtcdName, url: string): Promise<Sample[]> {
 
 async function ofStopped(): Promise<Sample[]> {
   const names = (await readdir(stoppedFolder).catch(() => [])).filter(isComponent)
-  const serving = names.filter((name) => /^(etcd-|kube-apiserver)/.test(name)).length
+  const counts = {
+    etcd: names.filter((name) => name.startsWith('etcd')).length,
+    apiserver: Number(names.includes('kube-apiserver')),
+  }
   return [
-    ['holdfast_stopped_components', serving, { serving: 'true' }],
-    ['holdfast_stopped_components', names.length - serving, { serving: 'false' }],
+    ['holdfast_stopped_components', counts.etcd, { kind: 'etcd' }],
+    ['holdfast_stopped_components', counts.apiserver, { kind: 'apiserver' }],
+    ['holdfast_stopped_components', names.length - counts.etcd - counts.apiserver, { kind: 'other' }],
   ]
 }
 

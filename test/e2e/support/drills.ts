@@ -40,7 +40,7 @@ export async function drill(name: string, ...words: string[]) {
 }
 
 /** Prints whatever a fault can leave on a machine. */
-export const traces = `nft list tables | grep holdfast_drill; ps -eo stat,comm | grep ^T; grep holdfast-drill /proc/mounts
+export const traces = `set +e; nft list tables | grep holdfast_drill; ps -eo stat,comm | grep ^T; grep holdfast-drill /proc/mounts
 ls /var/lib/holdfast/drill/undo.json 2>/dev/null; systemctl is-active holdfast-drill | grep -x active; true`
 
 export const tracesOn = (machine: { id: string }): Promise<string> => inside(machine, traces)

@@ -21,7 +21,7 @@ const healthy = {
   'holdfast_etcd_learners{etcd="main"}': always(0),
   'holdfast_etcd_margin{etcd="main"}': always(1),
   'holdfast_apiserver_ready{}': always(1),
-  'holdfast_stopped_components{serving="true"}': always(0),
+  'holdfast_stopped_components{kind="etcd"}': always(0),
   'holdfast_events_total{reason="MachineRestarted"}': always(0),
   'holdfast_backup_timestamp_seconds{etcd="main"}': `0+60x${minutes}`,
   'holdfast_certificate_expiry_timestamp_seconds{file="ca.crt"}': always(300 * 86_400),
@@ -46,7 +46,7 @@ const cases = {
   'an apiserver stays down': [{}, { 'holdfast_apiserver_ready{}': always(0) }, masterDown],
   'etcd is stopped on purpose': [
     twoOfThree,
-    { 'holdfast_stopped_components{serving="true"}': always(1) },
+    { 'holdfast_stopped_components{kind="etcd"}': always(1) },
     ['MasterDown', 'ComponentStopped'],
   ],
   'only one master sees no quorum': [{}, { 'holdfast_etcd_margin{etcd="main"}': always(-2) }, []],
@@ -60,7 +60,12 @@ const cases = {
   ],
   'a stopped scheduler hides no dead master': [
     twoOfThree,
-    { 'holdfast_stopped_components{serving="false"}': always(1) },
+    { 'holdfast_stopped_components{kind="other"}': always(1) },
+    [...masterDown, 'ComponentStopped'],
+  ],
+  'a stopped apiserver hides no dead master': [
+    twoOfThree,
+    { 'holdfast_stopped_components{kind="apiserver"}': always(1), 'holdfast_apiserver_ready{}': always(0) },
     [...masterDown, 'ComponentStopped'],
   ],
   'no agent answers': [
