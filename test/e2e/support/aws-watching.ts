@@ -13,7 +13,7 @@ export async function expectDrillsPastVictim(cluster: AwsCluster, name: string):
     const { out, said } = await cluster.start(['drill', 'run', drill, '--name', name, '--yes', '-o', 'json'])
 
     expect(out, said).toContain('verdict')
-    const [{ verdict, fullStrengthMs, stoppedEarly }] = [JSON.parse(out)].flat()
+    const [{ verdict, fullStrengthMs, stoppedEarly }] = JSON.parse(out).reports
     console.log(`${drill}: ${verdict.failed} of ${verdict.sent} failed, gap ${verdict.longestGapMs} ms`)
     expect(stoppedEarly, said).toBeUndefined()
     expect(hasHealed(verdict, fullStrengthMs), said).toBe(true)
