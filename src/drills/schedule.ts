@@ -24,6 +24,9 @@ export function weaknessOf(observation: Observation): string | undefined {
   return missing.length > 0 ? `it is not at full strength (${missing.join('; ')})` : undefined
 }
 
+/** The first look also opens every connection, and one late answer is no weakness. */
+const leastLooks = 3
+
 /**
  * Refuses a fault that could cost the quorum or would measure nothing.
  * @throws HoldfastError `drill-refused`, with what is not at full strength
@@ -31,12 +34,13 @@ export function weaknessOf(observation: Observation): string | undefined {
 export async function refuseWhenWeak(context: DrillContext, request: DrillRequest): Promise<void> {
   if (context.force) return
   const { leasesTimeoutMs, observeEveryMs } = timingOf(context)
+  let looks = 0
   const isStrong = async (isLast: boolean): Promise<boolean> => {
     const observation = await context.observer.observe()
     const weakness = weaknessOf(observation)
     if (!weakness) return true
     const mayWait = request.isPatient || lacksOnlyLeases(observation, { masters: wantedMasters(observation) })
-    if (mayWait && !isLast) return false
+    if ((mayWait || ++looks < leastLooks) && !isLast) return false
     throw refusal(context.cluster, { name: nameOf(request) }, weakness)
   }
   await until(isStrong, { timeoutMs: leasesTimeoutMs, everyMs: observeEveryMs })
