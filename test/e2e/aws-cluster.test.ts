@@ -123,7 +123,7 @@ describe.skipIf(why)(
       await cluster.works()
     })
 
-    soak('a partition is watched from the other side, and a killed worker is no outage', () =>
+    soak('drills see it heal after a partition and after a killed worker', () =>
       expectDrillsPastVictim(cluster, name),
     )
 
