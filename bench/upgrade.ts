@@ -42,7 +42,7 @@ async function upgradeOurs(bench: Bench): Promise<number> {
   return seconds
 }
 
-/** The steps of "Upgrading kubeadm clusters". etcd keeps its version, which favours kubeadm. */
+/** The steps of "Upgrading kubeadm clusters". etcd keeps its version. */
 async function upgradeTheirs(cluster: KubeadmCluster): Promise<number> {
   const machines = [...cluster.masters, cluster.worker]
   for (const machine of machines) await stage(machine)
