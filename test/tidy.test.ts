@@ -75,6 +75,7 @@ describe('who may do what', () => {
       'src/agent/certificates/certificate-process.ts',
       'src/clouds/aws/tunnel.ts',
       'src/clouds/local/main.ts',
+      'src/fleet/loop/main.ts',
     ]
     const prints = /\bconsole\.|process\.(stdout|stderr|exit\b|exitCode)/
     const others = files.filter(({ path }) => !path.startsWith('src/cli/') && !own.includes(path))
@@ -179,6 +180,7 @@ describe('size and dead code', () => {
       'src/clouds/aws/agent/main.ts',
       'src/clouds/hosts/agent/main.ts',
       'src/drills/faults/main.ts',
+      'src/fleet/loop/main.ts',
     ]
     const sent = ['src/operations/components/probe.ts']
     const own = ['src/clouds/local/main.ts', 'src/clouds/aws/tunnel.ts']

@@ -27,14 +27,14 @@ const longestErrorChars = 2000
 /** Its message is Helm's own, without secrets. */
 export class HelmError extends Error {}
 
-type Helm = (words: readonly string[], input?: string) => Promise<void>
+type Helm = (words: readonly string[], input?: string) => Promise<string>
 
 /** The user's own repositories, plugins and `HELM_` variables have no effect, so every operator gets the same result. */
-async function withHelm(
+async function withHelm<T>(
   { binary, folder, kubeconfig, env, stop }: HelmPlace,
   { timeout, secrets }: { timeout: string; secrets: readonly string[] },
-  action: (helm: Helm) => Promise<void>,
-): Promise<void> {
+  action: (helm: Helm) => Promise<T>,
+): Promise<T> {
   const program = await binary()
   const unset = Object.keys(process.env).filter((name) => name.startsWith('HELM_'))
   const options = {
@@ -57,8 +57,8 @@ async function withHelm(
   await mkdir(folder, { recursive: true, mode: 0o700 })
   try {
     await writeFile(options.env.KUBECONFIG, kubeconfig, { mode: 0o600 })
-    await action(async (words, input = '') => {
-      await runCommand(program, words, { ...options, input }).catch((error: unknown) => {
+    return await action((words, input = '') => {
+      return runCommand(program, words, { ...options, input }).catch((error: unknown) => {
         throw new HelmError(
           withoutPasswords(withoutSecrets(saidBy(error), secrets)).slice(0, longestErrorChars),
         )
@@ -131,7 +131,29 @@ export function deployRelease(
 
 /** @throws HelmError */
 export const removeRelease = (place: HelmPlace, namespace: string, name: string): Promise<void> =>
-  withHelm(place, { timeout: defaultChartTimeout, secrets: [] }, (helm) =>
+  withHelm(place, { timeout: defaultChartTimeout, secrets: [] }, async (helm) => {
     // It waits, because an operator that is removed next may have to release finalizers first.
-    helm(['uninstall', name, `--namespace=${namespace}`, '--wait', `--timeout=${defaultChartTimeout}`]),
-  )
+    await helm(['uninstall', name, `--namespace=${namespace}`, '--wait', `--timeout=${defaultChartTimeout}`])
+  })
+
+/**
+ * The objects of a chart without its hooks, as YAML. It asks no cluster.
+ * @param source the words that name the chart
+ * @throws HelmError
+ */
+export const renderChart = (
+  place: HelmPlace,
+  release: { name: string; namespace: string; kubernetesVersion: string; values: string },
+  source: readonly string[],
+): Promise<string> =>
+  withHelm(place, { timeout: defaultChartTimeout, secrets: [] }, (helm) => {
+    const flags = [
+      `--namespace=${release.namespace}`,
+      `--kube-version=${release.kubernetesVersion}`,
+      '--values=-',
+    ]
+    return helm(
+      ['template', release.name, ...source, ...flags, '--no-hooks', '--include-crds'],
+      release.values,
+    )
+  })

@@ -2,6 +2,7 @@ import { isTrue, type Node } from '../checks/kube-shapes.ts'
 import type { Problem } from '../common/errors.ts'
 import { warning } from '../common/problems.ts'
 import type { KubeApi, KubeObject } from '../controlplane/api.ts'
+import { type Workload, whyUnready } from '../controlplane/rollout.ts'
 import { rookClusterRelease } from '../spec/charts/presets.ts'
 import { type Chart, releaseId } from '../spec/charts/types.ts'
 import { andList } from '../spec/nearest.ts'
@@ -17,41 +18,11 @@ const belongsTo = (release: Named, { metadata }: KubeObject): boolean =>
   metadata?.annotations?.['meta.helm.sh/release-name'] === release.name &&
   metadata.annotations['meta.helm.sh/release-namespace'] === release.namespace
 
-interface Workload extends KubeObject {
-  metadata?: NonNullable<KubeObject['metadata']> & { generation?: number }
-  spec?: {
-    replicas?: number
-    paused?: boolean
-    updateStrategy?: { type?: string; rollingUpdate?: { partition?: number } }
-    volumeClaimTemplates?: unknown[]
-    persistentVolumeClaimRetentionPolicy?: { whenDeleted?: string }
-  }
-  status?: Record<string, number | undefined>
-}
-
 const workloadKinds = ['Deployment', 'StatefulSet', 'DaemonSet'] as const
 
 async function workloadsOf(api: KubeApi, kind: (typeof workloadKinds)[number]): Promise<Workload[]> {
   const path = `/apis/apps/v1/${kind.toLowerCase()}s?labelSelector=${encodeURIComponent(byHelm)}`
   return (await api.list<Workload>(path)).items.map((one) => ({ ...one, kind }))
-}
-
-/** Undefined once its rollout is complete. Pure. */
-function whyUnready({ kind, metadata, spec = {}, status = {} }: Workload): string | undefined {
-  const count = (field: string): number => status[field] ?? 0
-  const [wanted, ready, updated] =
-    kind === 'DaemonSet'
-      ? [count('desiredNumberScheduled'), count('numberReady'), count('updatedNumberScheduled')]
-      : [spec.replicas ?? 1, count('readyReplicas'), count('updatedReplicas')]
-  const { type, rollingUpdate } = spec.updateStrategy ?? {}
-  const due = type === 'OnDelete' || spec.paused ? 0 : wanted - (rollingUpdate?.partition ?? 0)
-  const subject = `${kind} ${metadata?.name}`
-  if (count('observedGeneration') < (metadata?.generation ?? 0))
-    return `${subject} has not started its rollout`
-  if (ready < wanted) return `${subject} has ${ready} of ${wanted} pods ready`
-  if (updated < due) return `${subject} has ${updated} of ${due} pods updated`
-  // The ready pods of a Deployment may all be old ones.
-  return due > 0 && count('replicas') > wanted ? `${subject} still has old pods` : undefined
 }
 
 /** What keeps the declared releases from working, one sentence each. */

@@ -18,6 +18,7 @@ import { registerEdit } from './verbs/edit.ts'
 import { registerEtcd } from './verbs/etcd.ts'
 import { registerEvents } from './verbs/events.ts'
 import { registerExport } from './verbs/export.ts'
+import { registerFleet } from './verbs/fleet.ts'
 import { registerGet } from './verbs/get.ts'
 import { registerHelp } from './verbs/help.ts'
 import { registerHost } from './verbs/host.ts'
@@ -98,6 +99,8 @@ export function buildProgram(cli: Cli): Command {
     registerConvert,
     registerHost,
     registerDelete,
+    // It adds to the commands above.
+    registerFleet,
     registerAssets,
     registerAws,
     registerCompletion,

@@ -69,6 +69,11 @@ export const keys = {
   localHome: (cluster: string) => `${cluster}/local-home.json`,
   operation: (cluster: string, id: string) => `${cluster}/operations/${id}.json`,
   operations: (cluster: string) => `${cluster}/operations/`,
+  /** The folder of a fleet, without a slash. No cluster can have such a name. */
+  fleet: (fleet: string) => `fleet_${fleet}`,
+  fleetSpec: (fleet: string) => `fleet_${fleet}/fleet.json`,
+  app: (fleet: string, app: string) => `fleet_${fleet}/apps/${app}.json`,
+  apps: (fleet: string) => `fleet_${fleet}/apps/`,
 } as const
 
 const keyForm = /^[a-z0-9][a-z0-9._-]*(\/[a-z0-9][a-z0-9._-]*)*$/

@@ -4,6 +4,7 @@ import { afterAll, afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { goodHost } from '../clouds/local-acting/good-host.ts'
 import { type BadInput, badInputs as general } from './bad-input-cases.ts'
 import { badDrills } from './bad-input-drills.ts'
+import { badFleets } from './bad-input-fleets.ts'
 import { badWatching } from './bad-input-watching.ts'
 import { type TestCli, testCli } from './support.ts'
 
@@ -12,7 +13,7 @@ import { type TestCli, testCli } from './support.ts'
  * change: `UPDATE_TRANSCRIPTS=1 npx vitest run test/cli/bad-input.test.ts`, and read the difference.
  */
 const transcriptFile = new URL('bad-input.txt', import.meta.url)
-const badInputs = [...general, ...badDrills, ...badWatching]
+const badInputs = [...general, ...badDrills, ...badWatching, ...badFleets]
 const updating = process.env['UPDATE_TRANSCRIPTS'] === '1'
 const transcripts = readFileSync(transcriptFile, 'utf8')
 const heading = ({ name, words }: BadInput) => `## ${name}\n$ holdfast ${words}\n`

@@ -24,6 +24,7 @@ const returned = (path: string, name: string): string => `ReturnType<typeof ${so
 /** Output that needs a running cluster is compared by its type in the sources. */
 const printed: Record<string, string> = {
   Adopted: returned('cli/verbs/adopt.ts', 'adoptedData'),
+  App: `${source('fleet/status.ts')}.AppStatus`,
   Asset: `${source('assets/list.ts')}.ListedAsset`,
   Backup: `${source('operations/etcd/backups.ts')}.ListedBackup`,
   Certificate: `${source('operations/certs/certificates.ts')}.ListedCertificate`,

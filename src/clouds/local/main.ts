@@ -1,7 +1,8 @@
 import { appendFileSync, existsSync, renameSync, rmdirSync, rmSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../common/errors.ts'
-import type { ProgressEvent } from '../../common/events.ts'
+import { type ProgressEvent, type Report, withoutRepeats } from '../../common/events.ts'
 import { version } from '../../common/version.ts'
 import { openStore } from '../../store/open.ts'
 import { type Home, homeFolders, resolveHome } from '../../system/home.ts'
@@ -11,7 +12,9 @@ import { serveSocket } from './api/server.ts'
 import { createDaemon } from './daemon/daemon.ts'
 import { hostActions } from './daemon/host.ts'
 import { templateCopies } from './machine/containerd.ts'
+import { ensureFrontDoor } from './network/front-door.ts'
 import { outsideFolder } from './outside.ts'
+import { fleetNetworks } from './records/fleets.ts'
 import { localPaths } from './records/records.ts'
 
 /**
@@ -20,6 +23,7 @@ import { localPaths } from './records/records.ts'
  * over from the records and the kernel.
  */
 const idleMs = 60_000
+const frontDoorsEveryMs = 1_000
 const maxLogBytes = 1024 * 1024
 
 async function main(home: Home): Promise<void> {
@@ -77,6 +81,10 @@ async function main(home: Home): Promise<void> {
     // Answers only once everything has been taken over.
     const api = daemon.start().then(() => serveSocket(paths.root, paths.socketName, counted))
     api.catch(reject)
+    void keepFrontDoors(
+      home,
+      withoutRepeats(report, () => performance.now()),
+    )
     process.on('SIGTERM', () => void end('SIGTERM'))
     process.on('SIGINT', () => void end('SIGINT'))
     setInterval(() => {
@@ -84,6 +92,16 @@ async function main(home: Home): Promise<void> {
       else if (performance.now() - lastUse > idleMs) void end('no clusters are left')
     }, 5_000)
   })
+}
+
+/** Starts the front doors of fleets again after they died, or the host rebooted. */
+async function keepFrontDoors(home: Home, report: Report): Promise<never> {
+  const warn = (error: unknown): void => report({ type: 'warning', message: messageOf(error) })
+  for (;;) {
+    for (const fleet of (await fleetNetworks(home).catch(warn))?.keys() ?? [])
+      await ensureFrontDoor(home, fleet).catch(warn)
+    await sleep(frontDoorsEveryMs)
+  }
 }
 
 /** Removes what this process created outside of the clusters' folders. Other files stay. */

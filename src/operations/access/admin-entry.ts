@@ -18,7 +18,7 @@ export async function adminEntry(operation: Operation, cluster: string): Promise
 }
 
 /** How clients of the API present themselves. */
-const identityOf = ({ caPem, certPem, keyPem, certificateName }: Administrator) => ({
+export const identityOf = ({ caPem, certPem, keyPem, certificateName }: Administrator) => ({
   ca: caPem,
   cert: certPem,
   key: keyPem,

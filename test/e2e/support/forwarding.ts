@@ -107,12 +107,12 @@ function look() {
 }
 
 const before = look()
-await addForwarding(bridge, egress, endpoint)
+await addForwarding(bridge, egress, [endpoint])
 const first = look()
 // As if the one who inserted them had been killed after the first.
 const own = ownIptablesRules(run('iptables -S'), bridge)
 for (const rule of own.slice(0, -1)) execFileSync('iptables', ['-D', ...rule])
-await addForwarding(bridge, egress, endpoint)
+await addForwarding(bridge, egress, [endpoint])
 const again = look()
 await removeForwarding(bridge)
 const after = look()

@@ -80,7 +80,7 @@ export async function startHosts({ names, home }: { names: string[]; home: Home 
 export async function allowOnBridge(home: Home, port: number): Promise<void> {
   const record = await readFile(localPaths(home).clusterRecord(cluster.name), 'utf8')
   const { network } = JSON.parse(record) as Required<LocalCluster>
-  await addForwarding(network.device, 'none', { address: network.gateway, port })
+  await addForwarding(network.device, 'none', [{ address: network.gateway, port }])
 }
 
 const testHost = (home: Home, machine: LocalMachine): TestHost => ({

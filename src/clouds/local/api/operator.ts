@@ -9,7 +9,7 @@ import { type ApiHandler, notFound } from './server.ts'
  * The version of this API, of the machines' API and of the records together. Raise it when the process of an earlier
  * release must not keep running: a command replaces a process with a lower number, and refuses one with a higher number.
  */
-export const daemonProtocol = 4
+export const daemonProtocol = 5
 
 export interface DaemonStatus {
   pid: number

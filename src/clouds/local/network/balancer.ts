@@ -1,4 +1,4 @@
-import { mkdir, readFile, rm, stat } from 'node:fs/promises'
+import { mkdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { closeDeadSessionsAt } from '../../../balancer/dead-sessions.ts'
 import { command, type SlotState, setServer, slotStates } from '../../../balancer/haproxy-admin.ts'
@@ -14,20 +14,14 @@ import {
 import { ports } from '../../../common/constants.ts'
 import { HoldfastError, messageOf } from '../../../common/errors.ts'
 import { until } from '../../../common/until.ts'
-import {
-  allPids,
-  identityOf,
-  isRunning,
-  killProcess,
-  type ProcessIdentity,
-  spawnDetached,
-} from '../../../exec/process.ts'
+import { isRunning, killProcess, type ProcessIdentity, spawnDetached } from '../../../exec/process.ts'
 import { writeDurably } from '../../../system/files.ts'
 import type { Home } from '../../../system/home.ts'
 import { withHostLock } from '../../../system/host-lock.ts'
 import { localPaths } from '../records/records.ts'
 import type { LocalCluster } from '../types.ts'
 import { applyTargets, drainTimeoutMs, readSlots, untilIdle } from './balancer-targets.ts'
+import { haproxiesIn } from './haproxy-processes.ts'
 
 const startTimeoutMs = 20_000
 const adminSocket = '/run/admin.sock'
@@ -229,22 +223,5 @@ async function runningIn(root: string, cluster: Pick<LocalCluster, 'name'>): Pro
   })
 }
 
-/** Finds the process by its root folder. Only root can start a process there, but anybody can use its name. */
-async function findBalancer(root: string): Promise<ProcessIdentity | undefined> {
-  // HAProxy changes to the second folder after reading its configuration.
-  const places = await Promise.all([root, join(root, 'empty')].map(placeOf))
-  for (const pid of await allPids()) {
-    const inside = await placeOf(`/proc/${pid}/root`)
-    if (inside === undefined || !places.includes(inside)) continue
-    const identity = await identityOf(pid)
-    if (identity) return identity
-  }
-  return undefined
-}
-
-/** Another mount namespace can have the same path, but not the same inode. */
-const placeOf = (path: string): Promise<string | undefined> =>
-  stat(path).then(
-    ({ dev, ino }) => `${dev}:${ino}`,
-    () => undefined,
-  )
+const findBalancer = async (root: string): Promise<ProcessIdentity | undefined> =>
+  (await haproxiesIn(root))[0]

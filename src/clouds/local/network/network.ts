@@ -5,6 +5,7 @@ import { localHost } from '../../../exec/local.ts'
 import type { Home } from '../../../system/home.ts'
 import { hostLockFile, withHostLock } from '../../../system/host-lock.ts'
 import { removeGroup } from '../machine/cgroup.ts'
+import { peersOf } from '../records/fleets.ts'
 import type { LocalCluster } from '../types.ts'
 import { prepareKernel } from './kernel.ts'
 import { addressText, type HostRoute, hostRoutes, overlaps, rangeOf } from './routes.ts'
@@ -61,7 +62,7 @@ export async function ensureNetwork(
     refuseOverlap(cidr, routes, device, options.taken)
     await prepareKernel()
     await makeBridge(device, wanted)
-    await addForwarding(device, options.egress, cluster.endpoint)
+    await addForwarding(device, options.egress, await endpointsFor(home, cluster))
     return { cidr: networkCidr(wanted), gateway, device, egress: options.egress }
   })
 }
@@ -71,12 +72,20 @@ export async function ensureNetwork(
  * installed or restarted.
  */
 export async function ensureRules(home: Home, cluster: LocalCluster): Promise<void> {
-  const { network, endpoint } = cluster
+  const { network } = cluster
   if (!network) return
   await withHostLock(lock, {}, async () => {
     // Checked under the lock: a bridge that is being deleted must not leave rules behind.
-    if (await networkExists(home, cluster)) await addForwarding(network.device, network.egress, endpoint)
+    if (await networkExists(home, cluster))
+      await addForwarding(network.device, network.egress, await endpointsFor(home, cluster))
   })
+}
+
+async function endpointsFor(
+  home: Home,
+  { name, endpoint }: LocalCluster,
+): Promise<{ address: string; port: number }[]> {
+  return [...(endpoint ? [endpoint] : []), ...(await peersOf(home, name))]
 }
 
 /** Removes our bridge and our rules, and nothing else. Idempotent. */

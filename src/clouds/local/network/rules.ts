@@ -2,13 +2,12 @@ import { writeFile } from 'node:fs/promises'
 import { messageOf } from '../../../common/errors.ts'
 import { HostCommandError } from '../../../exec/host.ts'
 import { localHost } from '../../../exec/local.ts'
-import type { LocalCluster } from '../types.ts'
 
 /** All our rules in other programs' chains have this comment, so that they can be removed. */
 const ownComment = (device: string) => `holdfast ${device}`
 
-/** The only thing on the host that machines may connect to. */
-type Endpoint = LocalCluster['endpoint']
+/** The only things on the host that machines may connect to: their own endpoint, and for a fleet's hub those of its members. */
+type Endpoints = readonly { address: string; port: number }[]
 
 /**
  * Lets the machines of one bridge reach each other and the endpoint, and with egress `nat` the outside. Our rules are
@@ -20,11 +19,11 @@ type Endpoint = LocalCluster['endpoint']
 export async function addForwarding(
   device: string,
   egress: 'none' | 'nat',
-  endpoint?: Endpoint,
+  endpoints: Endpoints = [],
 ): Promise<void> {
-  await localHost().run(['nft', '-f', '-'], { input: nftTable(device, egress, endpoint) })
+  await localHost().run(['nft', '-f', '-'], { input: nftTable(device, egress, endpoints) })
   if (egress === 'nat') await writeFile('/proc/sys/net/ipv4/ip_forward', '1\n')
-  await acceptInIptables(device, egress, endpoint)
+  await acceptInIptables(device, egress, endpoints)
   await acceptInFirewalld(device)
 }
 
@@ -38,7 +37,7 @@ export async function removeForwarding(device: string): Promise<void> {
 }
 
 /** Declares, deletes and declares the table again in one transaction, so that the result is always the same. */
-export function nftTable(device: string, egress: 'none' | 'nat', endpoint?: Endpoint): string {
+export function nftTable(device: string, egress: 'none' | 'nat', endpoints: Endpoints = []): string {
   const outside =
     egress === 'nat'
       ? [`    oifname "${device}" ct state established,related accept`, `    iifname "${device}" accept`]
@@ -50,7 +49,7 @@ export function nftTable(device: string, egress: 'none' | 'nat', endpoint?: Endp
     '  }',
   ]
   const services = [
-    ...(endpoint ? [`ip daddr ${endpoint.address} tcp dport ${endpoint.port}`] : []),
+    ...endpoints.map(({ address, port }) => `ip daddr ${address} tcp dport ${port}`),
     // The host itself may be the machines' name server.
     ...(egress === 'nat'
       ? ['udp', 'tcp'].map((protocol) => `ip daddr != 127.0.0.0/8 ${protocol} dport 53`)
@@ -88,14 +87,12 @@ async function iptablesRules(): Promise<string> {
     )
 }
 
-async function acceptInIptables(device: string, egress: 'none' | 'nat', endpoint: Endpoint): Promise<void> {
+async function acceptInIptables(device: string, egress: 'none' | 'nat', endpoints: Endpoints): Promise<void> {
   const rules = await iptablesRules()
   const comment = ['-m', 'comment', '--comment', ownComment(device)]
   const wanted = { FORWARD: [['-i', device, '-o', device]], INPUT: [] as string[][] }
-  if (endpoint) {
-    const { address, port } = endpoint
+  for (const { address, port } of endpoints)
     wanted.INPUT.push(['-i', device, '-d', address, '-p', 'tcp', '--dport', `${port}`])
-  }
   if (egress === 'nat') {
     wanted.FORWARD.push(['-i', device, '!', '-o', device])
     wanted.FORWARD.push(['-o', device, '-m', 'conntrack', '--ctstate', 'ESTABLISHED,RELATED'])

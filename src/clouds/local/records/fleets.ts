@@ -1,0 +1,72 @@
+import { mkdir, readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Door } from '../../../balancer/front-door.ts'
+import { isErrno } from '../../../common/errors.ts'
+import { type Format, jsonFormat } from '../../../common/format.ts'
+import { listOf, number, object, string } from '../../../common/shape.ts'
+import { writeDurably } from '../../../system/files.ts'
+import type { Home } from '../../../system/home.ts'
+import { localPaths } from './records.ts'
+
+/** What a fleet needs of this host. Commands write it, and the local cloud keeps it true. */
+export interface FleetNetwork {
+  hub: string
+  /** The members' endpoints, which the hub's machines may connect to. */
+  peers: Peer[]
+  doors: Door[]
+}
+
+export interface Peer {
+  member: string
+  address: string
+  port: number
+}
+
+const fleetNetworkFormat: Format<FleetNetwork> = jsonFormat(
+  object<FleetNetwork>({
+    hub: string,
+    peers: listOf(object<Peer>({ member: string, address: string, port: number })),
+    doors: listOf(
+      object<Door>({
+        frontPort: number,
+        port: number,
+        backends: listOf(object({ member: string, address: string })),
+      }),
+    ),
+  }),
+)
+
+type Place = Pick<Home, 'dir'>
+
+/** Outside the hub's folder, because the front door outlives its hub. */
+export const fleetsFolder = (home: Place): string => join(localPaths(home).root, 'fleets')
+const recordOf = (home: Place, fleet: string): string => join(fleetsFolder(home), fleet, 'network.json')
+
+const orMissing = (error: unknown): undefined => {
+  if (!isErrno(error, 'ENOENT', 'ENOTDIR')) throw error
+  return undefined
+}
+
+export async function readFleetNetwork(home: Place, fleet: string): Promise<FleetNetwork | undefined> {
+  const text = await readFile(recordOf(home, fleet), 'utf8').catch(orMissing)
+  return text === undefined ? undefined : fleetNetworkFormat.parse(text, recordOf(home, fleet))
+}
+
+/** By fleet. One that cannot be read is left out, so that it keeps no cluster from getting its rules. */
+export async function fleetNetworks(home: Place): Promise<Map<string, FleetNetwork>> {
+  const found = new Map<string, FleetNetwork>()
+  for (const fleet of (await readdir(fleetsFolder(home)).catch(orMissing)) ?? []) {
+    const network = await readFleetNetwork(home, fleet).catch(() => undefined)
+    if (network) found.set(fleet, network)
+  }
+  return found
+}
+
+export async function peersOf(home: Place, cluster: string): Promise<Peer[]> {
+  return [...(await fleetNetworks(home)).values()].flatMap(({ hub, peers }) => (hub === cluster ? peers : []))
+}
+
+export async function writeFleetNetwork(home: Place, fleet: string, network: FleetNetwork): Promise<void> {
+  await mkdir(join(fleetsFolder(home), fleet), { recursive: true, mode: 0o700 })
+  await writeDurably(recordOf(home, fleet), `${fleetNetworkFormat.write(network, 2)}\n`)
+}

@@ -1,0 +1,68 @@
+/** The decisions of the hub's loop. Pure. docs/fleets.md explains them. */
+
+export type MemberState = 'up' | 'down' | 'drained'
+
+export interface Member {
+  name: string
+  /** What the engine was last told. */
+  state: MemberState
+  isDrained: boolean
+  /** Since its API last answered. */
+  silentMs: number
+  /** Since its API last failed to answer. */
+  steadyMs: number
+}
+
+export interface Placement {
+  /** How many copies are declared. */
+  wanted: number
+  /** The engine's choice. */
+  selected: readonly string[]
+  /** These members keep their copy, whatever the engine chooses. */
+  held: readonly string[]
+}
+
+/** One probe may take two seconds, and the next begins a second after the last. */
+const answeringMs = 3_500
+const upAfterMs = 5_000
+/** After a return, a member calls its dead pods ready for up to 17 s. */
+const trustedAfterMs = 30_000
+
+export const someoneAnswers = (members: readonly Pick<Member, 'silentMs'>[]): boolean =>
+  members.some(({ silentMs }) => silentMs <= answeringMs)
+
+/**
+ * @param witnessedMs for how long some member has answered without a pause. Silence counts only meanwhile: if nobody
+ * answers, it is more likely the hub that is cut off.
+ */
+export function decideState(member: Member, witnessedMs: number, downAfterMs: number): MemberState {
+  const { state, silentMs, steadyMs, isDrained } = member
+  const isDown =
+    state === 'down'
+      ? steadyMs < upAfterMs || silentMs > answeringMs
+      : Math.min(silentMs, witnessedMs) > downAfterMs
+  if (isDown) return 'down'
+  return isDrained ? 'drained' : 'up'
+}
+
+/**
+ * The engine removes a copy as soon as it deselects its member, so every selected member is held. One is let go only when
+ * enough others serve, and never while it is down: the removal would happen whenever it returns.
+ * @param serving the selected members on which the application is ready
+ * @returns the members to hold, sorted
+ */
+export function decideHold(
+  { wanted, selected, held }: Placement,
+  members: ReadonlyMap<string, Member>,
+  serving: readonly string[],
+): string[] {
+  const places = [...members.values()].filter(({ isDrained }) => !isDrained).length
+  const serves = (name: string): boolean => {
+    const member = members.get(name)
+    const isTrusted = member?.state === 'up' && !member.isDrained && member.steadyMs >= trustedAfterMs
+    return isTrusted && serving.includes(name)
+  }
+  const isSafe = selected.length >= Math.max(1, Math.min(wanted, places)) && selected.every(serves)
+  const kept = held.filter((name) => !isSafe || members.get(name)?.state === 'down')
+  return [...new Set([...selected, ...kept])].filter((name) => members.has(name)).sort()
+}

@@ -1,0 +1,188 @@
+import { createHash } from 'node:crypto'
+import { baseProfile, configApi, hubNamespace, libApi, marks, workloadProfile } from './engine-api.ts'
+import { type Fields, isBase, type Manifest, workloadPaths } from './manifest.ts'
+import type { App, Fleet } from './records.ts'
+
+/** What Holdfast puts on the hub. Pure. */
+
+export interface Programs {
+  engineImage: string
+  nodeImage: string
+  /** The loop's bundle. */
+  loop: string
+}
+
+export const digestOf = (value: unknown): string =>
+  createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, 16)
+
+const rbac = 'rbac.authorization.k8s.io'
+const engineGroups = ['config.projectsveltos.io', 'lib.projectsveltos.io']
+
+const inHub = (apiVersion: string, kind: string, name: string, fields: Fields = {}): Manifest => ({
+  apiVersion,
+  kind,
+  metadata: { name, namespace: hubNamespace },
+  ...fields,
+})
+
+function account(name: string, everywhere: Fields[], own: Fields[]): Manifest[] {
+  const subjects = [{ kind: 'ServiceAccount', name, namespace: hubNamespace }]
+  const role = `${hubNamespace}-${name}`
+  const bound = (kind: string, rules: Fields[]): Manifest[] => [
+    inHub(`${rbac}/v1`, kind, role, { rules }),
+    inHub(`${rbac}/v1`, `${kind}Binding`, role, { roleRef: { apiGroup: rbac, kind, name: role }, subjects }),
+  ]
+  return [inHub('v1', 'ServiceAccount', name), ...bound('ClusterRole', everywhere), ...bound('Role', own)]
+}
+
+/** Everything that the engine and the loop need, except their CRDs. */
+export const hubFoundation = ({ name }: Fleet): Manifest[] => [
+  { apiVersion: 'v1', kind: 'Namespace', metadata: { name: hubNamespace, labels: { [marks.fleet]: name } } },
+  ...account(
+    'engine',
+    [
+      { apiGroups: engineGroups, resources: ['*'], verbs: ['*'] },
+      // It searches the hub too for leftovers of each kind that it applies to a member.
+      { apiGroups: ['*'], resources: ['*'], verbs: ['get', 'list', 'watch'] },
+      { apiGroups: ['events.k8s.io'], resources: ['events'], verbs: ['create', 'patch'] },
+    ],
+    [{ apiGroups: [''], resources: ['configmaps'], verbs: ['create', 'update'] }],
+  ),
+  ...account(
+    'loop',
+    [
+      {
+        apiGroups: engineGroups,
+        resources: ['clustersets', 'clusterprofiles', 'sveltosclusters'],
+        verbs: ['list', 'patch'],
+      },
+    ],
+    [{ apiGroups: [''], resources: ['secrets'], verbs: ['list', 'patch'] }],
+  ),
+]
+
+/** One replica, because neither program elects a leader. */
+function deployment(name: string, digest: string, container: Fields, volume: Fields): Manifest {
+  const [labels, annotations] = [{ app: name }, { [marks.digest]: digest }]
+  const leavesDeadNodes = ['unreachable', 'not-ready'].map((what) => ({
+    key: `node.kubernetes.io/${what}`,
+    operator: 'Exists',
+    effect: 'NoExecute',
+    tolerationSeconds: 10,
+  }))
+  const securityContext = {
+    readOnlyRootFilesystem: true,
+    allowPrivilegeEscalation: false,
+    capabilities: { drop: ['ALL'] },
+  }
+  const spec = {
+    serviceAccountName: name,
+    priorityClassName: 'system-cluster-critical',
+    securityContext: { runAsNonRoot: true, runAsUser: 65532, seccompProfile: { type: 'RuntimeDefault' } },
+    tolerations: [...leavesDeadNodes, { key: 'node-role.kubernetes.io/control-plane', operator: 'Exists' }],
+    containers: [
+      {
+        name,
+        imagePullPolicy: 'Never',
+        securityContext,
+        volumeMounts: [{ name: 'work', mountPath: '/work' }],
+        ...container,
+      },
+    ],
+    volumes: [{ name: 'work', ...volume }],
+  }
+  return inHub('apps/v1', 'Deployment', name, {
+    metadata: { name, namespace: hubNamespace, annotations },
+    spec: {
+      replicas: 1,
+      strategy: { type: 'Recreate' },
+      selector: { matchLabels: labels },
+      template: { metadata: { labels, annotations }, spec },
+    },
+  })
+}
+
+const engineFlags = [
+  // Both would call out.
+  '--disable-telemetry',
+  '--helm-chart-update-check-interval=0',
+  '--auto-deploy-dependencies=false',
+  '--diagnostics-address=0',
+  '--health-addr=:9440',
+]
+
+/** The engine comes last, and its digest stands for all. */
+export function hubPrograms(fleet: Fleet, programs: Programs): { digest: string; objects: Manifest[] } {
+  const engine = {
+    image: programs.engineImage,
+    args: engineFlags,
+    env: Object.entries({ NAMESPACE: hubNamespace, HOME: '/work', TMPDIR: '/work' }).map(([name, value]) => ({
+      name,
+      value,
+    })),
+    resources: { requests: { memory: '128Mi' } },
+    readinessProbe: { httpGet: { path: '/readyz', port: 9440 }, periodSeconds: 2, timeoutSeconds: 5 },
+  }
+  const loop = {
+    image: programs.nodeImage,
+    args: ['/work/loop.cjs', fleet.name, String(fleet.downAfterMs)],
+    resources: { requests: { memory: '64Mi' } },
+  }
+  const digest = digestOf([hubFoundation(fleet), engine, loop, programs.loop])
+  const objects = [
+    inHub('v1', 'ConfigMap', 'loop', { data: { 'loop.cjs': programs.loop } }),
+    deployment('loop', digest, loop, { configMap: { name: 'loop' } }),
+    deployment('engine', digest, engine, { emptyDir: {} }),
+  ]
+  return { digest, objects }
+}
+
+/** The label tells an application's objects from others of the same name. */
+export const labelled = (app: string, object: Manifest): Manifest => ({
+  ...object,
+  metadata: { ...object.metadata, labels: { ...object.metadata.labels, [marks.app]: app } },
+})
+
+/**
+ * Two profiles. The base is on every member, and stays. The rest follows a set of members that are up.
+ * @param members those that the hub knows. A new one may have a copy that has to be held, so they are part of the digest.
+ */
+export function appOnHub(
+  fleet: Fleet,
+  app: App,
+  members: readonly string[],
+): { digest: string; objects: Manifest[] } {
+  const [base, moving] = [baseProfile(app.name), workloadProfile(app.name)]
+  const ofFleet = { [marks.fleet]: fleet.name }
+  const content = (name: string, objects: Manifest[]): Manifest => {
+    const text = objects.map((one) => JSON.stringify(labelled(app.name, one))).join('\n---\n')
+    const data = { 'objects.yaml': Buffer.from(text).toString('base64') }
+    return inHub('v1', 'Secret', name, { type: 'addons.projectsveltos.io/cluster-profile', data })
+  }
+  const profile = (
+    name: string,
+    spec: Fields,
+    annotations: Record<string, string> = {},
+  ): Manifest & Fields => ({
+    apiVersion: configApi,
+    kind: 'ClusterProfile',
+    metadata: { name, labels: { [marks.app]: app.name }, annotations },
+    spec: { ...spec, policyRefs: [{ kind: 'Secret', namespace: hubNamespace, name }] },
+  })
+  const set = {
+    maxReplicas: app.clusters ?? fleet.members.length,
+    clusterSelector: { matchLabels: { ...ofFleet, [marks.state]: 'up' } },
+  }
+  const digest = digestOf([app.objects, set, members.toSorted()])
+  const objects = [
+    content(base, app.objects.filter(isBase)),
+    content(
+      moving,
+      app.objects.filter((one) => !isBase(one)),
+    ),
+    profile(base, { clusterSelector: { matchLabels: ofFleet }, stopMatchingBehavior: 'LeavePolicies' }),
+    { apiVersion: libApi, kind: 'ClusterSet', metadata: { name: moving }, spec: set },
+    profile(moving, { setRefs: [moving] }, { [marks.workloads]: JSON.stringify(workloadPaths(app.objects)) }),
+  ]
+  return { digest, objects }
+}

@@ -1,0 +1,105 @@
+import { messageOf } from '../../common/errors.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
+import { lookAtCopy } from '../copies.ts'
+import { decideHold, decideState, type Member, someoneAnswers } from '../decide.ts'
+import { hold, type PlacedApp, placedApps, registeredMembers, tellState } from '../engine-api.ts'
+import {
+  expiryOf,
+  type MemberAccess,
+  newToken,
+  readAccesses,
+  tokenLifeMs,
+  writeAccess,
+} from '../member-access.ts'
+import { type Probe, startProbe } from './probes.ts'
+
+export interface LoopOptions {
+  fleet: string
+  downAfterMs: number
+  log: (line: string) => void
+}
+
+/** The front door needs a second to notice a new copy. */
+const servingForMs = 3_000
+const renewAfterMs = 3_600_000
+/** An apiserver may give shorter tokens than it was asked for. */
+const renewEveryMs = 60_000
+
+/**
+ * Holdfast's part beside the engine: it reports which members are down, holds copies, and renews tokens. All that has to
+ * last is on the hub, so it can be killed at any time.
+ * @returns a function that does one round
+ */
+export function openLoop({ fleet, downAfterMs, log }: LoopOptions): (hub: KubeApi) => Promise<void> {
+  const probes = new Map<string, Probe>()
+  const servingSince = new Map<string, number>()
+  const renewedAt = new Map<string, number>()
+  let unwitnessedAt = performance.now()
+
+  function follow(accesses: ReadonlyMap<string, MemberAccess>): void {
+    for (const [name, probe] of probes) if (!accesses.has(name) && probes.delete(name)) probe.stop()
+    for (const [name, access] of accesses) {
+      if (!probes.has(name)) probes.set(name, startProbe(access))
+      probes.get(name)?.use(access)
+    }
+  }
+
+  async function hasServed({ name, selected, workloads }: PlacedApp): Promise<boolean> {
+    const looks = selected.map(async (member) => {
+      const api = probes.get(member)?.api()
+      return api !== undefined && (await lookAtCopy(api, workloads)).fault === undefined
+    })
+    const isServing = (await Promise.all(looks).catch(() => [false])).every(Boolean)
+    if (!isServing) servingSince.delete(name)
+    else if (!servingSince.has(name)) servingSince.set(name, performance.now())
+    return performance.now() - (servingSince.get(name) ?? Number.POSITIVE_INFINITY) >= servingForMs
+  }
+
+  async function keepHold(hub: KubeApi, app: PlacedApp, members: ReadonlyMap<string, Member>): Promise<void> {
+    const [cautious, hopeful] = [decideHold(app, members, []), decideHold(app, members, app.selected)]
+    // Members are asked only while a copy could go.
+    const mayRelease = hopeful.length < cautious.length
+    if (!mayRelease) servingSince.delete(app.name)
+    const next = mayRelease && (await hasServed(app)) ? hopeful : cautious
+    if (next.join() === app.held.join()) return
+    await hold(hub, app.name, next)
+    log(`${app.name} is held on ${next.join(', ') || 'no member'}`)
+  }
+
+  async function renew(hub: KubeApi, name: string, access: MemberAccess): Promise<void> {
+    const isDue = expiryOf(access) - Date.now() < tokenLifeMs - renewAfterMs
+    const api = probes.get(name)?.api()
+    if (!api || !isDue || performance.now() - (renewedAt.get(name) ?? -renewEveryMs) < renewEveryMs) return
+    renewedAt.set(name, performance.now())
+    await writeAccess(hub, name, { ...access, token: await newToken(api, fleet) })
+    log(`the token for ${name} was renewed`)
+  }
+
+  return async (hub) => {
+    const [registered, accesses, apps] = await Promise.all([
+      registeredMembers(hub),
+      readAccesses(hub),
+      placedApps(hub),
+    ]).catch((error: unknown) => {
+      unwitnessedAt = performance.now()
+      throw error
+    })
+    follow(accesses)
+    const unknown = { silentMs: Number.POSITIVE_INFINITY, steadyMs: 0 }
+    const members = registered.map(
+      (one): Member => ({ ...one, ...(probes.get(one.name)?.times() ?? unknown) }),
+    )
+    if (!someoneAnswers(members)) unwitnessedAt = performance.now()
+    // First, so that every selected member is held before a new state deselects it.
+    const byName = new Map(members.map((member) => [member.name, member]))
+    await Promise.all(apps.map((app) => keepHold(hub, app, byName)))
+    for (const member of members) {
+      const state = decideState(member, performance.now() - unwitnessedAt, downAfterMs)
+      if (state === member.state) continue
+      await tellState(hub, member.name, state)
+      log(`${member.name} is ${state}`)
+    }
+    for (const [name, access] of accesses)
+      renew(hub, name, access).catch((error: unknown) => log(`the token for ${name}: ${messageOf(error)}`))
+  }
+}

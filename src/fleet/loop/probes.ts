@@ -1,0 +1,50 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { readinessPath } from '../../balancer/render.ts'
+import type { KubeApi } from '../../controlplane/api.ts'
+import type { Member } from '../decide.ts'
+import { apiThrough, type MemberAccess } from '../member-access.ts'
+
+const everyMs = 1_000
+const timeoutMs = 2_000
+
+/** Asks one member every second, by itself, so that a silent one delays no other. */
+export interface Probe {
+  api(): KubeApi
+  times(): Pick<Member, 'silentMs' | 'steadyMs'>
+  use(access: MemberAccess): void
+  stop(): void
+}
+
+export function startProbe(first: MemberAccess): Probe {
+  let [access, api] = [first, apiThrough(first, timeoutMs)]
+  // Nothing is known of the time before. So it is neither long silent nor long steady.
+  let [answeredAt, failedAt] = [performance.now(), performance.now()]
+  let isStopped = false
+  void (async () => {
+    while (!isStopped) {
+      const pause = sleep(everyMs)
+      try {
+        await api.rawGet(readinessPath)
+        answeredAt = performance.now()
+      } catch {
+        failedAt = performance.now()
+      }
+      await pause
+    }
+  })()
+  return {
+    api: () => api,
+    times: () => ({ silentMs: performance.now() - answeredAt, steadyMs: performance.now() - failedAt }),
+    use(next) {
+      if (next.token === access.token) return
+      // A request may be under way.
+      setTimeout(api.close, timeoutMs)
+      access = next
+      api = apiThrough(next, timeoutMs)
+    },
+    stop() {
+      isStopped = true
+      api.close()
+    },
+  }
+}

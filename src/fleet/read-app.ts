@@ -1,0 +1,155 @@
+import { parseAllDocuments } from 'yaml'
+import { messageOf, type Problem } from '../common/errors.ts'
+import { error, warning } from '../common/problems.ts'
+import { isObject } from '../common/shape.ts'
+import type { Source } from '../spec/input.ts'
+import { valueAt } from '../spec/schema-problems.ts'
+import {
+  describeObject,
+  type Fields,
+  holdsData,
+  isService,
+  isWorkload,
+  type Manifest,
+  namespaceOf,
+  objectId,
+} from './manifest.ts'
+import type { App, Exposed } from './records.ts'
+
+/** From what a user gives to an application. Pure. */
+
+/** A Secret holds 1 MiB. */
+const largestBytes = 900_000
+
+const isManifest = (value: unknown): value is Manifest =>
+  [['apiVersion'], ['kind'], ['metadata', 'name']].every((path) => typeof valueAt(value, path) === 'string')
+
+/** Reads YAML 1.1, as kubectl does. A date stays a text. */
+export function readManifests(sources: readonly Source[]): { objects: Manifest[]; problems: Problem[] } {
+  const [objects, problems]: [Manifest[], Problem[]] = [[], []]
+  for (const { text, file } of sources) {
+    const documents = parseAllDocuments(text, {
+      version: '1.1',
+      prettyErrors: false,
+      customTags: (tags) => tags.filter((tag) => typeof tag === 'string' || !tag.tag.endsWith(':timestamp')),
+    })
+    for (const document of documents) {
+      const fault = (offset: number, message: string, remedy: string): number =>
+        problems.push({
+          ...error('', message, remedy),
+          file,
+          line: text.slice(0, offset).split('\n').length,
+          column: 1,
+        })
+      try {
+        if (document.errors[0]) throw document.errors[0]
+        const value: unknown = document.toJS()
+        const items =
+          isObject(value) && value['kind'] === 'List' ? [value['items'] ?? []].flat() : [value ?? []].flat()
+        if (items.every(isManifest)) objects.push(...items)
+        else
+          fault(
+            document.range[0],
+            'this is no object of Kubernetes',
+            'Give it apiVersion, kind and metadata.name.',
+          )
+      } catch (thrown) {
+        fault(
+          document.errors[0]?.pos[0] ?? document.range[0],
+          `invalid YAML: ${messageOf(thrown)}`,
+          'Check the indentation, colons and quotes.',
+        )
+      }
+    }
+  }
+  return { objects, problems }
+}
+
+/** The engine deletes what an application no longer has, so objects with data stay in it. */
+export function withKeptData(
+  objects: readonly Manifest[],
+  former: App | undefined,
+): { objects: Manifest[]; problems: Problem[] } {
+  const ids = new Set(objects.map(objectId))
+  const kept = (former?.objects ?? []).filter((one) => holdsData(one) && !ids.has(objectId(one)))
+  const problems = kept.map((one) =>
+    warning(
+      describeObject(one),
+      'it is no longer in the files, but it stays',
+      'Only `holdfast fleet delete app` deletes it.',
+    ),
+  )
+  return { objects: [...kept, ...objects], problems }
+}
+
+export function objectProblems(objects: readonly Manifest[], others: readonly App[]): Problem[] {
+  const owners = new Map(
+    others.flatMap((app) => app.objects.map((one) => [objectId(one), app.name] as const)),
+  )
+  const seen = new Set<string>()
+  const own = objects.flatMap((one): Problem[] => {
+    const [id, path] = [objectId(one), describeObject(one)]
+    if (seen.has(id)) return [error(path, 'it is given twice', 'Keep one of them.')]
+    seen.add(id)
+    if (owners.has(id))
+      return [error(path, `it belongs to the application ${owners.get(id)}`, 'Leave it out, or rename it.')]
+    if (valueAt(one, ['spec', 'persistentVolumeClaimRetentionPolicy', 'whenDeleted']) === 'Delete')
+      return [error(path, 'every move would delete its claims', 'Set `whenDeleted` to Retain.')]
+    return []
+  })
+  if (!objects.some(isWorkload))
+    own.push(
+      error(
+        'app',
+        'nothing in it can tell whether a copy serves',
+        'Add a Deployment, StatefulSet or DaemonSet.',
+      ),
+    )
+  if (Buffer.byteLength(JSON.stringify(objects)) > largestBytes)
+    own.push(
+      error('app', `it has more than ${largestBytes / 1000} KB`, 'Split it into several applications.'),
+    )
+  return own
+}
+
+export type Port = Omit<Exposed, 'frontPort'>
+
+/**
+ * The front door leads to each member's load balancer, so an exposed Service gets that type.
+ * @param wanted such as `web:80`
+ */
+export function expose(
+  objects: readonly Manifest[],
+  wanted: readonly string[],
+): { objects: Manifest[]; ports: Port[]; problems: Problem[] } {
+  const [ports, problems]: [Port[], Problem[]] = [[], []]
+  const exposed = new Set<Manifest>()
+  for (const text of new Set(wanted)) {
+    const [, name, port] = /^([^:]+):(\d+)$/.exec(text) ?? []
+    const matches = objects.filter(
+      (one) => isService(one) && one.metadata.name === name && tcpPortsOf(one).includes(Number(port)),
+    )
+    const [service] = matches
+    const refuse = (message: string, remedy: string): number =>
+      problems.push(error(`--expose ${text}`, message, remedy))
+    if (!service || matches.length > 1)
+      refuse('the application needs exactly one Service with this name and TCP port', 'Write SERVICE:PORT.')
+    else if (valueAt(service, ['spec', 'clusterIP']) === 'None')
+      refuse('the Service is headless', 'Add one that has an address.')
+    else {
+      exposed.add(service)
+      ports.push({ namespace: namespaceOf(service), service: service.metadata.name, port: Number(port) })
+    }
+  }
+  const balanced = (one: Manifest): Manifest & Fields => ({
+    ...one,
+    spec: { ...(valueAt(one, ['spec']) as Fields), type: 'LoadBalancer' },
+  })
+  return { objects: objects.map((one) => (exposed.has(one) ? balanced(one) : one)), ports, problems }
+}
+
+const tcpPortsOf = (service: Manifest): unknown[] =>
+  [valueAt(service, ['spec', 'ports'])]
+    .flat()
+    .filter((port) => (valueAt(port, ['protocol']) ?? 'TCP') === 'TCP')
+    .map((port) => valueAt(port, ['port']))

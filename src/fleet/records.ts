@@ -1,0 +1,96 @@
+import { HoldfastError } from '../common/errors.ts'
+import { type Format, jsonFormat } from '../common/format.ts'
+import { listOf, number, object, optional, string } from '../common/shape.ts'
+import { isKey, keys } from '../store/keys.ts'
+import type { StateStore } from '../store/store.ts'
+import type { Manifest } from './manifest.ts'
+
+/** Several independent clusters, and the one that decides where applications run. */
+export interface Fleet {
+  name: string
+  hub: string
+  members: string[]
+  /** Members that should run no application. */
+  drained: string[]
+  /** A member is down after its API was silent for so long. */
+  downAfterMs: number
+}
+
+/** A port of a Service that has one address for all members. */
+export interface Exposed {
+  namespace: string
+  service: string
+  port: number
+  frontPort: number
+}
+
+export interface App {
+  name: string
+  /** On how many members it runs. Undefined: on all. */
+  clusters?: number | undefined
+  objects: Manifest[]
+  exposed: Exposed[]
+}
+
+export interface DeclaredFleet extends Fleet {
+  apps: App[]
+}
+
+const fleetFormat: Format<Fleet> = jsonFormat(
+  object<Fleet>({
+    name: string,
+    hub: string,
+    members: listOf(string),
+    drained: listOf(string),
+    downAfterMs: number,
+  }),
+)
+
+const appFormat: Format<App> = jsonFormat(
+  object<App>({
+    name: string,
+    clusters: optional(number),
+    objects: listOf(
+      object<Manifest>({
+        apiVersion: string,
+        kind: string,
+        metadata: object<Pick<Manifest['metadata'], 'name'>>({ name: string }),
+      }),
+    ),
+    exposed: listOf(object<Exposed>({ namespace: string, service: string, port: number, frontPort: number })),
+  }),
+)
+
+/** Sorted. */
+export async function fleetNames(store: StateStore): Promise<string[]> {
+  return (await store.list('')).flatMap((key) => /^fleet_([^/]+)\/fleet\.json$/.exec(key)?.[1] ?? [])
+}
+
+export async function tryReadFleet(store: StateStore, name: string): Promise<DeclaredFleet | undefined> {
+  const key = keys.fleetSpec(name)
+  const stored = isKey(key) && (await store.get(key))
+  if (!stored) return undefined
+  const apps = (await store.entries(keys.apps(name))).map((one) => appFormat.parse(one.value, one.key))
+  return { ...fleetFormat.parse(stored.value, key), apps }
+}
+
+/** @throws HoldfastError `fleet-not-found` */
+export async function readFleet(store: StateStore, name: string): Promise<DeclaredFleet> {
+  const fleet = await tryReadFleet(store, name)
+  if (fleet) return fleet
+  const known = await fleetNames(store)
+  throw new HoldfastError('fleet-not-found', `There is no fleet "${name}" in ${store.location}`, {
+    remedy:
+      known.length > 0 ? `There are: ${known.join(', ')}.` : 'Create one with `holdfast fleet up NAME`.',
+    exitCode: 2,
+  })
+}
+
+/** Writes what differs. The caller holds the fleet's lock. */
+export async function writeFleet(store: StateStore, { apps, ...fleet }: DeclaredFleet): Promise<void> {
+  const records = [
+    [keys.fleetSpec(fleet.name), fleetFormat.write(fleet, 2)],
+    ...apps.map((app) => [keys.app(fleet.name, app.name), appFormat.write(app)] as const),
+  ] as const
+  for (const [key, text] of records) if ((await store.get(key))?.value !== text) await store.put(key, text)
+}

@@ -1,0 +1,133 @@
+import type { CheckResult } from '../clouds/check-result.ts'
+import { andList } from '../spec/nearest.ts'
+import type { Copy } from './copies.ts'
+import type { Placement } from './decide.ts'
+import type { Registered } from './engine-api.ts'
+import type { App, DeclaredFleet } from './records.ts'
+
+/** What `get apps` and `validate fleet` say. Pure. */
+
+export interface AppStatus {
+  name: string
+  clusters: number | 'all'
+  copies: { member: string; serves: boolean; why: string }[]
+  addresses: { service: string; port: number; address: string }[]
+  /** What keeps it from running as declared. */
+  faults: string[]
+}
+
+export interface SeenApp {
+  /** Undefined without a hub. */
+  placement: Placement | undefined
+  /** Of the members that answer. */
+  copies: ReadonlyMap<string, Copy>
+  /** What the engine reports. */
+  failures: readonly string[]
+}
+
+export function appStatus(
+  { members, drained }: DeclaredFleet,
+  app: App,
+  { placement, copies, failures }: SeenApp,
+): AppStatus {
+  const { selected = [], held = [] } = placement ?? {}
+  const listed = members.filter(
+    (name) => copies.get(name)?.exists || selected.includes(name) || held.includes(name),
+  )
+  const shown = listed.map((member) => {
+    const copy = copies.get(member)
+    const role = !placement
+      ? 'it runs there'
+      : selected.includes(member)
+        ? 'selected'
+        : held.includes(member)
+          ? 'held until others serve'
+          : 'being removed'
+    const why = copy ? [role, copy.fault].filter(Boolean).join('; ') : 'the member does not answer'
+    return { member, serves: copy !== undefined && copy.fault === undefined, why }
+  })
+  const wanted = Math.min(app.clusters ?? members.length, members.length - drained.length)
+  const staying = shown.filter(
+    ({ member }) => !drained.includes(member) && (!placement || selected.includes(member)),
+  )
+  const serving = staying.filter(({ serves }) => serves).length
+  const leaving = shown.filter((one) => !staying.includes(one) && copies.has(one.member))
+  const unready = staying.filter(({ serves }) => !serves).map(({ member, why }) => `${member}: ${why}`)
+  return {
+    name: app.name,
+    clusters: app.clusters ?? 'all',
+    copies: shown,
+    addresses: app.exposed.map(({ service, port, frontPort }) => ({
+      service,
+      port,
+      address: `127.0.0.1:${frontPort}`,
+    })),
+    faults: [
+      ...(serving < wanted ? [`${serving} of ${wanted} copies serve`, ...unready] : []),
+      ...leaving.map(({ member }) => `it is leaving ${member}`),
+      ...failures,
+    ],
+  }
+}
+
+export interface FleetFacts {
+  silent: ReadonlyMap<string, string>
+  /** Why the engine or the loop does not run. */
+  hubFault: string | undefined
+  registered: readonly Registered[]
+  apps: readonly AppStatus[]
+  doorFaults: readonly string[]
+}
+
+const result = (name: string, title: string, faults: readonly string[], otherwise: string): CheckResult => ({
+  name,
+  title,
+  ok: faults.length === 0,
+  reason: faults.length === 0 ? otherwise : faults.join('; '),
+})
+
+export function fleetChecks(
+  { name, hub, members, drained }: DeclaredFleet,
+  facts: FleetFacts,
+): CheckResult[] {
+  const { silent, hubFault, registered, apps, doorFaults } = facts
+  const memberFaults = members.flatMap((member) => {
+    const state = registered.find((one) => one.name === member)?.state
+    if (silent.has(member)) return `${member} does not answer: ${silent.get(member)}`
+    if (hubFault) return []
+    if (!state) return `the hub does not know ${member}. Run \`holdfast update fleet ${name} --yes\``
+    return state === 'down' ? `the hub does not reach ${member}` : []
+  })
+  const states = members.map((member) => (drained.includes(member) ? `${member} (drained)` : member))
+  return [
+    result('hub', 'The engine and the loop run', hubFault ? [hubFault] : [], `on ${hub}`),
+    result('members', 'Members are up', memberFaults, states.join(', ')),
+    ...apps.map(({ name: app, copies, faults }) =>
+      result(
+        `app-${app}`,
+        `${app} serves`,
+        faults,
+        `on ${andList(copies.filter(({ serves }) => serves).map(({ member }) => member))}`,
+      ),
+    ),
+    result(
+      'front-door',
+      'Addresses lead to every member',
+      doorFaults,
+      apps.flatMap(({ addresses }) => addresses.map(({ address }) => address)).join(', ') || 'there are none',
+    ),
+  ]
+}
+
+/** How many more members may die before an application has no place. Without a hub nothing moves, so only copies count. */
+export function fleetMargin(
+  { members, drained }: DeclaredFleet,
+  { silent, hubFault, registered, apps }: FleetFacts,
+): number {
+  const isUp = (name: string): boolean => registered.some((one) => one.name === name && one.state === 'up')
+  const places = members.filter((name) => !silent.has(name) && !drained.includes(name))
+  const counts = hubFault
+    ? [places.length, ...apps.map(({ copies }) => copies.filter(({ serves }) => serves).length)]
+    : [places.filter(isUp).length]
+  return Math.max(0, Math.min(...counts) - 1)
+}

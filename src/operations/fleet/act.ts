@@ -1,0 +1,112 @@
+import { applyObject } from '../../fleet/apply-object.ts'
+import { lookAtCopy } from '../../fleet/copies.ts'
+import {
+  accessSecret,
+  hold,
+  hubPaths,
+  libApi,
+  marks,
+  placedApps,
+  refsOf,
+  registeredMembers,
+  workloadProfile,
+} from '../../fleet/engine-api.ts'
+import { appOnHub } from '../../fleet/hub-objects.ts'
+import { workloadPaths } from '../../fleet/manifest.ts'
+import { admitHub, dismissHub, newToken, writeAccess } from '../../fleet/member-access.ts'
+import type { FleetStep } from '../../fleet/plan.ts'
+import type { App, DeclaredFleet } from '../../fleet/records.ts'
+import { prepareHub, startEngine } from './hub.ts'
+import { openNetwork, setFrontDoor } from './network.ts'
+import { reach, type Site } from './site.ts'
+
+/** Carries out one step. Each can be repeated. */
+export async function actOnFleet(
+  site: Site,
+  fleet: DeclaredFleet,
+  { action, name }: FleetStep,
+  progress: (detail: string) => void,
+): Promise<unknown> {
+  const { api: hub } = reach(site, fleet.hub)
+  switch (action) {
+    case 'open-network':
+      return openNetwork(site, fleet)
+    case 'prepare-hub':
+      return prepareHub(site, fleet)
+    case 'register-member':
+      return register(site, fleet, name)
+    case 'drain-member':
+    case 'undrain-member':
+      return hub.patch(`${hubPaths.members}/${name}`, {
+        metadata: { annotations: { [marks.drained]: String(action === 'drain-member') } },
+      })
+    case 'apply-app':
+      return Promise.all(
+        fleet.apps.filter((app) => app.name === name).map((app) => applyApp(site, fleet, app)),
+      )
+    case 'remove-member': {
+      const member = site.reached.get(name)
+      if (member) await dismissHub(member.api, fleet.name)
+      await hub.delete(`${hubPaths.secrets}/${accessSecret(name)}`)
+      return hub.delete(`${hubPaths.members}/${name}`)
+    }
+    case 'start-engine':
+      return startEngine(site, fleet, progress)
+    case 'set-front-door':
+      return setFrontDoor(site, fleet, progress)
+  }
+}
+
+async function register(site: Site, fleet: DeclaredFleet, name: string): Promise<void> {
+  const [{ api: hub }, { api, server, caPem }] = [reach(site, fleet.hub), reach(site, name)]
+  const path = `${hubPaths.members}/${name}`
+  const isKnown = (await hub.tryGet(path)) !== undefined
+  // A former hub that returns must not manage this member too.
+  if (!isKnown) await dismissHub(api, fleet.name)
+  await admitHub(api, fleet.name)
+  await writeAccess(hub, name, { server, caPem, token: await newToken(api, fleet.name) })
+  const isDrained = fleet.drained.includes(name)
+  const labels = { [marks.fleet]: fleet.name, [marks.state]: isDrained ? 'drained' : 'up' }
+  const metadata = { name, labels, annotations: { [marks.drained]: String(isDrained) } }
+  if (!isKnown)
+    await hub.create(hubPaths.members, { apiVersion: libApi, kind: 'SveltosCluster', metadata, spec: {} })
+  // Never false again: the engine would remove everything from the member.
+  await hub.patch(`${path}/status`, { status: { ready: true } })
+}
+
+/** The members that answer and have a copy. */
+export async function membersWith(
+  { reached }: Site,
+  members: readonly string[],
+  app: App,
+): Promise<string[]> {
+  const found = members.map(async (name) => {
+    const api = reached.get(name)?.api
+    return api && (await lookAtCopy(api, workloadPaths(app.objects))).exists ? [name] : []
+  })
+  return (await Promise.all(found)).flat()
+}
+
+/** Takes over the copies that really run, so that a new hub restarts none. */
+async function applyApp(site: Site, fleet: DeclaredFleet, app: App): Promise<void> {
+  const { api: hub } = reach(site, fleet.hub)
+  const known = (await registeredMembers(hub))
+    .map(({ name }) => name)
+    .filter((name) => fleet.members.includes(name))
+  const running = await membersWith(site, known, app)
+  const { digest, objects } = appOnHub(fleet, app, known)
+  for (const object of objects) await applyObject(hub, object)
+  const name = workloadProfile(app.name)
+  const {
+    selected = [],
+    held = [],
+    wanted = 0,
+  } = (await placedApps(hub)).find((one) => one.name === app.name) ?? {}
+  if (selected.length === 0 && running.length > 0)
+    await hub.patch(`${hubPaths.sets}/${name}/status`, {
+      status: { selectedClusterRefs: refsOf(running.slice(0, wanted)) },
+    })
+  if (running.some((one) => !held.includes(one)))
+    await hold(hub, app.name, [...new Set([...held, ...running])])
+  await hub.patch(`${hubPaths.profiles}/${name}`, { metadata: { annotations: { [marks.digest]: digest } } })
+}

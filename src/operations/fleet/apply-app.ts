@@ -1,0 +1,181 @@
+import { randomBytes } from 'node:crypto'
+import { join } from 'node:path'
+import { helmRecipe } from '../../assets/catalog.ts'
+import { obtain } from '../../assets/recipe.ts'
+import { assetContext } from '../../assets/resolve.ts'
+import { HelmError, renderChart } from '../../charts/helm.ts'
+import { freeFrontPort } from '../../clouds/local/network/front-door.ts'
+import { kubernetes } from '../../common/constants.ts'
+import { InvalidInputError, messageOf, type Problem } from '../../common/errors.ts'
+import { error, withoutRepeats } from '../../common/problems.ts'
+import { isKubeReason, type KubeApi, KubeApiError } from '../../controlplane/api.ts'
+import { applyObject, inNamespace, pathOf, resourceOf } from '../../fleet/apply-object.ts'
+import { marks } from '../../fleet/engine-api.ts'
+import { describeObject, type Manifest, objectId } from '../../fleet/manifest.ts'
+import { expose, objectProblems, type Port, readManifests, withKeptData } from '../../fleet/read-app.ts'
+import { type App, type DeclaredFleet, type Exposed, readFleet } from '../../fleet/records.ts'
+import type { Source } from '../../spec/input.ts'
+import { valueAt } from '../../spec/schema-problems.ts'
+import { tryReadDeclared } from '../base/declared.ts'
+import { throwOnProblems } from '../cluster/create.ts'
+import type { Operation } from '../operation.ts'
+import { changeDeclaredFleet, type FleetPlan } from './change.ts'
+import type { Site } from './site.ts'
+
+export interface GivenApp {
+  name: string
+  sources: readonly Source[]
+  /** `words` name the chart for Helm. */
+  chart?: { words: string[]; values: readonly Source[] } | undefined
+  /** For objects that name none. */
+  namespace?: string | undefined
+  /** Default: as before, or all members. */
+  clusters?: number | 'all' | undefined
+  /** Default: as before. */
+  expose?: readonly string[] | undefined
+}
+
+/** Declares an application or a new version of it, once every member that answers has accepted it in a dry run. */
+export async function applyApp(
+  operation: Operation,
+  fleet: string,
+  given: GivenApp,
+  carryOut: boolean,
+): Promise<FleetPlan> {
+  const refused = `The application ${given.name} cannot be used`
+  const rendered = given.chart
+    ? [await render(operation, await readFleet(operation.store, fleet), given, given.chart)]
+    : []
+  const read = readManifests([...given.sources, ...rendered])
+  throwOnProblems(read.problems, refused)
+  const objects = read.objects.map((one) =>
+    one.kind === 'Namespace' ? one : inNamespace(one, one.metadata.namespace ?? given.namespace),
+  )
+  let [former, warnings]: [App | undefined, Problem[]] = [undefined, []]
+  const change = async (declared: DeclaredFleet): Promise<DeclaredFleet> => {
+    former = declared.apps.find(({ name }) => name === given.name)
+    const others = declared.apps.filter((app) => app !== former)
+    const exposed = expose(
+      objects,
+      given.expose ?? former?.exposed.map(({ service, port }) => `${service}:${port}`) ?? [],
+    )
+    const kept = withKeptData(exposed.objects, former)
+    throwOnProblems([...objectProblems(kept.objects, others), ...exposed.problems], refused)
+    warnings = kept.problems
+    const clusters = given.clusters === 'all' ? undefined : (given.clusters ?? former?.clusters)
+    const app = {
+      name: given.name,
+      clusters,
+      objects: kept.objects,
+      exposed: await withFrontPorts(operation, exposed.ports, declared),
+    }
+    // In the order of the store, which is that of the front door.
+    return {
+      ...declared,
+      apps: [...others, app].sort((one, other) => (`${one.name}.` < `${other.name}.` ? -1 : 1)),
+    }
+  }
+  const check = async (site: Site, wanted: DeclaredFleet): Promise<Problem[]> => {
+    const app = wanted.apps.find(({ name }) => name === given.name)
+    const found = wanted.members.map((member) => {
+      const api = site.reached.get(member)?.api
+      return api && app ? dryRun(api, member, app, former) : []
+    })
+    return [...warnings, ...withoutRepeats((await Promise.all(found)).flat())]
+  }
+  return changeDeclaredFleet(operation, fleet, change, { carryOut, check })
+}
+
+/** An address stays the same for as long as its port is exposed. */
+async function withFrontPorts(
+  { home }: Operation,
+  ports: readonly Port[],
+  { apps }: DeclaredFleet,
+): Promise<Exposed[]> {
+  const present = apps.flatMap((app) => app.exposed)
+  const found: Exposed[] = []
+  for (const port of ports) {
+    const same = present.find(
+      (one) => one.namespace === port.namespace && one.service === port.service && one.port === port.port,
+    )
+    const taken = [...present, ...found].map(({ frontPort }) => frontPort)
+    found.push(same ?? { ...port, frontPort: await freeFrontPort(home, taken) })
+  }
+  return found
+}
+
+/** Once and here, so that a move needs no repository, and a chart's claims and Services stay like any others. */
+async function render(
+  { home, report, stop, store }: Operation,
+  { members: [first = ''] }: DeclaredFleet,
+  { name, namespace = 'default' }: GivenApp,
+  { words, values }: NonNullable<GivenApp['chart']>,
+): Promise<Source> {
+  const binary = async (): Promise<string> =>
+    join((await obtain(helmRecipe(), await assetContext({ cache: home.cache, report, stop }))).dir, 'helm')
+  const folder = join(home.dir, `helm-${randomBytes(4).toString('hex')}`)
+  const declared = await tryReadDeclared(store, first)
+  const kubernetesVersion = declared?.declaration.cluster.spec.kubernetesVersion ?? kubernetes.defaultVersion
+  const release = {
+    name,
+    namespace,
+    kubernetesVersion,
+    values: values.map(({ text }) => text).join('\n---\n'),
+  }
+  const text = await renderChart({ binary, folder, kubeconfig: '', env: {}, stop }, release, words).catch(
+    (thrown: unknown) => {
+      if (!(thrown instanceof HelmError)) throw thrown
+      throw new InvalidInputError(
+        `Helm cannot render the chart: ${thrown.message}`,
+        [],
+        'Nothing was changed.',
+      )
+    },
+  )
+  return { text, file: 'the rendered chart' }
+}
+
+async function dryRun(api: KubeApi, member: string, app: App, former: App | undefined): Promise<Problem[]> {
+  const known = new Set(former?.objects.map(objectId))
+  const ownKinds = app.objects.map(
+    (one) => one.kind === 'CustomResourceDefinition' && valueAt(one, ['spec', 'names', 'kind']),
+  )
+  const faultOf = async (object: Manifest): Promise<[message: string, remedy: string] | undefined> => {
+    const resource = await resourceOf(api, object)
+    if (!resource)
+      return ownKinds.includes(object.kind)
+        ? undefined
+        : [
+            `${member} has no kind ${object.kind} in ${object.apiVersion}`,
+            'Fix the name, or install its CRD.',
+          ]
+    const present = known.has(objectId(object)) ? undefined : await api.tryGet(pathOf(object, resource))
+    // The engine would overwrite it, and delete it with the next move.
+    if (present && present.metadata?.labels?.[marks.app] !== app.name)
+      return [
+        `${member} already has this object`,
+        `Leave it out, or hand it over with the label ${marks.app}=${app.name}.`,
+      ]
+    const attempt = (one: Manifest): Promise<void> =>
+      applyObject(api, one, '?dryRun=All&fieldValidation=Strict')
+    try {
+      // Its namespace may not exist yet.
+      await attempt(object).catch((thrown: unknown) =>
+        isKubeReason(thrown, 'NotFound') ? attempt(inNamespace(object, 'default')) : Promise.reject(thrown),
+      )
+      return undefined
+    } catch (thrown) {
+      if (!(thrown instanceof KubeApiError) || thrown.status === 0) throw thrown
+      return [
+        `${member} rejects it: ${messageOf(thrown).replace(/^PATCH \S+ /, '')}`,
+        'Fix it in your files.',
+      ]
+    }
+  }
+  const problems: Problem[] = []
+  for (const object of app.objects) {
+    const fault = await faultOf(object)
+    if (fault) problems.push(error(describeObject(object), ...fault))
+  }
+  return problems
+}

@@ -1,0 +1,139 @@
+import type { Problem } from '../../common/errors.ts'
+import { asStep } from '../../common/events.ts'
+import { error } from '../../common/problems.ts'
+import { type FleetStep, fleetProblems, planFleet } from '../../fleet/plan.ts'
+import { type DeclaredFleet, fleetNames, readFleet, tryReadFleet, writeFleet } from '../../fleet/records.ts'
+import { runsOnThisHost } from '../../spec/types.ts'
+import { tryReadDeclared } from '../base/declared.ts'
+import { throwOnProblems } from '../cluster/create.ts'
+import type { Operation } from '../operation.ts'
+import { actOnFleet, membersWith } from './act.ts'
+import { isTaken } from './hub.ts'
+import { lookAtFleet } from './look.ts'
+import { type Site, throwIfInterrupted, withFleetLock, withSite } from './site.ts'
+
+export interface FleetPlan {
+  fleet: string
+  steps: FleetStep[]
+  problems: Problem[]
+}
+
+export interface FleetChange {
+  /** @param former undefined for a new fleet */
+  change(former: DeclaredFleet | undefined): Promise<DeclaredFleet>
+  /** What only the clusters can tell. */
+  check?(site: Site, wanted: DeclaredFleet): Promise<Problem[]>
+  /** Otherwise the change is only planned, and nothing is stored. */
+  carryOut: boolean
+}
+
+/**
+ * Changes a fleet's declaration and makes it true. If it is interrupted, the same command continues.
+ * @throws InvalidInputError with all problems. Nothing was changed then.
+ */
+export async function changeFleet(
+  operation: Operation,
+  name: string,
+  asked: FleetChange,
+): Promise<FleetPlan> {
+  const refused = `The fleet ${name} cannot be changed like this`
+  const declare = async (): Promise<{ former: DeclaredFleet | undefined; wanted: DeclaredFleet }> => {
+    const former = await tryReadFleet(operation.store, name)
+    const wanted = await asked.change(former)
+    throwOnProblems(fleetProblems(wanted), refused)
+    throwOnProblems(await clusterProblems(operation, wanted, former), refused)
+    return { former, wanted }
+  }
+  const run = async (): Promise<FleetPlan> => {
+    const { former, wanted } = await declare()
+    const clusters = [wanted, former ?? wanted].flatMap(({ hub, members }) => [hub, ...members])
+    return withSite(operation, clusters, async (site) => {
+      const { steps, problems } = planFleet(wanted, await lookAtFleet(site, wanted))
+      problems.push(
+        ...(await siteProblems(site, wanted, former)),
+        ...((await asked.check?.(site, wanted)) ?? []),
+      )
+      throwOnProblems(problems, refused)
+      if (asked.carryOut) await writeFleet(operation.store, wanted)
+      for (const step of asked.carryOut ? steps : []) {
+        throwIfInterrupted(operation)
+        await asStep(
+          operation.report,
+          `${step.action} ${step.name}`,
+          `${step.name}: ${step.reason}`,
+          (progress) => actOnFleet(site, wanted, step, progress),
+        )
+      }
+      return { fleet: name, steps, problems }
+    })
+  }
+  if (!asked.carryOut) return run()
+  // A lock is a record in the store, so bad input must not get one.
+  await declare()
+  return withFleetLock(operation, name, run)
+}
+
+/** The same for a fleet that must exist. */
+export const changeDeclaredFleet = (
+  operation: Operation,
+  name: string,
+  change: (former: DeclaredFleet) => DeclaredFleet | Promise<DeclaredFleet>,
+  options: Omit<FleetChange, 'change'>,
+): Promise<FleetPlan> =>
+  changeFleet(operation, name, {
+    ...options,
+    change: async (former) => change(former ?? (await readFleet(operation.store, name))),
+  })
+
+/** A cluster that was deleted after it joined counts as dead. */
+async function clusterProblems(
+  { store }: Operation,
+  wanted: DeclaredFleet,
+  former: DeclaredFleet | undefined,
+): Promise<Problem[]> {
+  const problems: Problem[] = []
+  const joined = former ? [former.hub, ...former.members] : []
+  for (const name of [wanted.hub, ...wanted.members].filter((one) => !joined.includes(one))) {
+    const path = name === wanted.hub ? 'hub' : 'members'
+    const spec = (await tryReadDeclared(store, name))?.declaration.cluster.spec
+    if (!spec) problems.push(error(path, `there is no cluster "${name}"`, 'See `holdfast get clusters`.'))
+    else if (!runsOnThisHost(spec))
+      problems.push(
+        error(
+          path,
+          `${name} is on the cloud ${spec.cloud}, and fleets have only local clusters so far`,
+          'Name a local one.',
+        ),
+      )
+  }
+  for (const other of (await fleetNames(store)).filter((one) => one !== wanted.name))
+    if ((await readFleet(store, other)).hub === wanted.hub)
+      problems.push(error('hub', `${wanted.hub} is the hub of ${other}`, 'Name another cluster.'))
+  return problems
+}
+
+async function siteProblems(
+  site: Site,
+  wanted: DeclaredFleet,
+  former: DeclaredFleet | undefined,
+): Promise<Problem[]> {
+  const problems: Problem[] = []
+  const hub = site.reached.get(wanted.hub)
+  if (hub && (await isTaken(hub.api, wanted.name)))
+    problems.push(
+      error('hub', `${wanted.hub} already runs Sveltos for someone else`, 'Name another cluster.'),
+    )
+  if (former && former.hub !== wanted.hub && site.reached.has(former.hub))
+    problems.push(error('hub', `the present hub, ${former.hub}, still answers`, 'Delete that cluster first.'))
+  const leaving = former?.members.filter((name) => !wanted.members.includes(name)) ?? []
+  for (const app of wanted.apps)
+    for (const name of await membersWith(site, leaving, app))
+      problems.push(
+        error(
+          'members',
+          `${name} still runs ${app.name}`,
+          `Run \`holdfast fleet drain ${wanted.name} ${name}\` first.`,
+        ),
+      )
+  return problems
+}

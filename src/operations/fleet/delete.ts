@@ -1,0 +1,118 @@
+import { removeFrontDoor } from '../../clouds/local/network/front-door.ts'
+import { HoldfastError, InvalidInputError } from '../../common/errors.ts'
+import { asStep } from '../../common/events.ts'
+import { deleteObject, pathOf, resourceOf } from '../../fleet/apply-object.ts'
+import { baseProfile, hubPaths, marks, workloadProfile } from '../../fleet/engine-api.ts'
+import { appOnHub } from '../../fleet/hub-objects.ts'
+import { describeObject, holdsData, isBase } from '../../fleet/manifest.ts'
+import { dismissHub } from '../../fleet/member-access.ts'
+import { type App, type DeclaredFleet, readFleet } from '../../fleet/records.ts'
+import { andList } from '../../spec/nearest.ts'
+import { keys } from '../../store/keys.ts'
+import type { Operation } from '../operation.ts'
+import { clearHub, isTaken, waitOn } from './hub.ts'
+import { setFrontDoor } from './network.ts'
+import { reach, type Site, withFleetLock, withSite } from './site.ts'
+
+function appIn({ name: fleet, apps }: DeclaredFleet, name: string): App {
+  const app = apps.find((one) => one.name === name)
+  if (app) return app
+  throw new InvalidInputError(
+    `${fleet} has no application "${name}"`,
+    [],
+    `See \`holdfast get apps --fleet ${fleet}\`.`,
+  )
+}
+
+/** What `deleteApp` deletes on every member that has data in it. */
+export async function dataOfApp({ store }: Operation, fleet: string, name: string): Promise<string[]> {
+  return appIn(await readFleet(store, fleet), name)
+    .objects.filter(holdsData)
+    .map(describeObject)
+}
+
+/** @throws HoldfastError `fleet-not-ready` while a member is down, because the engine would wait for it without end */
+export function deleteApp(operation: Operation, fleetName: string, name: string): Promise<void> {
+  return withFleetLock(operation, fleetName, async () => {
+    const fleet = await readFleet(operation.store, fleetName)
+    const app = appIn(fleet, name)
+    await withSite(operation, [fleet.hub, ...fleet.members], async (site) => {
+      const silent = [...site.silent.keys()]
+      if (silent.length > 0) {
+        throw new HoldfastError(
+          'fleet-not-ready',
+          `${name} cannot be deleted, because ${andList(silent)} gave no answer`,
+          {
+            remedy: `Wait, or leave a dead member out with \`holdfast update fleet ${fleetName} --members LIST --yes\`.`,
+            exitCode: 3,
+          },
+        )
+      }
+      await asStep(operation.report, 'delete-app', `Delete ${name} from every member`, async (progress) => {
+        await removeFromHub(site, fleet, app, progress)
+        await deleteBase(site, fleet, app)
+        await setFrontDoor(site, { ...fleet, apps: fleet.apps.filter((one) => one !== app) }, progress)
+      })
+    })
+    await operation.store.delete(keys.app(fleetName, name))
+  })
+}
+
+/** The engine removes the workloads, and leaves the base. */
+async function removeFromHub(
+  site: Site,
+  fleet: DeclaredFleet,
+  app: App,
+  progress: (detail: string) => void,
+): Promise<void> {
+  const { api } = reach(site, fleet.hub)
+  const profiles = [workloadProfile, baseProfile].map((named) => `${hubPaths.profiles}/${named(app.name)}`)
+  for (const path of profiles) await api.delete(path)
+  const isLeft = async (): Promise<boolean> =>
+    (await Promise.all(profiles.map((path) => api.tryGet(path)))).some(Boolean)
+  await waitOn(
+    site,
+    fleet,
+    async () => ((await isLeft()) ? 'the engine is removing its copies' : undefined),
+    progress,
+  )
+  for (const object of appOnHub(fleet, app, []).objects) await deleteObject(api, object)
+}
+
+async function deleteBase(site: Site, { members }: DeclaredFleet, app: App): Promise<void> {
+  for (const { api } of members.map((member) => reach(site, member))) {
+    for (const object of app.objects.filter(isBase)) {
+      const resource = await resourceOf(api, object)
+      const path = resource && pathOf(object, resource)
+      if (path && (await api.tryGet(path))?.metadata?.labels?.[marks.app] === app.name) await api.delete(path)
+    }
+  }
+}
+
+/** Applications keep running where they are, and the clusters stay. Works without those that are down. */
+export function deleteFleet(operation: Operation, name: string): Promise<void> {
+  const { store, home, report } = operation
+  return withFleetLock(operation, name, async () => {
+    const fleet = await readFleet(store, name)
+    await withSite(operation, [fleet.hub, ...fleet.members], async (site) => {
+      const hub = site.reached.get(fleet.hub)
+      if (hub && !(await isTaken(hub.api, name)))
+        await asStep(report, 'clear-hub', `Remove the engine from ${fleet.hub}`, (progress) =>
+          clearHub(site, fleet, progress),
+        )
+      for (const member of fleet.members) {
+        const api = site.reached.get(member)?.api
+        if (api) await dismissHub(api, name)
+      }
+      for (const cluster of site.silent.keys())
+        report({
+          type: 'warning',
+          message: `${cluster} does not answer, so it keeps what it has of the fleet. docs/fleets.md lists that.`,
+        })
+    })
+    await removeFrontDoor(home, name)
+    await (await operation.localCloud()).refreshNetwork(fleet.hub)
+    for (const key of await store.list(keys.apps(name))) await store.delete(key)
+    await store.delete(keys.fleetSpec(name))
+  })
+}

@@ -1,0 +1,115 @@
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { isDeepStrictEqual } from 'node:util'
+import type { CheckResult } from '../../clouds/check-result.ts'
+import { asStep } from '../../common/events.ts'
+import { until } from '../../common/until.ts'
+import { KubeApiError } from '../../controlplane/api.ts'
+import { type Copy, lookAtCopy } from '../../fleet/copies.ts'
+import { baseProfile, engineFailures, workloadProfile } from '../../fleet/engine-api.ts'
+import { workloadPaths } from '../../fleet/manifest.ts'
+import { type DeclaredFleet, readFleet } from '../../fleet/records.ts'
+import { type AppStatus, appStatus, type FleetFacts, fleetChecks, fleetMargin } from '../../fleet/status.ts'
+import type { Operation } from '../operation.ts'
+import { whyNotRunning } from './hub.ts'
+import { lookAtHub } from './look.ts'
+import { lookAtNetwork } from './network.ts'
+import { type Site, throwIfInterrupted, withSite } from './site.ts'
+
+export interface FleetHealth {
+  fleet: string
+  ok: boolean
+  /** How many more members it can lose. */
+  margin: number
+  checks: CheckResult[]
+  apps: readonly AppStatus[]
+}
+
+/** Asks the members themselves, so it works without the hub. */
+async function factsOf(site: Site, fleet: DeclaredFleet): Promise<FleetFacts> {
+  const hub = site.reached.get(fleet.hub)?.api
+  const { members: registered, apps: placed } = await lookAtHub(hub)
+  const failed = hub && registered.length > 0 ? await engineFailures(hub) : []
+  const apps = fleet.apps.map(async (app) => {
+    const copies = new Map<string, Copy>()
+    for (const member of fleet.members) {
+      const api = site.reached.get(member)?.api
+      if (api) copies.set(member, await lookAtCopy(api, workloadPaths(app.objects)))
+    }
+    const failures = failed
+      .filter(
+        ({ profile, member }) =>
+          copies.has(member) && [workloadProfile(app.name), baseProfile(app.name)].includes(profile),
+      )
+      .map(({ member, message }) => `${member}: ${message}`)
+    return appStatus(fleet, app, {
+      placement: placed.find(({ name }) => name === app.name),
+      copies,
+      failures,
+    })
+  })
+  return {
+    apps: await Promise.all(apps),
+    silent: site.silent,
+    hubFault: hub ? await whyNotRunning(hub) : `${fleet.hub} does not answer: ${site.silent.get(fleet.hub)}`,
+    registered,
+    doorFaults: await doorFaults(site, fleet),
+  }
+}
+
+async function doorFaults(site: Site, fleet: DeclaredFleet): Promise<string[]> {
+  const { recorded, wanted, isComplete } = await lookAtNetwork(site, fleet)
+  if (!isComplete)
+    return ['a member has no address for an exposed Service. It needs its add-on for load balancers']
+  if (!isDeepStrictEqual(recorded?.doors ?? [], wanted.doors))
+    return [`a member is missing. Run \`holdfast update fleet ${fleet.name} --yes\``]
+  const faults = wanted.doors.map(({ frontPort }) => {
+    const socket = connect({ host: '127.0.0.1', port: frontPort, signal: AbortSignal.timeout(3_000) })
+    return once(socket, 'connect')
+      .then(
+        () => [],
+        () => [`nothing listens on 127.0.0.1:${frontPort}`],
+      )
+      .finally(() => socket.destroy())
+  })
+  return (await Promise.all(faults)).flat()
+}
+
+export async function lookAtHealth(operation: Operation, name: string): Promise<FleetHealth> {
+  const fleet = await readFleet(operation.store, name)
+  const facts = await withSite(operation, [fleet.hub, ...fleet.members], (site) => factsOf(site, fleet))
+  const checks = fleetChecks(fleet, facts)
+  return {
+    fleet: name,
+    ok: checks.every(({ ok }) => ok),
+    margin: fleetMargin(fleet, facts),
+    checks,
+    apps: facts.apps,
+  }
+}
+
+/**
+ * Looks until these checks pass, or the time is over.
+ * @returns the last look
+ */
+export async function waitForFleet(
+  operation: Operation,
+  name: string,
+  timeoutMs: number,
+  matters: (check: CheckResult) => boolean = () => true,
+): Promise<FleetHealth> {
+  if (timeoutMs === 0) return lookAtHealth(operation, name)
+  return asStep(operation.report, 'wait', `Wait for the fleet ${name}`, async (progress) => {
+    const look = async (isLast: boolean): Promise<FleetHealth | undefined> => {
+      throwIfInterrupted(operation)
+      // A cluster may go down during a look.
+      const health = await lookAtHealth(operation, name).catch((error: unknown) =>
+        error instanceof KubeApiError && !isLast ? undefined : Promise.reject(error),
+      )
+      const failing = health?.checks.find((check) => matters(check) && !check.ok)
+      if (failing) progress(`${failing.title}: ${failing.reason}`)
+      return failing && !isLast ? undefined : health
+    }
+    return (await until(look, { timeoutMs, everyMs: 1_000, wakeOn: operation.stop })) as FleetHealth
+  })
+}

@@ -1,0 +1,15 @@
+import type { BadInput } from './bad-input-cases.ts'
+
+export const badFleets: BadInput[] = Object.entries({
+  'a fleet with an unknown member': 'create fleet shop --hub try --members north --yes',
+  'a hub that is its own only member': 'create fleet shop --hub try --members try --yes',
+  'a fleet without a hub': 'create fleet shop --members try --yes',
+  'a fleet with a wrong name': 'create fleet Shop --hub hub --members try --yes',
+  'a wait that is too short for a member': 'update fleet shop --down-after 1s',
+  'an unknown fleet': 'fleet drain shop try',
+  'deleting an unknown fleet': 'delete fleet shop --yes',
+  'applications without a fleet': 'get apps',
+  'an application without objects': 'fleet apply shop --app web',
+  'an application on no member': 'fleet apply shop --app web -f app.yaml --clusters 0',
+  'a fleet whose members’ names are too long': 'fleet up a-name-of-twenty-two-x',
+}).map(([name, words]) => ({ name, words, before: 'try', code: 2 }))

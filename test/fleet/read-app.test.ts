@@ -1,0 +1,64 @@
+import { expect, test } from 'vitest'
+import { appOnHub } from '../../src/fleet/hub-objects.ts'
+import { expose, objectProblems, readManifests, withKeptData } from '../../src/fleet/read-app.ts'
+import { appObjects, asYaml } from './app.ts'
+
+const read = (text: string) => readManifests([{ text, file: 'app.yaml' }])
+const objects = appObjects('web')
+const app = { name: 'web', objects, exposed: [] }
+const kinds = (some) => some.map(({ kind }) => kind)
+
+test('documents and lists are read as kubectl reads them', () => {
+  const map = 'apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\nmode: 0400\nopen: no\nday: 2026-01-02\n'
+  const list = JSON.stringify({ kind: 'List', items: objects })
+
+  expect(read(`---\n${map}---\n# nothing\n---\n${list}`)).toMatchObject({
+    objects: [{ mode: 256, open: false, day: '2026-01-02' }, ...objects],
+    problems: [],
+  })
+})
+
+test.each(['just: text\n', 'a: [\n', 'a: *missing\n'])('%j is refused with its file', (text) => {
+  expect(read(`${asYaml(objects)}---\n${text}`).problems).toMatchObject([
+    { file: 'app.yaml', severity: 'error' },
+  ])
+})
+
+test('a claim and a namespace stay when the files lose them', () => {
+  const next = withKeptData(objects.slice(3), app)
+
+  expect(kinds(next.objects)).toEqual(['Namespace', 'PersistentVolumeClaim', 'Deployment'])
+  expect(next.problems).toMatchObject([{ severity: 'warning' }, { severity: 'warning' }])
+})
+
+test('only what can be made again moves', () => {
+  const fleet = { name: 'shop', hub: 'hub', members: ['a', 'b'], drained: [], downAfterMs: 1 }
+  const [base, moving, baseProfile, set] = appOnHub(fleet, app, fleet.members).objects
+  const kindsIn = ({ data }) => kinds(read(Buffer.from(data['objects.yaml'], 'base64').toString()).objects)
+
+  expect([kindsIn(base), kindsIn(moving)]).toEqual([
+    ['Namespace', 'PersistentVolumeClaim', 'Service'],
+    ['Deployment'],
+  ])
+  expect(baseProfile.spec.stopMatchingBehavior).toBe('LeavePolicies')
+  expect(set.spec.maxReplicas).toBe(2)
+})
+
+test('what a move would damage is refused', () => {
+  const spec = { persistentVolumeClaimRetentionPolicy: { whenDeleted: 'Delete' } }
+  const paths = (some, others = []) => objectProblems(some, others).map(({ path }) => path)
+
+  expect(paths(objects)).toEqual([])
+  expect(paths([{ ...objects[3], kind: 'StatefulSet', spec }])).toEqual(['StatefulSet web/web'])
+  expect(paths([...objects, objects[2]])).toEqual(['Service web/web'])
+  expect(paths(objects, [{ name: 'other', objects: objects.slice(0, 1) }])).toEqual(['Namespace web'])
+  expect(paths(objects.slice(0, 3))).toEqual(['app'])
+})
+
+test('an exposed Service gets a load balancer on each member', () => {
+  const exposed = expose(objects, ['web:80'])
+
+  expect(exposed.ports).toEqual([{ namespace: 'web', service: 'web', port: 80 }])
+  expect(exposed.objects[2].spec).toEqual({ ...objects[2].spec, type: 'LoadBalancer' })
+  expect(expose(objects, ['web', 'web:8080', 'shop:80']).problems).toHaveLength(3)
+})
