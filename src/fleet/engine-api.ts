@@ -12,6 +12,8 @@ export const marks = {
   state: 'holdfast.dev/state',
   /** The operator's wish, which the loop turns into a state. */
   drained: 'holdfast.dev/drained',
+  /** The loop has had no answer for a while. Unlike the state, it says so even if nobody answers. */
+  unreached: 'holdfast.dev/unreached',
   /** What an object was last made from. */
   digest: 'holdfast.dev/digest',
   /** The paths of an application's workloads, as JSON. */
@@ -44,6 +46,7 @@ export interface Registered {
   name: string
   state: MemberState
   isDrained: boolean
+  isReached: boolean
 }
 
 export async function registeredMembers(hub: KubeApi): Promise<Registered[]> {
@@ -53,6 +56,7 @@ export async function registeredMembers(hub: KubeApi): Promise<Registered[]> {
       name,
       state: (labels?.[marks.state] ?? 'up') as MemberState,
       isDrained: annotations?.[marks.drained] === 'true',
+      isReached: annotations?.[marks.unreached] === 'false',
     }))
 }
 
@@ -93,6 +97,11 @@ export const tellState = (hub: KubeApi, member: string, state: MemberState): Pro
   hub.patch(`${hubPaths.members}/${member}`, {
     metadata: { labels: { [marks.state]: state } },
     spec: { paused: state === 'down' },
+  })
+
+export const tellReach = (hub: KubeApi, member: string, isReached: boolean): Promise<unknown> =>
+  hub.patch(`${hubPaths.members}/${member}`, {
+    metadata: { annotations: { [marks.unreached]: String(!isReached) } },
   })
 
 interface Summary extends KubeObject {

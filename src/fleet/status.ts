@@ -92,11 +92,11 @@ export function fleetChecks(
 ): CheckResult[] {
   const { silent, hubFault, registered, apps, doorFaults } = facts
   const memberFaults = members.flatMap((member) => {
-    const state = registered.find((one) => one.name === member)?.state
+    const known = registered.find((one) => one.name === member)
     if (silent.has(member)) return `${member} does not answer: ${silent.get(member)}`
     if (hubFault) return []
-    if (!state) return `the hub does not know ${member}. Run \`holdfast update fleet ${name} --yes\``
-    return state === 'down' ? `the hub does not reach ${member}` : []
+    if (!known) return `the hub does not know ${member}. Run \`holdfast update fleet ${name} --yes\``
+    return known.state === 'down' || !known.isReached ? `the hub does not reach ${member}` : []
   })
   const states = members.map((member) => (drained.includes(member) ? `${member} (drained)` : member))
   return [
@@ -124,7 +124,8 @@ export function fleetMargin(
   { members, drained }: DeclaredFleet,
   { silent, hubFault, registered, apps }: FleetFacts,
 ): number {
-  const isUp = (name: string): boolean => registered.some((one) => one.name === name && one.state === 'up')
+  const isUp = (name: string): boolean =>
+    registered.some((one) => one.name === name && one.state === 'up' && one.isReached)
   const places = members.filter((name) => !silent.has(name) && !drained.includes(name))
   const counts = hubFault
     ? [places.length, ...apps.map(({ copies }) => copies.filter(({ serves }) => serves).length)]

@@ -9,6 +9,7 @@ const fleet = { name: 'shop', hub: 'hub', members: ['a', 'b'], drained: [], down
 const registered = fleet.members.map((name) => ({
   name,
   state: 'up',
+  isReached: true,
   isDrained: false,
   accessFault: undefined,
 }))
@@ -96,6 +97,9 @@ test('without a hub, only the copies count towards the margin', () => {
   }
 
   expect(fleetMargin(fleet, facts)).toBe(1)
+  expect(
+    fleetMargin(fleet, { ...facts, registered: registered.map((one) => ({ ...one, isReached: false })) }),
+  ).toBe(0)
   expect(fleetMargin(fleet, { ...facts, hubFault: 'down' })).toBe(0)
   expect(fleetMargin(fleet, { ...facts, silent: new Map([['b', 'down']]) })).toBe(0)
 })

@@ -2,7 +2,15 @@ import { messageOf } from '../../common/errors.ts'
 import type { KubeApi } from '../../controlplane/api.ts'
 import { lookAtCopy } from '../copies.ts'
 import { decideHold, decideState, type Member, someoneAnswers } from '../decide.ts'
-import { hold, type PlacedApp, placedApps, registeredMembers, tellState } from '../engine-api.ts'
+import {
+  hold,
+  type PlacedApp,
+  placedApps,
+  type Registered,
+  registeredMembers,
+  tellReach,
+  tellState,
+} from '../engine-api.ts'
 import {
   expiryOf,
   type MemberAccess,
@@ -66,6 +74,14 @@ export function openLoop({ fleet, downAfterMs, log }: LoopOptions): (hub: KubeAp
     log(`${app.name} is held on ${next.join(', ') || 'no member'}`)
   }
 
+  async function reportReach(hub: KubeApi, { name, isReached }: Registered): Promise<void> {
+    const probe = probes.get(name)
+    const hasChanged = isReached ? probe && probe.times().silentMs > downAfterMs : probe?.fault() === ''
+    if (!hasChanged) return
+    await tellReach(hub, name, !isReached)
+    log(isReached ? `${name} does not answer: ${probe?.fault()}` : `${name} answers`)
+  }
+
   async function renew(hub: KubeApi, name: string, access: MemberAccess): Promise<void> {
     const isDue = expiryOf(access) - Date.now() < tokenLifeMs - renewAfterMs
     const api = probes.get(name)?.api()
@@ -99,6 +115,7 @@ export function openLoop({ fleet, downAfterMs, log }: LoopOptions): (hub: KubeAp
       await tellState(hub, member.name, state)
       log(`${member.name} is ${state}`)
     }
+    for (const member of registered) await reportReach(hub, member)
     for (const [name, access] of accesses)
       renew(hub, name, access).catch((error: unknown) => log(`the token for ${name}: ${messageOf(error)}`))
   }

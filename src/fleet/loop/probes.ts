@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { readinessPath } from '../../balancer/render.ts'
+import { messageOf } from '../../common/errors.ts'
 import type { KubeApi } from '../../controlplane/api.ts'
 import type { Member } from '../decide.ts'
 import { apiThrough, type MemberAccess } from '../member-access.ts'
@@ -11,6 +12,8 @@ const timeoutMs = 2_000
 export interface Probe {
   api(): KubeApi
   times(): Pick<Member, 'silentMs' | 'steadyMs'>
+  /** Why the last probe failed. Undefined before the first has ended; empty if it succeeded. */
+  fault(): string | undefined
   use(access: MemberAccess): void
   stop(): void
 }
@@ -20,13 +23,16 @@ export function startProbe(first: MemberAccess): Probe {
   // Nothing is known of the time before. So it is neither long silent nor long steady.
   let [answeredAt, failedAt] = [performance.now(), performance.now()]
   let isStopped = false
+  let fault: string | undefined
   void (async () => {
     while (!isStopped) {
       const pause = sleep(everyMs)
       try {
         await api.rawGet(readinessPath)
         answeredAt = performance.now()
-      } catch {
+        fault = ''
+      } catch (error) {
+        fault = messageOf(error)
         failedAt = performance.now()
       }
       await pause
@@ -34,6 +40,7 @@ export function startProbe(first: MemberAccess): Probe {
   })()
   return {
     api: () => api,
+    fault: () => fault,
     times: () => ({ silentMs: performance.now() - answeredAt, steadyMs: performance.now() - failedAt }),
     use(next) {
       if (next.token === access.token) return

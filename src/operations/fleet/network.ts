@@ -1,4 +1,5 @@
 import type { Door } from '../../balancer/front-door.ts'
+import { peerRoute } from '../../clouds/local/machine/boot.ts'
 import { ensureFrontDoor } from '../../clouds/local/network/front-door.ts'
 import { type FleetNetwork, readFleetNetwork, writeFleetNetwork } from '../../clouds/local/records/fleets.ts'
 import { until } from '../../common/until.ts'
@@ -49,7 +50,13 @@ export async function lookAtNetwork(
 export async function openNetwork(site: Site, fleet: DeclaredFleet): Promise<void> {
   const { recorded, wanted } = await lookAtNetwork(site, fleet)
   await writeFleetNetwork(site.operation.home, fleet.name, { ...wanted, doors: recorded?.doors ?? [] })
-  await (await site.operation.localCloud()).refreshNetwork(fleet.hub)
+  const cloud = await site.operation.localCloud()
+  await cloud.refreshNetwork(fleet.hub)
+  // Machines without egress have no default route. Those that boot later get these routes then.
+  const { machines, endpoint } = await cloud.observe(fleet.hub)
+  for (const { id } of machines.filter(({ state }) => state === 'running'))
+    for (const { address } of wanted.peers)
+      await (await cloud.host(id)).run(peerRoute(address, endpoint?.address ?? ''))
 }
 
 export async function setFrontDoor(

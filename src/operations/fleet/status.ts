@@ -59,8 +59,7 @@ async function factsOf(site: Site, fleet: DeclaredFleet): Promise<FleetFacts> {
 
 async function doorFaults(site: Site, fleet: DeclaredFleet): Promise<string[]> {
   const { recorded, wanted, isComplete } = await lookAtNetwork(site, fleet)
-  if (!isComplete)
-    return ['a member has no address for an exposed Service. It needs its add-on for load balancers']
+  if (!isComplete) return ['a member has no address for an exposed Service yet']
   if (!isDeepStrictEqual(recorded?.doors ?? [], wanted.doors))
     return [`a member is missing. Run \`holdfast update fleet ${fleet.name} --yes\``]
   const faults = wanted.doors.map(({ frontPort }) => {

@@ -44,6 +44,8 @@ export interface BootNetwork {
   cidr: string
   gateway: string
   egress: 'none' | 'nat'
+  /** A fleet's hub reaches these addresses even without egress. */
+  peers?: readonly string[]
 }
 
 /**
@@ -100,7 +102,7 @@ ip link set lo up
 ip address replace ${network.address}/${prefixLength} dev eth0
 ip link set eth0 up
 ${network.egress === 'nat' ? `ip route replace default via ${network.gateway}` : '# No default route: this machine talks to its own cluster only.'}
-exit 0
+${(network.peers ?? []).map((peer) => `${peerRoute(peer, network.gateway).join(' ')}\n`).join('')}exit 0
 `
 }
 
@@ -121,3 +123,12 @@ const sysctls = {
   'net/bridge/bridge-nf-call-ip6tables': 1,
   'net/ipv6/conf/eth0/accept_ra': 0,
 } as const
+
+export const peerRoute = (peer: string, gateway: string): [string, ...string[]] => [
+  'ip',
+  'route',
+  'replace',
+  peer,
+  'via',
+  gateway,
+]

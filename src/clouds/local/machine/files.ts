@@ -7,7 +7,7 @@ import {
 } from '../../machine-services.ts'
 import { anyRecordFormat } from '../records/formats.ts'
 import type { LocalMachine } from '../types.ts'
-import { bootScript, bootUnit, rebootScript, rebootTarget, rebootUnit } from './boot.ts'
+import { type BootNetwork, bootScript, bootUnit, rebootScript, rebootTarget, rebootUnit } from './boot.ts'
 import { type Outside, proxyFiles } from './proxy.ts'
 
 /** One file, folder or link inside a machine's root. */
@@ -20,7 +20,7 @@ export interface MachineFilesInput {
   machine: Pick<LocalMachine, 'id' | 'address'>
   /** Written to /etc/holdfast/identity.json. Contains no secrets. */
   identity: object
-  network: { cidr: string; gateway: string; egress: 'none' | 'nat' }
+  network: Omit<BootNetwork, 'address'>
   cgroupVersion: 1 | 2
   /** The host's name servers, for machines with egress. */
   nameservers: readonly string[]

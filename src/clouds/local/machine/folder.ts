@@ -6,6 +6,7 @@ import { HoldfastError } from '../../../common/errors.ts'
 import { sha256OfFile } from '../../../exec/local.ts'
 import type { Home } from '../../../system/home.ts'
 import { readOutside } from '../outside.ts'
+import { peersOf } from '../records/fleets.ts'
 import { localPaths } from '../records/records.ts'
 import type { LocalCluster, LocalMachine } from '../types.ts'
 import { cgroupVersion } from './cgroup.ts'
@@ -72,7 +73,7 @@ export async function prepareMachineFolder(
   const files = machineFiles({
     machine,
     identity,
-    network,
+    network: { ...network, peers: (await peersOf(home, machine.cluster)).map(({ address }) => address) },
     cgroupVersion: cgroupVersion(),
     nameservers: await hostNameservers(),
     outside: await readOutside(home),
