@@ -30,11 +30,15 @@ export function inNamespace(object: Manifest, namespace: string | undefined): Ma
 }
 
 /** Server-side apply. */
-export async function applyObject(api: KubeApi, object: Manifest, query = ''): Promise<void> {
+export async function applyObject(
+  api: KubeApi,
+  object: Manifest,
+  { query = '', fieldManager = 'holdfast' } = {},
+): Promise<void> {
   const resource = await resourceOf(api, object)
   if (!resource) throw new Error(`there is no kind ${object.kind} in ${object.apiVersion}`)
   const body = inNamespace(object, resource.namespaced ? namespaceOf(object) : undefined)
-  await api.patch(`${pathOf(object, resource)}${query}`, body, { type: 'apply' })
+  await api.patch(`${pathOf(object, resource)}${query}`, body, { type: 'apply', fieldManager })
 }
 
 export async function deleteObject(api: KubeApi, object: Manifest): Promise<void> {

@@ -32,6 +32,9 @@ export const hubPaths = {
   deployments: `/apis/apps/v1/namespaces/${hubNamespace}/deployments`,
 } as const
 
+/** The engine notices changes only in Secrets of this type. */
+export const watchedSecret = 'addons.projectsveltos.io/cluster-profile'
+
 /** The engine looks for this name. */
 export const accessSecret = (member: string): string => `${member}-sveltos-kubeconfig`
 export const workloadProfile = (app: string): string => `app-${app}`

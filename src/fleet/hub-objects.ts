@@ -1,6 +1,14 @@
 import { createHash } from 'node:crypto'
-import { baseProfile, configApi, hubNamespace, libApi, marks, workloadProfile } from './engine-api.ts'
-import { type Fields, isBase, type Manifest, workloadPaths } from './manifest.ts'
+import {
+  baseProfile,
+  configApi,
+  hubNamespace,
+  libApi,
+  marks,
+  watchedSecret,
+  workloadProfile,
+} from './engine-api.ts'
+import { type Fields, isBase, isWorkload, type Manifest, workloadPaths } from './manifest.ts'
 import type { App, Fleet } from './records.ts'
 
 /** What Holdfast puts on the hub. Pure. */
@@ -137,11 +145,17 @@ export function hubPrograms(fleet: Fleet, programs: Programs): { digest: string;
   return { digest, objects }
 }
 
-/** The label tells an application's objects from others of the same name. */
-export const labelled = (app: string, object: Manifest): Manifest => ({
-  ...object,
-  metadata: { ...object.metadata, labels: { ...object.metadata.labels, [marks.app]: app } },
-})
+export const versionOf = ({ objects }: App): string => digestOf(objects)
+
+/** The label tells an application's objects from others of the same name. A new annotation restarts no pod. */
+function marked(object: Manifest, app: string, version: string): Manifest {
+  const { labels, annotations } = object.metadata
+  const versioned = isWorkload(object) ? { annotations: { ...annotations, [marks.digest]: version } } : {}
+  return {
+    ...object,
+    metadata: { ...object.metadata, labels: { ...labels, [marks.app]: app }, ...versioned },
+  }
+}
 
 /**
  * Two profiles. The base is on every member, and stays. The rest follows a set of members that are up.
@@ -153,11 +167,12 @@ export function appOnHub(
   members: readonly string[],
 ): { digest: string; objects: Manifest[] } {
   const [base, moving] = [baseProfile(app.name), workloadProfile(app.name)]
+  const version = versionOf(app)
   const ofFleet = { [marks.fleet]: fleet.name }
   const content = (name: string, objects: Manifest[]): Manifest => {
-    const text = objects.map((one) => JSON.stringify(labelled(app.name, one))).join('\n---\n')
+    const text = objects.map((one) => JSON.stringify(marked(one, app.name, version))).join('\n---\n')
     const data = { 'objects.yaml': Buffer.from(text).toString('base64') }
-    return inHub('v1', 'Secret', name, { type: 'addons.projectsveltos.io/cluster-profile', data })
+    return inHub('v1', 'Secret', name, { type: watchedSecret, data })
   }
   const profile = (
     name: string,

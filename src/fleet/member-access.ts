@@ -1,5 +1,5 @@
 import { type KubeApi, kubeApi } from '../controlplane/api.ts'
-import { accessSecret, hubPaths } from './engine-api.ts'
+import { accessSecret, hubPaths, watchedSecret } from './engine-api.ts'
 
 /** How the hub reaches a member: as a service account there, with a token that ends. */
 export interface MemberAccess {
@@ -80,7 +80,13 @@ export async function writeAccess(
     'current-context': name,
   })
   const metadata = { name: accessSecret(name), labels: { [accessLabel]: name } }
-  const secret = { apiVersion: 'v1', kind: 'Secret', metadata, data: { kubeconfig: base64(kubeconfig) } }
+  const secret = {
+    apiVersion: 'v1',
+    kind: 'Secret',
+    type: watchedSecret,
+    metadata,
+    data: { kubeconfig: base64(kubeconfig) },
+  }
   await hub.patch(`${hubPaths.secrets}/${metadata.name}`, secret, { type: 'apply' })
 }
 

@@ -153,3 +153,21 @@ const tcpPortsOf = (service: Manifest): unknown[] =>
     .flat()
     .filter((port) => (valueAt(port, ['protocol']) ?? 'TCP') === 'TCP')
     .map((port) => valueAt(port, ['port']))
+
+/** The other applications that would lose objects with this one's namespaces and CRDs. */
+export function dependantsOf(app: App, apps: readonly App[]): string[] {
+  const namespaces = app.objects
+    .filter(({ kind }) => kind === 'Namespace')
+    .map(({ metadata }) => metadata.name)
+  const kinds = definedKinds(app.objects)
+  const depends = (one: Manifest): boolean =>
+    namespaces.includes(namespaceOf(one)) || kinds.includes(one.kind)
+  return apps
+    .filter((other) => other.name !== app.name && other.objects.some(depends))
+    .map(({ name }) => name)
+}
+
+export const definedKinds = (objects: readonly Manifest[]): unknown[] =>
+  objects
+    .filter(({ kind }) => kind === 'CustomResourceDefinition')
+    .map((one) => valueAt(one, ['spec', 'names', 'kind']))

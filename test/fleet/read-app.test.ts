@@ -1,6 +1,13 @@
 import { expect, test } from 'vitest'
+import { describeCopy } from '../../src/fleet/copies.ts'
 import { appOnHub } from '../../src/fleet/hub-objects.ts'
-import { expose, objectProblems, readManifests, withKeptData } from '../../src/fleet/read-app.ts'
+import {
+  dependantsOf,
+  expose,
+  objectProblems,
+  readManifests,
+  withKeptData,
+} from '../../src/fleet/read-app.ts'
 import { appObjects, asYaml } from './app.ts'
 
 const read = (text: string) => readManifests([{ text, file: 'app.yaml' }])
@@ -61,4 +68,29 @@ test('an exposed Service gets a load balancer on each member', () => {
   expect(exposed.ports).toEqual([{ namespace: 'web', service: 'web', port: 80 }])
   expect(exposed.objects[2].spec).toEqual({ ...objects[2].spec, type: 'LoadBalancer' })
   expect(expose(objects, ['web', 'web:8080', 'shop:80']).problems).toHaveLength(3)
+})
+
+test('an application whose namespace another one uses has that one as a dependant', () => {
+  const inside = { name: 'db', objects: [{ ...objects[3], metadata: { name: 'db', namespace: 'web' } }] }
+
+  expect(dependantsOf(app, [app, inside, { name: 'other', objects: appObjects('other') }])).toEqual(['db'])
+})
+
+test('a stranger’s workload is no copy; neither an old version nor a DaemonSet without pods serves', () => {
+  const metadata = {
+    name: 'web',
+    labels: { 'holdfast.dev/app': 'web' },
+    annotations: { 'holdfast.dev/digest': 'v1' },
+  }
+  const ready = {
+    kind: 'Deployment',
+    metadata,
+    status: { readyReplicas: 1, updatedReplicas: 1, replicas: 1 },
+  }
+  const copyOf = (workload: object, version?: string) => describeCopy(['web'], [workload], version)
+
+  expect(copyOf(ready, 'v1')).toEqual({ exists: true, fault: undefined })
+  expect(copyOf(ready, 'v2').fault).toBeDefined()
+  expect(copyOf({ ...ready, metadata: { name: 'web' } }).exists).toBe(false)
+  expect(copyOf({ kind: 'DaemonSet', metadata, status: {} }).fault).toBeDefined()
 })

@@ -6,16 +6,13 @@ import { assetContext } from '../../assets/resolve.ts'
 import { HelmError, renderChart } from '../../charts/helm.ts'
 import { freeFrontPort } from '../../clouds/local/network/front-door.ts'
 import { kubernetes } from '../../common/constants.ts'
-import { InvalidInputError, messageOf, type Problem } from '../../common/errors.ts'
-import { error, withoutRepeats } from '../../common/problems.ts'
-import { isKubeReason, type KubeApi, KubeApiError } from '../../controlplane/api.ts'
-import { applyObject, inNamespace, pathOf, resourceOf } from '../../fleet/apply-object.ts'
-import { marks } from '../../fleet/engine-api.ts'
-import { describeObject, type Manifest, objectId } from '../../fleet/manifest.ts'
+import { InvalidInputError, type Problem } from '../../common/errors.ts'
+import { withoutRepeats } from '../../common/problems.ts'
+import { inNamespace } from '../../fleet/apply-object.ts'
+import { dryRun } from '../../fleet/dry-run.ts'
 import { expose, objectProblems, type Port, readManifests, withKeptData } from '../../fleet/read-app.ts'
 import { type App, type DeclaredFleet, type Exposed, readFleet } from '../../fleet/records.ts'
 import type { Source } from '../../spec/input.ts'
-import { valueAt } from '../../spec/schema-problems.ts'
 import { tryReadDeclared } from '../base/declared.ts'
 import { throwOnProblems } from '../cluster/create.ts'
 import type { Operation } from '../operation.ts'
@@ -133,49 +130,4 @@ async function render(
     },
   )
   return { text, file: 'the rendered chart' }
-}
-
-async function dryRun(api: KubeApi, member: string, app: App, former: App | undefined): Promise<Problem[]> {
-  const known = new Set(former?.objects.map(objectId))
-  const ownKinds = app.objects.map(
-    (one) => one.kind === 'CustomResourceDefinition' && valueAt(one, ['spec', 'names', 'kind']),
-  )
-  const faultOf = async (object: Manifest): Promise<[message: string, remedy: string] | undefined> => {
-    const resource = await resourceOf(api, object)
-    if (!resource)
-      return ownKinds.includes(object.kind)
-        ? undefined
-        : [
-            `${member} has no kind ${object.kind} in ${object.apiVersion}`,
-            'Fix the name, or install its CRD.',
-          ]
-    const present = known.has(objectId(object)) ? undefined : await api.tryGet(pathOf(object, resource))
-    // The engine would overwrite it, and delete it with the next move.
-    if (present && present.metadata?.labels?.[marks.app] !== app.name)
-      return [
-        `${member} already has this object`,
-        `Leave it out, or hand it over with the label ${marks.app}=${app.name}.`,
-      ]
-    const attempt = (one: Manifest): Promise<void> =>
-      applyObject(api, one, '?dryRun=All&fieldValidation=Strict')
-    try {
-      // Its namespace may not exist yet.
-      await attempt(object).catch((thrown: unknown) =>
-        isKubeReason(thrown, 'NotFound') ? attempt(inNamespace(object, 'default')) : Promise.reject(thrown),
-      )
-      return undefined
-    } catch (thrown) {
-      if (!(thrown instanceof KubeApiError) || thrown.status === 0) throw thrown
-      return [
-        `${member} rejects it: ${messageOf(thrown).replace(/^PATCH \S+ /, '')}`,
-        'Fix it in your files.',
-      ]
-    }
-  }
-  const problems: Problem[] = []
-  for (const object of app.objects) {
-    const fault = await faultOf(object)
-    if (fault) problems.push(error(describeObject(object), ...fault))
-  }
-  return problems
 }

@@ -1,6 +1,7 @@
 import type { Problem } from '../../common/errors.ts'
 import { asStep } from '../../common/events.ts'
 import { error } from '../../common/problems.ts'
+import { dryRun } from '../../fleet/dry-run.ts'
 import { type FleetStep, fleetProblems, planFleet } from '../../fleet/plan.ts'
 import { type DeclaredFleet, fleetNames, readFleet, tryReadFleet, writeFleet } from '../../fleet/records.ts'
 import { runsOnThisHost } from '../../spec/types.ts'
@@ -10,7 +11,7 @@ import type { Operation } from '../operation.ts'
 import { actOnFleet, membersWith } from './act.ts'
 import { isTaken } from './hub.ts'
 import { lookAtFleet } from './look.ts'
-import { type Site, throwIfInterrupted, withFleetLock, withSite } from './site.ts'
+import { reach, type Site, throwIfInterrupted, withFleetLock, withSite } from './site.ts'
 
 export interface FleetPlan {
   fleet: string
@@ -53,6 +54,7 @@ export async function changeFleet(
         ...(await siteProblems(site, wanted, former)),
         ...((await asked.check?.(site, wanted)) ?? []),
       )
+      problems.push(...(await joiningProblems(site, wanted, steps)))
       throwOnProblems(problems, refused)
       if (asked.carryOut) await writeFleet(operation.store, wanted)
       for (const step of asked.carryOut ? steps : []) {
@@ -106,9 +108,17 @@ async function clusterProblems(
         ),
       )
   }
-  for (const other of (await fleetNames(store)).filter((one) => one !== wanted.name))
-    if ((await readFleet(store, other)).hub === wanted.hub)
-      problems.push(error('hub', `${wanted.hub} is the hub of ${other}`, 'Name another cluster.'))
+  for (const name of (await fleetNames(store)).filter((one) => one !== wanted.name)) {
+    const { hub, members } = await readFleet(store, name)
+    for (const shared of [wanted.hub, ...wanted.members].filter((one) => [hub, ...members].includes(one)))
+      problems.push(
+        error(
+          shared === wanted.hub ? 'hub' : 'members',
+          `${shared} belongs to the fleet ${name}`,
+          'Name another cluster.',
+        ),
+      )
+  }
   return problems
 }
 
@@ -135,5 +145,17 @@ async function siteProblems(
           `Run \`holdfast fleet drain ${wanted.name} ${name}\` first.`,
         ),
       )
+  return problems
+}
+
+/** A member that joins gets the applications, and may have objects of the same names. */
+async function joiningProblems(
+  site: Site,
+  { apps }: DeclaredFleet,
+  steps: readonly FleetStep[],
+): Promise<Problem[]> {
+  const problems: Problem[] = []
+  for (const { name } of steps.filter(({ action }) => action === 'register-member'))
+    for (const app of apps) problems.push(...(await dryRun(reach(site, name).api, name, app, undefined)))
   return problems
 }

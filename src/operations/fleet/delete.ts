@@ -6,6 +6,7 @@ import { baseProfile, hubPaths, marks, workloadProfile } from '../../fleet/engin
 import { appOnHub } from '../../fleet/hub-objects.ts'
 import { describeObject, holdsData, isBase } from '../../fleet/manifest.ts'
 import { dismissHub } from '../../fleet/member-access.ts'
+import { dependantsOf } from '../../fleet/read-app.ts'
 import { type App, type DeclaredFleet, readFleet } from '../../fleet/records.ts'
 import { andList } from '../../spec/nearest.ts'
 import { keys } from '../../store/keys.ts'
@@ -14,19 +15,26 @@ import { clearHub, isTaken, waitOn } from './hub.ts'
 import { setFrontDoor } from './network.ts'
 import { reach, type Site, withFleetLock, withSite } from './site.ts'
 
-function appIn({ name: fleet, apps }: DeclaredFleet, name: string): App {
+function appToDelete({ name: fleet, apps }: DeclaredFleet, name: string): App {
   const app = apps.find((one) => one.name === name)
-  if (app) return app
+  if (!app)
+    throw new InvalidInputError(
+      `${fleet} has no application "${name}"`,
+      [],
+      `See \`holdfast get apps --fleet ${fleet}\`.`,
+    )
+  const dependants = dependantsOf(app, apps)
+  if (dependants.length === 0) return app
   throw new InvalidInputError(
-    `${fleet} has no application "${name}"`,
+    `The namespaces or CRDs of ${name} have objects of ${andList(dependants)}`,
     [],
-    `See \`holdfast get apps --fleet ${fleet}\`.`,
+    'Delete those applications first.',
   )
 }
 
 /** What `deleteApp` deletes on every member that has data in it. */
 export async function dataOfApp({ store }: Operation, fleet: string, name: string): Promise<string[]> {
-  return appIn(await readFleet(store, fleet), name)
+  return appToDelete(await readFleet(store, fleet), name)
     .objects.filter(holdsData)
     .map(describeObject)
 }
@@ -35,7 +43,7 @@ export async function dataOfApp({ store }: Operation, fleet: string, name: strin
 export function deleteApp(operation: Operation, fleetName: string, name: string): Promise<void> {
   return withFleetLock(operation, fleetName, async () => {
     const fleet = await readFleet(operation.store, fleetName)
-    const app = appIn(fleet, name)
+    const app = appToDelete(fleet, name)
     await withSite(operation, [fleet.hub, ...fleet.members], async (site) => {
       const silent = [...site.silent.keys()]
       if (silent.length > 0) {

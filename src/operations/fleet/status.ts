@@ -7,6 +7,7 @@ import { until } from '../../common/until.ts'
 import { KubeApiError } from '../../controlplane/api.ts'
 import { type Copy, lookAtCopy } from '../../fleet/copies.ts'
 import { baseProfile, engineFailures, workloadProfile } from '../../fleet/engine-api.ts'
+import { versionOf } from '../../fleet/hub-objects.ts'
 import { workloadPaths } from '../../fleet/manifest.ts'
 import { type DeclaredFleet, readFleet } from '../../fleet/records.ts'
 import { type AppStatus, appStatus, type FleetFacts, fleetChecks, fleetMargin } from '../../fleet/status.ts'
@@ -34,7 +35,7 @@ async function factsOf(site: Site, fleet: DeclaredFleet): Promise<FleetFacts> {
     const copies = new Map<string, Copy>()
     for (const member of fleet.members) {
       const api = site.reached.get(member)?.api
-      if (api) copies.set(member, await lookAtCopy(api, workloadPaths(app.objects)))
+      if (api) copies.set(member, await lookAtCopy(api, workloadPaths(app.objects), versionOf(app)))
     }
     const failures = failed
       .filter(

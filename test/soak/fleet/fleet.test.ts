@@ -33,6 +33,8 @@ const placeOf = async (app: string) => (await appNamed(app)).copies.find(({ serv
 const allPods = () =>
   Promise.all([east, west].flatMap((member) => ['one', 'both'].map((app) => podsOn(member, app))))
 const podNames = async () => (await allPods()).flat().map(({ name }) => name)
+/** Pods go a moment after their Deployment. */
+const soon = (check: () => Promise<void>) => eventually('the pods follow', 30_000, check)
 const succeeds = async (running) => {
   const { code, out, err } = await running
   expect(code, err + out).toBe(0)
@@ -80,7 +82,7 @@ test(
     )
 
     expect(await works()).toContain('can lose 1 more cluster')
-    expect(await podNames()).toHaveLength(3)
+    await soon(async () => expect(await podNames()).toHaveLength(3))
     const [{ address }] = (await appNamed('one')).addresses
     await eventually('it answers', 10_000, async () =>
       expect(await podNames()).toContain((await (await fetch(`http://${address}/`)).text()).trim()),
@@ -116,6 +118,17 @@ test('bad input changes nothing', async () => {
   expect(await askJson(['get', 'fleets'])).toEqual(before)
 })
 
+test('a new version replaces the old one’s fields, and a broken one is no success', async () => {
+  const objects = appObjects('one')
+  const [container] = objects[3].spec.template.spec.containers
+  container.readinessProbe = { tcpSocket: { port: 8080 }, periodSeconds: 1 }
+
+  const broken = await apply('one', appObjects('one', { image: 'holdfast.dev/missing:1' }), '--wait', '15s')
+
+  expect(broken.code, broken.err).toBe(3)
+  await succeeds(apply('one', objects))
+})
+
 test('a drain fails no request, although the engine and the loop are killed in the middle', async () => {
   const [from, claims] = [
     await placeOf('one'),
@@ -127,7 +140,9 @@ test('a drain fails no request, although the engine and the loop are killed in t
   await onHub('delete', 'pods', '--all', '--grace-period=1')
   console.log(await mustRun(['fleet', 'drain', 'shop', from], 6 * minutes))
 
-  expect([...(await podsOn(from, 'one')), ...(await podsOn(from, 'both'))]).toEqual([])
+  await soon(async () =>
+    expect([...(await podsOn(from, 'one')), ...(await podsOn(from, 'both'))]).toEqual([]),
+  )
   await mustRun(['fleet', 'undrain', 'shop', from], 6 * minutes)
   for (const stop of clients) expect((await stop('drain')).failed).toBe(0)
   expect(await placeOf('one')).toBe(otherThan(from))
@@ -142,7 +157,7 @@ test('fewer copies, and files without the claim, remove neither the last copy no
   await succeeds(apply('one', appObjects('one', { hasClaim: false }), '--clusters', '1'))
 
   expect((await stop('two copies to one')).failed).toBe(0)
-  expect(await podNames()).toHaveLength(3)
+  await soon(async () => expect(await podNames()).toHaveLength(3))
   expect(await claimOn(east, 'one')).toBe(claim)
 })
 
@@ -182,7 +197,9 @@ test('a member dies: its application moves, and it gets what it missed when it r
   await eventually('it has the new version', minutes, async () =>
     expect((await podsOn(victim, 'both')).map(({ labels }) => labels.version)).toEqual(['v2']),
   )
-  expect([await podsOn(victim, 'one'), await claimOn(victim, 'one')]).toEqual([[], claim])
+  await soon(async () =>
+    expect([await podsOn(victim, 'one'), await claimOn(victim, 'one')]).toEqual([[], claim]),
+  )
 })
 
 test('the loop renews a token that ends soon', async () => {
