@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterEach, beforeAll, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { writeChart } from '../../charts/support.ts'
 import { get, targetOf } from '../../e2e/support/client.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
@@ -45,6 +45,10 @@ beforeAll(async () => {
   console.log(await mustRun(['fleet', 'up', 'shop', ...oneMachine], 30 * minutes))
   for (const member of [east, west]) await loadProbe(member)
 }, 35 * minutes)
+
+afterAll(async () => {
+  for (const cluster of [presentHub, east, west]) await holdfast(['delete', 'cluster', cluster, '--yes'])
+})
 
 afterEach(async ({ task }) => {
   if (task.result?.state !== 'fail') return
