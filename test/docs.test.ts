@@ -87,7 +87,7 @@ const named = (command: Command, word: string): Command | undefined =>
 function isCommand(words: readonly string[]): boolean {
   const rest = [...words]
   while (rest[0]?.startsWith('--')) rest.splice(0, ['--name', '--state'].includes(rest[0]) ? 2 : 1)
-  const [verb = '', next = ''] = rest
+  const [verb = '', next = '', third = ''] = rest
   // `holdfast COMMAND` is a place to be filled in; an installation is asked of the start script itself.
   if (/^[A-Z]+$/.test(verb) || verb === '' || verb === '…') return true
   let command = named(program, verb)
@@ -95,7 +95,7 @@ function isCommand(words: readonly string[]): boolean {
   if (verb === 'kubectl' || verb === 'shell') return true
   const below = /^[a-z]/.test(next) ? named(command, next) : undefined
   if (command.commands.length > 0 && /^[a-z]/.test(next) && !below) return false
-  command = below ?? command
+  command = (below && named(below, third)) ?? below ?? command
   const known = [...command.options, ...program.options].flatMap(({ long, short }) => [long, short])
   const options = rest.filter((word) => /^--?[a-z]/.test(word)).map((word) => word.split('=')[0])
   return options.every((option) => option === '--help' || known.includes(option))

@@ -62,7 +62,7 @@ describe('in bash', () => {
     expect(await offered('va')).toEqual(['validate'])
     expect(await offered('create', 'cl')).toEqual(['cluster'])
     expect(await offered('drill', 'kill-c')).toEqual(['kill-control-plane'])
-    expect(await offered('help', 'create', '')).toEqual(['cluster', 'instancegroup'])
+    expect(await offered('help', 'create', '')).toEqual(['cluster', 'instancegroup', 'fleet'])
   })
 
   test('a value of an option before the verb is no verb', async () => {

@@ -70,6 +70,7 @@ describe('an option before a verb and after it', () => {
 
 /** Every verb that has `--output`, but those that need a cluster that runs. */
 const listings = [
+  'get fleets',
   'create -f try.yaml',
   'create -f try.yaml --dry-run',
   'create cluster new',
@@ -118,6 +119,13 @@ const needACluster = [
   'host reset',
   'host gone',
   'host replace',
+  'create fleet',
+  'update fleet',
+  'validate fleet',
+  'get apps',
+  'fleet apply',
+  'fleet drain',
+  'fleet undrain',
 ]
 
 describe('--output', () => {
