@@ -221,12 +221,15 @@ describe('preflight', () => {
   test('no module asks for a newer Go than the one that the pages name', () => {
     const root = join(import.meta.dirname, '..', '..', '..')
     const modules = join(root, 'assets', 'modules')
-    const asked = readdirSync(modules)
-      .map((name) => join(modules, name, 'go.mod'))
-      .filter((file) => existsSync(file))
-      .map((file) => /^go (\S+)$/m.exec(readFileSync(file, 'utf8'))?.[1] ?? '')
+    const names = readdirSync(modules).filter((name) => existsSync(join(modules, name, 'go.mod')))
+    const askedBy = (name: string) =>
+      /^go (\S+)$/m.exec(readFileSync(join(modules, name, 'go.mod'), 'utf8'))?.[1] ?? ''
+    // No cluster needs the engine of fleets, so its page names a version of its own.
+    const engine = names.find((name) => name.startsWith('sveltos-')) ?? ''
+    const asked = names.filter((name) => name !== engine).map(askedBy)
 
     expect(asked.sort(compareVersions).at(-1)).toBe(leastGo)
+    expect(readFileSync(join(root, 'docs/fleets.md'), 'utf8')).toContain(`Go ${askedBy(engine)} or newer`)
     for (const page of ['README.md', 'docs/local.md']) {
       expect(readFileSync(join(root, page), 'utf8'), page).toContain(`| Go | ${leastGo} or newer`)
     }
