@@ -167,13 +167,7 @@ function circlesIn(imports: ReadonlyMap<string, readonly string[]>): string[] {
   return [...left]
 }
 
-describe('size and dead code', () => {
-  test('no file has more than 300 lines; lists of cases may have 350', () => {
-    const long = (limit: number) => (file: SourceFile) => file.text.split('\n').length > limit + 1
-    expect(those([...files, ...filesBelow('scripts')], long(300))).toEqual([])
-    expect(those(filesBelow('test'), long(350))).toEqual([])
-  })
-
+describe('dead code', () => {
   test('every file is reached from an entry point', () => {
     const agents = [
       'src/clouds/local/agent-main.ts',

@@ -23,22 +23,29 @@ export interface AppSettings {
 }
 
 /**
- * The declaration for the stack, and the one for the state store, which leaves out tokens.
+ * The declaration for the stack, and the one for the state store, which leaves out tokens. `overlaps` are not thrown,
+ * because a cluster that already runs with such ranges must still be able to synthesize for `cdk destroy`.
  * @throws Error with everything that is wrong, since a deployment would find it only after minutes.
  */
-export function declareApp(settings: AppSettings): Record<'deployed' | 'stored', Declaration> {
+export function declareApp(
+  settings: AppSettings,
+): Record<'deployed' | 'stored', Declaration> & { overlaps: Problem[] } {
   const { declaration, errors, blockers } = declarationFromFlags(settings.flags)
   if (!declaration) throw refusal([...errors, ...blockers])
   const stored = completed(declaration, settings, (value) => !Token.isUnresolved(value))
   const { spec } = stored.cluster
   const cidr = settings.vpc ? cidrOf(settings.vpc) : (spec.networking.machineCidr ?? defaultNetwork)
   const overlaps = overlapProblems(spec, { name: 'the VPC', cidrs: [cidr], routes: [] }, false)
-  const found = sortProblems([...validateDeclaration(stored), ...overlaps])
+  const found = sortProblems(validateDeclaration(stored))
   // A VPC that is given as a construct has no ID yet.
   const isLacking = ({ remedy = '' }: Problem): boolean => !(settings.vpc && remedy.includes('--vpc'))
   const wrong = [...found.errors, ...found.blockers.filter(isLacking)]
   if (wrong.length > 0) throw refusal(wrong)
-  return { stored, deployed: completed(declaration, settings, () => true) }
+  return {
+    stored,
+    deployed: completed(declaration, settings, () => true),
+    overlaps: sortProblems(overlaps).blockers,
+  }
 }
 
 const refusal = (problems: readonly Problem[]): Error =>

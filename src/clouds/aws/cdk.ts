@@ -219,7 +219,15 @@ export class HoldfastCluster extends Construct {
     super(scope, id)
     const store = parseBucketUrl(props.state)
     if (!store) throw new Error(`state: "${props.state}" is not of the form s3://BUCKET`)
-    const { deployed: declaration, stored } = declareApp(settingsOf(props, Stack.of(this).stackName))
+    const {
+      deployed: declaration,
+      stored,
+      overlaps,
+    } = declareApp(settingsOf(props, Stack.of(this).stackName))
+    for (const { message, remedy } of overlaps)
+      Annotations.of(this).addError(
+        `${message}. ${remedy} If the cluster already runs, deploy with --ignore-errors.`,
+      )
     const { vpc, subnets, utilitySubnets, topology } = props
     if (!vpc && topology !== 'public' && props.zones.length > 1 && props.natPerZone === undefined)
       Annotations.of(this).addInfo(natNotice)

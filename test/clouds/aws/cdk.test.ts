@@ -18,8 +18,10 @@ function synthesize(more: (stack: Stack) => Partial<HoldfastClusterProps>) {
   const stack = new Stack(app, 'Own', { env: { account: '123456789012', region: 'us-east-1' } })
   stack.node.setContext('availability-zones:account=123456789012:region=us-east-1', zones)
   new HoldfastCluster(stack, 'Cluster', { clusterName: 'try', state: 's3://state', zones, ...more(stack) })
+  const { template, messages } = app.synth().getStackByName('Own')
   return {
-    template: app.synth().getStackByName('Own').template,
+    template,
+    errors: messages.filter(({ level }) => level === 'error').map(({ entry }) => entry.data),
     stored: readFileSync(join(outdir, 'try.yaml'), 'utf8'),
   }
 }
@@ -64,8 +66,9 @@ test('wrong IDs are still refused, and so are tokens that Holdfast itself would 
 test('a VPC in the range of Services needs another serviceCidr', () => {
   const inIt = (stack: Stack) => ({ vpc: vpcIn(stack, '10.100.0.0/16') })
 
-  expect(() => synthesize(inIt)).toThrow('overlaps 10.100.0.0/16')
-  expect(synthesize((stack) => ({ ...inIt(stack), serviceCidr: '172.20.0.0/16' })).stored).toContain(
-    '172.20.0.0/16',
-  )
+  expect(synthesize(inIt).errors).toEqual([expect.stringContaining('overlaps 10.100.0.0/16')])
+  expect(synthesize((stack) => ({ ...inIt(stack), serviceCidr: '172.20.0.0/16' }))).toMatchObject({
+    stored: expect.stringContaining('172.20.0.0/16'),
+    errors: [],
+  })
 })
