@@ -52,6 +52,29 @@ export function machineTypeProblems(groups: readonly InstanceGroupSpec[]): Probl
   return withoutRepeats(found)
 }
 
+/** EC2 Auto Scaling terminates healthy machines without asking Holdfast. Only the declaration can prevent that. Pure. */
+export function terminationWarnings({ metadata, spec }: InstanceGroupSpec, index: number): Problem[] {
+  if (!spec.rawDisks?.length && spec.repair?.replace !== false) return []
+  const [path, lost] = [`groups[${index}].spec`, `healthy machines of ${metadata.name}, and their data,`]
+  const hasSpot = (spec.mixedInstancesPolicy?.onDemandAboveBase ?? 100) < 100
+  return [
+    spec.role === 'node' && spec.zones.length > 1
+      ? warning(
+          `${path}.zones`,
+          `AWS may terminate ${lost} to balance the zones`,
+          'Use one group for each zone.',
+        )
+      : [],
+    hasSpot
+      ? warning(
+          `${path}.mixedInstancesPolicy`,
+          `AWS may terminate ${lost} if they are spot instances`,
+          'Set onDemandAboveBase to 100.',
+        )
+      : [],
+  ].flat()
+}
+
 function sizeFaults({ metadata: { name }, spec: { size, maxSize, role } }: InstanceGroupSpec): Fault[] {
   if (maxSize === undefined) return []
   if (role === 'master') return [['maxSize', `master group ${name} cannot grow`, 'Leave it out.']]

@@ -4,7 +4,7 @@ import { apiRecord, hasBastion, wantedRecord } from './aws.ts'
 import { parseCidr, tryRange } from './cidr.ts'
 import { andList } from './nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
-import { awsGroupProblems, machineTypeProblems } from './validate-aws-groups.ts'
+import { awsGroupProblems, machineTypeProblems, terminationWarnings } from './validate-aws-groups.ts'
 import { serviceAccountProblems } from './validate-service-accounts.ts'
 import { templateTextProblems } from './validate-template-texts.ts'
 
@@ -21,6 +21,7 @@ export const awsFieldProblems = ({ cluster, groups }: Declaration): Problem[] =>
   ...serviceAccountProblems(cluster),
   ...groups.flatMap(awsGroupProblems),
   ...machineTypeProblems(groups),
+  ...groups.flatMap(terminationWarnings),
   ...foreignGroupProblems(cluster, groups),
   ...templateTextProblems({ cluster, groups }),
 ]
