@@ -1,9 +1,9 @@
 import type { Problem } from '../common/errors.ts'
 import { error, warning } from '../common/problems.ts'
-import { dataLoss, describeLoss, type Loss } from '../plan/data-loss.ts'
+import { dataLoss, describeLoss, isSameObject, type Loss } from '../plan/data-loss.ts'
 import { andList } from '../spec/nearest.ts'
 import { valueAt } from '../spec/schema-problems.ts'
-import type { OwnedClaim, Unknown } from '../spec/stored-data.ts'
+import type { NamedObject, OwnedClaim, Unknown } from '../spec/stored-data.ts'
 import type { Placement } from './decide.ts'
 import { isBase, isCustom, type Manifest, namespaceOf, objectId } from './manifest.ts'
 import type { App, DeclaredFleet } from './records.ts'
@@ -21,6 +21,8 @@ export interface Consent {
 export interface Whereabouts {
   /** The members that answer, and their claims that have owners. */
   claims: ReadonlyMap<string, readonly OwnedClaim[] | Unknown>
+  /** By member: new versions' StatefulSets that delete claims when they shrink, as they run there now. */
+  scaled?: ReadonlyMap<string, readonly NamedObject[]>
   /** By application. A new hub has no `placement`; `running` are then the members that answer and have a copy. */
   apps: ReadonlyMap<string, { running: readonly string[]; placement: Placement | undefined }>
 }
@@ -187,7 +189,12 @@ function deletions(old: App, app: App, change: Change, { deleteData }: Consent):
       const owners = objects.filter((one) => isCustom(one) && !staying.has(objectId(one)))
       const mayOwnData = dataLoss({ application: owners }).length > 0
       const claims = seen.claims.get(member) ?? (mayOwnData ? { unknown: `${member} does not answer` } : [])
-      const losses = dataLoss({ objects, remaining, claims })
+      // The engine takes back replicas that were added with kubectl or by an autoscaler.
+      const scaled = (seen.scaled?.get(member) ?? []).filter((live) =>
+        remaining.some((one) => isSameObject(live, one) && valueAt(one, ['spec', 'replicas']) !== undefined),
+      )
+      const asRunning = objects.map((one) => scaled.find((live) => isSameObject(live, one)) ?? one)
+      const losses = dataLoss({ objects: asRunning, remaining, claims })
       if (losses.length === 0) return []
       const message = `on ${member}, this deletes ${describeLoss(losses)}`
       return deleteData

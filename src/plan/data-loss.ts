@@ -166,7 +166,7 @@ function withObjects({ objects, remaining = [], claims }: ObjectsGo): Loss[] {
   return [...direct, ...lossesOf('claim', owned)]
 }
 
-const deletesClaims = (object: NamedObject, when: 'whenDeleted' | 'whenScaled'): boolean =>
+export const deletesClaims = (object: NamedObject, when: 'whenDeleted' | 'whenScaled'): boolean =>
   listAt(object, 'spec', 'volumeClaimTemplates').length > 0 &&
   valueAt(object, ['spec', 'persistentVolumeClaimRetentionPolicy', when]) === 'Delete'
 

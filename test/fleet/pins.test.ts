@@ -110,6 +110,18 @@ describe('only --delete-data deletes claims', () => {
     expect(found({ deleteData: true })).toEqual(new Set(['warning']))
   })
 
+  test('of replicas that were added in the member, unless the new version leaves their number open', () => {
+    const seen = { ...seenAs({ selected: members }), scaled: new Map([['b', [statefulSet(5)]]]) }
+    const [four, open] = [4, undefined].map((replicas) =>
+      fleetWith(web({ objects: [statefulSet(replicas)] })),
+    )
+
+    expect(pinApps(three, four, seen, {}).problems).toMatchObject([
+      { severity: 'error', message: expect.stringMatching(/^on b, .*removed replicas/) },
+    ])
+    expect(pinApps(open, open, seen, {}).problems).toEqual([])
+  })
+
   test('and a change that keeps their owner needs no flag', () => {
     const seen = seenAs({ selected: members, silent: ['a'] }, owned)
 

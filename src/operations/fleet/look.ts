@@ -1,15 +1,17 @@
+import { isDeepStrictEqual } from 'node:util'
 import { messageOf } from '../../common/errors.ts'
 import { isKubeReason, type KubeApi, kubeApi } from '../../controlplane/api.ts'
-import { readOwnedClaims } from '../../controlplane/live-objects.ts'
+import { objectGetter, readOwnedClaims } from '../../controlplane/live-objects.ts'
 import { type Copy, lookAtCopy, whyAstray } from '../../fleet/copies.ts'
 import { type PlacedApp, placedApps, type Registered, registeredMembers } from '../../fleet/engine-api.ts'
 import { hubPrograms, versionOf } from '../../fleet/hub-objects.ts'
-import { isCustom, workloadPaths } from '../../fleet/manifest.ts'
+import { isCustom, namespaceOf, workloadPaths } from '../../fleet/manifest.ts'
 import { type MemberAccess, readAccesses } from '../../fleet/member-access.ts'
 import type { Whereabouts } from '../../fleet/pins.ts'
 import type { SeenFleet } from '../../fleet/plan.ts'
 import type { App, DeclaredFleet, Fleet } from '../../fleet/records.ts'
 import { whyPodsWait } from '../../fleet/waiting-pods.ts'
+import { deletesClaims } from '../../plan/data-loss.ts'
 import { isDoorCurrent } from './front-door.ts'
 import { installedDigest, whyNotRunning } from './hub.ts'
 import { nodesWithoutImages, programsOf } from './hub-images.ts'
@@ -87,6 +89,20 @@ export async function ownedClaimsOn(
   return new Map(await Promise.all(found))
 }
 
+async function scaledOn(
+  { reached }: Site,
+  apps: readonly App[],
+): Promise<NonNullable<Whereabouts['scaled']>> {
+  const declared = apps
+    .flatMap(({ objects }) => objects.filter((one) => deletesClaims(one, 'whenScaled')))
+    .map((one) => ({ ...one, metadata: { ...one.metadata, namespace: namespaceOf(one) } }))
+  const found = [...reached].map(async ([name, { api }]) => {
+    const live = await Promise.all(declared.map(objectGetter(api)))
+    return [name, live.filter((one) => one !== undefined)] as const
+  })
+  return new Map(await Promise.all(found))
+}
+
 /** Where the applications and their data are before a change from `former` to `wanted`. */
 export async function lookAtWhereabouts(
   site: Site,
@@ -100,7 +116,14 @@ export async function lookAtWhereabouts(
     const old = former.apps.find(({ name }) => name === app.name) ?? app
     return [app.name, { placement, running: placement ? [] : await membersWith(site, members, old) }] as const
   })
-  return { apps: new Map(await Promise.all(found)), claims: await ownedClaimsOn(site, members, former.apps) }
+  const changed = wanted.apps.filter(
+    (app) => !former.apps.some(({ objects }) => isDeepStrictEqual(objects, app.objects)),
+  )
+  return {
+    apps: new Map(await Promise.all(found)),
+    claims: await ownedClaimsOn(site, members, former.apps),
+    scaled: await scaledOn(site, changed),
+  }
 }
 
 /** Changes nothing. */
