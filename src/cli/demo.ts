@@ -63,7 +63,7 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
   const follower = await kill('follower')
   if (!(await hasHealed(cli, name, options, follower))) {
     throw new HoldfastError(
-      'drill-refused',
+      'demo-failed',
       `${name} lost a write or did not heal, so the demo kills no second master`,
       {
         remedy: `See ${follower.files?.html ?? 'the report above'}, and \`holdfast validate cluster ${name}\`.`,

@@ -172,7 +172,7 @@ export function judge(result: Verdict, bounds: Bounds, fullStrengthMs?: number):
     const last = result.failures.toSorted((a, b) => a.afterFaultMs - b.afterFaultMs).at(-1)
     const which = last ? `; one ${seconds(last.afterFaultMs)} after the fault: ${last.reason}` : ''
     reasons.push(
-      `${result.failedAfterWindow} requests failed after the failover window; the limit is ${bounds.failedAfterWindow}${which}`,
+      `${result.failedAfterWindow} ${result.failedAfterWindow === 1 ? 'request' : 'requests'} failed after the failover window; the limit is ${bounds.failedAfterWindow}${which}`,
     )
   }
   reasons.push(...tooManyFailed(result, bounds.failedOverall, 'requests'))
