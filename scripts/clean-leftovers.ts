@@ -1,8 +1,7 @@
 /**
  * Cleans up what killed test runs left behind, and nothing else: only homes that tests made
- * (`/tmp/holdfast-test-PID-…`, see test/cli/support.ts, and `/tmp/holdfast-e2e`, see
- * test/e2e/support/place.ts) whose process has ended. What such a home made on this host is found by
- * its folder and by its own `hf-…` prefix.
+ * in the folder for temporary files, and whose process has ended. What such a home made on this host is
+ * found by its folder and by its own `hf-…` prefix.
  */
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -12,11 +11,11 @@ import { removeLeftovers } from './leftovers.ts'
 
 /** The process that made the folder: its number is in the name, or in a file `owner`. */
 function ownerOf(name: string): string | undefined {
-  if (name !== 'holdfast-e2e') return /^holdfast-test-(\d+)-/.exec(name)?.[1]
+  if (!/^(holdfast-e2e$|hf-(test|hosts)-)/.test(name)) return /^holdfast-test-(\d+)-/.exec(name)?.[1]
   try {
     return readFileSync(join(tmpdir(), name, 'owner'), 'utf8').trim()
   } catch {
-    return '0'
+    return name === 'holdfast-e2e' ? '0' : undefined
   }
 }
 
@@ -24,7 +23,8 @@ for (const name of readdirSync(tmpdir())) {
   const owner = ownerOf(name)
   if (!owner || existsSync(`/proc/${owner}`)) continue
   const base = join(tmpdir(), name)
-  const homes = [base, join(base, 'home')].filter((path) => existsSync(path))
+  const folders = readdirSync(base, { withFileTypes: true }).filter((entry) => entry.isDirectory())
+  const homes = [base, ...folders.map((entry) => join(base, entry.name))]
   console.log(`cleaning up after the test run of process ${owner}: ${base}`)
   for (const path of homes) {
     const { prefix } = resolveHome({ HOLDFAST_HOME: path })

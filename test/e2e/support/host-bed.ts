@@ -1,4 +1,4 @@
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect } from 'vitest'
@@ -25,6 +25,8 @@ export function hostBed(letters: string, kind?: HostKind) {
   const newFolder = async (): Promise<string> => {
     const folder = await mkdtemp(join(tmpdir(), 'hf-hosts-'))
     folders.push(folder)
+    // For scripts/clean-leftovers.ts.
+    await writeFile(join(folder, 'owner'), String(process.pid))
     return folder
   }
   const bed = {
