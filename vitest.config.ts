@@ -4,22 +4,23 @@ import { InOrder } from './test/e2e/support/in-order.ts'
 
 /** They run whole commands, or start processes and servers, but need no machines. */
 const integration = [
-  'test/fleet/dns.test.ts',
-  'test/{assets,cli,exec,operations,web}/**/*.test.ts',
-  'test/backups/bucket.test.ts',
+  'test/features/fleet/dns.test.ts',
+  'test/{assets,cli,operations}/**/*.test.ts',
+  'test/{base/exec,control-plane/seats,features/aws-self-test,features/web}/*.test.ts',
+  'test/state/backups/bucket.test.ts',
   'test/clouds/aws/{account,architecture,cdk,changing,cloud,lost-disks,permissions,settings,stack,template-checks,tunnel,zones}.test.ts',
   'test/clouds/local/{api,backups,client,cloud,daemon}*.test.ts',
   'test/clouds/local-acting/*.test.ts',
-  'test/drills/{consistency,kill-cluster}.test.ts',
-  'test/fleet/loop.test.ts',
-  'test/store/s3.test.ts',
+  'test/features/drills/{consistency,kill-cluster}.test.ts',
+  'test/features/fleet/loop.test.ts',
+  'test/state/store/s3.test.ts',
 ]
 
 /** They measure short times, so nothing may run beside them. */
 const timed = [
-  'test/drills/{application,faults,kill-master,workload}.test.ts',
-  'test/etcd/client.test.ts',
-  'test/system/host-lock.test.ts',
+  'test/features/drills/{application,faults,kill-master,workload}.test.ts',
+  'test/kube/etcd/client.test.ts',
+  'test/base/system/host-lock.test.ts',
 ]
 
 const sideBySide = {
@@ -58,7 +59,7 @@ export default defineConfig({
           name: 'integration',
           include: integration,
           ...sideBySide,
-          globalSetup: [sideBySide.globalSetup, 'test/aws/moto.ts'],
+          globalSetup: [sideBySide.globalSetup, 'test/aws-emulator/moto.ts'],
           hookTimeout: 240_000,
         },
       },

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { acknowledged, startWorkload, type WriteRecord } from '../src/drills/workload.ts'
+import { acknowledged, startWorkload, type WriteRecord } from '../src/features/drills/workload.ts'
 import type { Bench, Measurement } from './measurement.ts'
 
 /** All masters replaced one after the other, while an independent client writes. */

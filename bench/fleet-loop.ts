@@ -1,9 +1,9 @@
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isMainThread, type MessagePort, parentPort, Worker, workerData } from 'node:worker_threads'
-import { type KubeApi, kubeApi } from '../src/controlplane/api.ts'
-import { marks } from '../src/fleet/engine-api.ts'
-import { openLoop } from '../src/fleet/loop/loop.ts'
+import { marks } from '../src/features/fleet/engine-api.ts'
+import { openLoop } from '../src/features/fleet/loop/loop.ts'
+import { type KubeApi, kubeApi } from '../src/kube/api/api.ts'
 import { type Figure, type Measurement, median } from './measurement.ts'
 import { startStandInFleet } from './stand-in-fleet.ts'
 

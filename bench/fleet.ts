@@ -1,7 +1,7 @@
-import { until } from '../src/common/until.ts'
-import { nowMs, sleep } from '../src/drills/clock.ts'
-import { type AddressClient, startAddressClient } from '../src/drills/fleet/address-client.ts'
-import { verdict } from '../src/drills/verdict.ts'
+import { until } from '../src/base/until.ts'
+import { nowMs, sleep } from '../src/features/drills/clock.ts'
+import { type AddressClient, startAddressClient } from '../src/features/drills/fleet/address-client.ts'
+import { verdict } from '../src/features/drills/verdict.ts'
 import {
   appsOf,
   bringBack,

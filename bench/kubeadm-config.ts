@@ -1,4 +1,4 @@
-import { criSocket } from '../src/controlplane/kubeadm-config.ts'
+import { criSocket } from '../src/kube/config/kubeadm-config.ts'
 
 export interface KubeadmFacts {
   kubernetesVersion: string

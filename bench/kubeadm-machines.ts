@@ -3,14 +3,14 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { bundleAgent } from '../src/assets/agent-bundle.ts'
 import { resolveAssets } from '../src/assets/resolve.ts'
+import { silent } from '../src/base/events.ts'
+import type { Host } from '../src/base/exec/host.ts'
+import { nspawnHost } from '../src/base/exec/nspawn.ts'
+import { type Home, resolveHome } from '../src/base/system/home.ts'
 import { initPid, killMachine, removeMachine, startMachine } from '../src/clouds/local/machine/machine.ts'
 import { deleteNetwork, ensureNetwork } from '../src/clouds/local/network/network.ts'
 import { localPaths, removeClusterFolder, writeRecord } from '../src/clouds/local/records/records.ts'
 import type { LocalCluster, LocalMachine } from '../src/clouds/local/types.ts'
-import { silent } from '../src/common/events.ts'
-import type { Host } from '../src/exec/host.ts'
-import { nspawnHost } from '../src/exec/nspawn.ts'
-import { type Home, resolveHome } from '../src/system/home.ts'
 
 export interface KubeadmMachine extends LocalMachine {
   host: Host

@@ -3,8 +3,8 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Backup } from '../src/backups/backup.ts'
-import { retry } from '../src/common/until.ts'
+import { retry } from '../src/base/until.ts'
+import type { Backup } from '../src/state/backups/backup.ts'
 import type { Bench, Figure, Measurement } from './measurement.ts'
 
 const [smallMb, largeMb] = [100, 1_000]

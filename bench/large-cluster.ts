@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
-import { fromKubeconfig, type KubeApi } from '../src/controlplane/api.ts'
+import { fromKubeconfig, type KubeApi } from '../src/kube/api/api.ts'
 import { createNodes, createPods, createPolicy, lastPodAddress, podCidr } from './large-objects.ts'
 import type { Bench, Figure, Measurement } from './measurement.ts'
 

@@ -1,5 +1,5 @@
 import { sandboxImage } from '../src/clouds/machine-services.ts'
-import type { KubeApi } from '../src/controlplane/api.ts'
+import type { KubeApi } from '../src/kube/api/api.ts'
 import { formatIpv4, parseIpv4 } from '../src/spec/cidr.ts'
 
 /** Nodes without machines, and pods on them. Their addresses are reserved for benchmarks, and no machine has a route there. */

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { kubeApi } from '../src/controlplane/api.ts'
+import { kubeApi } from '../src/kube/api/api.ts'
 import { mastersOf } from './masters.ts'
 import { type Bench, type Measurement, median } from './measurement.ts'
 

@@ -4,12 +4,12 @@ import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { architecture } from '../src/assets/architecture.ts'
 import { assetContext } from '../src/assets/resolve.ts'
-import { nginxStream } from '../src/balancer/nginx.ts'
-import { gatewayArchive, haproxyArchive } from '../src/clouds/hosts/steps/gateway-archive.ts'
-import { ports } from '../src/common/constants.ts'
-import { silent } from '../src/common/events.ts'
-import { localHost } from '../src/exec/local.ts'
-import { resolveHome } from '../src/system/home.ts'
+import { ports } from '../src/base/constants.ts'
+import { silent } from '../src/base/events.ts'
+import { localHost } from '../src/base/exec/local.ts'
+import { resolveHome } from '../src/base/system/home.ts'
+import { gatewayArchive, haproxyArchive } from '../src/control-plane/kubeadm/steps/gateway-archive.ts'
+import { nginxStream } from '../src/kube/balancer/nginx.ts'
 
 /** A load balancer as others configure it. It listens on loopback. */
 export interface OtherBalancer {

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { chromium, type Page } from 'playwright-core'
-import { within } from '../src/common/time-limit.ts'
+import { within } from '../src/base/time-limit.ts'
 import { mastersOf } from './masters.ts'
 import type { Bench, Measurement } from './measurement.ts'
 

@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises'
 import { parseArgs } from 'node:util'
-import { recordIo, recordingToAsciicast } from '../src/cli/live/recording.ts'
-import { recordingToSvg } from '../src/cli/live/recording-svg.ts'
+import { recordIo, recordingToAsciicast } from './recording/recording.ts'
+import { recordingToSvg } from './recording/recording-svg.ts'
 
 const usage = `Runs a command of Holdfast on a recorded terminal and makes a picture of what it showed.
 

@@ -2,12 +2,12 @@ import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
-import { readinessPath } from '../src/balancer/render.ts'
-import { kubeApi } from '../src/controlplane/api.ts'
-import { accessSecret, hubPaths, marks, refsOf, workloadProfile } from '../src/fleet/engine-api.ts'
-import { tokenLifeMs, writeAccess } from '../src/fleet/member-access.ts'
-import { createAuthority, issueCertificate } from '../src/pki/certificates.ts'
-import { readText } from '../src/system/http.ts'
+import { readText } from '../src/base/system/http.ts'
+import { accessSecret, hubPaths, marks, refsOf, workloadProfile } from '../src/features/fleet/engine-api.ts'
+import { tokenLifeMs, writeAccess } from '../src/features/fleet/member-access.ts'
+import { kubeApi } from '../src/kube/api/api.ts'
+import { readinessPath } from '../src/kube/balancer/render.ts'
+import { createAuthority, issueCertificate } from '../src/state/pki/certificates.ts'
 
 /** A hub and its members as HTTPS servers on loopback, for the fleet's loop. Callers play the engine and the operator. */
 

@@ -6,7 +6,7 @@
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { resolveHome } from '../src/system/home.ts'
+import { resolveHome } from '../src/base/system/home.ts'
 import { removeLeftovers } from './leftovers.ts'
 
 /** The process that made the folder: its number is in the name, or in a file `owner`. */

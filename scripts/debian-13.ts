@@ -10,7 +10,7 @@ import { mkdtemp } from 'node:fs/promises'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { homeFolders } from '../src/system/home.ts'
+import { homeFolders } from '../src/base/system/home.ts'
 import { onHost } from '../test/e2e/support/debian-13.ts'
 import { startOtherComputer } from '../test/e2e/support/other-computer.ts'
 

@@ -9,7 +9,7 @@ const door = {
 }
 const file = { path: '/etc/motd', content: 'hello\n', mode: 0o644 }
 
-/** By the name of the fixture: the module, the format that it exports, and a record with every field. */
+/** By the name of the fixture: the module in 8892570d, the format that it exports, and a record with every field. */
 export const sampleRecords: Record<string, [module: string, format: string, record: object]> = {
   undo: [
     'store/marks',

@@ -2,9 +2,9 @@
 import { fetchAssets } from '../src/assets/fetch.ts'
 import { installMissing } from '../src/assets/host-packages.ts'
 import { listAssets } from '../src/assets/list.ts'
-import { kubernetes } from '../src/common/constants.ts'
-import type { Report } from '../src/common/events.ts'
-import { resolveHome } from '../src/system/home.ts'
+import { kubernetes } from '../src/base/constants.ts'
+import type { Report } from '../src/base/events.ts'
+import { resolveHome } from '../src/base/system/home.ts'
 
 const wanted = [
   { tool: 'age', package: 'age', reason: 'opens backups without Holdfast' },

@@ -7,7 +7,7 @@
  */
 import { writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { resolveHome } from '../src/system/home.ts'
+import { resolveHome } from '../src/base/system/home.ts'
 import { kubeadmCluster } from '../test/e2e/support/kubeadm-cluster.ts'
 import { startHosts, stopHosts } from '../test/e2e/support/ssh-hosts.ts'
 

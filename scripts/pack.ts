@@ -8,7 +8,7 @@ import { bundleAgent } from '../src/assets/agent-bundle.ts'
 const root = join(import.meta.dirname, '..')
 const lib = join(root, 'lib')
 const awsAgent = 'clouds/aws/agent/main'
-const agents = ['clouds/local/agent-main', 'clouds/hosts/agent/main', awsAgent]
+const agents = ['clouds/local/agent-main', 'control-plane/kubeadm/agent/main', awsAgent]
 
 const node = (...words: string[]) => execFileSync(process.execPath, words, { cwd: root, stdio: 'inherit' })
 
@@ -29,7 +29,7 @@ try {
 }
 
 // `holdfast ui` bundles the page when it starts.
-cpSync(join(root, 'src/web/page'), join(lib, 'web/page'), {
+cpSync(join(root, 'src/features/web/page'), join(lib, 'features/web/page'), {
   recursive: true,
   filter: (path) => !path.endsWith('.json'),
 })

@@ -8,7 +8,7 @@ import { homedir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { execa } from 'execa'
-import { homeFolders } from '../src/system/home.ts'
+import { homeFolders } from '../src/base/system/home.ts'
 import { writeRecords } from './fixture-records.ts'
 import { installOldRelease, type OldCommit, type OldRelease, oldReleases } from './old-release.ts'
 

@@ -75,7 +75,7 @@ describe('who may do what', () => {
       'src/agent/certificates/certificate-process.ts',
       'src/clouds/aws/tunnel.ts',
       'src/clouds/local/main.ts',
-      'src/fleet/loop/main.ts',
+      'src/features/fleet/loop/main.ts',
     ]
     const prints = /\bconsole\.|process\.(stdout|stderr|exit\b|exitCode)/
     const others = files.filter(({ path }) => !path.startsWith('src/cli/') && !own.includes(path))
@@ -110,7 +110,7 @@ describe('who may do what', () => {
   test('HTTP requests go through one client', () => {
     // The probe runs on machines without our files. The local cloud's socket has its own time limits.
     const allowed = [
-      'src/system/http.ts',
+      'src/base/system/http.ts',
       'src/operations/components/probe.ts',
       'src/clouds/local/api/wire.ts',
     ]
@@ -172,16 +172,16 @@ describe('dead code', () => {
     const agents = [
       'src/clouds/local/agent-main.ts',
       'src/clouds/aws/agent/main.ts',
-      'src/clouds/hosts/agent/main.ts',
-      'src/drills/faults/main.ts',
-      'src/fleet/loop/main.ts',
+      'src/control-plane/kubeadm/agent/main.ts',
+      'src/features/drills/faults/main.ts',
+      'src/features/fleet/loop/main.ts',
     ]
     const sent = ['src/operations/components/probe.ts']
     const own = ['src/clouds/local/main.ts', 'src/clouds/aws/tunnel.ts']
     const entries = [
       'src/cli/main.ts',
       'src/library/index.ts',
-      'src/web/page/main.tsx',
+      'src/features/web/page/main.tsx',
       'src/clouds/aws/cdk.ts',
       ...own,
       ...sent,

@@ -1,4 +1,4 @@
-import type { StateStore } from '../store/store.ts'
+import type { StateStore } from '../state/store/store.ts'
 
 /** How long every question goes to the store after something happened. */
 const awakeMs = 20_000

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { HostCommandError } from '../exec/host.ts'
+import { HostCommandError } from '../base/exec/host.ts'
 
 /** On existing hosts, copies of the programs in etcd's image. */
 export const etcdToolsFolder = '/opt/holdfast/etcd'

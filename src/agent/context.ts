@@ -1,6 +1,6 @@
-import type { Identity, Surroundings } from '../clouds/surroundings.ts'
-import type { SettingsRecord } from '../settings/record.ts'
+import type { SettingsRecord } from '../kube/settings/record.ts'
 import type { ClusterSpec } from '../spec/types.ts'
+import type { Identity, Surroundings } from './instance-provider.ts'
 import type { RememberingStore } from './remembering-store.ts'
 import type { WorkloadsExtras } from './workloads/context.ts'
 import type { Workloads } from './workloads/supervise.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { messageOf } from '../common/errors.ts'
-import type { KubeApi, KubeObject } from '../controlplane/api.ts'
+import { messageOf } from '../base/errors.ts'
+import type { KubeApi, KubeObject } from '../kube/api/api.ts'
 import { watchObjects } from './object-watch.ts'
 import type { WorkloadsContext } from './workloads/context.ts'
 

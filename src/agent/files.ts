@@ -1,5 +1,5 @@
 import { basename } from 'node:path'
-import { readIfThere, writeDurably as writeAside } from '../system/files.ts'
+import { readIfThere, writeDurably as writeAside } from '../base/system/files.ts'
 
 export { readIfThere }
 

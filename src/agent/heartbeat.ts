@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Heartbeat, heartbeatFormat } from '../store/heartbeats.ts'
-import { keys } from '../store/keys.ts'
+import { type Heartbeat, heartbeatFormat } from '../state/store/heartbeats.ts'
+import { keys } from '../state/store/keys.ts'
 import type { AgentContext } from './context.ts'
 
 const everyMs = 20_000

@@ -1,8 +1,8 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { renewMark } from '../common/constants.ts'
-import { certificateInfo, isIssuedBy, verifyPair } from '../pki/certificates.ts'
-import { type KubeconfigContext, parseKubeconfig } from '../pki/kubeconfig.ts'
+import { renewMark } from '../base/constants.ts'
+import { certificateInfo, isIssuedBy, verifyPair } from '../state/pki/certificates.ts'
+import { type KubeconfigContext, parseKubeconfig } from '../state/pki/kubeconfig.ts'
 import { readIfThere } from './files.ts'
 
 /** kubeadm's certificates on a master, and their issuers. */

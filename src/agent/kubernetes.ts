@@ -1,21 +1,21 @@
 import { chmod, mkdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseDocument } from 'yaml'
-import { ports } from '../common/constants.ts'
-import { HoldfastError, messageOf } from '../common/errors.ts'
-import { untilClear } from '../common/until.ts'
-import { apiserverFolder, auditFolder, renderApiserverFiles } from '../controlplane/apiserver-files.ts'
+import { ports } from '../base/constants.ts'
+import { HoldfastError, messageOf } from '../base/errors.ts'
+import { untilClear } from '../base/until.ts'
+import { controllers } from '../core/quorum/components.ts'
+import { apiserverFolder, auditFolder, renderApiserverFiles } from '../kube/config/apiserver-files.ts'
 import {
   controlPlanePatches,
   healthExclusions,
   type MasterFacts,
   renderInitConfiguration,
-} from '../controlplane/kubeadm-config.ts'
-import type { SecretsKeys } from '../pki/secrets-keys.ts'
-import { controllers } from '../quorum/components.ts'
-import type { ComponentField } from '../settings/component.ts'
+} from '../kube/config/kubeadm-config.ts'
+import type { ComponentField } from '../kube/settings/component.ts'
 import { COMPONENT_FIELDS, COMPONENTS } from '../spec/settings/types.ts'
 import type { ClusterSpec } from '../spec/types.ts'
+import type { SecretsKeys } from '../state/pki/secrets-keys.ts'
 import { keepServedCertificate } from './certificates/authorities.ts'
 import { useRotatingCertificate } from './certificates/rotating-certificate.ts'
 import { trustAuthorities } from './certificates/trust-authorities.ts'
@@ -241,7 +241,7 @@ export async function waitForApiserver(
   address: string,
   { timeoutMs, progress = () => {} }: { timeoutMs: number; progress?: (reason: string) => void },
 ): Promise<void> {
-  const { kubeApi } = await import('../controlplane/api.ts')
+  const { kubeApi } = await import('../kube/api/api.ts')
   const [ca, cert, key] = await Promise.all(
     ['ca.crt', 'apiserver-kubelet-client.crt', 'apiserver-kubelet-client.key'].map((name) =>
       readFile(join(folders.pki, name), 'utf8'),

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { messageOf } from '../common/errors.ts'
-import { type KubeApi, KubeApiError, type KubeObject, type WatchEvent } from '../controlplane/api.ts'
+import { messageOf } from '../base/errors.ts'
+import { type KubeApi, KubeApiError, type KubeObject, type WatchEvent } from '../kube/api/api.ts'
 
 /** Objects by name, or `namespace/name`. */
 export type Objects<T> = ReadonlyMap<string, T>

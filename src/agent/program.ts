@@ -1,4 +1,4 @@
-import { messageOf } from '../common/errors.ts'
+import { messageOf } from '../base/errors.ts'
 
 /** The agent is the only process below the command line that prints. Its output goes to the journal. */
 export const print = (line: string): void => void process.stdout.write(`${line}\n`)

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { HoldfastError } from '../base/errors.ts'
 import type { Machine } from '../clouds/cloud.ts'
-import type { Surroundings } from '../clouds/surroundings.ts'
-import { HoldfastError } from '../common/errors.ts'
+import type { Surroundings } from './instance-provider.ts'
 
 /** Two answers must be at least this far apart to prove a death. */
 export const apartMs = 250

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
-import { jsonFormat } from '../common/format.ts'
-import { mapOf, number, object, string } from '../common/shape.ts'
-import { type StateStore, type Stored, StoreUnavailableError } from '../store/store.ts'
+import { jsonFormat } from '../base/format.ts'
+import { mapOf, number, object, string } from '../base/shape.ts'
+import { type StateStore, type Stored, StoreUnavailableError } from '../state/store/store.ts'
 import { readIfThere, writeIfChanged } from './files.ts'
 
 /**

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError } from '../common/errors.ts'
-import { until } from '../common/until.ts'
+import { HoldfastError } from '../base/errors.ts'
+import { until } from '../base/until.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
 

@@ -1,10 +1,16 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { stoppedFolder } from '../common/constants.ts'
-import { messageOf } from '../common/errors.ts'
-import { type ComponentName, isComponent, type Mark, stoppedBy, unitNames } from '../quorum/components.ts'
-import { stoppedPart } from '../store/heartbeats.ts'
+import { stoppedFolder } from '../base/constants.ts'
+import { messageOf } from '../base/errors.ts'
+import {
+  type ComponentName,
+  isComponent,
+  type Mark,
+  stoppedBy,
+  unitNames,
+} from '../core/quorum/components.ts'
+import { stoppedPart } from '../state/store/heartbeats.ts'
 import type { AgentContext } from './context.ts'
 import { stopEtcd } from './etcd/process.ts'
 import { writeIfChanged } from './files.ts'

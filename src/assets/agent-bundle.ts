@@ -1,7 +1,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { mkdir, open, rename } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { HoldfastError, messageOf } from '../common/errors.ts'
+import { HoldfastError, messageOf } from '../base/errors.ts'
 import { sha256OfFile } from './manifest.ts'
 
 /**

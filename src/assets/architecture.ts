@@ -1,4 +1,4 @@
-import { HoldfastError } from '../common/errors.ts'
+import { HoldfastError } from '../base/errors.ts'
 
 /** Processors as Go, Debian and the official releases name them. */
 export const architectures = ['amd64', 'arm64'] as const

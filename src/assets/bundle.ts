@@ -1,5 +1,5 @@
 import { basename } from 'node:path'
-import { asStep } from '../common/events.ts'
+import { asStep } from '../base/events.ts'
 import { isNative } from './architecture.ts'
 import { type Bundle, writeBundle } from './bundle-file.ts'
 import { obtainBusybox } from './busybox.ts'

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { HoldfastError } from '../common/errors.ts'
+import { HoldfastError } from '../base/errors.ts'
 import { type Architecture, architecture } from './architecture.ts'
 import type { Asset } from './cache.ts'
 import { programRoot, programsRecipe } from './debian/programs.ts'

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isErrno } from '../common/errors.ts'
+import { isErrno } from '../base/errors.ts'
 import { syncFileSystem } from './command.ts'
 import { describeTree, formatManifest, sha256OfText } from './manifest.ts'
 

@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { kubernetes } from '../common/constants.ts'
+import { kubernetes } from '../base/constants.ts'
 import { minorOf } from '../spec/kubernetes-version.ts'
 import { type Architecture, architecture } from './architecture.ts'
 import { type GoBuild, goBuild, goIngredients } from './go-build.ts'

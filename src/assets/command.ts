@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import type { Result } from 'execa'
-import { HoldfastError } from '../common/errors.ts'
-import { withoutPasswords } from '../system/proxy.ts'
+import { HoldfastError } from '../base/errors.ts'
+import { withoutPasswords } from '../base/system/proxy.ts'
 
 export interface CommandOptions {
   cwd?: string

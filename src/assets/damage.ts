@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { isErrno } from '../common/errors.ts'
+import { isErrno } from '../base/errors.ts'
 import type { Asset } from './cache.ts'
 import { listTree, parseManifest, sha256OfEntry, sha256OfText, type TreeEntry } from './manifest.ts'
 

@@ -1,4 +1,4 @@
-import { messageOf } from '../common/errors.ts'
+import { messageOf } from '../base/errors.ts'
 import { type Architecture, isNative } from './architecture.ts'
 import { obtainBusybox } from './busybox.ts'
 import { readAsset } from './cache.ts'

@@ -1,4 +1,4 @@
-import { isErrno, messageOf } from '../common/errors.ts'
+import { isErrno, messageOf } from '../base/errors.ts'
 import { isNative } from './architecture.ts'
 import { busyboxRecipe } from './busybox.ts'
 import { type Asset, type AssetSource, assetHome, readAsset } from './cache.ts'

@@ -1,6 +1,6 @@
 import { chmod, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { withoutPasswords } from '../system/proxy.ts'
+import { withoutPasswords } from '../base/system/proxy.ts'
 import { runCommand } from './command.ts'
 import { outdatedDays } from './debian/programs.ts'
 import { archiveKeys, archiveRemedy, debianEnvironment, debianSources } from './debian/sources.ts'

@@ -1,6 +1,6 @@
 import { chmod, copyFile, mkdir, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError } from '../common/errors.ts'
+import { HoldfastError } from '../base/errors.ts'
 import type { Architecture } from './architecture.ts'
 import { runCommand } from './command.ts'
 import { type DownloadOptions, downloadFile, downloadText, whyUnreachable } from './download.ts'

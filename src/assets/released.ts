@@ -1,5 +1,5 @@
-import { kubernetes } from '../common/constants.ts'
-import { HoldfastError } from '../common/errors.ts'
+import { kubernetes } from '../base/constants.ts'
+import { HoldfastError } from '../base/errors.ts'
 import { architectures } from './architecture.ts'
 import { readAsset } from './cache.ts'
 import { kubernetesRecipe } from './catalog.ts'

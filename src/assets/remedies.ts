@@ -1,6 +1,6 @@
-import { leastGo } from '../common/constants.ts'
-import { isUnderSudo } from '../system/permission.ts'
-import { proxySettings } from '../system/proxy.ts'
+import { leastGo } from '../base/constants.ts'
+import { isUnderSudo } from '../base/system/permission.ts'
+import { proxySettings } from '../base/system/proxy.ts'
 
 /**
  * For a host that can neither download nor build. Commands in backquotes are printed the way the user called

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
-import { HoldfastError, messageOf } from '../common/errors.ts'
-import { type Report, withoutRepeats } from '../common/events.ts'
+import { HoldfastError, messageOf } from '../base/errors.ts'
+import { type Report, withoutRepeats } from '../base/events.ts'
 import { type Architecture, architecture } from './architecture.ts'
 import { buildEstimate } from './build-estimate.ts'
 import { type Asset, readAsset } from './cache.ts'

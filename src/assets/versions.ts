@@ -1,4 +1,4 @@
-import { HoldfastError } from '../common/errors.ts'
+import { HoldfastError } from '../base/errors.ts'
 import { minorOf, versionFault, withoutV } from '../spec/kubernetes-version.ts'
 import { type Architecture, architecture } from './architecture.ts'
 

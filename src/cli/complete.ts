@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { Argument, Command, Option } from 'commander'
-import { homeFolders } from '../system/home.ts'
+import { homeFolders } from '../base/system/home.ts'
 import { type Cli, storeOf } from './context.ts'
 import { type Place, resolveCommand } from './resolve-command.ts'
 

@@ -1,5 +1,5 @@
-import type { ComponentStatus } from '../operations/components/look.ts'
-import { inUnits } from '../store/heartbeats.ts'
+import type { ComponentStatus } from '../operations/components/observe.ts'
+import { inUnits } from '../state/store/heartbeats.ts'
 
 export const componentHeadings = [
   'machine',

@@ -1,10 +1,10 @@
 import { chownSync, existsSync } from 'node:fs'
 import { dirname } from 'node:path'
-import { askForMfaCodesWith } from '../aws/credentials.ts'
-import { HoldfastError, InvalidInputError } from '../common/errors.ts'
+import { askForMfaCodesWith } from '../base/aws/credentials.ts'
+import { HoldfastError, InvalidInputError } from '../base/errors.ts'
+import { type Home, homeFolders, makeCache, resolveHome } from '../base/system/home.ts'
 import type { Operation } from '../operations/operation.ts'
-import type { StateStore } from '../store/store.ts'
-import { type Home, homeFolders, makeCache, resolveHome } from '../system/home.ts'
+import type { StateStore } from '../state/store/store.ts'
 import { type Colours, coloursFor } from './colours.ts'
 import type { Io } from './io.ts'
 import { withCommandName } from './io.ts'
@@ -65,7 +65,7 @@ export function createCli(given: Io): Cli {
       return home
     },
     async store(options) {
-      const { openStore } = await import('../store/open.ts')
+      const { openStore } = await import('../state/store/open.ts')
       return openStore(options.state ?? (storeOf(io.env) || cli.home().storeUrl))
     },
     namedHere(argument, options) {
@@ -82,7 +82,7 @@ export function createCli(given: Io): Cli {
       cli.namedHere(argument, options) ?? (io.env['HOLDFAST_CLUSTER'] || undefined),
     async clusterName(argument, options) {
       const given = cli.givenName(argument, options)
-      const { declaredClusters, requireCluster } = await import('../operations/base/declared.ts')
+      const { declaredClusters, requireCluster } = await import('../operations/declared.ts')
       const store = await cli.store(options)
       if (given !== undefined) {
         await requireCluster(store, given)
@@ -108,7 +108,7 @@ async function operate<T>(cli: Cli, options: CommonOptions, action: (operation: 
   const { io } = cli
   const [{ openOperation }, { kubeconfigFiles }] = await Promise.all([
     import('../operations/operation.ts'),
-    import('../pki/kubeconfig-file.ts'),
+    import('../state/pki/kubeconfig-file.ts'),
   ])
   const store = await cli.store(options)
   const renderer = createRenderer(io)

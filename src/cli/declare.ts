@@ -1,6 +1,6 @@
-import { InvalidInputError, type Problem } from '../common/errors.ts'
+import { InvalidInputError, type Problem } from '../base/errors.ts'
+import type { TranslateOptions } from '../features/importers/fields.ts'
 import type { ClusterFlags, FlagsResult } from '../spec/flags.ts'
-import type { TranslateOptions } from '../spec/foreign/fields.ts'
 import { namesOf, type Source } from '../spec/input.ts'
 import { type Declaration, runsOnThisHost } from '../spec/types.ts'
 import type { HostRoute } from '../spec/validate-ranges.ts'

@@ -1,12 +1,12 @@
-import { HoldfastError } from '../common/errors.ts'
-import { seconds } from '../drills/clock.ts'
-import type { DrillReport } from '../drills/index.ts'
-import { gradeOf, lostText } from '../drills/report/facts.ts'
-import type { Verdict } from '../drills/verdict.ts'
+import { HoldfastError } from '../base/errors.ts'
+import { seconds } from '../features/drills/clock.ts'
+import type { DrillReport } from '../features/drills/index.ts'
+import { gradeOf, lostText } from '../features/drills/report/facts.ts'
+import type { Verdict } from '../features/drills/verdict.ts'
+import { bringUp } from './commands/up.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { watchDrill } from './drill-run.ts'
 import { printData, renderTable } from './print.ts'
-import { bringUp } from './verbs/up.ts'
 
 export interface DemoOptions extends CommonOptions {
   wait: number
@@ -48,7 +48,7 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
   await bringUp(cli, name, { ...options, masters: '3', zones: 'a,b,c', ...workers })
   const upMs = elapsedMs()
   say(`\n${bold('2.')} Start an application: two replicas behind a load balancer, with data on a claim\n`)
-  const { startGuestbook } = await import('../operations/cluster/guestbook.ts')
+  const { startGuestbook } = await import('../features/drills/operations/guestbook.ts')
   const application = await cli.operate(options, (operation) => startGuestbook(operation, name))
   const kill = (on: 'follower' | 'leader'): Promise<DrillReport> =>
     watchDrill(cli, name, options, {
@@ -95,7 +95,7 @@ async function hasHealed(cli: Cli, name: string, options: DemoOptions, drill: Dr
  * @throws if it exists and its masters must not be killed
  */
 async function mayBeUsed(cli: Cli, name: string, options: DemoOptions): Promise<boolean> {
-  const { tryReadDeclared } = await import('../operations/base/declared.ts')
+  const { tryReadDeclared } = await import('../operations/declared.ts')
   const isThere = (await tryReadDeclared(await cli.store(options), name)) !== undefined
   if (isThere && name !== demoName && !options.yes) {
     throw new HoldfastError(

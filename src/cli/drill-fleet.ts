@@ -1,12 +1,16 @@
-import { killCluster } from '../drills/catalog.ts'
-import type { FleetDrillReport } from '../drills/fleet/judge.ts'
-import { fleetWords } from '../drills/report/fleet.ts'
-import { chooseMemberOf, type KillClusterOptions, runKillCluster } from '../operations/drills/kill-cluster.ts'
+import { killCluster } from '../features/drills/catalog.ts'
+import type { FleetDrillReport } from '../features/drills/fleet/judge.ts'
+import {
+  chooseMemberOf,
+  type KillClusterOptions,
+  runKillCluster,
+} from '../features/drills/operations/kill-cluster.ts'
+import { fleetWords } from '../features/drills/report/fleet.ts'
+import { onlyFleet } from './commands/fleet-verbs.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { resultLines } from './drill-report.ts'
 import { askUnlessLocal, type DrillRun } from './drill-run.ts'
 import { printData } from './print.ts'
-import { onlyFleet } from './verbs/fleet-verbs.ts'
 
 /** What `drill run kill-cluster -o json` prints. */
 export interface FleetDrillRun extends Omit<DrillRun, 'reports'> {

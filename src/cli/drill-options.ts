@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from 'commander'
-import type { FleetBounds } from '../drills/fleet/plan.ts'
-import type { Bounds } from '../drills/verdict.ts'
+import type { FleetBounds } from '../features/drills/fleet/plan.ts'
+import type { Bounds } from '../features/drills/verdict.ts'
 import { durationMs } from './options.ts'
 
 function fraction(text: string): number {

@@ -1,5 +1,11 @@
-import type { DrillReport } from '../drills/index.ts'
-import { type ClusterGrade, type Fact, factsOf, gradeOf, gradeWords } from '../drills/report/facts.ts'
+import type { DrillReport } from '../features/drills/index.ts'
+import {
+  type ClusterGrade,
+  type Fact,
+  factsOf,
+  gradeOf,
+  gradeWords,
+} from '../features/drills/report/facts.ts'
 import type { Colours } from './colours.ts'
 
 /** A drill's result in a few lines. */

@@ -1,4 +1,4 @@
-import { HoldfastError, InvalidInputError, messageOf, type Problem } from '../common/errors.ts'
+import { HoldfastError, InvalidInputError, messageOf, type Problem } from '../base/errors.ts'
 import type { Colours } from './colours.ts'
 import { exitCodes } from './exit-codes.ts'
 

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../common/errors.ts'
+import { HoldfastError } from '../base/errors.ts'
 import type { InstanceGroupSpec } from '../spec/types.ts'
 import type { Cli, CommonOptions } from './context.ts'
 
@@ -32,7 +32,7 @@ export async function groupsAskedFor(
   options: CommonOptions,
 ): Promise<InstanceGroupSpec[]> {
   const [{ declaredClusters }, { listGroups }, { inSeatOrder }] = await Promise.all([
-    import('../operations/base/declared.ts'),
+    import('../operations/declared.ts'),
     import('../operations/cluster/lists.ts'),
     import('../spec/master-groups.ts'),
   ])

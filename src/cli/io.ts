@@ -1,10 +1,10 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { constants, homedir } from 'node:os'
 import { isatty } from 'node:tty'
-import { HoldfastError, isErrno } from '../common/errors.ts'
-import type { ProgressEvent } from '../common/events.ts'
+import { HoldfastError, isErrno } from '../base/errors.ts'
+import type { ProgressEvent } from '../base/events.ts'
+import { isUnderSudo } from '../base/system/permission.ts'
 import type { Probes } from '../operations/operation.ts'
-import { isUnderSudo } from '../system/permission.ts'
 
 /**
  * The command line's access to the outside world. `processIo` is the real one. Tests pass their own, so that every

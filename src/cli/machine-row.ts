@@ -1,5 +1,5 @@
 import type { ListedMachine } from '../operations/cluster/lists.ts'
-import { describeWaiting, inUnits, stoppedOnPurpose } from '../store/heartbeats.ts'
+import { describeWaiting, inUnits, stoppedOnPurpose } from '../state/store/heartbeats.ts'
 
 export const machineHeadings = ['name', 'role', 'zone', 'address', 'state', 'age']
 

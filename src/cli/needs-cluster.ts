@@ -1,4 +1,4 @@
-import { HoldfastError, InvalidInputError } from '../common/errors.ts'
+import { HoldfastError, InvalidInputError } from '../base/errors.ts'
 import type { Operation } from '../operations/operation.ts'
 
 /**

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { InvalidInputError } from '../common/errors.ts'
+import { InvalidInputError } from '../base/errors.ts'
 import type { CommonOptions } from './context.ts'
 
 /** `--name` and `--state`, which every command accepts before or after its own name. */

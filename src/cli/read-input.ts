@@ -2,7 +2,7 @@ import { createReadStream } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Readable } from 'node:stream'
-import { HoldfastError, InvalidInputError, messageOf } from '../common/errors.ts'
+import { HoldfastError, InvalidInputError, messageOf } from '../base/errors.ts'
 import { decodeInput, inputLimits, type Source } from '../spec/input.ts'
 import type { Cli } from './context.ts'
 

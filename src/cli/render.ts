@@ -1,4 +1,4 @@
-import type { ProgressEvent, Report } from '../common/events.ts'
+import type { ProgressEvent, Report } from '../base/events.ts'
 import { type Colours, coloursFor } from './colours.ts'
 import type { Io } from './io.ts'
 

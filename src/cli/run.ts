@@ -1,6 +1,6 @@
 import type { Command, CommanderError } from 'commander'
-import { type HoldfastError, InvalidInputError } from '../common/errors.ts'
-import { refusedToUser } from '../system/permission.ts'
+import { type HoldfastError, InvalidInputError } from '../base/errors.ts'
+import { refusedToUser } from '../base/system/permission.ts'
 import { type Cli, createCli } from './context.ts'
 import { exitCodes } from './exit-codes.ts'
 import { errorAsData, exitCodeOf, formatError } from './format-error.ts'

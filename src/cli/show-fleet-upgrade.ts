@@ -1,4 +1,4 @@
-import type { FleetUpgrade } from '../operations/fleet-upgrade/upgrade.ts'
+import type { FleetUpgrade } from '../features/fleet/upgrade/upgrade.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { formatProblems } from './format-error.ts'
 import { printData } from './print.ts'

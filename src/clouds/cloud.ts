@@ -1,16 +1,16 @@
-import type { BackupStore } from '../backups/store.ts'
-import type { Problem } from '../common/errors.ts'
-import type { Report } from '../common/events.ts'
-import type { Host } from '../exec/host.ts'
-import type { ComponentName } from '../quorum/components.ts'
+import type { Problem } from '../base/errors.ts'
+import type { Report } from '../base/events.ts'
+import type { Host } from '../base/exec/host.ts'
+import type { ComponentName } from '../core/quorum/components.ts'
+import type { UserData } from '../core/user-data.ts'
 import type { Declaration, EtcdName, Role } from '../spec/types.ts'
-import type { MachineEvents } from '../store/events.ts'
-import type { StateStore } from '../store/store.ts'
+import type { BackupStore } from '../state/backups/store.ts'
+import type { MachineEvents } from '../state/store/events.ts'
+import type { StateStore } from '../state/store/store.ts'
 import type { HostsAction } from './hosts-actions.ts'
 import type { FaultSupport, MachineLimits } from './machine-limits.ts'
-import type { UserData } from './user-data.ts'
 
-export type { MachineSettings, UserData } from './user-data.ts'
+export type { MachineSettings, UserData } from '../core/user-data.ts'
 
 /**
  * The operator's side of a cloud. Everything is found by the cluster's name, so an interrupted command can be
@@ -226,7 +226,7 @@ export type CloudStep = StepWords &
     | ChangeHosts
   )
 
-/** One step towards the declared masters of a cluster on existing hosts; see `src/plan/convert.ts`. */
+/** One step towards the declared masters of a cluster on existing hosts; see `src/core/plan/convert.ts`. */
 export interface ChangeHosts {
   action: HostsAction
   nodes: readonly string[]

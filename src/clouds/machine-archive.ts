@@ -4,7 +4,7 @@ import { readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { RemoteAssets } from '../assets/machine-assets.ts'
 import { fileEntry, type TarEntry, textEntry, writeTarball } from '../assets/tar.ts'
-import { pinnedImage } from '../common/constants.ts'
+import { pinnedImage } from '../base/constants.ts'
 import { nftProgram } from './machine-services.ts'
 import { realMachineFiles } from './real-machine.ts'
 

@@ -1,4 +1,4 @@
-import { registriesFolder, stoppedFolder } from '../common/constants.ts'
+import { registriesFolder, stoppedFolder } from '../base/constants.ts'
 
 /**
  * How systemd runs the agent, on every cloud. A small heap, one arena, few threads and no top-tier compiler keep it

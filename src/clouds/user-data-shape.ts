@@ -9,7 +9,7 @@ import {
   optional,
   type Shape,
   string,
-} from '../common/shape.ts'
+} from '../base/shape.ts'
 import type { MachineSettings, UserData } from './cloud.ts'
 
 export const settingsShape: Shape<MachineSettings> = object<MachineSettings>({

@@ -1,4 +1,4 @@
-import { InvalidInputError } from '../common/errors.ts'
+import { InvalidInputError } from '../base/errors.ts'
 import { type CallOptions, runCommand, type Settings } from './command.ts'
 import type { Backup, DrillReport, Machine, Validation } from './results.ts'
 

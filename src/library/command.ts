@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { HoldfastError, InvalidInputError, type Problem } from '../common/errors.ts'
-import type { ProgressEvent } from '../common/events.ts'
+import { HoldfastError, InvalidInputError, type Problem } from '../base/errors.ts'
+import type { ProgressEvent } from '../base/events.ts'
 
 export interface CallOptions {
   /** Stops the call after its current step. It then rejects with the code `interrupted`. */

@@ -1,13 +1,13 @@
-import type { ControlPlane } from '../clouds/control-plane.ts'
-import { type EtcdMembers, etcdMembers } from '../etcd/members.ts'
+import type { ControlPlane } from '../control-plane/control-plane.ts'
+import { type EtcdMembers, etcdMembers } from '../kube/etcd/members.ts'
 import type { ClusterSpec, Declaration } from '../spec/types.ts'
-import { readDeclared } from './base/declared.ts'
+import { readDeclared } from './declared.ts'
 import type { Operation } from './operation.ts'
 
 type Opener = (operation: Operation, cluster: string) => Promise<ControlPlane>
 
 const withSeats: Opener = async (operation, cluster) =>
-  (await import('./seats/control-plane.ts')).seatControlPlane(operation, cluster)
+  (await import('../control-plane/seats/control-plane.ts')).seatControlPlane(operation, cluster)
 
 const openers: Record<ClusterSpec['spec']['cloud'], Opener> = {
   local: withSeats,

@@ -1,14 +1,14 @@
 import { extname, join } from 'node:path'
 import type { MachineAssets } from '../assets/machine-assets.ts'
+import { HoldfastError } from '../base/errors.ts'
+import type { Report } from '../base/events.ts'
+import type { Home } from '../base/system/home.ts'
 import type { Cloud } from '../clouds/cloud.ts'
 import type { HostsCloud } from '../clouds/hosts/cloud.ts'
 import type { LocalCloud, LocalCloudOptions } from '../clouds/local/cloud.ts'
-import { HoldfastError } from '../common/errors.ts'
-import type { Report } from '../common/events.ts'
 import type { ClusterSpec } from '../spec/types.ts'
-import type { StateStore } from '../store/store.ts'
-import type { Home } from '../system/home.ts'
-import { type Declared, declaredClusters, readDeclared, tryReadDeclared } from './base/declared.ts'
+import type { StateStore } from '../state/store/store.ts'
+import { type Declared, declaredClusters, readDeclared, tryReadDeclared } from './declared.ts'
 
 /** What every operation needs. */
 export interface Operation {
@@ -59,10 +59,10 @@ export type Probes = NonNullable<LocalCloudOptions['probes']> & {
 
 /** In the npm package all sources are compiled. */
 const entryPoint = (name: string): string =>
-  join(import.meta.dirname, '..', 'clouds', `${name}${extname(import.meta.filename)}`)
-const agentEntry = entryPoint('local/agent-main')
-const hostsAgentEntry = entryPoint('hosts/agent/main')
-const awsAgentEntry = entryPoint('aws/agent/main')
+  join(import.meta.dirname, '..', `${name}${extname(import.meta.filename)}`)
+const agentEntry = entryPoint('clouds/local/agent-main')
+const hostsAgentEntry = entryPoint('control-plane/kubeadm/agent/main')
+const awsAgentEntry = entryPoint('clouds/aws/agent/main')
 
 /** Large modules are only loaded when they are needed. */
 export function openOperation(options: OperationOptions): Operation {
@@ -114,24 +114,24 @@ export function openOperation(options: OperationOptions): Operation {
     return {
       ...cloud,
       async endpointTargets(cluster: string) {
-        const { localEndpointTargets } = await import('./base/endpoint-targets.ts')
+        const { localEndpointTargets } = await import('../clouds/local/endpoint-targets.ts')
         return localEndpointTargets(home, cluster)
       },
     }
   })
   const software = once(async () => {
-    const { remoteSoftware } = await import('./base/software.ts')
+    const { remoteSoftware } = await import('./software.ts')
     return remoteSoftware({ cache: home.cache, report, stop: options.stop })
   })
   const awsCloud = once(async (): Promise<Cloud> => {
     const [{ openAwsCloud }, { operatorAws }, { bundleAgent }, { machineNode }] = await Promise.all([
       import('../clouds/aws/cloud.ts'),
-      import('../aws/operator.ts'),
+      import('../base/aws/operator.ts'),
       import('../assets/agent-bundle.ts'),
       import('../assets/versions.ts'),
     ])
     const { node, programs } = await software()
-    const { ensureClusterPki, verifyingKeys } = await import('../pki/cluster-pki.ts')
+    const { ensureClusterPki, verifyingKeys } = await import('../state/pki/cluster-pki.ts')
     const cloud = openAwsCloud({
       serviceAccountKeys: verifyingKeys(store),
       ...operatorAws(),

@@ -1,5 +1,5 @@
-import type { Problem } from '../common/errors.ts'
-import { isObject } from '../common/shape.ts'
+import type { Problem } from '../base/errors.ts'
+import { isObject } from '../base/shape.ts'
 import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
 
 export const defaultRootVolumeGib = 32

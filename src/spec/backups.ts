@@ -1,6 +1,6 @@
-import { parseBucketUrl } from '../aws/bucket.ts'
-import type { Problem } from '../common/errors.ts'
-import { error } from '../common/problems.ts'
+import { parseBucketUrl } from '../base/aws/bucket.ts'
+import type { Problem } from '../base/errors.ts'
+import { error } from '../base/problems.ts'
 import { durationMs } from './repair.ts'
 import type { ClusterSpec, Retention } from './types.ts'
 

@@ -1,4 +1,4 @@
-import { InvalidInputError, type Problem } from '../common/errors.ts'
+import { InvalidInputError, type Problem } from '../base/errors.ts'
 import { parseIpv4 } from './cidr.ts'
 import type { BalancerSpec, ClusterSpec } from './types.ts'
 

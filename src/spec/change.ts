@@ -1,4 +1,4 @@
-import { InvalidInputError } from '../common/errors.ts'
+import { InvalidInputError } from '../base/errors.ts'
 import { assignSeats, groupWithDefaults } from './defaults.ts'
 import { withoutV } from './kubernetes-version.ts'
 import { hostGroups, inSeatOrder, nodeGroup } from './master-groups.ts'

@@ -1,4 +1,4 @@
-import { kubernetes, ports } from '../common/constants.ts'
+import { kubernetes, ports } from '../base/constants.ts'
 import { etcdDefaults } from './etcd-defaults.ts'
 import { withoutV } from './kubernetes-version.ts'
 import { isNetworkPreset } from './networking.ts'

@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 
 /** The value from the command line: text, or a list from a program. */
 export type ListFlag = string | readonly string[]

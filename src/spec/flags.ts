@@ -1,5 +1,5 @@
-import type { Problem } from '../common/errors.ts'
-import { warning } from '../common/problems.ts'
+import type { Problem } from '../base/errors.ts'
+import { warning } from '../base/problems.ts'
 import { looksLikeAws } from './aws-zones.ts'
 import { clusterWithDefaults, defaultZones } from './defaults.ts'
 import { type FlagReader, flagReader, type ListFlag, type NumberFlag } from './flag-values.ts'

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer'
-import { InvalidInputError } from '../common/errors.ts'
+import { InvalidInputError } from '../base/errors.ts'
 
 /** The text of one file. */
 export interface Source {

@@ -1,4 +1,4 @@
-import { kubernetes } from '../common/constants.ts'
+import { kubernetes } from '../base/constants.ts'
 
 /** `v1.36.3` and `1.36.3` are the same version. Declarations have the second form. */
 export const withoutV = (version: string): string => version.replace(/^v(?=\d)/, '')

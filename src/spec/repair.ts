@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import type { InstanceGroupSpec } from './types.ts'
 
 /** A duration such as `90s`, `2m30s` or `1h`. */

@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import { type Difference, diffDeclarations, isWorkerCount } from './difference.ts'
 import { type ClusterFlags, declarationFromFlags, type FlagsResult } from './flags.ts'
 import { CLUSTER_SETTINGS } from './settings/types.ts'

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import { nearest, orList } from './nearest.ts'
 import { secretRemedy } from './settings/schema.ts'
 import { valueAt } from './value-at.ts'

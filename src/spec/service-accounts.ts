@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
-import { parseBucketUrl } from '../aws/bucket.ts'
-import { awsEndpoint } from '../aws/endpoints.ts'
+import { parseBucketUrl } from '../base/aws/bucket.ts'
+import { awsEndpoint } from '../base/aws/endpoints.ts'
 import { regionIn } from './aws-zones.ts'
 import type { ClusterSpec, ServiceAccountSpec } from './types.ts'
 

@@ -1,5 +1,5 @@
-import type { Problem } from '../common/errors.ts'
-import { warning, withoutRepeats } from '../common/problems.ts'
+import type { Problem } from '../base/errors.ts'
+import { warning, withoutRepeats } from '../base/problems.ts'
 import { nearest } from './nearest.ts'
 import type { InstanceGroupSpec } from './types.ts'
 import { type Fault, longestPolicy, permissionFaults } from './validate-iam.ts'

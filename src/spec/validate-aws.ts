@@ -1,5 +1,5 @@
-import type { Problem } from '../common/errors.ts'
-import { blocker, error, warning } from '../common/problems.ts'
+import type { Problem } from '../base/errors.ts'
+import { blocker, error, warning } from '../base/problems.ts'
 import { apiRecord, hasBastion, wantedRecord } from './aws.ts'
 import { parseCidr, tryRange } from './cidr.ts'
 import { andList } from './nearest.ts'

@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import { awsZoneFault, regionOf } from './aws-zones.ts'
 import { andList } from './nearest.ts'
 import { isPlugin } from './networking.ts'

@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import { parseIpv4 } from './cidr.ts'
 import { versionFault } from './kubernetes-version.ts'
 import { dnsNameFault, labelFault } from './names.ts'

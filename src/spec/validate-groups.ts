@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import { labelFault, labelKeyFault, labelValueFault, reservedLabel, TAINT_EFFECTS } from './names.ts'
 import { nearest, orList } from './nearest.ts'
 import type { Declaration, InstanceGroupSpec } from './types.ts'

@@ -1,4 +1,4 @@
-import { messageOf } from '../common/errors.ts'
+import { messageOf } from '../base/errors.ts'
 import { statementsOf } from './aws.ts'
 import type { Permissions } from './types.ts'
 

@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import type { Declaration, InstanceGroupSpec } from './types.ts'
 
 /** etcd's authors recommend at most seven members: https://etcd.io/docs/latest/faq/ */

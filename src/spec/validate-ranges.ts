@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import { loadBalancerRange, overlap, parseCidr, type Range, tryRange } from './cidr.ts'
 import type { Declaration } from './types.ts'
 

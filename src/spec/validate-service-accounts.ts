@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import { compareVersions, minorOf } from './kubernetes-version.ts'
 import { discoveryOf, rolesSinceVersion } from './service-accounts.ts'
 import type { ClusterSpec, ServiceAccountSpec } from './types.ts'

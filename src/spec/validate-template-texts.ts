@@ -1,5 +1,5 @@
-import type { Problem } from '../common/errors.ts'
-import { blocker } from '../common/problems.ts'
+import type { Problem } from '../base/errors.ts'
+import { blocker } from '../base/problems.ts'
 import type { Declaration } from './types.ts'
 import { type Path, pathText } from './yaml-source.ts'
 

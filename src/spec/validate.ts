@@ -1,4 +1,4 @@
-import type { Problem } from '../common/errors.ts'
+import type { Problem } from '../base/errors.ts'
 import { backupProblems } from './backups.ts'
 import { balancerProblems } from './balancer.ts'
 import { chartProblems } from './charts/validate.ts'

@@ -13,8 +13,8 @@ import {
   visit,
   type YAMLParseError,
 } from 'yaml'
-import { messageOf, type Problem } from '../common/errors.ts'
-import { isObject } from '../common/shape.ts'
+import { messageOf, type Problem } from '../base/errors.ts'
+import { isObject } from '../base/shape.ts'
 import { ambiguousValues } from './charts/ambiguous-values.ts'
 import type { Source } from './input.ts'
 import { aliasResolver, tokensOf } from './yaml-limits.ts'

@@ -2,9 +2,9 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { agentLock } from '../../src/agent/duties/agent-lock.ts'
 import { waitForTurn } from '../../src/agent/duties/standby.ts'
-import { restrictStore } from '../../src/store/access.ts'
-import { openMemoryStore } from '../../src/store/memory.ts'
-import type { StateStore } from '../../src/store/store.ts'
+import { restrictStore } from '../../src/state/store/access.ts'
+import { openMemoryStore } from '../../src/state/store/memory.ts'
+import type { StateStore } from '../../src/state/store/store.ts'
 
 const termMs = 15_000
 let store: StateStore

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { cachingStore } from '../../src/agent/caching-store.ts'
-import { openLock } from '../../src/store/lock.ts'
-import { openMemoryStore } from '../../src/store/memory.ts'
+import { openLock } from '../../src/state/store/lock.ts'
+import { openMemoryStore } from '../../src/state/store/memory.ts'
 
 const key = 'try/seats/a.json'
 

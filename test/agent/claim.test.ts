@@ -4,9 +4,9 @@ import { changeSeat, claimSeat, readSeat } from '../../src/agent/etcd/claim.ts'
 import { provenMachines } from '../../src/agent/proven-machines.ts'
 import { rememberingStore } from '../../src/agent/remembering-store.ts'
 import type { Machine } from '../../src/clouds/cloud.ts'
-import type { SeatRecord } from '../../src/quorum/records.ts'
-import { openMemoryStore } from '../../src/store/memory.ts'
-import { type StateStore, StoreUnavailableError } from '../../src/store/store.ts'
+import type { SeatRecord } from '../../src/core/quorum/records.ts'
+import { openMemoryStore } from '../../src/state/store/memory.ts'
+import { type StateStore, StoreUnavailableError } from '../../src/state/store/store.ts'
 import { scratch } from '../assets/scratch.ts'
 
 /** A machine of group master-a as the agent sees itself; `alive` is what the cloud lists. */

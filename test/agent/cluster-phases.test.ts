@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { readMarker, versionToInstall } from '../../src/agent/duties/cluster-phases.ts'
-import type { KubeApi } from '../../src/controlplane/api.ts'
+import type { KubeApi } from '../../src/kube/api/api.ts'
 
 test.each([
   [undefined, undefined],

@@ -2,11 +2,11 @@ import { join } from 'node:path'
 import { build } from 'esbuild'
 import { expect, test } from 'vitest'
 
-test.each(['local/agent-main.ts', 'aws/agent/main.ts', 'hosts/agent/main.ts'])(
+test.each(['clouds/local/agent-main.ts', 'clouds/aws/agent/main.ts', 'control-plane/kubeadm/agent/main.ts'])(
   'the agent of %s leaves out the schemas, which would take much of its heap',
   async (entry) => {
     const { metafile } = await build({
-      entryPoints: [join(import.meta.dirname, '../../src/clouds', entry)],
+      entryPoints: [join(import.meta.dirname, '../../src', entry)],
       ...{ bundle: true, platform: 'node', format: 'esm', write: false, metafile: true },
     })
 

@@ -3,9 +3,9 @@ import { createServer, type Server } from 'node:https'
 import { text } from 'node:stream/consumers'
 import { afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { pruneEndpoints } from '../../src/agent/duties/endpoints.ts'
-import { type KubeApi, kubeApi } from '../../src/controlplane/api.ts'
-import { type EtcdClient, etcdClient } from '../../src/etcd/client.ts'
-import { type CertificatePair, createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
+import { type KubeApi, kubeApi } from '../../src/kube/api/api.ts'
+import { type EtcdClient, etcdClient } from '../../src/kube/etcd/client.ts'
+import { type CertificatePair, createAuthority, issueCertificate } from '../../src/state/pki/certificates.ts'
 
 /** One server stands for the apiserver and for etcd's gateway: the paths differ. */
 let authority: CertificatePair

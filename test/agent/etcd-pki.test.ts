@@ -9,7 +9,7 @@ import {
   createAuthority,
   issueCertificate,
   verifyPair,
-} from '../../src/pki/certificates.ts'
+} from '../../src/state/pki/certificates.ts'
 
 const dayMs = 24 * 3600 * 1000
 

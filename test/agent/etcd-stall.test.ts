@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { parseProgress, watchStall } from '../../src/agent/etcd/stall.ts'
-import type { Progress } from '../../src/quorum/stall.ts'
+import type { Progress } from '../../src/core/quorum/stall.ts'
 
 /** A member that can be looked at, second by second. */
 function member() {

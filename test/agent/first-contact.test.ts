@@ -4,8 +4,8 @@ import { hasNetwork, waitForNetwork } from '../../src/agent/node/first-contact.t
 import { isOutside } from '../../src/agent/node/former-range.ts'
 import type { Node } from '../../src/agent/node/node-watch.ts'
 import { freeRange, seededNode } from '../../src/agent/node/seed-node.ts'
-import type { MasterFacts } from '../../src/controlplane/kubeadm-config.ts'
-import { withDeparted } from '../../src/network/pod-network.ts'
+import type { MasterFacts } from '../../src/kube/config/kubeadm-config.ts'
+import { withDeparted } from '../../src/kube/network/pod-network.ts'
 
 const contextWith = (kind: string) =>
   ({

@@ -1,10 +1,10 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { heartbeats } from '../../src/agent/heartbeat.ts'
-import { restrictStore } from '../../src/store/access.ts'
-import { readHeartbeat } from '../../src/store/heartbeats.ts'
-import { openMemoryStore } from '../../src/store/memory.ts'
-import type { StateStore } from '../../src/store/store.ts'
+import { restrictStore } from '../../src/state/store/access.ts'
+import { readHeartbeat } from '../../src/state/store/heartbeats.ts'
+import { openMemoryStore } from '../../src/state/store/memory.ts'
+import type { StateStore } from '../../src/state/store/store.ts'
 
 let store: StateStore
 let nowMs: number

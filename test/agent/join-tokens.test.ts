@@ -1,10 +1,10 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { isUsable, joinTokens, type WorkerJoin } from '../../src/agent/duties/join-tokens.ts'
-import type { Identity, Surroundings } from '../../src/clouds/surroundings.ts'
-import type { KubeApi, KubeObject } from '../../src/controlplane/api.ts'
-import { keys } from '../../src/store/keys.ts'
-import { openMemoryStore } from '../../src/store/memory.ts'
-import type { StateStore } from '../../src/store/store.ts'
+import type { Identity, Surroundings } from '../../src/agent/instance-provider.ts'
+import type { KubeApi, KubeObject } from '../../src/kube/api/api.ts'
+import { keys } from '../../src/state/store/keys.ts'
+import { openMemoryStore } from '../../src/state/store/memory.ts'
+import type { StateStore } from '../../src/state/store/store.ts'
 
 const now = Date.parse('2030-01-01T12:00:00Z')
 const expiring = (seconds: number): WorkerJoin => ({

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { expiryOfKubeconfig, isComplete, removeHalfWritten } from '../../src/agent/kubeadm-files.ts'
-import { type CertificatePair, createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
+import { type CertificatePair, createAuthority, issueCertificate } from '../../src/state/pki/certificates.ts'
 
 let ca: CertificatePair
 let other: CertificatePair

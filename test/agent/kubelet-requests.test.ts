@@ -5,8 +5,8 @@ import {
   refusalOf,
   type SigningRequest,
 } from '../../src/agent/duties/kubelet-requests.ts'
-import type { KubeApi } from '../../src/controlplane/api.ts'
-import { isKubeletRequest } from '../../src/pki/kubelet-request.ts'
+import type { KubeApi } from '../../src/kube/api/api.ts'
+import { isKubeletRequest } from '../../src/state/pki/kubelet-request.ts'
 import { certificateRequest } from './certificate-request.ts'
 
 const master = { id: 'master-a-1', role: 'master', address: '10.0.0.1' } as const

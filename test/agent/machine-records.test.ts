@@ -1,9 +1,9 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { forgetDeadMachines } from '../../src/agent/duties/machine-records.ts'
-import { restrictStore } from '../../src/store/access.ts'
-import { openMemoryStore } from '../../src/store/memory.ts'
-import type { StateStore } from '../../src/store/store.ts'
+import { restrictStore } from '../../src/state/store/access.ts'
+import { openMemoryStore } from '../../src/state/store/memory.ts'
+import type { StateStore } from '../../src/state/store/store.ts'
 
 let store: StateStore
 let alive: string[]

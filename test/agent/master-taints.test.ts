@@ -3,8 +3,8 @@ import type { AgentContext } from '../../src/agent/context.ts'
 import { keepMasterTaints } from '../../src/agent/duties/master-taints.ts'
 import { essence, type Node } from '../../src/agent/node/node-watch.ts'
 import type { Machine } from '../../src/clouds/cloud.ts'
-import type { KubeApi } from '../../src/controlplane/api.ts'
-import { controlPlaneTaint } from '../../src/controlplane/master-taint.ts'
+import type { KubeApi } from '../../src/kube/api/api.ts'
+import { controlPlaneTaint } from '../../src/kube/api/master-taint.ts'
 
 const other = { key: 'gpu', effect: 'NoSchedule' }
 const master = { id: 'master-a-1', role: 'master' } as const

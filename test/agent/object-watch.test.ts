@@ -4,8 +4,8 @@ import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
 import { watchObjects } from '../../src/agent/object-watch.ts'
-import { type KubeObject, kubeApi } from '../../src/controlplane/api.ts'
-import { createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
+import { type KubeObject, kubeApi } from '../../src/kube/api/api.ts'
+import { createAuthority, issueCertificate } from '../../src/state/pki/certificates.ts'
 
 const authority = await createAuthority('kubernetes')
 const serving = await issueCertificate(authority, {

@@ -1,12 +1,12 @@
 import { beforeAll, expect, test } from 'vitest'
 import { joinGroupOf, needingTokens } from '../../src/agent/duties/join-tokens.ts'
 import { approveKubeletRequests, isItself } from '../../src/agent/duties/kubelet-requests.ts'
+import type { Surroundings } from '../../src/agent/instance-provider.ts'
 import type { Node } from '../../src/agent/node/node-watch.ts'
 import type { Machine } from '../../src/clouds/cloud.ts'
-import type { Surroundings } from '../../src/clouds/surroundings.ts'
-import type { KubeApi } from '../../src/controlplane/api.ts'
-import { type CertificatePair, createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
-import { newKubeletRequest } from '../../src/pki/kubelet-request.ts'
+import type { KubeApi } from '../../src/kube/api/api.ts'
+import { type CertificatePair, createAuthority, issueCertificate } from '../../src/state/pki/certificates.ts'
+import { newKubeletRequest } from '../../src/state/pki/kubelet-request.ts'
 
 const machines = ['w-1', 'w-2', 'w-3'].map((id) => ({ id, role: 'node', address: '10.0.0.2' }) as Machine)
 const node = (status: string): Node => ({ status: { conditions: [{ type: 'Ready', status }] } })

@@ -4,7 +4,7 @@ import { beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { useRotatingCertificate } from '../../src/agent/certificates/rotating-certificate.ts'
 import { removeHalfWritten } from '../../src/agent/kubeadm-files.ts'
-import { type CertificatePair, createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
+import { type CertificatePair, createAuthority, issueCertificate } from '../../src/state/pki/certificates.ts'
 import { scratch } from '../assets/scratch.ts'
 
 let ca: CertificatePair

@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { removeStaleTaints } from '../../src/agent/duties/stale-taints.ts'
 import { essence, type Node } from '../../src/agent/node/node-watch.ts'
-import type { KubeApi } from '../../src/controlplane/api.ts'
+import type { KubeApi } from '../../src/kube/api/api.ts'
 
 const own = { key: 'team', effect: 'NoSchedule' }
 const tainted = (status: string): Node => ({

@@ -2,7 +2,7 @@ import { mkdir, readFile, stat, truncate, utimes, writeFile } from 'node:fs/prom
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
 import { lookAtDisk, setAside, stampDisk } from '../../src/agent/etcd/volumes.ts'
-import type { Stamp } from '../../src/quorum/records.ts'
+import type { Stamp } from '../../src/core/quorum/records.ts'
 import { scratch } from '../assets/scratch.ts'
 
 const stamp: Stamp = {

@@ -4,7 +4,7 @@ import { createServer as createSecureServer } from 'node:https'
 import type { AddressInfo, Socket } from 'node:net'
 import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
-import { createAuthority, issueCertificate } from '../../src/pki/certificates.ts'
+import { createAuthority, issueCertificate } from '../../src/state/pki/certificates.ts'
 import { scratch } from './scratch.ts'
 import { files } from './site.ts'
 

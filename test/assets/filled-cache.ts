@@ -7,7 +7,7 @@ import { machineRootRecipe } from '../../src/assets/machine-root.ts'
 import { assetId, type Recipe } from '../../src/assets/recipe.ts'
 import { leafRecipes } from '../../src/assets/resolve.ts'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/common/constants.ts'
+import { kubernetes } from '../../src/base/constants.ts'
 
 const versions = componentVersions(kubernetes.defaultVersion)
 

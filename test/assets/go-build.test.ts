@@ -12,8 +12,8 @@ import {
 } from '../../src/assets/go-build.ts'
 import { takeBundle } from '../../src/assets/remedies.ts'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/common/constants.ts'
-import type { HoldfastError } from '../../src/common/errors.ts'
+import { kubernetes } from '../../src/base/constants.ts'
+import type { HoldfastError } from '../../src/base/errors.ts'
 import { scratch } from './scratch.ts'
 
 const mainModules: Record<string, string> = {

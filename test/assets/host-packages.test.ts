@@ -4,8 +4,8 @@ import { chmod, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { hostPackages, installMissing, missingPackages, packagesFor } from '../../src/assets/host-packages.ts'
-import type { ProgressEvent } from '../../src/common/events.ts'
-import { withHostLock } from '../../src/system/host-lock.ts'
+import type { ProgressEvent } from '../../src/base/events.ts'
+import { withHostLock } from '../../src/base/system/host-lock.ts'
 import { scratch } from './scratch.ts'
 
 const isRoot = process.getuid?.() === 0

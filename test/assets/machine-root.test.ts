@@ -6,8 +6,8 @@ import { debianEnvironment, debianSources } from '../../src/assets/debian/source
 import { machineRootRecipe } from '../../src/assets/machine-root.ts'
 import { assetId } from '../../src/assets/recipe.ts'
 import { resolveAssets } from '../../src/assets/resolve.ts'
-import { kubernetes } from '../../src/common/constants.ts'
-import type { ProgressEvent } from '../../src/common/events.ts'
+import { kubernetes } from '../../src/base/constants.ts'
+import type { ProgressEvent } from '../../src/base/events.ts'
 import { fillCache } from './filled-cache.ts'
 import { scratch } from './scratch.ts'
 

@@ -13,8 +13,8 @@ import {
   probeSites,
 } from '../../src/assets/official.ts'
 import { obtain } from '../../src/assets/recipe.ts'
-import type { ProgressEvent } from '../../src/common/events.ts'
-import { withoutPasswords } from '../../src/system/proxy.ts'
+import type { ProgressEvent } from '../../src/base/events.ts'
+import { withoutPasswords } from '../../src/base/system/proxy.ts'
 import { scratch } from './scratch.ts'
 import { files, serve, sha256 } from './site.ts'
 

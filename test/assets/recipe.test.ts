@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { writeBundle } from '../../src/assets/bundle-file.ts'
 import { type AssetContext, obtain, type Recipe } from '../../src/assets/recipe.ts'
-import type { ProgressEvent } from '../../src/common/events.ts'
+import type { ProgressEvent } from '../../src/base/events.ts'
 import { changeByte, scratch } from './scratch.ts'
 
 async function contextOf(more: Partial<AssetContext> = {}) {

@@ -9,8 +9,8 @@ import {
   resolveAssets,
 } from '../../src/assets/resolve.ts'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/common/constants.ts'
-import type { ProgressEvent } from '../../src/common/events.ts'
+import { kubernetes } from '../../src/base/constants.ts'
+import type { ProgressEvent } from '../../src/base/events.ts'
 import { fillCache } from './filled-cache.ts'
 import { scratch } from './scratch.ts'
 

@@ -6,7 +6,7 @@ import { etcdRecipe, kubernetesRecipe } from '../../src/assets/catalog.ts'
 import { rememberVerified } from '../../src/assets/damage.ts'
 import { assetId, type Recipe } from '../../src/assets/recipe.ts'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/common/constants.ts'
+import { kubernetes } from '../../src/base/constants.ts'
 import { changeByte } from '../assets/scratch.ts'
 import { type TestCli, testCli } from './support.ts'
 

@@ -1,18 +1,18 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { HoldfastError } from '../../src/base/errors.ts'
+import { silent } from '../../src/base/events.ts'
+import { resolveHome } from '../../src/base/system/home.ts'
 import type { Cloud } from '../../src/clouds/cloud.ts'
-import { HoldfastError } from '../../src/common/errors.ts'
-import { silent } from '../../src/common/events.ts'
 import { controlPlaneOf } from '../../src/operations/control-plane.ts'
 import { openOperation } from '../../src/operations/operation.ts'
 import { withBalancer, withHostMasters, withMasters } from '../../src/spec/change.ts'
 import { clusterWithDefaults } from '../../src/spec/defaults.ts'
 import { API_VERSION, type Declaration } from '../../src/spec/types.ts'
 import { writeCluster } from '../../src/spec/write.ts'
-import { keys } from '../../src/store/keys.ts'
-import { openMemoryStore } from '../../src/store/memory.ts'
-import { resolveHome } from '../../src/system/home.ts'
+import { keys } from '../../src/state/store/keys.ts'
+import { openMemoryStore } from '../../src/state/store/memory.ts'
 import { declare } from '../operations/support.ts'
 import { testCli } from './support.ts'
 
@@ -50,7 +50,7 @@ async function open(kind: Kind) {
 }
 
 function sourcesOf(kind: Kind): string {
-  const folder = join(root, 'src', 'clouds', kind)
+  const folder = join(root, 'src', kind === 'hosts' ? 'control-plane/kubeadm' : `clouds/${kind}`)
   return readdirSync(folder, { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.ts'))
     .map((name) => readFileSync(join(folder, name), 'utf8'))

@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { keys } from '../../src/store/keys.ts'
-import { openStore } from '../../src/store/open.ts'
+import { keys } from '../../src/state/store/keys.ts'
+import { openStore } from '../../src/state/store/open.ts'
 import { type TestCli, testCli } from './support.ts'
 
 /** `far` is on existing hosts, and `foreign` only shares its name with a cluster. Nothing here connects to them. */

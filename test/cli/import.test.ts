@@ -1,8 +1,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { awsClient } from '../../src/aws/client.ts'
-import { startMoto, whyNoMoto } from '../aws/moto.ts'
+import { awsClient } from '../../src/base/aws/client.ts'
+import { startMoto, whyNoMoto } from '../aws-emulator/moto.ts'
 import { type TestCli, testCli } from './support.ts'
 
 const name = 'mill.k8s.local'

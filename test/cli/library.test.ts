@@ -8,8 +8,8 @@ import {
   type ProgressEvent,
   type Settings,
 } from '../../src/library/index.ts'
-import { openFileStore } from '../../src/store/file.ts'
-import { keys } from '../../src/store/keys.ts'
+import { openFileStore } from '../../src/state/store/file.ts'
+import { keys } from '../../src/state/store/keys.ts'
 import { type TestCli, testCli } from './support.ts'
 
 /** The library with real processes, but no machines. test/soak/package uses it on a real cluster. */

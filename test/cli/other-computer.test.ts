@@ -1,8 +1,8 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
-import { startMoto, whyNoMoto } from '../aws/moto.ts'
-import { type OtherComputer, otherComputer, there } from '../system/other-computer.ts'
+import { startMoto, whyNoMoto } from '../aws-emulator/moto.ts'
+import { type OtherComputer, otherComputer, there } from '../base/system/other-computer.ts'
 
 describe.runIf(process.getuid?.() === 0)('without root, /proc and GNU’s programs', () => {
   let computer: OtherComputer

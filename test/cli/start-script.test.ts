@@ -16,7 +16,7 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { makePortablePath, programPath } from '../system/portable-path.ts'
+import { makePortablePath, programPath } from '../base/system/portable-path.ts'
 
 const script = join(import.meta.dirname, '..', '..', 'holdfast')
 

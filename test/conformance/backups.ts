@@ -1,11 +1,11 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
-import type { Backup } from '../../src/backups/backup.ts'
-import type { BackupStore } from '../../src/backups/store.ts'
-import { sha256OfFile } from '../../src/exec/local.ts'
+import { sha256OfFile } from '../../src/base/exec/local.ts'
+import type { Backup } from '../../src/state/backups/backup.ts'
+import type { BackupStore } from '../../src/state/backups/store.ts'
 import { scratch } from '../assets/scratch.ts'
-import { sampleBackup } from '../backups/sample.ts'
+import { sampleBackup } from '../state/backups/sample.ts'
 
 export interface OpenedBackups {
   store: BackupStore

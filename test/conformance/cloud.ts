@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { silent } from '../../src/base/events.ts'
 import type { Cloud, CloudStep, Inventory, Machine } from '../../src/clouds/cloud.ts'
-import { silent } from '../../src/common/events.ts'
 
 /** One cloud under test, with nothing of cluster `conformance` in it. */
 export interface CloudUnderTest {

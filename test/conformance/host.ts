@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type Host, HostCommandError } from '../../src/exec/host.ts'
+import { type Host, HostCommandError } from '../../src/base/exec/host.ts'
 
 /** What every Host must do. `make` gives one and a folder on it that may be filled. */
 export function hostConformance(name: string, make: () => Promise<{ host: Host; folder: string }>): void {
@@ -136,7 +136,9 @@ export function hostConformance(name: string, make: () => Promise<{ host: Host; 
         'sh',
         `${folder}/up/bytes`,
       ])
-      const here = await import('../../src/exec/local.ts').then(({ sha256OfFile }) => sha256OfFile(source))
+      const here = await import('../../src/base/exec/local.ts').then(({ sha256OfFile }) =>
+        sha256OfFile(source),
+      )
       expect(stdout).toBe(`755,300000\n${here}  -\n`)
       await failure(host.upload(join(local, 'none'), `${folder}/up/none`))
     })

@@ -2,12 +2,12 @@ import { randomBytes } from 'node:crypto'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import type { BucketOptions } from '../../src/aws/bucket.ts'
-import { backupsInBucket } from '../../src/backups/bucket.ts'
-import { bucketObjects } from '../../src/backups/bucket-objects.ts'
-import { sha256OfFile } from '../../src/exec/local.ts'
+import type { BucketOptions } from '../../src/base/aws/bucket.ts'
+import { sha256OfFile } from '../../src/base/exec/local.ts'
+import { backupsInBucket } from '../../src/state/backups/bucket.ts'
+import { bucketObjects } from '../../src/state/backups/bucket-objects.ts'
 import { scratch } from '../assets/scratch.ts'
-import { sampleBackup } from '../backups/sample.ts'
+import { sampleBackup } from '../state/backups/sample.ts'
 
 const partBytes = 5 * 2 ** 20
 

@@ -13,9 +13,14 @@ import type {
   MachineAccess,
   Provisioner,
 } from '../../src/clouds/cloud.ts'
-import type { ApiAccess, DataProtection, EtcdClusters, Upkeep } from '../../src/clouds/control-plane.ts'
-import { kubeApi } from '../../src/controlplane/api.ts'
-import { etcdClients } from '../../src/etcd/view.ts'
+import type {
+  ApiAccess,
+  DataProtection,
+  EtcdClusters,
+  Upkeep,
+} from '../../src/control-plane/control-plane.ts'
+import { kubeApi } from '../../src/kube/api/api.ts'
+import { etcdClients } from '../../src/kube/etcd/view.ts'
 import { controlPlaneOf } from '../../src/operations/control-plane.ts'
 import { openDeclared } from '../../src/operations/operation.ts'
 

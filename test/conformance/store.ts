@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { HoldfastError } from '../../src/common/errors.ts'
-import { type StateStore, StoreConflictError } from '../../src/store/store.ts'
+import { HoldfastError } from '../../src/base/errors.ts'
+import { type StateStore, StoreConflictError } from '../../src/state/store/store.ts'
 
 /** What every StateStore must do. `open` gives a new, empty store each time. */
 export function storeConformance(name: string, open: () => Promise<StateStore>): void {

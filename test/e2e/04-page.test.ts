@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { expectUsable, useBrowser } from '../web/browser.ts'
+import { expectUsable, useBrowser } from '../features/web/browser.ts'
 import { askJson, mustRun, startHoldfast } from './support/holdfast.ts'
 import { follower, leads, machinesOf } from './support/machines.ts'
 import { clusterName, isSoak } from './support/place.ts'

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { copyFileSync, renameSync } from 'node:fs'
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { Stamp } from '../../src/quorum/records.ts'
+import type { Stamp } from '../../src/core/quorum/records.ts'
 import { type Target, targetOf } from './support/client.ts'
 import { nothingLost, votersOf } from './support/expectations.ts'
 import { cloud, inside, inventory, masterOf, tryInside } from './support/machines.ts'

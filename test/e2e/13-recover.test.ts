@@ -1,7 +1,7 @@
 import { cpSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import type { Backup } from '../../src/backups/backup.ts'
+import type { Backup } from '../../src/state/backups/backup.ts'
 import { call, ensure, get, type Target, targetOf } from './support/client.ts'
 import { nothingLost, nothingStale, votersOf } from './support/expectations.ts'
 import { askJson, holdfast, mustRun } from './support/holdfast.ts'

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/common/constants.ts'
+import { kubernetes } from '../../src/base/constants.ts'
 import { get, nodes, targetOf } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'
 import { holdfast, mustRun } from './support/holdfast.ts'

@@ -1,5 +1,5 @@
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { Backup } from '../../src/backups/backup.ts'
+import type { Backup } from '../../src/state/backups/backup.ts'
 import { call, ensure, get, type Target, targetOf } from './support/client.ts'
 import { nothingLost, nothingStale, votersOf } from './support/expectations.ts'
 import { askJson, holdfast, startHoldfast } from './support/holdfast.ts'

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { missingPackages } from '../../src/assets/host-packages.ts'
-import { resolveHome } from '../../src/system/home.ts'
+import { resolveHome } from '../../src/base/system/home.ts'
 import { changeByte } from '../assets/scratch.ts'
 import { isSoak } from './support/place.ts'
 

@@ -3,13 +3,13 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import type { DrillReport } from '../../src/drills/index.ts'
-import { hasHealed } from '../../src/drills/verdict.ts'
-import type { ListedBackup } from '../../src/operations/etcd/backups.ts'
-import type { Fault } from '../aws/api-front.ts'
-import { type Bed, startBed, storePlace } from '../aws/bed.ts'
-import { whyNoMoto } from '../aws/moto.ts'
-import { type Aws, openRealAccount, realSettings } from '../aws/real-account.ts'
+import type { DrillReport } from '../../src/features/drills/index.ts'
+import { hasHealed } from '../../src/features/drills/verdict.ts'
+import type { ListedBackup } from '../../src/operations/backups/backups.ts'
+import type { Fault } from '../aws-emulator/api-front.ts'
+import { type Bed, startBed, storePlace } from '../aws-emulator/bed.ts'
+import { whyNoMoto } from '../aws-emulator/moto.ts'
+import { type Aws, openRealAccount, realSettings } from '../aws-emulator/real-account.ts'
 import { type AwsCluster, callsOf, clusterOn, ids } from './support/aws-cluster.ts'
 import { expectDrillsPastVictim, expectMetrics, expectPageAndBundle } from './support/aws-watching.ts'
 import { ensure, get, nodes, remove } from './support/client.ts'
@@ -46,7 +46,7 @@ async function withFault(fault: Fault, action: () => Promise<unknown>): Promise<
   })
 }
 
-/** Three masters and a worker on an emulated AWS (test/aws/bed.ts) or a real one, made and changed by the real commands. */
+/** Three masters and a worker on an emulated AWS (test/aws-emulator/bed.ts) or a real one, made and changed by the real commands. */
 describe.skipIf(why)(
   `a cluster on AWS${why ? ` (${why})` : ''}`,
   { timeout: real ? hourMs : 600_000 },

@@ -1,13 +1,13 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
-import { elementsAt, textAt } from '../../src/aws/xml.ts'
+import { elementsAt, textAt } from '../../src/base/aws/xml.ts'
+import { localHost } from '../../src/base/exec/local.ts'
 import { machineAccess } from '../../src/clouds/aws/machine-access.ts'
 import { sandboxImage } from '../../src/clouds/machine-services.ts'
-import { localHost } from '../../src/exec/local.ts'
-import type { ListedBackup } from '../../src/operations/etcd/backups.ts'
-import { type Bed, operatorRange, startBed, storePlace } from '../aws/bed.ts'
-import { whyNoMoto } from '../aws/moto.ts'
+import type { ListedBackup } from '../../src/operations/backups/backups.ts'
+import { type Bed, operatorRange, startBed, storePlace } from '../aws-emulator/bed.ts'
+import { whyNoMoto } from '../aws-emulator/moto.ts'
 import { hostConformance } from '../conformance/host.ts'
 import { type AwsCluster, callsOf, clusterOn, ids } from './support/aws-cluster.ts'
 import { call, ensure, get, type Node, type Pod, remove } from './support/client.ts'
@@ -19,7 +19,7 @@ const why = whyNoMoto()
 const pods = '/api/v1/namespaces/default/pods'
 const before = '/api/v1/namespaces/default/configmaps/before'
 
-/** One master and one worker on an emulated AWS (test/aws/bed.ts), in a network that exists. */
+/** One master and one worker on an emulated AWS (test/aws-emulator/bed.ts), in a network that exists. */
 describe.skipIf(why)(`machines on AWS${why ? ` (${why})` : ''}`, () => {
   let bed: Bed
   let cluster: AwsCluster

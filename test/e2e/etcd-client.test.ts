@@ -7,15 +7,15 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/common/constants.ts'
-import { type EtcdClient, type EtcdConnection, EtcdError, etcdClient } from '../../src/etcd/client.ts'
-import { clusterId, memberId } from '../../src/etcd/ids.ts'
+import { kubernetes } from '../../src/base/constants.ts'
+import { type EtcdClient, type EtcdConnection, EtcdError, etcdClient } from '../../src/kube/etcd/client.ts'
+import { clusterId, memberId } from '../../src/kube/etcd/ids.ts'
 import {
   type CertificatePair,
   certificateInfo,
   createAuthority,
   issueCertificate,
-} from '../../src/pki/certificates.ts'
+} from '../../src/state/pki/certificates.ts'
 import { etcdBinaries, freePort, killChild } from './support/etcd.ts'
 
 /**

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
 import { componentVersions } from '../../src/assets/versions.ts'
-import { kubernetes } from '../../src/common/constants.ts'
+import { kubernetes } from '../../src/base/constants.ts'
 import { type BareEtcd, bareEtcd, snapshotFlag } from './support/bare-etcd.ts'
 import { eventually } from './support/wait.ts'
 

@@ -1,7 +1,7 @@
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { commitWholeLog, readLogEnd } from '../../src/etcd/wal.ts'
+import { commitWholeLog, readLogEnd } from '../../src/kube/etcd/wal.ts'
 import { type BareEtcd, bareEtcd, seats } from './support/bare-etcd.ts'
 import { defined, eventually } from './support/wait.ts'
 

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { openFileStore } from '../../src/store/file.ts'
-import { newFolder } from '../store/new-folder.ts'
+import { openFileStore } from '../../src/state/store/file.ts'
+import { newFolder } from '../state/store/new-folder.ts'
 
 const writer = join(import.meta.dirname, 'support/file-writer.ts')
 const start = (...args: string[]): ChildProcess =>

@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { askHaproxy } from '../../src/balancer/haproxy-admin.ts'
+import { identityOf } from '../../src/base/exec/process.ts'
+import { type Home, resolveHome } from '../../src/base/system/home.ts'
 import {
   balancerState,
   closeDeadSessions,
@@ -15,8 +16,7 @@ import {
   stopBalancer,
 } from '../../src/clouds/local/network/balancer.ts'
 import type { LocalCluster } from '../../src/clouds/local/types.ts'
-import { identityOf } from '../../src/exec/process.ts'
-import { type Home, resolveHome } from '../../src/system/home.ts'
+import { askHaproxy } from '../../src/kube/balancer/haproxy-admin.ts'
 import { isSoak } from './support/place.ts'
 import { type FakeApiserver, fakeApiserver } from './support/tls-server.ts'
 

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
 import { killMachine } from '../../src/clouds/local/machine/machine.ts'
-import { apiserverPort, loadBalancer } from '../aws/load-balancer.ts'
+import { apiserverPort, loadBalancer } from '../aws-emulator/load-balancer.ts'
 import { sh } from './support/administrator.ts'
 import { type Target, targetIn } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'

@@ -5,17 +5,20 @@ import { join } from 'node:path'
 import { execa } from 'execa'
 import { beforeAll, expect, test } from 'vitest'
 import { resolveAssets } from '../../src/assets/resolve.ts'
-import { namesIn } from '../../src/clouds/hosts/look/certificates.ts'
-import { nodeConfiguration, withMasters } from '../../src/clouds/hosts/look/cluster-configuration.ts'
-import { chooseEndpoint } from '../../src/clouds/hosts/look/endpoint-choice.ts'
-import { manifestsFor, modelProblems } from '../../src/clouds/hosts/manifests/new-manifests.ts'
-import { podSettings } from '../../src/clouds/hosts/manifests/pod-settings.ts'
-import { kubernetes } from '../../src/common/constants.ts'
-import { silent } from '../../src/common/events.ts'
-import { namesToCertify } from '../../src/plan/api-route.ts'
-import { masterManifests } from '../../src/plan/host-node.ts'
-import { resolveHome } from '../../src/system/home.ts'
-import { configurationWith, seenWith } from '../clouds/hosts/seen.ts'
+import { kubernetes } from '../../src/base/constants.ts'
+import { silent } from '../../src/base/events.ts'
+import { resolveHome } from '../../src/base/system/home.ts'
+import { manifestsFor, modelProblems } from '../../src/control-plane/kubeadm/manifests/new-manifests.ts'
+import { podSettings } from '../../src/control-plane/kubeadm/manifests/pod-settings.ts'
+import { namesIn } from '../../src/control-plane/kubeadm/observe/certificates.ts'
+import {
+  nodeConfiguration,
+  withMasters,
+} from '../../src/control-plane/kubeadm/observe/cluster-configuration.ts'
+import { chooseEndpoint } from '../../src/control-plane/kubeadm/observe/endpoint-choice.ts'
+import { namesToCertify } from '../../src/core/plan/api-route.ts'
+import { masterManifests } from '../../src/core/plan/host-node.ts'
+import { configurationWith, seenWith } from '../control-plane/kubeadm/seen.ts'
 
 /** Shapes of clusters, with the real kubeadm working on folders. */
 let binDir: string

@@ -1,10 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
+import { kubernetes } from '../../src/base/constants.ts'
+import type { Problem } from '../../src/base/errors.ts'
 import { initPid, killMachine } from '../../src/clouds/local/machine/machine.ts'
-import { kubernetes } from '../../src/common/constants.ts'
-import type { Problem } from '../../src/common/errors.ts'
-import type { DrillReport } from '../../src/drills/index.ts'
-import { hasHealed } from '../../src/drills/verdict.ts'
+import type { DrillReport } from '../../src/features/drills/index.ts'
+import { hasHealed } from '../../src/features/drills/verdict.ts'
 import { editConfiguration, kubectl, sh, stateOf } from './support/administrator.ts'
 import {
   call,

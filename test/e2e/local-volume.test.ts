@@ -3,6 +3,8 @@ import { mkdtemp, open, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { localHost } from '../../src/base/exec/local.ts'
+import { type Home, resolveHome } from '../../src/base/system/home.ts'
 import {
   attachVolume,
   createVolume,
@@ -13,8 +15,6 @@ import {
 } from '../../src/clouds/local/machine/volume.ts'
 import { ensureLoop, isFree, loopOf } from '../../src/clouds/local/machine/volume-loop.ts'
 import type { LocalMachine, LocalVolume } from '../../src/clouds/local/types.ts'
-import { localHost } from '../../src/exec/local.ts'
-import { type Home, resolveHome } from '../../src/system/home.ts'
 
 const volume: LocalVolume = {
   id: 'vol-a-main-x',

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { scratch } from '../assets/scratch.ts'
-import { fileWith } from '../settings/support.ts'
+import { fileWith } from '../kube/settings/support.ts'
 import { runAt } from './support/operator.ts'
 
 test("the plan lets Kubernetes' own programs judge flags, gates and fields", async () => {

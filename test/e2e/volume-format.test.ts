@@ -13,8 +13,8 @@ import {
   hasFileSystem,
   type Proof,
 } from '../../src/agent/etcd/volume-format.ts'
+import { localHost } from '../../src/base/exec/local.ts'
 import { ensureLoop } from '../../src/clouds/local/machine/volume-loop.ts'
-import { localHost } from '../../src/exec/local.ts'
 
 const sizeBytes = 64 * 1024 ** 2
 const possible = process.getuid?.() === 0 && existsSync('/dev/loop-control')

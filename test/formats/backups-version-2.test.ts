@@ -1,10 +1,10 @@
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { withPlainSnapshot } from '../../src/operations/backups/snapshot.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
-import { withPlainSnapshot } from '../../src/operations/etcd/backup-snapshot.ts'
-import { openLostCluster } from '../../src/operations/etcd/lost-cluster.ts'
-import { keys } from '../../src/store/keys.ts'
+import { openLostCluster } from '../../src/operations/recovery/lost-cluster.ts'
+import { keys } from '../../src/state/store/keys.ts'
 import { declare, testOperation } from '../operations/support.ts'
 
 test('a backup of version 2 opens with the operator’s key, and with the cluster’s own', async () => {

@@ -1,19 +1,28 @@
-import { cpSync } from 'node:fs'
+import { cpSync, globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { sampleRecords } from '../../scripts/fixture-records.ts'
 import { readRepairs } from '../../src/agent/repair/record.ts'
 import { readFleetNetwork } from '../../src/clouds/local/records/fleets.ts'
-import { readFleet } from '../../src/fleet/records.ts'
-import { readTurn } from '../../src/operations/fleet-upgrade/record.ts'
-import { openFileStore } from '../../src/store/file.ts'
+import { readFleet } from '../../src/features/fleet/records.ts'
+import { readTurn } from '../../src/features/fleet/upgrade/record.ts'
+import { openFileStore } from '../../src/state/store/file.ts'
 import { scratch } from '../assets/scratch.ts'
 import { fixtureJson, fixturePath, fixtureText, withoutVersion } from './fixtures.ts'
 
 const commit = '8892570d'
+const sources = globSync(join(import.meta.dirname, '../../src/**/*.ts'))
 
-test.each(Object.entries(sampleRecords))('%s keeps every field', async (name, [module, formatName]) => {
-  const format = (await import(join(import.meta.dirname, '../../src', `${module}.ts`)))[formatName]
+/** Modules may have moved since that release. */
+async function exportedAs(name: string) {
+  const declaration = new RegExp(`^export const ${name}\\b`, 'm')
+  const modules = sources.filter((path) => declaration.test(readFileSync(path, 'utf8')))
+  expect(modules).toHaveLength(1)
+  return (await import(modules[0]))[name]
+}
+
+test.each(Object.entries(sampleRecords))('%s keeps every field', async (name, [, formatName]) => {
+  const format = await exportedAs(formatName)
   const text = fixtureText(commit, `records/${name}.json`)
 
   expect(JSON.parse(format.write(format.parse(text, name)))).toEqual(JSON.parse(text))

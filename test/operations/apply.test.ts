@@ -1,13 +1,13 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { Machine } from '../../src/clouds/cloud.ts'
-import { readDeclared } from '../../src/operations/base/declared.ts'
-import type { JournalRecord } from '../../src/operations/base/journal.ts'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { planCluster } from '../../src/operations/cluster/plan.ts'
 import { replaceDeclared, writeDeclared } from '../../src/operations/cluster/replace.ts'
+import { readDeclared } from '../../src/operations/declared.ts'
+import type { JournalRecord } from '../../src/operations/journal.ts'
 import { writeGroup } from '../../src/spec/write.ts'
-import { keys } from '../../src/store/keys.ts'
+import { keys } from '../../src/state/store/keys.ts'
 import { declare, givePki, type TestOperation, testOperation } from './support.ts'
 
 let setup: TestOperation

@@ -1,13 +1,13 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { HoldfastError } from '../../src/common/errors.ts'
-import { readDeclared } from '../../src/operations/base/declared.ts'
+import { HoldfastError } from '../../src/base/errors.ts'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { deleteCluster, planDeletion } from '../../src/operations/cluster/delete.ts'
 import { writeDeclared } from '../../src/operations/cluster/replace.ts'
-import { keys } from '../../src/store/keys.ts'
-import { type LockOutcome, openLock } from '../../src/store/lock.ts'
+import { readDeclared } from '../../src/operations/declared.ts'
+import { keys } from '../../src/state/store/keys.ts'
+import { type LockOutcome, openLock } from '../../src/state/store/lock.ts'
 import { declare, givePki, type TestOperation, testOperation } from './support.ts'
 
 let setup: TestOperation

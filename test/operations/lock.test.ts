@@ -1,9 +1,9 @@
 import { hostname } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
-import { withOperationLock } from '../../src/operations/base/lock.ts'
-import { keys } from '../../src/store/keys.ts'
-import { bootId, startTimeOf } from '../../src/system/process-identity.ts'
+import { bootId, startTimeOf } from '../../src/base/system/process-identity.ts'
+import { withOperationLock } from '../../src/operations/lock.ts'
+import { keys } from '../../src/state/store/keys.ts'
 import { type TestOperation, testOperation } from './support.ts'
 
 let setup: TestOperation

@@ -4,7 +4,7 @@ import { changeCluster } from '../../src/operations/cluster/change.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { deleteCluster } from '../../src/operations/cluster/delete.ts'
 import { withoutGroup, withWorkers } from '../../src/spec/change.ts'
-import { declared } from '../charts/support.ts'
+import { declared } from './charts/support.ts'
 import { givePki, type TestOperation, testOperation } from './support.ts'
 
 /* The cluster's API cannot be reached, so what its objects would show is unknown. */

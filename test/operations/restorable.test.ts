@@ -2,23 +2,23 @@ import { createHash } from 'node:crypto'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { createSealingKey } from '../../src/backups/age.ts'
-import type { Backup } from '../../src/backups/backup.ts'
-import { filesIn } from '../../src/backups/folder.ts'
-import { backupPrivateKey, backupPublicKey } from '../../src/backups/operator-key.ts'
+import { olderThan, oldestFirst } from '../../src/core/plan/versions.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
-import { checkRestorable, refuseNewerEtcd } from '../../src/operations/etcd/restorable.ts'
+import { checkRestorable, refuseNewerEtcd } from '../../src/operations/recovery/restorable.ts'
+import { createSealingKey } from '../../src/state/backups/age.ts'
+import type { Backup } from '../../src/state/backups/backup.ts'
+import { filesIn } from '../../src/state/backups/folder.ts'
+import { backupPrivateKey, backupPublicKey } from '../../src/state/backups/operator-key.ts'
 import {
   createSecretsKey,
   nextSecretsKeys,
   secretsKeysFormat,
   withAdopted,
-} from '../../src/pki/secrets-keys.ts'
-import { olderThan, oldestFirst } from '../../src/plan/versions.ts'
-import { keys } from '../../src/store/keys.ts'
-import { sampleBackup } from '../backups/sample.ts'
-import { take } from '../backups/take.ts'
-import { sealVersion1 } from '../backups/version-1.ts'
+} from '../../src/state/pki/secrets-keys.ts'
+import { keys } from '../../src/state/store/keys.ts'
+import { sampleBackup } from '../state/backups/sample.ts'
+import { take } from '../state/backups/take.ts'
+import { sealVersion1 } from '../state/backups/version-1.ts'
 import { declare, testOperation } from './support.ts'
 
 const [former, present] = [createSecretsKey(), createSecretsKey()]

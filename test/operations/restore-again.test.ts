@@ -1,21 +1,21 @@
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import type { Backup } from '../../src/backups/backup.ts'
+import { HoldfastError } from '../../src/base/errors.ts'
 import {
   type ControlPlane,
   copyOfBackup,
   type DataCopy,
   type DataSurvey,
-} from '../../src/clouds/control-plane.ts'
-import { HoldfastError } from '../../src/common/errors.ts'
+} from '../../src/control-plane/control-plane.ts'
+import { decideRecovery } from '../../src/core/quorum/recovery.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
-import { recoverCluster, refuseIfNeedless } from '../../src/operations/etcd/recover.ts'
-import { planRestore, restoreBackup } from '../../src/operations/etcd/restore.ts'
 import type { Operation } from '../../src/operations/operation.ts'
-import { decideRecovery } from '../../src/quorum/recovery.ts'
+import { recoverCluster, refuseIfNeedless } from '../../src/operations/recovery/recover.ts'
+import { planRestore, restoreBackup } from '../../src/operations/recovery/restore.ts'
 import { writeCluster } from '../../src/spec/write.ts'
-import { keys } from '../../src/store/keys.ts'
-import { rebuiltFormat, undoFormat } from '../../src/store/marks.ts'
-import { take } from '../backups/take.ts'
+import type { Backup } from '../../src/state/backups/backup.ts'
+import { keys } from '../../src/state/store/keys.ts'
+import { rebuiltFormat, undoFormat } from '../../src/state/store/marks.ts'
+import { take } from '../state/backups/take.ts'
 import { declare, givePki, testOperation } from './support.ts'
 
 let bed: ReturnType<typeof testOperation>

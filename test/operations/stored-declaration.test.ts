@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { readDeclared } from '../../src/operations/base/declared.ts'
+import { readDeclared } from '../../src/operations/declared.ts'
 import { inputLimits } from '../../src/spec/input.ts'
-import { keys } from '../../src/store/keys.ts'
-import { openMemoryStore } from '../../src/store/memory.ts'
+import { keys } from '../../src/state/store/keys.ts'
+import { openMemoryStore } from '../../src/state/store/memory.ts'
 import { declare } from './support.ts'
 
 test('a stored declaration opens even if it is over the limits for input', async () => {

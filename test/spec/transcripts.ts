@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Problem } from '../../src/common/errors.ts'
+import type { Problem } from '../../src/base/errors.ts'
 
 const separator = '\n---- answer\n'
 

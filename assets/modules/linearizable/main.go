@@ -13,7 +13,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// See Operation in src/drills/consistency/history.ts.
+// See Operation in src/features/drills/consistency/history.ts.
 type operation struct {
 	Register string
 	Client   int

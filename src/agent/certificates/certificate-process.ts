@@ -1,5 +1,9 @@
 import { text } from 'node:stream/consumers'
-import { type CertificatePair, type CertificateRequest, issueCertificate } from '../../pki/certificates.ts'
+import {
+  type CertificatePair,
+  type CertificateRequest,
+  issueCertificate,
+} from '../../state/pki/certificates.ts'
 import { command } from '../command.ts'
 
 interface Question {

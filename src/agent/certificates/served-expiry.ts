@@ -1,6 +1,6 @@
 import { join } from 'node:path'
-import { until } from '../../common/until.ts'
-import { certificateInfo } from '../../pki/certificates.ts'
+import { until } from '../../base/until.ts'
+import { certificateInfo } from '../../state/pki/certificates.ts'
 import { folders } from '../context.ts'
 import { readIfThere } from '../files.ts'
 

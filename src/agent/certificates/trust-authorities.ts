@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { parseDocument } from 'yaml'
-import { certificatesIn } from '../../pki/certificates.ts'
+import { certificatesIn } from '../../state/pki/certificates.ts'
 import { folders } from '../context.ts'
 import { readIfThere, writeDurably } from '../files.ts'
 

@@ -1,6 +1,6 @@
 import type { Machine } from '../../clouds/cloud.ts'
-import { keys } from '../../store/keys.ts'
-import { openLock, type StoreLock } from '../../store/lock.ts'
+import { keys } from '../../state/store/keys.ts'
+import { openLock, type StoreLock } from '../../state/store/lock.ts'
 import type { AgentContext } from '../context.ts'
 import { hasEnded } from '../proven-machines.ts'
 

@@ -1,7 +1,7 @@
+import { ports } from '../../base/constants.ts'
 import type { Machine } from '../../clouds/cloud.ts'
-import { ports } from '../../common/constants.ts'
-import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
-import { type EtcdClient, etcdClient } from '../../etcd/client.ts'
+import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
+import { type EtcdClient, etcdClient } from '../../kube/etcd/client.ts'
 import { readEtcdClientPki } from '../etcd/pki.ts'
 
 interface EndpointSlice extends KubeObject {

@@ -1,4 +1,4 @@
-import { joinDuties, notApproved, repairDuty } from '../../store/heartbeats.ts'
+import { joinDuties, notApproved, repairDuty } from '../../state/store/heartbeats.ts'
 import { keepComparing } from '../etcd/data.ts'
 import { keepSpace } from '../etcd/space.ts'
 import { repairMachines } from '../repair/repair.ts'

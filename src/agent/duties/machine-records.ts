@@ -1,7 +1,7 @@
 import type { Machine } from '../../clouds/cloud.ts'
-import { goneMachinesKept, readMachineEvents, surplusRecords } from '../../store/events.ts'
-import { keys } from '../../store/keys.ts'
-import { type StateStore, StoreDeniedError } from '../../store/store.ts'
+import { goneMachinesKept, readMachineEvents, surplusRecords } from '../../state/store/events.ts'
+import { keys } from '../../state/store/keys.ts'
+import { type StateStore, StoreDeniedError } from '../../state/store/store.ts'
 import type { AgentContext } from '../context.ts'
 
 /**

@@ -1,6 +1,6 @@
 import type { Machine } from '../../clouds/cloud.ts'
-import type { KubeApi } from '../../controlplane/api.ts'
-import { controlPlaneTaint, mastersKeepPodsAway } from '../../controlplane/master-taint.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { controlPlaneTaint, mastersKeepPodsAway } from '../../kube/api/master-taint.ts'
 import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
 import { declaredWorkers } from '../facts.ts'

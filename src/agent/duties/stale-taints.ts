@@ -1,4 +1,4 @@
-import type { KubeApi } from '../../controlplane/api.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
 import { forEach } from '../controller.ts'
 import { isOfCondition, isReady, type Node } from '../node/node-watch.ts'
 import type { Objects } from '../object-watch.ts'

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { until } from '../../common/until.ts'
+import { until } from '../../base/until.ts'
 import type { AgentContext } from '../context.ts'
 import { agentLock } from './agent-lock.ts'
 

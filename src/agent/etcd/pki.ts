@@ -1,16 +1,16 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { messageOf } from '../../common/errors.ts'
-import { memberHostName } from '../../etcd/names.ts'
+import { messageOf } from '../../base/errors.ts'
+import { memberHostName } from '../../kube/etcd/names.ts'
+import { ETCD_NAMES } from '../../spec/types.ts'
 import {
   type CertificatePair,
   type CertificateRequest,
   certificateInfo,
   isIssuedBy,
   verifyPair,
-} from '../../pki/certificates.ts'
-import type { Authority } from '../../pki/rotation.ts'
-import { ETCD_NAMES } from '../../spec/types.ts'
+} from '../../state/pki/certificates.ts'
+import type { Authority } from '../../state/pki/rotation.ts'
 import { issueApart } from '../certificates/certificate-process.ts'
 import { type AgentContext, folders } from '../context.ts'
 import { readIfThere, writeIfChanged } from '../files.ts'

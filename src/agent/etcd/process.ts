@@ -1,5 +1,5 @@
-import { type MemberFlags, memberFlags } from '../../etcd/member-flags.ts'
-import { podName, renderEtcdPod } from '../../etcd/static-pod.ts'
+import { type MemberFlags, memberFlags } from '../../kube/etcd/member-flags.ts'
+import { podName, renderEtcdPod } from '../../kube/etcd/static-pod.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../clouds/cloud.ts'
-import { messageOf } from '../../common/errors.ts'
 import type { AgentContext } from '../context.ts'
 import { writeHosts } from '../node/hosts-file.ts'
 import { readSeats } from './claim.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type EtcdClient, etcdClient } from '../../etcd/client.ts'
-import { fasterVoter, isSlow, meanSyncMs, type Syncs } from '../../quorum/slow-disk.ts'
+import { fasterVoter, isSlow, meanSyncMs, type Syncs } from '../../core/quorum/slow-disk.ts'
+import { type EtcdClient, etcdClient } from '../../kube/etcd/client.ts'
 import { recordEvent } from '../events/record.ts'
 import { readEtcdClientPki } from './pki.ts'
 

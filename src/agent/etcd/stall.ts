@@ -1,8 +1,8 @@
-import { ports } from '../../common/constants.ts'
-import type { MemberObservation } from '../../quorum/member.ts'
-import { lookAtStall, type Progress, restarted, type Stall } from '../../quorum/stall.ts'
+import { ports } from '../../base/constants.ts'
+import { readText, sendRequest } from '../../base/system/http.ts'
+import type { MemberObservation } from '../../core/quorum/member.ts'
+import { lookAtStall, type Progress, restarted, type Stall } from '../../core/quorum/stall.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import { readText, sendRequest } from '../../system/http.ts'
 
 const answerTimeoutMs = 1_000
 

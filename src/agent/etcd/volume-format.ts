@@ -1,6 +1,6 @@
 import { type FileHandle, open } from 'node:fs/promises'
-import { HoldfastError, messageOf } from '../../common/errors.ts'
-import { HostCommandError } from '../../exec/host.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { HostCommandError } from '../../base/exec/host.ts'
 import { command } from '../command.ts'
 
 const lookBytes = 1024 * 1024

@@ -1,4 +1,4 @@
-import type { MemberStep } from '../../quorum/member.ts'
+import type { MemberStep } from '../../core/quorum/member.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { type Reason, recordEvent } from './record.ts'
 

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { KubeApi } from '../../controlplane/api.ts'
-import { createEvent, eventsPath, type KubernetesEvent } from '../../controlplane/kubernetes-event.ts'
-import { type AgentEvent, eventsFormat } from '../../store/events.ts'
-import { keys } from '../../store/keys.ts'
-import type { StateStore } from '../../store/store.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { createEvent, eventsPath, type KubernetesEvent } from '../../kube/api/kubernetes-event.ts'
+import { type AgentEvent, eventsFormat } from '../../state/store/events.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
 import { loadEvents, recordedEvents, saveEvents } from './record.ts'
 
 /** Takes all events of this machine to one place. If it throws, it is called again. */

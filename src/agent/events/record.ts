@@ -1,5 +1,11 @@
-import { eventsFile } from '../../common/constants.ts'
-import { type AgentEvent, asMessage, eventsFormat, eventsIn, eventsPerMachine } from '../../store/events.ts'
+import { eventsFile } from '../../base/constants.ts'
+import {
+  type AgentEvent,
+  asMessage,
+  eventsFormat,
+  eventsIn,
+  eventsPerMachine,
+} from '../../state/store/events.ts'
 import { readIfThere, writeIfChanged } from '../files.ts'
 import { print } from '../program.ts'
 

@@ -2,7 +2,7 @@ import {
   clusterConfiguration,
   kubeletConfiguration,
   type MasterFacts,
-} from '../../controlplane/kubeadm-config.ts'
+} from '../../kube/config/kubeadm-config.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { joining, ofKubeadm, ofMachines, ofPolicies } from './access.ts'
 import { coreDns } from './core-dns.ts'

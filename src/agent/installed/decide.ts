@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
-import { installedLabel } from '../../common/constants.ts'
+import { installedLabel } from '../../base/constants.ts'
 import type { Found, ManagedFields, Manifest } from './manifest.ts'
 import { merge, type Setters } from './merge.ts'
 

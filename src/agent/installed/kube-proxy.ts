@@ -1,4 +1,4 @@
-import { kubeProxyConfiguration, type MasterFacts } from '../../controlplane/kubeadm-config.ts'
+import { kubeProxyConfiguration, type MasterFacts } from '../../kube/config/kubeadm-config.ts'
 import { digestOf, mergeFields } from '../../spec/settings/of-group.ts'
 import { account, allowReading, bind, kubeadmTokens, serviceAccount } from './access.ts'
 import { configMap, type Manifest, systemNamespace, yamlText } from './manifest.ts'

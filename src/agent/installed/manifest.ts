@@ -1,5 +1,5 @@
-import { stringifyKubernetesYaml } from '../../common/kubernetes-yaml.ts'
-import type { KubeObject } from '../../controlplane/api.ts'
+import { stringifyKubernetesYaml } from '../../base/kubernetes-yaml.ts'
+import type { KubeObject } from '../../kube/api/api.ts'
 
 /** An object as Holdfast wants it. A field that is `undefined` is one that it must not have. */
 export interface Manifest {

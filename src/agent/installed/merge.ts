@@ -1,5 +1,5 @@
 import { isDeepStrictEqual as isSame } from 'node:util'
-import { isObject } from '../../common/shape.ts'
+import { isObject } from '../../base/shape.ts'
 
 /**
  * A three-way merge of what Holdfast wanted before, what it wants now, and what the object has. Pure.

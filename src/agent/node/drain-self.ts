@@ -1,8 +1,8 @@
-import type { Ending } from '../../clouds/surroundings.ts'
-import { HoldfastError } from '../../common/errors.ts'
-import { isKubeReason, type KubeApi } from '../../controlplane/api.ts'
-import type { DrainApi } from '../../controlplane/drain-pods.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
+import type { DrainApi } from '../../kube/drain/pods.ts'
 import type { AgentContext } from '../context.ts'
+import type { Ending } from '../instance-provider.ts'
 
 /** Less than an operator's command waits for a machine to end. */
 const longestMs = 8 * 60_000
@@ -17,7 +17,7 @@ export async function drainSelf(
   api: KubeApi,
   ending: Ending,
 ): Promise<void> {
-  const { drainNode } = await import('../../controlplane/drain.ts')
+  const { drainNode } = await import('../../kube/drain/drain.ts')
   const path = `/api/v1/nodes/${identity.machineId}`
   const postponing = setInterval(
     () =>

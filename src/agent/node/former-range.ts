@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { addressFolder, podBridge } from '../../network/cni.ts'
+import { addressFolder, podBridge } from '../../kube/network/cni.ts'
 import { parseIpv4, tryRange } from '../../spec/cidr.ts'
 import { command } from '../command.ts'
 import { readIfThere } from '../files.ts'

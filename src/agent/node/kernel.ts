@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
-import { bridgeFilter, bridgeFilterModule, podNetworkSettings } from '../../network/cni.ts'
+import { bridgeFilter, bridgeFilterModule, podNetworkSettings } from '../../kube/network/cni.ts'
 import { command } from '../command.ts'
 
 /** Gives the kernel what the built-in pod network needs. A host that was set up from packages may lack it at each boot. */

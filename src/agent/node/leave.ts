@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Ending } from '../../clouds/surroundings.ts'
-import { messageOf } from '../../common/errors.ts'
+import { messageOf } from '../../base/errors.ts'
 import type { AgentContext } from '../context.ts'
+import type { Ending } from '../instance-provider.ts'
 
 const retryMs = 1_000
 

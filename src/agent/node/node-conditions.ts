@@ -1,4 +1,4 @@
-import { type ComponentName, isComponent } from '../../quorum/components.ts'
+import { type ComponentName, isComponent } from '../../core/quorum/components.ts'
 
 export interface NodeCondition {
   type: string

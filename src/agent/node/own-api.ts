@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises'
-import { admissionTimeoutMs } from '../../controlplane/admission.ts'
-import { fromKubeconfig, type KubeApi } from '../../controlplane/api.ts'
+import { admissionTimeoutMs } from '../../kube/api/admission.ts'
+import { fromKubeconfig, type KubeApi } from '../../kube/api/api.ts'
 
 const clients = new Map<string, { client: KubeApi; mtimeMs: number }>()
 

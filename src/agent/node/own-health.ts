@@ -1,9 +1,9 @@
 import { Agent as PlainAgent } from 'node:http'
 import { Agent as SecureAgent } from 'node:https'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { KubeApi } from '../../controlplane/api.ts'
-import { healthUrls } from '../../controlplane/health-urls.ts'
-import { readText, sendRequest } from '../../system/http.ts'
+import { readText, sendRequest } from '../../base/system/http.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { healthUrls } from '../../kube/config/health-urls.ts'
 import { controlPlaneCondition, failingIn } from './node-conditions.ts'
 import type { Node } from './node-watch.ts'
 

@@ -1,4 +1,4 @@
-import type { KubeApi } from '../../controlplane/api.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { AgentContext } from '../context.ts'
 import type { Objects } from '../object-watch.ts'

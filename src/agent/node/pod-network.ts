@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { messageOf } from '../../common/errors.ts'
-import { cniConfigFile, masqueradeRule, renderCniConfig, renderMasquerade } from '../../network/cni.ts'
+import { messageOf } from '../../base/errors.ts'
+import { cniConfigFile, masqueradeRule, renderCniConfig, renderMasquerade } from '../../kube/network/cni.ts'
 import {
   type Kernel,
   type KnownNetwork,
@@ -11,7 +11,7 @@ import {
   type Uplink,
   wantedRoutes,
   withDeparted,
-} from '../../network/pod-network.ts'
+} from '../../kube/network/pod-network.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { command } from '../command.ts'
 import type { AgentContext } from '../context.ts'

@@ -1,7 +1,7 @@
-import { messageOf } from '../../common/errors.ts'
-import { timestamp } from '../../common/timestamp.ts'
-import type { Repair, Verdict } from '../../repair/decide.ts'
-import { repairPart } from '../../store/heartbeats.ts'
+import { messageOf } from '../../base/errors.ts'
+import { timestamp } from '../../base/timestamp.ts'
+import type { Repair, Verdict } from '../../core/repair/decide.ts'
+import { repairPart } from '../../state/store/heartbeats.ts'
 import type { AgentContext } from '../context.ts'
 import type { recordEvent } from '../events/record.ts'
 

@@ -1,8 +1,8 @@
-import { type Format, jsonFormat } from '../../common/format.ts'
-import { listOf, mapOf, number, object, oneOf, string } from '../../common/shape.ts'
-import { noHistory, type RepairHistory, type Replacements } from '../../repair/history.ts'
-import { keys } from '../../store/keys.ts'
-import type { StateStore } from '../../store/store.ts'
+import { type Format, jsonFormat } from '../../base/format.ts'
+import { listOf, mapOf, number, object, oneOf, string } from '../../base/shape.ts'
+import { noHistory, type RepairHistory, type Replacements } from '../../core/repair/history.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
 
 const repairsFormat: Format<RepairHistory> = jsonFormat(
   object<RepairHistory>({

@@ -1,20 +1,20 @@
 import { chmod, chown, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isErrno, messageOf } from '../../common/errors.ts'
-import { type Format, jsonFormat } from '../../common/format.ts'
-import { mapOf, number, object, optional, string } from '../../common/shape.ts'
+import { isErrno, messageOf } from '../../base/errors.ts'
+import { type Format, jsonFormat } from '../../base/format.ts'
+import { mapOf, number, object, optional, string } from '../../base/shape.ts'
+import { writeDurably } from '../../base/system/files.ts'
 import {
   bootScriptsTimeoutMs,
   bootUnit,
   type MachineFile,
   type MachineFiles,
-} from '../../settings/machine-files.ts'
+} from '../../kube/settings/machine-files.ts'
 import { digestOf } from '../../spec/settings/of-group.ts'
-import { writeDurably } from '../../system/files.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'
 import { readIfThere } from '../files.ts'
-import { lastWordsOfUnit } from './last-words.ts'
+import { lastWordsOfUnit } from './log-tail.ts'
 
 /** A file that was there before the settings replaced it. */
 interface Original {

@@ -1,12 +1,17 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { messageOf } from '../../common/errors.ts'
-import { parseKubernetesYaml, stringifyKubernetesYaml } from '../../common/kubernetes-yaml.ts'
-import { type ComponentField, componentChange } from '../../settings/component.ts'
-import { machineFiles } from '../../settings/machine-files.ts'
-import { noSettings, recordKey, type SettingsRecord, settingsRecordFormat } from '../../settings/record.ts'
-import { changePod, flagsAndMounts, type StaticPod } from '../../settings/static-pod.ts'
-import { crashingPart, startingPart } from '../../store/heartbeats.ts'
+import { messageOf } from '../../base/errors.ts'
+import { parseKubernetesYaml, stringifyKubernetesYaml } from '../../base/kubernetes-yaml.ts'
+import { type ComponentField, componentChange } from '../../kube/settings/component.ts'
+import { machineFiles } from '../../kube/settings/machine-files.ts'
+import {
+  noSettings,
+  recordKey,
+  type SettingsRecord,
+  settingsRecordFormat,
+} from '../../kube/settings/record.ts'
+import { changePod, flagsAndMounts, type StaticPod } from '../../kube/settings/static-pod.ts'
+import { crashingPart, startingPart } from '../../state/store/heartbeats.ts'
 import type { AgentContext } from '../context.ts'
 import { writeIfChanged } from '../files.ts'
 import { configureMachine } from './configure-machine.ts'

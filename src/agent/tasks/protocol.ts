@@ -1,8 +1,8 @@
-import { HoldfastError, messageOf } from '../../common/errors.ts'
-import { checked, parseJson, refuseNewer } from '../../common/format.ts'
-import { isObject, listOf, number, object, optional, type Shape, string } from '../../common/shape.ts'
-import type { Host } from '../../exec/host.ts'
-import { decodeError } from '../../store/wire-error.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import type { Host } from '../../base/exec/host.ts'
+import { checked, parseJson, refuseNewer } from '../../base/format.ts'
+import { isObject, listOf, number, object, optional, type Shape, string } from '../../base/shape.ts'
+import { decodeError } from '../../state/store/wire-error.ts'
 
 /** The version of the tasks' questions and answers. The command line passes it after the task's name. */
 export const taskVersion = 1

@@ -1,17 +1,21 @@
 import { rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Surroundings } from '../../clouds/surroundings.ts'
-import { HoldfastError } from '../../common/errors.ts'
-import { timeLimitMs } from '../../common/time-limit.ts'
-import { until } from '../../common/until.ts'
-import { clusterId, memberId } from '../../etcd/ids.ts'
-import { peerUrl } from '../../etcd/names.ts'
-import { type LogEnd, readLogEnd } from '../../etcd/wal.ts'
-import { etcdToken, type MemberRecord, revisionsPerGeneration, type Stamp } from '../../quorum/records.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import { freeBytes } from '../../base/system/files.ts'
+import { hostLockFile, withHostLock } from '../../base/system/host-lock.ts'
+import { timeLimitMs } from '../../base/time-limit.ts'
+import { until } from '../../base/until.ts'
+import {
+  etcdToken,
+  type MemberRecord,
+  revisionsPerGeneration,
+  type Stamp,
+} from '../../core/quorum/records.ts'
+import { clusterId, memberId } from '../../kube/etcd/ids.ts'
+import { peerUrl } from '../../kube/etcd/names.ts'
+import { type LogEnd, readLogEnd } from '../../kube/etcd/wal.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
-import { stampFormat } from '../../store/etcd-records.ts'
-import { freeBytes } from '../../system/files.ts'
-import { hostLockFile, withHostLock } from '../../system/host-lock.ts'
+import { stampFormat } from '../../state/store/etcd-records.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'
 import { stopEtcd } from '../etcd/process.ts'
@@ -28,6 +32,7 @@ import {
   stampFile,
 } from '../etcd/volumes.ts'
 import { readIfThere, writeDurably } from '../files.ts'
+import type { Surroundings } from '../instance-provider.ts'
 import { endStaticPod } from '../static-pod.ts'
 import { longestTaskMs } from './protocol.ts'
 

@@ -1,6 +1,6 @@
-import type { Surroundings } from '../../clouds/surroundings.ts'
 import { lookAtTokenKeys } from '../certificates/authorities.ts'
 import { renewKubelet } from '../certificates/renew-kubelet.ts'
+import type { Surroundings } from '../instance-provider.ts'
 import { takeBackup } from './backup.ts'
 import { answer } from './protocol.ts'
 import { advance, findCopies, prepareGeneration } from './recovery.ts'

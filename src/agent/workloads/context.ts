@@ -1,6 +1,6 @@
-import type { Identity, Surroundings } from '../../clouds/surroundings.ts'
-import type { KubeApi } from '../../controlplane/api.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
+import type { Identity, Surroundings } from '../instance-provider.ts'
 
 /** What every part of the workloads process works with. It has no state store: the agent passes on what it needs. */
 export interface WorkloadsContext {

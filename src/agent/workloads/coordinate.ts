@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { isTooNew } from '../../common/format.ts'
-import { parseStoredCluster } from '../../store/declarations.ts'
-import { keys } from '../../store/keys.ts'
+import { isTooNew } from '../../base/format.ts'
+import { parseStoredCluster } from '../../state/store/declarations.ts'
+import { keys } from '../../state/store/keys.ts'
 import type { AgentContext } from '../context.ts'
 
 const everyMs = 10_000

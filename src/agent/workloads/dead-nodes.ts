@@ -1,4 +1,4 @@
-import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
+import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { forEach, nudged } from '../controller.ts'
 
 const attachments = '/apis/storage.k8s.io/v1/volumeattachments'

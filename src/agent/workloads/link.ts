@@ -1,6 +1,6 @@
 import { connect, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { readLines } from '../../system/http.ts'
+import { readLines } from '../../base/system/http.ts'
 import { bounded, lineOf, type Orders, type Report, reportEveryMs, workloadsSocket } from './protocol.ts'
 
 export interface LinkOptions {

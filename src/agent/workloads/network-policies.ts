@@ -1,19 +1,19 @@
 import { writeFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { KubeApi, KubeObject } from '../../controlplane/api.ts'
-import { bridgeFilter } from '../../network/cni.ts'
-import { isolate } from '../../network/policies/isolation.ts'
+import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
+import { bridgeFilter } from '../../kube/network/cni.ts'
+import { isolate } from '../../kube/network/policies/isolation.ts'
 import {
   essenceOfNamespace,
   essenceOfPod,
   essenceOfPolicy,
   type Pod,
   typesOf,
-} from '../../network/policies/objects.ts'
-import { renderSources, sourceTable } from '../../network/policies/sources.ts'
-import { openTable, policyTable, renderPolicies } from '../../network/policies/table.ts'
+} from '../../kube/network/policies/objects.ts'
+import { renderSources, sourceTable } from '../../kube/network/policies/sources.ts'
+import { openTable, policyTable, renderPolicies } from '../../kube/network/policies/table.ts'
 import { isPlugin } from '../../spec/networking.ts'
-import { policiesPart } from '../../store/heartbeats.ts'
+import { policiesPart } from '../../state/store/heartbeats.ts'
 import { nudged } from '../controller.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
 import type { WorkloadsContext } from './context.ts'

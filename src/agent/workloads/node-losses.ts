@@ -1,7 +1,7 @@
-import { messageOf } from '../../common/errors.ts'
-import type { KubeApi } from '../../controlplane/api.ts'
-import { readNodeData } from '../../controlplane/node-data.ts'
-import { dataLoss, type Loss } from '../../plan/data-loss.ts'
+import { messageOf } from '../../base/errors.ts'
+import { dataLoss, type Loss } from '../../core/plan/data-loss.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { readNodeData } from '../../kube/api/node-data.ts'
 import type { Report } from './protocol.ts'
 
 const readEveryMs = 30_000

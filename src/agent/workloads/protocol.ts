@@ -1,6 +1,6 @@
-import type { Identity } from '../../clouds/surroundings.ts'
-import type { Loss } from '../../plan/data-loss.ts'
+import type { Loss } from '../../core/plan/data-loss.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
+import type { Identity } from '../instance-provider.ts'
 
 /**
  * How the agent and the workloads process talk: lines of JSON over a socket on which the agent listens. The process

@@ -1,5 +1,5 @@
-import type { Surroundings } from '../../clouds/surroundings.ts'
-import { messageOf } from '../../common/errors.ts'
+import { messageOf } from '../../base/errors.ts'
+import type { Surroundings } from '../instance-provider.ts'
 import { adminConf, kubeletConf } from '../kubernetes.ts'
 import { ownApi } from '../node/own-api.ts'
 import { provenMachines } from '../proven-machines.ts'

@@ -1,9 +1,9 @@
 import { rmSync } from 'node:fs'
 import { createServer, type Socket } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
-import { messageOf } from '../../common/errors.ts'
-import { workloadsPart } from '../../store/heartbeats.ts'
-import { readLines } from '../../system/http.ts'
+import { messageOf } from '../../base/errors.ts'
+import { readLines } from '../../base/system/http.ts'
+import { workloadsPart } from '../../state/store/heartbeats.ts'
 import type { WorkloadsContext } from './context.ts'
 import { judge, type Signs } from './health.ts'
 import {

@@ -1,5 +1,5 @@
-import { HoldfastError, messageOf } from '../../common/errors.ts'
-import { withoutPasswords } from '../../system/proxy.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { withoutPasswords } from '../../base/system/proxy.ts'
 import type { Architecture } from '../architecture.ts'
 import { type DownloadOptions, downloadBytes, downloadText } from '../download.ts'
 import { unxz } from './deb.ts'

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
 
 /** Files of packages by absolute path: the content, or the target of a symbolic link. */
 export type FileTree = Map<string, Buffer | { link: string }>

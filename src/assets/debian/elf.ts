@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../common/errors.ts'
+import { HoldfastError } from '../../base/errors.ts'
 
 /** What the loader needs to start a binary or to load a library. */
 export interface ElfNeeds {

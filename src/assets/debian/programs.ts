@@ -1,6 +1,6 @@
 import { mkdir, stat, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { HoldfastError } from '../../common/errors.ts'
+import { HoldfastError } from '../../base/errors.ts'
 import { type Architecture, triplet } from '../architecture.ts'
 import { downloadBytes } from '../download.ts'
 import type { Making, Recipe } from '../recipe.ts'

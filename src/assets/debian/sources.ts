@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import { proxySettings, proxyVariables } from '../../system/proxy.ts'
+import { proxySettings, proxyVariables } from '../../base/system/proxy.ts'
 import { takeBundle } from '../remedies.ts'
 
 export type Suite = 'bookworm' | 'trixie'

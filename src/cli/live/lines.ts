@@ -1,4 +1,4 @@
-import type { Strip } from '../../drills/strip.ts'
+import type { Strip } from '../../features/drills/strip.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import type { Counters, Scene, SceneMaster } from './scene.ts'
 

@@ -1,7 +1,7 @@
-import type { DrillMoment } from '../../drills/drill.ts'
-import { healthyVoters, mayLoseMore } from '../../drills/strength.ts'
-import { type Strip, stripOf } from '../../drills/strip.ts'
-import type { WorkloadSnapshot } from '../../drills/workload.ts'
+import type { DrillMoment } from '../../features/drills/drill.ts'
+import { healthyVoters, mayLoseMore } from '../../features/drills/strength.ts'
+import { type Strip, stripOf } from '../../features/drills/strip.ts'
+import type { WorkloadSnapshot } from '../../features/drills/workload.ts'
 import type { EtcdName } from '../../spec/types.ts'
 
 /** Everything the live view shows at one moment, as plain data. */

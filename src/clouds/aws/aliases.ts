@@ -1,5 +1,5 @@
-import { elementsAt, textAt, type Xml } from '../../aws/xml.ts'
-import { HoldfastError } from '../../common/errors.ts'
+import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
+import { HoldfastError } from '../../base/errors.ts'
 import { type AwsApi, classic } from './api.ts'
 
 /** Weighted alias records that lead one name to several load balancers. Route 53 leaves out those without a healthy target. */

@@ -1,9 +1,9 @@
-import { type AwsClient, awsError, isTemporary } from '../../aws/client.ts'
-import { formEncode } from '../../aws/sign.ts'
-import { elementsAt, parseXml, textAt, type Xml } from '../../aws/xml.ts'
-import { HoldfastError } from '../../common/errors.ts'
-import { parseJson } from '../../common/format.ts'
-import { isObject } from '../../common/shape.ts'
+import { type AwsClient, awsError, isTemporary } from '../../base/aws/client.ts'
+import { formEncode } from '../../base/aws/sign.ts'
+import { elementsAt, parseXml, textAt, type Xml } from '../../base/aws/xml.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import { parseJson } from '../../base/format.ts'
+import { isObject } from '../../base/shape.ts'
 
 /** Every call that commands make, apart from those to the state store. `aws iam-policy` prints them. */
 export const operatorCalls = {

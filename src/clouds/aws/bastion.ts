@@ -1,4 +1,4 @@
-import { textAt, type Xml } from '../../aws/xml.ts'
+import { textAt, type Xml } from '../../base/aws/xml.ts'
 import { type AwsApi, filters, tagsOf } from './api.ts'
 import { isOwnedBy, tags } from './tags.ts'
 

@@ -1,11 +1,11 @@
 import type { CfnVPC, IVpc } from 'aws-cdk-lib/aws-ec2'
 import { Token } from 'aws-cdk-lib/core'
-import type { Problem } from '../../common/errors.ts'
+import type { Problem } from '../../base/errors.ts'
 import { type ClusterFlags, declarationFromFlags } from '../../spec/flags.ts'
 import type { AwsSpec, ClusterSpec, Declaration, InstanceGroupSpec, Role } from '../../spec/types.ts'
 import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
 import { defaultNetwork } from './defaults.ts'
-import { overlapProblems } from './look-up/ranges.ts'
+import { overlapProblems } from './preflight/ranges.ts'
 
 type List = readonly string[] | undefined
 

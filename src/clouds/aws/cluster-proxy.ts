@@ -1,8 +1,8 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { ports } from '../../common/constants.ts'
-import { connectProxy } from '../../exec/connect-proxy.ts'
-import type { SshHost } from '../../exec/ssh.ts'
+import { ports } from '../../base/constants.ts'
+import { connectProxy } from '../../base/exec/connect-proxy.ts'
+import type { SshHost } from '../../base/exec/ssh.ts'
 import type { Inventory, Machine } from '../cloud.ts'
 
 /** A new connection through AWS takes a few seconds. */

@@ -1,5 +1,5 @@
-import { textAt } from '../../aws/xml.ts'
-import { isObject } from '../../common/shape.ts'
+import { textAt } from '../../base/aws/xml.ts'
+import { isObject } from '../../base/shape.ts'
 import { hasBastion } from '../../spec/aws.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { AwsApi } from './api.ts'

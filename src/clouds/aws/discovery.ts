@@ -1,9 +1,9 @@
 import { createPublicKey } from 'node:crypto'
-import { type AwsAnswer, type AwsClient, awsError } from '../../aws/client.ts'
-import { HoldfastError, type Problem } from '../../common/errors.ts'
-import { blocker } from '../../common/problems.ts'
-import { keyIdOf } from '../../pki/token-keys.ts'
+import { type AwsAnswer, type AwsClient, awsError } from '../../base/aws/client.ts'
+import { HoldfastError, type Problem } from '../../base/errors.ts'
+import { blocker } from '../../base/problems.ts'
 import type { Discovery } from '../../spec/service-accounts.ts'
+import { keyIdOf } from '../../state/pki/token-keys.ts'
 
 /** S3 as the operator, and as AWS reads a discovery store: without credentials. */
 export interface DiscoveryAccess {

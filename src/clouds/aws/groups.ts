@@ -1,4 +1,4 @@
-import { elementsAt, textAt, type Xml } from '../../aws/xml.ts'
+import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
 import { type AwsApi, tagsOf } from './api.ts'
 import { isOwnedBy, type Owner, tags } from './tags.ts'
 

@@ -1,4 +1,4 @@
-import { elementsAt, textAt, type Xml } from '../../aws/xml.ts'
+import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
 import { apiRecord } from '../../spec/aws.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import type { AwsApi } from './api.ts'

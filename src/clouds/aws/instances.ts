@@ -1,4 +1,4 @@
-import { textAt } from '../../aws/xml.ts'
+import { textAt } from '../../base/aws/xml.ts'
 import { type AwsApi, AwsRefusedError, numbered } from './api.ts'
 
 /** Ends an instance without waiting for its agent. Succeeds if it is gone already. */

@@ -1,5 +1,5 @@
-import { elementsAt, textAt, type Xml } from '../../aws/xml.ts'
-import { retry } from '../../common/until.ts'
+import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
+import { retry } from '../../base/until.ts'
 import { type AwsApi, AwsRefusedError, filters, tagsOf } from './api.ts'
 import { targetGroupsOfServices } from './balancers.ts'
 import { ownNetwork } from './observe.ts'

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError, messageOf } from '../../common/errors.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { type AwsApi, AwsRefusedError } from './api.ts'
 

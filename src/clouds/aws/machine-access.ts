@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs'
 import { extname, join } from 'node:path'
-import { localHost } from '../../exec/local.ts'
-import { type SshHost, sshHost } from '../../exec/ssh.ts'
-import { makeFolder } from '../../system/files.ts'
-import type { Home } from '../../system/home.ts'
+import { localHost } from '../../base/exec/local.ts'
+import { type SshHost, sshHost } from '../../base/exec/ssh.ts'
+import { makeFolder } from '../../base/system/files.ts'
+import type { Home } from '../../base/system/home.ts'
 
 /** TypeScript in the repository, JavaScript in the npm package. */
 const tunnel = join(import.meta.dirname, `tunnel${extname(import.meta.filename)}`)

@@ -1,4 +1,4 @@
-import { elementsAt, textAt, type Xml } from '../../aws/xml.ts'
+import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
 import type { ClusterSpec, EtcdName, Role } from '../../spec/types.ts'
 import type { Inventory, Machine, ObservedGroup, UserData, Volume } from '../cloud.ts'
 import { type AwsApi, filters, tagsOf } from './api.ts'

@@ -1,6 +1,6 @@
-import { NoAnswerError } from '../../aws/client.ts'
-import { HoldfastError, messageOf } from '../../common/errors.ts'
-import { retry } from '../../common/until.ts'
+import { NoAnswerError } from '../../base/aws/client.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { retry } from '../../base/until.ts'
 import { AwsRefusedError } from './api.ts'
 
 /** Enough for a VPN to reconnect, or for an account's throttling to end. */

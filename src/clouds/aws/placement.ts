@@ -1,5 +1,5 @@
-import type { Problem } from '../../common/errors.ts'
-import { warning } from '../../common/problems.ts'
+import type { Problem } from '../../base/errors.ts'
+import { warning } from '../../base/problems.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { type Resource, resourcesOfType, type Template } from './resources.ts'
 

@@ -1,4 +1,4 @@
-import type { Partition } from '../../aws/endpoints.ts'
+import type { Partition } from '../../base/aws/endpoints.ts'
 import { operatorCalls } from './api.ts'
 import handlers from './handler-permissions.json' with { type: 'json' }
 import { tags } from './tags.ts'

@@ -1,4 +1,4 @@
-import { textAt } from '../../aws/xml.ts'
+import { textAt } from '../../base/aws/xml.ts'
 import { type AwsApi, filters } from './api.ts'
 
 /** An EC2 Instance Connect Endpoint, which leads to the SSH port of every machine in its network. */

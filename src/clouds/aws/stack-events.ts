@@ -1,4 +1,4 @@
-import { elementsAt, textAt } from '../../aws/xml.ts'
+import { elementsAt, textAt } from '../../base/aws/xml.ts'
 import type { AwsApi } from './api.ts'
 
 export interface StackEvent {

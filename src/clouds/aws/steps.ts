@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../common/errors.ts'
+import { HoldfastError } from '../../base/errors.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 import type { CloudStep, NodeStep, ObservedGroup, PlanStep } from '../cloud.ts'
 

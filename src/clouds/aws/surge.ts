@@ -1,8 +1,8 @@
-import { InvalidInputError } from '../../common/errors.ts'
+import { InvalidInputError } from '../../base/errors.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { PlanStep } from '../cloud.ts'
 import type { AwsApi } from './api.ts'
-import { machineProblems } from './look-up/account.ts'
+import { machineProblems } from './preflight/account.ts'
 
 /**
  * A rolling update starts additional workers, one group at a time, and only after it has replaced the masters.

@@ -1,9 +1,9 @@
-import { awsEndpoint } from '../../aws/endpoints.ts'
-import { type Format, jsonFormat } from '../../common/format.ts'
-import { object, optional, string } from '../../common/shape.ts'
+import type { Identity } from '../../agent/instance-provider.ts'
+import { awsEndpoint } from '../../base/aws/endpoints.ts'
+import { type Format, jsonFormat } from '../../base/format.ts'
+import { object, optional, string } from '../../base/shape.ts'
 import type { UserData } from '../cloud.ts'
 import { agentService, nftProgram } from '../machine-services.ts'
-import type { Identity } from '../surroundings.ts'
 import { endpointShape, settingsShape, userDataFields } from '../user-data-shape.ts'
 
 /** What the agent reads at boot. */

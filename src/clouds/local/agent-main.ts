@@ -1,10 +1,10 @@
-import { carryAddresses } from '../../addons/load-balancer/carry.ts'
-import { loadBalancer } from '../../addons/load-balancer/load-balancer.ts'
-import { metricsServer } from '../../addons/metrics-server/metrics-server.ts'
-import { runAddons } from '../../addons/run.ts'
-import { storage } from '../../addons/storage/storage.ts'
+import { carryAddresses } from '../../agent/addons/load-balancer/carry.ts'
+import { loadBalancer } from '../../agent/addons/load-balancer/load-balancer.ts'
+import { metricsServer } from '../../agent/addons/metrics-server/metrics-server.ts'
+import { runAddons } from '../../agent/addons/run.ts'
+import { storage } from '../../agent/addons/storage/storage.ts'
 import { runAgent } from '../../agent/main.ts'
-import { localSurroundings } from './surroundings-client.ts'
+import { localSurroundings } from './instance-provider.ts'
 
 const addons = [storage, loadBalancer(), metricsServer()]
 

@@ -1,4 +1,4 @@
-import type { Problem } from '../../common/errors.ts'
+import type { Problem } from '../../base/errors.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { type HostRoute, overlaps } from './network/routes.ts'
 

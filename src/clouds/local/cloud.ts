@@ -2,14 +2,14 @@ import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { MachineAssets } from '../../assets/machine-assets.ts'
-import { HoldfastError } from '../../common/errors.ts'
-import type { Host } from '../../exec/host.ts'
-import { componentNames } from '../../quorum/components.ts'
-import { readMachineEvents } from '../../store/events.ts'
-import { keys } from '../../store/keys.ts'
-import { localHomeFormat } from '../../store/marks.ts'
-import type { StateStore } from '../../store/store.ts'
-import type { Home } from '../../system/home.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import type { Host } from '../../base/exec/host.ts'
+import type { Home } from '../../base/system/home.ts'
+import { componentNames } from '../../core/quorum/components.ts'
+import { readMachineEvents } from '../../state/store/events.ts'
+import { keys } from '../../state/store/keys.ts'
+import { localHomeFormat } from '../../state/store/marks.ts'
+import type { StateStore } from '../../state/store/store.ts'
 import type { Cloud, EndpointTarget, Inventory } from '../cloud.ts'
 import type { DaemonStatus, PowerRequest, StepRequest } from './api/operator.ts'
 import { daemonClient } from './client.ts'
@@ -66,7 +66,7 @@ export function openLocalCloud({
   }
   async function host(machineId: string): Promise<Host> {
     const [{ nspawnHost }, { initPid }] = await Promise.all([
-      import('../../exec/nspawn.ts'),
+      import('../../base/exec/nspawn.ts'),
       import('./machine/machine.ts'),
     ])
     await machine(machineId)
@@ -85,7 +85,7 @@ export function openLocalCloud({
     followMarks: async () => {},
     console: async () => undefined,
     proxy: async () => undefined,
-    backups: async () => (await import('../../backups/folder.ts')).backupFolder(home),
+    backups: async () => (await import('../../state/backups/folder.ts')).backupFolder(home),
     events: readMachineEvents,
     imagesFolder: (cluster) => join(localPaths(home).cluster(cluster), 'images'),
     async check(declaration) {
@@ -136,7 +136,7 @@ export function openLocalCloud({
     agentHost: host,
     async terminal(machineId, command) {
       const [{ enterMachine, machinePath }, { initPid }] = await Promise.all([
-        import('../../exec/nspawn.ts'),
+        import('../../base/exec/nspawn.ts'),
         import('./machine/machine.ts'),
       ])
       const pid = await initPid(await machine(machineId))
@@ -192,7 +192,7 @@ async function shareOutside(home: Home, cluster: string): Promise<void> {
 
 /** @throws HoldfastError `other-home`, `other-store` if this cluster's machines belong to another home or store. */
 async function refuseOthers(home: Home, cluster: string, storeUrl: string): Promise<void> {
-  const { openStore } = await import('../../store/open.ts')
+  const { openStore } = await import('../../state/store/open.ts')
   const recorded = await readClusterRecord(home, cluster).catch(() => undefined)
   if (recorded?.storeUrl === storeUrl) return
   await refuseOtherHome(home, cluster, await openStore(storeUrl))
@@ -204,7 +204,7 @@ async function refuseOthers(home: Home, cluster: string, storeUrl: string): Prom
  * other store no longer declares it (because it was moved or deleted), the machines belong to this one.
  */
 async function refuseOtherStore(cluster: string, other: string, storeUrl: string): Promise<void> {
-  const { openStore } = await import('../../store/open.ts')
+  const { openStore } = await import('../../state/store/open.ts')
   const store = await openStore(other)
   if (!(await store.get(keys.clusterSpec(cluster)))) return
   throw new HoldfastError(
@@ -219,7 +219,7 @@ async function refuseOtherStore(cluster: string, other: string, storeUrl: string
 
 /** Records which home has the machines of this store's cluster. */
 async function recordHome(home: Home, cluster: string, storeUrl: string): Promise<void> {
-  const { openStore } = await import('../../store/open.ts')
+  const { openStore } = await import('../../state/store/open.ts')
   const store = await openStore(storeUrl)
   const key = keys.localHome(cluster)
   const recorded = localHomeFormat.tryParse((await store.get(key))?.value ?? '', key)

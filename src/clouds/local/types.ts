@@ -3,7 +3,7 @@
  * host; the daemon (`daemon.ts`) decides when.
  */
 import type { MachineAssets } from '../../assets/machine-assets.ts'
-import type { ProcessIdentity } from '../../exec/process.ts'
+import type { ProcessIdentity } from '../../base/exec/process.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import type { Machine, UserData, Volume } from '../cloud.ts'
 

@@ -1,7 +1,7 @@
-import type { Administrator } from '../../clouds/control-plane.ts'
-import { type AdministratorsOf, administratorsGroup } from '../../controlplane/administrators.ts'
-import type { KubeApi } from '../../controlplane/api.ts'
-import { type KubeconfigInput, kubeconfigEntryName } from '../../pki/kubeconfig.ts'
+import type { Administrator } from '../../control-plane/control-plane.ts'
+import { type AdministratorsOf, administratorsGroup } from '../../kube/api/administrators.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { type KubeconfigInput, kubeconfigEntryName } from '../../state/pki/kubeconfig.ts'
 import { controlPlaneOf } from '../control-plane.ts'
 import type { Operation } from '../operation.ts'
 
@@ -38,7 +38,7 @@ async function withApi<T>(
   action: (api: KubeApi) => Promise<T>,
   limit: { timeoutMs?: number } = {},
 ): Promise<T> {
-  const { kubeApi } = await import('../../controlplane/api.ts')
+  const { kubeApi } = await import('../../kube/api/api.ts')
   const api = kubeApi({ server: entry.server, ...identityOf(entry), proxy: entry.proxy, ...limit })
   try {
     return await action(api)

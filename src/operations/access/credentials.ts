@@ -1,18 +1,18 @@
 import { rm, rmdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { HoldfastError, isErrno } from '../../common/errors.ts'
-import { type Format, jsonFormat } from '../../common/format.ts'
-import { object, string } from '../../common/shape.ts'
+import { HoldfastError, isErrno } from '../../base/errors.ts'
+import { type Format, jsonFormat } from '../../base/format.ts'
+import { object, string } from '../../base/shape.ts'
+import { makeFolder, readIfThere, writeDurably } from '../../base/system/files.ts'
+import type { Home } from '../../base/system/home.ts'
 import {
   type CertificatePair,
   certificateInfo,
   isIssuedBy,
   issueCertificate,
-} from '../../pki/certificates.ts'
-import { ensureClusterPki } from '../../pki/cluster-pki.ts'
-import { makeFolder, readIfThere, writeDurably } from '../../system/files.ts'
-import type { Home } from '../../system/home.ts'
-import { tryReadDeclared } from '../base/declared.ts'
+} from '../../state/pki/certificates.ts'
+import { ensureClusterPki } from '../../state/pki/cluster-pki.ts'
+import { tryReadDeclared } from '../declared.ts'
 import type { Operation } from '../operation.ts'
 
 /** An operator's credentials: certificates issued by the store's authorities. */
@@ -57,7 +57,7 @@ async function certificatesFor(
   operation: Operation,
   cluster: string,
 ): Promise<Omit<OperatorCredentials, 'proxy'>> {
-  const { readAuthorityCertificate } = await import('../../pki/cluster-pki.ts')
+  const { readAuthorityCertificate } = await import('../../state/pki/cluster-pki.ts')
   const [caPem, etcdCaPem] = await Promise.all([
     readAuthorityCertificate(operation.store, cluster, 'ca'),
     readAuthorityCertificate(operation.store, cluster, 'etcd-ca'),

@@ -1,13 +1,13 @@
 import { join } from 'node:path'
-import { HoldfastError } from '../../common/errors.ts'
-import { type KubeconfigInput, kubeconfigEntryName, renderKubeconfig } from '../../pki/kubeconfig.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import { type KubeconfigInput, kubeconfigEntryName, renderKubeconfig } from '../../state/pki/kubeconfig.ts'
 import {
   kubeconfigTarget,
   mentions,
   mergeKubeconfig,
   proveKubeconfig,
   removeFromKubeconfig,
-} from '../../pki/kubeconfig-file.ts'
+} from '../../state/pki/kubeconfig-file.ts'
 import type { Operation } from '../operation.ts'
 import { adminEntry } from './admin-entry.ts'
 import { credentialsFolder, writePrivate } from './credentials.ts'

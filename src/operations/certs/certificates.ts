@@ -1,5 +1,5 @@
 import type { Cloud } from '../../clouds/cloud.ts'
-import { type CertificateInfo, certificateInfo, certificatesIn } from '../../pki/certificates.ts'
+import { type CertificateInfo, certificateInfo, certificatesIn } from '../../state/pki/certificates.ts'
 import { clusterNotMade } from '../access/credentials.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 

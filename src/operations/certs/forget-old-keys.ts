@@ -1,6 +1,6 @@
-import { isKubeReason, type KubeApi, type KubeObject } from '../../controlplane/api.ts'
-import type { ClusterPki } from '../../pki/cluster-pki.ts'
-import { keyIdIn, keyIdOf } from '../../pki/token-keys.ts'
+import { isKubeReason, type KubeApi, type KubeObject } from '../../kube/api/api.ts'
+import type { ClusterPki } from '../../state/pki/cluster-pki.ts'
+import { keyIdIn, keyIdOf } from '../../state/pki/token-keys.ts'
 
 /* What etcd keeps of keys that were replaced. A restore brings it back, so both a rotation and a restore remove it. */
 

@@ -1,8 +1,8 @@
-import { asStep } from '../../common/events.ts'
+import { asStep } from '../../base/events.ts'
+import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
 import { clusterNotMade } from '../access/credentials.ts'
-import { withOperationLock } from '../base/lock.ts'
-import { refuseLegacyAgents } from '../base/machine-task.ts'
 import { controlPlaneOf } from '../control-plane.ts'
+import { withOperationLock } from '../lock.ts'
 import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
 
 /** Gives the masters new certificates now, one master after the other. Kubelets renew their own. */

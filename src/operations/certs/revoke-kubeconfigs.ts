@@ -1,6 +1,6 @@
-import { revokeAdministrators } from '../../controlplane/administrators.ts'
+import { revokeAdministrators } from '../../kube/api/administrators.ts'
 import { withAdministrators } from '../access/admin-entry.ts'
-import { backUpAfter } from '../etcd/backups.ts'
+import { backUpAfter } from '../backups/backups.ts'
 import type { Operation } from '../operation.ts'
 
 /** Every kubeconfig that was exported until now stops working. */

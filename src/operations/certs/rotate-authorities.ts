@@ -1,7 +1,10 @@
+import { asStep } from '../../base/events.ts'
 import type { Cloud, Machine } from '../../clouds/cloud.ts'
-import { asStep } from '../../common/events.ts'
-import { isIssuedBy } from '../../pki/certificates.ts'
-import { type ClusterPki, ensureClusterPki } from '../../pki/cluster-pki.ts'
+import { type Followers, follow } from '../../control-plane/seats/follow.ts'
+import { isAgentTooOld, meetAgent, runTask } from '../../control-plane/seats/machine-task.ts'
+import type { ComponentName } from '../../core/quorum/components.ts'
+import { isIssuedBy } from '../../state/pki/certificates.ts'
+import { type ClusterPki, ensureClusterPki } from '../../state/pki/cluster-pki.ts'
 import {
   newRotation,
   nextStage,
@@ -9,18 +12,15 @@ import {
   type RotationStage,
   readRotation,
   rotationFormat,
-} from '../../pki/rotation.ts'
-import type { ComponentName } from '../../quorum/components.ts'
-import { type AuthorityName, keys } from '../../store/keys.ts'
-import type { StateStore } from '../../store/store.ts'
+} from '../../state/pki/rotation.ts'
+import { type AuthorityName, keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
-import { clusterMachines } from '../base/cluster-machines.ts'
-import { type Followers, follow } from '../base/follow.ts'
-import { refuseLostLock, withOperationLock } from '../base/lock.ts'
-import { isAgentTooOld, meetAgent, runTask } from '../base/machine-task.ts'
+import { backUpAfter } from '../backups/backups.ts'
 import { untilComplete } from '../cluster/validate.ts'
+import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/restart-older.ts'
-import { backUpAfter } from '../etcd/backups.ts'
+import { refuseLostLock, withOperationLock } from '../lock.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { type CertificateFile, certificatesOn } from './certificates.ts'
 import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'

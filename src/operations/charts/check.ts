@@ -1,10 +1,10 @@
-import { chartFaults } from '../../charts/objects.ts'
-import { type Check, outcome } from '../../checks/check.ts'
-import { runCheck } from '../../checks/run.ts'
-import type { CheckResult } from '../../clouds/check-result.ts'
+import { type Check, outcome } from '../../control-plane/checks/check.ts'
+import type { CheckResult } from '../../control-plane/checks/result.ts'
+import { runCheck } from '../../control-plane/checks/run.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Operation } from '../operation.ts'
+import { chartFaults } from './objects.ts'
 
 /** Whether the declared releases are deployed, and their workloads ready. Needs no Helm. */
 export function checkCharts(

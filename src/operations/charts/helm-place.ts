@@ -1,10 +1,10 @@
 import { join } from 'node:path'
-import type { HelmPlace } from '../../charts/helm.ts'
-import { renderKubeconfig } from '../../pki/kubeconfig.ts'
+import { renderKubeconfig } from '../../state/pki/kubeconfig.ts'
 import { adminEntry } from '../access/admin-entry.ts'
 import { credentialsFolder } from '../access/credentials.ts'
 import { pastProxy } from '../access/proxy.ts'
 import type { Operation } from '../operation.ts'
+import type { HelmPlace } from './helm.ts'
 import { helmBinary } from './helm-binary.ts'
 
 /** @param folder its name. The holder of the operation lock uses `helm`; a plan needs one of its own. */

@@ -1,4 +1,4 @@
-import { InvalidInputError, type Problem } from '../../common/errors.ts'
+import { InvalidInputError, type Problem } from '../../base/errors.ts'
 
 /**
  * A file that only leaves out a chart or a value is enough to delete data, and `--yes` often runs unattended.

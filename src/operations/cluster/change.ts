@@ -1,5 +1,5 @@
 import type { Declaration } from '../../spec/types.ts'
-import { withOperationLock } from '../base/lock.ts'
+import { withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
 import { type Applied, type ApplyOptions, applyCluster } from './apply.ts'
 import { throwOnProblems } from './create.ts'

@@ -1,11 +1,11 @@
+import { HoldfastError, InvalidInputError, type Problem } from '../../base/errors.ts'
+import { isTooNew } from '../../base/format.ts'
 import type { Inventory, Machine } from '../../clouds/cloud.ts'
-import { HoldfastError, InvalidInputError, type Problem } from '../../common/errors.ts'
-import { isTooNew } from '../../common/format.ts'
-import { outdatedMachines } from '../../plan/machine-settings.ts'
+import { outdatedMachines } from '../../core/plan/machine-settings.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
-import { type Heartbeat, readHeartbeat, repairsIn } from '../../store/heartbeats.ts'
-import type { StateStore } from '../../store/store.ts'
-import { declaredClusters, readDeclared } from '../base/declared.ts'
+import { type Heartbeat, readHeartbeat, repairsIn } from '../../state/store/heartbeats.ts'
+import type { StateStore } from '../../state/store/store.ts'
+import { declaredClusters, readDeclared } from '../declared.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 
 /**
@@ -61,7 +61,7 @@ export async function listInventory(operation: Operation, cluster: string): Prom
 /** A machine with its last heartbeat, if there is one. */
 export interface ListedMachine extends Machine {
   heartbeat?: Heartbeat
-  /** How it differs from its group; see `differences` in `src/plan/machine-settings.ts`. */
+  /** How it differs from its group; see `differences` in `src/core/plan/machine-settings.ts`. */
   differences?: string[]
   /** For a broken machine: when it will be restarted or replaced, or why not. */
   repair?: string

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { needsLocalImage } from '../../addons/metrics-server/image.ts'
-import { InvalidInputError } from '../../common/errors.ts'
+import { needsLocalImage } from '../../agent/addons/metrics-server/image.ts'
+import { InvalidInputError } from '../../base/errors.ts'
 import { type ClusterSpec, type Declaration, runsOnThisHost } from '../../spec/types.ts'
 import type { Operation } from '../operation.ts'
 

@@ -1,11 +1,11 @@
-import { HoldfastError, InvalidInputError, type Problem } from '../../common/errors.ts'
-import { fixedFieldProblems, secondNetworkProblems } from '../../plan/fixed-fields.ts'
-import { upgradeProblems } from '../../plan/versions.ts'
+import { HoldfastError, InvalidInputError, type Problem } from '../../base/errors.ts'
+import { fixedFieldProblems, secondNetworkProblems } from '../../core/plan/fixed-fields.ts'
+import { upgradeProblems } from '../../core/plan/versions.ts'
+import type { TranslateOptions } from '../../features/importers/fields.ts'
 import { changedUuidProblems } from '../../spec/aws.ts'
 import { kubeProxyChangeProblems } from '../../spec/charts/kube-proxy-change.ts'
 import { assignSeats } from '../../spec/defaults.ts'
 import { diffDeclarations } from '../../spec/difference.ts'
-import type { TranslateOptions } from '../../spec/foreign/fields.ts'
 import { namesOf, type Source } from '../../spec/input.ts'
 import { located, unfitDocuments } from '../../spec/load.ts'
 import { declaredGroups, hostGroups } from '../../spec/master-groups.ts'
@@ -13,8 +13,8 @@ import { parseDocuments } from '../../spec/parse.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
 import { writeCluster, writeGroup } from '../../spec/write.ts'
-import { keys } from '../../store/keys.ts'
-import { StoreConflictError } from '../../store/store.ts'
+import { keys } from '../../state/store/keys.ts'
+import { StoreConflictError } from '../../state/store/store.ts'
 import {
   anotherName,
   type Declared,
@@ -22,9 +22,9 @@ import {
   readDeclared,
   refuseUnfinishedDeletion,
   requireCluster,
-} from '../base/declared.ts'
-import { journaledKinds, openJournal } from '../base/journal.ts'
-import { withOperationLock } from '../base/lock.ts'
+} from '../declared.ts'
+import { journaledKinds, openJournal } from '../journal.ts'
+import { withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
 
 interface ReplaceInput extends TranslateOptions {

@@ -1,6 +1,6 @@
-import { InvalidInputError, type Problem } from '../../common/errors.ts'
-import { type KubeApi, type KubeObject, kubeApi } from '../../controlplane/api.ts'
-import { compareVersions } from '../../plan/versions.ts'
+import { InvalidInputError, type Problem } from '../../base/errors.ts'
+import { compareVersions } from '../../core/plan/versions.ts'
+import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'
 import { controlPlaneOf } from '../control-plane.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 

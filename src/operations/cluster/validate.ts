@@ -1,8 +1,8 @@
-import type { CheckResult } from '../../clouds/check-result.ts'
+import type { CheckResult } from '../../control-plane/checks/result.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
-import { readDeclared, refuseDeleted } from '../base/declared.ts'
-import { refuseNewerRecords } from '../base/newer-records.ts'
 import { openControlPlane } from '../control-plane.ts'
+import { readDeclared, refuseDeleted } from '../declared.ts'
+import { refuseNewerRecords } from '../newer-records.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 
 const chartsPauseMs = 1_000
@@ -52,7 +52,7 @@ export async function validateCluster(
   const look = async () => [await checkCharts(operation, cluster, charts)]
   const first = await look()
   if (isOnce || first.every(({ ok }) => ok)) return [...results, ...first]
-  const { waitForResults } = await import('../../checks/run.ts')
+  const { waitForResults } = await import('../../control-plane/checks/run.ts')
   const last = await waitForResults(look, { ...rest(), pauseMs: chartsPauseMs })
   // Some checks pass while there is no pod network.
   const hasNewNetwork = last.every(({ ok }) => ok) && charts.some(({ preset }) => preset?.isPodNetwork)

@@ -1,8 +1,8 @@
+import { stoppedFolder } from '../../base/constants.ts'
+import { HoldfastError } from '../../base/errors.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
-import { stoppedFolder } from '../../common/constants.ts'
-import { HoldfastError } from '../../common/errors.ts'
-import { type ComponentName, planChange, unitNames } from '../../quorum/components.ts'
-import { type ComponentStatus, probeMachine } from './look.ts'
+import { type ComponentName, planChange, unitNames } from '../../core/quorum/components.ts'
+import { type ComponentStatus, probeMachine } from './observe.ts'
 
 export type ComponentAction = 'stop' | 'start' | 'restart'
 

@@ -1,6 +1,6 @@
+import { HoldfastError } from '../../base/errors.ts'
 import type { Cloud, Machine } from '../../clouds/cloud.ts'
-import { HoldfastError } from '../../common/errors.ts'
-import { declaredClusters, readDeclared } from '../base/declared.ts'
+import { declaredClusters, readDeclared } from '../declared.ts'
 import { machineNotFound } from '../machines/machines.ts'
 import type { Operation } from '../operation.ts'
 

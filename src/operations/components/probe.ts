@@ -5,7 +5,7 @@ import { get as getHttp } from 'node:http'
 import { get as getHttps } from 'node:https'
 import { basename } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ComponentFacts, Probed, ProbeRequest } from '../../clouds/components.ts'
+import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
 
 /*
  * Runs on a machine, not here: its source is sent to the machine's Node on standard input, with a `ProbeRequest` as

@@ -1,8 +1,8 @@
 import type { Machine } from '../../clouds/cloud.ts'
-import type { ComponentName } from '../../quorum/components.ts'
-import type { Followers } from '../base/follow.ts'
+import type { Followers } from '../../control-plane/seats/follow.ts'
+import type { ComponentName } from '../../core/quorum/components.ts'
 import { changeInTurn } from './component.ts'
-import { lookAtComponents } from './look.ts'
+import { lookAtComponents } from './observe.ts'
 
 /** Restarts those components of a master that started before `changedMs`. Others have read the files already. */
 export async function restartOlder(

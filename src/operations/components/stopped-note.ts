@@ -1,7 +1,7 @@
-import { type ComponentName, componentNames } from '../../quorum/components.ts'
-import { heartbeatFormat, stoppedPart } from '../../store/heartbeats.ts'
-import { keys } from '../../store/keys.ts'
-import type { StateStore } from '../../store/store.ts'
+import { type ComponentName, componentNames } from '../../core/quorum/components.ts'
+import { heartbeatFormat, stoppedPart } from '../../state/store/heartbeats.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
 
 /**
  * Writes into a machine's heartbeat what is stopped on purpose there. Its agent does that too, but it may be silent, and

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { StoreUnavailableError } from '../../store/store.ts'
+import { StoreUnavailableError } from '../../state/store/store.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 import { type ClusterEvent, listEvents } from './events.ts'
 

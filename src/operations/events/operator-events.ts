@@ -1,5 +1,5 @@
-import { asMessage } from '../../store/events.ts'
-import type { JournalRecord, JournalStep, OperationKind } from '../base/journal.ts'
+import { asMessage } from '../../state/store/events.ts'
+import type { JournalRecord, JournalStep, OperationKind } from '../journal.ts'
 import type { ClusterEvent } from './cluster-event.ts'
 
 const doing: Record<OperationKind, string> = {

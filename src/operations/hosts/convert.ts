@@ -1,29 +1,29 @@
-import { clientProblems } from '../../clouds/hosts/checks/client-problems.ts'
-import { copiedManifests } from '../../clouds/hosts/checks/refusals.ts'
-import { retirementProblems } from '../../clouds/hosts/checks/retirement-problems.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import { clientProblems } from '../../control-plane/kubeadm/checks/client-problems.ts'
+import { copiedManifests } from '../../control-plane/kubeadm/checks/refusals.ts'
+import { retirementProblems } from '../../control-plane/kubeadm/checks/retirement-problems.ts'
 import {
   type Conversion,
   conversionFormat,
   originalOf,
   readConversion,
-} from '../../clouds/hosts/steps/undo.ts'
-import { HoldfastError } from '../../common/errors.ts'
-import { nodesIn } from '../../plan/convert.ts'
-import { simulateQuorum } from '../../plan/quorum-line.ts'
-import { planUndo, undoProblems } from '../../plan/undo-conversion.ts'
+} from '../../control-plane/kubeadm/steps/undo.ts'
+import { nodesIn } from '../../core/plan/convert.ts'
+import { simulateQuorum } from '../../core/plan/quorum-line.ts'
+import { planUndo, undoProblems } from '../../core/plan/undo-conversion.ts'
 import { withHostMasters } from '../../spec/change.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { Declaration } from '../../spec/types.ts'
-import { keys } from '../../store/keys.ts'
-import { carryOutSteps } from '../base/carry-out.ts'
-import { readDeclared } from '../base/declared.ts'
-import { withOperationLock } from '../base/lock.ts'
+import { keys } from '../../state/store/keys.ts'
+import { carryOutSteps } from '../carry-out.ts'
 import { actOn } from '../cluster/act.ts'
 import type { Applied } from '../cluster/apply.ts'
 import { type ChangeOptions, changeCluster, type ShownChange } from '../cluster/change.ts'
 import { throwOnProblems } from '../cluster/create.ts'
 import { writeDeclared } from '../cluster/replace.ts'
 import { validateCluster } from '../cluster/validate.ts'
+import { readDeclared } from '../declared.ts'
+import { withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
 
 /** Changes the masters or the load balancer of a cluster on hosts, after recording how to undo that. */

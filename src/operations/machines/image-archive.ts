@@ -1,7 +1,7 @@
 import { open, rm, stat } from 'node:fs/promises'
-import { HoldfastError, InvalidInputError, messageOf } from '../../common/errors.ts'
-import { HostCommandError } from '../../exec/host.ts'
-import { localHost } from '../../exec/local.ts'
+import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { HostCommandError } from '../../base/exec/host.ts'
+import { localHost } from '../../base/exec/local.ts'
 
 const exportTimeoutMs = 600_000
 

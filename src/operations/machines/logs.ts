@@ -1,5 +1,5 @@
+import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
-import { HoldfastError, messageOf } from '../../common/errors.ts'
 import { nearest, orList } from '../../spec/nearest.ts'
 import type { Operation } from '../operation.ts'
 import { components, pods, units } from './log-sources.ts'

@@ -1,7 +1,7 @@
+import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
 import type { Cloud, Machine } from '../../clouds/cloud.ts'
-import { HoldfastError, InvalidInputError } from '../../common/errors.ts'
 import { nearest } from '../../spec/nearest.ts'
-import { declaredClusters } from '../base/declared.ts'
+import { declaredClusters } from '../declared.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 
 interface FoundMachine {

@@ -1,9 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
-import { type ClusterState, recordIn } from '../../backups/state.ts'
+import { type Format, jsonFormat } from '../../base/format.ts'
+import { mapOf, object, objectWith } from '../../base/shape.ts'
 import type { Inventory } from '../../clouds/cloud.ts'
-import { type Format, jsonFormat } from '../../common/format.ts'
-import { mapOf, object, objectWith } from '../../common/shape.ts'
-import { type Input, inputsFormat, inputsShape, readInputs, recordKey } from '../../settings/record.ts'
+import { type Input, inputsFormat, inputsShape, readInputs, recordKey } from '../../kube/settings/record.ts'
 import { fingerprintOf } from '../../spec/settings/of-group.ts'
 import { referenceKey, referencesIn } from '../../spec/settings/references.ts'
 import {
@@ -15,8 +14,9 @@ import {
 } from '../../spec/settings/types.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { writeGroup } from '../../spec/write.ts'
-import { keys } from '../../store/keys.ts'
-import type { StateStore } from '../../store/store.ts'
+import { type ClusterState, recordIn } from '../../state/backups/state.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
 import { referencesOf } from './inputs.ts'
 
 /** The settings that all machines last had at the end of an update. */

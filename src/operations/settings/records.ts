@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
+import type { Problem } from '../../base/errors.ts'
+import { blocker } from '../../base/problems.ts'
 import type { Inventory, PlanStep } from '../../clouds/cloud.ts'
-import type { Problem } from '../../common/errors.ts'
-import { blocker } from '../../common/problems.ts'
 import {
   type Input,
   inputsFormat,
@@ -11,13 +11,13 @@ import {
   recordKey,
   settingsRecordFormat,
   versionsOf,
-} from '../../settings/record.ts'
+} from '../../kube/settings/record.ts'
 import { andList } from '../../spec/nearest.ts'
 import { fingerprintOf, kubeProxySettings, settingsOfGroup } from '../../spec/settings/of-group.ts'
 import { referenceKey, referencesIn } from '../../spec/settings/references.ts'
 import type { Declaration } from '../../spec/types.ts'
-import { keys } from '../../store/keys.ts'
-import type { StateStore } from '../../store/store.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
 import type { Operation } from '../operation.ts'
 import { askPrograms } from './ask-programs.ts'
 import { readReferences, referencesOf } from './inputs.ts'

@@ -1,5 +1,5 @@
-import type { Problem } from '../../common/errors.ts'
-import { error } from '../../common/problems.ts'
+import type { Problem } from '../../base/errors.ts'
+import { error } from '../../base/problems.ts'
 import { andList } from '../nearest.ts'
 import { valueAt } from '../schema-problems.ts'
 import type { ClusterSpec } from '../types.ts'

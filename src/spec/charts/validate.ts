@@ -1,5 +1,5 @@
-import type { Problem } from '../../common/errors.ts'
-import { blocker, error, warning } from '../../common/problems.ts'
+import type { Problem } from '../../base/errors.ts'
+import { blocker, error, warning } from '../../base/problems.ts'
 import { labelFault } from '../names.ts'
 import { isNetworkPreset } from '../networking.ts'
 import { durationMs } from '../repair.ts'

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { isObject } from '../../common/shape.ts'
+import { isObject } from '../../base/shape.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../types.ts'
 import { referenceKey, referencesIn } from './references.ts'
 import {

@@ -1,4 +1,4 @@
-import { isObject } from '../../common/shape.ts'
+import { isObject } from '../../base/shape.ts'
 import type { Reference } from './types.ts'
 
 export const isReference = (value: unknown): value is Reference =>

@@ -1,6 +1,6 @@
 import { homedir } from 'node:os'
 import { dirname, resolve } from 'node:path'
-import { isObject } from '../../common/shape.ts'
+import { isObject } from '../../base/shape.ts'
 import { referencesIn } from './references.ts'
 import { COMPONENT_FIELDS } from './types.ts'
 

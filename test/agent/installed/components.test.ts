@@ -4,7 +4,7 @@ import { decideObject } from '../../../src/agent/installed/decide.ts'
 import { pathOf } from '../../../src/agent/installed/manifest.ts'
 import { imageReferences } from '../../../src/assets/images.ts'
 import { componentVersions } from '../../../src/assets/versions.ts'
-import type { MasterFacts } from '../../../src/controlplane/kubeadm-config.ts'
+import type { MasterFacts } from '../../../src/kube/config/kubeadm-config.ts'
 import { declare } from '../../operations/support.ts'
 
 function manifestsOf(flags = {}, address = '10.213.0.1') {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { yieldingDefault } from '../../../src/addons/default-class.ts'
-import { storage } from '../../../src/addons/storage/storage.ts'
+import { yieldingDefault } from '../../../src/agent/addons/default-class.ts'
+import { storage } from '../../../src/agent/addons/storage/storage.ts'
 import { decideObject } from '../../../src/agent/installed/decide.ts'
 import { configMap, type Manifest, pathOf } from '../../../src/agent/installed/manifest.ts'
 import { declare } from '../../operations/support.ts'

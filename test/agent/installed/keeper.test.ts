@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { startKeeper } from '../../../src/agent/installed/keeper.ts'
 import { configMap, pathOf } from '../../../src/agent/installed/manifest.ts'
-import { type KubeApi, KubeApiError } from '../../../src/controlplane/api.ts'
+import { type KubeApi, KubeApiError } from '../../../src/kube/api/api.ts'
 
 /** An API that stores objects, selects them by label or name, and reports changes to watches. */
 function memoryApi() {

@@ -3,7 +3,7 @@ import type { AgentContext } from '../../../src/agent/context.ts'
 import { removeDeadNodes } from '../../../src/agent/duties/dead-nodes.ts'
 import { releaseDeadNodes } from '../../../src/agent/workloads/dead-nodes.ts'
 import type { Assignment } from '../../../src/agent/workloads/protocol.ts'
-import type { KubeApi } from '../../../src/controlplane/api.ts'
+import type { KubeApi } from '../../../src/kube/api/api.ts'
 
 const attachment = (nodeName: string) => ({ metadata: { name: `to-${nodeName}` }, spec: { nodeName } })
 const listed: Record<string, object[]> = {

@@ -1,7 +1,7 @@
 import type { Machine } from '../../../src/clouds/cloud.ts'
-import type { DrillMoment } from '../../../src/drills/drill.ts'
-import type { EtcdStatus } from '../../../src/drills/etcd-status.ts'
-import type { WriteRecord } from '../../../src/drills/workload.ts'
+import type { DrillMoment } from '../../../src/features/drills/drill.ts'
+import type { EtcdStatus } from '../../../src/features/drills/etcd-status.ts'
+import type { WriteRecord } from '../../../src/features/drills/workload.ts'
 import { ETCD_NAMES } from '../../../src/spec/types.ts'
 
 /** The moment at which the imagined drill begins; a whole number of strip cells. */

@@ -3,7 +3,7 @@ import { linesOf, toText } from '../../../src/cli/live/lines.ts'
 import { newMemory, sceneOf } from '../../../src/cli/live/scene.ts'
 import { summaryOf } from '../../../src/cli/live/summary.ts'
 import { createLiveView } from '../../../src/cli/live/view.ts'
-import { stripOf } from '../../../src/drills/strip.ts'
+import { stripOf } from '../../../src/features/drills/strip.ts'
 import { beginMs, momentAt, writes } from './moments.ts'
 
 const stages = [

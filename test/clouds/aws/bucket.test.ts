@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { awsClient } from '../../../src/aws/client.ts'
+import { awsClient } from '../../../src/base/aws/client.ts'
 import { bucketFiles } from '../../../src/clouds/aws/bucket.ts'
-import { refusal, type Scripted, scriptedAws } from '../../aws/scripted.ts'
+import { refusal, type Scripted, scriptedAws } from '../../aws-emulator/scripted.ts'
 
 async function bucketThatAnswers(answer: Scripted) {
   const { options } = await scriptedAws(() => answer)

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { AwsClient } from '../../../src/aws/client.ts'
+import type { AwsClient } from '../../../src/base/aws/client.ts'
 import { ec2 } from '../../../src/clouds/aws/agent/ec2.ts'
 
 const tags = '<tagSet><item><key>holdfast/cluster</key><value>try</value></item></tagSet>'

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { ec2 } from '../../../src/clouds/aws/agent/ec2.ts'
 import { reportLostDisks } from '../../../src/clouds/aws/agent/lost-disks.ts'
-import { type Account, startAccount } from '../../aws/account.ts'
+import { type Account, startAccount } from '../../aws-emulator/account.ts'
 
 let account: Account
 beforeAll(async () => {

@@ -1,10 +1,10 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { openAwsCloud } from '../../../src/clouds/aws/cloud.ts'
-import { tryReadDeclared } from '../../../src/operations/base/declared.ts'
-import { verifyingKeys } from '../../../src/pki/cluster-pki.ts'
-import { openS3Store } from '../../../src/store/s3.ts'
-import { type Account, credentialsOf } from '../../aws/account.ts'
+import { tryReadDeclared } from '../../../src/operations/declared.ts'
+import { verifyingKeys } from '../../../src/state/pki/cluster-pki.ts'
+import { openS3Store } from '../../../src/state/store/s3.ts'
+import { type Account, credentialsOf } from '../../aws-emulator/account.ts'
 import { testOperation } from '../../operations/support.ts'
 
 /** `hello`, in place of Node and the agent. */

@@ -1,12 +1,12 @@
 import { once } from 'node:events'
 import { createServer, request } from 'node:http'
 import { expect, onTestFinished, test } from 'vitest'
-import { bucketClient } from '../../../src/aws/bucket.ts'
-import { awsEndpoint, signingRegion } from '../../../src/aws/endpoints.ts'
+import { bucketClient } from '../../../src/base/aws/bucket.ts'
+import { awsEndpoint, signingRegion } from '../../../src/base/aws/endpoints.ts'
+import type { SshHost } from '../../../src/base/exec/ssh.ts'
 import { clusterProxy } from '../../../src/clouds/aws/cluster-proxy.ts'
 import type { Inventory } from '../../../src/clouds/cloud.ts'
-import type { SshHost } from '../../../src/exec/ssh.ts'
-import { listen } from '../../aws/listen.ts'
+import { listen } from '../../aws-emulator/listen.ts'
 
 test('the first requests to a bucket in another region succeed, also if they run side by side', async () => {
   const server = createServer(({ headers }, response) => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { parseXml } from '../../../src/aws/xml.ts'
+import { parseXml } from '../../../src/base/aws/xml.ts'
 import type { AwsApi } from '../../../src/clouds/aws/api.ts'
 import { deployStack } from '../../../src/clouds/aws/stack-api.ts'
 

@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { type App, Validations } from 'aws-cdk-lib/core'
 import { AwsSolutionsChecks } from 'cdk-nag'
 import { expect, test } from 'vitest'
-import { motoPrograms } from '../../aws/installed.ts'
-import { whyNoMoto } from '../../aws/moto.ts'
+import { motoPrograms } from '../../aws-emulator/installed.ts'
+import { whyNoMoto } from '../../aws-emulator/moto.ts'
 import { declared, everything, templateOf, withWorkers } from './template.ts'
 
 /** Synthesis fails if the stack breaks a rule of CDK or cdk-nag. */

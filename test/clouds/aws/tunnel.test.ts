@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
-import { listen } from '../../aws/listen.ts'
-import { sshEntrance } from '../../aws/ssh-entrance.ts'
+import { listen } from '../../aws-emulator/listen.ts'
+import { sshEntrance } from '../../aws-emulator/ssh-entrance.ts'
 
 const tunnel = join(import.meta.dirname, '../../../src/clouds/aws/tunnel.ts')
 

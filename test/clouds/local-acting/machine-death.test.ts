@@ -3,6 +3,8 @@ import { accessSync, constants, existsSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test, vi } from 'vitest'
+import { identityOf, isRunning, type ProcessIdentity } from '../../../src/base/exec/process.ts'
+import { resolveHome } from '../../../src/base/system/home.ts'
 import {
   cgroupVersion,
   enterCgroupScript,
@@ -13,8 +15,6 @@ import {
 import { killMachine } from '../../../src/clouds/local/machine/machine.ts'
 import { machineName } from '../../../src/clouds/local/machine/nspawn.ts'
 import type { LocalMachine } from '../../../src/clouds/local/types.ts'
-import { identityOf, isRunning, type ProcessIdentity } from '../../../src/exec/process.ts'
-import { resolveHome } from '../../../src/system/home.ts'
 
 const groupsFolder = cgroupVersion() === 2 ? '/sys/fs/cgroup' : '/sys/fs/cgroup/pids'
 const home = resolveHome({ HOLDFAST_HOME: join(tmpdir(), 'hf-death') })

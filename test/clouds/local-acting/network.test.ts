@@ -4,6 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { localHost } from '../../../src/base/exec/local.ts'
+import { type Home, resolveHome } from '../../../src/base/system/home.ts'
 import {
   chooseRange,
   deleteNetwork,
@@ -14,8 +16,6 @@ import {
 import { hostRoutes, overlaps, parseRoutes, rangeOf } from '../../../src/clouds/local/network/routes.ts'
 import { chainDrops, nftTable, ownIptablesRules } from '../../../src/clouds/local/network/rules.ts'
 import type { LocalCluster } from '../../../src/clouds/local/types.ts'
-import { localHost } from '../../../src/exec/local.ts'
-import { type Home, resolveHome } from '../../../src/system/home.ts'
 
 describe('routes', () => {
   test('are read from ip with their lengths and devices; default and broadcast are none', () => {

@@ -4,15 +4,15 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { hostActions } from '../../../src/clouds/local/daemon/host.ts'
-import { until } from '../../../src/common/until.ts'
 import {
   identityOf,
   isRunning,
   killProcess,
   type ProcessIdentity,
   spawnDetached,
-} from '../../../src/exec/process.ts'
+} from '../../../src/base/exec/process.ts'
+import { until } from '../../../src/base/until.ts'
+import { hostActions } from '../../../src/clouds/local/daemon/host.ts'
 
 let folder: string
 beforeAll(async () => {

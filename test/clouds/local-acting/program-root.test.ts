@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { appendFile, copyFile, mkdir, readFile, rename, stat, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { ensureProgramRoot, libraries } from '../../../src/balancer/haproxy-root.ts'
+import { ensureProgramRoot, libraries } from '../../../src/kube/balancer/haproxy-root.ts'
 import { scratch } from '../../assets/scratch.ts'
 
 const program = '/usr/bin/readlink'

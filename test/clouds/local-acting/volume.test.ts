@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, readdir, rm, truncate, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { type Home, resolveHome } from '../../../src/base/system/home.ts'
 import {
   condemnVolume,
   createVolume,
@@ -13,7 +14,6 @@ import {
 } from '../../../src/clouds/local/machine/volume.ts'
 import { localPaths } from '../../../src/clouds/local/records/records.ts'
 import type { LocalVolume } from '../../../src/clouds/local/types.ts'
-import { type Home, resolveHome } from '../../../src/system/home.ts'
 
 const volume = (id: string): LocalVolume => ({
   id,

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { serveSocket } from '../../../src/clouds/local/api/server.ts'
 import { CloudUnavailableError, call } from '../../../src/clouds/local/api/wire.ts'
-import { localSurroundings } from '../../../src/clouds/local/surroundings-client.ts'
-import { StoreUnavailableError } from '../../../src/store/store.ts'
+import { localSurroundings } from '../../../src/clouds/local/instance-provider.ts'
+import { StoreUnavailableError } from '../../../src/state/store/store.ts'
 
 describe('the wire', () => {
   let dir: string

@@ -1,18 +1,18 @@
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import type { Surroundings } from '../../../src/agent/instance-provider.ts'
+import { HoldfastError } from '../../../src/base/errors.ts'
+import { silent } from '../../../src/base/events.ts'
 import { call } from '../../../src/clouds/local/api/wire.ts'
 import { localPaths } from '../../../src/clouds/local/records/records.ts'
-import type { Surroundings } from '../../../src/clouds/surroundings.ts'
-import { HoldfastError } from '../../../src/common/errors.ts'
-import { silent } from '../../../src/common/events.ts'
-import { openStore } from '../../../src/store/open.ts'
+import { openStore } from '../../../src/state/store/open.ts'
 import {
   type StateStore,
   StoreConflictError,
   StoreDeniedError,
   StoreUnavailableError,
-} from '../../../src/store/store.ts'
+} from '../../../src/state/store/store.ts'
 import { type Bench, endpoint, group, network, setUpBench, step, until, volume } from './bench.ts'
 
 describe('what a machine may ask through its socket', () => {

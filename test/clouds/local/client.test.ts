@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import packageJson from '../../../package.json' with { type: 'json' }
+import type { Home } from '../../../src/base/system/home.ts'
 import { daemonProtocol, daemonRevision, type PowerRequest } from '../../../src/clouds/local/api/operator.ts'
 import { daemonClient } from '../../../src/clouds/local/client.ts'
 import { localPaths, makePrivateFolder } from '../../../src/clouds/local/records/records.ts'
-import type { Home } from '../../../src/system/home.ts'
 import { type Bench, setUpBench, until } from './bench.ts'
 
 describe('a connection that breaks before the answer', () => {

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
+import { silent } from '../../../src/base/events.ts'
 import { localPaths, readClusterRecord } from '../../../src/clouds/local/records/records.ts'
-import { silent } from '../../../src/common/events.ts'
 import { endpoint, group, network, step, until } from './bench.ts'
 import { bench, benchForEach, carryOut, machines, only } from './each-bench.ts'
 

@@ -1,9 +1,9 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { HoldfastError } from '../../../src/base/errors.ts'
 import { sweepVolumes } from '../../../src/clouds/local/machine/volume.ts'
 import { localPaths } from '../../../src/clouds/local/records/records.ts'
-import { HoldfastError } from '../../../src/common/errors.ts'
 import { endpoint, group, network, step, until, volume } from './bench.ts'
 import { bench, benchForEach, carryOut } from './each-bench.ts'
 

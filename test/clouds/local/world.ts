@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
+import type { Identity } from '../../../src/agent/instance-provider.ts'
 import type { MachineAssets } from '../../../src/assets/machine-assets.ts'
+import { HoldfastError } from '../../../src/base/errors.ts'
+import type { ProcessIdentity } from '../../../src/base/exec/process.ts'
 import type { LocalActions } from '../../../src/clouds/local/daemon/actions.ts'
 import type { LocalMachine } from '../../../src/clouds/local/types.ts'
-import type { Identity } from '../../../src/clouds/surroundings.ts'
-import { HoldfastError } from '../../../src/common/errors.ts'
-import type { ProcessIdentity } from '../../../src/exec/process.ts'
 
 /**
  * A simulated host. Machines, bridges, volumes and load balancers are plain objects that outlive any daemon. It

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect } from 'vitest'
 import { agentFiles } from '../../../src/agent/tasks/protocol.ts'
-import { hasHealed } from '../../../src/drills/verdict.ts'
+import { hasHealed } from '../../../src/features/drills/verdict.ts'
 import type { AwsCluster } from './aws-cluster.ts'
 import { eventually } from './wait.ts'
 

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, mkdirSync, mkdtempSync, openSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { memberFlags } from '../../../src/etcd/member-flags.ts'
+import { memberFlags } from '../../../src/kube/etcd/member-flags.ts'
 import { etcdBinaries, freePort, killChild } from './etcd.ts'
 import { defined, eventually } from './wait.ts'
 

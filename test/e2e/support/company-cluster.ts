@@ -1,5 +1,5 @@
 import { componentVersions } from '../../../src/assets/versions.ts'
-import { kubernetes } from '../../../src/common/constants.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
 import { atEachBoot, kubectl, rejectingFirewall } from './administrator.ts'
 import { kubeadmCluster } from './kubeadm-cluster.ts'
 import type { TestHost } from './ssh-hosts.ts'

@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { localHost } from '../../../src/exec/local.ts'
-import { withHostLock } from '../../../src/system/host-lock.ts'
+import { localHost } from '../../../src/base/exec/local.ts'
+import { withHostLock } from '../../../src/base/system/host-lock.ts'
 
 /** An ordinary user who may use sudo. Holdfast's names on a host come from the home, so this name is unusual. */
 export const user = 'holdfast-tester'

@@ -7,9 +7,9 @@ import { etcdRecipe } from '../../../src/assets/catalog.ts'
 import { obtain } from '../../../src/assets/recipe.ts'
 import { assetContext } from '../../../src/assets/resolve.ts'
 import { componentVersions } from '../../../src/assets/versions.ts'
-import { kubernetes } from '../../../src/common/constants.ts'
-import { silent } from '../../../src/common/events.ts'
-import { resolveHome } from '../../../src/system/home.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
+import { silent } from '../../../src/base/events.ts'
+import { resolveHome } from '../../../src/base/system/home.ts'
 
 /** The programs that machines run, for processes of etcd on this host's loopback. */
 export async function etcdBinaries(

@@ -6,8 +6,8 @@ import {
   podNetwork,
 } from '../../../bench/kubeadm-config.ts'
 import { componentVersions } from '../../../src/assets/versions.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
 import { cgroupVersion } from '../../../src/clouds/local/machine/cgroup.ts'
-import { kubernetes } from '../../../src/common/constants.ts'
 import { routesFile } from './plain-host.ts'
 import type { TestHost } from './ssh-hosts.ts'
 import { eventually } from './wait.ts'

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
 import { type ResolvedAssets, resolveAssets } from '../../../src/assets/resolve.ts'
-import { kubernetes } from '../../../src/common/constants.ts'
-import { silent } from '../../../src/common/events.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
+import { silent } from '../../../src/base/events.ts'
 import type { Output } from './machines.ts'
 import { clusterName, home, kubeconfigFile } from './place.ts'
 

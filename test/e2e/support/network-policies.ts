@@ -10,14 +10,9 @@ import { promisify } from 'node:util'
 import type { AgentContext } from '../../../src/agent/context.ts'
 import { closePodNetwork } from '../../../src/agent/node/close-pod-network.ts'
 import { enforceNetworkPolicies } from '../../../src/agent/workloads/network-policies.ts'
-import {
-  type KubeApi,
-  KubeApiError,
-  type KubeObject,
-  type WatchOptions,
-} from '../../../src/controlplane/api.ts'
-import { addressFolder, bridgeFilter, cniResultFile } from '../../../src/network/cni.ts'
-import type { NetworkPolicy } from '../../../src/network/policies/objects.ts'
+import { type KubeApi, KubeApiError, type KubeObject, type WatchOptions } from '../../../src/kube/api/api.ts'
+import { addressFolder, bridgeFilter, cniResultFile } from '../../../src/kube/network/cni.ts'
+import type { NetworkPolicy } from '../../../src/kube/network/policies/objects.ts'
 
 const pods = { web: '10.1.1.1', db: '10.1.1.2', far: '10.1.2.1' }
 const gateway = '10.1.1.254'

@@ -1,4 +1,4 @@
-import { kubernetes } from '../../../src/common/constants.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
 import type { TestHost } from './ssh-hosts.ts'
 
 const [, minor = '', patch = ''] = /^(\d+\.\d+)\.(\d+)$/.exec(kubernetes.defaultVersion) ?? []

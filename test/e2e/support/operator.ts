@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { expect } from 'vitest'
-import { resolveHome } from '../../../src/system/home.ts'
+import { resolveHome } from '../../../src/base/system/home.ts'
 import { project } from './place.ts'
 
 export interface Said {

@@ -3,12 +3,12 @@ import { existsSync, globSync } from 'node:fs'
 import { mkdir, readFile, realpath, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { linksOf, tablesOf } from '../../../scripts/leftovers.ts'
+import { localHost } from '../../../src/base/exec/local.ts'
+import { hostHasSystemd, isRunning, killProcess, spawnDetached } from '../../../src/base/exec/process.ts'
+import { until } from '../../../src/base/until.ts'
 import { cgroupVersion, enterCgroupScript, removeGroup } from '../../../src/clouds/local/machine/cgroup.ts'
 import { initPid } from '../../../src/clouds/local/machine/machine.ts'
 import { prepareKernel } from '../../../src/clouds/local/network/kernel.ts'
-import { until } from '../../../src/common/until.ts'
-import { localHost } from '../../../src/exec/local.ts'
-import { hostHasSystemd, isRunning, killProcess, spawnDetached } from '../../../src/exec/process.ts'
 import {
   checkout,
   installDebian13,

@@ -1,6 +1,6 @@
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { resolveHome } from '../../../src/system/home.ts'
+import { resolveHome } from '../../../src/base/system/home.ts'
 
 /**
  * Where the end-to-end tests live: one folder with a fixed name, so that a run that was killed is found

@@ -1,14 +1,14 @@
 import { chmod, mkdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { MachineAssets } from '../../../src/assets/machine-assets.ts'
+import { hostHasSystemd, spawnDetached } from '../../../src/base/exec/process.ts'
+import type { Home } from '../../../src/base/system/home.ts'
 import { bootScript, bootUnit } from '../../../src/clouds/local/machine/boot.ts'
 import { cgroupVersion } from '../../../src/clouds/local/machine/cgroup.ts'
 import { machineFolders, prepareMachineFolder } from '../../../src/clouds/local/machine/folder.ts'
 import { machineCommand, machineName } from '../../../src/clouds/local/machine/nspawn.ts'
 import type { LocalCluster, LocalMachine } from '../../../src/clouds/local/types.ts'
 import { containerdConfig } from '../../../src/clouds/machine-services.ts'
-import { hostHasSystemd, spawnDetached } from '../../../src/exec/process.ts'
-import type { Home } from '../../../src/system/home.ts'
 import type { HostKind } from './ssh-host-root.ts'
 
 /** Where the programs are on a plain host; /usr/bin has links, as from Debian's packages. */

@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { AgentContext } from '../../../src/agent/context.ts'
 import type { Node } from '../../../src/agent/node/node-watch.ts'
 import { keepPodNetwork } from '../../../src/agent/node/pod-network.ts'
-import { cniConfigFile } from '../../../src/network/cni.ts'
+import { cniConfigFile } from '../../../src/kube/network/cni.ts'
 
 const kind = process.argv[2] === 'routed' ? 'routed' : 'vxlan'
 const run = (line: string): string => {

@@ -1,7 +1,7 @@
 import type { Asset } from '../../../src/assets/cache.ts'
 import { debianRootRecipe, machinePackages } from '../../../src/assets/machine-root.ts'
 import { obtain } from '../../../src/assets/recipe.ts'
-import type { Report } from '../../../src/common/events.ts'
+import type { Report } from '../../../src/base/events.ts'
 
 /** A `plain` host has Holdfast's own build of containerd and Kubernetes. A `packaged` one has Debian's containerd, and no Kubernetes yet. */
 export type HostKind = 'plain' | 'packaged'

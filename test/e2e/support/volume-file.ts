@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Stamp } from '../../../src/quorum/records.ts'
+import type { Stamp } from '../../../src/core/quorum/records.ts'
 import { newestLog, nonsense, overwrite, walFrames } from './etcd-files.ts'
 import { base, clusterName, homeFolder } from './place.ts'
 import { defined } from './wait.ts'

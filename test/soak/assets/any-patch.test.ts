@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { kubernetes } from '../../../src/common/constants.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
 import { nodes, targetOf } from '../../e2e/support/client.ts'
 import { holdfast, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { downloadingComputer } from './downloading.ts'

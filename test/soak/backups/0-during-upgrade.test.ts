@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Backup } from '../../../src/backups/backup.ts'
-import { kubernetes } from '../../../src/common/constants.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
+import type { Backup } from '../../../src/state/backups/backup.ts'
 import { call, ensure, nodes, targetOf } from '../../e2e/support/client.ts'
 import { askJson, followHoldfast, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { machinesOf } from '../../e2e/support/machines.ts'

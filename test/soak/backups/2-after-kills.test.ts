@@ -1,5 +1,5 @@
 import { beforeAll, expect, test } from 'vitest'
-import type { Backup } from '../../../src/backups/backup.ts'
+import type { Backup } from '../../../src/state/backups/backup.ts'
 import { votersOf } from '../../e2e/support/expectations.ts'
 import { askJson, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { machinesOf } from '../../e2e/support/machines.ts'

@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import { execa } from 'execa'
 import { expect, test } from 'vitest'
 import { parseAllDocuments } from 'yaml'
-import { writeChart } from '../../charts/support.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { base, clusterName, kubeconfigFile } from '../../e2e/support/place.ts'
 import { probeImage } from '../../e2e/support/probe.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
+import { writeChart } from '../../operations/charts/support.ts'
 import { helmBinary } from './support.ts'
 
 const deployment = `apiVersion: apps/v1

@@ -2,10 +2,10 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import { busyboxArchive, busyboxRecipe } from '../../../src/assets/busybox.ts'
-import { declarationText, writeChart } from '../../charts/support.ts'
 import { isReady, nodes, targetOf } from '../../e2e/support/client.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { base, smallName } from '../../e2e/support/place.ts'
+import { declarationText, writeChart } from '../../operations/charts/support.ts'
 import { folderOf, helmBinary } from './support.ts'
 
 /** Stands in for Flannel, whose image test machines cannot pull. It is a pod network for one node. */

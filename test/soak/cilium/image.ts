@@ -5,7 +5,7 @@ import { architecture } from '../../../src/assets/architecture.ts'
 import { type GoBuild, goBuild, goIngredients } from '../../../src/assets/go-build.ts'
 import { debianRootRecipe } from '../../../src/assets/machine-root.ts'
 import type { Recipe } from '../../../src/assets/recipe.ts'
-import { sha256OfFile } from '../../../src/exec/local.ts'
+import { sha256OfFile } from '../../../src/base/exec/local.ts'
 import { folderOf } from '../charts/support.ts'
 
 /** Test machines reach no registry, so Cilium is built from its Go module, which also has the chart and the BPF sources. */

@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { Backup } from '../../../src/backups/backup.ts'
+import type { Backup } from '../../../src/state/backups/backup.ts'
 import { sh } from '../../e2e/support/administrator.ts'
 import { hostBed } from '../../e2e/support/host-bed.ts'
 import { allowOnBridge } from '../../e2e/support/ssh-hosts.ts'

@@ -5,9 +5,9 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect } from 'vitest'
-import { awsClient } from '../../../src/aws/client.ts'
-import { s3ServerPrograms } from '../../aws/installed.ts'
-import { listen } from '../../aws/listen.ts'
+import { awsClient } from '../../../src/base/aws/client.ts'
+import { s3ServerPrograms } from '../../aws-emulator/installed.ts'
+import { listen } from '../../aws-emulator/listen.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 
 /* Real servers that speak S3, on loopback or the machines' bridge. Each has the empty bucket `backups`. */

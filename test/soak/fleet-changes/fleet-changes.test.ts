@@ -1,12 +1,12 @@
 import { readFileSync } from 'node:fs'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { kubernetes } from '../../../src/common/constants.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
 import { get, targetOf } from '../../e2e/support/client.ts'
 import { askJson, holdfast, mustRun, startHoldfast } from '../../e2e/support/holdfast.ts'
 import { kubectl } from '../../e2e/support/kubectl.ts'
 import { loadProbe } from '../../e2e/support/probe.ts'
 import { eventually } from '../../e2e/support/wait.ts'
-import { appObjects } from '../../fleet/app.ts'
+import { appObjects } from '../../features/fleet/app.ts'
 import {
   apply,
   appNamed,

@@ -5,7 +5,7 @@ import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { homeFolder } from '../../e2e/support/place.ts'
 import { loadProbe } from '../../e2e/support/probe.ts'
 import { eventually } from '../../e2e/support/wait.ts'
-import { appObjects } from '../../fleet/app.ts'
+import { appObjects } from '../../features/fleet/app.ts'
 import { apply, appNamed, east, hub, oneMachine, podsOn, west, works } from '../fleet/support.ts'
 
 const minutes = 60_000

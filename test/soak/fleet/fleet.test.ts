@@ -1,14 +1,14 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import { writeChart } from '../../charts/support.ts'
 import { ensure, get, targetOf } from '../../e2e/support/client.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { kubectl, mustKubectl } from '../../e2e/support/kubectl.ts'
 import { base, homeFolder } from '../../e2e/support/place.ts'
 import { loadProbe } from '../../e2e/support/probe.ts'
 import { eventually, throughout } from '../../e2e/support/wait.ts'
-import { appObjects, asYaml } from '../../fleet/app.ts'
+import { appObjects, asYaml } from '../../features/fleet/app.ts'
+import { writeChart } from '../../operations/charts/support.ts'
 import { expectPageShowsFleet } from './page.ts'
 import {
   apply,

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { expect } from 'vitest'
 import { askJson, holdfast, startHoldfast } from '../../e2e/support/holdfast.ts'
-import { expectUsable, headline, launchBrowser, openTab } from '../../web/browser.ts'
+import { expectUsable, headline, launchBrowser, openTab } from '../../features/web/browser.ts'
 import { east, west } from './support.ts'
 
 /**

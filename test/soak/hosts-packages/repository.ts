@@ -4,7 +4,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { basename, dirname, join } from 'node:path'
 import { architecture } from '../../../src/assets/architecture.ts'
-import { localHost, sha256OfFile } from '../../../src/exec/local.ts'
+import { localHost, sha256OfFile } from '../../../src/base/exec/local.ts'
 import { kubeletDropIn, kubeletUnit } from '../../e2e/support/plain-host.ts'
 
 /** Each installation of kubelet adds a line: whether needrestart was suspended, and whether the node was cordoned. */

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
-import { etcdClient } from '../../../src/etcd/client.ts'
-import { openGateway } from '../../../src/etcd/gateway.ts'
+import { etcdClient } from '../../../src/kube/etcd/client.ts'
+import { openGateway } from '../../../src/kube/etcd/gateway.ts'
 import { atEachBoot, kubectl, sh } from '../../e2e/support/administrator.ts'
 import {
   call,

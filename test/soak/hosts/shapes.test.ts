@@ -1,7 +1,7 @@
 import { chmod, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import type { Problem } from '../../../src/common/errors.ts'
+import type { Problem } from '../../../src/base/errors.ts'
 import {
   editConfiguration,
   editManifest,

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import type { CheckResult } from '../../../src/clouds/check-result.ts'
 import type { Machine } from '../../../src/clouds/cloud.ts'
-import { issueCertificate } from '../../../src/pki/certificates.ts'
+import type { CheckResult } from '../../../src/control-plane/checks/result.ts'
+import { issueCertificate } from '../../../src/state/pki/certificates.ts'
 import {
   call,
   ensure,

@@ -6,10 +6,10 @@ import type { AddressInfo } from 'node:net'
 import { join, relative } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { listAssets } from '../../../src/assets/list.ts'
-import { kubernetes } from '../../../src/common/constants.ts'
-import { resolveHome } from '../../../src/system/home.ts'
-import { startMoto, whyNoMoto } from '../../aws/moto.ts'
-import { otherComputer } from '../../system/other-computer.ts'
+import { kubernetes } from '../../../src/base/constants.ts'
+import { resolveHome } from '../../../src/base/system/home.ts'
+import { startMoto, whyNoMoto } from '../../aws-emulator/moto.ts'
+import { otherComputer } from '../../base/system/other-computer.ts'
 
 /** The operator has to make these from the others, or must not need them. */
 const withheld = ['machine-root', 'containerd-template', 'images', 'bin', 'node']

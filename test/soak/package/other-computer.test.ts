@@ -2,12 +2,12 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { resolveHome } from '../../../src/system/home.ts'
+import { resolveHome } from '../../../src/base/system/home.ts'
+import { otherComputer } from '../../base/system/other-computer.ts'
 import { complaintsAbout, hasShape, shapes } from '../../cli/json-page.ts'
 import { nodes, targetIn } from '../../e2e/support/client.ts'
 import { kubeadmCluster } from '../../e2e/support/kubeadm-cluster.ts'
 import { startHosts, stopHosts, type TestHost } from '../../e2e/support/ssh-hosts.ts'
-import { otherComputer } from '../../system/other-computer.ts'
 
 const dir = mkdtempSync(join(tmpdir(), 'hf-hosts-'))
 const home = { ...resolveHome({ HOLDFAST_HOME: dir }), cache: resolveHome().cache }

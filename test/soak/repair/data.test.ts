@@ -2,12 +2,12 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import type { ListedMachine } from '../../../src/operations/cluster/lists.ts'
-import { declarationText } from '../../charts/support.ts'
 import { askJson, holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { mustKubectl } from '../../e2e/support/kubectl.ts'
 import { inside, machinesOf } from '../../e2e/support/machines.ts'
 import { base, smallName } from '../../e2e/support/place.ts'
 import { defined, eventually } from '../../e2e/support/wait.ts'
+import { declarationText } from '../../operations/charts/support.ts'
 import { spoilKubelet } from './faults.ts'
 
 afterAll(() => holdfast(['delete', 'cluster', smallName, '--yes']))

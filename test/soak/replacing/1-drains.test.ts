@@ -1,5 +1,5 @@
 import { beforeAll, expect, test } from 'vitest'
-import { drain, endDrain } from '../../../src/clouds/hosts/steps/drain.ts'
+import { drain, endDrain } from '../../../src/control-plane/kubeadm/steps/drain.ts'
 import {
   call,
   ensure,

@@ -7,7 +7,7 @@ import { execa } from 'execa'
 import { expect } from 'vitest'
 import { writeImage } from '../../../src/assets/oci-image.ts'
 import { fileEntry, textEntry } from '../../../src/assets/tar.ts'
-import { createAuthority, issueCertificate } from '../../../src/pki/certificates.ts'
+import { createAuthority, issueCertificate } from '../../../src/state/pki/certificates.ts'
 import { assets } from '../../e2e/support/kubectl.ts'
 import { eventually } from '../../e2e/support/wait.ts'
 

@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { execa } from 'execa'
-import { resolveHome } from '../../../src/system/home.ts'
+import { resolveHome } from '../../../src/base/system/home.ts'
 
 /** A program of Debian's Prometheus. Installing the package would start a server on this host. */
 export async function prometheusProgram(name: 'prometheus' | 'promtool'): Promise<string> {

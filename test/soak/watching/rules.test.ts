@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { execa } from 'execa'
 import { expect, onTestFinished, test } from 'vitest'
 import { stringify } from 'yaml'
-import { alertRules } from '../../../src/monitoring/alerts.ts'
+import { alertRules } from '../../../src/kube/monitoring/alerts.ts'
 import { prometheusProgram } from './prometheus.ts'
 
 const file = alertRules({ name: 'try', backupIntervalMs: 900_000, runbookUrl: 'runbook' })

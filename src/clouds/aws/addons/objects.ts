@@ -1,4 +1,4 @@
-import type { Manifest } from '../../../addons/addon.ts'
+import type { Manifest } from '../../../agent/addons/addon.ts'
 
 const namespace = 'kube-system'
 const group = 'rbac.authorization.k8s.io'

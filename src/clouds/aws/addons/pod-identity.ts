@@ -1,10 +1,10 @@
-import type { Addon, Manifest } from '../../../addons/addon.ts'
-import { partitionOf } from '../../../aws/endpoints.ts'
+import type { Addon, Manifest } from '../../../agent/addons/addon.ts'
+import type { Identity } from '../../../agent/instance-provider.ts'
+import { partitionOf } from '../../../base/aws/endpoints.ts'
 import { regionIn } from '../../../spec/aws-zones.ts'
 import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
 import { roleNameOf, rolesSinceVersion, stsAudience, tokenIssuerOf } from '../../../spec/service-accounts.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
-import type { Identity } from '../../surroundings.ts'
 
 const apiVersion = 'admissionregistration.k8s.io/v1'
 const metadata = { name: 'holdfast-pod-identity' }

@@ -1,4 +1,4 @@
-import type { Addon } from '../../../addons/addon.ts'
+import type { Addon } from '../../../agent/addons/addon.ts'
 import { clusterId, ownerOf } from '../tags.ts'
 import { account, type Container, onEveryMachine, onEveryMaster } from './objects.ts'
 

@@ -1,6 +1,6 @@
 import { access } from 'node:fs/promises'
-import { HoldfastError } from '../../../common/errors.ts'
-import { until } from '../../../common/until.ts'
+import { HoldfastError } from '../../../base/errors.ts'
+import { until } from '../../../base/until.ts'
 import { type Ec2, Ec2Error } from './ec2.ts'
 
 /** Names that AWS recommends for volumes of data; each takes one volume. */

@@ -1,6 +1,6 @@
-import { type AwsClient, awsError } from '../../../aws/client.ts'
-import { formEncode } from '../../../aws/sign.ts'
-import { HoldfastError } from '../../../common/errors.ts'
+import { type AwsClient, awsError } from '../../../base/aws/client.ts'
+import { formEncode } from '../../../base/aws/sign.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 
 /** The calls to EC2 Auto Scaling that an agent makes. @throws HoldfastError `aws-refused` */
 export async function callAutoScaling(

@@ -1,4 +1,4 @@
-import { messageOf } from '../../../common/errors.ts'
+import { messageOf } from '../../../base/errors.ts'
 
 const growth = 1.5
 

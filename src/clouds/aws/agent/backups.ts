@@ -1,15 +1,15 @@
 import { folders } from '../../../agent/context.ts'
-import type { BucketOptions } from '../../../aws/bucket.ts'
-import { ignoreNewer } from '../../../backups/backup.ts'
-import { backupBucket } from '../../../backups/bucket.ts'
-import { openDestination, readDestination } from '../../../backups/destination.ts'
-import { mirrored } from '../../../backups/mirrored.ts'
-import type { BackupStore } from '../../../backups/store.ts'
-import { HoldfastError } from '../../../common/errors.ts'
-import { readGenesis } from '../../../store/etcd-records.ts'
-import { keys } from '../../../store/keys.ts'
-import type { StateStore } from '../../../store/store.ts'
-import type { Backups } from '../../surroundings.ts'
+import type { Backups } from '../../../agent/instance-provider.ts'
+import type { BucketOptions } from '../../../base/aws/bucket.ts'
+import { HoldfastError } from '../../../base/errors.ts'
+import { ignoreNewer } from '../../../state/backups/backup.ts'
+import { backupBucket } from '../../../state/backups/bucket.ts'
+import { openDestination, readDestination } from '../../../state/backups/destination.ts'
+import { mirrored } from '../../../state/backups/mirrored.ts'
+import type { BackupStore } from '../../../state/backups/store.ts'
+import { readGenesis } from '../../../state/store/etcd-records.ts'
+import { keys } from '../../../state/store/keys.ts'
+import type { StateStore } from '../../../state/store/store.ts'
 
 /** Backups in the state store's bucket, where masters can add, read and remove them. */
 export function bucketBackups(options: BucketOptions, store: StateStore, cluster: string): Backups {
@@ -35,7 +35,7 @@ export function bucketBackups(options: BucketOptions, store: StateStore, cluster
           },
         )
       }
-      const { keepBackup } = await import('../../../backups/keep.ts')
+      const { keepBackup } = await import('../../../state/backups/keep.ts')
       return keepBackup({ backups: await withCopies(), store, publicPems: [publicKey.value] }, backup, file)
     },
   }

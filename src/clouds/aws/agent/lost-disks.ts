@@ -1,6 +1,6 @@
-import { reportLostData } from '../../../addons/storage/storage.ts'
-import { diskOf, type Volume } from '../../../addons/storage/volumes.ts'
-import type { KubeApi } from '../../../controlplane/api.ts'
+import { reportLostData } from '../../../agent/addons/storage/storage.ts'
+import { diskOf, type Volume } from '../../../agent/addons/storage/volumes.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
 import type { Ec2 } from './ec2.ts'
 
 /** EC2 may not list a new disk at first. */

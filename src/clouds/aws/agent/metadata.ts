@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { send } from '../../../aws/client.ts'
-import type { Credentials } from '../../../aws/sign.ts'
-import { HoldfastError, messageOf } from '../../../common/errors.ts'
+import { send } from '../../../base/aws/client.ts'
+import type { Credentials } from '../../../base/aws/sign.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
 
 const service = new URL('http://169.254.169.254')
 const tokenSeconds = 21_600

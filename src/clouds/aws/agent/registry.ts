@@ -1,7 +1,7 @@
-import { awsClient } from '../../../aws/client.ts'
-import { awsEndpoint } from '../../../aws/endpoints.ts'
-import type { Credentials } from '../../../aws/sign.ts'
-import { HoldfastError } from '../../../common/errors.ts'
+import { awsClient } from '../../../base/aws/client.ts'
+import { awsEndpoint } from '../../../base/aws/endpoints.ts'
+import type { Credentials } from '../../../base/aws/sign.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 
 /** Tokens last twelve hours. */
 const cacheDuration = '6h'

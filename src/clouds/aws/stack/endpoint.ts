@@ -3,8 +3,8 @@ import type { ISecurityGroup, ISubnet, IVpc } from 'aws-cdk-lib/aws-ec2'
 import { NetworkLoadBalancer, NetworkTargetGroup, Protocol } from 'aws-cdk-lib/aws-elasticloadbalancingv2'
 import { Duration, Tags } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
-import { readinessPath } from '../../../balancer/render.ts'
-import { ports } from '../../../common/constants.ts'
+import { ports } from '../../../base/constants.ts'
+import { readinessPath } from '../../../kube/balancer/render.ts'
 import { tags } from '../tags.ts'
 
 export interface EndpointOptions {

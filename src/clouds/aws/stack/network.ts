@@ -14,7 +14,7 @@ import {
 } from 'aws-cdk-lib/aws-ec2'
 import { Tags, Validations } from 'aws-cdk-lib/core'
 import { Construct } from 'constructs'
-import { HoldfastError } from '../../../common/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import { regionIn } from '../../../spec/aws-zones.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { defaultNetwork } from '../defaults.ts'

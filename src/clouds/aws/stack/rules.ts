@@ -1,4 +1,4 @@
-import { ports } from '../../../common/constants.ts'
+import { ports } from '../../../base/constants.ts'
 import type { NetworkingKind } from '../../../spec/networking.ts'
 
 /** Hosts that share a security group. */

@@ -1,6 +1,6 @@
-import { HoldfastError } from '../../../common/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import { ETCD_NAMES, type EtcdName } from '../../../spec/types.ts'
-import type { PutCondition, StateStore } from '../../../store/store.ts'
+import type { PutCondition, StateStore } from '../../../state/store/store.ts'
 import type { Machine, Volume } from '../../cloud.ts'
 import type { backupCalls, SnapshotPart } from '../daemon/backups.ts'
 import { type ApiHandler, type ApiRequest, notFound } from './server.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../../common/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import type { CloudStep } from '../../cloud.ts'
 import type { Daemon } from '../daemon/daemon.ts'
 import type { PowerOptions } from '../daemon/power.ts'

@@ -2,7 +2,7 @@ import { chmodSync, closeSync, constants, openSync, rmSync } from 'node:fs'
 import { createServer, type IncomingMessage } from 'node:http'
 import type { Server, Socket } from 'node:net'
 import { join } from 'node:path'
-import { HoldfastError } from '../../../common/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import { encodeError } from './wire.ts'
 
 export interface ApiRequest {

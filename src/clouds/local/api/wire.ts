@@ -1,7 +1,7 @@
 import { type Agent, request as httpRequest } from 'node:http'
-import { HoldfastError, messageOf } from '../../../common/errors.ts'
-import { StoreConflictError, StoreDeniedError, StoreUnavailableError } from '../../../store/store.ts'
-import { decodeError, type WireError } from '../../../store/wire-error.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { StoreConflictError, StoreDeniedError, StoreUnavailableError } from '../../../state/store/store.ts'
+import { decodeError, type WireError } from '../../../state/store/wire-error.ts'
 
 export interface Call {
   socketPath: string

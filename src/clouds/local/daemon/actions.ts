@@ -1,7 +1,7 @@
+import type { Identity } from '../../../agent/instance-provider.ts'
 import type { MachineAssets } from '../../../assets/machine-assets.ts'
-import type { ProcessIdentity } from '../../../exec/process.ts'
-import type { Home } from '../../../system/home.ts'
-import type { Identity } from '../../surroundings.ts'
+import type { ProcessIdentity } from '../../../base/exec/process.ts'
+import type { Home } from '../../../base/system/home.ts'
 import type { Target } from '../reconcile.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from '../types.ts'
 

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../../common/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import { nextAddress } from '../records/names.ts'
 import { type HeldCluster, type Runtime, updateCluster } from './state.ts'
 

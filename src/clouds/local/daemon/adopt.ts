@@ -1,6 +1,6 @@
 import { rmdir } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
-import { isErrno, messageOf } from '../../../common/errors.ts'
+import { isErrno, messageOf } from '../../../base/errors.ts'
 import { clusterNames, localPaths, readCluster, removeDrafts, sweepMachines } from '../records/records.ts'
 import type { LocalMachine } from '../types.ts'
 import type { FoundMachine } from './actions.ts'

@@ -1,4 +1,4 @@
-import { messageOf } from '../../../common/errors.ts'
+import { messageOf } from '../../../base/errors.ts'
 import type { Target } from '../reconcile.ts'
 import type { HeldCluster, Runtime } from './state.ts'
 

@@ -1,9 +1,9 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { parseClaimFolder } from '../../../addons/storage/claim-folder.ts'
-import { HoldfastError, isErrno } from '../../../common/errors.ts'
-import { localHost } from '../../../exec/local.ts'
-import type { Home } from '../../../system/home.ts'
+import { parseClaimFolder } from '../../../agent/addons/storage/claim-folder.ts'
+import { HoldfastError, isErrno } from '../../../base/errors.ts'
+import { localHost } from '../../../base/exec/local.ts'
+import type { Home } from '../../../base/system/home.ts'
 import type { StoredClaim } from '../../cloud.ts'
 import { localPaths } from '../records/records.ts'
 

@@ -1,4 +1,4 @@
-import { messageOf } from '../../../common/errors.ts'
+import { messageOf } from '../../../base/errors.ts'
 import type { LocalMachine } from '../types.ts'
 import type { CpuPriority } from './actions.ts'
 import type { HeldCluster, Runtime } from './state.ts'

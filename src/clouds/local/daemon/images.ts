@@ -1,6 +1,6 @@
 import { copyFile, link, mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isErrno } from '../../../common/errors.ts'
+import { isErrno } from '../../../base/errors.ts'
 import { localPaths } from '../records/records.ts'
 import type { LocalMachine } from '../types.ts'
 import type { HeldCluster, Runtime } from './state.ts'

@@ -1,4 +1,4 @@
-import { messageOf } from '../../../common/errors.ts'
+import { messageOf } from '../../../base/errors.ts'
 import { type Action, reconcile, type SeenMachine } from '../reconcile.ts'
 import type { LocalMachine } from '../types.ts'
 import { balancer, closeDeadSessions, setTargets, startBalancer } from './balancer.ts'

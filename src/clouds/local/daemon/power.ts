@@ -1,5 +1,5 @@
-import { HoldfastError } from '../../../common/errors.ts'
-import { until } from '../../../common/until.ts'
+import { HoldfastError } from '../../../base/errors.ts'
+import { until } from '../../../base/until.ts'
 import type { LocalMachine } from '../types.ts'
 import { recordAddress, takeAddress } from './addresses.ts'
 import { type HeldCluster, type Runtime, updateMachine } from './state.ts'

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../../common/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import { type HeldCluster, type Runtime, updateMachine } from './state.ts'
 
 /**

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../../common/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import type { EtcdName } from '../../../spec/types.ts'
 import type { Volume } from '../../cloud.ts'
 import type { LocalMachine, LocalVolume } from '../types.ts'

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { HoldfastError, isErrno, messageOf } from '../../../common/errors.ts'
+import { HoldfastError, isErrno, messageOf } from '../../../base/errors.ts'
 
 /** Docker-in-Docker uses the same name. */
 const leafGroup = 'init'

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs'
 import { readdir, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isErrno } from '../../../common/errors.ts'
-import { until } from '../../../common/until.ts'
-import { readIfThere } from '../../../exec/process.ts'
+import { isErrno } from '../../../base/errors.ts'
+import { readIfThere } from '../../../base/exec/process.ts'
+import { until } from '../../../base/until.ts'
 
 const mountpoint = '/sys/fs/cgroup'
 

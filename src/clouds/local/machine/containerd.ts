@@ -2,9 +2,9 @@ import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { localHost } from '../../../exec/local.ts'
-import type { Home } from '../../../system/home.ts'
-import { withHostLock } from '../../../system/host-lock.ts'
+import { localHost } from '../../../base/exec/local.ts'
+import type { Home } from '../../../base/system/home.ts'
+import { withHostLock } from '../../../base/system/host-lock.ts'
 import { localPaths } from '../records/records.ts'
 
 const copyTimeoutMs = 300_000

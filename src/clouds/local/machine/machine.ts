@@ -2,9 +2,8 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { MachineAssets } from '../../../assets/machine-assets.ts'
-import { HoldfastError, messageOf } from '../../../common/errors.ts'
-import { until } from '../../../common/until.ts'
-import { localHost } from '../../../exec/local.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { localHost } from '../../../base/exec/local.ts'
 import {
   allPids,
   commandLine,
@@ -16,9 +15,10 @@ import {
   type ProcessIdentity,
   readIfThere,
   spawnDetached,
-} from '../../../exec/process.ts'
-import type { Home } from '../../../system/home.ts'
-import { withHostLock } from '../../../system/host-lock.ts'
+} from '../../../base/exec/process.ts'
+import type { Home } from '../../../base/system/home.ts'
+import { withHostLock } from '../../../base/system/host-lock.ts'
+import { until } from '../../../base/until.ts'
 import { readClusterRecord } from '../records/records.ts'
 import type { LocalCluster, LocalMachine } from '../types.ts'
 import { groupInside, processesInGroup, removeGroup, thawGroup } from './cgroup.ts'

@@ -1,10 +1,10 @@
 import { constants } from 'node:fs'
 import { open, readdir, realpath } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { isErrno } from '../../../common/errors.ts'
-import { until } from '../../../common/until.ts'
-import { localHost } from '../../../exec/local.ts'
-import { readIfThere } from '../../../exec/process.ts'
+import { isErrno } from '../../../base/errors.ts'
+import { localHost } from '../../../base/exec/local.ts'
+import { readIfThere } from '../../../base/exec/process.ts'
+import { until } from '../../../base/until.ts'
 
 /** A loop device as the kernel shows it in /sys/block. */
 export interface LoopDevice {

@@ -1,11 +1,16 @@
 import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { closeSessions } from '../../../balancer/dead-sessions.ts'
-import { command, setServer, slotStates } from '../../../balancer/haproxy-admin.ts'
-import { assignSlots, type BalancerTarget, balancerTimes, type SlotTable } from '../../../balancer/render.ts'
-import { ports } from '../../../common/constants.ts'
-import { until } from '../../../common/until.ts'
-import { writeDurably } from '../../../system/files.ts'
+import { ports } from '../../../base/constants.ts'
+import { writeDurably } from '../../../base/system/files.ts'
+import { until } from '../../../base/until.ts'
+import { closeSessions } from '../../../kube/balancer/dead-sessions.ts'
+import { command, setServer, slotStates } from '../../../kube/balancer/haproxy-admin.ts'
+import {
+  assignSlots,
+  type BalancerTarget,
+  balancerTimes,
+  type SlotTable,
+} from '../../../kube/balancer/render.ts'
 
 /** How long requests in flight may take before a removed master's connections are closed. */
 export const drainTimeoutMs = 1_000

@@ -1,8 +1,15 @@
 import { mkdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { closeDeadSessionsAt } from '../../../balancer/dead-sessions.ts'
-import { command, type SlotState, setServer, slotStates } from '../../../balancer/haproxy-admin.ts'
-import { ensureProgramRoot, haproxyBinary, haproxySource } from '../../../balancer/haproxy-root.ts'
+import { ports } from '../../../base/constants.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { isRunning, killProcess, type ProcessIdentity, spawnDetached } from '../../../base/exec/process.ts'
+import { writeDurably } from '../../../base/system/files.ts'
+import type { Home } from '../../../base/system/home.ts'
+import { withHostLock } from '../../../base/system/host-lock.ts'
+import { until } from '../../../base/until.ts'
+import { closeDeadSessionsAt } from '../../../kube/balancer/dead-sessions.ts'
+import { command, type SlotState, setServer, slotStates } from '../../../kube/balancer/haproxy-admin.ts'
+import { ensureProgramRoot, haproxyBinary, haproxySource } from '../../../kube/balancer/haproxy-root.ts'
 import {
   assignSlots,
   type BalancerTarget,
@@ -10,14 +17,7 @@ import {
   type SlotTable,
   slots,
   unprivilegedId,
-} from '../../../balancer/render.ts'
-import { ports } from '../../../common/constants.ts'
-import { HoldfastError, messageOf } from '../../../common/errors.ts'
-import { until } from '../../../common/until.ts'
-import { isRunning, killProcess, type ProcessIdentity, spawnDetached } from '../../../exec/process.ts'
-import { writeDurably } from '../../../system/files.ts'
-import type { Home } from '../../../system/home.ts'
-import { withHostLock } from '../../../system/host-lock.ts'
+} from '../../../kube/balancer/render.ts'
 import { localPaths } from '../records/records.ts'
 import type { LocalCluster } from '../types.ts'
 import { applyTargets, drainTimeoutMs, readSlots, untilIdle } from './balancer-targets.ts'

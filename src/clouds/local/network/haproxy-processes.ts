@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { allPids, identityOf, type ProcessIdentity } from '../../../exec/process.ts'
+import { allPids, identityOf, type ProcessIdentity } from '../../../base/exec/process.ts'
 
 /** Finds HAProxy by its root folder. Only root can start a process there, but anybody can use its name. */
 export async function haproxiesIn(root: string): Promise<ProcessIdentity[]> {

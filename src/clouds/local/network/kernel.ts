@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
-import { localHost } from '../../../exec/local.ts'
-import { hostHasSystemd } from '../../../exec/process.ts'
+import { localHost } from '../../../base/exec/local.ts'
+import { hostHasSystemd } from '../../../base/exec/process.ts'
 import { delegateControllers } from '../machine/cgroup-delegation.ts'
 
 /** Three machines with systemd, containerd and kubelet need more than the usual 128 instances. */

@@ -1,5 +1,5 @@
-import { HostCommandError } from '../../../exec/host.ts'
-import { localHost } from '../../../exec/local.ts'
+import { HostCommandError } from '../../../base/exec/host.ts'
+import { localHost } from '../../../base/exec/local.ts'
 
 export interface HostRoute {
   cidr: string

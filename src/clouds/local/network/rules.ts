@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises'
-import { messageOf } from '../../../common/errors.ts'
-import { HostCommandError } from '../../../exec/host.ts'
-import { localHost } from '../../../exec/local.ts'
+import { messageOf } from '../../../base/errors.ts'
+import { HostCommandError } from '../../../base/exec/host.ts'
+import { localHost } from '../../../base/exec/local.ts'
 
 /** All our rules in other programs' chains have this comment, so that they can be removed. */
 const ownComment = (device: string) => `holdfast ${device}`

@@ -1,4 +1,4 @@
-import type { Problem } from '../../../common/errors.ts'
+import type { Problem } from '../../../base/errors.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { gib, hostError, hostWarning, size } from './host-problem.ts'
 

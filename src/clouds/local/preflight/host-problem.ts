@@ -1,4 +1,4 @@
-import type { Problem } from '../../../common/errors.ts'
+import type { Problem } from '../../../base/errors.ts'
 
 export const gib = 1024 ** 3
 

@@ -1,11 +1,11 @@
 import { mkdir, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type Door, doorShape } from '../../../balancer/front-door.ts'
-import { isErrno } from '../../../common/errors.ts'
-import { type Format, jsonFormat } from '../../../common/format.ts'
-import { boolean, listOf, number, object, optional, string } from '../../../common/shape.ts'
-import { writeDurably } from '../../../system/files.ts'
-import type { Home } from '../../../system/home.ts'
+import { isErrno } from '../../../base/errors.ts'
+import { type Format, jsonFormat } from '../../../base/format.ts'
+import { boolean, listOf, number, object, optional, string } from '../../../base/shape.ts'
+import { writeDurably } from '../../../base/system/files.ts'
+import type { Home } from '../../../base/system/home.ts'
+import { type Door, doorShape } from '../../../kube/balancer/front-door.ts'
 import { localPaths } from './records.ts'
 
 /** What a fleet needs of this host. Commands write it, and the local cloud keeps it true. */

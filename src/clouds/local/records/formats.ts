@@ -1,5 +1,7 @@
+import type { Identity } from '../../../agent/instance-provider.ts'
 import type { MachineAssets } from '../../../assets/machine-assets.ts'
-import { type Format, jsonFormat } from '../../../common/format.ts'
+import type { ProcessIdentity } from '../../../base/exec/process.ts'
+import { type Format, jsonFormat } from '../../../base/format.ts'
 import {
   boolean,
   listOf,
@@ -11,10 +13,8 @@ import {
   optional,
   string,
   withDefault,
-} from '../../../common/shape.ts'
-import type { ProcessIdentity } from '../../../exec/process.ts'
+} from '../../../base/shape.ts'
 import type { UserData } from '../../cloud.ts'
-import type { Identity } from '../../surroundings.ts'
 import { endpointShape, settingsShape, userDataFields } from '../../user-data-shape.ts'
 import type { Death, LocalCluster, LocalGroup, LocalMachine, LocalVolume } from '../types.ts'
 

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../../../common/errors.ts'
+import { HoldfastError } from '../../../base/errors.ts'
 import { formatIpv4, loadBalancerRange, parseIpv4, tryRange } from '../../../spec/cidr.ts'
 
 /** Names become folders and interface names, so they must not contain parts of a path. */

@@ -1,0 +1,23 @@
+import type { KubeApi } from '../../kube/api/api.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
+import type { Duty } from '../controller.ts'
+import type { Manifest } from '../installed/manifest.ts'
+
+export type { Manifest }
+
+/**
+ * A common part of a cluster. The master that holds the duties lock installs its objects, repairs them, and removes
+ * them when the add-on is disabled. Data that users stored with it is always kept.
+ */
+export interface Addon {
+  name: string
+  isOn(cluster: ClusterSpec): boolean
+  /** Objects in the order in which they are created. */
+  manifests(cluster: ClusterSpec): readonly Manifest[]
+  /** It runs pods. So it is installed only after `up` has had time to finish. */
+  runsPods?: true
+  /** Serves users' objects while the add-on is enabled. Returns immediately. */
+  serve?(duty: Duty): void
+  /** Removes what it added to users' objects. Called repeatedly while the add-on is disabled. */
+  withdraw?(api: KubeApi): Promise<void>
+}

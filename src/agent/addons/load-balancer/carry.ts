@@ -1,0 +1,126 @@
+import { networkInterfaces } from 'node:os'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../../base/errors.ts'
+import type { Machine } from '../../../clouds/cloud.ts'
+import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import { command } from '../../command.ts'
+import { isReady, type Node, watchNodes } from '../../node/node-watch.ts'
+import { ownNetwork } from '../../node/own-network.ts'
+import { type Objects, watchObjects } from '../../object-watch.ts'
+import type { WorkloadsContext } from '../../workloads/context.ts'
+import {
+  addressCommands,
+  addressOf,
+  type Carrier,
+  carrierOf,
+  essenceOfService,
+  loadBalancersPath,
+  type Service,
+} from './addresses.ts'
+
+/** The cloud detects a dead machine within half a second; its addresses move at most this much later. */
+const lookEveryMs = 1_000
+
+interface EndpointSlice extends KubeObject {
+  endpoints?: { nodeName?: string; conditions?: { ready?: boolean } }[]
+}
+
+const serviceLabel = 'kubernetes.io/service-name'
+
+/** Keeps the addresses that this machine should carry on its device. Runs on every machine and never returns. */
+export async function carryAddresses(context: WorkloadsContext, api: () => Promise<KubeApi>): Promise<never> {
+  const { identity } = context
+  const say = (reason: string | undefined) => context.say('load balancer', reason)
+  const watch = <T extends KubeObject>(path: string, essence: (object: T) => T | undefined) =>
+    watchObjects<T>(api, path, {
+      essence,
+      onChange: () => {},
+      say: (reason) => context.say(`load balancer: ${path.split('?')[0]}`, reason),
+    })
+  const services = watch(loadBalancersPath, essenceOfService)
+  /** Watched only once a Service needs them. */
+  let slices: (() => Objects<EndpointSlice> | undefined) | undefined
+  let nodes: (() => Objects<Node> | undefined) | undefined
+  let machines: Machine[] | undefined
+  /** This machine has no addresses of Services. */
+  let hasNone = false
+
+  async function carry(): Promise<void> {
+    const known = services()
+    if (!known) return
+    const given = [...known.values()].filter((service) => addressOf(service) !== undefined)
+    if (hasNone && given.length === 0) return
+    if (given.length > 0) {
+      nodes ??= watchNodes(
+        api,
+        () => {},
+        (reason) => context.say('load balancer: nodes', reason),
+      )
+      // Without the local cloud's process we cannot tell which machines are dead.
+      machines = await context.machines().catch(() => machines)
+      // A process that has just started leaves the addresses as they are.
+      if (!machines || !nodes()) return
+    }
+    if (given.some(isLocal)) {
+      slices ??= watch('/apis/discovery.k8s.io/v1/endpointslices', essenceOfSlice)
+    }
+    const carriers = (machines ?? []).flatMap(({ id, state }): Carrier[] =>
+      state === 'running' ? [{ name: id, readySince: readySince(nodes?.()?.get(id)) }] : [],
+    )
+    const { device, mac } = ownNetwork(identity.address)
+    // The kernel lists labelled addresses as if they were on a device with that name.
+    const label = `${device}:lb`
+    const present = (networkInterfaces()[label] ?? []).map(({ address }) => address)
+    const wanted = given.flatMap((service) => {
+      const address = addressOf(service) ?? ''
+      if (isLocal(service) && !slices?.()) return present.includes(address) ? [address] : []
+      const where = isLocal(service) ? nodesWithEndpoints(service, slices?.()) : undefined
+      return carrierOf(address, carriers, Date.now(), where) === identity.machineId ? [address] : []
+    })
+    const lines = addressCommands({ device, label, mac }, present, wanted)
+    if (lines.length > 0) await command('ip', ['-force', '-batch', '-'], { input: `${lines.join('\n')}\n` })
+    hasNone = present.length === 0 && wanted.length === 0
+  }
+
+  for (;;) {
+    await carry().then(
+      () => say(undefined),
+      (error: unknown) => say(messageOf(error)),
+    )
+    await sleep(lookEveryMs)
+  }
+}
+
+const isLocal = ({ spec }: Service): boolean => spec?.externalTrafficPolicy === 'Local'
+
+function readySince(node: Node | undefined): number | undefined {
+  const ready = isReady(node) && node?.status?.conditions?.find(({ type }) => type === 'Ready')
+  return ready ? Date.parse(ready.lastTransitionTime ?? '') : undefined
+}
+
+function nodesWithEndpoints(
+  { metadata }: Service,
+  slices: Objects<EndpointSlice> | undefined,
+): ReadonlySet<string> {
+  const own = [...(slices?.values() ?? [])].filter(
+    (slice) =>
+      slice.metadata?.namespace === metadata?.namespace &&
+      slice.metadata?.labels?.[serviceLabel] === metadata?.name,
+  )
+  const ready = own.flatMap(({ endpoints }) =>
+    (endpoints ?? []).filter(({ conditions }) => conditions?.ready !== false),
+  )
+  return new Set(ready.flatMap(({ nodeName }) => nodeName ?? []))
+}
+
+const essenceOfSlice = ({ metadata, endpoints }: EndpointSlice): EndpointSlice => ({
+  metadata: {
+    name: metadata?.name ?? '',
+    namespace: metadata?.namespace ?? '',
+    labels: { [serviceLabel]: metadata?.labels?.[serviceLabel] ?? '' },
+  },
+  endpoints: (endpoints ?? []).map(({ nodeName = '', conditions }) => ({
+    nodeName,
+    conditions: { ready: conditions?.ready !== false },
+  })),
+})

@@ -1,0 +1,77 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../../base/errors.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { type Duty, forEach } from '../controller.ts'
+import { startKeeper } from '../installed/keeper.ts'
+import type { WorkloadsContext } from '../workloads/context.ts'
+import type { Addon } from './addon.ts'
+import { watchDefaultClasses, yieldingDefault } from './default-class.ts'
+
+const everyMs = 20_000
+const retryMs = 1_000
+/** Time between the cluster-wide phases and the end of `up`. */
+const comingUpMs = 12_000
+
+/**
+ * Keeps the add-ons in the declared state until `signal` is aborted because another master takes over.
+ * @param addons those of this cloud
+ */
+export async function runAddons(
+  addons: readonly Addon[],
+  context: WorkloadsContext,
+  api: () => Promise<KubeApi>,
+  signal: AbortSignal,
+): Promise<void> {
+  const serving = new Map<string, AbortController>()
+  const start = performance.now()
+  const isYoung = (): boolean => performance.now() - start < comingUpMs
+  const keeper = startKeeper({ api, signal, say: (reason) => context.say('objects of add-ons', reason) })
+  let keepObjects = (): void => {}
+  const defaultClasses = watchDefaultClasses(api, {
+    onChange: () => keepObjects(),
+    say: (reason) => context.say('default StorageClass', reason),
+    signal,
+  })
+  while (!signal.aborted) {
+    let pauseMs = isYoung() ? comingUpMs : everyMs
+    try {
+      const cluster = context.declared()
+      const due = addons.filter(({ runsPods }) => !runsPods || !isYoung())
+      const components = due.map(({ name, isOn, manifests }) => ({
+        name,
+        isOn: isOn(cluster),
+        manifests: manifests(cluster),
+      }))
+      keepObjects = () => {
+        const defaults = defaultClasses()
+        keeper.keep(
+          components.map((one) => ({ ...one, manifests: yieldingDefault(one.manifests, defaults) })),
+        )
+      }
+      keepObjects()
+      await forEach(due, (addon) => keepServing(addon, addon.isOn(cluster)))
+      context.say('add-ons', undefined)
+    } catch (error) {
+      context.say('add-ons', messageOf(error))
+      pauseMs = retryMs
+    }
+    await sleep(pauseMs, undefined, { signal }).catch(() => {})
+  }
+  for (const controller of serving.values()) controller.abort()
+  context.say('add-ons', undefined)
+
+  async function keepServing(addon: Addon, isOn: boolean): Promise<void> {
+    const { name } = addon
+    if (isOn) {
+      if (!addon.serve || serving.has(name)) return
+      const controller = new AbortController()
+      serving.set(name, controller)
+      const say: Duty['say'] = (part, reason) => context.say(`${name}: ${part}`, reason)
+      addon.serve({ context, api, say, signal: controller.signal })
+    } else {
+      serving.get(name)?.abort()
+      serving.delete(name)
+      await addon.withdraw?.(await api())
+    }
+  }
+}

@@ -1,0 +1,104 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { makeFolder } from '../../../base/system/files.ts'
+import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import { type Duty, forEach, runController } from '../../controller.ts'
+import { allow, nodes } from '../../installed/access.ts'
+import type { Addon } from '../addon.ts'
+import { warningEvents } from '../warning-events.ts'
+import { sharedFolder } from './claim-folder.ts'
+import { createFolder, createVolume, deleteFolder, reportLostData, standardClass } from './storage.ts'
+import {
+  type Claim,
+  dataLost,
+  folderOf,
+  folderToDelete,
+  nodeOf,
+  refusalOf,
+  selectedNode,
+  type Volume,
+  volumesIn,
+  waitsForVolume,
+} from './volumes.ts'
+
+/** On a node: the volumes whose folders it has deleted. Only the coordinating master may delete the volumes. */
+const deletedVolumes = 'holdfast.dev/deleted-volumes'
+const createdVolumes = 'holdfast.dev/created-volumes'
+
+/** A default StorageClass whose volumes are folders on the disk of the node that the scheduler chose. */
+export const nodeStorage: Addon = {
+  name: 'storage',
+  isOn: ({ spec }) => spec.addons.storage,
+  manifests: () => [
+    ...allow('holdfast:storage', nodes, [
+      { apiGroups: [''], resources: ['persistentvolumes'], verbs: ['list', 'watch'] },
+    ]),
+    standardClass('WaitForFirstConsumer'),
+  ],
+  serve(duty) {
+    const warn = warningEvents(duty, 'ProvisioningFailed')
+    runController<Claim>(duty, 'persistentvolumeclaims', (claims) =>
+      forEach(claims.filter(waitsForVolume), async (claim) => {
+        const node = claim.metadata?.annotations?.[selectedNode]
+        const refusal = node
+          ? refusalOf(claim)
+          : 'its StorageClass needs volumeBindingMode WaitForFirstConsumer'
+        if (refusal === undefined) return createVolume(await duty.api(), claim, node)
+        await warn('PersistentVolumeClaim', claim, refusal)
+      }),
+    )
+    runController<Volume>(duty, 'persistentvolumes', (volumes) =>
+      forEach(volumes.filter(folderToDelete), async (volume) => deleteOnceEmpty(await duty.api(), volume)),
+    )
+  },
+}
+
+/** @throws Error until its node has deleted the folder, so that it is tried again */
+async function deleteOnceEmpty(api: KubeApi, volume: Volume): Promise<void> {
+  const name = volume.metadata?.name ?? ''
+  const node = await api.tryGet<KubeObject>(`/api/v1/nodes/${nodeOf(volume)}`)
+  // A node that has left deletes nothing. The volume stays, because it tells where the data is.
+  if (!node) return
+  if (!volumesIn(node, deletedVolumes).includes(name))
+    throw new Error(`${nodeOf(volume)} has not deleted the data of ${name} yet`)
+  await api.delete(`/api/v1/persistentvolumes/${name}`)
+}
+
+/** Creates and deletes the folders of this node's volumes. A folder without a volume is left alone. */
+export function keepClaimFolders(duty: Duty): void {
+  const { machineId } = duty.context.identity
+  runController<Volume>(
+    duty,
+    'persistentvolumes',
+    async (volumes) => keepFolders(await duty.api(), `/api/v1/nodes/${machineId}`, volumes),
+    (volume) => (folderOf(volume) && nodeOf(volume) === machineId ? volume : undefined),
+  )
+}
+
+/** A kubelet may not change volumes, so it keeps notes on its Node. A restore brings these back with the volumes. */
+async function keepFolders(api: KubeApi, nodePath: string, volumes: readonly Volume[]): Promise<void> {
+  const node = await api.get<KubeObject>(nodePath)
+  const nameOf = ({ metadata }: Volume): string => metadata?.name ?? ''
+  const pathOf = (volume: Volume): string => join(sharedFolder, folderOf(volume) ?? '')
+  const hasNote = (annotation: string, volume: Volume): boolean =>
+    volumesIn(node, annotation).includes(nameOf(volume))
+  async function note(annotation: string, some: readonly Volume[]): Promise<void> {
+    const names = some.map(nameOf).sort().join()
+    if (names === volumesIn(node, annotation).join()) return
+    await api.patch(nodePath, { metadata: { annotations: { [annotation]: names || null } } })
+  }
+  const released = volumes.filter(folderToDelete)
+  const kept = volumes.filter((volume) => !released.includes(volume))
+  const gone = kept.filter((volume) => hasNote(createdVolumes, volume) && !existsSync(pathOf(volume)))
+  // First, so that no loss goes unnoticed.
+  await note(
+    dataLost,
+    kept.filter((volume) => gone.includes(volume) || hasNote(dataLost, volume)),
+  )
+  makeFolder(sharedFolder)
+  await forEach(kept, (volume) => createFolder(pathOf(volume)))
+  await forEach(gone, (volume) => reportLostData(api, volume))
+  await note(createdVolumes, kept)
+  await forEach(released, async (volume) => void (await deleteFolder(folderOf(volume) ?? '')))
+  await note(deletedVolumes, released)
+}

@@ -1,0 +1,122 @@
+import { existsSync } from 'node:fs'
+import { chmod, mkdir, readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { isErrno } from '../../../base/errors.ts'
+import { isKubeReason, type KubeApi, type KubeObject } from '../../../kube/api/api.ts'
+import { createWarningEvent } from '../../../kube/api/kubernetes-event.ts'
+import { command } from '../../command.ts'
+import { type Duty, forEach, runController } from '../../controller.ts'
+import type { Addon, Manifest } from '../addon.ts'
+import { warningEvents } from '../warning-events.ts'
+import { sharedFolder } from './claim-folder.ts'
+import {
+  type Claim,
+  dataLost,
+  folderOf,
+  folderToDelete,
+  provisioner,
+  refusalOf,
+  type Volume,
+  volumeFor,
+  waitsForVolume,
+} from './volumes.ts'
+
+const deleteTimeoutMs = 600_000
+
+export const standardClass = (volumeBindingMode: string): Manifest => ({
+  apiVersion: 'storage.k8s.io/v1',
+  kind: 'StorageClass',
+  metadata: { name: 'standard', annotations: { 'storageclass.kubernetes.io/is-default-class': 'true' } },
+  provisioner,
+  reclaimPolicy: 'Delete',
+  volumeBindingMode,
+})
+
+/**
+ * A default StorageClass. Its volumes are folders shared by all machines, so they survive the loss of any machine.
+ */
+export const storage: Addon = {
+  name: 'storage',
+  isOn: ({ spec }) => spec.addons.storage,
+  manifests: () => [standardClass('Immediate')],
+  serve,
+}
+
+function serve(duty: Duty): void {
+  const warn = warningEvents(duty, 'ProvisioningFailed')
+  runController<Claim>(duty, 'persistentvolumeclaims', (claims) =>
+    forEach(claims.filter(waitsForVolume), async (claim) => {
+      const refusal = refusalOf(claim)
+      if (refusal === undefined) return await createVolume(await duty.api(), claim)
+      await warn('PersistentVolumeClaim', claim, refusal)
+    }),
+  )
+  runController<Volume>(duty, 'persistentvolumes', (volumes) =>
+    forEach(volumes, async (volume) => {
+      if (volume.status?.phase === 'Bound') return replaceLostFolder(duty, volume)
+      const folder = folderToDelete(volume)
+      if (folder === undefined) return
+      await deleteFolder(folder)
+      await (await duty.api()).delete(`/api/v1/persistentvolumes/${volume.metadata?.name}`)
+    }),
+  )
+}
+
+/** A pod may have left links in it. `rm` never follows them, even if they change in the meantime. */
+export const deleteFolder = (folder: string): Promise<unknown> =>
+  command('rm', ['-rf', '--one-file-system', '--', join(sharedFolder, folder)], {
+    timeoutMs: deleteTimeoutMs,
+  })
+
+/** @param node the only node that has the folder, and creates it. Default: all share it. */
+export async function createVolume(api: KubeApi, claim: Claim, node?: string): Promise<void> {
+  const classPath = `/apis/storage.k8s.io/v1/storageclasses/${claim.spec?.storageClassName}`
+  const found = await api.get<KubeObject & { provisioner: string; reclaimPolicy?: string }>(classPath)
+  if (found.provisioner !== provisioner) return
+  const volume = volumeFor(claim, found.reclaimPolicy, node)
+  if (node === undefined) await createFolder(volume.spec.local.path)
+  await api.create('/api/v1/persistentvolumes', volume).catch((error: unknown) => {
+    if (!isKubeReason(error, 'AlreadyExists')) throw error
+  })
+}
+
+/**
+ * A restore brings back volumes whose folders were deleted. With an empty one, their pods start. The mark comes first, so
+ * that no loss goes unnoticed.
+ */
+async function replaceLostFolder(duty: Duty, volume: Volume): Promise<void> {
+  const folder = folderOf(volume)
+  if (!folder || existsSync(join(sharedFolder, folder)) || !existsSync(sharedFolder)) return
+  const api = await duty.api()
+  const annotations = { [dataLost]: new Date().toISOString() }
+  await api.patch(`/api/v1/persistentvolumes/${volume.metadata?.name}`, { metadata: { annotations } })
+  await createFolder(join(sharedFolder, folder))
+  await reportLostData(api, volume)
+}
+
+export async function reportLostData(
+  api: Pick<KubeApi, 'create'>,
+  { spec }: Volume,
+  consequence = 'The volume is empty now.',
+): Promise<void> {
+  const claim = spec?.claimRef
+  if (!claim) return
+  await createWarningEvent(api, {
+    about: { kind: 'PersistentVolumeClaim', namespace: claim.namespace, name: claim.name, uid: claim.uid },
+    reason: 'DataLost',
+    message: `The data of this claim is gone, and backups of etcd do not contain it. ${consequence}`,
+  })
+}
+
+export async function createFolder(path: string): Promise<void> {
+  try {
+    // Does not create parent folders: if the machine did not mount the shared folder, the data would be lost with the
+    // machine. Pods can run as any user, and each pod sees only its own claims.
+    await mkdir(path)
+    await chmod(path, 0o777)
+  } catch (error) {
+    if (!isErrno(error, 'EEXIST')) throw error
+    // A process was killed between the two. Otherwise the folder's rights are its user's.
+    if ((await readdir(path)).length === 0) await chmod(path, 0o777)
+  }
+}

@@ -1,0 +1,137 @@
+import type { KubeObject } from '../../../kube/api/api.ts'
+import { claimFolder, parseClaimFolder, sharedFolder } from './claim-folder.ts'
+
+/** Decides which claims get a volume and which volumes are deleted. Pure. */
+
+export const provisioner = 'holdfast.dev/shared-folder'
+/** On a volume whose data was gone after a restore, until its user removes it. */
+export const dataLost = 'holdfast.dev/data-lost'
+/** The scheduler's choice for a claim that waited for its first pod. */
+export const selectedNode = 'volume.kubernetes.io/selected-node'
+const provisionedBy = 'pv.kubernetes.io/provisioned-by'
+
+export interface Claim extends KubeObject {
+  spec?: {
+    accessModes?: string[]
+    resources?: { requests?: { storage?: string } }
+    storageClassName?: string
+    volumeName?: string
+    volumeMode?: string
+    selector?: object
+    dataSource?: object
+    dataSourceRef?: object
+  }
+  status?: { phase?: string }
+}
+
+export interface Volume extends KubeObject {
+  spec?: {
+    persistentVolumeReclaimPolicy?: string
+    local?: { path: string }
+    csi?: { volumeHandle?: string }
+    claimRef?: { namespace: string; name: string; uid: string }
+  }
+  status?: { phase?: string }
+}
+
+/** Kubernetes adds the provisioner's name to a claim when the claim needs a volume. */
+export const waitsForVolume = ({ metadata, spec, status }: Claim): boolean =>
+  metadata?.annotations?.['volume.kubernetes.io/storage-provisioner'] === provisioner &&
+  metadata.deletionTimestamp === undefined &&
+  status?.phase === 'Pending' &&
+  !spec?.volumeName
+
+/** Why a claim gets no volume, as a message for its owner. */
+export function refusalOf({ spec }: Claim): string | undefined {
+  if (spec?.selector) return 'a claim with a selector can only bind to an existing volume'
+  if (spec?.volumeMode === 'Block') return 'block volumes are not supported; use volumeMode Filesystem'
+  if (spec?.dataSource ?? spec?.dataSourceRef)
+    return 'volumes cannot be created from snapshots or other volumes'
+  return undefined
+}
+
+/**
+ * `local` rather than `hostPath`, so that kubelet applies a pod's fsGroup to the files.
+ * @param node the only node that has the folder. Default: every node has it.
+ */
+export function volumeFor({ metadata, spec }: Claim, reclaimPolicy = 'Delete', node?: string) {
+  const { namespace = '', name = '', uid = '' } = metadata ?? {}
+  return {
+    apiVersion: 'v1',
+    kind: 'PersistentVolume',
+    metadata: {
+      name: `pvc-${uid}`,
+      annotations: { [provisionedBy]: provisioner, ...(node && { [selectedNode]: node }) },
+    },
+    spec: {
+      accessModes: spec?.accessModes,
+      capacity: { storage: spec?.resources?.requests?.storage },
+      claimRef: { apiVersion: 'v1', kind: 'PersistentVolumeClaim', namespace, name, uid },
+      local: { path: `${sharedFolder}/${claimFolder(namespace, name, uid)}` },
+      nodeAffinity: {
+        required: {
+          nodeSelectorTerms: [
+            {
+              matchExpressions: [
+                node
+                  ? { key: 'kubernetes.io/hostname', operator: 'In', values: [node] }
+                  : { key: 'kubernetes.io/os', operator: 'Exists' },
+              ],
+            },
+          ],
+        },
+      },
+      persistentVolumeReclaimPolicy: reclaimPolicy,
+      storageClassName: spec?.storageClassName,
+      volumeMode: 'Filesystem',
+    },
+  }
+}
+
+export const nodeOf = ({ metadata }: Volume): string | undefined => metadata?.annotations?.[selectedNode]
+
+/** The folder to delete with a volume; undefined if the volume is in use or must be kept. */
+export const folderToDelete = (volume: Volume): string | undefined =>
+  volume.status?.phase === 'Released' && volume.spec?.persistentVolumeReclaimPolicy === 'Delete'
+    ? folderOf(volume)
+    : undefined
+
+/** The names that an annotation of a Node lists. */
+export const volumesIn = ({ metadata }: KubeObject, annotation: string): string[] =>
+  metadata?.annotations?.[annotation]?.split(',') ?? []
+
+/** The ID of the disk that EBS's driver created for a volume. */
+export const diskOf = ({ metadata, spec }: Volume): string | undefined =>
+  metadata?.annotations?.[provisionedBy] === 'ebs.csi.aws.com' ? spec?.csi?.volumeHandle : undefined
+
+/**
+ * Claims whose data is gone, as `NAMESPACE/NAME`.
+ * @param disks the IDs of what the cloud stores for claims
+ */
+export function claimsWithoutData(
+  volumes: readonly Volume[],
+  disks: readonly string[],
+  nodes: readonly KubeObject[] = [],
+): string[] {
+  const named = nodes.flatMap((node) => volumesIn(node, dataLost))
+  const isLost = (volume: Volume): boolean => {
+    const { annotations, name = '' } = volume.metadata ?? {}
+    const disk = diskOf(volume)
+    return (
+      annotations?.[dataLost] !== undefined ||
+      named.includes(name) ||
+      (disk !== undefined && !disks.includes(disk))
+    )
+  }
+  return volumes
+    .filter((volume) => volume.status?.phase === 'Bound' && isLost(volume))
+    .map(({ spec }) => `${spec?.claimRef?.namespace}/${spec?.claimRef?.name}`)
+}
+
+/** Undefined for a volume that is not ours. */
+export function folderOf({ metadata, spec }: Volume): string | undefined {
+  if (metadata?.annotations?.[provisionedBy] !== provisioner) return undefined
+  const [folder = '', ...above] = (spec?.local?.path ?? '').split('/').toReversed()
+  if (above.toReversed().join('/') !== sharedFolder) return undefined
+  return parseClaimFolder(folder)?.id
+}

@@ -1,0 +1,157 @@
+import { type ComponentName, isComponent } from '../../core/quorum/components.ts'
+import type { Circumstances } from '../../core/repair/decide.ts'
+import { isBroken, type MachineSeen } from '../../core/repair/health.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { healthExclusions } from '../../kube/config/kubeadm-config.ts'
+import { isPlugin } from '../../spec/networking.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { rotationFormat } from '../../state/pki/rotation.ts'
+import { parseStoredGroup } from '../../state/store/declarations.ts'
+import {
+  type Heartbeat,
+  heartbeatFormat,
+  joinDuties,
+  notApproved,
+  stoppedOnPurpose,
+} from '../../state/store/heartbeats.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { AgentContext } from '../context.ts'
+import type { Term } from '../duties/duty.ts'
+import { readSeats } from '../etcd/claim.ts'
+import { seatClients } from '../etcd/space.ts'
+import type { LivingMachine } from '../instance-provider.ts'
+import { failingIn, lacksNetwork } from '../node/node-conditions.ts'
+import { isReady, type Node } from '../node/node-watch.ts'
+import { findObstacles } from './obstacles.ts'
+
+/** A command renews its lock every 10 s. One that was killed leaves it behind. */
+const abandonedMs = 45_000
+
+export function machineSeen(
+  { cluster }: AgentContext,
+  machine: LivingMachine,
+  node: Node | undefined,
+): MachineSeen {
+  const { id, group, role, zone, state, userData } = machine
+  const conditions = node?.status?.conditions
+  const waitsForUser = isPlugin(cluster.spec.networking.kind) && lacksNetwork(conditions)
+  return {
+    ...{ id, group, role, zone, state },
+    node: !node ? 'missing' : isReady(node) ? 'ready' : waitsForUser ? 'lacks-network' : 'not-ready',
+    failing: role === 'master' ? failingIn(conditions) : [],
+    hasRawDisks: machine.hasRawDisks ?? (userData?.settings?.rawDisks ?? []).length > 0,
+    lacksPodRange: node !== undefined && !node.spec?.podCIDR,
+  }
+}
+
+/** Asks through the endpoint, as workers do. */
+export const whyNoApi = (api: () => Promise<KubeApi>): Promise<string | undefined> =>
+  api()
+    .then((client) => client.rawGet(`/readyz?${healthExclusions}`))
+    .then(
+      () => undefined,
+      () => 'the API does not answer',
+    )
+
+export interface QuorumSeen {
+  voters: number
+  /** Machines whose members answer with a quorum. */
+  serving: string[]
+  alarm: string | undefined
+}
+
+export async function lookAtQuorum(context: AgentContext, etcd: EtcdName): Promise<QuorumSeen> {
+  const holders = new Map((await readSeats(context)).map(({ record }) => [record.seat, record.machine]))
+  const members = await seatClients(context.identity.cluster, etcd, [...holders.keys()])
+  try {
+    const answers = await Promise.all(
+      members.map(async ({ seat, client }) => {
+        const list = await client.memberList({ linearizable: true }).catch(() => undefined)
+        const voters = list?.members.filter(({ isLearner }) => !isLearner) ?? []
+        return voters.some(({ name }) => name === seat) ? [{ seat, client, voters: voters.length }] : []
+      }),
+    )
+    const serving = answers.flat()
+    const alarms = (await serving[0]?.client.alarms().catch(() => [])) ?? []
+    return {
+      voters: Math.max(0, ...serving.map(({ voters }) => voters)),
+      serving: serving.flatMap(({ seat }) => holders.get(seat) ?? []),
+      alarm: alarms.find(({ type }) => type !== 'NONE')?.type,
+    }
+  } finally {
+    for (const { client } of members) client.close()
+  }
+}
+
+/**
+ * Returns a function that finds out what `decideRepairs` needs beside the machines. It throws if the state store does
+ * not answer, so nothing is repaired without it.
+ */
+export function circumstancesOf(
+  { context, api }: Pick<Term, 'context' | 'api'>,
+  now: () => number,
+  quorumSeen: typeof lookAtQuorum,
+): (machines: readonly MachineSeen[]) => Promise<Circumstances> {
+  const { store, identity, surroundings } = context
+  const { cluster } = identity
+  let lock = { revision: 0, sinceMs: 0 }
+
+  async function operation(): Promise<string | undefined> {
+    const held = await store.get(keys.lock(cluster, 'operation'))
+    if (held && held.revision !== lock.revision) lock = { revision: held.revision, sinceMs: now() }
+    // The answer itself may be as old as the store's rest.
+    if (held && now() - lock.sinceMs < abandonedMs + 2 * (surroundings.restMs ?? 0))
+      return 'an operator’s command is changing the cluster'
+    if (await store.get(keys.deletion(cluster))) return 'the cluster is being deleted'
+    if (await store.get(keys.restoring(cluster))) return '`holdfast restore` has not finished'
+    const rotation = await store.get(keys.rotation(cluster))
+    if (rotation && rotationFormat.parse(rotation.value, keys.rotation(cluster)).stage !== 'done')
+      return '`holdfast certs rotate-ca` has not finished'
+    return undefined
+  }
+
+  async function heartbeatOf(machine: string): Promise<Heartbeat | undefined> {
+    const key = keys.machine(cluster, machine)
+    const stored = await store.get(key)
+    return stored && heartbeatFormat.tryParse(stored.value, key)
+  }
+
+  async function joinTrouble(): Promise<string | undefined> {
+    const waiting = (await heartbeatOf(identity.machineId))?.waiting ?? {}
+    const duty = Object.values(joinDuties).find((part) => waiting[part]?.startsWith(notApproved) === false)
+    return duty && `no worker can join, because the masters cannot provide ${duty}`
+  }
+
+  return async (machines) => {
+    const broken = machines.filter(isBroken)
+    const [main, events, noApi] = await Promise.all([
+      quorumSeen(context, 'main'),
+      quorumSeen(context, 'events'),
+      whyNoApi(api),
+    ])
+    const apiTrouble = noApi ?? (main.alarm && `etcd main has raised the alarm ${main.alarm}`)
+    const { obstacles, silent } = await findObstacles({ context, api }, apiTrouble ? [] : broken)
+    for (const { record } of await readSeats(context))
+      if (record.leaving) {
+        obstacles.set(record.machine, 'an operator has begun to remove it')
+        silent.delete(record.machine)
+      }
+    const stopped = new Map<string, ComponentName[]>()
+    for (const { id } of broken) stopped.set(id, stoppedOnPurpose(await heartbeatOf(id)).filter(isComponent))
+    const declared = (await store.entries(keys.groups(cluster))).map(({ key, value }) =>
+      parseStoredGroup(value, key),
+    )
+    const groups = new Map(declared.map(({ metadata, spec }) => [metadata.name, spec]))
+    return {
+      groups,
+      apiTrouble,
+      joinTrouble: await joinTrouble(),
+      operation: await operation(),
+      stopped,
+      obstacles,
+      silent,
+      losses: new Map(Object.entries(context.workloads.losses())),
+      etcd: { main, events },
+    }
+  }
+}

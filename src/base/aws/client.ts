@@ -1,0 +1,161 @@
+import { createReadStream, createWriteStream, type ReadStream } from 'node:fs'
+import type { IncomingHttpHeaders } from 'node:http'
+import { pipeline } from 'node:stream/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { messageOf } from '../errors.ts'
+import { parseJson } from '../format.ts'
+import { isObject } from '../shape.ts'
+import { readText, sendRequest } from '../system/http.ts'
+import { awsEndpoint, signingRegion } from './endpoints.ts'
+import { type AwsRequest, type Credentials, type FileBody, isFile, signed } from './sign.ts'
+import { textAt, tryParseXml } from './xml.ts'
+
+export interface AwsClientOptions {
+  region: string
+  /** Asked before each request: a role's credentials change every few hours. */
+  credentials: () => Promise<Credentials>
+  /** Sends no signature, as a browser would. */
+  anonymous?: boolean
+  /** An AWS-compatible endpoint, such as `http://127.0.0.1:5000`. Default: AWS itself. */
+  endpoint?: string | undefined
+  /** How long to retry while AWS is busy or unavailable. Default 10 s. */
+  patienceMs?: number
+  /** The same while AWS answers that it is busy, if that is longer. */
+  throttledMs?: number | undefined
+  /** For one attempt. Default 5 s. */
+  timeoutMs?: number
+}
+
+export interface AwsAnswer {
+  status: number
+  headers: IncomingHttpHeaders
+  text: string
+  /** An earlier attempt got no clear answer, so it may have been carried out. */
+  repeated: boolean
+}
+
+interface SentRequest extends Omit<AwsRequest, 'host'> {
+  /** Gets the body of an answer with status 200. */
+  toFile?: string
+}
+
+export type AwsClient = (request: SentRequest) => Promise<AwsAnswer>
+
+const firstPauseMs = 100
+const longestPauseMs = 3_000
+/** Refused before anything was done. S3 answers 409 if two writes collide. */
+const refused = new Set([409, 429])
+/** The codes that botocore retries (`retries/standard.py`). */
+const throttled = new Set([
+  'BandwidthLimitExceeded',
+  'EC2ThrottledException',
+  'LimitExceededException',
+  'PriorRequestNotComplete',
+  'ProvisionedThroughputExceededException',
+  'RequestLimitExceeded',
+  'RequestThrottled',
+  'RequestThrottledException',
+  'SlowDown',
+  'ThrottledException',
+  'Throttling',
+  'ThrottlingException',
+  'TooManyRequestsException',
+  'TransactionInProgressException',
+])
+const timedOut = new Set(['RequestTimeout', 'RequestTimeoutException'])
+
+type Outcome = Pick<AwsAnswer, 'status' | 'text'>
+
+/** The body of a successful answer may be an object that contains anything. */
+const codeOf = ({ status, text }: Outcome): string => (status >= 300 ? awsError(text).code : '')
+
+const isBusy = (answer: Outcome): boolean => refused.has(answer.status) || throttled.has(codeOf(answer))
+
+/** Whether the same request may work later. */
+export const isTemporary = (answer: Outcome): boolean =>
+  isBusy(answer) || answer.status >= 500 || timedOut.has(codeOf(answer))
+
+/**
+ * Sends signed requests, and repeats them while AWS is busy, with growing pauses of random length so that many machines
+ * do not return at the same moment.
+ * @throws Error when no attempt got an answer in time. Whether AWS did what was asked is unknown then.
+ */
+export function awsClient(options: AwsClientOptions): AwsClient {
+  const { region, credentials, patienceMs = 10_000, throttledMs = 0, timeoutMs = 5_000 } = options
+
+  async function attempt(request: SentRequest): Promise<Omit<AwsAnswer, 'repeated'>> {
+    const url = new URL(options.endpoint ?? awsEndpoint(request.service, region))
+    if (options.anonymous) return send(url, request.method, request.path, {}, '', timeoutMs)
+    const { path, headers } = signed(
+      { ...request, host: url.host },
+      signingRegion(request.service, region),
+      await credentials(),
+    )
+    return send(url, request.method, path, headers, request.body ?? '', timeoutMs, request.toFile)
+  }
+
+  return async (request) => {
+    const beganMs = performance.now()
+    let repeated = false
+    for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, longestPauseMs)) {
+      const spentMs = performance.now() + pauseMs - beganMs
+      const isLast = spentMs > patienceMs
+      try {
+        const answer = await attempt(request)
+        // A conflict may also be final, such as a role that exists.
+        const mayWaitLonger = isBusy(answer) && answer.status !== 409 && spentMs <= throttledMs
+        if (!isTemporary(answer) || (isLast && !mayWaitLonger)) return { ...answer, repeated }
+        repeated ||= !isBusy(answer)
+      } catch (error) {
+        if (isLast || !isNetwork(error)) throw error
+        repeated = true
+      }
+      await sleep(pauseMs * (0.5 + Math.random() / 2))
+    }
+  }
+}
+
+/** What AWS says about a request that failed. */
+export function awsError(text: string): { code: string; message: string } {
+  const json = text.startsWith('{') ? parseJson(text) : undefined
+  if (isObject(json) && typeof json.__type === 'string')
+    return { code: json.__type.replace(/^.*#/, ''), message: String(json.message ?? json.Message ?? '') }
+  const error = /<Error>.*<\/Error>/s.exec(text)?.[0] ?? ''
+  const [found] = tryParseXml(error)?.children ?? []
+  return { code: found ? textAt(found, 'Code') : '', message: found ? textAt(found, 'Message') : '' }
+}
+
+const streamOf = ({ file, start, sizeBytes }: FileBody): ReadStream =>
+  createReadStream(file, start === undefined ? {} : { start, end: start + sizeBytes - 1 })
+
+export class NoAnswerError extends Error {}
+
+const isNetwork = (error: unknown): boolean => error instanceof NoAnswerError
+
+/** @param toFile gets the body of an answer with status 200 */
+export async function send(
+  url: URL,
+  method: string,
+  path: string,
+  headers: Record<string, string>,
+  body: NonNullable<AwsRequest['body']>,
+  timeoutMs: number,
+  toFile?: string,
+): Promise<Omit<AwsAnswer, 'repeated'>> {
+  const signal = AbortSignal.timeout(timeoutMs)
+  try {
+    const response = await sendRequest(new URL(path, url), {
+      method,
+      headers: isFile(body) ? { ...headers, 'content-length': body.sizeBytes } : headers,
+      body: isFile(body) ? streamOf(body) : body,
+      signal,
+    })
+    const answer = { status: response.statusCode ?? 0, headers: response.headers }
+    if (toFile === undefined || answer.status !== 200) return { ...answer, text: await readText(response) }
+    await pipeline(response, createWriteStream(toFile, { mode: 0o600 }))
+    return { ...answer, text: '' }
+  } catch (error) {
+    const why = signal.aborted ? `no answer within ${timeoutMs / 1000} s` : messageOf(error)
+    throw new NoAnswerError(`${url.host}: ${why}`, { cause: error })
+  }
+}

@@ -1,0 +1,55 @@
+import { spawn } from 'node:child_process'
+import { createServer } from 'node:http'
+import { connect, type Socket } from 'node:net'
+import { Duplex } from 'node:stream'
+import { messageOf } from '../errors.ts'
+
+/**
+ * A connection to an address, or the program that connects its standard input and output to it. `direct` if this host
+ * reaches it itself, undefined if the proxy must not lead there.
+ */
+type WayTo = (
+  host: string,
+  port: number,
+) => Promise<Duplex | readonly [string, ...string[]] | 'direct' | undefined>
+
+/**
+ * An HTTPS proxy on loopback for this process and for programs that it starts. Other users of the host can connect too,
+ * so `wayTo` must refuse what is not meant for them.
+ * @returns its URL.
+ */
+export async function connectProxy(wayTo: WayTo): Promise<string> {
+  const server = createServer((_, response) => response.writeHead(405).end())
+  server.on('connect', async ({ url = '' }, client: Socket) => {
+    client.on('error', () => client.destroy())
+    const { hostname, port } = new URL(`http://${url}`)
+    client.unref()
+    const way = await wayTo(hostname, Number(port)).catch((error: unknown) => new Error(messageOf(error)))
+    if (!way) return client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
+    // Clients show the status line in their error.
+    if (way instanceof Error) return client.end(`HTTP/1.1 502 ${way.message.split(/[\r\n]/)[0]}\r\n\r\n`)
+    const there =
+      way === 'direct' ? connect(Number(port), hostname) : way instanceof Duplex ? way : program(way)
+    there.on('error', () => client.destroy())
+    if (client.destroyed || client.readableEnded) return there.destroy()
+    there.on('close', () => client.destroy())
+    client.on('close', () => there.destroy())
+    client.write('HTTP/1.1 200 Connection established\r\n\r\n')
+    client.pipe(there).pipe(client)
+  })
+  await new Promise<void>((resolve, reject) => {
+    server.once('error', reject)
+    server.listen(0, '127.0.0.1', resolve)
+  })
+  server.unref()
+  const address = server.address()
+  return `http://127.0.0.1:${typeof address === 'object' ? address?.port : ''}`
+}
+
+function program([file, ...words]: readonly [string, ...string[]]): Duplex {
+  const child = spawn(file, words, { stdio: ['pipe', 'pipe', 'ignore'] })
+  const both = Duplex.from({ writable: child.stdin, readable: child.stdout })
+  child.on('error', (error) => both.destroy(error))
+  both.on('close', () => child.kill())
+  return both
+}

@@ -1,0 +1,53 @@
+import { randomBytes } from 'node:crypto'
+import { open } from 'node:fs/promises'
+import { messageOf } from '../errors.ts'
+import { timeLimitMs } from '../time-limit.ts'
+import { type CommandResult, type Host, HostCommandError, type RunOptions } from './host.ts'
+
+/**
+ * Writes standard input to $1 through the temporary file $2, so that a kill leaves either the old file or the new
+ * one.
+ */
+const placeScript =
+  'set -e; umask 077; mkdir -p "$(dirname "$1")"; trap \'rm -f "$2"\' EXIT; cat >"$2"; chmod "$3" "$2"; sync "$2"; mv -f "$2" "$1"'
+
+/** Runs a command on the machine. `inputFd` is an open file for standard input, instead of `options.input`. */
+export type RunThere = (
+  command: readonly [string, ...string[]],
+  options?: RunOptions,
+  inputFd?: number,
+) => Promise<CommandResult>
+
+/** Reads and writes a machine's files by running commands on it. */
+export function remoteFiles(name: string, run: RunThere): Pick<Host, 'readFile' | 'writeFile' | 'upload'> {
+  const place = (path: string, mode: number, options: RunOptions, inputFd?: number) => {
+    const temporary = `${path}.${randomBytes(6).toString('hex')}.new`
+    return run(['sh', '-c', placeScript, 'sh', path, temporary, mode.toString(8)], options, inputFd)
+  }
+  return {
+    async readFile(path) {
+      return (await run(['cat', '--', path])).stdout
+    },
+    async writeFile(path, content, options = {}) {
+      await place(path, options.mode ?? 0o600, { input: content })
+    },
+    async upload(localPath, remotePath, options = {}) {
+      const file = await open(localPath, 'r').catch((error: unknown) => {
+        throw new HostCommandError({
+          host: name,
+          command: `upload ${localPath} ${remotePath}`,
+          exitStatus: undefined,
+          stderr: '',
+          reason: messageOf(error),
+        })
+      })
+      try {
+        // Several uploads may share one connection.
+        const timeoutMs = 2 * timeLimitMs((await file.stat()).size)
+        await place(remotePath, options.mode ?? 0o600, { timeoutMs }, file.fd)
+      } finally {
+        await file.close()
+      }
+    },
+  }
+}

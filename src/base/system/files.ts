@@ -1,0 +1,94 @@
+import { randomBytes } from 'node:crypto'
+import { mkdirSync, statSync } from 'node:fs'
+import { mkdir, open, readFile, rename, rm, statfs } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { isErrno, messageOf } from '../errors.ts'
+
+const randomDraftName = (path: string): string => `.${basename(path)}.${randomBytes(6).toString('hex')}.new`
+
+/**
+ * Writes a temporary file, syncs it and renames it, so that after a kill or a power cut the file has either its old
+ * or its new content. Creates the folder if necessary. `draft` names the temporary file; if only one process writes
+ * here, a fixed name is simply overwritten after a kill. The name begins with a dot, because kubelet reads every
+ * other file in its manifest folder.
+ */
+export async function writeDurably(
+  path: string,
+  content: string | Buffer,
+  mode = 0o600,
+  draft = randomDraftName(path),
+): Promise<void> {
+  const folder = dirname(path)
+  await mkdir(folder, { recursive: true })
+  const aside = join(folder, draft)
+  try {
+    const file = await open(aside, 'w', mode)
+    try {
+      await file.chmod(mode)
+      await file.writeFile(content)
+      await file.sync()
+    } finally {
+      await file.close()
+    }
+    await rename(aside, path)
+  } catch (error) {
+    await rm(aside, { force: true })
+    throw error
+  }
+  await syncPath(folder)
+}
+
+/** The file's text; undefined if it does not exist. */
+export async function readIfThere(path: string): Promise<string | undefined> {
+  try {
+    return await readFile(path, 'utf8')
+  } catch (error) {
+    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return undefined
+    throw error
+  }
+}
+
+/** The room on the disk of `path`, without the blocks that are reserved for root. */
+export const freeBytes = (path: string): Promise<number> =>
+  statfs(path).then(({ bavail, bsize }) => bavail * bsize)
+
+/**
+ * Creates the folder `path` and its missing parents, each with `mode`, and returns the topmost one it created. Use
+ * this for paths that come from users: Node's recursive `mkdir` never returns where folders cannot be created, such
+ * as below /proc.
+ *
+ * @throws what the kernel says of the uppermost folder that cannot be made
+ */
+export function makeFolder(path: string, mode = 0o700): string | undefined {
+  if (isFolder(path)) return undefined
+  const above = dirname(path)
+  const first = above === path ? undefined : makeFolder(above, mode)
+  try {
+    mkdirSync(path, { mode })
+  } catch (error) {
+    // Another process created it first.
+    if (!(isErrno(error, 'EEXIST') && isFolder(path))) throw error
+  }
+  return first ?? path
+}
+
+const isFolder = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true
+
+/** Flushes a file or a folder's entries to disk. */
+export async function syncPath(path: string): Promise<void> {
+  const handle = await open(path, 'r')
+  try {
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+}
+
+/** Why a folder cannot be used, in words. */
+export function folderFault(error: unknown): string {
+  if (isErrno(error, 'EACCES', 'EPERM')) return `permission denied (${messageOf(error)})`
+  if (isErrno(error, 'EROFS')) return `it is on a read-only file system (${messageOf(error)})`
+  if (isErrno(error, 'ENOSPC', 'EDQUOT')) return `no space is left (${messageOf(error)})`
+  if (isErrno(error, 'ENOTDIR', 'EEXIST', 'EISDIR')) return `a file is in the way (${messageOf(error)})`
+  return messageOf(error)
+}

@@ -1,0 +1,58 @@
+import { createHash } from 'node:crypto'
+import { realpathSync } from 'node:fs'
+import { homedir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { HoldfastError } from '../errors.ts'
+import { folderFault, makeFolder } from './files.ts'
+
+/**
+ * One user's folders. Everything Holdfast creates on the host is below them or has `prefix` in its name, so that
+ * cleaning up never touches another home.
+ */
+export interface Home {
+  dir: string
+  /** Assets: may be shared by several homes, survives `delete cluster`. */
+  cache: string
+  /** `hf-` and six hexadecimal digits of the home's hash: nine characters. */
+  prefix: string
+  /** The default state store. */
+  storeUrl: string
+}
+
+/**
+ * Finds the folders from HOLDFAST_HOME, HOLDFAST_CACHE, XDG_DATA_HOME and XDG_CACHE_HOME.
+ * @param userHome asked only where those leave it open.
+ */
+export function homeFolders(env: NodeJS.ProcessEnv, userHome: () => string): { home: string; cache: string } {
+  const data = () => env['XDG_DATA_HOME'] || join(userHome(), '.local', 'share')
+  const caches = () => env['XDG_CACHE_HOME'] || join(userHome(), '.cache')
+  return {
+    home: resolve(env['HOLDFAST_HOME'] || join(data(), 'holdfast')),
+    cache: resolve(env['HOLDFAST_CACHE'] || join(caches(), 'holdfast')),
+  }
+}
+
+/** Creates the home (0700) if it is missing. @throws HoldfastError `path-not-usable`. */
+export function resolveHome(env: NodeJS.ProcessEnv = process.env, userHome = homedir): Home {
+  const { home, cache } = homeFolders(env, userHome)
+  makeUsable("Holdfast's home", home, 'HOLDFAST_HOME')
+  const dir = realpathSync(home)
+  const hash = createHash('sha256').update(dir).digest('hex').slice(0, 6)
+  return { dir, cache, prefix: `hf-${hash}`, storeUrl: pathToFileURL(join(dir, 'store')).href }
+}
+
+/** Call this before any change that needs the cache. @throws HoldfastError `path-not-usable`. */
+export const makeCache = ({ cache }: Home): void => makeUsable('The cache', cache, 'HOLDFAST_CACHE')
+
+function makeUsable(what: string, path: string, variable: string): void {
+  try {
+    makeFolder(path)
+  } catch (error) {
+    throw new HoldfastError('path-not-usable', `${what} ${path} cannot be created: ${folderFault(error)}`, {
+      remedy: `Set ${variable} to a folder that exists or can be created.`,
+      exitCode: 2,
+      cause: error,
+    })
+  }
+}

@@ -1,0 +1,108 @@
+import { accessSync, closeSync, constants, existsSync, openSync, readFileSync, statSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { HoldfastError, isErrno } from '../errors.ts'
+import { makeFolder } from './files.ts'
+
+export interface HostLockOptions {
+  /** How long to wait for another holder. Default: 30,000. */
+  timeoutMs?: number
+  /** Called about once a second while waiting, with the holder's process id if the kernel shows it. An error ends the wait. */
+  onWait?: (holder: number | undefined) => void
+}
+
+/** Locks that this process holds. SQLite would release them when their databases are garbage-collected. */
+const held = new Map<string, DatabaseSync>()
+
+const longestPauseMs = 100
+/** SQLITE_BUSY. */
+const busy = 5
+/** The byte of the file that SQLite locks for a writer, see https://sqlite.org/src/file/src/os.h. */
+const reservedByte = 0x40000001
+
+/**
+ * The lock file for something that a Linux host has once, such as its network. Only root can enter the folder, so
+ * commands for AWS and hosts keep their locks in Holdfast's home or cache instead.
+ */
+export const hostLockFile = (name: string): string => join('/run/holdfast', `${name}.lock`)
+
+/**
+ * Runs `action` while no other process of this host, and nothing else in this process, holds the lock on `file`.
+ * The kernel releases the lock when its holder dies. The empty file stays: removing it could give two processes the lock.
+ * @throws HoldfastError `lock-timeout` naming the holder.
+ */
+export async function withHostLock<T>(
+  file: string,
+  { timeoutMs = 30_000, onWait }: HostLockOptions,
+  action: () => Promise<T>,
+): Promise<T> {
+  const until = performance.now() + timeoutMs
+  let nextReport = 0
+  for (let pauseMs = 1; !takeHostLock(file); pauseMs = Math.min(2 * pauseMs, longestPauseMs)) {
+    const now = performance.now()
+    if (now >= nextReport) {
+      nextReport = now + 1_000
+      onWait?.(holderOf(file))
+    }
+    if (now >= until) throw timedOut(file, timeoutMs)
+    await sleep(pauseMs * (0.5 + Math.random()))
+  }
+  try {
+    return await action()
+  } finally {
+    held.get(file)?.close()
+    held.delete(file)
+  }
+}
+
+/**
+ * Takes the lock until this process ends. Returns false when it is taken.
+ *
+ * Node has no call for the kernel's file locks, but its SQLite uses them: a transaction that may write holds one.
+ */
+export function takeHostLock(file: string): boolean {
+  if (held.has(file)) return false
+  makeLockFile(file)
+  const database = new DatabaseSync(file)
+  try {
+    // Nothing is ever written, so no journal is needed beside the file.
+    database.exec('PRAGMA journal_mode = MEMORY; BEGIN IMMEDIATE')
+    held.set(file, database)
+    return true
+  } catch (error) {
+    database.close()
+    if (error instanceof Error && 'errcode' in error && error.errcode === busy) return false
+    throw error
+  }
+}
+
+/** Anyone who can open the file can lock it, so only its owner may. SQLite would make it world-readable. */
+function makeLockFile(file: string): void {
+  makeFolder(dirname(file))
+  try {
+    closeSync(openSync(file, 'wx', 0o600))
+  } catch (error) {
+    if (!isErrno(error, 'EEXIST')) throw error
+    // SQLite does not say why it cannot open a file; this does. Opening and closing the file here would release the lock.
+    accessSync(file, constants.R_OK | constants.W_OK)
+  }
+}
+
+function timedOut(file: string, timeoutMs: number): HoldfastError {
+  const holder = holderOf(file)
+  const process = holder === undefined ? 'Another process' : `Process ${holder}`
+  return new HoldfastError('lock-timeout', `${process} has held the lock ${file} for ${timeoutMs} ms`, {
+    remedy: `Check what ${holder === undefined ? 'it' : `process ${holder}`} is doing. The lock is free as soon as it ends.`,
+  })
+}
+
+/** Undefined when the lock is free by now, its holder is in another container, or the system is not Linux. */
+function holderOf(file: string): number | undefined {
+  if (!existsSync('/proc/locks')) return undefined
+  const inode = statSync(file, { throwIfNoEntry: false })?.ino
+  const lock = new RegExp(` WRITE +(\\d+) \\S+:${inode} ${reservedByte} `).exec(
+    readFileSync('/proc/locks', 'utf8'),
+  )
+  return lock ? Number(lock[1]) : undefined
+}

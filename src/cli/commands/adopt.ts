@@ -1,0 +1,119 @@
+import { type Command, InvalidArgumentError } from 'commander'
+import type { SeenCluster } from '../../control-plane/kubeadm/observe/observe.ts'
+import type { Cli, CommonOptions } from '../context.ts'
+import { optionsOf, wholeNumber, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
+import { printData, renderTable } from '../print.ts'
+
+interface AdoptFlags extends CommonOptions {
+  user?: string
+  port?: number
+  identity?: string
+  jump?: string
+  host?: Record<string, string>
+  renewCertificates?: boolean
+}
+
+const examples = `
+HOST is a master. Its nodes are found through the API, and reached with the same SSH settings:
+by their names in ~/.ssh/config, by their addresses, or through HOST. Nothing on them changes.
+Run it again on another computer to manage the cluster from there.
+
+Examples:
+  holdfast adopt root@10.0.0.1 --name shop
+  holdfast adopt admin@10.0.0.1 --name shop --identity ~/.ssh/shop --jump gate.example.com
+  holdfast adopt master-1 --name shop --host worker-1=203.0.113.7`
+
+export function registerAdopt(program: Command, cli: Cli): void {
+  const adopt = program
+    .command('adopt <HOST>')
+    .alias('connect')
+    .description('Manage a cluster that kubeadm made on existing hosts, over SSH.')
+    .addHelpText('after', examples)
+  withHostKeys(withOutput(withCommonOptions(adopt)))
+    .option('--user <user>', 'the user for SSH; users other than root need sudo without a password')
+    .option('--port <port>', 'the SSH port', wholeNumber)
+    .option('--identity <file>', 'the private key for SSH')
+    .option('--jump <host>', 'a host to connect through: [user@]host[:port]')
+    .option('--host <node=address>', 'the SSH address of another node; can be repeated', addressOfNode)
+    .option('--renew-certificates', "renew HOST's certificates first if they have expired")
+    .action(async (host: string, _: unknown, self: Command) => {
+      const options = optionsOf<AdoptFlags>(self)
+      const { user, address } = targetOf(host)
+      const ssh = {
+        ...((options.user ?? user) ? { user: options.user ?? user } : {}),
+        ...(options.port ? { port: options.port } : {}),
+        ...(options.identity ? { identityFile: options.identity } : {}),
+        ...(options.jump ? { jump: options.jump } : {}),
+      }
+      const { adoptCluster } = await import('../../operations/hosts/adopt.ts')
+      const { cluster, seen } = await cli.operate(options, (operation) =>
+        adoptCluster(operation, {
+          cluster: cli.givenName(undefined, options),
+          address,
+          ssh,
+          addresses: options.host ?? {},
+          renewsCertificates: options.renewCertificates ?? false,
+        }),
+      )
+      const { output = 'table' } = options
+      if (output !== 'table') return printData(cli, adoptedData(cluster, seen), output)
+      cli.io.out(
+        adoptedText(cluster, seen, options.renewCertificates ? '' : ' Nothing on its hosts was changed.'),
+      )
+    })
+  registerRelease(program, cli)
+}
+
+function addressOfNode(text: string, others: Record<string, string> = {}): Record<string, string> {
+  const [, node, address] = /^([^=]+)=([^-\s]\S*)$/.exec(text) ?? []
+  if (!node || !address) throw new InvalidArgumentError('Write it like worker-1=203.0.113.7.')
+  return { ...others, [node]: address }
+}
+
+const targetOf = (host: string): { user?: string; address: string } => {
+  const [, user, address = host] = /^(?:([^@]+)@)?(.+)$/.exec(host) ?? []
+  return user ? { user, address } : { address }
+}
+
+export const adoptedData = (cluster: string, { configuration, server, nodes }: SeenCluster) => ({
+  cluster,
+  kubernetesVersion: configuration.kubernetesVersion,
+  server,
+  nodes: nodes.map(({ name, address, member }) => ({
+    name,
+    address,
+    role: member ? 'master' : 'worker',
+    ...(member ? { etcd: member } : {}),
+  })),
+})
+
+function adoptedText(cluster: string, seen: SeenCluster, unchanged: string): string {
+  const { configuration, server, nodes } = seen
+  const rows = nodes.map(({ name, address, member, unreachable }) => [
+    name,
+    address,
+    member ? 'master' : 'worker',
+    unreachable ?? 'yes',
+  ])
+  const masters = nodes.filter(({ member }) => member)
+  const workers = nodes.filter(({ member, unreachable }) => !member && !unreachable)
+  const names = [...masters, ...workers].slice(0, 3).map(({ name }) => name)
+  const next =
+    masters.length === 1 && names.length === 3
+      ? `It has one master. See how to make it highly available:\n  holdfast convert ${cluster} --masters ${names.join(',')}\n`
+      : `Check it with \`holdfast validate cluster ${cluster}\`.\n`
+  return `Kubernetes ${configuration.kubernetesVersion} at ${server}, made by kubeadm:\n${renderTable(['node', 'address', 'role', 'reached'], rows)}\nHoldfast now manages it as ${cluster}.${unchanged}\n${next}`
+}
+
+function registerRelease(program: Command, cli: Cli): void {
+  const release = program
+    .command('release <NAME>')
+    .description('Forget a cluster on existing hosts and remove its agents. It keeps running.')
+    .addHelpText('after', '\nExamples:\n  holdfast release shop')
+  withCommonOptions(release).action(async (name: string, _: unknown, self: Command) => {
+    const options = optionsOf<CommonOptions>(self)
+    const { releaseCluster } = await import('../../operations/hosts/adopt.ts')
+    await cli.operate(options, (operation) => releaseCluster(operation, name))
+    cli.io.out(`Holdfast no longer manages ${cli.colours.bold(name)}. Its hosts keep running.\n`)
+  })
+}

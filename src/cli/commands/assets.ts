@@ -1,0 +1,147 @@
+import { resolve } from 'node:path'
+import { type Command, Option } from 'commander'
+import { type Architecture, architecture, architectures, isNative } from '../../assets/architecture.ts'
+import type { ListedAsset } from '../../assets/list.ts'
+import { kubernetes } from '../../base/constants.ts'
+import type { Cli, CommonOptions } from '../context.ts'
+import { exitCodes } from '../exit-codes.ts'
+import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import { printData, renderTable } from '../print.ts'
+
+interface AssetOptions extends CommonOptions {
+  kubernetesVersion: string
+  architecture?: Architecture
+  bundle?: string
+  verify?: boolean
+  helm?: boolean
+}
+
+export function registerAssets(program: Command, cli: Cli): void {
+  const assets = program
+    .command('assets')
+    .description('Manage the programs and images that machines are built from.')
+    .addHelpText(
+      'after',
+      `
+Holdfast looks in the cache, in the bundle you name, and for official releases. If nothing is found, it builds from source.
+
+Examples:
+  holdfast assets list
+  holdfast assets fetch
+  holdfast assets bundle holdfast-assets.tar   For a host without internet access
+  holdfast assets fetch --bundle holdfast-assets.tar`,
+    )
+  const withVersion = (command: Command) =>
+    withCommonOptions(command)
+      .option('--kubernetes-version <version>', 'version of Kubernetes', kubernetes.defaultVersion)
+      .addOption(
+        new Option('--architecture <name>', 'processor of the machines (default: this computer’s)').choices(
+          architectures,
+        ),
+      )
+
+  withOutput(
+    withVersion(
+      assets
+        .command('list')
+        .description('List what is needed and what is in the cache.')
+        .addHelpText('after', '\nExamples:\n  holdfast assets list\n  holdfast assets list --verify'),
+    ),
+  )
+    .option('--verify', 'verify every file, not only changed ones')
+    .action(async (_: unknown, self: Command) => {
+      const { output, verify = false, ...options } = optionsOf<AssetOptions>(self)
+      const { listAssets } = await import('../../assets/list.ts')
+      const items = await listAssets({ ...wantedBy(options), cache: cli.home().cache, verify })
+      if (items.some(({ damage }) => damage)) cli.exitCode = exitCodes.notReady
+      if (output === 'json' || output === 'yaml') return printData(cli, items, output)
+      cli.io.out(
+        renderTable(
+          ['asset', 'version', 'there', 'size', 'from'],
+          items.map((item) => [
+            item.name,
+            item.version,
+            item.damage ? 'damaged' : item.unseen ? 'unseen' : item.present ? 'yes' : 'no',
+            item.bytes === undefined ? '-' : `${Math.ceil(item.bytes / 1e6)} MB`,
+            item.source ?? '-',
+          ]),
+        ),
+      )
+      for (const paragraph of explained(items)) cli.io.out(`\n${paragraph.join('\n')}\n`)
+    })
+
+  withVersion(
+    assets
+      .command('fetch')
+      .description('Download or build everything in advance, and verify it.')
+      .addHelpText(
+        'after',
+        '\nExamples:\n  holdfast assets fetch\n  holdfast assets fetch --bundle holdfast-assets.tar',
+      ),
+  )
+    .option('--bundle <file>', 'use the assets in this bundle')
+    .option('--helm', 'also get Helm, for clusters with charts')
+    .action(async (_: unknown, self: Command) => {
+      const options = optionsOf<AssetOptions>(self)
+      const bundle = options.bundle && resolve(cli.io.cwd, options.bundle)
+      // Check the bundle before anything is installed.
+      const wanted = { ...wantedBy(options), ...(bundle ? { bundle } : {}) }
+      if (bundle) await (await import('../../assets/bundle-file.ts')).openBundle(bundle, wanted.architecture)
+      const { fetchAssets } = await import('../../assets/fetch.ts')
+      const { isComplete } = await cli.operate(options, ({ report, stop, home }) =>
+        fetchAssets({ ...wanted, withHelm: options.helm ?? false, cache: home.cache, report, stop }),
+      )
+      const { cache } = cli.home()
+      if (isComplete)
+        return cli.io.out(`Everything for Kubernetes ${wanted.kubernetesVersion} is in ${cache}.\n`)
+      const rest = isNative(wanted.architecture)
+        ? ' The local cloud needs more, which `holdfast up` gets as root.'
+        : ''
+      cli.io.out(
+        `Kubernetes ${wanted.kubernetesVersion} for ${wanted.architecture} machines on AWS and on hosts is in ${cache}.${rest}\n`,
+      )
+    })
+
+  withVersion(
+    assets
+      .command('bundle <FILE>')
+      .description('Write everything into one file, for a host without internet access.')
+      .addHelpText('after', '\nExamples:\n  holdfast assets bundle holdfast-assets.tar'),
+  )
+    .option('--helm', 'include Helm, for clusters with charts')
+    .action(async (file: string, _: unknown, self: Command) => {
+      const options = optionsOf<AssetOptions>(self)
+      const target = resolve(cli.io.cwd, file)
+      await cli.operate(options, async (operation) => {
+        const { bundleAssets } = await import('../../assets/bundle.ts')
+        await bundleAssets({
+          ...wantedBy(options),
+          cache: operation.home.cache,
+          report: operation.report,
+          stop: operation.stop,
+          file: target,
+          withHelm: options.helm ?? false,
+        })
+      })
+      cli.io.out(`Written: ${target}\n`)
+    })
+}
+
+const wantedBy = (
+  options: Pick<AssetOptions, 'kubernetesVersion' | 'architecture'>,
+): Required<typeof options> => ({
+  kubernetesVersion: options.kubernetesVersion,
+  architecture: options.architecture ?? architecture(),
+})
+
+/** Explains the words in the table that require action. */
+function explained(items: readonly ListedAsset[]): string[][] {
+  const damages = items.flatMap(({ damage }) => damage ?? [])
+  const unseen = items.flatMap((item) => (item.unseen ? `${item.name}: ${item.unseen}` : []))
+  const again = 'Damaged assets are never used. `holdfast assets fetch` and `up` replace them.'
+  const sudo = 'You may not read the assets marked unseen. Use sudo to verify them.'
+  return [
+    ...(damages.length > 0 ? [[...damages, again]] : []),
+    ...(unseen.length > 0 ? [[...unseen, sudo]] : []),
+  ]
+}

@@ -1,0 +1,99 @@
+import { type Command, Option } from 'commander'
+import { partitionOf } from '../../base/aws/endpoints.ts'
+import type { SelfTestOptions } from '../aws-self-test.ts'
+import type { Cli } from '../context.ts'
+import { optionsOf, waitOption } from '../options.ts'
+
+interface PolicyFlags {
+  bucket: string
+  discoveryStore?: string
+  backupDestination?: string
+  region?: string
+}
+
+export function registerAws(program: Command, cli: Cli): void {
+  const aws = program
+    .command('aws')
+    .description('Prepare and test an AWS account.')
+    .addHelpText('after', '\nExamples:\n  holdfast aws iam-policy --bucket my-state >policy.json')
+  aws
+    .command('iam-policy')
+    .description('Print the permissions needed to create, change and delete clusters.')
+    .addHelpText(
+      'after',
+      `
+Name the state store's bucket to limit the permissions for S3 to it.
+
+Examples:
+  holdfast aws iam-policy --bucket my-state >policy.json
+  aws iam create-policy --policy-document file://policy.json --policy-name holdfast`,
+    )
+    .option('--bucket <name>', 'bucket of the state store', '*')
+    .addOption(
+      new Option(
+        '--discovery-store <url>',
+        'print the second policy, for roles of service accounts',
+      ).conflicts('bucket'),
+    )
+    .addOption(
+      new Option(
+        '--backup-destination <url>',
+        'print the policy for a bucket that gets copies of backups',
+      ).conflicts(['bucket', 'discoveryStore']),
+    )
+    .option('--region <region>', 'needed in China and GovCloud (default: AWS_REGION)')
+    .action(async ({ bucket, discoveryStore, backupDestination, region }: PolicyFlags) => {
+      const { AWS_REGION, AWS_DEFAULT_REGION = '' } = cli.io.env
+      const partition = partitionOf(region || AWS_REGION || AWS_DEFAULT_REGION)
+      const { destinationPolicy, discoveryPolicy, operatorPolicy } = await import(
+        '../../clouds/aws/policy.ts'
+      )
+      const { parseBucketUrl } = await import('../../base/aws/bucket.ts')
+      const place = backupDestination ?? discoveryStore
+      const policyOf = backupDestination
+        ? destinationPolicy
+        : discoveryStore
+          ? discoveryPolicy
+          : operatorPolicy
+      const policy = policyOf(
+        place === undefined ? bucket : (parseBucketUrl(place)?.bucket ?? place),
+        partition,
+      )
+      cli.data(`${JSON.stringify(policy, null, 2)}\n`)
+    })
+  registerSelfTest(aws, cli)
+}
+
+/** A machine takes minutes to start, and so does a load balancer. */
+const defaultWaitMs = 15 * 60_000
+
+function registerSelfTest(aws: Command, cli: Cli): void {
+  aws
+    .command('self-test')
+    .description('Create a small cluster in your account, try it, delete it, and write a report.')
+    .addHelpText(
+      'after',
+      `
+It states its cost and asks first. It needs only the permissions that \`aws iam-policy\` prints.
+
+Examples:
+  holdfast aws self-test --state s3://my-state
+  holdfast aws self-test --state s3://my-state --clean-up`,
+    )
+    .option('--state <url>', 'the state store, s3://… (or HOLDFAST_STATE_STORE)')
+    .option('--zone <zone>', 'a zone in the bucket’s region (default: the first that has the machines)')
+    .option('--file <path>', 'where to write the report (default: self-test-ID.json)')
+    .addOption(waitOption('how long to wait for each result', defaultWaitMs, '15m'))
+    .addOption(
+      new Option('--clean-up', 'only delete what earlier self-tests left').conflicts([
+        'zone',
+        'file',
+        'wait',
+      ]),
+    )
+    .option('-y, --yes', 'run it without a question')
+    .action(async (_: unknown, self: Command) => {
+      const { selfTest } = await import('../aws-self-test.ts')
+      await selfTest(cli, optionsOf<SelfTestOptions>(self))
+    })
+}

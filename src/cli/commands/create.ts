@@ -1,0 +1,173 @@
+import type { Command } from 'commander'
+import { InvalidInputError } from '../../base/errors.ts'
+import { anotherName } from '../../operations/declared.ts'
+import { apiRecord } from '../../spec/aws.ts'
+import type { ClusterFlags } from '../../spec/flags.ts'
+import { namesOf } from '../../spec/input.ts'
+import { type Cli, type CommonOptions, kopsClusterName } from '../context.ts'
+import { type DeclaredInput, declareFromFlags, declareFromSources } from '../declare.ts'
+import { formatProblems } from '../format-error.ts'
+import {
+  type FileOptions,
+  fileOption,
+  ignoreOption,
+  listOption,
+  optionsOf,
+  wholeNumber,
+  withCommonOptions,
+  withHostKeys,
+  withOutput,
+} from '../options.ts'
+import { printData, specText } from '../print.ts'
+import { readInput, readSources } from '../read-input.ts'
+import { showPlan } from '../show-plan.ts'
+import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
+import { withClusterFlags, withKopsFlags } from './cluster-flags.ts'
+import { refuseKopsOnly, withKopsOnlyFlags } from './kops-only-flags.ts'
+
+interface CreateOptions extends CommonOptions, ClusterFlags, FileOptions {
+  dryRun?: boolean
+  yes?: boolean
+}
+
+export function registerCreate(program: Command, cli: Cli): void {
+  const create = program
+    .command('create')
+    .description('Declare a cluster from flags or a file, and show the plan.')
+    .addOption(fileOption('a Cluster and its InstanceGroups'))
+    .addOption(ignoreOption())
+    .option('--dry-run', 'print the declaration without storing it')
+    .option('-y, --yes', 'create the cluster too, not only its declaration')
+    .addHelpText(
+      'after',
+      `
+Examples:
+  holdfast create cluster try --masters 3 --workers 2 --zones a,b,c
+  holdfast create -f cluster.yaml
+  holdfast create -f kops/ --dry-run     Translate the files of kops, kind, k0sctl or Kubespray
+  holdfast update cluster try --yes      Create what was declared`,
+    )
+  withHostKeys(withOutput(withCommonOptions(create))).action(async (_: unknown, self: Command) => {
+    const options = optionsOf<CreateOptions>(self)
+    if (options.filename === undefined) return self.help({ error: true })
+    const [sources, given] = [await readSources(cli, options.filename), cli.givenName(undefined, options)]
+    const declared = await declareFromSources(cli, sources, { ignore: options.ignore, name: options.name })
+    const { name } = declared.declaration.cluster.metadata
+    if ((given ?? name) !== name) throw anotherName(namesOf(sources), name, given ?? name)
+    await declareAndShow(cli, declared, options)
+  })
+
+  const cluster = create
+    .command('cluster [NAME]')
+    .description('Declare a cluster from flags. Accepts kops’ flags too.')
+    .addHelpText(
+      'after',
+      `
+On AWS the defaults are kops' own: one master, or one in each of --master-zones, and a worker for each zone.
+There and on hosts you must name the zones.
+Add --yes to create the cluster at once, or run \`holdfast update cluster NAME --yes\` later.
+
+Examples:
+  holdfast create cluster try --masters 3 --workers 2
+  holdfast create cluster --node-count 3 --zones us-west-2a,us-west-2b,us-west-2c \\
+    --master-zones us-west-2a,us-west-2b,us-west-2c --node-size t2.medium --master-size t2.medium \\
+    --topology private --networking vxlan hacluster.example.com`,
+    )
+  withOutput(withKopsOnlyFlags(withKopsFlags(withClusterFlags(withCommonOptions(cluster)))))
+    .option('--dry-run', 'print the declaration without storing it')
+    .option('-y, --yes', 'create the cluster too, not only its declaration')
+    .action(async (argument: string | undefined, _: unknown, self: Command) => {
+      const options = optionsOf<CreateOptions>(self)
+      if (options.filename !== undefined) {
+        throw new InvalidInputError(
+          'Use either a file or flags, not both',
+          [],
+          `Without flags: \`holdfast create -f ${options.filename.join(' -f ')}\`.`,
+        )
+      }
+      refuseKopsOnly(self)
+      const name = cli.givenName(argument, options) ?? kopsClusterName(cli.io.env)
+      const key = options.sshPublicKey
+        ? { sshPublicKey: (await readInput(cli, options.sshPublicKey)).text }
+        : {}
+      const flags = { ...options, ...key, ...(name === undefined ? {} : { name }) }
+      await declareAndShow(cli, await declareFromFlags(cli, flags), options)
+    })
+  registerCreateGroup(create, cli)
+}
+
+interface GroupOptions extends ChangeFlags {
+  role: string
+  size: number
+  zones?: string
+  nodeSize?: string
+}
+
+function registerCreateGroup(create: Command, cli: Cli): void {
+  const group = create
+    .command('instancegroup <GROUP>')
+    .alias('ig')
+    .description('Add an instance group to a cluster. With --yes, create its machines.')
+    .option('--role <role>', 'worker or master', 'worker')
+    .option('--size <count>', 'number of machines', wholeNumber, 1)
+    .addOption(listOption('--zones <zones>', 'its zones (default: all zones of the cluster)'))
+    .option('--node-size <type>', 'machine type, such as t3.medium')
+    .addHelpText(
+      'after',
+      '\nExamples:\n  holdfast create ig gpu --name try --size 2 --zones a,b\n  holdfast create ig gpu --name try --yes',
+    )
+  withChangeOptions(group).action(async (wanted: string, _: unknown, self: Command) => {
+    const options = optionsOf<GroupOptions>(self)
+    const cluster = await cli.clusterName(undefined, options)
+    const [{ newGroup, withGroup }, { listGroups }] = await Promise.all([
+      import('../../spec/change.ts'),
+      import('../../operations/cluster/lists.ts'),
+    ])
+    const groups = await listGroups(await cli.store(options), cluster)
+    if (groups.some(({ metadata }) => metadata.name === wanted))
+      throw new InvalidInputError(
+        `${cluster} already has a group ${wanted}`,
+        [],
+        `Change it with \`holdfast edit ig ${wanted} --name ${cluster}\`.`,
+      )
+    const { role, size, zones, nodeSize } = options
+    await planOrChange(cli, options, {
+      cluster,
+      command: `create ig ${wanted} --name ${cluster} --role ${role} --size ${size}${zones ? ` --zones ${zones}` : ''}${nodeSize ? ` --node-size ${nodeSize}` : ''}`,
+      change: (declaration) =>
+        withGroup(
+          declaration,
+          newGroup(declaration, wanted, { role, size, zones: zones?.split(','), machineType: nodeSize }),
+        ),
+    })
+  })
+}
+
+export async function declareAndShow(
+  cli: Cli,
+  declared: DeclaredInput,
+  options: CreateOptions,
+): Promise<void> {
+  if (options.dryRun) return showDeclaration(cli, declared, options)
+  const { createCluster } = await import('../../operations/cluster/create.ts')
+  const { planCluster } = await import('../../operations/cluster/plan.ts')
+  const { applyCluster } = await import('../../operations/cluster/apply.ts')
+  const name = declared.declaration.cluster.metadata.name
+  const plan = await cli.operate(options, async (operation) => {
+    await createCluster(operation, declared.declaration)
+    return options.yes ? applyCluster(operation, name) : planCluster(operation, name)
+  })
+  // The plan may repeat problems that were already reported for the flags.
+  const told = new Set(plan.problems.map((problem) => problem.message))
+  const problems = [...declared.problems.filter((problem) => !told.has(problem.message)), ...plan.problems]
+  showPlan(cli, { ...plan, problems }, options, options.yes ? 'done' : 'declared')
+}
+
+/** As YAML for `create -f`, or as JSON in the form of `get cluster NAME -o json`. */
+function showDeclaration(cli: Cli, { declaration, problems }: DeclaredInput, options: CreateOptions): void {
+  if (options.output === 'json') printData(cli, [declaration], 'json')
+  else cli.data(specText([declaration.cluster, ...declaration.groups]))
+  const record = apiRecord(declaration.cluster)
+  if (record) cli.io.err(`The API gets the name ${record}.\n`)
+  for (const line of formatProblems(problems, cli.colours)) cli.io.err(`${line}\n`)
+}

@@ -1,0 +1,221 @@
+import { resolve } from 'node:path'
+import type { Command } from 'commander'
+import { InvalidInputError } from '../../base/errors.ts'
+import { killCluster } from '../../features/drills/catalog.ts'
+import type { Cli, CommonOptions } from '../context.ts'
+import { faultDuration, type Limits, objectiveNames, probeUrl, serviceLevels } from '../drill-options.ts'
+import { exitCodes } from '../exit-codes.ts'
+import { optionsOf, wholeNumber, withCommonOptions, withOutput } from '../options.ts'
+
+interface KillOptions extends CommonOptions {
+  leader?: boolean
+  follower?: boolean
+  loseVolumes?: boolean
+  force?: boolean
+  yes?: boolean
+}
+
+interface RunOptions extends CommonOptions {
+  all?: boolean
+  on?: string
+  for?: number
+  seed?: number
+  fleet?: string
+  slo?: Limits
+  probe?: URL
+  report?: string
+  leaveDataBehind?: boolean
+  force?: boolean
+  yes?: boolean
+}
+
+const examples = `
+Examples:
+  holdfast drill list
+  holdfast drill run partition --name try
+  holdfast drill run hang-etcd lose-zone --on b --slo longest-gap=3s
+  holdfast drill run --all --probe http://shop.example.com/health
+  holdfast drill run kill-cluster --fleet shop --on east
+  holdfast drill kill-master try --leader --lose-volumes`
+
+export function registerDrill(program: Command, cli: Cli): void {
+  const drill = program
+    .command('drill')
+    .description('Break something on purpose and measure what happens.')
+    .addHelpText('after', examples)
+  const sub = (usage: string, description: string): Command =>
+    withOutput(
+      withCommonOptions(drill.command(usage).description(description).addHelpText('after', examples)),
+    )
+  registerList(sub('list [NAME]', 'List the drills, and why a cluster would refuse some.'), cli)
+  registerRun(
+    sub('run [DRILL...]', 'Inject faults while clients use the cluster, and judge the result.'),
+    cli,
+  )
+  registerStop(sub('stop [NAME]', 'End a drill and undo its fault, also if the drill was killed.'), cli)
+  const kill = sub(
+    'kill-master [NAME]',
+    'Kill a master while a client writes, and measure how the cluster heals.',
+  )
+  registerKillMaster(kill.alias('kill-control-plane'), cli)
+}
+
+function registerList(command: Command, cli: Cli): void {
+  command.action(async (argument: string | undefined, _: unknown, self: Command) => {
+    const options = optionsOf<CommonOptions>(self)
+    const [{ allDrills, fleetDrillOffer, listDrills }, { declaredClusters }, { printItems }] =
+      await Promise.all([
+        import('../../features/drills/operations/list.ts'),
+        import('../../operations/declared.ts'),
+        import('../print.ts'),
+      ])
+    const isForOne =
+      cli.givenName(argument, options) !== undefined ||
+      (await declaredClusters(await cli.store(options))).length === 1
+    const cluster = isForOne ? await cli.clusterName(argument, options) : undefined
+    const offers = cluster
+      ? await cli.operate(options, (operation) => listDrills(operation, cluster))
+      : allDrills()
+    printItems(
+      cli,
+      options,
+      [...offers, fleetDrillOffer],
+      ['name', 'hits', 'lasts', 'fault'],
+      ({ name, target, forMs, summary, refusal }) => [
+        name,
+        target,
+        forMs ? `${forMs / 1000} s` : '-',
+        refusal ? `Not possible: ${refusal}` : summary,
+      ],
+    )
+  })
+}
+
+function registerRun(command: Command, cli: Cli): void {
+  command
+    .option('--all', 'run every drill that the cluster can have')
+    .option('--on <target>', 'a machine, a zone, `leader` or `follower`; for kill-cluster, a member')
+    .option('--fleet <name>', 'the fleet for kill-cluster, if there are several')
+    .option('--for <duration>', 'how long a fault lasts, or how long `random` goes on', faultDuration)
+    .option('--seed <number>', 'repeat the choices of an earlier run', wholeNumber)
+    .option('--slo <name=limit>', `replace a limit: ${objectiveNames.join(', ')}`, serviceLevels)
+    .option('--probe <url>', 'also measure this URL, five times a second', probeUrl)
+    .option('--report <folder>', "where reports are written (default: in Holdfast's home)")
+    .option(
+      '--force',
+      'start even if the cluster is not healthy, or would lose its quorum or the data of the machine in --on',
+    )
+    .option(
+      '--leave-data-behind',
+      'for kill-cluster: also if an application would move, and its volumes would not',
+    )
+    .option('-y, --yes', 'do not ask, although the cluster is not local')
+    .action(async (names: string[], _: unknown, self: Command) => {
+      const options = optionsOf<RunOptions>(self)
+      const { all = false, on, seed, slo: bounds, probe, force } = options
+      if (all === names.length > 0)
+        throw new InvalidInputError('Name some drills, or use --all', [], '`holdfast drill list` shows them.')
+      if (!probe && (bounds?.probeGapMs ?? bounds?.probeFailedOverall) !== undefined)
+        throw new InvalidInputError('A limit for the probe needs a probe', [], 'Add --probe URL.')
+      const reportFolder = options.report && resolve(cli.io.cwd, options.report)
+      const each = { on, seed, bounds, probe, force, forMs: options.for, reportFolder }
+      const isOfFleet = names.includes(killCluster.name)
+      const fault = isOfFleet ? fleetDrillFault(names, options) : clusterDrillFault(options)
+      if (fault) throw new InvalidInputError(fault[0], [], fault[1])
+      const series = { names: all ? undefined : names, yes: options.yes ?? false, each }
+      const { passed } = isOfFleet
+        ? await (await import('../drill-fleet.ts')).drillFleet(cli, options, each)
+        : await (await import('../drill-run.ts')).runDrills(
+            cli,
+            await cli.clusterName(undefined, options),
+            options,
+            series,
+          )
+      cli.exitCode = passed ? exitCodes.ok : exitCodes.failed
+    })
+}
+
+type InputFault = [message: string, remedy: string] | undefined
+
+function fleetDrillFault(names: readonly string[], { name, slo }: RunOptions): InputFault {
+  if (names.length > 1) return ['kill-cluster cannot be part of a series', 'Run it by itself.']
+  if (name !== undefined)
+    return ['kill-cluster hits a member of a fleet', 'Use --fleet and --on instead of --name.']
+  return slo?.detectMs === undefined ? undefined : ['kill-cluster has no limit `detect`', 'Use `move-gap`.']
+}
+
+function clusterDrillFault({ fleet, slo, leaveDataBehind }: RunOptions): InputFault {
+  if (leaveDataBehind) return ['Only kill-cluster takes --leave-data-behind', 'Leave it out.']
+  if (fleet !== undefined) return ['Only kill-cluster takes --fleet', 'Name a cluster with --name.']
+  if ((slo?.moveGapMs ?? slo?.returnFailed) === undefined) return undefined
+  return [
+    'Only kill-cluster has the limits `move-gap` and `return-failed`',
+    'Use `longest-gap` and `failed`.',
+  ]
+}
+
+function registerStop(command: Command, cli: Cli): void {
+  command.option('--fleet <name>', 'stop kill-cluster on whichever member it has hit')
+  command.action(async (argument: string | undefined, _: unknown, self: Command) => {
+    const options = optionsOf<CommonOptions & { fleet?: string }>(self)
+    const { fleet } = options
+    if (fleet !== undefined && cli.namedHere(argument, options) !== undefined)
+      throw new InvalidInputError('You named both a cluster and a fleet', [], 'Give one of them.')
+    const hit =
+      fleet === undefined
+        ? await cli.clusterName(argument, options)
+        : await (await import('../../features/drills/operations/kill-cluster.ts')).memberUnderDrill(
+            await cli.store(options),
+            fleet,
+          )
+    const cluster = hit ?? fleet
+    const { stopDrills } = await import('../../features/drills/operations/stop.ts')
+    const stopped = hit ? await cli.operate(options, (operation) => stopDrills(operation, hit)) : undefined
+    const { output = 'table' } = options
+    if (output !== 'table')
+      (await import('../print.ts')).printData(
+        cli,
+        { cluster, drill: stopped?.drill, machines: stopped?.machines ?? [] },
+        output,
+      )
+    else
+      cli.io.out(
+        stopped ? `Stopped the drill ${stopped.drill} on ${cluster}.\n` : `${cluster} has no drill.\n`,
+      )
+  })
+}
+
+function registerKillMaster(command: Command, cli: Cli): void {
+  command
+    .option('--leader', 'kill the etcd leader')
+    .option('--follower', 'kill another master (default)')
+    .option('--lose-volumes', 'delete its etcd volumes too')
+    .option('--force', 'start even if the cluster is not healthy')
+    .option('-y, --yes', 'do not ask, although the cluster is not local')
+    .action(async (argument: string | undefined, _: unknown, self: Command) => {
+      const options = optionsOf<KillOptions>(self)
+      if (options.leader && options.follower) {
+        throw new InvalidInputError(
+          'A master cannot be both leader and follower',
+          [],
+          'Use either --leader or --follower.',
+        )
+      }
+      const cluster = await cli.clusterName(argument, options)
+      const { askUnlessLocal, watchDrill } = await import('../drill-run.ts')
+      const name = options.loseVolumes ? 'lose-volumes' : 'kill-master'
+      // Scripts run this command without `--yes`.
+      if (cli.io.confirm && !options.yes) await askUnlessLocal(cli, cluster, options, [name])
+      const report = await watchDrill(cli, cluster, options, {
+        name,
+        on: options.leader ? 'leader' : 'follower',
+        force: options.force,
+        isPlain: true,
+      })
+      const { output = 'table' } = options
+      // This command has one name for both drills.
+      if (output !== 'table')
+        (await import('../print.ts')).printData(cli, { ...report, drill: 'kill-master' }, output)
+      cli.exitCode = report.judgement.passed ? exitCodes.ok : exitCodes.failed
+    })
+}

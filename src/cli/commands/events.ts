@@ -1,0 +1,71 @@
+import { type Command, Option } from 'commander'
+import { stringify } from 'yaml'
+import { timestamp } from '../../base/timestamp.ts'
+import type { ClusterEvent } from '../../operations/events/cluster-event.ts'
+import type { Cli, CommonOptions } from '../context.ts'
+import { durationMs, optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import { printItems } from '../print.ts'
+
+interface EventsOptions extends CommonOptions {
+  since?: number
+  follow?: boolean
+}
+
+const examples = `
+Examples:
+  holdfast events
+  holdfast events try --since 15m
+  holdfast events --follow -o json       One event per line`
+
+/** Registers `events` below the program or below `get`. */
+export function registerEvents(parent: Command, cli: Cli): void {
+  const events = parent
+    .command('events [NAME]')
+    .description('Show what agents and operators did to a cluster, and why.')
+    .addHelpText('after', examples)
+  withOutput(withCommonOptions(events))
+    .addOption(new Option('--since <duration>', 'only newer events, such as 15m or 2h').argParser(durationMs))
+    .option('-f, --follow', 'keep showing new events until Ctrl-C')
+    .action(async (argument: string | undefined, _: unknown, self: Command) => {
+      const options = optionsOf<EventsOptions>(self)
+      const name = await cli.clusterName(argument, options)
+      const wanted = { sinceMs: options.since === undefined ? undefined : Date.now() - options.since }
+      if (options.follow) return follow(cli, name, wanted, options)
+      const { listEvents } = await import('../../operations/events/events.ts')
+      const found = await cli.operate(options, (operation) => listEvents(operation, name, wanted))
+      printItems(cli, options, found, headings, row)
+    })
+}
+
+const headings = ['time', 'type', 'by', 'reason', 'message']
+
+const row = ({ at, severity, source, machine, reason, message }: ClusterEvent): string[] => [
+  timestamp(Date.parse(at)),
+  severity,
+  source === 'agent' ? (machine ?? source) : source,
+  reason,
+  message,
+]
+
+/** Later rows are not known yet, so columns are as wide as their usual content. */
+const usualWidths = [20, 7, 19, 21]
+const line = (cells: readonly string[]): string =>
+  `${cells.map((cell, column) => cell.padEnd(usualWidths[column] ?? 0)).join('  ')}\n`
+
+async function follow(
+  cli: Cli,
+  name: string,
+  wanted: { sinceMs: number | undefined },
+  options: CommonOptions,
+): Promise<void> {
+  const { followEvents } = await import('../../operations/events/follow.ts')
+  const print = {
+    table: (event: ClusterEvent) => cli.data(line(row(event))),
+    json: (event: ClusterEvent) => cli.data(`${JSON.stringify(event)}\n`),
+    yaml: (event: ClusterEvent) => cli.data(`---\n${stringify(event)}`),
+  }[options.output ?? 'table']
+  if (options.output === 'table') cli.data(line(headings.map((heading) => heading.toUpperCase())))
+  await cli.operate(options, async (operation) => {
+    for await (const news of followEvents(operation, name, wanted)) news.forEach(print)
+  })
+}

@@ -1,0 +1,142 @@
+import { chownSync, existsSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import type { Operation } from '../../operations/operation.ts'
+import { inUnits } from '../../state/store/heartbeats.ts'
+import type { Cli, CommonOptions } from '../context.ts'
+import { needsRunningCluster } from '../needs-cluster.ts'
+import { durationMs, keyOption, optionsOf, withCommonOptions } from '../options.ts'
+
+interface ExportOptions extends CommonOptions {
+  kubeconfig?: string
+  print?: boolean
+  validFor?: number
+}
+
+interface MonitoringOptions extends CommonOptions {
+  folder?: string
+  runbookUrl?: string
+  validFor: number
+  static?: boolean
+  force?: boolean
+}
+
+const yearMs = 8760 * 3_600_000
+
+const examples = `
+Examples:
+  holdfast export kubeconfig try
+  holdfast export kubeconfig try --kubeconfig ./try.yaml
+  holdfast export monitoring try --folder monitoring
+  holdfast export backup-key >backup.key`
+
+export const validForOption = (): Option =>
+  new Option('--valid-for <duration>', 'how long the kubeconfig works')
+    .argParser(durationMs)
+    .default(undefined, '18h')
+
+export function registerExport(program: Command, cli: Cli): void {
+  const parent = program
+    .command('export')
+    .description('Write a cluster’s kubeconfig, its files for Prometheus, or the key for backups.')
+    .addHelpText('after', examples)
+  const kubeconfig = parent
+    .command('kubeconfig [NAME]')
+    .alias('kubecfg')
+    .description('Add the context holdfast-NAME to your kubeconfig.')
+    .option('--kubeconfig <file>', 'the file to merge into (default: KUBECONFIG or ~/.kube/config)')
+    .option('--print', 'print a separate kubeconfig instead')
+    .addOption(validForOption())
+    .addOption(new Option('--admin', 'as in kops; every kubeconfig is an administrator’s').hideHelp())
+    .addHelpText('after', examples)
+  withCommonOptions(kubeconfig).action(async (argument: string | undefined, _: unknown, self: Command) => {
+    const options = optionsOf<ExportOptions>(self)
+    await exportKubeconfig(cli, await cli.clusterName(argument, options), options)
+  })
+  registerMonitoring(parent, cli)
+  const backupKey = parent
+    .command('backup-key')
+    .description('Print the private key that opens your backups, also with age.')
+    .addHelpText('after', `\n${keepIt}\n\nExamples:\n  holdfast export backup-key >backup.key`)
+  withCommonOptions(backupKey.addOption(keyOption())).action(async ({ key }: { key?: string }) => {
+    const { writeKeyFile } = await import('../../state/backups/age.ts')
+    const { backupPrivateKey, backupPublicKey } = await import('../../state/backups/operator-key.ts')
+    if (key === undefined) await backupPublicKey(cli.home())
+    cli.data(await writeKeyFile(await backupPrivateKey(cli.home(), key && resolve(cli.io.cwd, key))))
+    cli.io.err(`${keepIt}\n`)
+  })
+}
+
+/** Each alert adds its own section to it. */
+function runbookUrl(text: string): string {
+  if (!URL.canParse(text) || text.includes('#'))
+    throw new InvalidArgumentError('Write a whole URL without #, such as https://wiki.example.com/runbook.')
+  return text
+}
+
+function registerMonitoring(parent: Command, cli: Cli): void {
+  const monitoring = parent
+    .command('monitoring [NAME]')
+    .description('Write Prometheus’ configuration, alert rules and a dashboard for Grafana.')
+    .option('--folder <path>', 'where to write them (default: NAME-monitoring)')
+    .option(
+      '--runbook-url <url>',
+      'where alerts link to (default: the runbook of this installation)',
+      runbookUrl,
+    )
+    .addOption(
+      new Option('--valid-for <duration>', 'how long the certificate works')
+        .argParser(durationMs)
+        .default(yearMs, '8760h'),
+    )
+    .option('--static', 'list the present masters, instead of finding them through the API')
+    .option('--force', 'replace files of the same names')
+    .addHelpText('after', examples)
+  withCommonOptions(monitoring).action(async (argument: string | undefined, _: unknown, self: Command) => {
+    const options = optionsOf<MonitoringOptions>(self)
+    const { validFor: lastsMs, runbookUrl, force, static: isStatic } = options
+    const name = await cli.clusterName(argument, options)
+    const folder = resolve(cli.io.cwd, options.folder ?? `${name}-monitoring`)
+    const { exportMonitoring } = await import('../../operations/access/export-monitoring.ts')
+    const isNew = !existsSync(folder)
+    const files = await cli.operate(options, (operation) =>
+      needsRunningCluster(operation, name, () =>
+        exportMonitoring(operation, name, { folder, lastsMs, runbookUrl, force, isStatic }),
+      ),
+    )
+    const { caller } = cli.io
+    if (caller)
+      for (const path of [...(isNew ? [folder] : []), ...files]) chownSync(path, caller.uid, caller.gid)
+    cli.io.out(`${files.join('\n')}\n`)
+    cli.io.err(
+      `The certificate works for ${inUnits(lastsMs)}. Try it: prometheus --config.file=${files[0]}\n`,
+    )
+  })
+}
+
+export async function exportKubeconfig(cli: Cli, name: string, options: ExportOptions): Promise<void> {
+  const [{ exportedEntry, validForMs }, { addContext, checkKubeconfig }, { renderKubeconfig }] =
+    await Promise.all([
+      import('../../operations/access/admin-entry.ts'),
+      import('../../operations/access/export-kubeconfig.ts'),
+      import('../../state/pki/kubeconfig.ts'),
+    ])
+  const entryOf = (operation: Operation) =>
+    needsRunningCluster(operation, name, () => exportedEntry(operation, name, options.validFor))
+  await cli.operate(options, async (opened) => {
+    const named = options.kubeconfig && [resolve(cli.io.cwd, options.kubeconfig)]
+    const operation = named ? { ...opened, kubeconfig: { ...opened.kubeconfig, files: named } } : opened
+    if (options.print) {
+      cli.data(renderKubeconfig(await entryOf(operation)))
+      return
+    }
+    await checkKubeconfig(operation)
+    const { context, file } = await addContext(operation, await entryOf(operation))
+    const hours = inUnits(options.validFor ?? validForMs)
+    const say = (options.output ?? 'table') === 'table' ? cli.io.out : cli.io.err
+    say(`Context ${cli.colours.bold(context)} is in ${file}. It works for ${hours}.\n`)
+  })
+}
+
+const keepIt = `Keep this key on another computer, apart from the backups. Without it, no backup can bring back a lost cluster. Anyone with
+the key and a backup can take over the cluster.`

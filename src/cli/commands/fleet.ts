@@ -1,0 +1,221 @@
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { type Command, InvalidArgumentError } from 'commander'
+import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
+import type { FleetPlan } from '../../features/fleet/operations/change.ts'
+import type { Consent } from '../../features/fleet/pins.ts'
+import type { ClusterFlags } from '../../spec/flags.ts'
+import type { Cli, CommonOptions } from '../context.ts'
+import {
+  type FileOptions,
+  fileOption,
+  listOption,
+  optionsOf,
+  waitOption,
+  withCommonOptions,
+} from '../options.ts'
+import { readSources } from '../read-input.ts'
+import { showApps, showFleetPlan, showHealth } from '../show-fleet.ts'
+import { withClusterFlags } from './cluster-flags.ts'
+import { consentOf, registerFleetVerbs, subcommand, withConsent } from './fleet-verbs.ts'
+import { bringUp } from './up.ts'
+
+interface Waiting extends CommonOptions {
+  wait: number
+}
+
+interface ApplyOptions extends Waiting, FileOptions, Consent {
+  allowMoves?: boolean
+  app: string
+  clusters?: number | 'all'
+  expose?: string
+  namespace?: string
+  chart?: string
+  repo?: string
+  chartVersion?: string
+  values?: string
+  dryRun?: boolean
+}
+
+const examples = `
+Examples:
+  holdfast fleet up shop --masters 1 --workers 0
+  holdfast fleet apply shop -f app.yaml --app web --clusters 1 --expose web:80
+  holdfast get apps --fleet shop
+  holdfast fleet drain shop shop-east`
+
+const untilServing = () => waitOption('how long to wait until the applications serve', 300_000, '5m')
+
+export function registerFleet(program: Command, cli: Cli): void {
+  registerFleetVerbs(program, cli)
+  const fleet = program
+    .command('fleet')
+    .description('Run applications on several clusters, and move them when one dies.')
+    .addHelpText('after', examples)
+  registerUp(fleet, cli)
+  registerApply(fleet, cli)
+  for (const [verb, description] of [
+    ['drain', 'Move all applications off a member.'],
+    ['undrain', 'Let a drained member run applications again.'],
+  ] as const) {
+    withConsent(subcommand(fleet, `${verb} <FLEET> <MEMBER>`, description, `fleet ${verb} shop east`))
+      .addOption(untilServing())
+      .action(async (name: string, member: string, _: unknown, self: Command) => {
+        const options = optionsOf<Waiting & Consent>(self)
+        const { setDrained } = await import('../../features/fleet/operations/members.ts')
+        await finish(
+          cli,
+          await cli.operate(options, (operation) =>
+            setDrained(operation, name, member, verb === 'drain', consentOf(options)),
+          ),
+          options,
+        )
+      })
+  }
+  registerDeleteApp(fleet, cli)
+}
+
+function registerUp(fleet: Command, cli: Cli): void {
+  withClusterFlags(withCommonOptions(fleet.command('up <FLEET>')))
+    .description('Create the local clusters FLEET-hub, FLEET-east and FLEET-west, and join them.')
+    .addOption(waitOption('how long to wait until each cluster works', 600_000, '10m'))
+    .addHelpText('after', '\nExamples:\n  holdfast fleet up shop --masters 1 --workers 0')
+    .action(async (name: string, _: unknown, self: Command) => {
+      const options = optionsOf<Waiting & ClusterFlags & { networkCidr?: string }>(self)
+      const [hub, members] = [`${name}-hub`, [`${name}-east`, `${name}-west`]]
+      const fault = (await import('../../features/fleet/plan.ts')).nameFault(`${name}-east`)
+      if (fault)
+        throw new InvalidInputError(
+          `The name of the member ${name}-east ${fault}`,
+          [],
+          'Choose another name.',
+        )
+      if (options.networkCidr)
+        throw new InvalidInputError('Three clusters cannot share one range', [], 'Leave out --network-cidr.')
+      for (const cluster of [hub, ...members]) await bringUp(cli, cluster, options)
+      const [{ createFleet }, { waitForFleet }] = await Promise.all([
+        import('../../features/fleet/operations/members.ts'),
+        import('../../features/fleet/operations/status.ts'),
+      ])
+      const health = await cli.operate(options, async (operation) => {
+        await createFleet(operation, name, { hub, members }, true)
+        return waitForFleet(operation, name, options.wait)
+      })
+      showHealth(cli, health, options)
+    })
+}
+
+function copies(text: string): number | 'all' {
+  if (text !== 'all' && !/^[1-9]\d{0,3}$/.test(text))
+    throw new InvalidArgumentError('Write a number from 1, or all.')
+  return text === 'all' ? text : Number(text)
+}
+
+function registerApply(fleet: Command, cli: Cli): void {
+  const apply = subcommand(
+    fleet,
+    'apply <FLEET>',
+    'Add or change an application.',
+    'fleet apply shop -f app.yaml --app web --clusters 2 --expose web:80',
+  )
+  apply
+    .requiredOption('--app <name>', 'the application’s name')
+    .addOption(fileOption('its manifests'))
+    .option('--chart <chart>', 'a Helm chart: a folder, an archive, an oci:// URL, or a name in --repo')
+    .option('--repo <url>', 'the chart’s repository')
+    .option('--chart-version <version>', 'the chart’s version')
+    .addOption(listOption('--values <files>', 'the chart’s values'))
+    .option('-n, --namespace <name>', 'for objects that name none (default: default)')
+    .option('--clusters <n>', 'on how many members it runs, or all (default: as before, or all)', copies)
+    .addOption(
+      listOption(
+        '--expose <ports>',
+        'SERVICE:PORT gets one address for all members; none ends that (default: as before)',
+      ),
+    )
+    .option('--allow-moves', 'let it move although its volumes do not (default: as before, or no)')
+    .option('--no-allow-moves', 'pin it to the members that have its data')
+    .option('--dry-run', 'only show the plan')
+    .addOption(untilServing())
+  withConsent(apply).action(async (name: string, _: unknown, self: Command) => {
+    const options = optionsOf<ApplyOptions>(self)
+    const { app, filename = [], namespace, clusters, dryRun = false } = options
+    if (filename.length === 0 && !options.chart)
+      throw new InvalidInputError(`${app} has no objects`, [], 'Add -f or --chart.')
+    const expose = options.expose === 'none' ? [] : options.expose?.split(',')
+    const given = {
+      name: app,
+      sources: await readSources(cli, filename),
+      chart: await chartOf(cli, options),
+      namespace,
+      clusters,
+      expose,
+      allowsMoves: options.allowMoves,
+      consent: consentOf(options),
+    }
+    const { applyApp } = await import('../../features/fleet/operations/apply-app.ts')
+    const plan = await cli.operate(options, (operation) => applyApp(operation, name, given, !dryRun))
+    if (dryRun) showFleetPlan(cli, plan, options, 'Leave out --dry-run to carry out the plan.')
+    else await finish(cli, plan, options, app)
+  })
+}
+
+async function chartOf(cli: Cli, { chart, repo, chartVersion, values }: ApplyOptions) {
+  if (chart === undefined) {
+    if (repo ?? chartVersion ?? values)
+      throw new InvalidInputError('--repo, --chart-version and --values need a chart', [], 'Add --chart.')
+    return undefined
+  }
+  const path = resolve(cli.io.cwd, chart)
+  const isHere = repo === undefined && existsSync(path)
+  if (!isHere && !/^\w/.test(chart))
+    throw new InvalidInputError(`There is no chart at ${path}`, [], 'Name the folder that has Chart.yaml.')
+  const words = [
+    isHere ? path : chart,
+    ...(repo ? [`--repo=${repo}`] : []),
+    ...(chartVersion ? [`--version=${chartVersion}`] : []),
+  ]
+  return { words, values: await readSources(cli, values?.split(',') ?? []) }
+}
+
+/** Waits for one application, or for all, and shows where they run. */
+async function finish(cli: Cli, plan: FleetPlan, options: Waiting, app?: string): Promise<void> {
+  const isTable = (options.output ?? 'table') === 'table'
+  if (isTable || options.wait === 0) showFleetPlan(cli, plan, options)
+  if (options.wait === 0) return
+  const { waitForFleet } = await import('../../features/fleet/operations/status.ts')
+  const matters = ({ name }: { name: string }): boolean =>
+    app ? name === `app-${app}` : name.startsWith('app-')
+  const { apps, checks } = await cli.operate(options, (operation) =>
+    waitForFleet(operation, plan.fleet, options.wait, matters),
+  )
+  if (isTable && apps.length > 0) showApps(cli, apps, options)
+  const failing = checks
+    .filter((check) => matters(check) && !check.ok)
+    .map(({ name, reason }) => `${name.slice('app-'.length)}: ${reason}`)
+  // Programs get one document: the plan or the error.
+  if (failing.length === 0) return isTable ? undefined : showFleetPlan(cli, plan, options)
+  throw new HoldfastError('fleet-not-ready', failing.join('\n'), {
+    remedy: `The hub keeps trying. Watch it with \`holdfast validate fleet ${plan.fleet} --wait 5m\`.`,
+    exitCode: 3,
+  })
+}
+
+function registerDeleteApp(fleet: Command, cli: Cli): void {
+  const help = '\nExamples:\n  holdfast fleet delete app shop web --yes'
+  const parent = fleet.command('delete').description('Delete an application.').addHelpText('after', help)
+  withCommonOptions(parent.command('app <FLEET> <APP>'))
+    .description('Delete an application from every member, with its claims and namespaces.')
+    .option('-y, --yes', 'delete it')
+    .addHelpText('after', help)
+    .action(async (name: string, app: string, _: unknown, self: Command) => {
+      const options = optionsOf<CommonOptions & { yes?: boolean }>(self)
+      const { dataOfApp, deleteApp } = await import('../../features/fleet/operations/delete.ts')
+      const data = await cli.operate(options, (operation) => dataOfApp(operation, name, app))
+      const list = data.length > 0 ? `, and this data:\n${data.map((one) => `  - ${one}`).join('\n')}` : '.'
+      cli.io.out(`This ${options.yes ? 'deletes' : 'would delete'} ${app} from every member${list}\n`)
+      if (!options.yes) return cli.io.out('Add --yes to delete it.\n')
+      await cli.operate(options, (operation) => deleteApp(operation, name, app))
+      cli.io.out(`${app} is deleted.\n`)
+    })
+}

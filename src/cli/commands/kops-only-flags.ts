@@ -1,0 +1,102 @@
+import { type Command, Option } from 'commander'
+import { InvalidInputError } from '../../base/errors.ts'
+import { error } from '../../base/problems.ts'
+
+/** Flags of `kops create cluster` that Holdfast lacks. `usual` matches the values that ask for what Holdfast does anyway. */
+const lacking: { flags: string[]; usual?: RegExp; remedy: string }[] = [
+  { flags: ['-v, --v <level>'], usual: /^/, remedy: '' },
+  { flags: ['--channel <name>'], usual: /^stable$/, remedy: 'Choose a version with --kubernetes-version.' },
+  { flags: ['--authorization <mode>'], usual: /^rbac$/i, remedy: 'Clusters always use RBAC.' },
+  { flags: ['--container-runtime <name>'], usual: /^containerd$/, remedy: 'Machines always run containerd.' },
+  { flags: ['--encrypt-etcd-storage'], usual: /^true$/, remedy: '' },
+  {
+    flags: ['--target <kind>', '--out <folder>'],
+    usual: /^direct$/,
+    remedy: 'Holdfast deploys a CloudFormation stack. To manage it yourself, use the CDK construct.',
+  },
+  {
+    flags: ['--instance-manager <name>'],
+    usual: /^cloudgroups$/i,
+    remedy: 'Groups are auto scaling groups. Give them a `maxSize`, and install cluster-autoscaler.',
+  },
+  {
+    flags: ['--api-loadbalancer-class <class>'],
+    usual: /^network$/i,
+    remedy: 'The API always has a network load balancer.',
+  },
+  {
+    flags: ['--api-loadbalancer-type <type>'],
+    remedy:
+      'It is internal, and admits the ranges in spec.aws.internalApiAccess. For a public one too, name ranges in --api-access.',
+  },
+  { flags: ['--api-ssl-certificate <arn>'], remedy: "The API serves a certificate of the cluster's own CA." },
+  {
+    flags: ['--api-public-name <name>', '--master-public-name <name>'],
+    remedy: 'Add --dry-run, set `api.dnsName` in its output, and use `create -f`.',
+  },
+  {
+    flags: [
+      '--node-image <image>',
+      '--control-plane-image <image>',
+      '--master-image <image>',
+      '--bastion-image <image>',
+    ],
+    remedy: 'Use --image for all groups, or set `image` of each group in a file.',
+  },
+  {
+    flags: ['--node-volume-type <type>', '--control-plane-volume-type <type>', '--etcd-storage-type <type>'],
+    usual: /^gp3$/,
+    remedy: 'All disks are gp3.',
+  },
+  {
+    flags: ['--node-tenancy <kind>', '--control-plane-tenancy <kind>', '--master-tenancy <kind>'],
+    usual: /^default$/,
+    remedy: 'Machines have the tenancy of their VPC.',
+  },
+  { flags: ['--associate-public-ip'], remedy: 'Use --topology public.' },
+  { flags: ['--ipv6'], remedy: 'Clusters use IPv4.' },
+  {
+    flags: [
+      '--disable-subnet-tags',
+      '--etcd-clusters <list>',
+      ...['api-server', 'etcd', 'scheduler', 'kcm'].flatMap((role) => [
+        `--${role}-count <n>`,
+        `--${role}-size <type>`,
+      ]),
+      '--kubernetes-feature-gates <list>',
+      '--discovery-service <url>',
+    ],
+    remedy: 'There is no equivalent. Leave it out.',
+  },
+  { flags: ['--config-base <url>'], remedy: 'Choose the state store with --state.' },
+  {
+    flags: ['--set <setting>', '--unset <field>', '--override <setting>', '--add <file>'],
+    remedy: 'Add --dry-run, edit its output, and use `create -f`.',
+  },
+  { flags: ['--project <name>'], remedy: 'Holdfast does not run on Google Cloud.' },
+]
+
+/** They are parsed, so that one message can name all of them. */
+export function withKopsOnlyFlags(command: Command): Command {
+  for (const flags of lacking.flatMap((one) => one.flags))
+    command.addOption(new Option(flags, 'only in kops').hideHelp())
+  return command
+}
+
+/** @throws InvalidInputError */
+export function refuseKopsOnly(command: Command): void {
+  const problems = lacking.flatMap(({ flags, usual, remedy }) =>
+    flags.flatMap((one) => {
+      const option = new Option(one)
+      const value: unknown = command.getOptionValue(option.attributeName())
+      if (value === undefined || usual?.test(String(value))) return []
+      return error(
+        option.long ?? one,
+        `${usual ? `"${value}"` : 'this flag of kops'} is not supported`,
+        remedy,
+      )
+    }),
+  )
+  if (problems.length > 0)
+    throw new InvalidInputError('Holdfast lacks some flags of kops', problems, 'Nothing was changed.')
+}

@@ -1,0 +1,99 @@
+import { resolve } from 'node:path'
+import type { Command } from 'commander'
+import type { DataSurvey } from '../../control-plane/control-plane.ts'
+import type { Cli, CommonOptions } from '../context.ts'
+import { needsRunningCluster } from '../needs-cluster.ts'
+import { goneOption, keyOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import { printData, renderTable } from '../print.ts'
+
+interface RecoverOptions extends CommonOptions {
+  from?: string
+  gone?: string[]
+  key?: string
+  yes?: boolean
+}
+
+const examples = `
+Use it if a majority of the masters lost their etcd data. It refuses as long as there is a quorum.
+
+Examples:
+  holdfast recover try              Show what is left and what would be lost
+  holdfast recover try --yes        Recover from the copy with the most data
+  holdfast recover try --from main-20261217t193005z --yes`
+
+export function registerRecover(program: Command, cli: Cli): void {
+  const command = program
+    .command('recover [NAME]')
+    .description('Bring back a cluster whose etcd lost its quorum.')
+    .addHelpText('after', examples)
+  withOutput(withCommonOptions(command))
+    .option('--from <copy>', 'the machine or backup to recover from')
+    .addOption(goneOption())
+    .addOption(keyOption())
+    .option('-y, --yes', 'recover the cluster')
+    .action(async (argument: string | undefined, _: unknown, self: Command) => {
+      const options = optionsOf<RecoverOptions>(self)
+      const name = await cli.clusterName(argument, options)
+      const [{ recoverCluster, refuseIfNeedless }, { surveyData }] = await Promise.all([
+        import('../../operations/recovery/recover.ts'),
+        import('../../operations/recovery/rebuild.ts'),
+      ])
+      const { from, gone, yes = false, output = 'table' } = options
+      const keyFile = options.key && resolve(cli.io.cwd, options.key)
+      if (!yes) {
+        const left = await cli.operate(options, (operation) =>
+          needsRunningCluster(operation, name, () => surveyData(operation, name, { chosen: from, gone })),
+        )
+        if (output !== 'table') return printData(cli, leftData(left), output)
+        cli.io.out(leftTable(left))
+        const { checkBackups } = await import('../../operations/recovery/rebuild.ts')
+        await cli.operate(options, async (operation) => {
+          await refuseIfNeedless(operation, left, from)
+          await checkBackups(operation, left, { keyFile })
+        })
+        cli.io.out(`\nTo recover ${name}, add --yes.\n`)
+        return
+      }
+      const show = (left: DataSurvey): void => cli.io.err(leftTable(left))
+      await cli.operate(options, (operation) =>
+        recoverCluster(operation, name, { from, gone, keyFile, show }),
+      )
+      if (output !== 'table') printData(cli, { cluster: name, state: 'recovered' }, output)
+      else cli.io.out(`Recovered cluster ${cli.colours.bold(name)}.\n`)
+    })
+}
+
+export const leftData = ({ cluster, etcds }: DataSurvey) => ({
+  cluster,
+  etcds: etcds.map(({ etcd, voters, answering, quorum, copies, decision }) => ({
+    etcd,
+    quorum,
+    voters,
+    answering,
+    copies: copies.map(({ kind, where, generation, term, index }) => ({
+      kind,
+      where,
+      generation,
+      term,
+      index,
+    })),
+    decision: decision.do,
+    reason: decision.reason,
+    ...('from' in decision ? { from: decision.from.where } : {}),
+  })),
+})
+
+/** The best copy first. Log entries are writes, so their number shows how much would be lost. */
+function leftTable({ etcds }: DataSurvey): string {
+  const rows = etcds.flatMap(({ etcd, copies, decision }) =>
+    copies.map((copy) => {
+      const [best = copy] = copies
+      const isComparable = best.generation === copy.generation && best.attempt === copy.attempt
+      const behind = isComparable ? `${best.index - copy.index} writes` : `generation ${copy.generation}`
+      const isChosen = 'from' in decision && decision.from === copy
+      return [isChosen ? '→' : '', etcd, copy.kind, copy.where, `${copy.term}/${copy.index}`, behind]
+    }),
+  )
+  const table = renderTable(['', 'etcd', 'copy', 'where', 'term/entry', 'missing'], rows)
+  return `${table}\n${etcds.map(({ decision }) => `${decision.reason}.\n`).join('')}`
+}

@@ -1,0 +1,72 @@
+import { resolve } from 'node:path'
+import type { Command } from 'commander'
+import { inUnits } from '../../state/store/heartbeats.ts'
+import type { Cli, CommonOptions } from '../context.ts'
+import { keyOption, optionsOf, withCommonOptions, withHostKeys } from '../options.ts'
+
+interface RestoreOptions extends CommonOptions {
+  backup?: string
+  key?: string
+  endpoint?: string
+  region?: string
+  kubernetesVersion?: string
+  yes?: boolean
+}
+
+const examples = `
+It needs the backups and their private key, and nothing else of the lost cluster.
+
+Examples:
+  holdfast restore /mnt/backups --key backup.key          Show what would be created
+  holdfast restore /mnt/backups --key backup.key --yes    On another host
+  holdfast restore s3://backups --name try --yes          From a bucket
+  holdfast restore --name try --yes                       After delete cluster, from the backups in this home`
+
+export function registerRestore(program: Command, cli: Cli): void {
+  const command = program
+    .command('restore [FOLDER]')
+    .description('Create a lost cluster again from its backups.')
+    .addHelpText('after', examples)
+  withHostKeys(withCommonOptions(command))
+    .option('--backup <backup>', 'the backup to use, by default the newest')
+    .addOption(keyOption())
+    .option('--endpoint <url>', 'the server of the bucket, if it is not AWS')
+    .option('--region <region>', 'the region of the bucket')
+    .option('--kubernetes-version <version>', 'another patch, or the next minor version')
+    .option('-y, --yes', 'create the cluster')
+    .action(async (argument: string | undefined, _: unknown, self: Command) => {
+      const options = optionsOf<RestoreOptions>(self)
+      const { openLostCluster } = await import('../../operations/recovery/lost-cluster.ts')
+      const { restoreCluster } = await import('../../operations/recovery/restore-cluster.ts')
+      const inside = (path: string): string => resolve(cli.io.cwd, path)
+      await cli.operate(options, async (operation) => {
+        const lost = await openLostCluster(operation, {
+          folder: argument === undefined || argument.startsWith('s3://') ? argument : inside(argument),
+          endpoint: options.endpoint,
+          region: options.region,
+          kubernetesVersion: options.kubernetesVersion,
+          cluster: cli.givenName(undefined, options),
+          backup: options.backup,
+          keyFile: options.key && inside(options.key),
+        })
+        const { backup, declaration } = lost
+        const name = cli.colours.bold(backup.cluster)
+        if (options.yes) {
+          const { context } = await restoreCluster(operation, lost)
+          cli.io.out(`Restored cluster ${name} from ${backup.id}. kubectl uses it as ${context}.\n`)
+          return
+        }
+        const machines = declaration.groups.map(({ metadata, spec }) => `${metadata.name} (${spec.size})`)
+        const age = inUnits(Date.now() - Date.parse(backup.takenAt))
+        cli.io.out(
+          `${name} would be created again with Kubernetes ${declaration.cluster.spec.kubernetesVersion}.\n`,
+        )
+        cli.io.out(`Groups: ${machines.join(', ')}\n`)
+        cli.io.out(`Its data is from ${backup.id}, taken ${age} ago, and has ${backup.keys} keys.\n`)
+        const destination = declaration.cluster.spec.backups?.destination
+        if (destination)
+          cli.io.out(`It would add its backups to ${destination}, and remove expired ones there.\n`)
+        cli.io.out('To create it, add --yes.\n')
+      })
+    })
+}

@@ -1,0 +1,191 @@
+import { readFile } from 'node:fs/promises'
+import type { Identity, SeatVolume, Surroundings } from '../../../agent/instance-provider.ts'
+import { bucketClient } from '../../../base/aws/bucket.ts'
+import { type AwsClient, awsClient } from '../../../base/aws/client.ts'
+import { HoldfastError } from '../../../base/errors.ts'
+import type { EtcdName } from '../../../spec/types.ts'
+import { parseStoredCluster } from '../../../state/store/declarations.ts'
+import { keys } from '../../../state/store/keys.ts'
+import { openS3Store } from '../../../state/store/s3.ts'
+import type { Machine } from '../../cloud.ts'
+import { type Owner, ownerTags, tags } from '../tags.ts'
+import { agentSettingsFormat, assetKey, kubeletFlags, settingsFile } from '../user-data.ts'
+import { attachOwn } from './attach.ts'
+import { callAutoScaling } from './auto-scaling.ts'
+import { withBackOff } from './back-off.ts'
+import { bucketBackups } from './backups.ts'
+import { type Ec2, Ec2Error, ec2 } from './ec2.ts'
+import type { Metadata } from './metadata.ts'
+import { untilEnding } from './termination.ts'
+
+/** How often EC2 is polled. It slows down to twice a minute, to stay far below the account's rate limits. */
+const machinesPace = { firstMs: 2_000, longestMs: 30_000 }
+/** Short at first: a volume that is missing twice, 250 ms apart, may be replaced. */
+const volumesPace = { firstMs: 200, longestMs: 30_000 }
+const attachPace = { firstMs: 1_000, longestMs: 10_000 }
+/**
+ * EC2 forgets a terminated instance after about an hour, and may not know a new one for some seconds. So an unknown one
+ * has ended only if it stays unknown for this long.
+ */
+const forgottenMs = 60_000
+/** EC2 waits about four minutes for a hung instance to shut down, and a new one first downloads Kubernetes. */
+const bootMs = 10 * 60_000
+const downloadTimeoutMs = 5 * 60_000
+
+/** The agent's side of AWS. It needs the instance's role and metadata service, and `settingsFile`. */
+export async function awsSurroundings(metadata: Metadata): Promise<Surroundings> {
+  const settings = agentSettingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
+  const { region, bucket, prefix, cluster, uuid } = settings
+  const owner: Owner = { cluster, uuid }
+  const { credentials } = metadata
+  const id = await metadata.read('meta-data/instance-id')
+  const zone = await metadata.read('meta-data/placement/availability-zone')
+  const address = await metadata.read('meta-data/local-ipv4')
+  const { AWS_ENDPOINT_URL: endpoint } = process.env
+  const aws = { region, credentials, endpoint }
+  const store = openS3Store({ ...aws, bucket, prefix })
+  const client = awsClient(aws)
+  const api = ec2(client)
+  const providerId = `aws:///${zone}/${id}`
+  const nodeLabels = {
+    'topology.kubernetes.io/region': region,
+    'node.kubernetes.io/instance-type': await metadata.read('meta-data/instance-type'),
+    ...settings.settings.nodeLabels,
+  }
+  const identity: Identity = {
+    ...settings,
+    settings: { ...settings.settings, nodeLabels },
+    // A load balancer's name has capitals, which kubeadm refuses.
+    endpoint: { ...settings.endpoint, address: settings.endpoint.address.toLowerCase() },
+    machineId: id,
+    zone,
+    address,
+    providerId,
+    account: JSON.parse(await metadata.read('dynamic/instance-identity/document')).accountId,
+    kubeletFlags,
+  }
+
+  const volumes = perKey((seat) => withBackOff(() => api.volumes({ ...owner, seat }), volumesPace))
+  const volume = perKey((volumeId) =>
+    withBackOff(() => api.volumes({ id: volumeId }).catch(unlessDeleted), volumesPace),
+  )
+  const attach = perKey((volumeId) => withBackOff(() => attachOwn(api, id, volumeId), attachPace))
+  // The agent asks again until EC2 lists the new volume.
+  const created = perKey((seat) =>
+    perKey((etcd: EtcdName) => withBackOff(() => create(seat, etcd), machinesPace)),
+  )
+  const { machines, hasEnded } = livingMachines(api, owner)
+
+  return {
+    identify: async () => identity,
+    machines,
+    hasEnded,
+    async volumes(seat, expected) {
+      const listed = await volumes(seat)()
+      if (expected === undefined || listed.some((one) => one.id === expected)) return listed
+      return [...listed, ...(await volume(expected)()).filter((one) => one.seat === seat)]
+    },
+    attach: async (volumeId) => ({ device: await attach(volumeId)() }),
+    createVolume: (seat, etcd) => created(seat)(etcd)(),
+    ...repairCalls(client, api),
+    bootMs,
+    ending: () => untilEnding(metadata, client, { id, group: () => api.scalingGroup(id) }),
+    async download(sha256, toFile) {
+      const path = `/${bucket}/${assetKey(prefix, sha256)}`
+      const { status } = await bucketClient(aws)(
+        { service: 's3', method: 'GET', path, toFile },
+        downloadTimeoutMs,
+      )
+      if (status !== 200)
+        throw new HoldfastError('aws-refused', `s3:/${path} cannot be read: status ${status}`)
+    },
+    store: () => store,
+    restMs: 60_000,
+    backups: bucketBackups({ ...aws, bucket, prefix }, store, cluster),
+  }
+
+  async function create(seat: string, etcd: EtcdName): Promise<SeatVolume> {
+    return api.createVolume({
+      zone,
+      sizeGib: await declaredSize(etcd),
+      tags: { Name: `${etcd}-${seat}.${cluster}`, ...ownerTags(owner), [tags.seat]: seat, [tags.etcd]: etcd },
+      token: `${id}-${etcd}`,
+    })
+  }
+
+  async function declaredSize(etcd: EtcdName): Promise<number> {
+    const stored = await store.get(keys.clusterSpec(cluster))
+    if (!stored)
+      throw new HoldfastError('cluster-not-found', `${store.location} does not have the cluster ${cluster}`)
+    return parseStoredCluster(stored.value, keys.clusterSpec(cluster)).spec.etcd[etcd].volumeSizeGib
+  }
+}
+
+/** The group terminates an instance, so that it first takes it out of the load balancer and waits for its agent. */
+export const repairCalls = (
+  client: AwsClient,
+  api: Pick<Ec2, 'reboot'>,
+): Pick<Surroundings, 'restart' | 'terminate'> => ({
+  restart: (machineId) => api.reboot(machineId),
+  terminate: (machineId) =>
+    callAutoScaling(client, 'TerminateInstanceInAutoScalingGroup', {
+      InstanceId: machineId,
+      ShouldDecrementDesiredCapacity: 'false',
+    }),
+})
+
+/**
+ * EC2's lists can lag behind. So a machine that was listed once stays until EC2 calls it terminated.
+ */
+export function livingMachines(
+  api: Pick<Ec2, 'instances'>,
+  owner: Owner,
+  now: () => number = () => performance.now(),
+): Required<Pick<Surroundings, 'machines' | 'hasEnded'>> {
+  const known = new Map<string, Machine>()
+  const unknownSince = new Map<string, number>()
+
+  async function askFor(machineId: string): Promise<boolean> {
+    try {
+      const [found] = await api.instances({ id: machineId })
+      if (found) {
+        unknownSince.delete(machineId)
+        return found.state === 'terminated'
+      }
+    } catch (error) {
+      if (!(error instanceof Ec2Error && error.reason.startsWith('InvalidInstanceID'))) throw error
+    }
+    const since = unknownSince.get(machineId) ?? now()
+    unknownSince.set(machineId, since)
+    return now() - since >= forgottenMs
+  }
+  const ended = perKey((machineId) => withBackOff(() => askFor(machineId), machinesPace, now))
+  const hasEnded = (machineId: string): Promise<boolean> => ended(machineId)()
+
+  async function list(): Promise<Machine[]> {
+    const listed = await api.instances(owner)
+    for (const { machine, state } of listed) {
+      if (state === 'terminated') known.delete(machine.id)
+      else known.set(machine.id, machine)
+    }
+    const missing = [...known.keys()].filter((id) => !listed.some(({ machine }) => machine.id === id))
+    for (const id of missing) if (await hasEnded(id)) known.delete(id)
+    return [...known.values()]
+  }
+
+  return { machines: withBackOff(list, machinesPace, now), hasEnded }
+}
+
+function unlessDeleted(error: unknown): [] {
+  if (error instanceof Ec2Error && error.reason === 'InvalidVolume.NotFound') return []
+  throw error
+}
+
+function perKey<T, Key extends string = string>(make: (key: Key) => T): (key: Key) => T {
+  const made = new Map<string, T>()
+  return (key) => {
+    const found = made.get(key) ?? make(key)
+    made.set(key, found)
+    return found
+  }
+}

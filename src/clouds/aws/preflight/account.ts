@@ -1,0 +1,149 @@
+import { partitionOf } from '../../../base/aws/endpoints.ts'
+import { textAt } from '../../../base/aws/xml.ts'
+import { messageOf, type Problem } from '../../../base/errors.ts'
+import { blocker } from '../../../base/problems.ts'
+import { isObject } from '../../../base/shape.ts'
+import { andList } from '../../../spec/nearest.ts'
+import type { Declaration } from '../../../spec/types.ts'
+import { type AwsApi, AwsRefusedError, filters, tagsOf } from '../api.ts'
+import { isOwnedBy, ownerOf, tags } from '../tags.ts'
+import { diskKeyProblems } from './disk-key.ts'
+import { type Demand, declaredMachines, type Machines, quotaDemands } from './quotas.ts'
+
+interface TypeFacts {
+  vcpus: number
+  isFree: boolean
+}
+
+/**
+ * What the account does not allow yet. These answers only predict a failure, so a question that AWS refuses is a
+ * warning and blocks nothing.
+ * @param newAddresses how many Elastic IP addresses the next deployment allocates
+ */
+export async function accountProblems(
+  api: AwsApi,
+  declaration: Declaration,
+  newAddresses: number,
+): Promise<Problem[]> {
+  const found = await Promise.all([
+    machineProblems(api, declaration),
+    addressProblems(api, newAddresses).catch(unchecked('the quota for Elastic IP addresses')),
+    diskKeyProblems(api, ownerOf(declaration.cluster)).catch(unchecked('the default key for EBS')),
+  ])
+  return found.flat()
+}
+
+/** Why the machines that do not run yet could not start. */
+export async function machineProblems(api: AwsApi, declaration: Declaration): Promise<Problem[]> {
+  const declared = declaredMachines(declaration)
+  const [types, running] = await Promise.all([
+    describeTypes(api, declared),
+    runningMachines(api, declaration),
+  ])
+  const sized = declared.map((machines) => ({
+    ...machines,
+    vcpus: machines.count * (types.get(machines.type)?.vcpus ?? 0),
+  }))
+  const demands = quotaDemands(sized, running.own, running.all)
+  if (demands.length === 0) return []
+  const found = await Promise.all([
+    planProblems(api, types).catch(unchecked('the plan of your account')),
+    ...demands.map((demand) => quotaProblems(api, demand).catch(unchecked(`the quota for ${demand.title}`))),
+  ])
+  return found.flat()
+}
+
+const unchecked =
+  (what: string) =>
+  (error: unknown): Problem[] => {
+    // Accounts from before 2025 have no plan.
+    if (error instanceof AwsRefusedError && /NotFound|NoSuchResource/.test(error.reason)) return []
+    return [{ severity: 'warning', path: 'account', message: `${what} was not checked: ${messageOf(error)}` }]
+  }
+
+async function describeTypes(api: AwsApi, declared: readonly Machines[]): Promise<Map<string, TypeFacts>> {
+  const wanted = filters({ 'instance-type': [...new Set(declared.map(({ type }) => type))] })
+  const all = await api.all('ec2', 'DescribeInstanceTypes', 'instanceTypeSet/item', wanted)
+  return new Map(
+    all.map((one) => [
+      textAt(one, 'instanceType'),
+      {
+        vcpus: Number(textAt(one, 'vCpuInfo/defaultVCpus')),
+        isFree: textAt(one, 'freeTierEligible') === 'true',
+      },
+    ]),
+  )
+}
+
+/** Everything in the region counts against a quota. */
+async function runningMachines(api: AwsApi, { cluster }: Declaration) {
+  const wanted = filters({ 'instance-state-name': ['pending', 'running'] })
+  const found = await api.all('ec2', 'DescribeInstances', 'reservationSet/item/instancesSet/item', wanted)
+  const all = found.map((one) => ({
+    type: textAt(one, 'instanceType'),
+    isSpot: textAt(one, 'instanceLifecycle') === 'spot',
+    count: 1,
+    vcpus: Number(textAt(one, 'cpuOptions/coreCount')) * Number(textAt(one, 'cpuOptions/threadsPerCore')),
+    group: isOwnedBy(ownerOf(cluster), tagsOf(one)) ? (tagsOf(one)[tags.group] ?? '') : undefined,
+  }))
+  return { all, own: all.flatMap(({ group }) => group ?? []) }
+}
+
+async function quotaOf(api: AwsApi, QuotaCode: string): Promise<number> {
+  const { Quota } = await api.json('servicequotas', 'GetServiceQuota', { ServiceCode: 'ec2', QuotaCode })
+  return isObject(Quota) ? Number(Quota.Value) : Number.NaN
+}
+
+const askForMore = ({ region }: AwsApi, code: string, value: number): string =>
+  `Ask for more with \`aws service-quotas request-service-quota-increase --region ${region} --service-code ec2 --quota-code ${code} --desired-value ${value}\``
+
+async function quotaProblems(api: AwsApi, { code, title, used, more }: Demand): Promise<Problem[]> {
+  const limit = await quotaOf(api, code)
+  if (!(used + more > limit)) return []
+  const message = `your account may use ${limit} vCPUs for ${title} in ${api.region}; it uses ${used}, and the cluster needs ${more} more`
+  // A rolling update starts a worker before it ends one.
+  return [
+    blocker(
+      'groups',
+      message,
+      `${askForMore(api, code, used + 2 * more)}, or use fewer or smaller machines.`,
+    ),
+  ]
+}
+
+/** A new account may have five in a region. */
+const addressQuota = 'L-0263D0A3'
+
+async function addressProblems(api: AwsApi, more: number): Promise<Problem[]> {
+  if (more === 0) return []
+  const [limit, all] = await Promise.all([
+    quotaOf(api, addressQuota),
+    api.all('ec2', 'DescribeAddresses', 'addressesSet/item'),
+  ])
+  // Neither the addresses of AWS's services count, nor those that you brought.
+  const used = all.filter(
+    (one) => textAt(one, 'serviceManaged') === '' && !textAt(one, 'publicIpv4Pool').startsWith('ipv4pool-'),
+  ).length
+  if (!(used + more > limit)) return []
+  const message = `your account may have ${limit} Elastic IP addresses in ${api.region}; it has ${used}, and NAT gateways need ${more} more`
+  const shared = more > 1 ? ', or set natPerZone to false for one gateway' : ''
+  return [
+    blocker(
+      'cluster.spec.aws.natPerZone',
+      message,
+      `${askForMore(api, addressQuota, used + more)}${shared}.`,
+    ),
+  ]
+}
+
+async function planProblems(api: AwsApi, types: ReadonlyMap<string, TypeFacts>): Promise<Problem[]> {
+  const costly = [...types].filter(([, { isFree }]) => !isFree).map(([type]) => type)
+  if (costly.length === 0 || partitionOf(api.region) !== 'aws') return []
+  const { accountPlanType } = await api.json('freetier', 'GetAccountPlanState', {})
+  if (accountPlanType !== 'FREE') return []
+  const remedy =
+    'Upgrade it with `aws freetier upgrade-account-plan --account-plan-type PAID`, or use a type that `aws ec2 describe-instance-types --filters Name=free-tier-eligible,Values=true` lists.'
+  return [
+    blocker('groups', `your account has the Free plan, which does not allow ${andList(costly)}`, remedy),
+  ]
+}

@@ -1,0 +1,47 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { HoldfastError } from '../../base/errors.ts'
+import type { Host } from '../../base/exec/host.ts'
+
+interface Silence {
+  error: HoldfastError
+  /** Set while a new connection is attempted. Resolves with that attempt, or when callers have waited long enough. */
+  attempt?: Promise<unknown> | undefined
+}
+
+const isUnreachable = (error: unknown): error is HoldfastError =>
+  error instanceof HoldfastError && error.code === 'host-unreachable'
+
+export type SilentHosts = ReturnType<typeof silentHosts>
+
+/**
+ * An operation looks at all hosts before each step, and a dead host takes up to ten seconds to fail. So once a host has
+ * failed slowly, callers wait only `patienceMs` for it, and the attempt to connect continues without them. The attempt
+ * runs nothing of theirs: a command that was reported as failed must not start later.
+ */
+export function silentHosts(patienceMs = 1_000) {
+  const silent = new Map<string, Silence>()
+
+  async function tryAgain(key: string, run: Host['run'], silence: Silence): Promise<void> {
+    const error: unknown = await run(['true']).catch((error: unknown) => error)
+    silence.attempt = undefined
+    if (isUnreachable(error)) silence.error = error
+    else silent.delete(key)
+  }
+
+  return (key: string, run: Host['run']): Host['run'] =>
+    async (command, options) => {
+      const silence = silent.get(key)
+      if (silence) {
+        silence.attempt ??= Promise.race([tryAgain(key, run, silence), sleep(patienceMs)])
+        await silence.attempt
+        if (silent.has(key)) throw silence.error
+      }
+      const began = performance.now()
+      try {
+        return await run(command, options)
+      } catch (error) {
+        if (isUnreachable(error) && performance.now() - began > patienceMs) silent.set(key, { error })
+        throw error
+      }
+    }
+}

@@ -1,0 +1,125 @@
+import { open, readFile } from 'node:fs/promises'
+import { Agent } from 'node:http'
+import type { Backups, Surroundings } from '../../agent/instance-provider.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { isTooNew } from '../../base/format.ts'
+import { timeLimitMs } from '../../base/time-limit.ts'
+import type { Backup } from '../../state/backups/backup.ts'
+import {
+  type Entry,
+  type PutCondition,
+  type StateStore,
+  type Stored,
+  StoreUnavailableError,
+} from '../../state/store/store.ts'
+import type { Machine, Volume } from '../cloud.ts'
+import { CloudUnavailableError, call } from './api/wire.ts'
+import { identityFormat } from './records/formats.ts'
+
+export interface LocalSurroundingsOptions {
+  /** Default `/etc/holdfast/identity.json`. */
+  identityFile?: string
+  /** Default `/opt/holdfast/cloud/cloud.sock`. The socket is the machine's identity. */
+  socketPath?: string
+  connectTimeoutMs?: number
+  answerTimeoutMs?: number
+}
+
+/**
+ * The agent's side of the local cloud. Every call but a backup ends within `answerTimeoutMs` (default 10 s).
+ * @throws HoldfastError `cloud-unavailable` if the local cloud's process is not running; the store then throws
+ * StoreUnavailableError.
+ */
+export function localSurroundings(options: LocalSurroundingsOptions = {}): Surroundings {
+  const {
+    identityFile = '/etc/holdfast/identity.json',
+    socketPath = '/opt/holdfast/cloud/cloud.sock',
+    ...bounds
+  } = options
+  const agent = new Agent({ keepAlive: true })
+  const ask: Ask = (method, path, body, limit) =>
+    call({ socketPath, method, path, agent, ...bounds, ...limit, ...(body === undefined ? {} : { body }) })
+  const store = remoteStore(`the local cloud's socket ${socketPath}`, ask)
+  return {
+    async identify() {
+      try {
+        return identityFormat.parse(await readFile(identityFile, 'utf8'), identityFile)
+      } catch (error) {
+        if (isTooNew(error)) throw error
+        throw new HoldfastError('identity-missing', `${identityFile} cannot be read: ${messageOf(error)}`, {
+          cause: error,
+          remedy: 'The local cloud writes it before a machine boots; replace this machine.',
+        })
+      }
+    },
+    machines: () => ask<Machine[]>('GET', '/machines'),
+    volumes: (seat) => ask<Volume[]>('GET', `/volumes?seat=${encodeURIComponent(seat)}`),
+    attach: (volumeId) => ask<{ device: string }>('POST', `/volumes/${encodeURIComponent(volumeId)}/attach`),
+    createVolume: (seat, etcd) => ask<Volume>('POST', '/volumes', { seat, etcd }),
+    restart: (machineId) => ask('POST', `/machines/${encodeURIComponent(machineId)}/restart`),
+    terminate: (machineId) => ask('POST', `/machines/${encodeURIComponent(machineId)}/terminate`),
+    bootMs: 60_000,
+    store: () => store,
+    keepsTokensApart: true,
+    backups: remoteBackups(ask),
+  }
+}
+
+type Ask = <T>(
+  method: 'GET' | 'POST' | 'PUT' | 'DELETE',
+  path: string,
+  body?: unknown,
+  limit?: { answerTimeoutMs: number },
+) => Promise<T>
+
+const partBytes = 4 * 1024 * 1024
+
+const remoteBackups = (ask: Ask): Backups => ({
+  list: () => ask<Backup[]>('GET', '/backups'),
+  async add(backup, path) {
+    const file = await open(path, 'r')
+    try {
+      const part = Buffer.alloc(partBytes)
+      for (let offset = 0; ; ) {
+        const { bytesRead } = await file.read(part, 0, partBytes, offset)
+        if (bytesRead === 0) break
+        const base64 = part.toString('base64', 0, bytesRead)
+        await ask('POST', '/backups/parts', { offset, base64 }, { answerTimeoutMs: timeLimitMs(bytesRead) })
+        offset += bytesRead
+      }
+    } finally {
+      await file.close()
+    }
+    // The cloud encrypts it and copies it to the destination.
+    return ask('POST', '/backups', backup, { answerTimeoutMs: 2 * timeLimitMs(backup.sizeBytes) })
+  },
+})
+
+/** The state store behind the socket. After a broken or late answer, the result of a write is unknown. */
+function remoteStore(location: string, ask: Ask): StateStore {
+  const guarded: Ask = async <T>(...args: Parameters<Ask>): Promise<T> => {
+    try {
+      return await ask<T>(...args)
+    } catch (error) {
+      if (error instanceof CloudUnavailableError)
+        throw new StoreUnavailableError(location, error.message, error)
+      throw error
+    }
+  }
+  const at = (key: string) => `/store?key=${encodeURIComponent(key)}`
+  return {
+    location,
+    get: async (key) => (await guarded<{ stored: Stored | null }>('GET', at(key))).stored ?? undefined,
+    put: async (key, value, condition?: PutCondition) =>
+      (await guarded<{ revision: number }>('PUT', at(key), { value, ...(condition ? { condition } : {}) }))
+        .revision,
+    delete: async (key, condition) => {
+      await guarded('DELETE', at(key), condition ? { condition } : {})
+    },
+    list: async (prefix) =>
+      (await guarded<{ keys: string[] }>('GET', `/store/keys?prefix=${encodeURIComponent(prefix)}`)).keys,
+    entries: async (prefix) =>
+      (await guarded<{ entries: Entry[] }>('GET', `/store/entries?prefix=${encodeURIComponent(prefix)}`))
+        .entries,
+  }
+}

@@ -1,0 +1,237 @@
+import { nodeLeasesPath } from '../../base/constants.ts'
+import { messageOf } from '../../base/errors.ts'
+import type { Machine } from '../../clouds/cloud.ts'
+import { type Blocker, blockerIn, webhookPaths } from '../../kube/api/admission.ts'
+import type { KubeObject } from '../../kube/api/api.ts'
+import { exemptionName, hasExemption, type WebhookConfiguration } from '../../kube/api/exempt-joining.ts'
+import { newKubeletRequest, requestsPath } from '../../state/pki/kubelet-request.ts'
+import { type Check, outcome } from './check.ts'
+import type { CheckContext } from './context.ts'
+import { leaseRequestMs, systemLeases, webhooksForLeases, withoutLeader } from './controller-leases.ts'
+import { type Condition, isTrue, type Node } from './kube-shapes.ts'
+import { reporting, stoppedMachines } from './stopped.ts'
+
+/** What was refused, and the apiserver's message or who is to blame. */
+type Refusal = readonly [what: string, cause: string | Blocker]
+
+interface Workload extends KubeObject {
+  spec?: { replicas?: number; template?: { metadata?: object; spec?: object } }
+  status?: {
+    replicas?: number
+    desiredNumberScheduled?: number
+    currentNumberScheduled?: number
+    conditions?: Condition[]
+  }
+}
+
+interface Event extends KubeObject {
+  involvedObject?: { uid?: string }
+  reason?: string
+  message?: string
+}
+
+type ServiceReference = { namespace: string; name: string }
+
+/** A configuration of webhooks, or an APIService. */
+interface Caller extends KubeObject {
+  spec?: { service?: ServiceReference }
+  webhooks?: { clientConfig?: { service?: ServiceReference } }[]
+}
+
+const longestDetail = 200
+/** What blocks some machines usually blocks all. */
+const mostMachines = 3
+
+/**
+ * Names what refuses Holdfast's writes. Agents report their own. For kubelets and controllers, it repeats their
+ * requests as dry runs, and only where something is missing: a whole cluster gets no write at all.
+ */
+export const nothingBlocks: Check = {
+  name: 'admission',
+  title: 'No webhook, policy or quota blocks Holdfast',
+  async run(context) {
+    const refusals = await Promise.all([
+      ofAgents(context),
+      ofKubelets(context),
+      ofPods(context),
+      ofControllers(context),
+    ])
+    const seen = outcome(describe(refusals.flat()), 'nothing is refused')
+    const exempting = seen.ok ? await withExemption(context) : []
+    if (exempting.length > 0) {
+      const reason = `machines join without the webhooks of ${exempting.join(', ')}. If no restore is running, remove their match condition ${exemptionName}`
+      return { ok: true, reason, note: 'warning' }
+    }
+    const external = seen.ok ? await behindExternalNames(context) : []
+    if (external.length === 0) return seen
+    const reason = `new masters cannot call ${external.join(', ')}: a Service of type ExternalName does not work for that. Use a \`url\`, or a Service with an EndpointSlice`
+    return { ok: true, reason, note: 'warning' }
+  },
+}
+
+/** A restore that was killed leaves it. */
+async function withExemption(context: CheckContext): Promise<string[]> {
+  const lists = await Promise.all(webhookPaths.map((path) => context.objects<WebhookConfiguration>(path)))
+  return lists.flat().flatMap((one) => (hasExemption(one) ? [one.metadata?.name ?? ''] : []))
+}
+
+function describe(refusals: readonly Refusal[]): string[] {
+  const found = new Map<string, { blocker: Blocker; blocked: Set<string> }>()
+  for (const [what, cause] of refusals) {
+    const blocker = typeof cause === 'string' ? blockerIn(cause) : cause
+    if (!blocker) continue
+    const entry = found.get(blocker.name) ?? { blocker, blocked: new Set<string>() }
+    entry.blocked.add(what)
+    found.set(blocker.name, entry)
+  }
+  return [...found.values()].map(({ blocker: { name, detail, remedy }, blocked }) => {
+    const shown = detail.length > longestDetail ? `${detail.slice(0, longestDetail)}…` : detail
+    return `${name} blocks ${[...blocked].join(', ')} (${shown}). ${remedy}`
+  })
+}
+
+async function ofAgents(context: CheckContext): Promise<Refusal[]> {
+  const { machines } = await context.inventory()
+  const reports = await Promise.all(machines.map(({ id }) => context.heartbeat(id)))
+  return reports.flatMap((report) =>
+    Object.entries(report?.waiting ?? {}).map(
+      ([part, why]): Refusal => [`${part} on ${report?.machine}`, why],
+    ),
+  )
+}
+
+async function ofKubelets(context: CheckContext): Promise<Refusal[]> {
+  const [{ machines }, nodes] = await Promise.all([context.inventory(), context.nodes()])
+  const stopped = await stoppedMachines(context, reporting)
+  const asked = machines
+    .filter(({ id, state }) => state === 'running' && !stopped.has(id))
+    .map(async (machine) => {
+      const node = nodes.find(({ metadata }) => metadata?.name === machine.id)
+      const isWell = isTrue(node, 'Ready') && (await context.kubeletHealth(machine.id).catch(() => '')) !== ''
+      return isWell ? [] : [{ machine, node }]
+    })
+  const unwell = (await Promise.all(asked)).flat().slice(0, mostMachines)
+  return (await Promise.all(unwell.map(({ machine, node }) => ofKubelet(context, machine, node)))).flat()
+}
+
+async function ofKubelet(
+  context: CheckContext,
+  machine: Machine,
+  node: Node | undefined,
+): Promise<Refusal[]> {
+  const { id, group, zone } = machine
+  const declared = context.declaration.groups.find(({ metadata }) => metadata.name === group)?.spec.nodeLabels
+  const labels = node?.metadata?.labels ?? {
+    'kubernetes.io/hostname': id,
+    'kubernetes.io/os': 'linux',
+    'topology.kubernetes.io/zone': zone,
+    'holdfast.dev/group': group,
+    ...declared,
+  }
+  const tried = [
+    refusal(context, `certificates for ${id}`, 'POST', requestsPath, newKubeletRequest(id).object),
+  ]
+  if (!isTrue(node, 'Ready')) {
+    tried.push(
+      refusal(context, `the registration of ${id}`, 'POST', '/api/v1/nodes', {
+        metadata: { name: id, labels },
+      }),
+      refusal(context, `the Lease of ${id}`, 'POST', nodeLeasesPath, { metadata: { name: id } }),
+      refusal(context, `the Lease of ${id}`, 'PATCH', `${nodeLeasesPath}/${id}`, {}),
+      refusal(context, `changes to the Node ${id}`, 'PATCH', `/api/v1/nodes/${id}`, {}),
+      refusal(context, `the status of ${id}`, 'PATCH', `/api/v1/nodes/${id}/status`, {}),
+    )
+  }
+  return (await Promise.all(tried)).flat()
+}
+
+/** Controllers that cannot lead leave everything as it is, so nothing else looks wrong. */
+async function ofControllers(context: CheckContext): Promise<Refusal[]> {
+  const tried = (await withoutLeader(context)).map(async (name): Promise<Refusal[]> => {
+    const what = `the Lease of ${name}`
+    const startedMs = performance.now()
+    const refused = await refusal(context, what, 'PATCH', `${systemLeases}/${name}`, {})
+    if (refused.length > 0 || performance.now() - startedMs < leaseRequestMs) return refused
+    // A webhook that fails open refuses nothing, and no answer names it.
+    const webhooks = await webhooksForLeases(context)
+    const blocker: Blocker = {
+      name: webhooks.map((webhook) => `webhook "${webhook}"`).join(' or '),
+      detail: `a write takes longer than the ${leaseRequestMs / 1000} s that controllers wait`,
+      remedy: 'Repair its server, or exempt kube-system from it',
+    }
+    return webhooks.length > 0 ? [[what, blocker]] : []
+  })
+  return (await Promise.all(tried)).flat()
+}
+
+/** Webhooks and aggregated APIs that apiservers cannot call at a pod's address. */
+async function behindExternalNames(context: CheckContext): Promise<string[]> {
+  const paths = [...webhookPaths, '/apis/apiregistration.k8s.io/v1/apiservices']
+  const [services, ...lists] = await Promise.all([
+    context.objects<KubeObject & { spec?: { type?: string } }>('/api/v1/services'),
+    ...paths.map((path) => context.objects<Caller>(path)),
+  ])
+  const isExternal = (wanted: ServiceReference | undefined): boolean =>
+    services.some(
+      ({ metadata, spec }) =>
+        spec?.type === 'ExternalName' &&
+        metadata?.name === wanted?.name &&
+        metadata?.namespace === wanted?.namespace,
+    )
+  return lists
+    .flat()
+    .filter(({ spec, webhooks = [] }) =>
+      [spec, ...webhooks.map((one) => one.clientConfig)].some((one) => isExternal(one?.service)),
+    )
+    .map(({ metadata }) => metadata?.name ?? '')
+}
+
+async function ofPods(context: CheckContext): Promise<Refusal[]> {
+  const lists = await Promise.all(
+    ['daemonsets', 'deployments'].map((kind) =>
+      context.objects<Workload>(`/apis/apps/v1/namespaces/kube-system/${kind}`),
+    ),
+  )
+  const lacking = lists.flat().filter((workload) => isOurs(workload) && lacksPods(workload))
+  return (await Promise.all(lacking.map((workload) => ofWorkload(context, workload)))).flat()
+}
+
+const isOurs = ({ metadata }: Workload): boolean =>
+  ['kube-proxy', 'coredns'].includes(metadata?.name ?? '') ||
+  Object.keys({ ...metadata?.annotations, ...metadata?.labels }).some((key) =>
+    key.startsWith('holdfast.dev/'),
+  )
+
+const lacksPods = ({ spec, status }: Workload): boolean =>
+  (status?.currentNumberScheduled ?? 0) < (status?.desiredNumberScheduled ?? 0) ||
+  (status?.replicas ?? 0) < (spec?.replicas ?? 0) ||
+  isTrue({ status: status ?? {} }, 'ReplicaFailure')
+
+/** A rule may apply only to the controller's requests, and a controller waits longer after each refusal. */
+async function ofWorkload(context: CheckContext, { metadata, spec, status }: Workload): Promise<Refusal[]> {
+  const what = `the pods of ${metadata?.name}`
+  const pod = {
+    ...spec?.template,
+    metadata: { ...spec?.template?.metadata, generateName: `${metadata?.name}-` },
+  }
+  const now = await refusal(context, what, 'POST', '/api/v1/namespaces/kube-system/pods', pod)
+  if (now.length > 0) return now
+  // They are in another etcd, which may be down.
+  const events = await context.objects<Event>('/api/v1/namespaces/kube-system/events').catch(() => [])
+  const last = events.findLast(
+    ({ involvedObject, reason }) => reason === 'FailedCreate' && involvedObject?.uid === metadata?.uid,
+  )
+  return [last, ...(status?.conditions ?? [])].map((said) => [
+    `${what}, when their controller last tried`,
+    said?.message ?? '',
+  ])
+}
+
+async function refusal(
+  context: CheckContext,
+  what: string,
+  ...request: Parameters<CheckContext['dryRun']>
+): Promise<Refusal[]> {
+  const message = await context.dryRun(...request).then(() => '', messageOf)
+  return blockerIn(message) ? [[what, message]] : []
+}

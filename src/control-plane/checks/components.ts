@@ -1,0 +1,126 @@
+import { messageOf } from '../../base/errors.ts'
+import type { Machine } from '../../clouds/cloud.ts'
+import type { KubeObject } from '../../kube/api/api.ts'
+import { isPlugin } from '../../spec/networking.ts'
+import { type Check, failed, outcome, passed } from './check.ts'
+import type { CheckContext } from './context.ts'
+import { condition, isTrue, type Node, type Pod } from './kube-shapes.ts'
+import type { CheckOutcome } from './result.ts'
+import { reporting, stoppedMachines, withStopped } from './stopped.ts'
+
+/** Asks the apiservers directly, because kubelet's status of a static pod is a few seconds old. */
+export const apiserversReady: Check = {
+  name: 'apiservers',
+  title: 'The apiserver on each master is ready',
+  async run(context) {
+    const { machines } = await context.inventory()
+    const stopped = await stoppedMachines(context, ['kube-apiserver'])
+    const masters = machines.filter(({ id, role }) => role === 'master' && !stopped.has(id))
+    const answers = await Promise.all(
+      masters.map(async (machine) => {
+        const answer = await context.readyzOf(machine).catch(messageOf)
+        return answer.trim() === 'ok' ? [] : [`${machine.id}: ${answer.slice(0, 200)}`]
+      }),
+    )
+    return withStopped(outcome(answers.flat(), `${masters.length} ready`), stopped)
+  },
+}
+
+export const kubeProxyPods: Check = {
+  name: 'kube-proxy',
+  title: 'kube-proxy is ready on each node',
+  async run(context) {
+    if (context.declaration.cluster.spec.addons.kubeProxy === false)
+      return turnedOff((await podsOf(context, 'k8s-app', 'kube-proxy')).length > 0)
+    const { machines } = await context.inventory()
+    // Pods on these machines keep running, but their readiness is not reported.
+    const stopped = await stoppedMachines(context, reporting)
+    const others = machines.filter(({ id }) => !stopped.has(id))
+    const pods = await podsOf(context, 'k8s-app', 'kube-proxy')
+    const having = others.filter(({ id }) => pods.some(({ spec }) => spec?.nodeName === id))
+    if (having.length === others.length || !(await isKeptOffNodes(context)))
+      return withStopped(onEach(others, pods), stopped)
+    const seen = onEach(having, pods)
+    const reason = `${seen.reason}; its edited DaemonSet leaves out ${others.length - having.length} of ${others.length} nodes`
+    return withStopped(seen.ok ? { ok: true, reason, note: 'warning' } : seen, stopped)
+  },
+}
+
+interface DaemonSet extends KubeObject {
+  spec?: {
+    template: {
+      spec: { nodeSelector?: object; affinity?: object; tolerations?: { key?: string; effect?: string }[] }
+    }
+  }
+  status?: { desiredNumberScheduled: number; currentNumberScheduled: number }
+}
+
+/** A user has limited kube-proxy to some nodes, and each of those has its pod. */
+async function isKeptOffNodes(context: CheckContext): Promise<boolean> {
+  const path = '/apis/apps/v1/namespaces/kube-system/daemonsets'
+  const all = await context.objects<DaemonSet>(path)
+  const { spec, status } = all.find(({ metadata }) => metadata?.name === 'kube-proxy') ?? {}
+  if (!spec || !status || status.currentNumberScheduled < status.desiredNumberScheduled) return false
+  const { nodeSelector = {}, affinity, tolerations = [] } = spec.template.spec
+  return (
+    affinity !== undefined ||
+    Object.keys(nodeSelector).some((label) => label !== 'kubernetes.io/os') ||
+    tolerations.every(({ key, effect }) => key || effect)
+  )
+}
+
+export const corednsAvailable: Check = {
+  name: 'coredns',
+  title: 'CoreDNS is available',
+  async run(context) {
+    const machines = context.declaration.groups.reduce((sum, group) => sum + group.spec.size, 0)
+    if (machines === 0) return passed('there is no machine to run it')
+    const { addons, networking } = context.declaration.cluster.spec
+    const deployment = await context.coredns()
+    if (addons.coreDns === false) return turnedOff(deployment !== undefined)
+    if (!deployment) return failed('it is not installed yet')
+    const { kubernetesVersion: wanted } = context.declaration.cluster.spec
+    const installed = await context.installedVersion()
+    // CoreDNS keeps the old version until the last machine has the new one.
+    const isUpgraded = ({ status }: Node) => status?.nodeInfo?.kubeletVersion === `v${wanted}`
+    if (installed !== wanted && (await context.nodes()).every(isUpgraded))
+      return failed(`it is still from Kubernetes ${installed ?? 'another version'}`)
+    if (isTrue(deployment, 'Available')) {
+      return passed(
+        `${deployment.status?.availableReplicas ?? 0} of ${deployment.spec?.replicas ?? 0} available`,
+      )
+    }
+    if (deployment.spec?.replicas === 0) return { ...passed('it was scaled to 0'), note: 'warning' }
+    if (isPlugin(networking.kind) && !(await context.nodes()).some((node) => isTrue(node, 'Ready')))
+      return passed('waiting for your pod network')
+    if (addons.kubeProxy === false) return withoutKubeProxy
+    return failed(condition(deployment, 'Available')?.message ?? 'it has not reported yet')
+  },
+}
+
+/** For a component that is unavailable and needs Services. Holdfast cannot tell whether a replacement was installed. */
+export const withoutKubeProxy: CheckOutcome = {
+  ...passed('it is not available, and needs your replacement of kube-proxy'),
+  note: 'warning',
+}
+
+/** What still runs is being removed, belongs to the user, or is kept by agents that do not know the field. */
+const turnedOff = (isThere: boolean): CheckOutcome =>
+  passed(isThere ? 'turned off, but its pods are still there' : 'turned off')
+
+async function podsOf(context: CheckContext, label: string, value: string): Promise<Pod[]> {
+  const pods = await context.systemPods()
+  return pods.filter((pod) => pod.metadata?.labels?.[label] === value)
+}
+
+function onEach(machines: readonly Machine[], pods: readonly Pod[]): CheckOutcome {
+  const missing = machines.flatMap((machine) => {
+    const own = pods.filter((pod) => pod.spec?.nodeName === machine.id)
+    if (own.some((pod) => isTrue(pod, 'Ready'))) return []
+    const why = own[0]
+      ? (condition(own[0], 'Ready')?.message ?? own[0].status?.phase ?? 'not ready')
+      : 'no pod yet'
+    return [`${machine.id}: ${why}`]
+  })
+  return outcome(missing, `${machines.length} ready`)
+}

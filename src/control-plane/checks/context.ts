@@ -1,0 +1,174 @@
+import { ports } from '../../base/constants.ts'
+import type { Cloud, EndpointTarget, Inventory, Machine } from '../../clouds/cloud.ts'
+import type { Genesis } from '../../core/quorum/records.ts'
+import { admissionTimeoutMs } from '../../kube/api/admission.ts'
+import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'
+import { healthExclusions } from '../../kube/config/kubeadm-config.ts'
+import { type EtcdView, etcdClients, viewEtcd } from '../../kube/etcd/view.ts'
+import type { Declaration, EtcdName } from '../../spec/types.ts'
+import type { Backup } from '../../state/backups/backup.ts'
+import type { CertificatePair } from '../../state/pki/certificates.ts'
+import type { Heartbeat } from '../../state/store/heartbeats.ts'
+import type { Deployment, Node, Pod } from './kube-shapes.ts'
+
+/** Limit for any answer. After that it counts as missing. */
+const directTimeoutMs = 2_000
+const proxiedTimeoutMs = 10_000
+
+export interface CheckSubject {
+  cloud: Cloud
+  declaration: Declaration
+  /** A machine's last report about itself. */
+  heartbeat: (machine: string) => Promise<Heartbeat | undefined>
+  genesis: (etcd: EtcdName) => Promise<Genesis | undefined>
+  backups: () => Promise<Backup[]>
+  credentials: {
+    admin: CertificatePair
+    caPem: string
+    etcd: CertificatePair
+    etcdCaPem: string
+    /** URL of an HTTPS proxy, where this host does not reach the cluster itself. */
+    proxy?: string | undefined
+  }
+}
+
+/** What the checks of one round read. Answers that several checks need are requested only once. */
+export interface CheckContext {
+  readonly declaration: Declaration
+  inventory(): Promise<Inventory>
+  /** A machine's last report about itself; undefined if it has never reported. */
+  heartbeat(machine: string): Promise<Heartbeat | undefined>
+  /** Which members formed this etcd cluster; undefined until its first master has begun. */
+  genesis(name: EtcdName): Promise<Genesis | undefined>
+  /** Whether an earlier round, or this one, found an etcd cluster that was not formed yet. */
+  sawFounding(): boolean
+  /** Backups of every cluster that ever had this name, newest first. */
+  backups(): Promise<Backup[]>
+  /** `/readyz` through the endpoint. */
+  readyz(): Promise<string>
+  nodes(): Promise<Node[]>
+  /** A kubelet's health as seen by the apiserver, through the same connection as `kubectl logs`. */
+  kubeletHealth(node: string): Promise<string>
+  /** `/readyz` of one master's own apiserver, ignoring `events`. */
+  readyzOf(machine: Machine): Promise<string>
+  /** Pods in kube-system. */
+  systemPods(): Promise<Pod[]>
+  coredns(): Promise<Deployment | undefined>
+  /** The Kubernetes version whose CoreDNS and kube-proxy the agents installed last. */
+  installedVersion(): Promise<string | undefined>
+  /** Every object of a resource, such as `/api/v1/services`. The path has no query. */
+  objects<T extends KubeObject>(path: string): Promise<T[]>
+  /**
+   * Sends a write through admission, but stores nothing.
+   * @throws KubeApiError
+   */
+  dryRun(method: 'POST' | 'PATCH', path: string, body: object): Promise<void>
+  etcd(name: EtcdName): Promise<EtcdView<Machine>>
+  /** The balancer's view of each master; undefined if the cloud cannot report it. */
+  endpointTargets(): Promise<EndpointTarget[] | undefined>
+  /** Forgets all answers but keeps the connections. */
+  nextRound(): void
+  close(): void
+}
+
+export function createCheckContext({
+  cloud,
+  declaration,
+  heartbeat,
+  genesis,
+  backups,
+  credentials,
+}: CheckSubject): CheckContext {
+  const cluster = declaration.cluster.metadata.name
+  const answerTimeoutMs = credentials.proxy ? proxiedTimeoutMs : directTimeoutMs
+  const { etcd, etcdCaPem, proxy } = credentials
+  const clients = etcdClients({ ca: etcdCaPem, cert: etcd.certPem, key: etcd.keyPem, proxy }, answerTimeoutMs)
+  const apis = new Map<string, KubeApi>()
+  let answers = new Map<string, Promise<unknown>>()
+  let sawFounding = false
+
+  const once = <T>(key: string, ask: () => Promise<T>): Promise<T> => {
+    const known = answers.get(key) as Promise<T> | undefined
+    if (known) return known
+    const answer = ask()
+    answers.set(key, answer)
+    return answer
+  }
+  const inventory = () => once('inventory', () => cloud.observe(cluster))
+  const apiAt = (server: string, serverName?: string): KubeApi => {
+    const { admin, caPem } = credentials
+    const known = apis.get(server)
+    if (known) return known
+    const made = kubeApi({
+      server,
+      ...(serverName ? { serverName } : {}),
+      ca: caPem,
+      cert: admin.certPem,
+      key: admin.keyPem,
+      proxy,
+      timeoutMs: answerTimeoutMs,
+      writeTimeoutMs: admissionTimeoutMs,
+    })
+    apis.set(server, made)
+    return made
+  }
+  const api = async (): Promise<KubeApi> => {
+    const { endpoint } = await inventory()
+    if (!endpoint) throw new Error('there is no endpoint yet')
+    return apiAt(`https://${endpoint.address}:${endpoint.port}`, endpoint.certificateName)
+  }
+  const items = <T>(path: string) =>
+    once(path, async () => (await (await api()).list<T>(`${path}?resourceVersion=0`)).items)
+
+  const view = async (name: EtcdName): Promise<EtcdView<Machine>> => {
+    const masters = (await inventory()).machines.filter(
+      ({ role, state }) => role === 'master' && state === 'running',
+    )
+    return viewEtcd(clients, masters, name)
+  }
+
+  return {
+    declaration,
+    inventory,
+    heartbeat,
+    async genesis(name) {
+      const found = await genesis(name)
+      sawFounding ||= found?.phase !== 'formed'
+      return found
+    },
+    sawFounding: () => sawFounding,
+    backups,
+    readyz: () => once('readyz', async () => (await api()).rawGet('/readyz', { timeoutMs: answerTimeoutMs })),
+    readyzOf: ({ id, address }) =>
+      once(`readyz of ${id}`, () =>
+        apiAt(`https://${address}:${ports.apiserver}`).rawGet(`/readyz?${healthExclusions}`),
+      ),
+    objects: items,
+    nodes: () => items<Node>('/api/v1/nodes'),
+    kubeletHealth: (node) =>
+      once(`kubelet of ${node}`, async () => (await api()).rawGet(`/api/v1/nodes/${node}/proxy/healthz`)),
+    async dryRun(method, path, body) {
+      await (await api())[method === 'POST' ? 'create' : 'patch'](`${path}?dryRun=All`, body)
+    },
+    systemPods: () => items<Pod>('/api/v1/namespaces/kube-system/pods'),
+    coredns: () =>
+      once('coredns', async () =>
+        (await api()).tryGet<Deployment>('/apis/apps/v1/namespaces/kube-system/deployments/coredns'),
+      ),
+    installedVersion: () =>
+      once('installed version', async () => {
+        const path = '/api/v1/namespaces/kube-system/configmaps/holdfast'
+        const marker = await (await api()).tryGet<KubeObject & { data?: Record<string, string> }>(path)
+        return marker?.data?.['phases']?.split('/')[0]
+      }),
+    etcd: (name) => once(`etcd ${name}`, () => view(name)),
+    endpointTargets: () => once('targets', () => cloud.endpointTargets(cluster)),
+    nextRound() {
+      answers = new Map()
+    },
+    close() {
+      for (const one of apis.values()) one.close()
+      clients.close()
+    },
+  }
+}

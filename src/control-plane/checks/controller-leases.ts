@@ -1,0 +1,41 @@
+import { controllers } from '../../core/quorum/components.ts'
+import { webhookPaths } from '../../kube/api/admission.ts'
+import type { KubeObject } from '../../kube/api/api.ts'
+import type { CheckContext } from './context.ts'
+import type { Lease } from './kube-shapes.ts'
+
+export const systemLeases = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases'
+
+/** Leaders renew theirs every second. */
+const leaseMs = 10_000
+/** A controller gives up on a request for its Lease after half of its renew deadline. */
+export const leaseRequestMs = 3_500
+
+interface Configuration extends KubeObject {
+  webhooks?: { name: string; rules?: { apiGroups?: string[]; resources?: string[] }[] }[]
+}
+
+/** The controllers whose Lease is not being renewed. */
+export async function withoutLeader(context: CheckContext): Promise<string[]> {
+  const leases = await context.objects<Lease>(systemLeases)
+  return controllers.filter((name) => {
+    const lease = leases.find(({ metadata }) => metadata?.name === name)
+    return Date.now() - Date.parse(lease?.spec?.renewTime ?? '') > leaseMs
+  })
+}
+
+/** The webhooks whose rules cover Leases. Their selectors may still exempt kube-system. */
+export async function webhooksForLeases(context: CheckContext): Promise<string[]> {
+  const lists = await Promise.all(webhookPaths.map((path) => context.objects<Configuration>(path)))
+  return lists
+    .flat()
+    .flatMap(({ webhooks = [] }) => webhooks)
+    .filter(({ rules = [] }) =>
+      rules.some(
+        ({ apiGroups = [], resources = [] }) =>
+          apiGroups.some((group) => ['coordination.k8s.io', '*'].includes(group)) &&
+          resources.some((resource) => ['leases', '*', '*/*'].includes(resource)),
+      ),
+    )
+    .map(({ name }) => name)
+}

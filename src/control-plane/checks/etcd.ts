@@ -1,0 +1,55 @@
+import { hasQuorum, mayLose } from '../../core/quorum/majority.ts'
+import { clusterFaults, type EtcdView, memberFault } from '../../kube/etcd/view.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { type Check, failed, outcome } from './check.ts'
+import type { CheckContext } from './context.ts'
+import { stoppedMachines, withStopped } from './stopped.ts'
+
+/**
+ * Passes if every declared master is a voter, has started, works without errors and agrees on the leader. A master
+ * that was stopped on purpose (size 0 or by an operator) may be silent, because it keeps its seat.
+ */
+export const etcdVoters = (name: EtcdName): Check => ({
+  name: `etcd-${name}`,
+  title: `All masters vote in etcd ${name}`,
+  async run(context) {
+    const { machines } = await context.inventory()
+    const without = await stoppedMachines(context, [`etcd-${name}`])
+    const silent = machines.filter(({ id }) => without.has(id)).map(({ group }) => group)
+    const masters = context.declaration.groups.filter(({ spec }) => spec.role === 'master')
+    const runs = ({ metadata, spec }: (typeof masters)[number]) =>
+      spec.size > 0 && !silent.includes(metadata.name)
+    const wanted = masters.filter(runs).length
+    const stopped = new Set(masters.filter((group) => !runs(group)).map(({ spec }) => spec.seat))
+    const view = await context.etcd(name)
+    const { members } = view
+    if (members.length === 0) return failed('no member answers')
+    const expected = members.filter((member) => !stopped.has(member.name))
+    const voters = expected.filter((member) => !member.isLearner)
+    const missing = [
+      ...(await lostQuorum(context, name, view)),
+      ...expected.flatMap((member) => memberFault(member, view) ?? []),
+      ...(voters.length === wanted ? [] : [`${voters.length} of ${wanted} voters`]),
+      ...clusterFaults(view),
+    ]
+    const all = members.filter((member) => !member.isLearner).length
+    const well = `${voters.length} of ${wanted} voters, ${Math.max(0, mayLose(all, voters.length))} may fail`
+    return withStopped(outcome(missing, well), without)
+  },
+})
+
+/** The revision of an etcd cluster to which nothing was written. */
+const emptyRevision = 1
+
+/** Most voters are silent. They may be about to start. */
+async function lostQuorum(context: CheckContext, name: EtcdName, view: EtcdView): Promise<string[]> {
+  const voters = view.members.filter((member) => !member.isLearner)
+  const answering = voters.filter(({ id }) => view.statuses.some(({ status }) => status?.memberId === id))
+  const isFormed = (await context.genesis(name))?.phase === 'formed'
+  if (!isFormed || hasQuorum(voters.length, answering.length)) return []
+  // Founders restart together once etcd is formed, and the first start of Kubernetes keeps them busy.
+  const isEmpty = view.statuses.every(({ status }) => !status || status.revision <= emptyRevision)
+  if (isEmpty || context.sawFounding()) return ['too few members answer for a quorum yet']
+  const { name: cluster } = context.declaration.cluster.metadata
+  return [`too few members answer for a quorum; if this lasts, run \`holdfast recover ${cluster}\``]
+}

@@ -1,0 +1,96 @@
+import { messageOf } from '../../base/errors.ts'
+import type { Machine } from '../../clouds/cloud.ts'
+import type { EtcdHealth, Health, MachineHealth } from '../../core/plan/health.ts'
+import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import { crashingPart, type Heartbeat, startingPart, stoppedOnPurpose } from '../../state/store/heartbeats.ts'
+import type { CheckContext } from './context.ts'
+import { isTrue, type Node } from './kube-shapes.ts'
+import { clusterChecks } from './list.ts'
+import type { CheckResult } from './result.ts'
+import { runChecks } from './run.ts'
+
+const longestFault = 300
+
+/** Runs the checks once, and finds out which machines their failures are about. */
+export async function lookAtHealth(context: CheckContext): Promise<Health> {
+  const failing = (await runChecks(clusterChecks, context)).filter(({ ok, note }) => !ok || note === 'soon')
+  // The checks have asked all this, so it costs no further request.
+  const [inventory, nodes, etcd] = await Promise.all([
+    context.inventory(),
+    context.nodes().catch(messageOf),
+    lookAtEtcd(context),
+  ])
+  const seen: Seen = { failing, etcd, nodes: typeof nodes === 'string' ? undefined : nodes }
+  const machines = inventory.machines.map(async (machine) =>
+    machineHealth(machine, seen, await context.heartbeat(machine.id)),
+  )
+  const counts = Map.groupBy(inventory.machines, ({ group }) => group)
+  return {
+    machines: await Promise.all(machines),
+    shortGroups: inventory.groups.flatMap(({ name, size }) =>
+      (counts.get(name)?.length ?? 0) < size ? [name] : [],
+    ),
+    etcd,
+    ...(typeof nodes === 'string' ? { apiFault: nodes } : {}),
+    failing: failing.map(({ name, title, reason }) => ({ name, title, reason })),
+  }
+}
+
+interface Seen {
+  failing: readonly CheckResult[]
+  etcd: Health['etcd']
+  nodes: readonly Node[] | undefined
+}
+
+export async function lookAtEtcd(context: CheckContext): Promise<Health['etcd']> {
+  const [main, events] = await Promise.all([etcdHealth(context, 'main'), etcdHealth(context, 'events')])
+  return { main, events }
+}
+
+async function etcdHealth(context: CheckContext, name: EtcdName): Promise<EtcdHealth> {
+  const { members, statuses } = await context.etcd(name).catch(() => ({ members: [], statuses: [] }))
+  const voters = members.filter(({ isLearner }) => !isLearner)
+  const answering = statuses.filter(({ status }) => voters.some(({ id }) => id === status?.memberId))
+  // Without a quorum none of them serves, and each one that answers is needed to get it back.
+  const serving = answering.filter(({ serves }) => serves)
+  const errors = statuses.flatMap(({ status }) => status?.errors ?? [])
+  const alarm = /alarm:\s*(\w+)/.exec(errors.join(' '))?.[1]
+  return {
+    voters: voters.length,
+    working: (serving.length > 0 ? serving : answering).map(({ machine }) => machine.id),
+    ...(alarm ? { alarm } : {}),
+  }
+}
+
+function machineHealth(
+  machine: Machine,
+  { failing, etcd, nodes }: Seen,
+  heartbeat: Heartbeat | undefined,
+): MachineHealth {
+  const isStopped = stoppedOnPurpose(heartbeat).length > 0
+  const { [crashingPart]: crash, [startingPart]: starts } = heartbeat?.waiting ?? {}
+  const { id, group, role, state } = machine
+  const silent = role === 'master' ? ETCD_NAMES.filter((name) => !etcd[name].working.includes(id)) : []
+  const node = nodes?.find(({ metadata }) => metadata?.name === id)
+  const isUnready = nodes !== undefined && !isTrue(node, 'Ready')
+  const [fault] = [
+    ...(state === 'running' ? [] : [`it is ${state}`]),
+    ...(crash === undefined ? [] : [crash]),
+    ...silent.map((name) => `its member of etcd ${name} does not work`),
+    ...failing.flatMap(({ reason }) => reason.split('; ').filter((part) => names(part, id))),
+    ...(isStopped && isUnready ? ['it is not Ready, and components are stopped on purpose'] : []),
+  ]
+  const isIdle = role === 'master' ? silent.length === ETCD_NAMES.length : isUnready || state !== 'running'
+  return {
+    ...{ id, group, role },
+    ...(fault === undefined ? {} : { fault: fault.slice(0, longestFault) }),
+    ...(fault !== undefined && isIdle ? { isDown: true } : {}),
+    ...(isStopped ? { isStopped } : {}),
+    ...(crash === undefined ? {} : { crash }),
+    ...(starts === undefined ? {} : { starts }),
+  }
+}
+
+/** A check names the machines that make it fail, and those that it leaves out. */
+const names = (reason: string, id: string): boolean =>
+  !reason.startsWith('stopped on purpose') && reason.split(/[^\w.-]+|\.(?!\w)/).includes(id)

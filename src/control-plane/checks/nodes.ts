@@ -1,0 +1,130 @@
+import { messageOf } from '../../base/errors.ts'
+import type { Machine } from '../../clouds/cloud.ts'
+import { controlPlaneTaint, mastersKeepPodsAway } from '../../kube/api/master-taint.ts'
+import { isPlugin } from '../../spec/networking.ts'
+import type { Role } from '../../spec/types.ts'
+import { describeWaiting } from '../../state/store/heartbeats.ts'
+import { type Check, outcome } from './check.ts'
+import type { CheckContext } from './context.ts'
+import { condition, isTrue, type Node } from './kube-shapes.ts'
+import { reporting, type Stopped, stoppedMachines, withStopped } from './stopped.ts'
+
+/** The key of the masters' taint is also the name of their label. */
+const { key: controlPlane, effect } = controlPlaneTaint
+
+export const mastersReady: Check = {
+  name: 'masters',
+  title: 'All masters are ready nodes',
+  async run(context) {
+    const masters = await pairs(context, 'master')
+    const { machines, stopped, nodes } = masters
+    const workers = (await context.inventory()).machines.filter(({ role }) => role === 'node')
+    const keepPodsAway = mastersKeepPodsAway({
+      declared: wantedMachines(context, 'node'),
+      ready: workers.filter(({ id }) => isTrue(nodes.get(id), 'Ready')).length,
+    })
+    const missing = machines.flatMap((machine) => {
+      const node = nodes.get(machine.id)
+      const unready = readiness(machine, masters)
+      if (!node || unready) return [unready ?? '']
+      const isTainted = node.spec?.taints?.some(
+        (taint) => taint.key === controlPlane && taint.effect === effect,
+      )
+      return [
+        ...(keepPodsAway === true && !isTainted ? [`${machine.id} lacks its taint`] : []),
+        ...(keepPodsAway === false && isTainted
+          ? [`${machine.id} still has the taint that keeps pods away`]
+          : []),
+        ...(node.metadata?.labels?.[controlPlane] === undefined ? [`${machine.id} lacks its label`] : []),
+      ]
+    })
+    const also = keepPodsAway === false ? '; they also run your pods, as no workers are declared' : ''
+    const few = tooFew(context, 'master', machines.length + stopped.size)
+    const seen = outcome([...missing, ...few], `${machines.length} Ready${also}`)
+    return withStopped(seen, stopped)
+  },
+}
+
+export const workersReady: Check = {
+  name: 'workers',
+  title: 'All workers are ready nodes',
+  async run(context) {
+    const workers = await pairs(context, 'node')
+    const { machines, stopped } = workers
+    const missing = machines.flatMap((machine) => readiness(machine, workers) ?? [])
+    const few = tooFew(context, 'node', machines.length + stopped.size)
+    return withStopped(outcome([...missing, ...few], `${machines.length} Ready`), stopped)
+  },
+}
+
+/** Logs, `exec` and port forwarding depend on it, and so does the apiserver's trust in the kubelet's certificate. */
+export const kubeletsReached: Check = {
+  name: 'kubelets',
+  title: 'The apiserver reaches the kubelet of each node',
+  async run(context) {
+    const [{ machines }, nodes] = await Promise.all([context.inventory(), context.nodes()])
+    const stopped = await stoppedMachines(context, reporting)
+    const asked = machines.filter(({ id }) => !stopped.has(id))
+    const own = nodes.flatMap(({ metadata }) => asked.find(({ id }) => id === metadata?.name) ?? [])
+    const unreached = await Promise.all(
+      own.map(async ({ id }) => {
+        const answer = await context.kubeletHealth(id).catch(messageOf)
+        return answer.trim() === 'ok' ? [] : [`${id}: ${answer.slice(0, 200)}`]
+      }),
+    )
+    return withStopped(outcome(unreached.flat(), `${own.length} reached`), stopped)
+  },
+}
+
+/** The machines of one role, and their nodes. */
+interface Pairs {
+  machines: Machine[]
+  /** Machines on which an operator stopped a component that kubelet needs to report. They are not in `machines`. */
+  stopped: Stopped
+  nodes: Map<string, Node>
+  /** What machines that have not joined yet are waiting for, if they reported it. */
+  waiting: ReadonlyMap<string, string>
+  /** The user has yet to install a pod network. Once it works on one of these nodes, it has to work on all. */
+  awaitsNetwork: boolean
+}
+
+async function pairs(context: CheckContext, role: Role): Promise<Pairs> {
+  const [inventory, listed] = await Promise.all([context.inventory(), context.nodes()])
+  const without = await stoppedMachines(context, reporting)
+  const all = inventory.machines.filter((machine) => machine.role === role && machine.state !== 'stopped')
+  const machines = all.filter(({ id }) => !without.has(id))
+  const stopped = new Map([...without].filter(([id]) => all.some((machine) => machine.id === id)))
+  const nodes = new Map(listed.map((node) => [node.metadata?.name ?? '', node]))
+  const waiting = new Map<string, string>()
+  for (const { id } of machines) {
+    const words = nodes.has(id) ? undefined : describeWaiting(await context.heartbeat(id), Date.now())
+    if (words) waiting.set(id, words)
+  }
+  const awaitsNetwork =
+    isPlugin(context.declaration.cluster.spec.networking.kind) &&
+    !machines.some(({ id }) => isTrue(nodes.get(id), 'Ready'))
+  return { machines, stopped, nodes, waiting, awaitsNetwork }
+}
+
+/** undefined if the node is fine. */
+function readiness(machine: Machine, { nodes, waiting, awaitsNetwork }: Pairs): string | undefined {
+  const node = nodes.get(machine.id)
+  if (!node) {
+    const words = waiting.get(machine.id)
+    return `${machine.id} has not joined yet${words ? `: it waits for ${words}` : ''}`
+  }
+  if (isTrue(node, 'Ready')) return undefined
+  const ready = condition(node, 'Ready')
+  if (awaitsNetwork && /network plugin|cni/i.test(ready?.message ?? '')) return undefined
+  return `${machine.id} is not Ready: ${ready?.message ?? 'its kubelet has not reported yet'}`.slice(0, 300)
+}
+
+function tooFew(context: CheckContext, role: Role, machines: number): string[] {
+  const wanted = wantedMachines(context, role)
+  return machines < wanted ? [`${machines} of ${wanted} machines exist`] : []
+}
+
+const wantedMachines = (context: CheckContext, role: Role): number =>
+  context.declaration.groups
+    .filter(({ spec }) => spec.role === role)
+    .reduce((sum, { spec }) => sum + spec.size, 0)

@@ -1,0 +1,32 @@
+import { installedLabel } from '../../base/constants.ts'
+import type { KubeObject } from '../../kube/api/api.ts'
+import { type Check, failed, passed } from './check.ts'
+
+interface Binding extends KubeObject {
+  roleRef?: { name?: string }
+}
+
+const rbac = '/apis/rbac.authorization.k8s.io/v1'
+
+/** Kubernetes creates its own roles only when an apiserver starts. Components that lack theirs stay Ready. */
+export const builtInRoles: Check = {
+  name: 'roles',
+  title: 'Kubernetes’ own roles exist',
+  async run(context) {
+    const [roles, bindings] = await Promise.all([
+      context.objects(`${rbac}/clusterroles`),
+      context.objects<Binding>(`${rbac}/clusterrolebindings`),
+    ])
+    const present = new Set(roles.map(({ metadata }) => metadata?.name))
+    const needed = new Set(bindings.filter(needsBuiltInRole).map(({ roleRef }) => roleRef?.name))
+    const missing = [...needed].filter((name) => !present.has(name))
+    if (missing.length === 0) return passed('all roles exist')
+    const remedy = '`holdfast component restart kube-apiserver --rolling` brings them back'
+    return failed(`missing: ${missing.join(', ')}. ${remedy}`)
+  },
+}
+
+/** Holdfast's own roles have the names of their bindings, and the agents bring them back. */
+const needsBuiltInRole = ({ metadata: { name, labels = {} } = {}, roleRef }: Binding): boolean =>
+  labels['kubernetes.io/bootstrapping'] === 'rbac-defaults' ||
+  (installedLabel in labels && roleRef?.name !== name)

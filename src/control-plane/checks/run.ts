@@ -1,0 +1,122 @@
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { asStep, type Report } from '../../base/events.ts'
+import { until, untilClear } from '../../base/until.ts'
+import type { Check } from './check.ts'
+import type { CheckContext } from './context.ts'
+import type { CheckResult, Waiting } from './result.ts'
+
+const pollMs = 500
+const longestReason = 160
+
+/** Runs all checks once, in parallel. */
+export async function runChecks(checks: readonly Check[], context: CheckContext): Promise<CheckResult[]> {
+  context.nextRound()
+  return Promise.all(checks.map((check) => runCheck(check, context)))
+}
+
+/** An error counts as a failure. */
+export async function runCheck<Context>(check: Check<Context>, context: Context): Promise<CheckResult> {
+  const { name, title } = check
+  try {
+    return { name, title, ...(await check.run(context)) }
+  } catch (error) {
+    return { name, title, ok: false, reason: messageOf(error) }
+  }
+}
+
+/**
+ * Repeats the checks until all pass in one round or the time is over. Conditions are met in order, and machines that
+ * are starting are busy. So only the first failing check is repeated until it passes. When none is left, all of them
+ * run again.
+ * @throws HoldfastError `checks-not-passed` with the missing conditions and their last reasons
+ */
+export async function waitForChecks(
+  checks: readonly Check[],
+  context: CheckContext,
+  options: Waiting,
+): Promise<CheckResult[]> {
+  const { timeoutMs, pauseMs = pollMs, report, mustPass, between } = options
+  return asWait(report, async (progress) => {
+    let from = 0
+    let results: CheckResult[] = []
+    const passes = async (isLast: boolean): Promise<boolean> => {
+      context.nextRound()
+      const missing = await firstMissing(checks.slice(from), context)
+      if (missing) {
+        from = checks.findIndex(({ name }) => name === missing.name)
+        progress(`${missing.title} (${from} of ${checks.length}): ${inOneLine(missing.reason)}`)
+      }
+      await between?.()
+      if (missing && !isLast) return false
+      results = await runChecks(checks, context)
+      from = 0
+      return !results.some(isMissing)
+    }
+    const hasPassed = await until(passes, { timeoutMs, everyMs: pauseMs })
+    if (!hasPassed && mustPass) throw notPassed(results.filter(isMissing), timeoutMs)
+    return results
+  })
+}
+
+/** The same for checks that are made all at once. */
+export async function waitForResults(
+  look: () => Promise<CheckResult[]>,
+  { timeoutMs, pauseMs = pollMs, report, mustPass, between }: Waiting,
+): Promise<CheckResult[]> {
+  return asWait(report, async (progress) => {
+    let results: CheckResult[] = []
+    const obstacle = async (): Promise<string | undefined> => {
+      results = await look()
+      const first = results.find(isMissing)
+      if (first) await between?.()
+      return first && `${first.title}: ${inOneLine(first.reason)}`
+    }
+    const reason = await untilClear(obstacle, { timeoutMs, everyMs: pauseMs, progress })
+    if (reason !== undefined && mustPass) throw notPassed(results.filter(isMissing), timeoutMs)
+    return results
+  })
+}
+
+/** The step fails if the time ran out, also for a caller that gets the results instead of an error. */
+function asWait(
+  report: Report,
+  wait: (progress: (detail: string) => void) => Promise<CheckResult[]>,
+): Promise<CheckResult[]> {
+  let results: CheckResult[] = []
+  const judged: Report = (event) =>
+    event.type === 'step-finished' && results.some(({ ok }) => !ok)
+      ? report({ type: 'step-failed', id: event.id, error: 'timed out' })
+      : report(event)
+  return asStep(judged, 'checks', 'Wait for the cluster', async (progress) => {
+    results = await wait(progress)
+    return results
+  })
+}
+
+const isMissing = ({ ok, note }: CheckResult): boolean => !ok || note === 'soon'
+
+async function firstMissing(
+  checks: readonly Check[],
+  context: CheckContext,
+): Promise<CheckResult | undefined> {
+  for (const check of checks) {
+    const result = await runCheck(check, context)
+    if (isMissing(result)) return result
+  }
+  return undefined
+}
+
+/** Reasons can be very long. A progress line shows only the beginning. */
+function inOneLine(reason: string): string {
+  const [first = ''] = reason.split('\n')
+  return first.length > longestReason ? `${first.slice(0, longestReason)}…` : first
+}
+
+function notPassed(missing: readonly CheckResult[], timeoutMs: number): HoldfastError {
+  const lines = missing.map((result) => `  ${result.title}: ${result.reason}`)
+  return new HoldfastError(
+    'checks-not-passed',
+    `These checks still fail after ${Math.round(timeoutMs / 1000)} s:\n${lines.join('\n')}`,
+    { exitCode: 3, remedy: 'Check `holdfast validate cluster` and `holdfast logs MACHINE`.' },
+  )
+}

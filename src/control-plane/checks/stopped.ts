@@ -1,0 +1,36 @@
+import { type ComponentName, isComponent, stoppedBy } from '../../core/quorum/components.ts'
+import { stoppedOnPurpose } from '../../state/store/heartbeats.ts'
+import type { CheckContext } from './context.ts'
+import type { CheckOutcome } from './result.ts'
+
+/** Components that kubelet needs to report. On a master it reports to the apiserver on the same machine. */
+export const reporting: readonly ComponentName[] = ['containerd', 'kubelet', 'kube-apiserver']
+
+/** By machine: which components an operator stopped, if one of `components` does not run because of that. */
+export type Stopped = ReadonlyMap<string, readonly ComponentName[]>
+
+export async function stoppedMachines(
+  context: CheckContext,
+  components: readonly ComponentName[],
+): Promise<Stopped> {
+  const { machines } = await context.inventory()
+  const found = new Map<string, ComponentName[]>()
+  for (const { id } of machines) {
+    const marked = stoppedOnPurpose(await context.heartbeat(id)).filter(isComponent)
+    const causes = marked.filter((name) =>
+      stoppedBy(new Map([[name, 'stop']])).some((off) => components.includes(off)),
+    )
+    if (causes.length > 0) found.set(id, causes)
+  }
+  return found
+}
+
+/** Components that were stopped on purpose are not an error, but worth a remark. */
+export function withStopped(outcome: CheckOutcome, stopped: Stopped): CheckOutcome {
+  if (stopped.size === 0) return outcome
+  const named = [...stopped].map(
+    ([machine, names]) => `; stopped on purpose on ${machine}: ${names.join(', ')}`,
+  )
+  const reason = `${outcome.reason}${named.join('')}`
+  return outcome.ok ? { ok: true, reason, note: 'warning' } : { ok: false, reason }
+}

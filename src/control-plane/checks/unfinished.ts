@@ -1,0 +1,38 @@
+import { isCordonedByHoldfast } from '../../kube/drain/cordon.ts'
+import { type Check, passed } from './check.ts'
+import type { CheckContext } from './context.ts'
+
+/** The nodes that Holdfast has cordoned. */
+export const cordonedNodes = async (context: CheckContext): Promise<string[]> =>
+  (await context.nodes()).flatMap((node) => (isCordonedByHoldfast(node) ? [node.metadata?.name ?? ''] : []))
+
+/** Only a warning: the cluster works, and it looks the same while a command is still at work. */
+export const nothingUnfinished: Check = {
+  name: 'unfinished',
+  title: 'No change is left unfinished',
+  async run(context) {
+    const { cluster, groups } = context.declaration
+    const [inventory, cordoned] = await Promise.all([
+      context.inventory(),
+      // Other checks report an API that does not answer.
+      cordonedNodes(context).catch(() => undefined),
+    ])
+    const surplus = inventory.groups.flatMap(({ name, size }) => {
+      const declared = groups.find(({ metadata }) => metadata.name === name)?.spec
+      if (size <= (declared?.maxSize ?? declared?.size ?? 0)) return []
+      const ids = inventory.machines.flatMap(({ id, group }) => (group === name ? [id] : []))
+      const shown = ids.length > mostNamed ? '' : ` (${ids.join(', ')})`
+      return declared
+        ? [
+            `group ${name} has ${size - declared.size} more than its ${declared.size} declared machines${shown}`,
+          ]
+        : [`group ${name} is no longer declared${shown}`]
+    })
+    const left = [...(cordoned?.length ? [`Holdfast cordoned ${cordoned.join(', ')}`] : []), ...surplus]
+    if (left.length === 0) return passed(cordoned ? 'none' : 'none in the cloud; the API does not answer')
+    const remedy = `If no command is at work, repeat the last one, or run \`holdfast update cluster ${cluster.metadata.name}\``
+    return { ok: true, note: 'warning', reason: `${left.join('; ')}. ${remedy}` }
+  },
+}
+
+const mostNamed = 10

@@ -1,0 +1,141 @@
+import type { Machine } from '../clouds/cloud.ts'
+import type { Genesis } from '../core/quorum/records.ts'
+import type { Copy, Left, Recovery } from '../core/quorum/recovery.ts'
+import type { KubeConnection } from '../kube/api/api.ts'
+import type { EtcdAccess, MemberStatus } from '../kube/etcd/view.ts'
+import type { EtcdName } from '../spec/types.ts'
+import type { Backup } from '../state/backups/backup.ts'
+import type { CertificatePair } from '../state/pki/certificates.ts'
+import type { SecretsKey } from '../state/pki/secrets-keys.ts'
+import type { CheckResult, Waiting } from './checks/result.ts'
+
+/**
+ * One cluster's control plane, for operators. Masters either have seats, whose keys and records are in the state store,
+ * or kubeadm keeps these on their own disks.
+ */
+export interface ControlPlane extends ApiAccess, EtcdClusters, Upkeep, DataProtection {}
+
+/** Reaches the Kubernetes API. */
+export interface ApiAccess {
+  /** @throws HoldfastError `cluster-not-made`, `no-master` */
+  administrator(): Promise<Administrator>
+  /** A certificate with the rights of this group, for a limited time. */
+  issueCertificate(group: string, lastsMs: number, user?: string): Promise<CertificatePair>
+  /** One master's own apiserver, as an administrator. */
+  apiserver(master: Machine): Promise<KubeConnection>
+}
+
+/** Reaches etcd. */
+export interface EtcdClusters {
+  readonly etcdNames: readonly EtcdName[]
+  etcdAccess(): Promise<EtcdAccess>
+  /** Every member, also silent ones. */
+  etcdStatus(): Promise<MemberStatus[]>
+}
+
+/** Keeps a cluster in order. */
+export interface Upkeep {
+  /** Creates the keys that a plan's steps need. */
+  createKeys(): Promise<void>
+  /**
+   * Runs all checks once, or with `waiting` until they pass. `isThorough` adds those that a new cluster passes late.
+   * `asApplied` only warns of machines that `update cluster` has yet to add or remove.
+   */
+  check(options: {
+    isThorough: boolean
+    asApplied?: boolean
+    waiting: Waiting | undefined
+  }): Promise<CheckResult[]>
+  /** @throws InvalidInputError if the masters cannot get this version of Kubernetes */
+  checkUpgrade(version: string): Promise<void>
+  /** @throws HoldfastError `cloud-not-there` if Holdfast cannot replace the cluster's keys */
+  checkRotation(): void
+  renewCertificates(master: Machine, progress: (detail: string) => void): Promise<void>
+}
+
+/** Backs up and recovers etcd. */
+export interface DataProtection {
+  /** Takes a verified backup. A `manual` one is never removed automatically. */
+  backUp(etcd: EtcdName, manual: boolean): Promise<Backup>
+  /** The cluster's own keys that open its snapshots; see `keepBackup`. */
+  snapshotKeys(): Promise<readonly SecretsKey[]>
+  /** Finds every copy of the data, and decides how etcd would be recovered. Changes none of them. */
+  surveyData(question: SurveyQuestion): Promise<DataSurvey>
+}
+
+export interface Administrator extends CertificatePair {
+  server: string
+  /** A name in the apiservers' certificates, if it is not the server's. */
+  certificateName?: string
+  caPem: string
+  /** Leads to the server, for this process and those that it starts. */
+  proxy?: string | undefined
+  /** By a name that survives the endpoint. Holdfast does not use it, because DNS may not know it yet. */
+  lastingServer?: string | undefined
+}
+
+export interface SurveyQuestion {
+  /** The machine or backup that an operator selected. */
+  chosen?: string | undefined
+  /** Masters that will never come back. */
+  gone?: readonly string[] | undefined
+  /** The backups of the cluster with this UUID. */
+  backups(uuid: string): Promise<Backup[]>
+  /** Shows the part that takes time as a step. */
+  asStep<T>(look: (progress: (detail: string) => void) => Promise<T>): Promise<T>
+}
+
+/** A copy of the data. One that is no backup is on a master. */
+export type DataCopy = Copy & { backup?: Backup }
+
+export const copyOfBackup = (backup: Backup): DataCopy => ({
+  kind: 'backup',
+  where: backup.id,
+  generation: backup.generation,
+  attempt: 1,
+  term: backup.term,
+  index: backup.index,
+  backup,
+})
+
+/** What is left of one etcd cluster, and what to do with it. */
+export interface EtcdSurvey extends Left<DataCopy> {
+  etcd: EtcdName
+  genesis: Pick<Genesis, 'uuid' | 'generation' | 'phase'>
+  decision: Recovery<DataCopy>
+}
+
+export type LostEtcd = EtcdSurvey & { decision: Extract<Recovery<DataCopy>, { from: DataCopy }> }
+
+export const isLost = (etcd: EtcdSurvey): etcd is LostEtcd => 'from' in etcd.decision
+
+export interface MasterVersion {
+  id: string
+  etcdVersion: string
+}
+
+export interface DataSurvey {
+  cluster: string
+  /** Running masters whose version of etcd is known. */
+  masters: readonly MasterVersion[]
+  etcds: readonly EtcdSurvey[]
+  /** Masters that do not answer but could still continue with the old data. */
+  rivals: readonly string[]
+  /** `restore` has created the cluster, and its data is not yet the backup's. */
+  isPlaceholder: boolean
+  /** Where the cloud can tell in advance. @throws HoldfastError `member-not-rebuilt` if a master lacks room for such a backup */
+  checkRoom(sizeBytes: number, etcd: EtcdName): Promise<void>
+  /** `checkRoom` only reads, so it needs no lock. Otherwise it may discard what a running restore has prepared. */
+  canPreviewRoom?: boolean
+  /** Starts the next generation of these etcd clusters. It can be killed at any moment and run again. */
+  rebuild(etcds: readonly LostEtcd[], means: RebuildMeans): Promise<void>
+  /** Ends a pause that a killed `rebuild` left before it changed anything. */
+  resume(): Promise<void>
+}
+
+export interface RebuildMeans {
+  /** Provides a backup's snapshot as etcd wrote it. */
+  withSnapshot<T>(backup: Backup, use: (file: string) => Promise<T>): Promise<T>
+  /** @throws HoldfastError if another operation has taken over */
+  refuseLostLock(): Promise<void>
+}

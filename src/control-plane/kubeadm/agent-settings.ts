@@ -1,0 +1,66 @@
+import { isDeepStrictEqual } from 'node:util'
+import { CLUSTER_SETTINGS, settingsIn } from '../../spec/settings/types.ts'
+import type { ClusterSpec, Role } from '../../spec/types.ts'
+import { writeCluster } from '../../spec/write.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
+import type { HostFacts } from './observe/host-facts.ts'
+import { type AgentSettings, clusterIn, hasAddons } from './settings.ts'
+
+/** What one operator has to tell the agents. */
+export interface Wishes {
+  cluster: ClusterSpec
+  agentSha256: string
+  /** Undefined until the first change has created it. */
+  backupKey: string | undefined
+  destination: string | undefined
+}
+
+export const readWishes = async (
+  store: StateStore,
+  cluster: ClusterSpec,
+  agentSha256: string,
+): Promise<Wishes> => ({
+  cluster,
+  agentSha256,
+  backupKey: (await store.get(keys.backupKey(cluster.metadata.name)))?.value,
+  destination: (await store.get(keys.backupDestination(cluster.metadata.name)))?.value,
+})
+
+/** Workers learn neither how to log in to hosts, nor where backups go, nor the masters' settings. Other operators' keys stay. Pure. */
+export function settingsFor(
+  { cluster, agentSha256, backupKey, destination }: Wishes,
+  { name, internalIp, role }: { name: string; internalIp: string; role: Role },
+  facts: ReadonlyMap<string, Pick<HostFacts, 'settings'>>,
+): AgentSettings {
+  const present = [...facts.values()].flatMap(({ settings }) => settings ?? [])
+  const { hosts: _hosts, backups: _backups, balancer: _balancer, ...open } = cluster.spec
+  const { extraArgs: _flags, ...etcd } = open.etcd
+  const spec = { ...open, ...Object.fromEntries(CLUSTER_SETTINGS.map((name) => [name, undefined])), etcd }
+  const backupKeys = [
+    ...new Set([...present.flatMap((one) => one.backupKeys), ...(backupKey ? [backupKey] : [])]),
+  ]
+  return {
+    node: name,
+    address: internalIp,
+    role,
+    agentSha256,
+    hasAddons: hasAddons(cluster) || present.some((one) => one.hasAddons),
+    ...(role === 'master'
+      ? { declaration: writeCluster(cluster), backupKeys: backupKeys.toSorted(), destination }
+      : { declaration: writeCluster({ ...cluster, spec }), backupKeys: [] }),
+  }
+}
+
+/** Operators log in to hosts in different ways, and `kubeadm upgrade` changes the version without them. Pure. */
+export function isSameSettings(one: AgentSettings, other: AgentSettings | undefined): boolean {
+  const essence = (settings: AgentSettings): unknown => {
+    const { metadata, spec } = clusterIn(settings)
+    const hosts = spec.hosts?.map(({ name, role }) => `${name} ${role}`).sort()
+    // Backups and `adopt` take the declared settings from here.
+    const declared = [settingsIn(spec, CLUSTER_SETTINGS), spec.etcd.extraArgs]
+    const declaration = [metadata, spec.networking, spec.addons, spec.backups, spec.balancer, hosts, declared]
+    return JSON.parse(JSON.stringify({ ...settings, declaration }))
+  }
+  return other !== undefined && isDeepStrictEqual(essence(one), essence(other))
+}

@@ -1,0 +1,146 @@
+import { existsSync } from 'node:fs'
+import { readFile, statfs } from 'node:fs/promises'
+import { networkInterfaces } from 'node:os'
+import { readIfThere } from '../../../agent/files.ts'
+import { notTaken, withSnapshot } from '../../../agent/tasks/backup.ts'
+import { longestTaskMs } from '../../../agent/tasks/protocol.ts'
+import { localHost } from '../../../base/exec/local.ts'
+import { makeFolder } from '../../../base/system/files.ts'
+import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
+import { recordBoundGroup } from '../../../kube/api/administrators.ts'
+import { fromKubeconfig } from '../../../kube/api/api.ts'
+import { inputsFormat } from '../../../kube/settings/record.ts'
+import type { Backup } from '../../../state/backups/backup.ts'
+import { destinationFormat, openDestination } from '../../../state/backups/destination.ts'
+import { backupsInFolder } from '../../../state/backups/folder.ts'
+import { keepBackup } from '../../../state/backups/keep.ts'
+import { mirrored } from '../../../state/backups/mirrored.ts'
+import type { BackupStore } from '../../../state/backups/store.ts'
+import { keys } from '../../../state/store/keys.ts'
+import { openMemoryStore } from '../../../state/store/memory.ts'
+import type { StateStore } from '../../../state/store/store.ts'
+import { snapshotKeyFile, snapshotKeyOf } from '../etcd/snapshot-key.ts'
+import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.ts'
+import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
+import { flagIn, hostIn, versionIn } from '../manifests/static-pod.ts'
+import { certificateIn, namesIn } from '../observe/certificates.ts'
+import {
+  backupsFolder,
+  editsFile,
+  inheritedEditsFile,
+  inKubernetes,
+  settingsFile,
+  stateFolder,
+} from '../paths.ts'
+import { type AgentSettings, clusterIn } from '../settings.ts'
+import { clusterUuid, copyEtcdTools, generationOf, ownMember, ownUrl } from './etcd.ts'
+import { ownSettings, readFiles } from './files.ts'
+import { readApplied } from './settings-draft.ts'
+import { ownManifests } from './static-pods.ts'
+
+export interface BackupQuestion {
+  /** An operator's. Default: those of the resident agent. */
+  settings?: AgentSettings
+  /** For an operator's backup, which is fetched from there. Default: it is an automatic one. */
+  folder?: string
+}
+
+/** Takes a verified snapshot of this host's member, and encrypts it together with what a master needs. */
+export const takeBackup = (question: BackupQuestion): Promise<Backup> =>
+  withHostLock(hostLockFile('backup'), { timeoutMs: longestTaskMs }, () => takeAlone(question))
+
+async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<Backup> {
+  const settings = given ?? (await ownSettings())
+  const cluster = clusterIn(settings).metadata.name
+  const pods = ownManifests()
+  const manual = folder !== undefined
+  const backups = withDestination(backupsInFolder(folder ?? backupsFolder), settings)
+  const store = openMemoryStore()
+  await store.put(keys.clusterSpec(cluster), settings.declaration)
+  await store.put(keys.masterFiles(cluster), masterFilesFormat.write(await readMasterFiles(settings.node)))
+  if (settings.destination) await store.put(keys.backupDestination(cluster), settings.destination)
+  await recordAdministrators(store, cluster)
+  await recordInputs(store, cluster)
+  const keeper = {
+    backups,
+    store,
+    publicPems: settings.backupKeys,
+    clusterKey: snapshotKeyOf(await readFile(snapshotKeyFile, 'utf8')),
+  }
+  makeFolder(stateFolder)
+  await copyEtcdTools()
+  // First, so that a full disk gets room again. A destination that is away is noticed below.
+  if (!manual) await backups.prune(cluster).catch(() => {})
+  const client = await ownMember()
+  try {
+    if (!manual) await refuseFullDisk((await client.status()).dbSizeBytes)
+    return await withSnapshot([{ client, url: ownUrl(), seat: settings.node }], 'main', (snapshot, file) => {
+      const about = { cluster, uuid: clusterUuid(), generation: generationOf(snapshot.revision), manual }
+      return keepBackup(
+        keeper,
+        { ...snapshot, ...about, kubernetesVersion: versionIn(pods) ?? 'unknown' },
+        file,
+      )
+    })
+  } finally {
+    client.close()
+  }
+}
+
+/** With this record, restoring an older backup does not bring revoked kubeconfigs back. A backup must not need the API. */
+async function recordAdministrators(store: StateStore, cluster: string): Promise<void> {
+  const api = await fromKubeconfig(inKubernetes('admin.conf'), { timeoutMs: 5_000 }).catch(() => undefined)
+  if (api) await recordBoundGroup({ api, store, cluster }).catch(() => {})
+  api?.close()
+}
+
+/** With the texts of references, `restore` needs neither their files nor their variables. */
+async function recordInputs(store: StateStore, cluster: string): Promise<void> {
+  const { texts } = await readApplied()
+  const versionOf = (text: string): number => 1 + Object.values(texts).indexOf(text)
+  const inputs = Object.entries(texts).map(([key, text]) => [key, { text, version: versionOf(text) }])
+  if (inputs.length > 0)
+    await store.put(keys.inputs(cluster), inputsFormat.write({ inputs: Object.fromEntries(inputs) }))
+}
+
+function withDestination(own: BackupStore, { destination }: AgentSettings): BackupStore {
+  if (destination === undefined) return own
+  const credentials = (): Promise<never> => Promise.reject(new Error('the destination has no access key'))
+  return mirrored(
+    own,
+    openDestination(destinationFormat.parse(destination, settingsFile), { credentials }, stateFolder),
+  )
+}
+
+/** Kubernetes evicts pods when less than 15 % of the disk is free. A backup that is tiny for its disk does not change that. */
+async function refuseFullDisk(sizeBytes: number): Promise<void> {
+  const { bsize, blocks, bavail } = await statfs(stateFolder)
+  const [totalBytes, leftBytes] = [blocks * bsize, bavail * bsize - 2 * sizeBytes]
+  const isTiny = sizeBytes < totalBytes / 5_000 && leftBytes > totalBytes / 50
+  if (leftBytes < totalBytes / 5 && !isTiny)
+    throw notTaken('main', `less than a fifth of the disk of ${stateFolder} would be free`)
+}
+
+async function readMasterFiles(name: string): Promise<MasterFiles> {
+  const pods = ownManifests()
+  const editsPath = [inheritedEditsFile, editsFile].find(existsSync)
+  const needs = await readNeeds(localHost(), pods, editsPath)
+  const own = { name, host: localHost(), files: await listNeeded(localHost(), needs) }
+  const { copies, blanks } = await compareFiles(needs, own)
+  const served = certificateIn(await readIfThere(inKubernetes('pki/apiserver.crt')))
+  const edits = await readFiles({ paths: editsPath ? [editsPath] : [] })
+  return {
+    name,
+    address: hostIn(flagIn(pods, 'etcd', 'initial-advertise-peer-urls')),
+    networks: Object.values(networkInterfaces()).flatMap((addresses = []) =>
+      addresses.flatMap(({ cidr }) => cidr ?? []),
+    ),
+    pods,
+    certificateNames: served ? namesIn(served) : [],
+    files: [
+      ...(await readFiles({ paths: [...clusterKeys, ...copies] })),
+      ...blanks,
+      ...edits.map((file) => ({ ...file, path: inheritedEditsFile })),
+    ],
+  }
+}

@@ -1,0 +1,55 @@
+import { existsSync } from 'node:fs'
+import { command } from '../../../agent/command.ts'
+import { agentFiles } from '../../../agent/tasks/protocol.ts'
+import { closeDeadSessionsAt } from '../../../kube/balancer/dead-sessions.ts'
+import { askHaproxy, setServer, slotStates } from '../../../kube/balancer/haproxy-admin.ts'
+import { balancerConfig, balancerUnit } from '../paths.ts'
+
+/** What the agent tells this host's load balancer. */
+
+async function adminSocket(): Promise<string> {
+  const pid = await command('systemctl', ['show', '--value', '--property=MainPID', balancerUnit])
+  // The unit has a /run of its own.
+  return `/proc/${pid.trim()}/root/run/admin.sock`
+}
+
+export const closeEveryMs = 1_000
+
+/** Closes connections through apiservers that are down. Workers behind a shared balancer have none of their own. */
+export function sessionKeeper(): () => Promise<void> {
+  let socket = ''
+  return async () => {
+    if (!existsSync(balancerConfig)) return
+    if (!existsSync(socket)) socket = await adminSocket()
+    if (existsSync(socket)) await closeDeadSessionsAt(socket)
+  }
+}
+
+const limitUnit = 'holdfast-drain-limit'
+/** The command that began a drain may be killed. */
+const longestDrainSeconds = 600
+
+/** @param address undefined to use all apiservers again */
+async function setDrained(address: string | undefined): Promise<void> {
+  const socket = await adminSocket()
+  const used = (await slotStates(socket)).filter(({ state }) => state !== 'maint')
+  const commands = used.flatMap((one) =>
+    setServer(one.slot, `state ${one.address === address ? 'drain' : 'ready'}`),
+  )
+  await askHaproxy(socket, commands)
+}
+
+const stopLimit = (): Promise<unknown> => command('systemctl', ['stop', limitUnit]).catch(() => {})
+
+/** Sends no new connections to this apiserver for a while, so that no request is under way when it stops. */
+export async function drainApiserver({ address }: { address: string }): Promise<void> {
+  await stopLimit()
+  const later = `sleep ${longestDrainSeconds}; exec ${agentFiles.node} ${agentFiles.bundle} end-drain`
+  await command('systemd-run', ['--quiet', '--collect', `--unit=${limitUnit}`, 'sh', '-c', later])
+  await setDrained(address)
+}
+
+export async function endDrain(): Promise<void> {
+  await setDrained(undefined)
+  await stopLimit()
+}

@@ -1,0 +1,56 @@
+import { rm } from 'node:fs/promises'
+import { command } from '../../../agent/command.ts'
+import { readIfThere, writeDurably, writeIfChanged } from '../../../agent/files.ts'
+import { until } from '../../../base/until.ts'
+import { forcesNewCluster, withoutFounding } from '../manifests/etcd-guard.ts'
+import { dataFolderIn } from '../manifests/static-pod.ts'
+import { guardFile, manifestWithoutData, originalEtcdManifest } from '../paths.ts'
+import { manifestPath, ownManifests, processOf, restartApiserver, writeManifest } from './static-pods.ts'
+
+/**
+ * If its disk is not mounted, an empty member would take part in elections. So before kubelet starts, the manifest is set
+ * aside then, unless an administrator has given it another folder.
+ */
+export async function guardEtcd(): Promise<void> {
+  const [manifest, folder] = [manifestPath('etcd'), dataFolderIn(ownManifests())]
+  const dropIn = `# Written by Holdfast. Without its data, etcd must not start; see \`holdfast validate cluster\`.
+[Service]
+ExecStartPre=-/bin/sh -c '! grep -qsxE " *path: ${folder}/?" ${manifest} || [ -d ${folder}/member ] || mv ${manifest} ${manifestWithoutData}'
+`
+  if (await writeIfChanged(guardFile, dropIn, 0o644)) await command('systemctl', ['daemon-reload'])
+}
+
+/** Restarts etcd with a manifest that cannot found a cluster, whenever its data is lost. */
+export async function forbidFounding(): Promise<void> {
+  const present = await readIfThere(manifestPath('etcd'))
+  if (present === undefined || withoutFounding(present) === present) return
+  await writeDurably(originalEtcdManifest, present)
+  await restartEtcd(withoutFounding(present))
+}
+
+/** Undoes `forbidFounding`, unless the manifest has changed since. */
+export async function restoreEtcdManifest(): Promise<void> {
+  const original = await readIfThere(originalEtcdManifest)
+  const present = await readIfThere(manifestPath('etcd'))
+  if (original !== undefined && withoutFounding(original) === present && !forcesNewCluster(original))
+    await restartEtcd(original)
+  await rm(originalEtcdManifest, { force: true })
+}
+
+const patience = { timeoutMs: 2 * 60_000, everyMs: 200 }
+
+/**
+ * The apiserver only uses its own member, so it completes its requests first. No manifest is ever missing, so kubelet
+ * starts both again even if this task is killed.
+ */
+async function restartEtcd(manifest: string): Promise<void> {
+  const old = processOf('etcd')
+  const runsAgain = (): boolean => ![old, undefined].includes(processOf('etcd'))
+  await restartApiserver()
+  await writeManifest('etcd', manifest)
+  if (await until(runsAgain, patience)) return
+  // kubelet keeps a former pod until it has reached an apiserver once.
+  await command('systemctl', ['restart', 'kubelet'])
+  if (!(await until(runsAgain, patience)))
+    throw new Error(`kubelet does not start etcd again. Its manifest was ${originalEtcdManifest}`)
+}

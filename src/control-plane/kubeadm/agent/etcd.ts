@@ -1,0 +1,88 @@
+import { createHash } from 'node:crypto'
+import { existsSync, readFileSync } from 'node:fs'
+import { copyFile, rename } from 'node:fs/promises'
+import { command, etcdToolsFolder } from '../../../agent/command.ts'
+import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
+import { readIfThere, writeDurably } from '../../../agent/files.ts'
+import { messageOf } from '../../../base/errors.ts'
+import { makeFolder } from '../../../base/system/files.ts'
+import { revisionsPerGeneration } from '../../../core/quorum/records.ts'
+import { type EtcdClient, etcdClient } from '../../../kube/etcd/client.ts'
+import { flagIn, imageIn } from '../manifests/static-pod.ts'
+import { inKubernetes } from '../paths.ts'
+import { ownManifests, processOf } from './static-pods.ts'
+
+export const ownUrl = (): string =>
+  flagIn(ownManifests(), 'etcd', 'advertise-client-urls')?.split(',')[0] ?? ''
+
+/** The member on this host. The caller closes it. */
+export const ownMember = async (): Promise<EtcdClient> =>
+  etcdClient({ endpoints: [ownUrl()], ...(await readEtcdClientPki()) })
+
+/** Stays the same for as long as the cluster exists, like its CA. */
+export const clusterUuid = (): string =>
+  createHash('sha256')
+    .update(readFileSync(inKubernetes('pki/ca.crt')))
+    .digest('hex')
+    .replace(/^(.{8})(.{4})(.{4})(.{4})(.{12}).*/, '$1-$2-$3-$4-$5')
+
+/** Every rebuild raises revisions, so they also tell the generation. */
+export const generationOf = (revision: number): number => Math.floor(revision / revisionsPerGeneration) + 1
+
+const imageFile = `${etcdToolsFolder}/image`
+
+/**
+ * Copies etcd and its tools from the member's own image, because they must have its version. They are kept for a recovery,
+ * when no member runs.
+ */
+export async function copyEtcdTools(): Promise<void> {
+  const image = imageIn(ownManifests(), 'etcd')
+  const copied = await readIfThere(imageFile)
+  if (copied === image && existsSync(`${etcdToolsFolder}/etcdctl`)) return
+  const pid = processOf('etcd')
+  try {
+    await (pid === undefined ? withContainer(image, copyFrom) : copyFrom(pid))
+    await writeDurably(imageFile, image)
+  } catch (error) {
+    if (copied === undefined)
+      throw new Error(`etcd's programs cannot be copied from ${image}: ${messageOf(error)}`)
+  }
+}
+
+async function copyFrom(pid: number): Promise<void> {
+  const path = (name: string): string => `/proc/${pid}/root/usr/local/bin/${name}`
+  const place = async (from: string, name: string): Promise<void> => {
+    const draft = `${etcdToolsFolder}/.${name}.${process.pid}`
+    await copyFile(path(from), draft)
+    await rename(draft, `${etcdToolsFolder}/${name}`)
+  }
+  makeFolder(etcdToolsFolder)
+  for (const name of ['etcd', 'etcdctl']) await place(name, name)
+  if (existsSync(path('etcdutl'))) await place('etcdutl', 'etcdutl')
+  // Kubernetes' images of etcd 3.5 lack it, but their etcdctl has the same commands.
+  else if ((await command('etcd', ['--version'])).includes('Version: 3.5.')) await place('etcdctl', 'etcdutl')
+}
+
+/** containerd cannot always mount an image. So a container waits in it for an etcd that does not exist. */
+async function withContainer(image: string, use: (pid: number) => Promise<void>): Promise<void> {
+  const name = 'holdfast-etcd-tools'
+  const ctr = (...words: string[]): Promise<string> => command('ctr', ['--namespace=k8s.io', ...words])
+  const remove = async (): Promise<void> => {
+    await ctr('task', 'rm', '--force', name).catch(() => {})
+    await ctr('container', 'rm', name).catch(() => {})
+  }
+  await remove()
+  try {
+    const wait = [
+      '/usr/local/bin/etcdctl',
+      '--endpoints=http://127.0.0.1:1',
+      '--command-timeout=60s',
+      'get',
+      'x',
+    ]
+    await ctr('run', '--detach', '--null-io', image, name, ...wait)
+    await use(Number(new RegExp(`^${name} +(\\d+)`, 'm').exec(await ctr('task', 'list'))?.[1]))
+  } finally {
+    await remove()
+  }
+}

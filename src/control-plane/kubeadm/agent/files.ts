@@ -1,0 +1,41 @@
+import { existsSync } from 'node:fs'
+import { chmod, chown, mkdir, readFile, stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { readIfThere, writeDurably } from '../../../base/system/files.ts'
+import type { CarriedFile } from '../manifests/master-files.ts'
+import { copiedList, settingsFile } from '../paths.ts'
+import { type AgentSettings, settingsFormat } from '../settings.ts'
+
+export const ownSettings = async (): Promise<AgentSettings> =>
+  settingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
+
+/** Follows symbolic links. */
+export const readFiles = ({ paths }: { paths: readonly string[] }): Promise<CarriedFile[]> =>
+  Promise.all(
+    paths.map(async (path) => {
+      const found = await stat(path)
+      const base64 = found.isDirectory() ? undefined : await readFile(path, 'base64')
+      return { path, mode: found.mode & 0o777, uid: found.uid, gid: found.gid, base64 }
+    }),
+  )
+
+export async function placeFiles(files: readonly CarriedFile[]): Promise<void> {
+  for (const { path, mode, uid, gid, base64, isBlank } of files) {
+    if (isBlank && existsSync(path)) continue
+    await mkdir(base64 === undefined ? path : dirname(path), { recursive: true, mode: 0o755 })
+    if (base64 !== undefined) await writeDurably(path, Buffer.from(base64, 'base64'))
+    await chown(path, uid, gid)
+    await chmod(path, mode)
+  }
+}
+
+export const copiedFiles = async (): Promise<string[]> =>
+  ((await readIfThere(copiedList)) ?? '').split('\n').filter(Boolean)
+
+/** Lists them first, so that they can be taken back. */
+export async function writeFiles({ files }: { files: readonly CarriedFile[] }): Promise<void> {
+  const copies = files.filter(({ isBlank }) => !isBlank)
+  const paths = new Set([...(await copiedFiles()), ...copies.map(({ path }) => path)])
+  await writeDurably(copiedList, [...paths].map((path) => `${path}\n`).join(''))
+  await placeFiles(files)
+}

@@ -1,0 +1,120 @@
+import { existsSync } from 'node:fs'
+import { rename, rm, rmdir } from 'node:fs/promises'
+import { command } from '../../../agent/command.ts'
+import { writeDurably } from '../../../agent/files.ts'
+import { makeFolder } from '../../../base/system/files.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import { componentFolder } from '../../../kube/settings/component.ts'
+import type { CarriedFile } from '../manifests/master-files.ts'
+import { deletedWithMaster, masterFiles, nodesAuthority } from '../manifests/needed-files.ts'
+import { dataFolderIn, type Manifests } from '../manifests/static-pod.ts'
+import { nodeConfiguration } from '../observe/cluster-configuration.ts'
+import * as paths from '../paths.ts'
+import { copiedFiles, placeFiles } from './files.ts'
+import { type KubeadmInput, kubeadm } from './kubeadm.ts'
+import { endPod, manifestPath, moveIfThere, ownManifests, writeManifest } from './static-pods.ts'
+
+const workersOwn = (file: string): string => `${file}.before-holdfast`
+
+/** Gives this host the cluster's keys, and certificates and kubeconfigs of its own. Starts nothing. */
+export async function prepareMaster({
+  keys,
+  ...input
+}: KubeadmInput & { keys: readonly CarriedFile[] }): Promise<void> {
+  // Administrators copy admin.conf to workers.
+  if (!existsSync(paths.kubeadmFile) && !existsSync(manifestPath('kube-apiserver')))
+    for (const file of masterFiles) await moveIfThere(file, workersOwn(file))
+  // Before the keys, because it shows that this host may have the keys.
+  await writeDurably(paths.kubeadmFile, nodeConfiguration(input.configuration, input.identity))
+  await placeFiles(keys.filter(({ path }) => path !== nodesAuthority || !existsSync(path)))
+  // kubeadm refuses what an earlier attempt made for other names.
+  if (!existsSync(manifestPath('kube-apiserver')))
+    for (const file of masterFiles) await rm(file, { force: true })
+  for (const phase of [
+    'certs all',
+    'kubeconfig admin',
+    'kubeconfig controller-manager',
+    'kubeconfig scheduler',
+  ])
+    await kubeadm(['init', 'phase', ...phase.split(' ')], input)
+}
+
+const timeInName = (): string => new Date().toISOString().slice(0, 19).replaceAll(/[-:]/g, '').toLowerCase()
+
+/** Moves a member's data into a new folder on the same disk. @returns that folder */
+export async function setAside(dataFolder: string): Promise<string | undefined> {
+  if (!existsSync(`${dataFolder}/member`)) return undefined
+  const folder = `${dataFolder}/set-aside-${timeInName()}`
+  makeFolder(folder)
+  await rename(`${dataFolder}/member`, `${folder}/member`)
+  return folder
+}
+
+/** `kubeadm upgrade` copies the whole data folder. So old data leaves it, unless it is a disk of its own. */
+async function keepData(dataFolder: string): Promise<void> {
+  const folder = await setAside(dataFolder)
+  makeFolder(paths.stateFolder)
+  if (folder) await rename(folder, `${paths.stateFolder}/etcd-${timeInName()}`).catch(() => {})
+}
+
+/**
+ * Data of an earlier member would keep this one from starting. If this host was away while etcd was rebuilt, that member
+ * still runs, and an apiserver serves its old data.
+ */
+export async function startMember({ manifest }: { manifest: string }): Promise<void> {
+  for (const component of masterManifests.toReversed()) await endPod(component)
+  await forgetManifests()
+  await keepData(dataFolderIn({ etcd: manifest }))
+  await writeManifest('etcd', manifest)
+}
+
+async function forgetManifests(): Promise<void> {
+  const { recoveryManifests, stoppedManifests, manifestWithoutData, originalEtcdManifest } = paths
+  for (const path of [recoveryManifests, stoppedManifests, manifestWithoutData, originalEtcdManifest])
+    await rm(path, { recursive: true, force: true })
+}
+
+/** A manifest that exists stays as it is. */
+export async function startPods({ manifests }: { manifests: Manifests }): Promise<void> {
+  for (const component of masterManifests) {
+    const text = manifests[component]
+    if (text && !existsSync(manifestPath(component))) await writeManifest(component, text)
+  }
+}
+
+/** Ends everything but etcd, which has to leave its cluster first. */
+export async function endApiserver(): Promise<void> {
+  await Promise.all(
+    masterManifests.filter((component) => component !== 'etcd').map((component) => endPod(component)),
+  )
+}
+
+/**
+ * Workers must not have the cluster's keys. Other masters have the same ones.
+ * @param keepsData false if the member only had a copy of what the others have
+ */
+export async function forgetMaster({ keepsData }: { keepsData: boolean }): Promise<void> {
+  const manifests = ownManifests()
+  const dataFolder = dataFolderIn(manifests)
+  await rm(paths.guardFile, { force: true })
+  await endPod('etcd')
+  if (manifests.etcd) {
+    await (keepsData ? keepData(dataFolder) : rm(`${dataFolder}/member`, { recursive: true, force: true }))
+    await rmdir(dataFolder).catch(() => {})
+  }
+  await forgetManifests()
+  const files = deletedWithMaster(await copiedFiles())
+  // A folder goes only if it is empty.
+  for (const path of [...files.toSorted().reverse(), paths.inKubernetes('pki/etcd')])
+    await rm(path, { force: true }).catch(() => rmdir(path).catch(() => {}))
+  for (const path of [
+    componentFolder,
+    paths.editsFile,
+    paths.originalFolder,
+    paths.copiedList,
+    paths.kubeadmFile,
+  ])
+    await rm(path, { recursive: true, force: true })
+  for (const file of masterFiles) await moveIfThere(workersOwn(file), file)
+  await command('systemctl', ['daemon-reload'])
+}

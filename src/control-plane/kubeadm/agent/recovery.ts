@@ -1,0 +1,188 @@
+import { existsSync, readdirSync, statSync } from 'node:fs'
+import { copyFile, rename, rm, rmdir } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { command } from '../../../agent/command.ts'
+import { snapshotOf } from '../../../agent/etcd/standalone.ts'
+import { readIfThere, writeIfChanged } from '../../../agent/files.ts'
+import { HoldfastError } from '../../../base/errors.ts'
+import { freeBytes, makeFolder } from '../../../base/system/files.ts'
+import { timeLimitMs } from '../../../base/time-limit.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import type { Copy } from '../../../core/quorum/recovery.ts'
+import { readLogEnd } from '../../../kube/etcd/wal.ts'
+import { withoutFounding } from '../manifests/etcd-guard.ts'
+import { type Component, dataFolderIn, flagIn, isManifestCopy } from '../manifests/static-pod.ts'
+import * as paths from '../paths.ts'
+import { clusterUuid, copyEtcdTools, generationOf, ownMember } from './etcd.ts'
+import { setAside } from './master.ts'
+import { killPods, manifestPath, moveIfThere, ownManifests, processOf } from './static-pods.ts'
+
+/** A master's etcd as its files describe it, whether or not it runs. */
+export interface MemberFiles {
+  /** The cluster's. */
+  uuid: string
+  name: string
+  peerUrl: string
+  etcdVersion: string
+  /** A recovery stopped static pods and did not start all of them again. */
+  isStopped: boolean
+  isPlaceholder: boolean
+  /** All data on this host that could bring etcd back. */
+  copies: (Omit<Copy, 'where'> & { folder: string })[]
+}
+
+const mostSetAside = 3
+/** A component that stops in good order closes its files. */
+const gracefulMs = 3_000
+const quietMs = 2_000
+
+/** @returns null if there never was a member on this host */
+export async function findCopies(): Promise<MemberFiles | null> {
+  const pods = ownManifests()
+  if (!pods.etcd) return null
+  await copyEtcdTools()
+  const dataFolder = dataFolderIn(pods)
+  const setAsideFolders = [...foldersIn(dataFolder, 'set-aside-'), ...foldersIn(paths.stateFolder, 'etcd-2')]
+    .sort((one, other) => statSync(other).mtimeMs - statSync(one).mtimeMs)
+    .slice(0, mostSetAside)
+  const copies: MemberFiles['copies'] = []
+  for (const folder of [dataFolder, ...setAsideFolders]) {
+    const log = await readLogEnd(folder)
+    if (!log) continue
+    const isOwn = folder === dataFolder
+    const generation = generationOf(await revisionIn(folder, isOwn && processOf('etcd') !== undefined))
+    copies.push({ kind: isOwn ? 'member' : 'set-aside', folder, generation, attempt: 1, ...log })
+  }
+  return {
+    uuid: clusterUuid(),
+    name: flagIn(pods, 'etcd', 'name') ?? '',
+    peerUrl: flagIn(pods, 'etcd', 'initial-advertise-peer-urls') ?? '',
+    etcdVersion: /Version: (\S+)/.exec(await command('etcd', ['--version']))?.[1] ?? '',
+    isStopped: masterManifests.some(
+      (pod) => existsSync(manifestPath(pod, paths.recoveryManifests)) && !existsSync(manifestPath(pod)),
+    ),
+    isPlaceholder: existsSync(paths.placeholderMark),
+    copies,
+  }
+}
+
+const foldersIn = (folder: string, prefix: string): string[] =>
+  (existsSync(folder) ? readdirSync(folder) : [])
+    .filter((name) => name.startsWith(prefix))
+    .map((name) => `${folder}/${name}`)
+
+/** 0 if it cannot be read. A running member locks its file, even if it hangs. */
+async function revisionIn(folder: string, isRunning: boolean): Promise<number> {
+  const client = isRunning ? await ownMember() : undefined
+  const status = await client?.status().catch(() => undefined)
+  client?.close()
+  if (status) return status.revision
+  const [file, copy] = [`${folder}/member/snap/db`, `${paths.stateFolder}/etcd-locked.db`]
+  try {
+    makeFolder(paths.stateFolder)
+    if (isRunning) await copyFile(file, copy)
+    const words = ['snapshot', 'status', isRunning ? copy : file, '--write-out=json']
+    const said = await command('etcdutl', words, { timeoutMs: timeLimitMs(statSync(file).size) })
+    return (JSON.parse(said) as { revision: number }).revision
+  } catch {
+    return 0
+  } finally {
+    await rm(copy, { force: true })
+  }
+}
+
+/** kubelet forgets a static pod as soon as its manifest has moved, so that nothing starts again, not even after a reboot. */
+export async function stopControlPlane(): Promise<void> {
+  // kubelet would run these instead. They stay aside for good.
+  for (const file of readdirSync(paths.manifestsFolder).filter(isManifestCopy))
+    await moveIfThere(`${paths.manifestsFolder}/${file}`, paths.inKubernetes(`manifest-copies/${file}`))
+  await moveIfThere(paths.manifestWithoutData, manifestPath('etcd', paths.recoveryManifests))
+  for (const folder of [paths.stoppedManifests, paths.manifestsFolder])
+    for (const pod of masterManifests)
+      await moveIfThere(manifestPath(pod, folder), manifestPath(pod, paths.recoveryManifests))
+  await sleep(gracefulMs)
+  await killPods(masterManifests, quietMs)
+}
+
+/** A write can be acknowledged before the survivor learns that it was committed. So its whole log counts. */
+export async function snapshotData({ folder }: { folder: string }): Promise<void> {
+  makeFolder(paths.stateFolder)
+  await snapshotOf(folder, paths.recoverySnapshot)
+}
+
+/** Two segments of the new member's log, and room for the present member to keep writing. */
+const reserveBytes = 400e6
+
+/**
+ * A full disk would end the present member, on all masters at once. The snapshot and the new data may share a disk.
+ * @throws HoldfastError `member-not-rebuilt`
+ */
+export async function checkRoom({ sizeBytes }: { sizeBytes: number }): Promise<void> {
+  const folders = [paths.stateFolder, dataFolderIn(ownManifests())] as const
+  await discardData()
+  for (const folder of folders) makeFolder(folder)
+  const copies = statSync(folders[0]).dev === statSync(folders[1]).dev ? 2 : 1
+  for (const folder of folders) {
+    const lackingMb = Math.ceil((copies * sizeBytes + reserveBytes - (await freeBytes(folder))) / 1e6)
+    if (lackingMb > 0)
+      throw new HoldfastError(
+        'member-not-rebuilt',
+        `the disk of ${folder} lacks ${lackingMb} MB for the new data`,
+        {
+          remedy: 'Free some space there. Folders called set-aside-… have old data of etcd.',
+        },
+      )
+  }
+}
+
+/** Removes what a recovery has prepared but not put in place. */
+export async function discardData(): Promise<void> {
+  for (const path of [paths.recoverySnapshot, `${dataFolderIn(ownManifests())}/next`])
+    await rm(path, { recursive: true, force: true })
+}
+
+/** Makes the new data from the snapshot. Nothing uses it yet. @param flags of `etcdutl snapshot restore` */
+export async function prepareData({ flags }: { flags: readonly string[] }): Promise<void> {
+  const folder = dataFolderIn(ownManifests())
+  const timeoutMs = timeLimitMs(statSync(paths.recoverySnapshot).size)
+  await rm(`${folder}/next`, { recursive: true, force: true })
+  makeFolder(folder)
+  await command(
+    'etcdutl',
+    ['snapshot', 'restore', paths.recoverySnapshot, `--data-dir=${folder}/next`, ...flags],
+    { timeoutMs },
+  )
+  await command('chown', ['--recursive', `--reference=${folder}`, `${folder}/next`])
+  await command('sync', ['--file-system', folder], { timeoutMs })
+}
+
+/** Exchanges the data. @returns where the old data is */
+export async function placeData(): Promise<string | undefined> {
+  const folder = dataFolderIn(ownManifests())
+  if (processOf('etcd') !== undefined) throw new Error('etcd still runs')
+  if (!existsSync(`${folder}/next/member`)) throw new Error(`there is no new data in ${folder}/next`)
+  // While etcd is stopped, this costs no restart.
+  const manifest = await readIfThere(manifestPath('etcd', paths.recoveryManifests))
+  if (manifest) await writeIfChanged(manifestPath('etcd', paths.recoveryManifests), withoutFounding(manifest))
+  const old = await setAside(folder)
+  await rename(`${folder}/next/member`, `${folder}/member`)
+  await rmdir(`${folder}/next`)
+  await rm(paths.placeholderMark, { force: true })
+  await command('sync', ['--file-system', folder])
+  return old
+}
+
+/** Gives kubelet these manifests back. A newer one may have been written since. */
+export async function resumePods({ pods }: { pods: readonly Component[] }): Promise<void> {
+  for (const pod of pods) {
+    const kept = manifestPath(pod, paths.recoveryManifests)
+    await (existsSync(manifestPath(pod)) ? rm(kept, { force: true }) : moveIfThere(kept, manifestPath(pod)))
+  }
+}
+
+export async function endRecovery(): Promise<void> {
+  await rmdir(paths.recoveryManifests).catch(() => {})
+  await rm(paths.recoverySnapshot, { force: true })
+  // The data may not have this node, and kubelet registers it only when it starts.
+  await command('systemctl', ['restart', 'kubelet'])
+}

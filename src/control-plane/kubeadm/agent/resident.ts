@@ -1,0 +1,166 @@
+import { existsSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { sleepUnlessExpired } from '../../../agent/certificates/served-expiry.ts'
+import { command } from '../../../agent/command.ts'
+import { backUp, isDue, runApart } from '../../../agent/duties/keep-backups.ts'
+import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
+import { leaveSlowDisk } from '../../../agent/etcd/slow-disk.ts'
+import { publishEvents, toKubernetes } from '../../../agent/events/publish.ts'
+import { recordEvent } from '../../../agent/events/record.ts'
+import { writeIfChanged } from '../../../agent/files.ts'
+import type { Identity } from '../../../agent/instance-provider.ts'
+import { serveMetrics } from '../../../agent/metrics/serve.ts'
+import { closePodNetwork } from '../../../agent/node/close-pod-network.ts'
+import { prepareKernelForPods } from '../../../agent/node/kernel.ts'
+import { ownApi } from '../../../agent/node/own-api.ts'
+import { keepOwnNode } from '../../../agent/node/own-node.ts'
+import { routeServices } from '../../../agent/node/pod-network.ts'
+import { collectGarbage, print, say, waiting } from '../../../agent/program.ts'
+import { feedWatchdog } from '../../../agent/watchdog.ts'
+import { superviseWorkloads, type Workloads } from '../../../agent/workloads/supervise.ts'
+import { messageOf } from '../../../base/errors.ts'
+import { etcdClient } from '../../../kube/etcd/client.ts'
+import { freeSpace, type LastAttempt } from '../../../kube/etcd/space.ts'
+import { cniConfigFile } from '../../../kube/network/cni.ts'
+import { backupIntervalMs } from '../../../spec/backups.ts'
+import { hostsZone } from '../../../spec/defaults.ts'
+import { isPlugin } from '../../../spec/networking.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
+import { ignoreNewer } from '../../../state/backups/backup.ts'
+import { backupsInFolder } from '../../../state/backups/folder.ts'
+import { apiPortIn, quotaIn } from '../manifests/static-pod.ts'
+import { backupsFolder, inKubernetes, statusFile } from '../paths.ts'
+import { type AgentSettings, clusterIn, withWorkingAddons } from '../settings.ts'
+import { closeEveryMs, sessionKeeper } from './balancer.ts'
+import { lifetimeMs, ownCertificates } from './certificates.ts'
+import { keepEndpointName } from './endpoint.ts'
+import { ownMember, ownUrl } from './etcd.ts'
+import { ownSettings } from './files.ts'
+import { livenessKeeper, probeEveryMs } from './liveness.ts'
+import { isActive, ownManifests } from './static-pods.ts'
+
+const minuteMs = 60_000
+const dayMs = 24 * 60 * minuteMs
+
+/** The agent that stays on a host. kubeadm owns the manifests, so it never changes them. */
+export async function runResident(): Promise<void> {
+  feedWatchdog()
+  collectGarbage()
+  const settings = await ownSettings()
+  const cluster = withWorkingAddons(clusterIn(settings))
+  const identity = identityOf(settings, cluster)
+  const context = { identity, cluster, say, workloads: superviseWorkloads({ identity, cluster, say }) }
+  const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
+  print(`agent of ${settings.node} (${settings.role} of ${identity.cluster})`)
+  // Pods that ran before the agent came must not lose their network.
+  if (!existsSync(cniConfigFile) || !(await isActive('kubelet'))) await closePodNetwork(context)
+  if (hasPodNetwork) void repeat('settings of the kernel', 5_000, prepareKernelForPods)
+  if (hasPodNetwork) void routeServices(context)
+  if (hasPodNetwork || settings.hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
+  void repeat('name of the endpoint', 5_000, keepEndpointName)
+  void repeat('load balancer', closeEveryMs, sessionKeeper())
+  void repeat('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
+  if (settings.role === 'master') {
+    await publishEvents([toKubernetes(ownApi(inKubernetes('kubelet.conf')), settings.node)])
+    void repeat('certificates', minuteMs, certificateKeeper(), sleepUnlessExpired)
+    void leaveSlowDisk(ownUrl)
+    void serveMetrics({
+      etcdUrls: () => ({ main: ownUrl() }),
+      apiserverPort: () => Number(apiPortIn(ownManifests())),
+      recentBackups: () => backupsInFolder(backupsFolder).list(identity.cluster, ignoreNewer),
+    })
+    void sleep(minuteMs).then(() => repeat('backups', minuteMs, () => backUpIfDue(cluster)))
+    void sleep(minuteMs).then(() => repeat('space of etcd', minuteMs, spaceKeeper()))
+    void repeat('apiserver', probeEveryMs, livenessKeeper())
+    if (settings.hasAddons) void repeat('add-ons', 5_000, () => coordinate(context.workloads, cluster))
+  }
+  await command('systemd-notify', ['--ready'], { env: { NOTIFY_SOCKET: process.env['NOTIFY_SOCKET'] ?? '' } })
+}
+
+const identityOf = (
+  { node, address, role, agentSha256 }: AgentSettings,
+  { metadata, spec }: ClusterSpec,
+): Identity => ({
+  machineId: node,
+  address,
+  role,
+  agentSha256,
+  cluster: metadata.name,
+  group: role,
+  zone: hostsZone,
+  kubernetesVersion: spec.kubernetesVersion,
+  settings: { nodeLabels: {}, taints: [] },
+  endpoint: { address, port: spec.api.port },
+})
+
+/** @param work returns `skipped` if the last reason still holds */
+async function repeat(
+  part: string,
+  everyMs: number,
+  work: () => Promise<unknown>,
+  pause: (ms: number) => Promise<unknown> = sleep,
+): Promise<never> {
+  for (;;) {
+    await work().then(
+      (result) => result === 'skipped' || say(part, undefined),
+      (error: unknown) => say(part, messageOf(error)),
+    )
+    await pause(everyMs)
+  }
+}
+
+/** Renews certificates once less than 30 % of a life is left. Each master picks another day, unless it is urgent. */
+function certificateKeeper(): () => Promise<void> {
+  const share = 0.25 + 0.05 * Math.random()
+  return async () => {
+    const isOld = ownCertificates().some(
+      (one) => one.expiresMs - Date.now() < Math.max(30 * dayMs, share * lifetimeMs(one)),
+    )
+    if (!isOld) return
+    await runApart('renew-certificates', {})
+    recordEvent('CertificatesRenewed', 'renewed the certificates of this master before they expire')
+  }
+}
+
+/** Whether this master's member leads, and where the voters are. @throws EtcdError without a quorum */
+async function roleInEtcd(): Promise<{ leads: boolean; urls: string[] }> {
+  const client = await ownMember()
+  try {
+    const [{ memberId, leaderId }, { members }] = await Promise.all([client.status(), client.memberList()])
+    const voters = members.filter(({ isLearner }) => !isLearner)
+    return { leads: memberId === leaderId, urls: voters.map(({ clientUrls }) => clientUrls[0] ?? '') }
+  } finally {
+    client.close()
+  }
+}
+
+/** Each follower keeps backups on its own disk. The leader has enough to do. */
+async function backUpIfDue({ metadata, spec }: ClusterSpec): Promise<'skipped' | undefined> {
+  const taken = await backupsInFolder(backupsFolder).list(metadata.name, ignoreNewer)
+  if (!isDue(taken, 'main', Date.now(), backupIntervalMs(spec))) return 'skipped'
+  const { leads, urls } = await roleInEtcd()
+  if (!leads || urls.length === 1) await backUp('main', {})
+  return undefined
+}
+
+/** The leader's master defragments the members, and frees an etcd that is full. */
+function spaceKeeper(): () => Promise<void> {
+  const last: LastAttempt = {}
+  return async () => {
+    const { leads, urls } = await roleInEtcd().catch(() => ({ leads: false, urls: [] }))
+    if (!leads) return
+    const tls = await readEtcdClientPki()
+    const clients = urls.map((url) => etcdClient({ ...tls, endpoints: [url] }))
+    const tell = (what: string): void => recordEvent('EtcdDefragmented', `etcd main: ${what}`)
+    const reason = await freeSpace(clients, quotaIn(ownManifests()), last, tell).finally(() => {
+      for (const client of clients) client.close()
+    })
+    if (reason) throw new Error(reason)
+  }
+}
+
+/** etcd has one leader at a time, so its master can look after the add-ons without a lock. */
+async function coordinate(workloads: Workloads, declared: ClusterSpec): Promise<void> {
+  const { leads } = await roleInEtcd().catch(() => ({ leads: false }))
+  workloads.assign({ coordinates: leads, declared })
+}

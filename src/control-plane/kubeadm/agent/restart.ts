@@ -1,0 +1,163 @@
+import { readFile } from 'node:fs/promises'
+import { isIPv4 } from 'node:net'
+import { command } from '../../../agent/command.ts'
+import { isHealthy } from '../../../agent/node/own-health.ts'
+import { kubeletHealthUrl, whyCrashing } from '../../../agent/settings/first-start.ts'
+import { lastWordsOfPod, lastWordsOfUnit, runsOf, whyNotStarted } from '../../../agent/settings/log-tail.ts'
+import { messageOf } from '../../../base/errors.ts'
+import { until } from '../../../base/until.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import { kubeApi } from '../../../kube/api/api.ts'
+import { readinessPath } from '../../../kube/balancer/render.ts'
+import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
+import { rejectionIn } from '../applied-settings.ts'
+import { apiPortIn, type Component, flagIn, probeUrlIn } from '../manifests/static-pod.ts'
+import { inKubernetes } from '../paths.ts'
+import { endPod, ownManifests, processOf, writeManifest } from './static-pods.ts'
+
+/** Restarts this host's components, and waits until they work. */
+
+const patience = { timeoutMs: 4 * 60_000, everyMs: 500 }
+/** Some components answer before they have read all of their settings. Load balancers notice an apiserver in this time. */
+const settleMs = 6_000
+/** kubelet has started a static pod by then, unless something is in the way. */
+const startsWithinMs = 45_000
+
+interface Watched {
+  name: string
+  pid(): Promise<number | undefined> | number | undefined
+  /** Undefined if it is healthy. */
+  fault(): Promise<string | undefined>
+  /** Its words, once waiting is of no use. */
+  crash(isLast: boolean): Promise<string | undefined>
+}
+
+/** @throws Error with the component's own words */
+async function untilWorking({ name, pid, fault, crash }: Watched): Promise<void> {
+  let healthy: { pid: number; sinceMs: number } | undefined
+  await until(async (isLast) => {
+    const now = await pid()
+    const why = now === undefined ? 'it does not run' : await fault()
+    if (now !== undefined && why === undefined) {
+      if (healthy?.pid !== now) healthy = { pid: now, sinceMs: performance.now() }
+      return isLast || performance.now() - healthy.sinceMs >= settleMs
+    }
+    healthy = undefined
+    const words = await crash(isLast).catch(() => undefined)
+    if (words ?? isLast) throw new Error(`${name} does not work: ${words ?? why}`)
+    return false
+  }, patience)
+}
+
+const faultAt = async (url: string | undefined): Promise<string | undefined> =>
+  url === undefined || (await isHealthy(url)) ? undefined : `${url} does not report that it is healthy`
+
+/** Not at the master's own address, where another apiserver would answer. */
+function ownApiserver(): string {
+  const pods = ownManifests()
+  const bound = flagIn(pods, 'kube-apiserver', 'bind-address') ?? ''
+  return `https://${isIPv4(bound) && bound !== '0.0.0.0' ? bound : '127.0.0.1'}:${apiPortIn(pods)}`
+}
+
+/** An apiserver may be ready and yet refuse its administrators, who could then not repair it. */
+async function apiserverFault(): Promise<string | undefined> {
+  const file = inKubernetes('admin.conf')
+  const { ca = '', cert = '', key = '' } = parseKubeconfig(await readFile(file, 'utf8'), file)
+  const api = kubeApi({ server: ownApiserver(), serverName: 'kubernetes', ca, cert, key, timeoutMs: 5_000 })
+  try {
+    await api.rawGet(readinessPath)
+    await api.get('/api/v1/nodes?limit=1')
+    return undefined
+  } catch (error) {
+    return messageOf(error)
+  } finally {
+    api.close()
+  }
+}
+
+/** Undefined if it works. */
+async function faultOf(
+  component: Component,
+  manifest = ownManifests()[component],
+): Promise<string | undefined> {
+  if (manifest === undefined || processOf(component) === undefined) return 'it does not run'
+  return component === 'kube-apiserver'
+    ? apiserverFault().catch(messageOf)
+    : faultAt(probeUrlIn(manifest, component))
+}
+
+export async function workingComponents(): Promise<Component[]> {
+  const faults = await Promise.all(masterManifests.map((component) => faultOf(component)))
+  return masterManifests.filter((_, at) => faults[at] === undefined)
+}
+
+/** Waits until all of them have worked for a while. @throws Error with the first that does not */
+export async function stillWorks(components: readonly Component[]): Promise<void> {
+  if (components.length === 0) return
+  let sinceMs = performance.now()
+  await until(async (isLast) => {
+    for (const component of components) {
+      const fault = await faultOf(component)
+      if (fault === undefined) continue
+      const rejection = await whyRejected([component])
+      if (rejection ?? isLast) throw new Error(rejection ?? `${component} does not work: ${fault}`)
+      sinceMs = performance.now()
+      return false
+    }
+    return isLast || performance.now() - sinceMs >= settleMs
+  }, patience)
+}
+
+/** @param isTrial gives up as soon as it keeps ending. Otherwise its logs may still be those of a trial. */
+export async function replacePod(component: Component, manifest: string, isTrial: boolean): Promise<void> {
+  await endPod(component)
+  const old = await runsOf(component)
+  await writeManifest(component, manifest)
+  const beganMs = performance.now()
+  await untilWorking({
+    name: component,
+    pid: () => processOf(component),
+    fault: () => faultOf(component, manifest),
+    async crash(isLast) {
+      if (!isTrial && !isLast) return undefined
+      const runs = await runsOf(component)
+      // With the same manifest, kubelet may go on counting the runs.
+      const count = runs ? runs.restarts - (runs.folder === old?.folder ? old.restarts : -1) : 0
+      if (!runs || count === 0)
+        return performance.now() - beganMs > startsWithinMs ? whyNotStarted(component) : undefined
+      if (count > 2) return whyCrashing(component)
+      return isLast && processOf(component) === undefined ? lastWordsOfPod(runs) : undefined
+    },
+  })
+}
+
+const kubeletProperty = async (name: string): Promise<number> =>
+  Number(await command('systemctl', ['show', '--value', `--property=${name}`, 'kubelet']))
+
+/** Whether the kubelet that runs now has refused one of these pods. It does not try again until it restarts. */
+export async function whyRejected(components: readonly Component[]): Promise<string | undefined> {
+  if (components.length === 0) return undefined
+  const own = `_PID=${await kubeletProperty('MainPID').catch(() => 0)}`
+  const options = ['--boot', '--no-pager', '--quiet', '--output=cat', '--lines=1000', '--unit=kubelet']
+  return rejectionIn(await command('journalctl', [...options, own]).catch(() => ''), components)
+}
+
+/** Containers keep running, if kubelet admits their pods again. */
+export async function restartKubelet(): Promise<void> {
+  // An administrator may have moved or closed the port.
+  const url = (await isHealthy(kubeletHealthUrl)) ? kubeletHealthUrl : undefined
+  await command('systemctl', ['daemon-reload'])
+  await command('systemctl', ['reset-failed', 'kubelet'])
+  await command('systemctl', ['restart', 'kubelet'])
+  const pid = async (): Promise<number | undefined> => (await kubeletProperty('MainPID')) || undefined
+  await untilWorking({
+    name: 'kubelet',
+    pid,
+    fault: () => faultAt(url),
+    // While it runs again, its last words are not the reason.
+    crash: async (isLast) =>
+      (isLast || (await kubeletProperty('NRestarts')) > 0) && (await pid()) === undefined
+        ? lastWordsOfUnit('kubelet.service')
+        : undefined,
+  })
+}

@@ -1,0 +1,189 @@
+import { existsSync } from 'node:fs'
+import { rm, rmdir } from 'node:fs/promises'
+import { command } from '../../../agent/command.ts'
+import { readIfThere, writeDurably, writeIfChanged } from '../../../agent/files.ts'
+import { configureMachine } from '../../../agent/settings/configure-machine.ts'
+import { agentFiles } from '../../../agent/tasks/protocol.ts'
+import { messageOf } from '../../../base/errors.ts'
+import { type Format, jsonFormat } from '../../../base/format.ts'
+import { listOf, mapOf, object, optional, string } from '../../../base/shape.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import { componentFolder } from '../../../kube/settings/component.ts'
+import { fingerprintFormat, settingsFailed } from '../applied-settings.ts'
+import { editsFormat } from '../manifests/edit-manifest.ts'
+import type { Component, Manifests } from '../manifests/static-pod.ts'
+import * as paths from '../paths.ts'
+import { replacePod, restartKubelet, stillWorks, whyRejected, workingComponents } from './restart.ts'
+import {
+  appliedFormat,
+  type Draft,
+  draftSettings,
+  nothingApplied,
+  readApplied,
+  type SettingsQuestion,
+} from './settings-draft.ts'
+import { endPod, ownManifests } from './static-pods.ts'
+
+/** Each entry is written before its change. */
+interface Journal {
+  /** By path. Without a text, the file did not exist. */
+  files: Record<string, { text?: string | undefined }>
+  /** The former manifests of the components that have been stopped. */
+  manifests: Manifests
+  /** Those that have been restarted. */
+  units: string[]
+  /** The components that worked before the change. */
+  working?: string[] | undefined
+}
+
+const journalFormat: Format<Journal> = jsonFormat(
+  object<Journal>({
+    files: mapOf(object({ text: optional(string) })),
+    manifests: mapOf(string),
+    units: listOf(string),
+    working: optional(listOf(string)),
+  }),
+)
+
+const save = (journal: Journal): Promise<void> =>
+  writeDurably(paths.settingsJournal, journalFormat.write(journal))
+
+const workedBefore = ({ working }: Journal): Component[] =>
+  masterManifests.filter((component) => working?.includes(component))
+
+const guardUnit = 'holdfast-settings-guard.service'
+
+/** It waits for the lock of the task, so it acts only if that is killed or the host restarts. */
+const guardText = `[Unit]
+Description=Takes back an unfinished change of declared settings
+After=containerd.service kubelet.service
+
+[Service]
+ExecStart=${agentFiles.node} ${agentFiles.bundle} take-back-settings
+Restart=on-failure
+
+[Install]
+WantedBy=multi-user.target
+`
+
+async function removeGuard(...options: string[]): Promise<void> {
+  if (!existsSync(paths.unitFile(guardUnit))) return
+  await command('systemctl', ['disable', ...options, guardUnit])
+  await rm(paths.unitFile(guardUnit))
+  await command('systemctl', ['daemon-reload'])
+}
+
+/**
+ * Gives this host its settings, restarts the components that they change, and waits until those work. Otherwise it
+ * restores the former settings, and needs neither the operator nor the API for that.
+ * @throws HoldfastError `settings-failed`
+ */
+export async function applySettings(question: SettingsQuestion): Promise<void> {
+  await takeBack()
+  const draft = await draftSettings(question)
+  const journal: Journal = { files: {}, manifests: {}, units: [], working: await workingComponents() }
+  await writeDurably(paths.unitFile(guardUnit), guardText, 0o644)
+  await command('systemctl', ['enable', '--now', guardUnit])
+  await save(journal)
+  try {
+    await carryOut(journal, draft, question)
+    await rm(paths.settingsJournal)
+  } catch (error) {
+    throw settingsFailed(messageOf(error), await takeBack())
+  } finally {
+    await rmdir(componentFolder).catch(() => {})
+    if (!existsSync(paths.settingsJournal)) await removeGuard('--now')
+  }
+}
+
+async function place(path: string, text: string | undefined): Promise<void> {
+  await (text === undefined ? rm(path, { force: true }) : writeIfChanged(path, text))
+}
+
+/** kubelet may admit pods by the capacity that its node had before, so only a second start shows that they still fit. */
+async function tryKubelet(working: readonly Component[]): Promise<void> {
+  await restartKubelet()
+  if (working.length > 0 && !(await whyRejected(working))) await restartKubelet()
+  const rejection = await whyRejected(working)
+  if (rejection) throw new Error(rejection)
+}
+
+async function carryOut(journal: Journal, draft: Draft, { fingerprint }: SettingsQuestion): Promise<void> {
+  const change = async (path: string, text: string | undefined): Promise<void> => {
+    journal.files[path] = { text: await readIfThere(path) }
+    await save(journal)
+    await place(path, text)
+  }
+  if (draft.containerdConfig) {
+    journal.units.push('containerd')
+    await change(paths.containerdConfigFile, draft.containerdConfig)
+    await command('systemctl', ['restart', 'containerd'])
+  }
+  // From here on, kubelet would read its new files if anything restarted it.
+  if (draft.restartsKubelet) journal.units.push('kubelet')
+  await save(journal)
+  for (const path of draft.inherited) await change(path, undefined)
+  await configureMachine(draft.applied.files, draft.applied.sysctls)
+  if (draft.restartsKubelet) await tryKubelet(workedBefore(journal))
+  const made = Object.entries(draft.made)
+  for (const [path, text] of made) if (text !== undefined) await change(path, text)
+  const present = ownManifests()
+  for (const component of masterManifests) {
+    const manifest = draft.manifests[component]
+    if (manifest === undefined) continue
+    for (const one of component === 'etcd' ? (['etcd', 'kube-apiserver'] as const) : [component])
+      Object.assign(journal.manifests, { [one]: present[one] })
+    await save(journal)
+    if (component === 'etcd') await endPod('kube-apiserver')
+    await replacePod(component, manifest, true)
+  }
+  await stillWorks(workedBefore(journal))
+  for (const [path, text] of made) if (text === undefined) await change(path, undefined)
+  await change(paths.editsFile, draft.edits && editsFormat.write(draft.edits))
+  await change(paths.inheritedEditsFile, undefined)
+  await change(paths.appliedFile, fingerprint && appliedFormat.write(draft.applied))
+  await change(paths.fingerprintFile, fingerprint && fingerprintFormat.write({ fingerprint }))
+}
+
+/** Does all of it, even if a part fails. @returns what does not work with the former settings either */
+async function takeBack(): Promise<string[]> {
+  const text = await readIfThere(paths.settingsJournal)
+  if (text === undefined) return []
+  const journal = journalFormat.parse(text, paths.settingsJournal)
+  const { files, manifests, units } = journal
+  const working = workedBefore(journal)
+  const faults: string[] = []
+  const attempt = (work: Promise<unknown>) => work.catch((error: unknown) => faults.push(messageOf(error)))
+  const record = files[paths.appliedFile]
+  if (record) await place(paths.appliedFile, record.text)
+  const applied = await readApplied()
+  await attempt(configureMachine(applied.files, applied.sysctls))
+  for (const [path, former] of Object.entries(files)) await place(path, former.text)
+  if (units.includes('containerd')) await attempt(command('systemctl', ['restart', 'containerd']))
+  if (units.includes('kubelet')) {
+    await attempt(restartKubelet())
+    // It may have gone by the capacity that its node had with the wrong settings.
+    if (await whyRejected(working)) await attempt(restartKubelet())
+  }
+  if (manifests.etcd) await attempt(endPod('kube-apiserver'))
+  for (const component of masterManifests) {
+    const manifest = manifests[component]
+    if (manifest !== undefined) await attempt(replacePod(component, manifest, false))
+  }
+  if (units.length > 0 && faults.length === 0) await attempt(stillWorks(working))
+  await rm(paths.settingsJournal)
+  return faults
+}
+
+/** The task of the guard. */
+export async function takeBackSettings(): Promise<string[]> {
+  const faults = await takeBack()
+  await removeGuard()
+  return faults
+}
+
+/** For a host that leaves the cluster. */
+export async function forgetSettings(): Promise<void> {
+  await configureMachine(nothingApplied.files)
+  for (const path of [paths.appliedFile, paths.fingerprintFile]) await rm(path, { force: true })
+}

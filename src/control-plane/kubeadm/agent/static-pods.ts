@@ -1,0 +1,125 @@
+import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { rename, rm } from 'node:fs/promises'
+import { basename, dirname } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { command } from '../../../agent/command.ts'
+import { writeDurably } from '../../../agent/files.ts'
+import { ports } from '../../../base/constants.ts'
+import { makeFolder } from '../../../base/system/files.ts'
+import { until } from '../../../base/until.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import { apiPortIn, type Component, type Manifests, manifestsIn } from '../manifests/static-pod.ts'
+import { manifestPlaces, manifestsFolder } from '../paths.ts'
+
+export const manifestPath = (component: string, folder = manifestsFolder): string =>
+  `${folder}/${component}.yaml`
+
+/** This host's control plane, whether it runs or not. */
+export function ownManifests(): Manifests {
+  const paths = masterManifests.flatMap(manifestPlaces).filter((path) => existsSync(path))
+  return manifestsIn(new Map(paths.map((path) => [path, readFileSync(path, 'utf8')])))
+}
+
+/** The temporary file begins with a dot, so kubelet ignores it. */
+export const writeManifest = (component: Component, text: string): Promise<void> =>
+  writeDurably(manifestPath(component), text)
+
+export async function moveIfThere(from: string, to: string): Promise<void> {
+  if (!existsSync(from)) return
+  makeFolder(dirname(to))
+  await rename(from, to)
+}
+
+/**
+ * Whether a process is a component of the control plane. Users' pods may run programs with the same name, but only
+ * static pods have a UID without dashes, which is part of their cgroup's name. Pure.
+ */
+export function isComponent(
+  component: Component,
+  { words, cgroup }: { words: readonly string[]; cgroup: string },
+): boolean {
+  const hasPort = component !== 'etcd' || words.some((word) => word.includes(`:${ports.etcd.main.client}`))
+  return basename(words[0] ?? '') === component && hasPort && /pod[0-9a-f]{16}/.test(cgroup)
+}
+
+export function processOf(component: Component): number | undefined {
+  const hostNetwork = readlinkSync('/proc/self/ns/net')
+  const found = readdirSync('/proc').find((pid) => {
+    try {
+      const read = (name: string): string => readFileSync(`/proc/${pid}/${name}`, 'utf8')
+      const seen = /^\d+$/.test(pid) && { words: read('cmdline').split('\0'), cgroup: read('cgroup') }
+      return seen && isComponent(component, seen) && readlinkSync(`/proc/${pid}/ns/net`) === hostNetwork
+    } catch {
+      // It has just ended.
+      return false
+    }
+  })
+  return found === undefined ? undefined : Number(found)
+}
+
+/** kubelet starts it again if it still has the manifest. */
+export function signal(component: Component, name: 'SIGTERM' | 'SIGKILL'): void {
+  const pid = processOf(component)
+  try {
+    if (pid !== undefined) process.kill(pid, name)
+  } catch {
+    // It has just ended.
+  }
+}
+
+export const isListening = async (port: number): Promise<boolean> =>
+  (await command('ss', ['-Hltn', `sport = :${port}`])) !== ''
+
+export const isActive = (unit: string): Promise<boolean> =>
+  command('systemctl', ['is-active', '--quiet', unit]).then(
+    () => true,
+    () => false,
+  )
+
+const everyMs = 200
+const gracefulMs = 30_000
+/** An apiserver that has closed its port completes its requests. Then it would only wait for its watches to end. */
+const lastRequestsMs = 500
+
+/**
+ * Takes a manifest from kubelet and waits until the component has ended.
+ * @param keepIn the folder for the manifest. Default: it is deleted.
+ */
+export async function endPod(component: Component, keepIn?: string): Promise<void> {
+  const port = apiPortIn(ownManifests())
+  await (keepIn
+    ? moveIfThere(manifestPath(component), manifestPath(component, keepIn))
+    : rm(manifestPath(component), { force: true }))
+  const hasEnded = (): boolean => processOf(component) === undefined
+  const isIdle = async (): Promise<boolean> =>
+    hasEnded() || (component === 'kube-apiserver' && !(await isListening(port)))
+  if ((await isActive('kubelet')) && !(await until(isIdle, { timeoutMs: gracefulMs, everyMs })))
+    // kubelet ignores a removed manifest until it has reached an apiserver once.
+    await command('systemctl', ['restart', 'kubelet'])
+  if (hasEnded()) return
+  await sleep(lastRequestsMs)
+  await killPods([component])
+}
+
+/** Ends the apiserver, so that kubelet starts it again. */
+export async function restartApiserver(): Promise<void> {
+  const [pid, port] = [processOf('kube-apiserver'), apiPortIn(ownManifests())]
+  const hasEnded = (): boolean => processOf('kube-apiserver') !== pid
+  signal('kube-apiserver', 'SIGTERM')
+  await until(async () => hasEnded() || !(await isListening(port)), { timeoutMs: gracefulMs, everyMs })
+  await sleep(lastRequestsMs)
+  if (!hasEnded()) signal('kube-apiserver', 'SIGKILL')
+}
+
+/** Kills components whose manifests are gone. kubelet may be just starting one, so they have to stay away for a while. */
+export async function killPods(components: readonly Component[], quietMs = 0): Promise<void> {
+  let seenMs = performance.now()
+  const haveEnded = (): boolean => {
+    const running = components.filter((component) => processOf(component) !== undefined)
+    for (const component of running) signal(component, 'SIGKILL')
+    if (running.length > 0) seenMs = performance.now()
+    return running.length === 0 && performance.now() - seenMs >= quietMs
+  }
+  if (!(await until(haveEnded, { timeoutMs: 60_000, everyMs })))
+    throw new Error(`${components.join(' or ')} does not stop`)
+}

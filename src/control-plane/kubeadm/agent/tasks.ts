@@ -1,0 +1,70 @@
+import { longestTaskMs } from '../../../agent/tasks/protocol.ts'
+import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
+import { takeBackup } from './backup.ts'
+import { drainApiserver, endDrain } from './balancer.ts'
+import { certify, renewCertificates, restoreCertificate } from './certificates.ts'
+import { followMarks, movePods } from './components.ts'
+import { nameEndpoint, pointKubeconfigs } from './endpoint.ts'
+import { forbidFounding, guardEtcd, restoreEtcdManifest } from './etcd-guard.ts'
+import { readFiles, writeFiles } from './files.ts'
+import { freezePodNetwork } from './freeze-network.ts'
+import { pullImages } from './images.ts'
+import { endApiserver, forgetMaster, prepareMaster, startMember, startPods } from './master.ts'
+import {
+  checkRoom,
+  discardData,
+  endRecovery,
+  findCopies,
+  placeData,
+  prepareData,
+  resumePods,
+  snapshotData,
+  stopControlPlane,
+} from './recovery.ts'
+import { applySettings, forgetSettings, takeBackSettings } from './settings.ts'
+
+/** The task of a killed command goes on to its end, and that of the next one waits for it. */
+const alone =
+  <Question extends unknown[], Answer>(task: (...question: Question) => Promise<Answer>) =>
+  (...question: Question): Promise<Answer> =>
+    withHostLock(hostLockFile('host-task'), { timeoutMs: longestTaskMs }, () => task(...question))
+
+/** What operators' commands run on a host. Each can be repeated. */
+export const tasks = {
+  'read-files': readFiles,
+  'write-files': alone(writeFiles),
+  'pull-images': pullImages,
+  'name-endpoint': alone(nameEndpoint),
+  'point-kubeconfigs': alone(pointKubeconfigs),
+  certify: alone(certify),
+  'restore-certificate': alone(restoreCertificate),
+  'renew-certificates': alone(renewCertificates),
+  'prepare-master': alone(prepareMaster),
+  'start-member': alone(startMember),
+  'start-pods': alone(startPods),
+  'guard-etcd': alone(guardEtcd),
+  'forbid-founding': alone(forbidFounding),
+  'restore-etcd-manifest': alone(restoreEtcdManifest),
+  'end-apiserver': alone(endApiserver),
+  'forget-master': alone(forgetMaster),
+  'freeze-pod-network': alone(freezePodNetwork),
+  'apply-settings': alone(applySettings),
+  'take-back-settings': alone(takeBackSettings),
+  'forget-settings': alone(forgetSettings),
+  'drain-apiserver': drainApiserver,
+  'end-drain': endDrain,
+  'follow-marks': followMarks,
+  'move-pods': alone(movePods),
+  backup: takeBackup,
+  copies: alone(findCopies),
+  'stop-control-plane': alone(stopControlPlane),
+  'snapshot-data': alone(snapshotData),
+  'check-room': alone(checkRoom),
+  'discard-data': alone(discardData),
+  'prepare-data': alone(prepareData),
+  'place-data': alone(placeData),
+  'resume-pods': alone(resumePods),
+  'end-recovery': alone(endRecovery),
+} as const
+
+export type HostTasks = typeof tasks

@@ -1,0 +1,59 @@
+import type { Problem } from '../../../base/errors.ts'
+import { warning } from '../../../base/problems.ts'
+import { isObject } from '../../../base/shape.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+
+/** The workloads that `kubeadm upgrade` replaces, by the names of their phases. */
+const paths = {
+  'kube-proxy': '/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy',
+  coredns: '/apis/apps/v1/namespaces/kube-system/deployments/coredns',
+} as const
+
+interface Workload {
+  metadata?: { managedFields?: { manager?: string; fieldsV1?: Record<string, unknown> }[] }
+}
+
+/** Undefined for one that the cluster does not have. */
+export type KubeadmAddons = Record<keyof typeof paths, Workload | undefined>
+
+export const readAddons = async (api: KubeApi): Promise<KubeadmAddons> => ({
+  'kube-proxy': await api.tryGet<Workload>(paths['kube-proxy']),
+  coredns: await api.tryGet<Workload>(paths.coredns),
+})
+
+/** The phases that would bring back what an administrator has removed, such as kube-proxy next to Cilium. Pure. */
+export const phasesToSkip = (addons: KubeadmAddons): string[] =>
+  Object.entries(addons).flatMap(([name, workload]) => (workload ? [] : `addon/${name}`))
+
+/** The fields in a set of managed fields, down to those of a container. */
+function fieldsIn(set: unknown, path: readonly string[] = []): string[] {
+  const below = Object.entries(isObject(set) ? set : {}).filter(([key]) => key !== '.')
+  if (below.length === 0 || path.length === 6)
+    return [
+      path
+        .filter((key) => key.startsWith('f:'))
+        .map((key) => key.slice(2))
+        .join('.'),
+    ]
+  return below.flatMap(([key, inner]) => fieldsIn(inner, [...path, key]))
+}
+
+/** kubeadm keeps the number of replicas, and a restart leaves nothing that matters. */
+const isKept = (field: string): boolean =>
+  /^spec\.replicas$|\.annotations(\.kubectl\.kubernetes\.io\/restartedAt)?$/.test(field)
+
+/** What others than kubeadm have set in these workloads. Pure. */
+export function addonDriftProblems(addons: KubeadmAddons): Problem[] {
+  return Object.entries(addons).flatMap(([name, workload]) => {
+    const fields = (workload?.metadata?.managedFields ?? [])
+      .filter(({ manager }) => manager !== 'kubeadm')
+      .flatMap(({ fieldsV1 }) => fieldsIn(fieldsV1))
+      .filter((field) => field.startsWith('spec.') && !isKept(field))
+    if (fields.length === 0) return []
+    return warning(
+      name,
+      `the upgrade replaces ${name} in kube-system with kubeadm's own, which drops your changes of ${[...new Set(fields)].join(', ')}`,
+      'Save them now, and apply them again afterwards.',
+    )
+  })
+}

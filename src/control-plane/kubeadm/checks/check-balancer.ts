@@ -1,0 +1,161 @@
+import { HoldfastError, messageOf, type Problem } from '../../../base/errors.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import { retry } from '../../../base/until.ts'
+import { apiRoute } from '../../../core/plan/api-route.ts'
+import { forwardingTo } from '../../../core/plan/convert.ts'
+import { type HostsCluster, isMaster } from '../../../core/plan/host-node.ts'
+import { kubeApi } from '../../../kube/api/api.ts'
+import { readinessPath } from '../../../kube/balancer/render.ts'
+import { balancerProblems as declarationProblems, sharedAddress } from '../../../spec/balancer.ts'
+import { sharesNetwork } from '../../../spec/cidr.ts'
+import { mastersAmong } from '../../../spec/master-groups.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
+import type { Access } from '../connect/access.ts'
+import { proxyOn } from '../connect/clients.ts'
+import { addressesOf } from '../observe/host-facts.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { gatewayUnit } from '../paths.ts'
+import { connected, type StepContext } from '../steps/step-context.ts'
+
+/** keepalived needs a few seconds until a master has the address. */
+const patienceMs = { gateway: 15_000, external: 3_000 }
+
+/** Why this host does not reach the API at an address; undefined if it does. It is asked what the balancers ask it. */
+async function balancerFault(
+  { readyMaster }: Access,
+  host: SshHost,
+  address: string,
+  port: number,
+  timeoutMs = 0,
+): Promise<string | undefined> {
+  const { connection } = await readyMaster()
+  const api = kubeApi({
+    ...connection,
+    server: `https://${address}:${port}`,
+    proxy: await proxyOn(host, [port]),
+    timeoutMs: 3_000,
+  })
+  return retry(() => api.rawGet(readinessPath), { timeoutMs, everyMs: 1_000 })
+    .then(() => undefined, messageOf)
+    .finally(() => api.close())
+}
+
+const remedyFor = (
+  { kind, address }: NonNullable<ClusterSpec['spec']['balancer']>,
+  { endpoint: { port }, nodes }: HostsCluster,
+  wanted: readonly string[],
+): string =>
+  kind === 'external'
+    ? `Forward TCP port ${port} of ${address} to port ${port} of ${forwardingTo(nodes, wanted)}, then try again.`
+    : `See \`journalctl -u ${gatewayUnit}\` on ${kind === 'vip' ? 'the masters' : 'its host'}, then try again.`
+
+/** Asks for the API through the shared load balancer. @throws HoldfastError `balancer-not-ready`. */
+export async function checkBalancer(context: StepContext, seen: SeenCluster, host: SshHost): Promise<void> {
+  const { cluster, wanted } = context
+  const { balancer } = cluster.spec
+  const address = sharedAddress(balancer, seen.nodes)
+  if (!balancer || !address) return
+  const timeoutMs = patienceMs[balancer.kind === 'external' ? 'external' : 'gateway']
+  const fault = await balancerFault(context, host, address, seen.endpoint.port, timeoutMs)
+  if (fault)
+    throw new HoldfastError(
+      'balancer-not-ready',
+      `${address} does not lead from ${host.name} to the API of ${cluster.metadata.name}: ${fault}`,
+      { remedy: remedyFor(balancer, seen, wanted) },
+    )
+}
+
+/** What is wrong with the load balancer of a working cluster, as seen from one worker and the masters. */
+export async function sharedAddressFaults(
+  access: Access,
+  { nodes, facts, endpoint }: SeenCluster,
+  address: string,
+): Promise<string[]> {
+  const holders = [...facts].flatMap(([name, own]) => (addressesOf(own).includes(address) ? [name] : []))
+  if (holders.length > 1)
+    return [
+      `${holders.join(' and ')} have ${address} at the same time. Let them exchange VRRP, IP protocol 112`,
+    ]
+  const worker = nodes.find((node) => !isMaster(node) && !node.unreachable)
+  if (!worker) return []
+  const fault = await balancerFault(
+    access,
+    access.hostOf(worker.name, worker.address),
+    address,
+    endpoint.port,
+  )
+  return fault ? [`${address}, from ${worker.name}: ${fault}`] : []
+}
+
+/** Workers must still reach the API after the masters changed. Nothing on masters uses the load balancer. */
+export async function checkBalancers(context: StepContext): Promise<void> {
+  const seen = await context.look()
+  const workers = seen.nodes.filter((node) => !isMaster(node) && !node.unreachable)
+  await Promise.all(workers.map((node) => checkBalancer(context, seen, connected(context, node).host)))
+}
+
+/**
+ * The address and its hosts, before anything is changed. An external load balancer must lead to the cluster; that of
+ * a new cluster is checked later, before nodes use it.
+ */
+export async function balancerProblems(
+  access: Access,
+  { metadata, spec }: ClusterSpec,
+  seen: HostsCluster | undefined,
+): Promise<Problem[]> {
+  const { balancer, hosts = [] } = spec
+  const address = balancer?.address
+  // A wrong declaration has been reported already.
+  if (!balancer || !address || declarationProblems(spec).length > 0) return []
+  const wanted = mastersAmong(hosts).map(({ name }) => name)
+  const error = (message: string, remedy: string): Problem => ({
+    severity: 'error',
+    path: 'cluster.spec.balancer.address',
+    message,
+    remedy,
+  })
+  if (balancer.kind === 'vip') {
+    if (seen?.nodes.some(({ gateway }) => gateway?.address === address)) return []
+    const found = mastersAmong(hosts).map((host) =>
+      // One that cannot be reached is reported elsewhere.
+      vipFault(access.hostOf(host.name, host.address), address).catch(() => undefined),
+    )
+    const faults = (await Promise.all(found)).flatMap((fault, index) =>
+      fault ? [`${address} ${fault} ${wanted[index]}`] : [],
+    )
+    return faults
+      .slice(0, 1)
+      .map((fault) => error(fault, 'Choose a free address in the network of the masters.'))
+  }
+  if (!seen) return []
+  const { nodes, endpoint } = seen
+  const switching = nodes.filter(
+    (node) =>
+      !node.unreachable &&
+      node.endpointAddress !== address &&
+      apiRoute(node, nodes, wanted, balancer).address === address,
+  )
+  const asked = switching.map(async ({ name, address: own }) => {
+    const fault = await balancerFault(access, access.hostOf(name, own), address, endpoint.port)
+    const message = `${address} does not lead from ${name} to the API of ${metadata.name}: ${fault}`
+    return fault ? [error(message, remedyFor(balancer, seen, wanted))] : []
+  })
+  return (await Promise.all(asked)).flat()
+}
+
+/** A host that has the address answers the kernel's question for it, even if a firewall drops everything else. */
+const vipScript = `
+ip -o -4 address | awk '{ print "own", $4 }'
+timeout 1 bash -c '</dev/tcp/'"$1/9" 2>/dev/null
+ip neighbour show "$1" | grep -q lladdr && echo taken
+:`
+
+/** Why an address cannot be shared by this host. The host's name completes the text. */
+export async function vipFault(host: Host, address: string): Promise<string | undefined> {
+  const { stdout } = await host.run(['sh', '-c', vipScript, 'sh', address])
+  const own = [...stdout.matchAll(/^own (\S+)$/gm)].map(([, range = '']) => range)
+  if (own.some((range) => range.startsWith(`${address}/`))) return 'is already an address of'
+  if (!own.some((range) => sharesNetwork(address, range))) return 'is not in a network of'
+  return stdout.includes('taken') ? 'is already used by another host, as seen from' : undefined
+}

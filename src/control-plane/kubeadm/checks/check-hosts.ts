@@ -1,0 +1,267 @@
+import { basename } from 'node:path'
+import { messageOf, type Problem } from '../../../base/errors.ts'
+import { error, warning } from '../../../base/problems.ts'
+import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
+import { cniConfigFile } from '../../../kube/network/cni.ts'
+import { mastersAmong } from '../../../spec/master-groups.ts'
+import { isPlugin } from '../../../spec/networking.ts'
+import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
+import type { Access } from '../connect/access.ts'
+import { type HostFacts, readHostFacts } from '../observe/host-facts.ts'
+import { readSharedKubeletConfig } from '../observe/installation.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { connectionProblems, neededConnections, type Peer } from './connectivity.ts'
+import { examineHost, hostProblems, listensForApi, ownAddress } from './examine.ts'
+import { initPreflight } from './preflight.ts'
+import { driverIn, driverOf, readRuntime, runtimeProblems } from './runtime.ts'
+
+/** What is known about the hosts of one cluster. */
+export interface HostsLook {
+  /** Undefined until the cluster has been founded. */
+  seen: SeenCluster | undefined
+  /** Of every host that answers, also if it is no node yet. */
+  facts: ReadonlyMap<string, HostFacts>
+  unreachable: ReadonlyMap<string, string>
+}
+
+/** A cluster exists as soon as one of its masters has an apiserver. Hosts that are not nodes yet are asked directly. */
+export async function lookAtHosts(
+  access: Access,
+  hosts: readonly HostSpec[],
+  { needsApi = true } = {},
+): Promise<HostsLook> {
+  let failure: unknown
+  const looked = await access.look().catch((error: unknown) => {
+    failure = error
+    return undefined
+  })
+  const isHalf = (own: HostFacts): boolean => own.files.includes('holdfast-founding')
+  const seen = looked && [...looked.facts.values()].some(isHalf) ? undefined : looked
+  const facts = new Map(seen?.facts)
+  const unreachable = new Map(
+    seen?.nodes.flatMap(({ name, unreachable: why }) => (why ? [[name, why] as const] : [])),
+  )
+  const others = hosts.filter(({ name }) => !seen?.nodes.some((node) => node.name === name))
+  await Promise.all(
+    others.map(({ name, address }) =>
+      readHostFacts(access.hostOf(name, address)).then(
+        (own) => facts.set(name, own),
+        (error: unknown) => unreachable.set(name, messageOf(error)),
+      ),
+    ),
+  )
+  if (needsApi && !looked && [...facts.values()].some((own) => own.pods['kube-apiserver'] && !isHalf(own)))
+    throw failure
+  return { seen, facts, unreachable }
+}
+
+/**
+ * Looks closer at these hosts, and tries every connection from and to them, for the roles that they are declared to have.
+ * Changes nothing there.
+ */
+async function examine(
+  access: Access,
+  { spec }: ClusterSpec,
+  { seen, facts }: HostsLook,
+  names: readonly string[],
+  routed: readonly string[] = [],
+): Promise<Problem[]> {
+  const hosts = (spec.hosts ?? []).filter(({ name }) => facts.has(name))
+  const peers = await Promise.all(
+    hosts.map(async ({ name, address: login, role }): Promise<Peer> => {
+      const host = access.hostOf(name, login)
+      const node = seen?.nodes.find((one) => one.name === name)
+      const address = node?.address ?? (await ownAddress(host, login))
+      return {
+        host,
+        role,
+        address,
+        internalIp: node?.internalIp ?? address,
+        isNew: names.includes(name),
+        isRouted: routed.includes(name),
+        ports: facts.get(name)?.ports ?? [],
+      }
+    }),
+  )
+  const examined = peers
+    .filter(({ isNew }) => isNew)
+    .map(async ({ host, role }) => {
+      const { files = [], manifests = [] } = facts.get(host.name) ?? {}
+      const found = await examineHost(host, {
+        name: host.name,
+        willBeMaster: role === 'master',
+        isNew: !files.includes('kubelet.conf'),
+        isFounder: !seen && host.name === mastersAmong(spec.hosts ?? [])[0]?.name,
+      })
+      // A master's own components may listen on the ports that they need.
+      return masterManifests.some((one) => manifests.includes(one)) ? { ...found, ports: [] } : found
+    })
+  const apiPort = seen?.endpoint.port ?? spec.api.port
+  const problems = hostProblems(await Promise.all(examined), {
+    ...spec,
+    clusterVersion: seen?.version,
+    apiPort,
+  })
+  const connections = neededConnections(peers, apiPort, spec.networking.kind === 'vxlan')
+  const installed = peers.filter(({ host, isNew }) => {
+    const { hasKubeadm, files = [] } = facts.get(host.name) ?? {}
+    return isNew && hasKubeadm && !files.includes('kubelet.conf') && !files.includes('holdfast-founding')
+  })
+  return [
+    ...problems,
+    ...(await installedProblems(access, spec, seen, installed)),
+    ...(await connectionProblems(connections)),
+  ]
+}
+
+/** What is wrong with new hosts whose runtime and kubelet an administrator has installed. */
+async function installedProblems(
+  access: Access,
+  { hosts = [], networking, kubernetesVersion }: ClusterSpec['spec'],
+  seen: SeenCluster | undefined,
+  peers: readonly Peer[],
+): Promise<Problem[]> {
+  const [founder] = mastersAmong(hosts)
+  if (!founder || peers.length === 0) return []
+  const shared = seen && (await readSharedKubeletConfig(await access.api()))
+  // A founder that does not answer is reported elsewhere.
+  const first = seen
+    ? undefined
+    : await readRuntime(access.hostOf(founder.name, founder.address)).catch(() => undefined)
+  const found = await Promise.all(
+    peers.map(async ({ host, address }) => {
+      const runtime = await readRuntime(host)
+      const driver = seen ? driverIn(shared) : driverOf(first ?? runtime)
+      return [
+        ...(await initPreflight(host, address, kubernetesVersion)),
+        ...runtimeProblems(host.name, runtime, { driver, hasPodNetwork: !isPlugin(networking.kind) }),
+      ]
+    }),
+  )
+  return found.flat()
+}
+
+/** The hosts that a plan gives their first part in the cluster, or their first as a master. */
+export async function examineNewcomers(
+  access: Access,
+  cluster: ClusterSpec,
+  look: HostsLook,
+  steps: readonly ConvertStep[],
+): Promise<Problem[]> {
+  const names = nodesIn(steps, 'found-cluster', 'join-hosts', 'add-members', 'start-masters')
+  // With a shared address, the load balancer is checked instead.
+  const routed = cluster.spec.balancer?.address ? [] : nodesIn(steps, 'name-endpoint')
+  const selinux = selinuxProblems(cluster, look.facts, [...names, ...nodesIn(steps, 'name-endpoint')])
+  if (names.length + routed.length === 0) return selinux
+  return [
+    ...selinux,
+    ...(await examine(access, cluster, look, names, routed)),
+    ...kubeProxyProblems(look.seen, nodesIn(steps, 'install-programs')),
+  ]
+}
+
+/** The apiserver of a new cluster reads an AuthenticationConfiguration in the format v1. */
+const oldestNewCluster = '1.34.0'
+
+/** Not for a restored cluster, which keeps its former manifests. Pure. */
+export const foundingProblems = (version: string): Problem[] =>
+  compareVersions(version, oldestNewCluster) < 0
+    ? [
+        error(
+          'cluster.spec.kubernetesVersion',
+          `Holdfast cannot create a cluster with Kubernetes ${version}`,
+          `Use ${minorOf(oldestNewCluster)} or later.`,
+        ),
+      ]
+    : []
+
+/** The hosts that get their first load balancer or gateway, whose programs SELinux has no rules for. Pure. */
+export function selinuxProblems(
+  { spec }: ClusterSpec,
+  facts: HostsLook['facts'],
+  names: readonly string[],
+): Problem[] {
+  // The hosts of a cluster usually have the same policy.
+  const worksElsewhere = [...facts.values()].some((one) => one.enforcesSelinux && one.balancer !== undefined)
+  return (spec.hosts ?? []).flatMap(({ name, role }) => {
+    const own = facts.get(name)
+    const getsOne = listensForApi(name, role === 'master', spec.balancer)
+    if (
+      !names.includes(name) ||
+      !own?.enforcesSelinux ||
+      own.balancer !== undefined ||
+      own.gateway !== undefined ||
+      !getsOne
+    )
+      return []
+    return (worksElsewhere ? warning : error)(
+      name,
+      `${name} enforces SELinux, which may not let systemd run the load balancer's programs in /var/lib/holdfast`,
+      'Run `setenforce 0` and set `SELINUX=permissive` in /etc/selinux/config, as kubeadm asks.',
+    )
+  })
+}
+
+/** A node of another cluster, or another node of this one. Pure. */
+export function isForeign(name: string, own: HostFacts, seen: SeenCluster | undefined): boolean {
+  if (!own.files.includes('kubelet.conf') || own.files.includes('holdfast-founding')) return false
+  const isOurs = [...(seen?.facts.values() ?? [])].some(({ authority }) => authority === own.authority)
+  return !isOurs || (own.nodeName ?? name) !== name
+}
+
+/** Declared hosts that Holdfast must not take over. Pure. */
+export function takeoverProblems({ spec }: ClusterSpec, { seen, facts }: HostsLook): Problem[] {
+  const foreign = [...facts].filter(([name, own]) => isForeign(name, own, seen))
+  const files = [...(seen?.facts.values() ?? [])].flatMap(({ cniFiles }) => cniFiles)
+  const hasAgent = [...facts.values()].some(({ settings }) => settings)
+  const hasOtherNetwork =
+    spec.networking.kind !== 'cni' &&
+    !hasAgent &&
+    files.length > 0 &&
+    !files.includes(basename(cniConfigFile))
+  return [
+    ...foreign.map(([name, { nodeName }]) =>
+      error(
+        name,
+        `${name} is already the node ${nodeName ?? 'of a cluster'}, and not this cluster's ${name}`,
+        'Correct its address, or run `kubeadm reset` there.',
+      ),
+    ),
+    ...(hasOtherNetwork
+      ? [
+          error(
+            'cluster.spec.networking.kind',
+            `these hosts already run a cluster with a pod network (${files[0]})`,
+            'Use `holdfast adopt`, or declare `networking: {kind: cni}`.',
+          ),
+        ]
+      : []),
+  ]
+}
+
+/** The image of kube-proxy that bare hosts get has no iptables. Pure. */
+function kubeProxyProblems(seen: SeenCluster | undefined, bare: readonly string[]): Problem[] {
+  const settings = seen?.configMaps['kube-proxy']['config.conf']
+  if (settings === undefined || /^mode: *"?nftables/m.test(settings)) return []
+  return bare.map((name) =>
+    error(
+      name,
+      `${name} has no Kubernetes, and Holdfast's kube-proxy works only in the mode nftables, which this cluster does not use`,
+      'Install a container runtime, kubeadm and kubelet there first.',
+    ),
+  )
+}
+
+/** Everything that is wrong with the hosts of a cluster, or of one that does not exist yet. */
+export async function examineHosts(access: Access, cluster: ClusterSpec): Promise<Problem[]> {
+  const names = (cluster.spec.hosts ?? []).map(({ name }) => name)
+  const look = await lookAtHosts(access, cluster.spec.hosts ?? [], { needsApi: false })
+  const found = [
+    ...[...look.unreachable].map(([path, message]): Problem => ({ severity: 'error', path, message })),
+    ...selinuxProblems(cluster, look.facts, names),
+    ...(await examine(access, cluster, look, names)),
+  ]
+  return names.flatMap((name) => found.filter(({ path }) => path === name))
+}

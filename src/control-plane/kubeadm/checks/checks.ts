@@ -1,0 +1,231 @@
+import { messageOf } from '../../../base/errors.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import { planConversion } from '../../../core/plan/convert.ts'
+import { type HostNode, hasControlPlane, isManaged } from '../../../core/plan/host-node.ts'
+import { kubeApi } from '../../../kube/api/api.ts'
+import { readinessPath } from '../../../kube/balancer/render.ts'
+import { clusterFaults, memberFault } from '../../../kube/etcd/view.ts'
+import { bridgeFilterModule } from '../../../kube/network/cni.ts'
+import { backupIntervalMs } from '../../../spec/backups.ts'
+import { sharedAddress } from '../../../spec/balancer.ts'
+import { isPlugin } from '../../../spec/networking.ts'
+import type { BalancerSpec, ClusterSpec, Declaration } from '../../../spec/types.ts'
+import { addonChecks } from '../../checks/addons.ts'
+import type { CheckResult } from '../../checks/result.ts'
+import { runCheck } from '../../checks/run.ts'
+import type { Access } from '../connect/access.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { withWorkingAddons } from '../settings.ts'
+import { sharedAddressFaults } from './check-balancer.ts'
+
+/**
+ * What a working cluster on hosts needs, seen through one of its masters.
+ * @param isThorough includes the add-ons, which may take minutes
+ */
+export async function checkHosts(
+  access: Access,
+  declaration: Declaration,
+  isThorough: boolean,
+): Promise<CheckResult[]> {
+  const { balancer } = declaration.cluster.spec
+  const apiservers = new Map(access.masters.map((host) => [host.name, apiserverFault(access, host)]))
+  let seen: SeenCluster
+  try {
+    seen = await access.look()
+  } catch (error) {
+    return [{ name: 'api', title: 'The API answers', ok: false, reason: messageOf(error) }]
+  }
+  const { nodes } = seen
+  const shared = sharedAddress(balancer, nodes)
+  const masters = nodes.filter(({ member }) => member !== undefined)
+  const workers = nodes.filter((node) => !masters.includes(node))
+  const faults = (some: readonly HostNode[]) =>
+    some.flatMap(({ name, unreachable, notReady, stopped = [] }) => {
+      const isMeant = stopped.some((component) => reporting.includes(component))
+      const why = unreachable ? `${unreachable}. ${ifLost(name)}` : isMeant ? undefined : notReady
+      return why ? [`${name}: ${why}`] : []
+    })
+  const serving = masters.filter(
+    (node) => !node.unreachable && !node.memberFault && !node.stopped?.length && hasControlPlane(node),
+  )
+  const unready = (await Promise.all(serving.map(({ name }) => apiservers.get(name) ?? []))).flat()
+  const stopped = nodes.flatMap(({ name, stopped: names = [] }) =>
+    names.length > 0 ? [`stopped on purpose on ${name}: ${names.join(', ')}`] : [],
+  )
+  return [
+    result('api', 'The API answers', [], `through ${seen.server}`),
+    result(
+      'masters-ready',
+      'Masters are ready',
+      [...faults(masters), ...unready],
+      masters.map(({ name }) => name).join(', '),
+    ),
+    // Kubernetes moves the pods of a lost worker. Nothing proves that it will come back.
+    asWarning(result('workers-ready', 'Workers are ready', faults(workers), `${workers.length} workers`)),
+    result('etcd', 'Every member of etcd votes', etcdFaults(seen), voters(masters)),
+    conversion(seen, masters, balancer),
+    ...(shared
+      ? [
+          result(
+            'balancer',
+            'The load balancer leads to the API',
+            await sharedAddressFaults(access, seen, shared),
+            shared,
+          ),
+        ]
+      : []),
+    ...(stopped.length > 0 ? [asWarning(result('stopped', 'Every component runs', stopped, ''))] : []),
+    ...unfinished(nodes),
+    ...unfilteredBridges(seen, declaration.cluster),
+    // A restore waits for the other checks, and takes a backup afterwards.
+    isThorough ? backups(seen, declaration.cluster) : asWarning(backups(seen, declaration.cluster)),
+    result('certificates', 'Certificates are valid for 30 more days', expiring(nodes), 'none expires soon'),
+    ...agents(seen),
+    ...(isThorough ? await addons(access, declaration, seen) : []),
+  ]
+}
+
+const answerTimeoutMs = 3_000
+
+/** Its pod's status proves nothing, because kubelet's probes pass the load balancer. */
+async function apiserverFault({ apiserverOn }: Access, host: SshHost): Promise<string[]> {
+  try {
+    const api = kubeApi(await apiserverOn(host))
+    await api.rawGet(readinessPath, { timeoutMs: answerTimeoutMs }).finally(() => api.close())
+    return []
+  } catch (error) {
+    return [`${host.name}: its apiserver is not ready: ${failedChecksIn(messageOf(error))}`]
+  }
+}
+
+/** /readyz lists every check. */
+const failedChecksIn = (text: string): string => text.match(/(?<=\[-\])\S+/g)?.join(', ') ?? text
+
+function unfinished(nodes: readonly HostNode[]): CheckResult[] {
+  const names = nodes.flatMap(({ name, isDrained }) => (isDrained ? [name] : []))
+  if (names.length === 0) return []
+  const fault = `Holdfast cordoned ${names.join(', ')}. If no command is at work, repeat the last one, or run \`holdfast update cluster\``
+  return [asWarning(result('unfinished', 'No change is left unfinished', [fault], ''))]
+}
+
+/** Without the filter, pods cannot use a Service on their own node, and no NetworkPolicy holds between them. Pure. */
+export function unfilteredBridges(
+  { facts }: Pick<SeenCluster, 'facts'>,
+  { spec }: ClusterSpec,
+): CheckResult[] {
+  const names = [...facts].flatMap(([name, { filtersBridges }]) => (filtersBridges ? [] : name))
+  if (isPlugin(spec.networking.kind) || names.length === 0) return []
+  const fault = `${bridgeFilterModule} is not loaded or turned off on ${names.join(', ')}. Run \`holdfast update cluster\`; the agent then loads it`
+  return [result('bridge-filter', 'Services and policies work within a node', [fault], '')]
+}
+
+const ifLost = (host: string): string =>
+  `If it is lost for good, run \`holdfast host gone ${host}\` or \`holdfast host replace ${host} OTHER\``
+
+/** kubelet needs them to report. */
+const reporting = ['containerd', 'kubelet']
+
+const result = (name: string, title: string, faults: readonly string[], well: string): CheckResult => ({
+  name,
+  title,
+  ok: faults.length === 0,
+  reason: faults.length > 0 ? faults.join('; ') : well,
+})
+
+const asWarning = (found: CheckResult): CheckResult =>
+  found.ok ? found : { ...found, ok: true, note: 'warning' }
+
+const expiring = (nodes: readonly HostNode[]): string[] =>
+  nodes.flatMap(({ name, expiring: files }) =>
+    files.length > 0 ? [`${name}: ${files.join(', ')}. Run \`holdfast update cluster\``] : [],
+  )
+
+/** A member that an operator stopped may be silent. */
+function etcdFaults({ etcd, nodes }: SeenCluster): string[] {
+  const faults = etcd.members.flatMap((member) => {
+    const node = nodes.find(({ memberId }) => memberId === member.id)
+    if (node?.stopped?.includes('etcd-main')) return []
+    if (node && !node.unreachable && !member.isLearner && !node.manifests.includes('etcd'))
+      return `${node.name} lost its data`
+    return memberFault(member, etcd) ?? []
+  })
+  return [...faults, ...clusterFaults(etcd)]
+}
+
+/** Only a warning, because the cluster works without them. */
+function agents({ nodes, facts }: SeenCluster): CheckResult[] {
+  if (!isManaged(nodes)) return []
+  const faults = [...facts].flatMap(([name, { settings, waiting }]) => {
+    if (!waiting)
+      return `${name} ${settings ? 'has stopped its agent' : 'has no agent'}. Run \`holdfast update cluster\``
+    return Object.entries(waiting).map(([part, why]) => `${name}: ${part}: ${why}`)
+  })
+  return [asWarning(result('agents', 'Agents work', faults, `${facts.size} agents`))]
+}
+
+async function addons(
+  { api }: Access,
+  { cluster, groups }: Declaration,
+  { facts, nodes }: SeenCluster,
+): Promise<CheckResult[]> {
+  if (![...facts.values()].some(({ settings }) => settings?.hasAddons)) return []
+  const declaration = { cluster: withWorkingAddons(cluster), groups }
+  const objects = async <T>(path: string): Promise<T[]> =>
+    (await (await api()).list<T>(`${path}?resourceVersion=0`)).items
+  const context = {
+    declaration,
+    objects,
+    nodes: () => objects<never>('/api/v1/nodes'),
+    inventory: async () => ({ groups: [], machines: [], volumes: [] }),
+  }
+  const results = await Promise.all(addonChecks(declaration).map((check) => runCheck(check, context)))
+  // Kubernetes takes five minutes to move the pods of a lost host.
+  return nodes.some(({ unreachable }) => unreachable) ? results.map(asWarning) : results
+}
+
+const voters = (masters: readonly HostNode[]): string =>
+  masters.length === 1 ? '1 member, and the API stops without it' : `${masters.length} members`
+
+/** Followers take backups, so the leader's own may be old. One missed backup is tolerated. */
+function backups({ facts }: SeenCluster, { spec }: ClusterSpec): CheckResult {
+  const title = 'etcd is backed up'
+  const ages = [...facts.values()].flatMap(({ backupAgeMs }) => backupAgeMs ?? [])
+  if (ages.length === 0) return result('backups', title, [], 'only by hand, until the first conversion')
+  const everyMs = backupIntervalMs(spec)
+  const minutes = Math.round(Math.min(...ages) / 60_000)
+  const isOld = minutes * 60_000 > everyMs + Math.max(everyMs, backupIntervalMs({}))
+  const faults = [...facts].flatMap(([name, { waiting }]) =>
+    waiting?.['backups'] ? [`${name}: ${waiting['backups']}`] : [],
+  )
+  const fault = `the newest backup is ${minutes} minutes old. See \`holdfast logs MASTER\``
+  return result(
+    'backups',
+    title,
+    isOld ? [fault, ...faults] : [],
+    `every ${everyMs / 60_000} minutes, on the masters`,
+  )
+}
+
+/** A conversion that was interrupted leaves steps. A cluster that was never converted is no problem. */
+function conversion(seen: SeenCluster, masters: readonly HostNode[], balancer?: BalancerSpec): CheckResult {
+  const title = 'Masters are complete'
+  const names = masters.map(({ name }) => name)
+  // What a silent master has is unknown.
+  const begun = !masters.some(({ unreachable }) => unreachable) && isManaged(seen.nodes)
+  // A cluster of an earlier release is complete although its first master could found etcd.
+  const nodes = seen.nodes.map(({ canFoundEtcd: _, ...node }) => node)
+  const [next] = begun ? planConversion({ ...seen, nodes }, names, balancer) : []
+  const founders = masters
+    .filter(({ canFoundEtcd }) => begun && canFoundEtcd)
+    .map(
+      ({ name }) =>
+        `etcd on ${name} would found an empty cluster if it lost its data. Run \`holdfast update cluster\``,
+    )
+  if (!next) return asWarning(result('masters', title, founders, names.join(', ')))
+  return result(
+    'masters',
+    title,
+    [`${next.where}: ${next.reason}. Run \`holdfast convert\` again, or with --undo`],
+    '',
+  )
+}

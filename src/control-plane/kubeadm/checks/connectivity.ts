@@ -1,0 +1,155 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { ports } from '../../../base/constants.ts'
+import type { Problem } from '../../../base/errors.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import { error } from '../../../base/problems.ts'
+import { until } from '../../../base/until.ts'
+import type { Role } from '../../../spec/types.ts'
+
+/** A host with the role that it will have. */
+export interface Peer {
+  host: SshHost
+  role: Role
+  /** In the network of the control plane, and the one that kubelet reports. */
+  address: string
+  internalIp: string
+  /** It does not have this role yet. Only connections from and to such hosts are tried. */
+  isNew: boolean
+  /** It gets another route to the API, so its connections to masters are tried too. */
+  isRouted: boolean
+  /** TCP ports on which something listens. */
+  ports: readonly number[]
+}
+
+export interface Connection {
+  from: Peer
+  to: Peer
+  protocol: 'tcp' | 'udp'
+  address: string
+  port: number
+}
+
+const vxlanPort = 4789
+
+/** What these hosts need of each other. Pure. */
+export function neededConnections(
+  peers: readonly Peer[],
+  apiPort: number,
+  needsVxlan: boolean,
+): Connection[] {
+  const { client, peer } = ports.etcd.main
+  const pairs = peers.flatMap((from) =>
+    peers
+      .filter((to) => to !== from && (from.isNew || to.isNew || (from.isRouted && to.role === 'master')))
+      .map((to) => ({ from, to })),
+  )
+  return pairs.flatMap(({ from, to }) => {
+    const toMaster = to.role === 'master' ? [...(from.role === 'master' ? [client, peer] : []), apiPort] : []
+    return [
+      ...toMaster.map((port) => ({ protocol: 'tcp', address: to.address, port }) as const),
+      ...(from.role === 'master'
+        ? [{ protocol: 'tcp', address: to.internalIp, port: ports.kubelet } as const]
+        : []),
+      ...(needsVxlan ? [{ protocol: 'udp', address: to.internalIp, port: vxlanPort } as const] : []),
+    ].map((target) => ({ from, to, ...target }))
+  })
+}
+
+/**
+ * A firewall's rejection can look like a port on which nothing listens. So systemd's own helper listens on each port
+ * until the input ends. It prints one line for each, also if the port is taken.
+ */
+const listenScript = `
+for address; do
+  systemd-socket-activate --accept --listen="$address" true 2>&1 </dev/null &
+  pids="$pids $!"
+done
+timeout 120 cat >/dev/null
+kill $pids 2>/dev/null
+wait`
+
+const listenTimeoutMs = 20_000
+
+/** @returns a function that stops it, and whether something listens on each address now */
+async function listenOn(
+  host: SshHost,
+  addresses: readonly string[],
+): Promise<{ stop(): Promise<unknown>; listens: boolean }> {
+  const [program, ...words] = host.command(['sh', '-c', listenScript, 'sh', ...addresses])
+  const child = spawn(program, words, { stdio: ['pipe', 'pipe', 'ignore'], timeout: 150_000 })
+  const ended = once(child, 'close').catch(() => {})
+  let said = ''
+  child.stdin.on('error', () => {})
+  child.stdout.on('data', (text: Buffer) => {
+    said += text
+  })
+  const count = (pattern: RegExp): number => said.match(pattern)?.length ?? 0
+  await until(
+    () => count(/Listening on|Failed to|not found/g) >= addresses.length || child.exitCode !== null,
+    { timeoutMs: listenTimeoutMs, everyMs: 20 },
+  )
+  const stop = (): Promise<unknown> => {
+    child.stdin.end()
+    return ended
+  }
+  return { stop, listens: count(/Listening on|already in use/g) >= addresses.length }
+}
+
+/**
+ * Bash can open connections by itself. For UDP, the kernel only tells after a second packet that the first one was
+ * rejected; VXLAN ignores these packets and answers nothing, so silence proves nothing.
+ */
+const connectScript = `
+try() {
+  case $1 in
+    tcp) said=$(timeout 5 bash -c '</dev/tcp/'"$2/$3" 2>&1) && return ;;
+    udp) said=$(timeout 5 bash -c 'exec 3>/dev/udp/'"$2/$3"'; printf x >&3; sleep 0.3; printf x >&3' 2>&1) && return ;;
+  esac
+  echo "$1 $2 $3 \${said##*: }"
+}
+while read -r protocol address port; do try "$protocol" "$address" "$port" & done
+wait`
+
+const lineOf = ({ protocol, address, port }: Connection): string => `${protocol} ${address} ${port}`
+
+/** Tries all connections at once. Sends nothing that a program would understand, and leaves nothing behind. */
+export async function connectionProblems(connections: readonly Connection[]): Promise<Problem[]> {
+  const targets = Map.groupBy(
+    connections.filter(({ protocol, to }) => protocol === 'tcp' && to.isNew),
+    ({ to }) => to,
+  )
+  const started = [...targets].map(
+    async ([to, some]) =>
+      [
+        to,
+        await listenOn(to.host, [...new Set(some.map(({ address, port }) => `${address}:${port}`))]),
+      ] as const,
+  )
+  const listeners = new Map(await Promise.all(started))
+  const tryFrom = async ([from, some]: [Peer, Connection[]]): Promise<Problem[]> => {
+    const input = some.map((one) => `${lineOf(one)}\n`).join('')
+    const { stdout } = await from.host.run(['bash', '-c', connectScript], { input, timeoutMs: 30_000 })
+    return some.flatMap((one) => {
+      const { to, protocol, port } = one
+      const why = stdout
+        .split('\n')
+        .find((line) => line.startsWith(`${lineOf(one)} `))
+        ?.slice(lineOf(one).length + 1)
+      const listens = to.isNew ? listeners.get(to)?.listens : to.ports.includes(port)
+      const isAnswer = why?.includes('refused') && (protocol === 'udp' || !listens)
+      if (why === undefined || isAnswer) return []
+      const [source, target] = [from.host.name, to.host.name]
+      return error(
+        source,
+        `${source} does not reach ${target} on ${protocol.toUpperCase()} port ${port}: ${why || 'no answer'}`,
+        `Open the port on ${target} for ${source}.`,
+      )
+    })
+  }
+  try {
+    return (await Promise.all([...Map.groupBy(connections, ({ from }) => from)].map(tryFrom))).flat()
+  } finally {
+    await Promise.all([...listeners.values()].map(({ stop }) => stop()))
+  }
+}

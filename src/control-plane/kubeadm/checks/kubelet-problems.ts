@@ -1,0 +1,175 @@
+import type { Problem } from '../../../base/errors.ts'
+import { error, warning } from '../../../base/problems.ts'
+import { isObject } from '../../../base/shape.ts'
+import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
+import { andList } from '../../../spec/nearest.ts'
+import { type FieldDifference, type KubeletConfig, kubeletDifferences } from '../manifests/kubelet-config.ts'
+import { type Installation, kubeletFiles } from '../observe/installation.ts'
+
+/** A node whose kubelet gets another version. */
+export interface UpgradedKubelet {
+  name: string
+  installation: Installation
+  /** The version that runs now, and the one that it gets. */
+  from: string
+  to: string
+  /** The ConfigMap kubelet-config. */
+  shared: KubeletConfig
+}
+
+/** What would keep the new kubelet from starting, or change its settings. Pure. */
+export function kubeletProblems(node: UpgradedKubelet): Problem[] {
+  const { name, installation } = node
+  if (!installation.config)
+    return [
+      error(
+        `nodes.${name}`,
+        `${kubeletFiles.config} on ${name} is missing or damaged, and \`kubeadm upgrade\` needs it`,
+        'Restore it, for example from another node.',
+      ),
+    ]
+  return [
+    cgroupProblems,
+    flagProblems,
+    flagsFileProblems,
+    socketProblems,
+    gateProblems,
+    editProblems,
+  ].flatMap((check) => check(node))
+}
+
+/** A later flag overrides an earlier one. */
+const allFlags = ({ flagsFile, flags }: Installation): string[] => [
+  ...(flagsFile.match(/--[^\s"]+/g) ?? []),
+  ...flags,
+]
+
+/** What the new kubelet reads, from the weakest to the strongest. */
+const configsOf = ({ shared, installation: { config = {}, dropIns } }: UpgradedKubelet): KubeletConfig[] => [
+  shared,
+  config,
+  ...dropIns,
+]
+
+/** Since 1.35, `failCgroupV1` is true by default (KEP-5573). */
+function cgroupProblems(node: UpgradedKubelet): Problem[] {
+  const { name, installation, to } = node
+  const flag = allFlags(installation).findLast((one) => /^--fail-cgroupv1(=|$)/.test(one))
+  const field = configsOf(node).findLast((config) => 'failCgroupV1' in config)?.['failCgroupV1']
+  const fails = flag ? !flag.endsWith('=false') : (field ?? compareVersions(to, '1.35.0') >= 0)
+  if (installation.cgroupVersion === 2 || !fails) return []
+  return [
+    error(
+      `nodes.${name}`,
+      `${name} uses cgroup v1, on which kubelet ${to} does not start`,
+      'Boot it with `systemd.unified_cgroup_hierarchy=1`, or add `failCgroupV1: false` with `kubectl -n kube-system edit configmap kubelet-config`.',
+    ),
+  ]
+}
+
+/** kubelet exits if it gets one of these. From its `--help` and Kubernetes' changelog, by the version that removed them. */
+const removedFlags: Record<string, RegExp> = {
+  '1.34.0': /^(cloud-config|register-schedulable)$/,
+  '1.35.0': /^pod-infra-container-image$/,
+  '1.37.0':
+    /^(application-metrics-count-limit|(boot|machine)-id-file|container-hints|containerd(-namespace)?|enable-load-reader|event-storage-.*|global-housekeeping-interval|log-cadvisor-usage|storage-driver-.*)$/,
+}
+
+function flagProblems({ name, installation, from, to }: UpgradedKubelet): Problem[] {
+  // kubeadm removes this one from its own file.
+  const flagsFile = installation.flagsFile.replaceAll('--pod-infra-container-image', '')
+  const names = allFlags({ ...installation, flagsFile }).map((flag) => flag.slice(2).replace(/=.*/, ''))
+  const removed = Object.entries(removedFlags)
+    .filter(([since]) => compareVersions(from, since) < 0 && compareVersions(to, since) >= 0)
+    .flatMap(([, pattern]) => names.filter((flag) => pattern.test(flag)).map((flag) => `--${flag}`))
+  if (removed.length === 0) return []
+  return [
+    error(
+      `nodes.${name}`,
+      `kubelet on ${name} has ${andList([...new Set(removed)])}, with which version ${to} does not start`,
+      `Remove that from /etc/default/kubelet, /etc/sysconfig/kubelet, ${kubeletFiles.flags} or kubelet's unit.`,
+    ),
+  ]
+}
+
+/** To remove old flags, kubeadm 1.34 and 1.35 parse the file as one line and write it again (`ReadKubeletDynamicEnvFile`). */
+function flagsFileProblems({ name, installation, to }: UpgradedKubelet): Problem[] {
+  const isRewritten = ['1.34', '1.35'].includes(minorOf(to))
+  if (!isRewritten || /^KUBELET_KUBEADM_ARGS=.*$/.test(installation.flagsFile.trim())) return []
+  return [
+    error(
+      `nodes.${name}`,
+      `kubeadm ${to} rewrites ${kubeletFiles.flags} on ${name}, and would fail or damage it`,
+      'Leave only the line of KUBELET_KUBEADM_ARGS there. Move other lines to /etc/default/kubelet or /etc/sysconfig/kubelet.',
+    ),
+  ]
+}
+
+/** kubeadm applies the instance's file after all patches. */
+function socketProblems({ name, installation: { config, instance } }: UpgradedKubelet): Problem[] {
+  const differing = kubeletDifferences(config ?? {}, instance ?? {}).filter(
+    ({ own, shared }) => own !== undefined && shared !== undefined,
+  )
+  const [socket, recorded] = [config, instance].map((one) => one?.['containerRuntimeEndpoint'])
+  const fields = [
+    ...differing.map(({ field }) => field),
+    ...(socket && recorded && socket !== recorded ? ['containerRuntimeEndpoint'] : []),
+  ]
+  if (fields.length === 0) return []
+  return [
+    error(
+      `nodes.${name}`,
+      `the upgrade would reset ${andList(fields)} of kubelet on ${name} to what ${kubeletFiles.instance} says`,
+      `Give that file the same values as ${kubeletFiles.config}.`,
+    ),
+  ]
+}
+
+/** Each minor version removes some, and only the new kubelet itself knows which. */
+function gateProblems(node: UpgradedKubelet): Problem[] {
+  const { name, installation, from, to } = node
+  const gates = [
+    ...configsOf(node).flatMap(({ featureGates }) =>
+      isObject(featureGates) ? Object.keys(featureGates) : [],
+    ),
+    ...allFlags(installation).flatMap(
+      (flag) => /^--feature-gates=(.*)/.exec(flag)?.[1]?.match(/\w+(?==)/g) ?? [],
+    ),
+  ]
+  if (gates.length === 0 || minorOf(from) === minorOf(to)) return []
+  return [
+    warning(
+      `nodes.${name}`,
+      `kubelet on ${name} does not start if ${minorOf(to)} has removed one of its feature gates: ${[...new Set(gates)].join(', ')}`,
+      'Check them first: https://kubernetes.io/docs/reference/command-line-tools-reference/feature-gates-removed/',
+    ),
+  ]
+}
+
+/** The values of headers may be secrets. */
+const shown = (field: string, value: unknown): string =>
+  field.startsWith('staticPodURLHeader') ? field : `${field}: ${JSON.stringify(value)}`
+
+function editProblems({ name, installation: { config = {} }, shared }: UpgradedKubelet): Problem[] {
+  const found = kubeletDifferences(config, shared)
+  const list = (some: readonly FieldDifference[]): string =>
+    some.map((one) => shown(one.field, one.own ?? one.shared)).join(', ')
+  const [kept, added] = [
+    found.filter(({ own }) => own !== undefined),
+    found.filter(({ own }) => own === undefined),
+  ]
+  return [
+    kept.length > 0 &&
+      warning(
+        `nodes.${name}`,
+        `kubelet on ${name} keeps these values, although the ConfigMap kubelet-config differs: ${list(kept)}`,
+        `To use the ConfigMap's value, remove the field from ${kubeletFiles.config} there.`,
+      ),
+    added.length > 0 &&
+      warning(
+        `nodes.${name}`,
+        `kubelet on ${name} gets these values from the ConfigMap kubelet-config: ${list(added)}`,
+        `To keep another value, set the field in ${kubeletFiles.config} there.`,
+      ),
+  ].filter((problem) => problem !== false)
+}

@@ -1,0 +1,117 @@
+import { messageOf, type Problem } from '../../../base/errors.ts'
+import { type Host, HostCommandError } from '../../../base/exec/host.ts'
+import { error, warning } from '../../../base/problems.ts'
+
+/** kubeadm 1.34 only prints this and goes on. */
+const noRuntime = "Couldn't create the interface used for talking to the container runtime:"
+
+/** The configuration asks for a dry run, because not every phase has the flag. It writes only to the folder that these variables name. */
+const script = `
+folder=$(mktemp -d) || exit
+trap 'rm -rf "$folder"' EXIT
+cat >"$folder/configuration"
+KUBEADM_INIT_DRYRUN_DIR=$folder KUBEADM_UPGRADE_DRYRUN_DIR=$folder kubeadm "$@" --config="$folder/configuration" >"$folder/said"
+code=$?
+grep -F "${noRuntime}" "$folder/said" >&2
+exit $code`
+
+const timeoutMs = 3 * 60_000
+
+/** kubeadm would stop at these, although the cluster works with them. They are shown as warnings. */
+const tolerated = ['SystemVerification', 'CoreDNSUnsupportedPlugins', 'CoreDNSMigration']
+
+/** Holdfast's own examination has these, for the role that the host gets. */
+const examined =
+  /^(NumCPU|Mem|Swap|Port-\d+|DirAvailable.*|FileContent.*|Service-Kubelet|FileExisting-mount)$/
+
+/** The kernel's configuration is often not there to be read. cgroup v1 depends on kubelet's settings. */
+const unremarkable = /kernel config|cgroups? v1|missing optional/i
+
+/** What kubeadm wrote to its standard error, as problems of a host. Pure. */
+export function preflightProblems(name: string, output: string, hasFailed: boolean): Problem[] {
+  const said = output.replace(new RegExp(`.*${noRuntime}`), '[ERROR CRI]:')
+  const found = [
+    ...said.matchAll(/^\s*\[(ERROR|WARNING) ([^\]]+)\]: (.*(?:\n(?![\t[]|error|[IWE]\d{4} |To see).+)*)/gm),
+  ]
+  const problems = found.flatMap(([, level, check = '', lines = '']) => {
+    const text = lines.replaceAll(/\s+/g, ' ').trim()
+    const isTolerated = tolerated.includes(check)
+    const isRepeated = check === 'ContainerRuntimeVersion' && said.includes('[ERROR CRI]')
+    if (isRepeated || examined.test(check) || (isTolerated ? unremarkable.test(text) : level !== 'ERROR'))
+      return []
+    const report = isTolerated && !text.includes('missing required cgroups') ? warning : error
+    return report(name, `kubeadm's check ${check} fails on ${name}: ${text}`, remedyFor(check))
+  })
+  if (!hasFailed || found.some(([, level]) => level === 'ERROR')) return problems
+  const reason = said
+    .split('\n')
+    .filter((line) => line.trim() && !/^(\s*\[WARNING|[IW]\d{4} |To see the stack)/.test(line))
+  return [
+    ...problems,
+    error(name, `kubeadm would fail on ${name}: ${reason.join(' ').slice(-800)}`, remedyFor('')),
+  ]
+}
+
+function remedyFor(check: string): string {
+  if (check === 'CRI')
+    return 'Start the container runtime and enable it. In /etc/containerd/config.toml, `disabled_plugins` must not have "cri"; restart containerd after a change.'
+  if (check.startsWith('CoreDNS')) return 'Check that the new CoreDNS understands your Corefile.'
+  return 'Fix that, then run the same command again.'
+}
+
+/** Lets the host's own kubeadm run a phase `preflight`. Changes nothing. */
+async function askKubeadm(
+  host: Host,
+  words: readonly string[],
+  documents: readonly object[],
+): Promise<Problem[]> {
+  const input = documents
+    .map((document) => JSON.stringify({ apiVersion: 'kubeadm.k8s.io/v1beta4', ...document }))
+    .join('\n---\n')
+  const command = [
+    'sh',
+    '-c',
+    script,
+    'sh',
+    ...words,
+    'phase',
+    'preflight',
+    `--ignore-preflight-errors=${tolerated}`,
+  ] as const
+  try {
+    return preflightProblems(host.name, (await host.run(command, { input, timeoutMs })).stderr, false)
+  } catch (failure) {
+    const hasEnded = failure instanceof HostCommandError && failure.exitStatus !== undefined
+    return preflightProblems(host.name, hasEnded ? failure.stderr : messageOf(failure), true)
+  }
+}
+
+/** What would stop `kubeadm init` or `kubeadm join` on a host that is no node yet. */
+export const initPreflight = (host: Host, address: string, version: string): Promise<Problem[]> =>
+  askKubeadm(
+    host,
+    ['init'],
+    [
+      {
+        kind: 'InitConfiguration',
+        dryRun: true,
+        localAPIEndpoint: { advertiseAddress: address },
+        nodeRegistration: { name: host.name },
+      },
+      { kind: 'ClusterConfiguration', kubernetesVersion: `v${version}` },
+    ],
+  )
+
+/** What would stop `kubeadm upgrade`. The host must have the new kubeadm. */
+export const upgradePreflight = (host: Host, verb: 'apply' | 'node', version: string): Promise<Problem[]> =>
+  askKubeadm(
+    host,
+    ['upgrade', verb],
+    [
+      {
+        kind: 'UpgradeConfiguration',
+        apply: { kubernetesVersion: `v${version}`, dryRun: true },
+        node: { dryRun: true },
+      },
+    ],
+  )

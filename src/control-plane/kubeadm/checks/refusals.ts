@@ -1,0 +1,288 @@
+import { isIPv6 } from 'node:net'
+import { messageOf, type Problem } from '../../../base/errors.ts'
+import { error, warning } from '../../../base/problems.ts'
+import { type ConvertStep, conversionProblems, nodesIn, restartsEtcd } from '../../../core/plan/convert.ts'
+import {
+  type HostNode,
+  hasControlPlane,
+  isManaged,
+  isMaster,
+  masterManifests,
+  taintsNewMasters,
+} from '../../../core/plan/host-node.ts'
+import { mastersAmong } from '../../../spec/master-groups.ts'
+import { andList } from '../../../spec/nearest.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
+import type { Access } from '../connect/access.ts'
+import { compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
+import { masterHost, modelProblems } from '../manifests/new-manifests.ts'
+import { readManifests } from '../manifests/read-manifests.ts'
+import { isManifestCopy } from '../manifests/static-pod.ts'
+import { addressesOf } from '../observe/host-facts.ts'
+import { kubesprayProblems } from '../observe/kubespray.ts'
+import { peerAddress, type SeenCluster } from '../observe/observe.ts'
+import { inKubernetes, normalPath } from '../paths.ts'
+import { editsFileOn } from '../plan-settings.ts'
+import { modelAmong } from '../steps/step-context.ts'
+import { capacityProblems } from './capacity.ts'
+import { changeOf, clientProblems } from './client-problems.ts'
+import {
+  bindingProblems,
+  certificateProblems,
+  kubeletProxyProblems,
+  portProblems,
+  unreachedProblems,
+} from './endpoint-problems.ts'
+import { guardProblems } from './guard-problems.ts'
+import { localServiceProblems } from './local-services.ts'
+import { driftProblems, hostSpecificProblems } from './manifest-drift.ts'
+import { retirementProblems } from './retirement-problems.ts'
+import { kubeProxyProblems, policyProblems, volumeProblems } from './workload-problems.ts'
+
+const keyFolder = inKubernetes('pki')
+
+type Hosts = Pick<Access, 'hostOf' | 'api'>
+
+/** What a plan touches. Nothing else can be damaged, so nothing else is a reason to refuse it. */
+export interface Scope {
+  /** Hosts that get a control plane. */
+  joining: string[]
+  /** Masters whose apiserver gets a new certificate. */
+  certified: string[]
+  /** Nodes that get another version. */
+  upgraded: string[]
+  /** Nodes that get another route to the API. */
+  routed: string[]
+}
+
+/** Pure. */
+export function scopeOf({ nodes }: Pick<SeenCluster, 'nodes'>, steps: readonly ConvertStep[]): Scope {
+  return {
+    joining: nodesIn(steps, 'prepare-masters', 'add-members', 'start-masters').filter(
+      (name) => !nodes.some((node) => node.name === name && hasControlPlane(node)),
+    ),
+    certified: nodesIn(steps, 'certify-masters'),
+    upgraded: nodesIn(steps, 'upgrade-node'),
+    routed: nodesIn(steps, 'name-endpoint'),
+  }
+}
+
+/** What prevents these steps in a running cluster, and everything that they would damage. Changes nothing on hosts. */
+export async function refusals(
+  access: Hosts,
+  { spec }: ClusterSpec,
+  seen: SeenCluster,
+  steps: readonly ConvertStep[],
+): Promise<Problem[]> {
+  const wanted = mastersAmong(spec.hosts ?? []).map(({ name }) => name)
+  // The remedies of other problems would break such a cluster.
+  const unsupported = steps.length > 0 && !isManaged(seen.nodes) ? kubesprayProblems(seen, 'error') : []
+  if (unsupported.length > 0) return unsupported
+  const scope = scopeOf(seen, steps)
+  const model = scope.joining.length > 0 ? modelAmong(seen.nodes, wanted) : undefined
+  const compared = seen.nodes.filter(
+    (node) => node === model || (isMaster(node) && !node.unreachable && scope.upgraded.includes(node.name)),
+  )
+  const changesEndpoint = steps.some(({ action }) => action === 'use-endpoint')
+  const restarts =
+    nodesIn(steps, 'upgrade-node', 'configure-host').length > 0 || restartsEtcd(seen.nodes, steps)
+  const asked = await Promise.all([
+    ...compared.map((node) => driftOn(access, seen, node, scope)),
+    ...(model
+      ? [copyProblems(access, { spec }, seen, model, scope), roomProblems(access, seen, model, scope)]
+      : []),
+    ...(model || changesEndpoint ? [objectProblems(access, seen, wanted, scope)] : []),
+    ...(steps.length > 0 ? [clientProblems(access, seen, changeOf(seen, wanted, spec.balancer, steps))] : []),
+    retirementProblems(access.hostOf, seen, nodesIn(steps, 'retire-master')),
+  ])
+  return [
+    ...conversionProblems(seen, wanted, spec.balancer),
+    ...unreachedProblems(seen),
+    ...certificateProblems(seen, scope.certified),
+    ...(scope.routed.length > 0
+      ? [...bindingProblems(seen), ...portProblems(seen, wanted, spec.balancer)]
+      : []),
+    ...kubeletProxyProblems(seen),
+    ...guardProblems(seen, nodesIn(steps, 'guard-etcd')),
+    ...(model || restarts ? copiedManifests(seen) : []),
+    ...(model
+      ? [
+          ...hostSpecificProblems(seen),
+          ...memberProblems(seen),
+          ...keyFolderProblems(seen),
+          ...otherStaticPods(model),
+        ]
+      : []),
+    ...asked.flat(),
+  ]
+}
+
+/** What keeps etcd from taking a new member. Pure. */
+function memberProblems({ etcd, nodes, facts }: SeenCluster): Problem[] {
+  return etcd.members.flatMap((member) => {
+    const node = nodes.find(({ memberId }) => memberId === member.id)
+    const own = node && facts.get(node.name)
+    const [name, peer] = [member.name || member.id, peerAddress(member)]
+    if (!node)
+      return error(
+        'etcd',
+        `the member ${name} at ${peer} belongs to no node`,
+        `If its host is gone, run \`etcdctl member remove ${member.id}\` in the pod of another member.`,
+      )
+    if (isIPv6(peer.replace(/^\[|\]$/g, '')))
+      return error(
+        `nodes.${node.name}`,
+        `etcd on ${node.name} has the IPv6 address ${peer}`,
+        'Holdfast needs masters with IPv4 addresses. Add masters with `kubeadm join --control-plane`.',
+      )
+    // By default, `etcdutl snapshot restore` records http://localhost:2380.
+    const isLocal = (address: string): boolean => /^(localhost$|127\.)/.test(address)
+    const isOwn = !own || own.networks.length === 0 || addressesOf(own).includes(node.address)
+    if (isOwn && !isLocal(peer)) return []
+    const address = isOwn && !isLocal(node.address) ? node.address : node.internalIp
+    return error(
+      `nodes.${node.name}`,
+      `other members would look for etcd on ${node.name} at ${peer}, which is not its address`,
+      `Run \`etcdctl member update ${member.id} --peer-urls=https://${address}:2380\`, and use this address in etcd's manifest and peer certificate.`,
+    )
+  })
+}
+
+/** In another folder, a master's own keys could not be told from those that new masters need. Pure. */
+function keyFolderProblems({ configuration: { certificatesDir = keyFolder } }: SeenCluster): Problem[] {
+  if (normalPath(certificatesDir) === keyFolder) return []
+  return [
+    error(
+      'kubeadm-config',
+      `the cluster keeps its keys in ${certificatesDir}`,
+      `Make ${keyFolder} a folder of its own, not a link, with a copy of them. Then change \`certificatesDir\` and the manifests to match.`,
+    ),
+  ]
+}
+
+/** kube-vip, for example, or a plugin that encrypts Secrets. Pure. */
+function otherStaticPods({ name, manifests }: HostNode): Problem[] {
+  const others = manifests.filter((one) => !masterManifests.some((component) => component === one))
+  if (others.length === 0) return []
+  return [
+    warning(
+      `nodes.${name}`,
+      `new masters do not get the static pods ${andList(others)} of ${name}`,
+      'If the control plane depends on them, add them there.',
+    ),
+  ]
+}
+
+async function driftOn(
+  { hostOf }: Hosts,
+  { configuration, endpoint }: SeenCluster,
+  { name, address, internalIp }: HostNode,
+  { upgraded }: Scope,
+): Promise<Problem[]> {
+  try {
+    const manifests = await readManifests(hostOf(name, internalIp), configuration, {
+      name,
+      address,
+      port: endpoint.port,
+    })
+    return driftProblems({ name, address, manifests, configuration, isUpgraded: upgraded.includes(name) })
+  } catch (failure) {
+    return [
+      warning(
+        `nodes.${name}`,
+        `its manifests cannot be compared with kubeadm-config: ${messageOf(failure)}`,
+        '`kubeadm upgrade` may fail in the same way.',
+      ),
+    ]
+  }
+}
+
+/** Whether each new master can get the model's manifests and files. */
+async function copyProblems(
+  { hostOf }: Hosts,
+  { spec }: Pick<ClusterSpec, 'spec'>,
+  seen: SeenCluster,
+  model: HostNode,
+  scope: Scope,
+): Promise<Problem[]> {
+  const source = masterHost(seen, model)
+  const nodes = seen.nodes.filter(({ name, unreachable }) => scope.joining.includes(name) && !unreachable)
+  const unfit = modelProblems(
+    source,
+    nodes.map((node) => masterHost(seen, node)),
+  )
+  if (unfit.length > 0) return unfit
+  const hosts = (spec.hosts ?? []).filter(
+    ({ name }) =>
+      scope.joining.includes(name) && !seen.nodes.some((node) => node.name === name && node.unreachable),
+  )
+  try {
+    const host = hostOf(model.name, model.internalIp)
+    const needs = await readNeeds(host, source.pods, editsFileOn(seen.facts.get(model.name)))
+    const master = { name: model.name, host, files: await listNeeded(host, needs) }
+    const compared = hosts.map(({ name, address }) =>
+      compareFiles(needs, master, hostOf(name, address), seen.facts.get(name)?.copied ?? []),
+    )
+    return [
+      ...(await Promise.all(compared)).flatMap(({ problems }) => problems),
+      ...(await localServiceProblems(
+        seen,
+        master,
+        hosts.map(({ name }) => name),
+      )),
+    ]
+  } catch (failure) {
+    // What could not be checked is not safe.
+    return [
+      error(
+        `nodes.${model.name}`,
+        `the files that the control plane needs cannot be read: ${messageOf(failure)}`,
+        'Fix the cause, then run the same command again.',
+      ),
+    ]
+  }
+}
+
+async function roomProblems(
+  access: Hosts,
+  seen: SeenCluster,
+  model: HostNode,
+  { joining }: Scope,
+): Promise<Problem[]> {
+  const [api, { pods }] = [await access.api(), masterHost(seen, model)]
+  const nodes = seen.nodes.filter(({ name }) => joining.includes(name))
+  return (await Promise.all(nodes.map(({ name }) => capacityProblems(api, name, pods)))).flat()
+}
+
+async function objectProblems(
+  access: Hosts,
+  seen: SeenCluster,
+  wanted: readonly string[],
+  { joining }: Scope,
+): Promise<Problem[]> {
+  const api = await access.api()
+  const found = await Promise.all([
+    kubeProxyProblems(api, seen),
+    policyProblems(
+      api,
+      seen,
+      seen.nodes.filter(({ name }) => joining.includes(name)),
+    ),
+    taintsNewMasters(seen.nodes, wanted) ? volumeProblems(api, joining) : [],
+  ])
+  return found.flat()
+}
+
+/** kubelet reads every file in its folder, so a copy takes over whenever the manifest is moved or replaced. Pure. */
+export const copiedManifests = ({ facts }: SeenCluster): Problem[] =>
+  [...facts].flatMap(([name, { files }]) =>
+    files
+      .filter((file) => file.startsWith('manifests/') && isManifestCopy(file.slice('manifests/'.length)))
+      .map((file) =>
+        error(
+          `nodes.${name}`,
+          `kubelet on ${name} may run /etc/kubernetes/${file} in place of the real manifest`,
+          'Move it to another folder.',
+        ),
+      ),
+  )

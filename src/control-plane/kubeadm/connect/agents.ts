@@ -1,0 +1,82 @@
+import { agentFiles, ask, longestTaskMs } from '../../../agent/tasks/protocol.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import type { HostTasks } from '../agent/tasks.ts'
+import { installedFile } from '../paths.ts'
+import { readFiles } from './read-files.ts'
+import type { Software } from './software.ts'
+
+/** Puts this release's agent on hosts, and runs its tasks there. */
+export interface Agents {
+  sha256(): Promise<string>
+  /** Copies the files that the host lacks. Starts nothing. @throws HoldfastError `agent-not-installed` */
+  install(host: Host): Promise<void>
+  run<Name extends keyof HostTasks>(
+    host: Host,
+    name: Name,
+    ...question: Parameters<HostTasks[Name]>
+  ): Promise<Awaited<ReturnType<HostTasks[Name]>>>
+  /** After its files have been removed. */
+  forget(host: Host): void
+}
+
+const movesData: readonly (keyof HostTasks)[] = ['backup', 'copies', 'snapshot-data', 'prepare-data']
+const taskTimeoutMs = 25 * 60_000
+
+export function openAgents(
+  software: Pick<Software<Host>, 'node'>,
+  bundle: () => Promise<{ path: string; sha256: string }>,
+): Agents {
+  const installed = new Map<string, Promise<void>>()
+
+  async function copyTo(host: Host): Promise<void> {
+    const [node, agent, found] = await Promise.all([
+      software.node(host),
+      bundle(),
+      readFiles(host, [installedFile]),
+    ])
+    const [hasNode, hasAgent] = (found.get(installedFile) ?? '').split(/\s/)
+    if (hasNode === node.sha256 && hasAgent === agent.sha256) return
+    if (hasNode !== node.sha256) await host.upload(await node.path(), agentFiles.node, { mode: 0o755 })
+    await host.upload(agent.path, agentFiles.bundle, { mode: 0o644 })
+    await ask(host, 'hello', null, taskTimeoutMs).catch((error: unknown) => {
+      throw new HoldfastError(
+        'agent-not-installed',
+        `The agent does not run on ${host.name}: ${messageOf(error)}`,
+        {
+          remedy: 'It needs glibc 2.28 or later, and /opt must allow programs.',
+        },
+      )
+    })
+    await host.writeFile(installedFile, `${node.sha256} ${agent.sha256}\n`)
+  }
+
+  function install(host: Host): Promise<void> {
+    const copying = installed.get(host.name) ?? copyTo(host)
+    installed.set(host.name, copying)
+    copying.catch(() => installed.delete(host.name))
+    return copying
+  }
+
+  return {
+    sha256: async () => (await bundle()).sha256,
+    install,
+    async run(host, name, ...[question]) {
+      await install(host)
+      try {
+        return (await ask(
+          host,
+          name,
+          question,
+          movesData.includes(name) ? longestTaskMs : taskTimeoutMs,
+        )) as never
+      } catch (error) {
+        if (!(error instanceof HoldfastError) || error.message.startsWith(host.name)) throw error
+        throw Object.assign(error, {
+          message: `${host.name}: ${error.message.replace(/^this machine: /, '')}`,
+        })
+      }
+    },
+    forget: (host) => void installed.delete(host.name),
+  }
+}

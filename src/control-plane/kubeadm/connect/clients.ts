@@ -1,0 +1,197 @@
+import { isIPv4 } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { ports } from '../../../base/constants.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { connectProxy } from '../../../base/exec/connect-proxy.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import { admissionTimeoutMs } from '../../../kube/api/admission.ts'
+import { type KubeApi, type KubeConnection, kubeApi } from '../../../kube/api/api.ts'
+import { readinessPath } from '../../../kube/balancer/render.ts'
+import type { EtcdMember } from '../../../kube/etcd/client.ts'
+import { type EtcdAccess, type EtcdClients, etcdClients } from '../../../kube/etcd/view.ts'
+import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
+import { apiPortIn, flagIn, hostIn, type Manifests, manifestsIn, quotaIn } from '../manifests/static-pod.ts'
+import { inKubernetes, manifestPlaces } from '../paths.ts'
+import { hedge } from './hedge.ts'
+import { readFiles } from './read-files.ts'
+
+/** The clients that other clouds use, connected through SSH. Their keys come from the masters and stay in memory. */
+export interface Clients {
+  /** The API, through the first master whose apiserver is ready. @throws HoldfastError `no-master` */
+  api(): Promise<KubeApi>
+  /** For reading only: an apiserver stays ready for a moment after its etcd began to hang, so a slow one is not asked alone. */
+  readApi<T>(read: (api: KubeApi) => Promise<T>): Promise<T>
+  /** That master, and how to reach its apiserver. */
+  readyMaster(): Promise<{ host: SshHost; manifests: Manifests; connection: KubeConnection }>
+  /** A master's own apiserver. */
+  apiserverOn(host: SshHost): Promise<KubeConnection>
+  /** The members, according to the first one that answers. @throws HoldfastError `no-master` */
+  etcd(): Promise<EtcdAccess & { members: EtcdMember[]; clients: EtcdClients }>
+}
+
+export interface ClientOptions {
+  cluster: string
+  masters: readonly SshHost[]
+  /** For the first answer of a master, and for each answer of etcd. */
+  timeoutMs: number
+}
+
+/** kubeadm puts this name into every apiserver's certificate. */
+export const certificateName = 'kubernetes'
+const requestTimeoutMs = 20_000
+/** One master has this long, before the others try too. */
+const headStartMs = 1_000
+
+const files = {
+  admin: inKubernetes('admin.conf'),
+  ca: inKubernetes('pki/etcd/ca.crt'),
+  cert: inKubernetes('pki/apiserver-etcd-client.crt'),
+  key: inKubernetes('pki/apiserver-etcd-client.key'),
+}
+
+/** Other users of this computer can use it too, so it leads only to these ports, which ask for certificates. */
+export const proxyOn = (host: SshHost, allowed: readonly number[]): Promise<string> =>
+  connectProxy(async (address, port) => (allowed.includes(port) ? host.relay(address, port) : undefined))
+
+/** A failed attempt is not remembered. */
+function oncePerHost<T>(make: (host: SshHost) => Promise<T>): (host: SshHost) => Promise<T> {
+  const made = new Map<string, Promise<T>>()
+  return (host) => {
+    const found = made.get(host.name) ?? make(host)
+    made.set(host.name, found)
+    found.catch(() => made.delete(host.name))
+    return found
+  }
+}
+
+export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Clients {
+  /** Which master has which address of etcd. */
+  const owners = new Map<string, SshHost>()
+  const filesOn = oncePerHost(async (host) => {
+    const found = await readFiles(host, [
+      ...Object.values(files),
+      ...manifestPlaces('etcd'),
+      ...manifestPlaces('kube-apiserver'),
+    ])
+    const manifests = manifestsIn(found)
+    if (!manifests['kube-apiserver']) throw new Error('it has no apiserver')
+    return { manifests, text: (name: keyof typeof files): string => found.get(files[name]) ?? '' }
+  })
+
+  const apiserverOn = oncePerHost(async (host): Promise<KubeConnection> => {
+    const { manifests, text } = await filesOn(host)
+    const { ca = '', cert = '', key = '' } = parseKubeconfig(text('admin'), `${files.admin} on ${host.name}`)
+    const bound = flagIn(manifests, 'kube-apiserver', 'bind-address') ?? ''
+    const address = isIPv4(bound) && bound !== '0.0.0.0' ? bound : '127.0.0.1'
+    const port = apiPortIn(manifests)
+    const limits = { timeoutMs: requestTimeoutMs, writeTimeoutMs: admissionTimeoutMs }
+    return {
+      server: `https://${address}:${port}`,
+      serverName: certificateName,
+      ca,
+      cert,
+      key,
+      proxy: await proxyOn(host, [port]),
+      ...limits,
+    }
+  })
+  const apiOn = oncePerHost(async (host) => kubeApi(await apiserverOn(host)))
+
+  async function first<T>(ask: (host: SshHost) => Promise<T>): Promise<T> {
+    try {
+      return await Promise.any(masters.map(ask))
+    } catch (error) {
+      const { errors } = error as AggregateError
+      if (errors.length === 1 && errors[0] instanceof HoldfastError && errors[0].code.startsWith('host-'))
+        throw errors[0]
+      const reasons = masters.map(({ name }, at) => `${name}: ${messageOf(errors[at])}`)
+      throw new HoldfastError('no-master', `No master of ${cluster} answers:\n${reasons.join('\n')}`, {
+        remedy: reasons.some((reason) => /expired/.test(reason))
+          ? `Run \`holdfast certs renew ${cluster}\`.`
+          : 'Start their hosts, or check `ssh` to them.',
+      })
+    }
+  }
+
+  async function onceReady(host: SshHost): Promise<SshHost> {
+    await (await apiOn(host)).rawGet(readinessPath, { timeoutMs })
+    return host
+  }
+  const readyHost = (): Promise<SshHost> => first(onceReady)
+
+  let etcdProxy: Promise<string> | undefined
+  const etcdOn = oncePerHost(async (host) => {
+    const { manifests, text } = await filesOn(host)
+    const address = hostIn(flagIn(manifests, 'etcd', 'advertise-client-urls'))
+    owners.set(address, host)
+    etcdProxy ??= connectProxy(async (to, port) =>
+      port === ports.etcd.main.client ? relayTo(to, port, owners.get(to), masters) : undefined,
+    )
+    const identity = { ca: text('ca'), cert: text('cert'), key: text('key'), proxy: await etcdProxy }
+    return { address, quotaBytes: quotaIn(manifests), identity, clients: etcdClients(identity, timeoutMs) }
+  })
+
+  const listMembers = (linearizable: boolean) =>
+    first(async (host) => {
+      const { address, ...access } = await etcdOn(host)
+      const { members } = await access.clients.of({ address }, 'main').memberList({ linearizable })
+      return { ...access, members }
+    })
+
+  return {
+    api: async () => apiOn(await readyHost()),
+    async readApi(read) {
+      const chosen = await readyHost()
+      const others = masters.filter((host) => host !== chosen)
+      const askOthers = () => others.map((host) => onceReady(host).then(apiOn).then(read))
+      return hedge(apiOn(chosen).then(read), askOthers, headStartMs)
+    },
+    async readyMaster() {
+      const host = await readyHost()
+      return { host, manifests: (await filesOn(host)).manifests, connection: await apiserverOn(host) }
+    },
+    apiserverOn,
+    async etcd() {
+      // Without a quorum, a member's own list is all there is.
+      const [agreed, any] = [listMembers(true), listMembers(false)]
+      any.catch(() => {})
+      const { quotaBytes: quota, ...found } = await agreed.catch(() => any)
+      const started = found.members.filter(({ name }) => name !== '')
+      const known = started.map(({ name, clientUrls }) => {
+        const address = hostIn(clientUrls[0])
+        return {
+          id: owners.get(address)?.name ?? name,
+          seat: name,
+          address,
+          quotaBytes: { main: quota, events: quota },
+        }
+      })
+      return {
+        ...found,
+        names: ['main'],
+        masters: known.toSorted((one, other) => one.id.localeCompare(other.id)),
+      }
+    },
+  }
+}
+
+/** Through the member's own host, so that the loss of one host ends only the connections to its member. */
+async function relayTo(
+  address: string,
+  port: number,
+  owner: SshHost | undefined,
+  masters: readonly SshHost[],
+): Promise<Duplex> {
+  const own = owner?.relay(address, port)
+  const early = own && (await Promise.race([own, sleep(headStartMs)]).catch(() => undefined))
+  if (early) return early
+  const attempts = [
+    ...(own ? [own] : []),
+    ...masters.filter((host) => host !== owner).map((host) => host.relay(address, port)),
+  ]
+  const chosen = await Promise.any(attempts).catch(({ errors }: AggregateError) => Promise.reject(errors[0]))
+  for (const attempt of attempts)
+    attempt.then((stream) => stream !== chosen && stream.on('error', () => {}).destroy()).catch(() => {})
+  return chosen
+}

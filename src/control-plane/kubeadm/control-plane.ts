@@ -1,0 +1,115 @@
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import type { Report } from '../../base/events.ts'
+import type { SshHost } from '../../base/exec/ssh.ts'
+import type { Home } from '../../base/system/home.ts'
+import { defaultQuotaBytes } from '../../kube/etcd/space.ts'
+import { memberStatuses, viewEtcd } from '../../kube/etcd/view.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { announcedBackupKey } from '../../state/backups/operator-key.ts'
+import { keys } from '../../state/store/keys.ts'
+import { waitForResults } from '../checks/run.ts'
+import type { ControlPlane } from '../control-plane.ts'
+import { readWishes, settingsFor } from './agent-settings.ts'
+import { checkHosts } from './checks/checks.ts'
+import type { Access } from './connect/access.ts'
+import { administratorOf, issuePair } from './connect/kubeconfig.ts'
+import { fetchNewBackup } from './etcd/backups.ts'
+import { snapshotKeyFile, snapshotKeyOf } from './etcd/snapshot-key.ts'
+import { surveyHosts } from './etcd/survey.ts'
+import { readHostFacts } from './observe/host-facts.ts'
+import { renewCertificates } from './steps/masters.ts'
+import { provideEtcdutl } from './steps/start-agents.ts'
+import type { StepContext } from './steps/step-context.ts'
+
+export interface KubeadmCluster {
+  context: StepContext
+  declaration: Declaration
+  /** For checks. */
+  impatient: Access
+  home: Home
+  report: Report
+}
+
+/** The control plane of a cluster that kubeadm made. Its keys are on the masters, and it has one etcd. */
+export function kubeadmControlPlane({
+  context,
+  declaration,
+  impatient,
+  home,
+  report,
+}: KubeadmCluster): ControlPlane {
+  const { cluster, store, agents } = context
+  const { name } = cluster.metadata
+
+  async function createKeys(): Promise<void> {
+    const pem = await announcedBackupKey(home, report)
+    if ((await store.get(keys.backupKey(name)))?.value !== pem) await store.put(keys.backupKey(name), pem)
+  }
+
+  /** A follower has less to do than the leader. */
+  async function masterForBackup(): Promise<SshHost> {
+    const notTaken = (why: string): HoldfastError =>
+      new HoldfastError('backup-not-taken', `etcd cannot be backed up: ${why}`)
+    const { clients, masters } = await context
+      .etcd()
+      .catch((error: unknown) => Promise.reject(notTaken(messageOf(error))))
+    const { statuses } = await viewEtcd(clients, masters, 'main')
+    const [host] = statuses
+      .filter(({ serves }) => serves)
+      .toSorted(({ status }) => (status?.leaderId === status?.memberId ? 1 : -1))
+      .flatMap(({ machine }) => context.masters.filter((master) => master.name === machine.id))
+    if (!host) throw notTaken('no member serves it')
+    return host
+  }
+
+  return {
+    administrator: () => administratorOf(context, cluster.spec),
+    issueCertificate: async (group, lastsMs, name = 'kubernetes-admin') =>
+      issuePair((await context.readyMaster()).host, { name, group, lastsMs }),
+    apiserver: ({ id, address }) => context.apiserverOn(context.hostOf(id, address)),
+    etcdNames: ['main'],
+    etcdAccess: context.etcd,
+    async etcdStatus() {
+      const { clients, masters } = await context.etcd()
+      const view = await viewEtcd(clients, masters, 'main')
+      const quotaBytes = masters[0]?.quotaBytes?.main ?? defaultQuotaBytes
+      return memberStatuses('main', view, quotaBytes).map((member) => ({
+        ...member,
+        url: view.members.find(({ id }) => id === member.id)?.clientUrls[0] ?? '',
+        errors: member.errors.flatMap((text) => /alarm:\s*(\w+)/.exec(text)?.[1] ?? []),
+      }))
+    },
+    createKeys,
+    check({ isThorough, waiting }) {
+      const look = () => checkHosts(impatient, declaration, isThorough)
+      return waiting ? waitForResults(look, waiting) : look()
+    },
+    // An administrator may have installed any version, and the plan checks the rest.
+    checkUpgrade: async () => {},
+    checkRotation() {
+      throw new HoldfastError('cloud-not-there', `kubeadm keeps the keys of ${name}, not Holdfast`, {
+        remedy:
+          'Replace them by hand: https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/',
+        exitCode: 2,
+      })
+    },
+    renewCertificates: ({ id }, progress) => renewCertificates({ ...context, progress }, [id]),
+    async backUp(_, manual) {
+      await createKeys()
+      const host = await masterForBackup()
+      const facts = new Map([[host.name, await readHostFacts(host)]])
+      const wishes = await readWishes(store, cluster, await agents.sha256())
+      const settings = settingsFor(wishes, { name: host.name, internalIp: '', role: 'master' }, facts)
+      await provideEtcdutl(context, host)
+      return manual ? fetchNewBackup(context, home, host, settings) : agents.run(host, 'backup', { settings })
+    },
+    async snapshotKeys() {
+      const read = async (host: SshHost): Promise<string> => host.readFile(snapshotKeyFile)
+      return Promise.any(context.masters.map(read)).then(
+        (text) => [snapshotKeyOf(text)],
+        () => [],
+      )
+    },
+    surveyData: (question) => question.asStep(() => surveyHosts(context, question, report)),
+  }
+}

@@ -1,0 +1,158 @@
+import { mkdtemp, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { HoldfastError } from '../../../base/errors.ts'
+import { download } from '../../../base/exec/download.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import { sha256OfFile } from '../../../base/exec/local.ts'
+import { parseJson } from '../../../base/format.ts'
+import { isObject } from '../../../base/shape.ts'
+import { makeFolder } from '../../../base/system/files.ts'
+import type { Home } from '../../../base/system/home.ts'
+import { timeLimitMs } from '../../../base/time-limit.ts'
+import {
+  type Backup,
+  byAge,
+  failOnNewer,
+  filesOf,
+  ignoreNewer,
+  type OnNewer,
+  parseListed,
+} from '../../../state/backups/backup.ts'
+import { backupFolder } from '../../../state/backups/folder.ts'
+import { type BackupStore, refuseDamagedFile } from '../../../state/backups/store.ts'
+import { parsePrinted, printing, readFiles } from '../connect/read-files.ts'
+import { backupsFolder, stateFolder } from '../paths.ts'
+import type { AgentSettings } from '../settings.ts'
+import type { StepContext } from '../steps/step-context.ts'
+
+/** A backup on a master's disk. */
+interface RemoteBackup {
+  backup: Backup
+  host: Host
+  folder: string
+  /** It was taken under this name of the cluster, so its copy of the state opens. */
+  hasState: boolean
+}
+
+const listScript = `${printing}
+for path in $(find "$1" -name 'main-*.json' 2>/dev/null); do file "$path"; done`
+
+async function backupsOn(
+  host: Host,
+  cluster: string,
+  root: string,
+  onNewer: OnNewer,
+): Promise<RemoteBackup[]> {
+  const { stdout } = await host.run(['sh', '-c', listScript, 'sh', root])
+  return [...parsePrinted(stdout)].flatMap(([path, text]) => {
+    const record = parseJson(text)
+    const backup = parseListed(
+      cluster,
+      /([^/]*)\.json$/.exec(path)?.[1] ?? '',
+      record,
+      `${path} on ${host.name}`,
+      onNewer,
+    )
+    return backup
+      ? { backup, host, folder: dirname(path), hasState: isObject(record) && record.cluster === cluster }
+      : []
+  })
+}
+
+const stateOf = async ({ backup, host, folder, hasState }: RemoteBackup): Promise<string | undefined> => {
+  const path = `${folder}/${filesOf(backup).state}`
+  return hasState ? (await readFiles(host, [path])).get(path) : undefined
+}
+
+/** Provides the verified file next to this home's backups, so that it can be moved to them. */
+async function withDownload<T>(
+  home: Pick<Home, 'dir'>,
+  { backup, host, folder }: RemoteBackup,
+  use: (file: string) => Promise<T>,
+): Promise<T> {
+  makeFolder(home.dir)
+  const scratch = await mkdtemp(join(home.dir, 'backup-'))
+  const [file, remote] = [join(scratch, 'snapshot'), `${folder}/${filesOf(backup).snapshot}`]
+  try {
+    await download(host, remote, file)
+    refuseDamagedFile(backup, await sha256OfFile(file), `${remote} on ${host.name}`)
+    return await use(file)
+  } finally {
+    await rm(scratch, { recursive: true, force: true })
+  }
+}
+
+/** The backups in this home, and the automatic ones on the masters that answer. Agents prune their own. */
+export function backupsOfHosts(home: Pick<Home, 'dir'>, masters: readonly Host[]): BackupStore {
+  const own = backupFolder(home)
+  const remote = new Map<string, RemoteBackup>()
+  const keyOf = ({ uuid, id }: Backup): string => `${uuid}/${id}`
+  /** Another instance may have listed it. */
+  async function whereIs(backup: Backup): Promise<RemoteBackup | undefined> {
+    if (backup.onMaster && !remote.has(keyOf(backup))) await store.list(backup.cluster, ignoreNewer)
+    return remote.get(keyOf(backup))
+  }
+  const store: BackupStore = {
+    ...own,
+    async list(cluster, onNewer = failOnNewer) {
+      const here = await own.list(cluster, onNewer)
+      const asked = masters.map((host) =>
+        backupsOn(host, cluster, backupsFolder, onNewer).catch((error: unknown) =>
+          error instanceof HoldfastError && error.code.startsWith('host-') ? [] : Promise.reject(error),
+        ),
+      )
+      const there = (await Promise.all(asked))
+        .flat()
+        .filter(({ backup }) => !here.some((one) => keyOf(one) === keyOf(backup)))
+      // Two masters may take one in the same second.
+      const distinct = [...new Map(there.map((one) => [keyOf(one.backup), one]))]
+      for (const [key, one] of distinct) remote.set(key, one)
+      return [...here, ...distinct.map(([, { backup, host }]) => ({ ...backup, onMaster: host.name }))].sort(
+        byAge,
+      )
+    },
+    async verify(backup) {
+      const found = await whereIs(backup)
+      if (!found) return own.verify(backup)
+      const path = `${found.folder}/${filesOf(backup).snapshot}`
+      const { stdout } = await found.host.run(['sh', '-c', '[ ! -f "$1" ] || sha256sum <"$1"', 'sh', path], {
+        timeoutMs: timeLimitMs(backup.sizeBytes),
+      })
+      refuseDamagedFile(backup, stdout.split(' ')[0] || undefined, `${path} on ${found.host.name}`)
+    },
+    async withSnapshot(backup, use) {
+      const found = await whereIs(backup)
+      return found ? withDownload(home, found, use) : own.withSnapshot(backup, use)
+    },
+    async state(backup) {
+      const found = await whereIs(backup)
+      return found ? stateOf(found) : own.state(backup)
+    },
+  }
+  return store
+}
+
+/** What a killed command leaves here is removed by the first backup a day later. */
+const outbox = `${stateFolder}/backup-outbox`
+
+/** Takes a backup on a master and moves it to this home. */
+export async function fetchNewBackup(
+  { agents }: StepContext,
+  home: Pick<Home, 'dir'>,
+  host: Host,
+  settings: AgentSettings,
+): Promise<Backup> {
+  await host.run(['find', outbox, '-type', 'f', '-mmin', '+1440', '-delete']).catch(() => {})
+  const backup = await agents.run(host, 'backup', { settings, folder: outbox })
+  const found = { backup, host, folder: `${outbox}/${backup.cluster}/${backup.uuid}`, hasState: true }
+  try {
+    const state = await stateOf(found)
+    await withDownload(home, found, (file) => backupFolder(home).add(backup, file, state))
+    return backup
+  } finally {
+    await host
+      .run(['rm', '-f', ...Object.values(filesOf(backup)).map((name) => `${found.folder}/${name}`)])
+      .catch(() => {})
+    await host.run(['find', outbox, '-type', 'd', '-empty', '-delete']).catch(() => {})
+  }
+}

@@ -1,0 +1,167 @@
+import { randomBytes } from 'node:crypto'
+import { mkdtemp, rm, stat } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { asStep, type Report } from '../../../base/events.ts'
+import { download } from '../../../base/exec/download.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import { retry } from '../../../base/until.ts'
+import { planConversion } from '../../../core/plan/convert.ts'
+import { revisionsPerGeneration } from '../../../core/quorum/records.ts'
+import type { DataCopy, LostEtcd, RebuildMeans } from '../../control-plane.ts'
+import type { MemberFiles } from '../agent/recovery.ts'
+import { readFiles } from '../connect/read-files.ts'
+import type { Component } from '../manifests/static-pod.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { manifestsFolder, recoverySnapshot } from '../paths.ts'
+import { changeHosts } from '../steps/change-hosts.ts'
+import { compareData } from '../steps/members.ts'
+import { type StepContext, untilReady } from '../steps/step-context.ts'
+
+/** A master that answers, and has or had a member. */
+export type Survivor = MemberFiles & { host: SshHost }
+
+/** A member's data in a folder of a host. */
+export type FolderCopy = DataCopy & { folder: string }
+
+interface Rebuilding {
+  context: StepContext
+  report: Report
+  survivors: readonly Survivor[]
+  /** Those that answer. */
+  workers: readonly SshHost[]
+}
+
+const starting = { timeoutMs: 5 * 60_000, everyMs: 1_000 }
+
+/** Carries out a decision about etcd. If it is killed, a repetition begins again from what is there. */
+export async function rebuildOnHosts(
+  rebuilding: Rebuilding,
+  { decision }: LostEtcd,
+  means: RebuildMeans,
+): Promise<void> {
+  const { survivors } = rebuilding
+  await means.refuseLostLock()
+  if (decision.do === 'rebuild') await replaceData(rebuilding, decision.from, decision.generation, means)
+  const newest = Math.max(...survivors.flatMap(({ copies }) => copies.map(({ generation }) => generation)))
+  // A host that was away meanwhile still has old data. It joins again as a new master.
+  const isCurrent = ({ copies }: Survivor): boolean =>
+    decision.do === 'rebuild' ||
+    copies.some(({ kind, generation }) => kind === 'member' && generation === newest)
+  await startControlPlanes(
+    rebuilding,
+    survivors.filter(isCurrent).map(({ host }) => host),
+  )
+  await completeMasters(rebuilding)
+}
+
+/** Gives all survivors the data of one copy. None starts before every one of them has it, so members with old data never meet. */
+async function replaceData(
+  { context: { agents }, report, survivors, workers }: Rebuilding,
+  from: DataCopy,
+  generation: number,
+  { withSnapshot }: RebuildMeans,
+): Promise<void> {
+  const onAll = <T>(action: (survivor: Survivor) => Promise<T>): Promise<T[]> =>
+    Promise.all(survivors.map(action))
+  const stop = (): Promise<unknown> =>
+    asStep(report, 'stop', 'Stop the control planes', async () => {
+      // A former master that has just come back could help another one to continue the old cluster.
+      const manifest = `${manifestsFolder}/etcd.yaml`
+      const former = workers.map(
+        async (host) =>
+          (await readFiles(host, [manifest])).has(manifest) && agents.run(host, 'stop-control-plane'),
+      )
+      await Promise.all([...former, onAll(({ host }) => agents.run(host, 'stop-control-plane'))])
+    })
+  const flags = [
+    `--initial-cluster=${survivors.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(',')}`,
+    `--initial-cluster-token=${generation}-${randomBytes(8).toString('hex')}`,
+    // Clients that watched the old data must read everything again.
+    `--bump-revision=${(generation - from.generation) * revisionsPerGeneration}`,
+    '--mark-compacted',
+  ]
+  const prepare = (file: string): Promise<unknown> =>
+    asStep(report, 'prepare', 'Prepare the new data', async () => {
+      const { size: sizeBytes } = await stat(file)
+      await onAll(({ host }) => agents.run(host, 'check-room', { sizeBytes }))
+      const attempts = survivors.map(async ({ host, name, peerUrl }) => {
+        await host.upload(file, recoverySnapshot)
+        await agents.run(host, 'prepare-data', {
+          flags: [`--name=${name}`, `--initial-advertise-peer-urls=${peerUrl}`, ...flags],
+        })
+      })
+      if ((await Promise.allSettled(attempts)).some(({ status }) => status === 'rejected'))
+        await onAll(({ host }) => agents.run(host, 'discard-data').catch(() => {}))
+      await Promise.all(attempts)
+    })
+  if (from.backup) {
+    await withSnapshot(from.backup, prepare)
+    await stop()
+  } else {
+    const source = survivors.find(({ host }) => host.name === from.where)?.host
+    if (!source) throw new Error(`${from.where} no longer answers`)
+    await stop()
+    await withScratchFile(async (file) => {
+      await asStep(report, 'copy', `Read the data of ${from.where}`, async () => {
+        await agents.run(source, 'snapshot-data', { folder: (from as FolderCopy).folder })
+        await download(source, recoverySnapshot, file)
+      })
+      await prepare(file)
+    })
+  }
+  await asStep(report, 'place', 'Put the new data in place', () =>
+    onAll(async ({ host }) => {
+      const folder = await agents.run(host, 'place-data')
+      if (folder) report({ type: 'note', message: `${host.name} keeps its old data in ${folder}` })
+    }),
+  )
+}
+
+async function withScratchFile(use: (file: string) => Promise<void>): Promise<void> {
+  const scratch = await mkdtemp(join(tmpdir(), 'holdfast-etcd-'))
+  await use(join(scratch, 'snapshot.db')).finally(() => rm(scratch, { recursive: true, force: true }))
+}
+
+/** etcd first. Controllers follow once the API answers. */
+const startControlPlanes = ({ context, report }: Rebuilding, hosts: readonly SshHost[]): Promise<void> =>
+  asStep(report, 'start', 'Start the control planes', async (progress) => {
+    const onAll = (action: (host: SshHost) => Promise<unknown>): Promise<unknown> =>
+      Promise.all(hosts.map(action))
+    const resume = (...pods: Component[]): Promise<unknown> =>
+      onAll((host) => context.agents.run(host, 'resume-pods', { pods }))
+    await resume('etcd')
+    progress('etcd')
+    await retry(async () => {
+      const { clients, masters } = await context.etcd()
+      await Promise.all(
+        masters
+          .filter(({ id }) => hosts.some(({ name }) => name === id))
+          .map((master) => clients.of(master, 'main').memberList()),
+      )
+    }, starting)
+    await resume('kube-apiserver')
+    progress('apiservers')
+    await onAll((host) => untilReady(context, host))
+    await resume('kube-controller-manager', 'kube-scheduler')
+    await onAll((host) => context.agents.run(host, 'end-recovery'))
+  })
+
+/** Does what the masters still lack, for example their label if the data did not have it. */
+const completeMasters = ({ context, report, survivors }: Rebuilding): Promise<void> =>
+  asStep(report, 'complete', 'Compare and complete the masters', async (progress) => {
+    const wanted = survivors.map(({ host }) => host.name)
+    const seen = await retry(async (): Promise<SeenCluster> => {
+      const now = await context.look()
+      const missing = wanted.filter((name) => !now.nodes.some((node) => node.name === name))
+      if (missing.length > 0) throw new Error(`${missing.join(', ')} did not register again`)
+      return now
+    }, starting)
+    const isConverted = seen.nodes.some(({ targets }) => targets.length > 0)
+    const steps = isConverted ? planConversion(seen, wanted, context.cluster.spec.balancer) : []
+    for (const next of steps) {
+      progress(next.where)
+      await changeHosts({ ...context, wanted, progress }, next)
+    }
+    if (steps.length === 0) await compareData(context)
+  })

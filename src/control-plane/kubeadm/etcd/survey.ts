@@ -1,0 +1,86 @@
+import type { Report } from '../../../base/events.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import { majority } from '../../../core/quorum/majority.ts'
+import { decideRecovery, rankCopies } from '../../../core/quorum/recovery.ts'
+import { viewEtcd } from '../../../kube/etcd/view.ts'
+import { copyOfBackup, type DataCopy, type DataSurvey, type SurveyQuestion } from '../../control-plane.ts'
+import { provideEtcdutl } from '../steps/start-agents.ts'
+import type { StepContext } from '../steps/step-context.ts'
+import { type FolderCopy, rebuildOnHosts, type Survivor } from './rebuild.ts'
+
+/** Silent voters that could form a quorum on their own, and so keep running with the old data. Pure. */
+export const rivalsAmong = (voters: readonly string[], silent: readonly string[]): readonly string[] =>
+  silent.length >= majority(voters.length) ? silent : []
+
+export async function answeringAmong(hosts: readonly SshHost[]): Promise<SshHost[]> {
+  const answers = await Promise.all(hosts.map((host) => host.run(['true']).catch(() => undefined)))
+  return hosts.filter((_, at) => answers[at])
+}
+
+/** Finds the data on every master that answers. Those are the ones that are rebuilt. */
+export async function surveyHosts(
+  context: StepContext,
+  { chosen, gone = [], backups }: SurveyQuestion,
+  report: Report,
+): Promise<DataSurvey> {
+  const present = await answeringAmong(context.masters)
+  const asked = present.map(async (host): Promise<Survivor[]> => {
+    await provideEtcdutl(context, host)
+    const files = await context.agents.run(host, 'copies')
+    return files ? [{ ...files, host }] : []
+  })
+  const viewing = context.etcd().then(
+    async ({ clients, masters }) => ({ masters, ...(await viewEtcd(clients, masters, 'main')) }),
+    () => ({ masters: [], members: [], statuses: [] }),
+  )
+  const [survivors, { masters, members, statuses }] = await Promise.all([
+    Promise.all(asked).then((all) => all.flat()),
+    viewing,
+  ])
+  const uuid = survivors[0]?.uuid ?? ''
+  const found = survivors.flatMap(({ host, copies }) =>
+    copies.map((copy): FolderCopy => ({ ...copy, where: host.name })),
+  )
+  const voters = members.filter(({ isLearner }) => !isLearner)
+  const names =
+    voters.length > 0
+      ? voters.map(({ name }) => masters.find(({ seat }) => seat === name)?.id ?? name)
+      : context.wanted
+  const silent = names
+    .filter((name) => !gone.includes(name) && !present.some((host) => host.name === name))
+    .sort()
+  const left = {
+    etcd: 'main',
+    genesis: { uuid, generation: Math.max(1, ...found.map(({ generation }) => generation)), phase: 'formed' },
+    voters: names.length,
+    answering: voters.filter(({ id }) => statuses.some(({ status }) => status?.memberId === id)).length,
+    quorum: statuses.some(({ serves }) => serves),
+    copies: rankCopies<DataCopy>([...found, ...(await backups(uuid)).map(copyOfBackup)]),
+    stopped: survivors.filter(({ isStopped }) => isStopped).map(({ host }) => host.name),
+  } as const
+  const decision = decideRecovery(left, chosen)
+  if (decision.do === 'rebuild' && silent.length > 0)
+    report({ type: 'warning', message: `${silent.join(', ')} cannot be reached, and may have newer data` })
+  const others = (context.cluster.spec.hosts ?? [])
+    .filter(({ role }) => role !== 'master')
+    .map(({ name, address }) => context.hostOf(name, address))
+  return {
+    cluster: context.cluster.metadata.name,
+    masters: survivors.map(({ host, etcdVersion }) => ({ id: host.name, etcdVersion })),
+    etcds: [{ ...left, decision }],
+    rivals: rivalsAmong(names, silent),
+    isPlaceholder: survivors.some(({ isPlaceholder }) => isPlaceholder),
+    async checkRoom(sizeBytes) {
+      await Promise.all(survivors.map(({ host }) => context.agents.run(host, 'check-room', { sizeBytes })))
+    },
+    async rebuild([main], means) {
+      if (main)
+        await rebuildOnHosts(
+          { context, report, survivors, workers: await answeringAmong(others) },
+          main,
+          means,
+        )
+    },
+    resume: async () => {},
+  }
+}

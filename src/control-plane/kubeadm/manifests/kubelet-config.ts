@@ -1,0 +1,59 @@
+import { isDeepStrictEqual } from 'node:util'
+import { parse } from 'yaml'
+import { isObject } from '../../../base/shape.ts'
+
+/** A KubeletConfiguration. */
+export type KubeletConfig = Record<string, unknown>
+
+/** Reads YAML 1.1, as kubelet does. Undefined if the text is no configuration. */
+export function parseKubeletConfig(text: string | undefined): KubeletConfig | undefined {
+  try {
+    const parsed: unknown = parse(text ?? '', { version: '1.1', uniqueKeys: false, logLevel: 'error' })
+    return isObject(parsed) ? parsed : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** kubeadm writes these for unset fields. */
+const isUnset = (value: unknown): boolean => value === null || value === '' || value === '0s'
+
+/**
+ * `kubeadm upgrade` replaces a node's configuration with the ConfigMap kubelet-config. With this merge patch, the node keeps
+ * every value that it has, and only gets the fields that it lacks. Pure.
+ */
+export const keepingPatch = (own: KubeletConfig): KubeletConfig =>
+  Object.fromEntries(
+    Object.entries(own).flatMap(([name, value]) =>
+      isUnset(value) ? [] : [[name, isObject(value) ? keepingPatch(value) : value]],
+    ),
+  )
+
+/** One field that differs. Undefined on the side that lacks it. */
+export interface FieldDifference {
+  /** For example `evictionHard.memory.available`. */
+  field: string
+  own: unknown
+  shared: unknown
+}
+
+const fieldsOf = (config: KubeletConfig, prefix = ''): [string, unknown][] =>
+  Object.entries(config).flatMap(([name, value]) =>
+    isObject(value) ? fieldsOf(value, `${prefix}${name}.`) : [[`${prefix}${name}`, value]],
+  )
+
+/** kubeadm itself writes these differently on each node, or in each version. */
+function isFromKubeadm({ field, own, shared }: FieldDifference): boolean {
+  if (field === 'containerRuntimeEndpoint') return true
+  if (field === 'resolvConf') return own === '/run/systemd/resolve/resolv.conf' && shared === undefined
+  return field.startsWith('logging.') && [own, shared].every((value) => Number(value ?? 0) === 0)
+}
+
+/** How a node's configuration differs from the ConfigMap's. Pure. */
+export function kubeletDifferences(node: KubeletConfig, cluster: KubeletConfig): FieldDifference[] {
+  const own = new Map(fieldsOf(keepingPatch(node)))
+  const shared = new Map(fieldsOf(keepingPatch(cluster)))
+  return [...new Set([...own.keys(), ...shared.keys()])]
+    .map((field) => ({ field, own: own.get(field), shared: shared.get(field) }))
+    .filter((one) => !isDeepStrictEqual(one.own, one.shared) && !isFromKubeadm(one))
+}

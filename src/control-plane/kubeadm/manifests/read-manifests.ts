@@ -1,0 +1,50 @@
+import { type Host, HostCommandError } from '../../../base/exec/host.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import {
+  type ClusterConfiguration,
+  type NodeIdentity,
+  nodeConfiguration,
+} from '../observe/cluster-configuration.ts'
+import type { Component } from './static-pod.ts'
+
+/** The text of a master's manifest, and what kubeadm would write there. */
+export interface ManifestPair {
+  component: Component
+  live: string
+  rendered: string
+}
+
+/** A dry run writes only to the folder that the variable names. */
+const script = `
+set -e
+export KUBEADM_INIT_DRYRUN_DIR="$(mktemp -d)"
+trap 'rm -rf "$KUBEADM_INIT_DRYRUN_DIR"' EXIT
+cd "$KUBEADM_INIT_DRYRUN_DIR"
+cat >configuration
+kubeadm init phase control-plane all --dry-run --config configuration >/dev/null
+kubeadm init phase etcd local --dry-run --config configuration >/dev/null
+for name in "$@"; do
+  live=/etc/kubernetes/manifests/$name.yaml
+  [ ! -f "$live" ] || echo "$name $(base64 -w0 "$live") $(base64 -w0 "$name.yaml")"
+done`
+
+/** Lets a master's own kubeadm render the configuration for it. Changes nothing. @throws if kubeadm fails. */
+export async function readManifests(
+  host: Host,
+  configuration: ClusterConfiguration,
+  identity: NodeIdentity,
+): Promise<ManifestPair[]> {
+  const input = nodeConfiguration(configuration, identity)
+  const { stdout } = await host
+    .run(['sh', '-c', script, 'sh', ...masterManifests], { input })
+    .catch((error: unknown) => {
+      const said = error instanceof HostCommandError ? error.stderr.trim() : ''
+      throw said ? new Error(said, { cause: error }) : error
+    })
+  const lines = stdout.split('\n').map((line) => line.split(' '))
+  const text = (encoded = '') => Buffer.from(encoded, 'base64').toString('utf8')
+  return masterManifests.flatMap((component) => {
+    const line = lines.find(([name]) => name === component)
+    return line ? [{ component, live: text(line[1]), rendered: text(line[2]) }] : []
+  })
+}

@@ -1,0 +1,118 @@
+import type { Problem } from '../../../base/errors.ts'
+import { error, warning } from '../../../base/problems.ts'
+import { isMaster } from '../../../core/plan/host-node.ts'
+import { tryRange } from '../../../spec/cidr.ts'
+import { clusterWithDefaults, hostsZone } from '../../../spec/defaults.ts'
+import { compareVersions } from '../../../spec/kubernetes-version.ts'
+import { API_VERSION, type BalancerSpec, type ClusterSpec, type HostSpec } from '../../../spec/types.ts'
+import { type AgentSettings, clusterIn } from '../settings.ts'
+import { kubesprayProblems } from './kubespray.ts'
+import type { SeenCluster } from './observe.ts'
+
+/** kubeadm has had its present format, v1beta4, for one release before. */
+const oldestVersion = '1.32.0'
+
+export function adoptionProblems({ version, facts, nodes }: SeenCluster): Problem[] {
+  const problems: Problem[] = []
+  if (compareVersions(version, oldestVersion) < 0)
+    problems.push(
+      error(
+        'cluster',
+        `it runs Kubernetes ${version}, and Holdfast needs ${oldestVersion} or later`,
+        'Upgrade it with `kubeadm upgrade` first.',
+      ),
+    )
+  for (const { name } of nodes.filter(isMaster)) {
+    const missing = ['pki/ca.key', 'pki/etcd/ca.key', 'pki/front-proxy-ca.key', 'pki/sa.key'].filter(
+      (file) => !facts.get(name)?.files.includes(file),
+    )
+    if (missing.length > 0)
+      problems.push(
+        error(
+          'cluster',
+          `${name} lacks ${missing.join(', ')}, so no certificates can be issued for other masters`,
+          'Put the keys into /etc/kubernetes first.',
+        ),
+      )
+  }
+  if (!nodes.some(isMaster))
+    problems.push(
+      error(
+        'cluster',
+        'no node that SSH reaches has a member of etcd, so none would be recorded as a master',
+        'Start kubelet on the master, so that it registers its node.',
+      ),
+    )
+  problems.push(...kubesprayProblems({ facts }, 'warning'))
+  for (const { name, unreachable } of nodes)
+    if (unreachable)
+      problems.push(
+        warning(
+          name,
+          `${name}: ${unreachable}`,
+          `If SSH reaches it at another address, pass --host ${name}=ADDRESS.`,
+        ),
+      )
+  return problems
+}
+
+/** What workers use for the API, if it was chosen from another computer. */
+function balancerOf(nodes: SeenCluster['nodes']): { balancer?: BalancerSpec } {
+  const gateway = nodes.find((node) => node.gateway)
+  const { kind, address } = gateway?.gateway ?? {}
+  if (kind === 'nginx' && gateway) return { balancer: { kind, host: gateway.name } }
+  if (kind === 'vip' && address) return { balancer: { kind, address } }
+  // An administrator may have named a master's second address, which is no load balancer.
+  if (!nodes.some(({ targets }) => targets.length > 0)) return {}
+  const known = ['127.0.0.1', ...nodes.map((node) => node.address)]
+  const [other] = nodes.flatMap(({ endpointAddress = '127.0.0.1' }) =>
+    known.includes(endpointAddress) ? [] : [endpointAddress],
+  )
+  return other ? { balancer: { kind: 'external', address: other } } : {}
+}
+
+/** What a master's agent was told by the operator who came before. */
+export const settingsIn = ({ facts }: SeenCluster): AgentSettings | undefined =>
+  [...facts.values()].find(({ settings }) => settings?.role === 'master')?.settings
+
+/** A dual-stack cluster has one range of each family. */
+const ipv4Range = (ranges = ''): string | undefined =>
+  ranges
+    .split(',')
+    .map((range) => range.trim())
+    .find(tryRange)
+
+/** The declaration of a cluster that kubeadm made, from what was seen of it. */
+export function declarationOf(cluster: string, seen: SeenCluster, logins: readonly HostSpec[]): ClusterSpec {
+  const { configuration, nodes } = seen
+  const { podSubnet, serviceSubnet, dnsDomain } = configuration.networking ?? {}
+  const [podCidr, serviceCidr] = [ipv4Range(podSubnet), ipv4Range(serviceSubnet)]
+  const hosts = logins.map((login): HostSpec => {
+    const node = nodes.find(({ name }) => name === login.name)
+    // Nothing is known about the manifests of a silent master.
+    const isOne = node && (isMaster(node) || (node.member === 'voter' && node.unreachable))
+    return { ...login, role: isOne ? 'master' : 'node' }
+  })
+  const told = settingsIn(seen)
+  const { balancer: _, ...declared } = told ? clusterIn(told).spec : { balancer: undefined }
+  return clusterWithDefaults({
+    apiVersion: API_VERSION,
+    kind: 'Cluster',
+    metadata: { name: cluster },
+    spec: {
+      cloud: 'hosts',
+      zones: [hostsZone],
+      networking: {
+        kind: 'cni',
+        ...(podCidr && { podCidr }),
+        ...(serviceCidr && { serviceCidr }),
+        ...(dnsDomain && { clusterDomain: dnsDomain }),
+      },
+      addons: { storage: false, loadBalancer: false, metricsServer: false },
+      ...declared,
+      kubernetesVersion: configuration.kubernetesVersion,
+      hosts,
+      ...balancerOf(nodes),
+    },
+  })
+}

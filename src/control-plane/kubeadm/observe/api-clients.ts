@@ -1,0 +1,165 @@
+import { isIP } from 'node:net'
+import { inBatches } from '../../../base/batches.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import {
+  type ApiSetting,
+  hasEnded,
+  hostKubeconfigsOf,
+  hostsIn,
+  nodeKubeconfigs,
+  type Pod,
+  type Source,
+  settingsOf,
+  sourcesOf,
+} from './pod-clients.ts'
+
+/** Reads which workloads have an address of the API of their own. Changes nothing. */
+
+/** A pod, or the template of a workload, which has no node. */
+export interface ApiClient {
+  pod: Pod
+  settings: ApiSetting[]
+}
+
+export type ClientReader = Pick<KubeApi, 'each' | 'tryGet'>
+
+interface Workload extends KubeObject {
+  spec?: { template?: Pod; jobTemplate?: Workload }
+}
+
+/** Their next pods count too. */
+const workloadPaths = [
+  'apps/v1/daemonsets',
+  'apps/v1/deployments',
+  'apps/v1/statefulsets',
+  'batch/v1/cronjobs',
+]
+
+const requestsAtOnce = 8
+
+/** Without the fields that make pods large. */
+function essenceOf({ metadata, spec, status }: Pod): Pod {
+  const {
+    name = '',
+    namespace = '',
+    uid = '',
+    labels = {},
+    annotations,
+    ownerReferences = [],
+  } = metadata ?? {}
+  // kubelet knows a static pod by another UID than its mirror has.
+  const ownUid = annotations?.['kubernetes.io/config.mirror'] ?? uid
+  return {
+    metadata: { name, namespace, uid: ownUid, labels, ownerReferences },
+    spec: spec ?? {},
+    status: status?.hostIP ? { hostIP: status.hostIP } : {},
+  }
+}
+
+async function listPods(api: ClientReader): Promise<Pod[]> {
+  const pods: Pod[] = []
+  await api.each<Pod>('/api/v1/pods', (pod) => hasEnded(pod) || pods.push(essenceOf(pod)))
+  for (const path of workloadPaths)
+    await api.each<Workload>(`/apis/${path}`, ({ metadata: { name = '', namespace = '' } = {}, spec }) => {
+      const template = (spec?.jobTemplate?.spec ?? spec)?.template
+      const ownerReferences = path.endsWith('daemonsets') ? [{ kind: 'DaemonSet', name, uid: '' }] : []
+      pods.push(
+        essenceOf({ ...template, metadata: { ...template?.metadata, name, namespace, ownerReferences } }),
+      )
+    })
+  return pods
+}
+
+const pathOf = ({ metadata }: Pod, { kind, name }: Source): string =>
+  `/api/v1/namespaces/${metadata?.namespace}/${kind.toLowerCase()}s/${encodeURIComponent(name)}`
+
+/** A longer text is kept only if it names the API. */
+const longestHostName = 300
+
+async function readEntries(api: ClientReader, path: string, port: number): Promise<Record<string, string>> {
+  const { kind, data = {} } = (await api.tryGet<KubeObject & { data?: Record<string, string> }>(path)) ?? {}
+  const decode = (value: string): string =>
+    kind === 'Secret' ? Buffer.from(value, 'base64').toString() : value
+  return Object.fromEntries(
+    Object.entries(data)
+      .map(([key, value]) => [key, decode(value)] as const)
+      .filter(([, text]) => text.length < longestHostName || hostsIn(text, port).length > 0),
+  )
+}
+
+/** Every pod and template, each with the settings that the API shows. Of a Secret, only names of hosts are returned. */
+export async function readApiClients(api: ClientReader, port: number): Promise<ApiClient[]> {
+  const pods = await listPods(api)
+  const paths = [...new Set(pods.flatMap((pod) => sourcesOf(pod).map((source) => pathOf(pod, source))))]
+  const entries = new Map(
+    await inBatches(
+      paths,
+      requestsAtOnce,
+      async (path) => [path, await readEntries(api, path, port)] as const,
+    ),
+  )
+  return pods.map((pod) => ({
+    pod,
+    settings: settingsOf(pod, port, (source) => entries.get(pathOf(pod, source)) ?? {}),
+  }))
+}
+
+/** Each line begins with the file that it comes from. */
+const runningScript = `
+grep -azsH '^KUBERNETES_SERVICE_HOST=' /proc/[0-9]*/environ | tr '\\0' '\\n'
+grep -sH -m1 pod /proc/[0-9]*/cgroup
+grep -sH -D skip -E 'server"?:' /dev/null "$@" | cut -c 1-500`
+
+/**
+ * Adds what only their node shows: kubeconfigs on its disk, and the variable that their processes have. A pod keeps that
+ * after its ConfigMap or Secret has changed.
+ */
+export async function withRunningSettings(
+  host: Host,
+  clients: readonly ApiClient[],
+  port: number,
+): Promise<ApiClient[]> {
+  const filesOf = (pod: Pod): string[] => hostKubeconfigsOf(pod).filter(isUsersFile)
+  const files = new Set(clients.flatMap(({ pod }) => filesOf(pod)))
+  const { stdout } = await host.run(['sh', '-c', runningScript, 'sh', ...files])
+  const lines = stdout.split('\n')
+  const uids = new Map(
+    [...stdout.matchAll(/^\/proc\/(\d+)\/cgroup:.*pod([\da-f_-]{32,36})/gm)].map(([, pid, uid = '']) => [
+      pid,
+      uid.replaceAll('_', '-'),
+    ]),
+  )
+  const variables = [...stdout.matchAll(/^\/proc\/(\d+)\/environ:\w+=([\w.-]+)$/gm)]
+  return clients.map(({ pod, settings }) => {
+    const running = variables
+      .filter(([, pid]) => uids.get(pid) === pod.metadata?.uid)
+      .map(([, , value = '']) => value.toLowerCase())
+      .filter((value) => !settings.some(({ hosts }) => hosts.includes(value)))
+      .map((value) => ({ where: 'KUBERNETES_SERVICE_HOST of its running pods', hosts: [value] }))
+    const onDisk = filesOf(pod).map((file) => ({
+      where: `the host's file ${file}`,
+      hosts: hostsIn(lines.filter((line) => line.startsWith(`${file}:`)).join('\n'), port),
+    }))
+    return { pod, settings: [...settings, ...running, ...onDisk].filter(({ hosts }) => hosts.length > 0) }
+  })
+}
+
+/** Those of the control plane go with it. */
+const isUsersFile = (path: string): boolean =>
+  !nodeKubeconfigs.includes(path) && !/^\/etc\/kubernetes\/(controller-manager|scheduler)\.conf$/.test(path)
+
+/** The addresses of a name for pods on the host's network, and for others, which have no copy of /etc/hosts. */
+export interface Resolved {
+  onHost: string[]
+  inDns: string[]
+}
+
+export async function resolveOn(host: Host, name: string): Promise<Resolved> {
+  const ask = async (...options: string[]): Promise<string[]> => {
+    const { stdout } = await host.run(['sh', '-c', 'getent "$@" || :', 'sh', ...options, 'ahostsv4', name])
+    return [...new Set(stdout.split(/\s+/).filter((word) => isIP(word) !== 0))]
+  }
+  const [onHost, inDns] = await Promise.all([ask(), ask('--service=dns')])
+  return { onHost, inDns }
+}

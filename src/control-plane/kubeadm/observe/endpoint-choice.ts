@@ -1,0 +1,42 @@
+import type { HostsCluster } from '../../../core/plan/host-node.ts'
+import { type ClusterConfiguration, isForMasters } from './cluster-configuration.ts'
+import type { HostFacts } from './host-facts.ts'
+import { entriesFor } from './hosts-file.ts'
+
+export const endpointName = (cluster: string): string => `api.${cluster}.internal`
+
+/** Holdfast made it up, so only the hosts files of nodes have it. */
+export const isOwnName = (name: string): boolean => /^api\..+\.internal$/.test(name)
+
+export const urlOf = ({ name, port }: HostsCluster['endpoint']): string => `https://${name}:${port}`
+
+/**
+ * The name that nodes use for the API. On each of them it will lead to a load balancer at the apiservers' port. So the
+ * cluster's own name stays only if it has that port and means nothing but the API. Clients can keep using it either way,
+ * because it stays in the certificates. Pure.
+ */
+export function chooseEndpoint(
+  cluster: string,
+  configuration: ClusterConfiguration,
+  port: number,
+  nodes: readonly string[],
+  facts: ReadonlyMap<string, Pick<HostFacts, 'hostname' | 'hostsFile'>>,
+): HostsCluster['endpoint'] {
+  const [, name = '', given = port] =
+    /^(.*?)(?::(\d+))?$/.exec(configuration.controlPlaneEndpoint ?? '') ?? []
+  const isName = /[a-z]/i.test(name) && !name.includes(':') && Number(given) === port
+  const hostnames = ['localhost', ...nodes, ...[...facts.values()].map(({ hostname }) => hostname)]
+  const meansMore =
+    hostnames.some((hostname) => isSameHost(hostname, name)) ||
+    [...facts.values()].some(({ hostsFile }) =>
+      entriesFor(hostsFile, name).some(({ names }) => names.length > 1),
+    )
+  const isKept = isName && (!meansMore || isOwnName(name) || isForMasters(configuration, { name, port }))
+  return { name: isKept ? name : endpointName(cluster), port }
+}
+
+/** `master` and `master.example.com` are the same host. */
+function isSameHost(one: string, other: string): boolean {
+  const [a, b] = [one.toLowerCase(), other.toLowerCase()]
+  return a === b || a.startsWith(`${b}.`) || b.startsWith(`${a}.`)
+}

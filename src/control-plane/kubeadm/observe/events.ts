@@ -1,0 +1,59 @@
+import { isDeepStrictEqual } from 'node:util'
+import { eventsFile } from '../../../base/constants.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import { within } from '../../../base/time-limit.ts'
+import {
+  type AgentEvent,
+  eventsFormat,
+  eventsIn,
+  eventsPerMachine,
+  type MachineEvents,
+  readMachineEvents,
+  surplusRecords,
+} from '../../../state/store/events.ts'
+import { keys } from '../../../state/store/keys.ts'
+import type { StateStore } from '../../../state/store/store.ts'
+
+const timeoutMs = 4_000
+
+/**
+ * The events of the masters' agents; those of workers record none. What is fetched is copied to the state store, so a
+ * master that is silent or gone still has the events that were last seen.
+ */
+export async function fetchEvents(
+  store: StateStore,
+  cluster: string,
+  masters: readonly Pick<Host, 'name' | 'run'>[],
+): Promise<MachineEvents[]> {
+  const [copies, fetched] = await Promise.all([
+    readMachineEvents(store, cluster),
+    Promise.all(masters.map(ask)),
+  ])
+  const known = new Map(copies.map(({ machine, events }) => [machine, events]))
+  // Someone who may only read the store still gets the answer.
+  const writes: Promise<unknown>[] = []
+  for (const { machine, events: found } of fetched) {
+    const before = known.get(machine) ?? []
+    const events = merged(before, found)
+    if (isDeepStrictEqual(events, before)) continue
+    known.set(machine, events)
+    writes.push(store.put(keys.events(cluster, machine), eventsFormat.write({ events })))
+  }
+  const alive = masters.map(({ name }) => name)
+  for (const machine of surplusRecords(copies, alive))
+    writes.push(store.delete(keys.events(cluster, machine)))
+  await Promise.allSettled(writes)
+  return [...known].map(([machine, events]) => ({ machine, events }))
+}
+
+/** Agents of earlier releases have no such file. */
+async function ask(host: Pick<Host, 'name' | 'run'>): Promise<MachineEvents> {
+  const answer = await within(timeoutMs, host.run(['cat', eventsFile], { timeoutMs })).catch(() => undefined)
+  return { machine: host.name, events: eventsIn(answer?.stdout) }
+}
+
+/** A host that was installed again has lost its earlier events. */
+const merged = (copied: readonly AgentEvent[], found: readonly AgentEvent[]): AgentEvent[] =>
+  [...new Map([...copied, ...found].map((event) => [event.at, event])).values()]
+    .sort((one, other) => one.at.localeCompare(other.at))
+    .slice(-eventsPerMachine)

@@ -1,0 +1,212 @@
+import { stoppedFolder } from '../../../base/constants.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import { parseJson } from '../../../base/format.ts'
+import { isObject } from '../../../base/shape.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
+import { bridgeFilter } from '../../../kube/network/cni.ts'
+import type { Fingerprint } from '../../../spec/settings/of-group.ts'
+import { fingerprintFormat } from '../applied-settings.ts'
+import { parsePrinted, printing } from '../connect/read-files.ts'
+import { dataFolderIn, imageIn, type Manifests, manifestsIn } from '../manifests/static-pod.ts'
+import { noProxyIn } from '../no-proxy.ts'
+import * as paths from '../paths.ts'
+import { type AgentSettings, settingsFormat } from '../settings.ts'
+import { certificateFiles, certificateIn, masterCertificates, namesIn } from './certificates.ts'
+
+/** What a host says about itself. Reading it changes nothing, and needs no agent. */
+export interface HostFacts {
+  /** The node that its kubelet is. */
+  nodeName?: string | undefined
+  /** Names of its static pods, also of those that an operator stopped. */
+  manifests: string[]
+  /** Those of its control plane, wherever they are. */
+  pods: Manifests
+  /** Components that an operator stopped. */
+  stopped: string[]
+  /** Versions of its control plane. */
+  versions: string[]
+  /** Which files in /etc/kubernetes exist, for example `pki/ca.key`. */
+  files: string[]
+  /** Files that Holdfast copied from another master. */
+  copied: string[]
+  hasKubeadm: boolean
+  /** Of the installed program. The one that runs may be older. */
+  kubeletVersion?: string | undefined
+  enforcesSelinux: boolean
+  /** Packets between its own pods pass the rules of Services and NetworkPolicies. */
+  filtersBridges: boolean
+  /** The server in each of `kubeconfigs`. */
+  servers: Record<string, string>
+  hostname: string
+  hostsFile: string
+  /** Addresses of its network devices, with their prefix lengths. */
+  networks: string[]
+  /** Its IPv4 routes, each with the address that it sends from. */
+  routes: { range: string; source: string }[]
+  /** TCP ports on which something listens. */
+  ports: number[]
+  /** The files of pod networks in /etc/cni/net.d. */
+  cniFiles: string[]
+  /** kubelet's NO_PROXY; undefined if it uses no proxy. */
+  noProxy?: string | undefined
+  /** The fingerprint of the cluster's CA. */
+  authority?: string | undefined
+  /** Names and addresses in the apiserver's certificate. */
+  certificateNames: string[]
+  /** Who issued the apiserver's certificate, if the cluster's CA did not. */
+  foreignIssuer?: string | undefined
+  /** Certificates that expire within 30 days, and those of them that have expired. */
+  expiring: string[]
+  expired: string[]
+  /** The configuration of Holdfast's balancer, if it runs. */
+  balancer?: string | undefined
+  /** The configuration of keepalived or nginx, if it runs for other nodes. */
+  gateway?: string | undefined
+  /** Does not start etcd without data. */
+  isGuarded: boolean
+  /** Since the last backup, or since it could take one. */
+  backupAgeMs?: number | undefined
+  /** The agent's files are there, in whatever version. */
+  hasAgentFiles: boolean
+  settings?: AgentSettings | undefined
+  /** Of the declared settings that it has. */
+  fingerprint?: Fingerprint | undefined
+  /** These are changing, or their change was interrupted. */
+  isConfiguring: boolean
+  /** What its agent waits for; undefined if none runs. */
+  waiting?: Record<string, unknown> | undefined
+}
+
+/** The files in /etc/kubernetes that name the endpoint. */
+export const kubeconfigs = ['admin.conf', 'super-admin.conf', 'kubelet.conf'] as const
+
+const wholeFiles = [
+  ...masterManifests.flatMap(paths.manifestPlaces),
+  ...[paths.copiedList, paths.guardFile, paths.settingsFile, paths.installedFile, paths.statusFile],
+  ...[paths.balancerConfig, paths.gatewayConfig, paths.fingerprintFile, '/etc/hosts'],
+]
+
+/** Private keys and the password of a proxy stay on the host. */
+const script = `${printing}
+for path; do file "$path"; done
+text clock "$(date +%s)"
+text hostname "$(uname -n)"
+text networks "$(ip -o address | awk '{ print $4 }')"
+text routes "$(ip -o -4 route; ip -o -4 address)"
+text ports "$(ss -Hltn | awk '{ print $4 }')"
+text cni "$(ls /etc/cni/net.d 2>/dev/null)"
+text proxy "$(cat /proc/$(systemctl show --property=MainPID --value kubelet)/environ 2>/dev/null | tr '\\0' '\\n' | sed -n '/^no_proxy=/Ip;s/^\\(https_proxy=\\)..*/\\1set/Ip')"
+text kubeadm "$(command -v kubeadm)"
+text kubelet "$(kubelet --version 2>/dev/null)"
+text selinux "$(cat /sys/fs/selinux/enforce 2>/dev/null)"
+text bridges "$(cat ${bridgeFilter} 2>/dev/null)"
+text configuring "$(ls ${paths.settingsJournal} 2>/dev/null)"
+text stopped "$(ls ${stoppedFolder} 2>/dev/null)"
+for unit in ${paths.balancerUnit} ${paths.gatewayUnit} ${paths.agentUnit}; do text $unit "$(systemctl is-active $unit)"; done
+text backups "$(find ${paths.backupsFolder} -name '*.json' -exec stat -c %Y {} + 2>/dev/null)"
+text since "$(stat -c %Y ${paths.guardFile} 2>/dev/null; sed -n 's/^btime //p' /proc/stat)"
+cd ${paths.kubernetesFolder} 2>/dev/null || exit 0
+text files "$(find -L . -type f 2>/dev/null | cut -c 3-)"
+for name in ${[...new Set([...certificateFiles, ...kubeconfigs])].join(' ')} /var/lib/kubelet/pki/kubelet-client-current.pem; do
+  text "\${name#/var/lib/kubelet/pki/}" "$(sed -n '/BEGIN CERT/,/END CERT/p;/client-certificate-data:/p;/ server:/p' $name 2>/dev/null)"
+done`
+
+const answerTimeoutMs = 20_000
+const soonMs = 30 * 24 * 3600 * 1000
+
+/** @throws HostCommandError, HoldfastError if the host cannot be reached. */
+export async function readHostFacts(host: Host): Promise<HostFacts> {
+  const { stdout } = await host.run(['sh', '-c', script, 'sh', ...wholeFiles], { timeoutMs: answerTimeoutMs })
+  return parseHostFacts(stdout, host.name)
+}
+
+export function parseHostFacts(output: string, host = 'a host'): HostFacts {
+  const said = parsePrinted(output)
+  const lines = (name: string): string[] => (said.get(name) ?? '').split('\n').filter(Boolean)
+  const whileActive = (unit: string, file: string): string | undefined =>
+    said.get(unit) === 'active' ? (said.get(file) ?? '') : undefined
+  const files = lines('files')
+  const pods = manifestsIn(said)
+  const nowMs = Number(said.get('clock')) * 1000
+  const certificates = masterCertificates((file) => said.get(file))
+  const expiringBy = (ms: number): string[] =>
+    certificates.filter(({ expiresMs }) => expiresMs < ms).map(({ file }) => file.replace('pki/', ''))
+  const served = certificates.find(({ name }) => name === 'apiserver')
+  const kubelet =
+    certificateIn(said.get('kubelet.conf')) ?? certificateIn(said.get('kubelet-client-current.pem'))
+  const isGuarded = said.get(paths.guardFile)?.includes(`[ -d ${dataFolderIn(pods)}/member ]`) ?? false
+  const [settings, status] = [said.get(paths.settingsFile), whileActive(paths.agentUnit, paths.statusFile)]
+  const waiting = parseJson(status || '{}')
+  const applied = said.get(paths.fingerprintFile)
+  return {
+    nodeName: files.includes('kubelet.conf')
+      ? /^CN=system:node:(.+)$/m.exec(kubelet?.subject ?? '')?.[1]
+      : undefined,
+    manifests: files.flatMap(
+      (file) => /^(?:manifests|holdfast-stopped)\/([^/]+)\.ya?ml$/.exec(file)?.[1] ?? [],
+    ),
+    pods,
+    stopped: lines('stopped'),
+    versions: masterManifests.flatMap((name) =>
+      name === 'etcd' ? [] : (/:v(\d+\.\d+\.\d+)$/.exec(imageIn(pods, name))?.[1] ?? []),
+    ),
+    files,
+    copied: lines(paths.copiedList),
+    hasKubeadm: said.has('kubeadm'),
+    kubeletVersion: /v(\d+\.\d+\.\d+)/.exec(said.get('kubelet') ?? '')?.[1],
+    enforcesSelinux: said.get('selinux') === '1',
+    filtersBridges: said.get('bridges') === '1',
+    servers: Object.fromEntries(
+      kubeconfigs.flatMap((file) => (serverIn(said.get(file)) ?? []).map((server) => [file, server])),
+    ),
+    hostname: said.get('hostname') ?? '',
+    hostsFile: said.get('/etc/hosts') ?? '',
+    networks: lines('networks'),
+    routes: routesIn(lines('routes')),
+    ports: lines('ports').map((address) => Number(address.replace(/.*:/, ''))),
+    cniFiles: lines('cni'),
+    noProxy: noProxyIn(
+      lines('proxy')
+        .map((line) => line.split('='))
+        .map(([name = '', value]) => ({ name, value })),
+    ),
+    authority: certificateIn(said.get('pki/ca.crt'))?.fingerprint256,
+    certificateNames: served ? namesIn(served.certificate) : [],
+    foreignIssuer: served && !served.isOwn ? served.certificate.issuer.replaceAll('\n', ', ') : undefined,
+    expiring: expiringBy(nowMs + soonMs),
+    expired: expiringBy(nowMs),
+    balancer: whileActive(paths.balancerUnit, paths.balancerConfig),
+    gateway: whileActive(paths.gatewayUnit, paths.gatewayConfig),
+    isGuarded,
+    backupAgeMs: isGuarded
+      ? nowMs - 1000 * Math.max(...[...lines('backups'), ...lines('since')].map(Number))
+      : undefined,
+    hasAgentFiles: said.has(paths.installedFile),
+    settings:
+      settings === undefined
+        ? undefined
+        : settingsFormat.tryParse(settings, `${paths.settingsFile} on ${host}`),
+    fingerprint: applied
+      ? fingerprintFormat.parse(applied, `${paths.fingerprintFile} on ${host}`).fingerprint
+      : undefined,
+    isConfiguring: said.has('configuring'),
+    waiting: status !== undefined && isObject(waiting) ? waiting : undefined,
+  }
+}
+
+/** @param lines of `ip -o route` and `ip -o address` */
+function routesIn(lines: readonly string[]): HostFacts['routes'] {
+  const addresses = lines.flatMap((line) => [...line.matchAll(/^\d+: (\S+) +inet ([\d.]+)/g)])
+  return lines.flatMap((line) => {
+    const [, to, device] = /^(default|[\d./]+) .*?dev (\S+)/.exec(line) ?? []
+    const source = / src (\S+)/.exec(line)?.[1] ?? addresses.find(([, name]) => name === device)?.[2]
+    if (!to || !source) return []
+    return { range: to === 'default' ? '0.0.0.0/0' : to.includes('/') ? to : `${to}/32`, source }
+  })
+}
+
+const serverIn = (kubeconfig = ''): string[] | undefined => / server: *"?([^\s"]+)/.exec(kubeconfig)?.slice(1)
+
+/** Without prefix lengths. */
+export const addressesOf = ({ networks }: Pick<HostFacts, 'networks'>): string[] =>
+  networks.map((network) => network.replace(/\/.*/, ''))

@@ -1,0 +1,100 @@
+import type { Host } from '../../../base/exec/host.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import { parsePrinted, printing } from '../connect/read-files.ts'
+import { type KubeletConfig, parseKubeletConfig } from '../manifests/kubelet-config.ts'
+import type { PackageManager } from '../packages.ts'
+import { kubernetesFolder } from '../paths.ts'
+import { configMapPath } from './observe.ts'
+
+/** Where `install-programs` puts them. */
+export const ownFolder = '/opt/holdfast/bin'
+
+export const kubeletFiles = {
+  config: '/var/lib/kubelet/config.yaml',
+  /** Since 1.34, kubeadm puts this over the configuration. */
+  instance: '/var/lib/kubelet/instance-config.yaml',
+  flags: '/var/lib/kubelet/kubeadm-flags.env',
+} as const
+
+/** How Kubernetes is installed on a node, as far as an upgrade depends on it. */
+export interface Installation {
+  /** Holdfast has installed it. */
+  isOwn: boolean
+  /** Versions of the installed programs. A running kubelet may be older. */
+  programs: Partial<Record<'kubeadm' | 'kubelet' | 'kubectl', string | undefined>>
+  /** Undefined unless kubelet came from the package of that name. */
+  manager?: PackageManager | undefined
+  /** Which of kubelet and kubectl came from packages. */
+  packages: string[]
+  /** Undefined if it is missing or damaged. */
+  config?: KubeletConfig | undefined
+  instance?: KubeletConfig | undefined
+  /** The text of kubeadm's file of flags. */
+  flagsFile: string
+  /** What kubelet's unit and the administrator's files add, as `--name` or `--name=value`. */
+  flags: string[]
+  /** The files of kubelet's `--config-dir`, in their order. */
+  dropIns: KubeletConfig[]
+  cgroupVersion: 1 | 2
+  /** The size of etcd's data, and the room where kubeadm puts a copy of it. */
+  etcdKib: number
+  freeKib: number
+}
+
+/** Only flags leave the host, because kubelet's variables may have the password of a proxy. */
+const script = `${printing}
+for path in ${Object.values(kubeletFiles).join(' ')}; do file $path; done
+text own "$(ls ${ownFolder}/kubeadm 2>/dev/null)"
+text kubeadm "$(kubeadm version -o short 2>/dev/null)"
+text kubelet "$(kubelet --version 2>/dev/null)"
+text kubectl "$(kubectl version --client 2>/dev/null)"
+programs=$(command -v kubelet; command -v kubectl)
+text apt "$(dpkg-query --search $(readlink -f $programs) $programs 2>/dev/null | cut -d : -f 1)"
+text dnf "$(command -v dnf >/dev/null && rpm --query --queryformat '%{NAME}\\n' --file $programs 2>/dev/null)"
+flags=$({ systemctl cat kubelet; cat /etc/default/kubelet /etc/sysconfig/kubelet; } 2>/dev/null | grep -v '^ *#' |
+  grep -oE -e "--[a-z][a-z0-9-]*([= ][^- \\"'\\$][^ \\"']*)?" | tr ' ' =)
+text flags "$flags"
+folder=$(printf '%s\\n' $flags $(cat ${kubeletFiles.flags} 2>/dev/null) | sed -n 's/.*--config-dir=\\([^"]*\\).*/\\1/p' | tail -n 1)
+[ -z "$folder" ] || for path in $(find -L "$folder" -name '*.conf' | LC_ALL=C sort); do text "dropIn:$path" "$(cat "$path")"; done
+text cgroups "$(stat --file-system --format=%T /sys/fs/cgroup)"
+[ -z "$1" ] || text etcd "$(du -sk "$1/" 2>/dev/null)"
+text free "$(df --output=avail -k ${kubernetesFolder} | tail -n 1)"`
+
+export async function hasOwnPrograms(host: Host): Promise<boolean> {
+  const { stdout } = await host.run(['sh', '-c', `ls ${ownFolder}/kubeadm 2>/dev/null || true`])
+  return stdout !== ''
+}
+
+/** The ConfigMap kubelet-config, from which kubeadm writes each node's file. Undefined if it is missing or damaged. */
+export async function readSharedKubeletConfig(api: KubeApi): Promise<KubeletConfig | undefined> {
+  const found = await api.tryGet<{ data?: Record<string, string> }>(configMapPath('kubelet-config'))
+  return parseKubeletConfig(found?.data?.['kubelet'])
+}
+
+/** Changes nothing. @param etcdFolder on a master */
+export async function readInstallation(host: Host, etcdFolder = ''): Promise<Installation> {
+  return parseInstallation((await host.run(['sh', '-c', script, 'sh', etcdFolder])).stdout)
+}
+
+function parseInstallation(output: string): Installation {
+  const said = parsePrinted(output)
+  const lines = (name: string): string[] => (said.get(name) ?? '').split('\n').filter(Boolean)
+  const versionOf = (name: string): string | undefined => /v(\d+\.\d+\.\d+)/.exec(said.get(name) ?? '')?.[1]
+  const manager = (['apt', 'dnf'] as const).find((one) => lines(one).includes('kubelet'))
+  return {
+    isOwn: said.has('own'),
+    programs: { kubeadm: versionOf('kubeadm'), kubelet: versionOf('kubelet'), kubectl: versionOf('kubectl') },
+    manager,
+    packages: ['kubelet', 'kubectl'].filter((name) => manager && lines(manager).includes(name)),
+    config: parseKubeletConfig(said.get(kubeletFiles.config)),
+    instance: parseKubeletConfig(said.get(kubeletFiles.instance)),
+    flagsFile: said.get(kubeletFiles.flags) ?? '',
+    flags: lines('flags'),
+    dropIns: [...said].flatMap(([name, text]) =>
+      name.startsWith('dropIn:') ? [parseKubeletConfig(text) ?? {}] : [],
+    ),
+    cgroupVersion: said.get('cgroups') === 'cgroup2fs' ? 2 : 1,
+    etcdKib: Number.parseInt(said.get('etcd') ?? '0', 10),
+    freeKib: Number(said.get('free') ?? 0),
+  }
+}

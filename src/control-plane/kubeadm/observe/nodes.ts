@@ -1,0 +1,78 @@
+import { isIPv4 } from 'node:net'
+import { retry } from '../../../base/until.ts'
+import type { HostNode } from '../../../core/plan/host-node.ts'
+import { isKubeReason, type KubeApi } from '../../../kube/api/api.ts'
+import type { Cordonable } from '../../../kube/drain/cordon.ts'
+
+export interface NodeObject extends Cordonable {
+  status?: {
+    addresses?: { type: string; address: string }[]
+    nodeInfo?: { kubeletVersion: string }
+    conditions?: { type: string; status: string; message?: string }[]
+  }
+}
+
+export const masterLabel = 'node-role.kubernetes.io/control-plane'
+const excludedLabel = 'node.kubernetes.io/exclude-from-external-load-balancers'
+/** A node that has just joined has this taint until its network works. */
+const notReadyTaint = 'node.kubernetes.io/not-ready'
+
+export const nodePath = (name: string): string => `/api/v1/nodes/${name}`
+
+export async function listNodes(api: KubeApi): Promise<NodeObject[]> {
+  const nodes: NodeObject[] = []
+  await api.each<NodeObject>('/api/v1/nodes', (node) => nodes.push(node))
+  return nodes
+}
+
+export const nameOf = ({ metadata }: NodeObject): string => metadata?.name ?? ''
+
+/** A dual-stack node has one of each family. */
+export function addressOfType(
+  { status }: NodeObject,
+  wanted: 'InternalIP' | 'ExternalIP',
+): string | undefined {
+  const all = (status?.addresses ?? []).filter(({ type }) => type === wanted).map(({ address }) => address)
+  return all.find(isIPv4) ?? all[0]
+}
+
+export function whyNotReady({ status }: NodeObject): string | undefined {
+  const ready = status?.conditions?.find(({ type }) => type === 'Ready')
+  return ready?.status === 'True' ? undefined : (ready?.message ?? 'it has not reported yet')
+}
+
+/** What a node's label and taints say. */
+export function marksOf(
+  { metadata, spec }: NodeObject,
+  isMember: boolean,
+): Pick<HostNode, 'isMarked' | 'isTainted' | 'isReserved'> {
+  const taints = (spec?.taints ?? [])
+    .filter(({ effect }) => effect !== 'PreferNoSchedule')
+    .map(({ key }) => key)
+  const isTainted = taints.includes(masterLabel)
+  return {
+    isMarked: masterLabel in (metadata?.labels ?? {}) && (isTainted || isMember),
+    isTainted,
+    isReserved: !!spec?.unschedulable || taints.some((key) => key !== masterLabel && key !== notReadyTaint),
+  }
+}
+
+/** Sets or removes a master's label and taint. Unlike with kubeadm, a new master stays behind load balancers, because its pods keep running. */
+export const markNode = (
+  api: KubeApi,
+  name: string,
+  { isMaster, isTainted }: Record<'isMaster' | 'isTainted', boolean>,
+): Promise<unknown> =>
+  retry(
+    async () => {
+      const { metadata, spec } = await api.get<NodeObject>(nodePath(name))
+      const others = (spec?.taints ?? []).filter(({ key }) => key !== masterLabel)
+      const labels = { [masterLabel]: isMaster ? '' : null, ...(!isTainted && { [excludedLabel]: null }) }
+      return api.patch(nodePath(name), {
+        metadata: { resourceVersion: metadata?.resourceVersion, labels },
+        spec: { taints: isTainted ? [...others, { key: masterLabel, effect: 'NoSchedule' }] : others },
+      })
+    },
+    { timeoutMs: 30_000, everyMs: 200 },
+    (error) => isKubeReason(error, 'NotFound', 'Forbidden'),
+  )

@@ -1,0 +1,251 @@
+import { isIPv4 } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import { isTooNew } from '../../../base/format.ts'
+import type { HostNode, HostsCluster } from '../../../core/plan/host-node.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import { isCordonedByHoldfast } from '../../../kube/drain/cordon.ts'
+import type { EtcdMember } from '../../../kube/etcd/client.ts'
+import { type EtcdView, memberFault, viewEtcd } from '../../../kube/etcd/view.ts'
+import { isInRange, sharesNetwork, tryRange } from '../../../spec/cidr.ts'
+import type { Clients } from '../connect/clients.ts'
+import { canFoundCluster, forcesNewCluster } from '../manifests/etcd-guard.ts'
+import { apiPortIn, flagIn, hostIn } from '../manifests/static-pod.ts'
+import { inKubernetes, originalEtcdManifest } from '../paths.ts'
+import { gatewayIn } from '../steps/gateway.ts'
+import {
+  type ClusterConfiguration,
+  isForMasters,
+  parseClusterConfiguration,
+} from './cluster-configuration.ts'
+import { chooseEndpoint, urlOf } from './endpoint-choice.ts'
+import { addressesOf, type HostFacts, readHostFacts } from './host-facts.ts'
+import { addressIn } from './hosts-file.ts'
+import { noticeLostData } from './lost-data.ts'
+import { addressOfType, listNodes, marksOf, type NodeObject, nameOf, whyNotReady } from './nodes.ts'
+import { type RecordedSettings, recordedFormat, recordedKey } from './recorded-settings.ts'
+import { withoutStragglers } from './stragglers.ts'
+
+/** A cluster that kubeadm made, seen over SSH. */
+export interface SeenCluster extends HostsCluster {
+  /** The Kubernetes version that kubeadm recorded. */
+  version: string
+  configuration: ClusterConfiguration
+  /** `https://10.0.0.1:6443`: what the masters' administrators use now. */
+  server: string
+  /** The data of kubeadm's ConfigMaps that lead nodes to the API. */
+  configMaps: Record<'cluster-info' | 'kube-proxy', Record<string, string>>
+  /** The declared settings in kubeadm's ConfigMaps. */
+  recorded?: RecordedSettings
+  etcd: EtcdView
+  facts: ReadonlyMap<string, HostFacts>
+}
+
+export interface Lookout extends Pick<Clients, 'readApi' | 'etcd'> {
+  /** Connects to a node. Called with each node's name and InternalIP. */
+  hostOf(name: string, address: string): Host
+  /** Names the endpoint if the cluster has none yet. */
+  cluster: string
+  /** Does not wait for SSH to give up on a host that etcd or Kubernetes has given up on. */
+  isImpatient: boolean
+}
+
+export const configMapPath = (name: string): string =>
+  `/api/v1/namespaces/${name === 'cluster-info' ? 'kube-public' : 'kube-system'}/configmaps/${name}`
+
+const readConfigMap = async (api: KubeApi, name: string): Promise<Record<string, string>> =>
+  (await api.tryGet<{ data?: Record<string, string> }>(configMapPath(name)))?.data ?? {}
+
+const impatienceMs = 3_000
+
+/** @throws HoldfastError `cluster-not-supported`, `no-master` */
+export async function lookAtCluster(lookout: Lookout): Promise<SeenCluster> {
+  const viewing = lookout.etcd().then(({ clients, masters }) => viewEtcd(clients, masters, 'main'))
+  const patience = sleep(impatienceMs, undefined, { ref: false })
+  viewing.catch(() => {})
+  const [objects, kubeadm, info, proxy] = await lookout.readApi((api) =>
+    Promise.all([
+      listNodes(api),
+      readConfigMap(api, 'kubeadm-config'),
+      readConfigMap(api, 'cluster-info'),
+      readConfigMap(api, 'kube-proxy'),
+    ]),
+  )
+  const configuration = parseClusterConfiguration(kubeadm['ClusterConfiguration'])
+  if (configuration.etcd?.external) throw externalEtcd()
+  const asked = objects.map((object) => askHost(lookout, object))
+  const downIn = (view: EtcdView): boolean[] => objects.map((object) => isDown(object, view))
+  const answers = await (lookout.isImpatient
+    ? withoutStragglers(asked, viewing.then(downIn), patience)
+    : Promise.all(asked))
+  const hosts = objects.map((object, at) => ({ object, answer: answers[at] ?? '' }))
+  const recorded = kubeadm[recordedKey]
+  const seen = describeCluster(
+    lookout.cluster,
+    { configuration, configMaps: { 'cluster-info': info, 'kube-proxy': proxy }, etcd: await viewing },
+    hosts,
+  )
+  const nodes = await Promise.all(
+    seen.nodes.map((node) =>
+      noticeLostData(node, seen.facts.get(node.name)?.pods ?? {}, () =>
+        lookout.hostOf(node.name, node.internalIp),
+      ),
+    ),
+  )
+  return { ...seen, nodes, ...(recorded && { recorded: recordedFormat.parse(recorded, 'kubeadm-config') }) }
+}
+
+const externalEtcd = (): HoldfastError =>
+  new HoldfastError('cluster-not-supported', "The cluster's etcd was not set up by kubeadm", {
+    remedy: 'Holdfast can only manage etcd as a static pod of kubeadm.',
+    exitCode: 2,
+  })
+
+const isDown = (object: NodeObject, { statuses }: EtcdView): boolean =>
+  whyNotReady(object) !== undefined ||
+  statuses.some(({ machine, status }) => !status && machine.id === nameOf(object))
+
+/** @returns the host's facts, or why there are none */
+async function askHost({ hostOf }: Lookout, object: NodeObject): Promise<HostFacts | string> {
+  const name = nameOf(object)
+  try {
+    const facts = await readHostFacts(hostOf(name, addressOfType(object, 'InternalIP') ?? name))
+    if ((facts.nodeName ?? name) === name) return facts
+    return `SSH leads to the node ${facts.nodeName} instead. Correct the address of ${name} with \`holdfast edit cluster\``
+  } catch (error) {
+    if (isTooNew(error)) throw error
+    return messageOf(error)
+  }
+}
+
+interface AskedHost {
+  object: NodeObject
+  answer: HostFacts | string
+}
+
+/** Pure. */
+export function describeCluster(
+  cluster: string,
+  found: Pick<SeenCluster, 'configuration' | 'configMaps' | 'etcd'>,
+  hosts: readonly AskedHost[],
+): SeenCluster {
+  const { configuration, configMaps, etcd } = found
+  const facts = new Map(
+    hosts.flatMap(({ object, answer }) =>
+      typeof answer === 'string' ? [] : [[nameOf(object), answer] as const],
+    ),
+  )
+  const port = apiPortIn([...facts.values()].find(({ pods }) => pods['kube-apiserver'])?.pods ?? {})
+  const endpoint = chooseEndpoint(
+    cluster,
+    configuration,
+    port,
+    hosts.map(({ object }) => nameOf(object)),
+    facts,
+  )
+  const nodes = hosts.map((host) => describeNode(host, etcd, endpoint.name))
+  const url = urlOf(endpoint)
+  const usingOldAddress = [
+    ...(isForMasters(configuration, endpoint) ? [] : ['kubeadm']),
+    ...(configMaps['cluster-info']['kubeconfig']?.includes(url) === false ? ['cluster-info'] : []),
+    ...(configMaps['kube-proxy']['kubeconfig.conf']?.includes(url) === false ? ['kube-proxy'] : []),
+    ...nodes.flatMap(({ name, address, manifests }) => {
+      // kubeadm lets masters use their own address, which leads to their balancer.
+      const own = manifests.includes('kube-apiserver') ? `https://${address}:${port}` : url
+      return Object.values(facts.get(name)?.servers ?? {}).some((server) => ![url, own].includes(server))
+        ? [name]
+        : []
+    }),
+  ]
+  const [server = url] = [...facts.values()].flatMap(({ servers }) => servers['admin.conf'] ?? [])
+  const version = configuration.kubernetesVersion.replace(/^v/, '')
+  return { ...found, version, server, facts, endpoint, usingOldAddress, nodes }
+}
+
+function describeNode({ object, answer }: AskedHost, etcd: EtcdView, endpoint: string): HostNode {
+  const own = typeof answer === 'string' ? undefined : answer
+  const internalIp = addressOfType(object, 'InternalIP') ?? ''
+  const member = memberOf(nameOf(object), own ? addressesOf(own) : [internalIp], etcd.members)
+  const fault = member && !member.isLearner ? memberFault(member, etcd) : undefined
+  const [notReady, gateway] = [whyNotReady(object), gatewayIn(own?.gateway)]
+  const endpointAddress = own && addressIn(own.hostsFile, endpoint)
+  return {
+    name: nameOf(object),
+    address: controlPlaneAddress(internalIp, own, member, etcd.members),
+    internalIp,
+    isPrepared: masterFiles.every((file) => own?.files.includes(file)),
+    manifests: own?.manifests ?? [],
+    stopped: own?.stopped ?? [],
+    versions: [(object.status?.nodeInfo?.kubeletVersion ?? '').replace(/^v/, ''), ...(own?.versions ?? [])],
+    ...marksOf(object, member !== undefined),
+    certificateNames: own?.certificateNames ?? [],
+    targets: balancerTargets(own?.balancer),
+    isGuarded: own?.isGuarded ?? false,
+    expiring: own?.expiring ?? [],
+    ...(own?.files.includes('holdfast-kubeadm.yaml') && { wasPromoted: true }),
+    ...(own?.pods.etcd && canFoundCluster(own.pods.etcd) && { canFoundEtcd: true }),
+    ...(own?.pods.etcd && forcesNewCluster(own.pods.etcd) && { forcesNewEtcd: true }),
+    ...(own?.files.map(inKubernetes).includes(originalEtcdManifest) && { hasOriginalEtcd: true }),
+    ...(gateway && { gateway }),
+    ...(notReady && { notReady }),
+    ...(isCordonedByHoldfast(object) && { isDrained: true }),
+    ...(typeof answer === 'string' && { unreachable: answer }),
+    ...(member && {
+      member: member.name === '' ? 'unstarted' : member.isLearner ? 'learner' : 'voter',
+      memberId: member.id,
+    }),
+    ...(fault && { memberFault: fault }),
+    ...(endpointAddress && { endpointAddress }),
+  }
+}
+
+/** What `prepare-masters` creates last. */
+const masterFiles = ['pki/ca.key', 'pki/etcd/ca.key', 'pki/apiserver.crt', 'admin.conf', 'scheduler.conf']
+
+export const peerAddress = ({ peerUrls }: EtcdMember): string => hostIn(peerUrls[0])
+
+/** A member has no name until it has started. */
+const memberOf = (
+  node: string,
+  addresses: readonly string[],
+  members: readonly EtcdMember[],
+): EtcdMember | undefined =>
+  members.find((member) => addresses.includes(peerAddress(member))) ??
+  members.find(({ name }) => name === node)
+
+/**
+ * The address at which other masters reach a node. With two network cards, kubelet often reports the one that the control
+ * plane does not use.
+ */
+function controlPlaneAddress(
+  internalIp: string,
+  own: HostFacts | undefined,
+  member: EtcdMember | undefined,
+  members: readonly EtcdMember[],
+): string {
+  if (member && isIPv4(peerAddress(member))) return peerAddress(member)
+  if (member) return flagIn(own?.pods ?? {}, 'kube-apiserver', 'advertise-address') ?? internalIp
+  const networks = (own?.networks ?? []).filter((network) =>
+    members.some((one) => sharesNetwork(peerAddress(one), network)),
+  )
+  const addresses = addressesOf({ networks })
+  return addresses.includes(internalIp)
+    ? internalIp
+    : (addresses[0] ?? routedFrom(own, members) ?? internalIp)
+}
+
+/** etcd refuses a peer that connects from an address which its certificate lacks. */
+function routedFrom(own: HostFacts | undefined, [member]: readonly EtcdMember[]): string | undefined {
+  const prefixOf = ({ range }: { range: string }): number => tryRange(range)?.prefix ?? 0
+  return (own?.routes ?? [])
+    .filter(({ range }) => member && isInRange(peerAddress(member), range))
+    .toSorted((one, other) => prefixOf(other) - prefixOf(one))[0]?.source
+}
+
+/** Addresses of the servers in HAProxy's configuration. */
+export const balancerTargets = (config = ''): string[] => [
+  ...new Set(
+    [...config.matchAll(/^ {2}server \S+ ([\d.]+):\d+$/gm)].map(([, address = '']) => address).sort(),
+  ),
+]

@@ -1,0 +1,225 @@
+import { isIPv4 } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import { retry } from '../../../base/until.ts'
+import { ownApiserver } from '../../../core/plan/api-route.ts'
+import { KubeApiError, type KubeConnection, kubeApi } from '../../../kube/api/api.ts'
+import { assignSlots, readinessPath, renderHaproxy, unprivilegedId } from '../../../kube/balancer/render.ts'
+import { proxyOn } from '../connect/clients.ts'
+import { issuePair } from '../connect/kubeconfig.ts'
+import { readFiles } from '../connect/read-files.ts'
+import {
+  balancerConfig,
+  balancerFolder,
+  endpointFile,
+  inKubernetes,
+  balancerUnit as unit,
+  unitFile,
+} from '../paths.ts'
+import { healthPort } from './gateway.ts'
+import { probes, provideRoot } from './rooted-service.ts'
+import type { StepContext } from './step-context.ts'
+import { removeUnits } from './units.ts'
+
+/** Each worker has a balancer, so their checks add up. */
+const checkIntervalMs = 2_000
+
+/** Where HAProxy listens on masters. */
+export const masterPort = 16443
+const table = 'holdfast-api'
+const redirectFile = inKubernetes('holdfast-redirect.sh')
+/** In HAProxy's own root folder. */
+const identityFile = '/etc/check.pem'
+const identityLastsMs = 10 * 365 * 24 * 3_600_000
+
+const unitText = `[Unit]
+Description=Load balancer in front of the Kubernetes API
+After=network.target
+Before=kubelet.service
+StartLimitIntervalSec=0
+
+[Service]
+RootDirectory=${balancerFolder}
+RootDirectoryStartOnly=yes
+MountAPIVFS=yes
+ExecStart=/usr/sbin/haproxy -W -db -f /etc/haproxy.cfg
+ExecStartPost=-/bin/sh ${redirectFile}
+ExecStopPost=-/bin/sh -c 'nft delete table ip ${table} 2>/dev/null'
+KillMode=mixed
+Restart=always
+RestartSec=1
+LimitNOFILE=65536
+
+[Install]
+WantedBy=multi-user.target
+`
+
+/** A changed configuration is loaded without closing connections. */
+const startScript = `
+set -e
+systemctl daemon-reload
+systemctl enable --quiet ${unit}
+if systemctl is-active --quiet ${unit}; then systemctl kill --kill-who=main --signal=USR2 ${unit}; else systemctl restart ${unit}; fi`
+
+export interface BalancerPlace {
+  /** The apiservers' port. */
+  port: number
+  targets: readonly string[]
+  /** Only on masters, where the apiserver has the port: their own address, those of all nodes, and their certificate's names. */
+  master?: {
+    address: string
+    nodes: readonly string[]
+    names: readonly string[]
+    shared?: string | undefined
+  }
+}
+
+/**
+ * Runs HAProxy on a host. On a worker it listens on 127.0.0.1. On a master, the kernel sends connections to the master's own
+ * address there, so that they reach another master while its own apiserver is not ready. Other nodes' balancers reach the
+ * apiserver itself; otherwise a connection could go round in circles. Without `nft`, all reach the apiserver itself.
+ * @throws HoldfastError `balancer-not-ready` if no request gets through. Nothing has been sent to it then.
+ */
+export async function startBalancer(
+  context: StepContext,
+  host: SshHost,
+  { port, targets, master }: BalancerPlace,
+): Promise<void> {
+  await provideRoot(host, balancerFolder, () => context.haproxy(host), probes.haproxy)
+  const ready = await context.readyMaster()
+  const endpoint = master ? { address: '0.0.0.0', port: masterPort } : { address: '127.0.0.1', port }
+  const config = renderHaproxy({
+    endpoint,
+    apiserverPort: port,
+    ...(master ? { isTransparent: true } : { checkIntervalMs }),
+    checkIdentity: { file: await identityFor(host, ready) },
+    ...(master?.shared ? { health: { port: healthPort, address: ownApiserver } } : {}),
+    slots: assignSlots(
+      {},
+      targets.map((address) => ({ name: address, address })),
+    ),
+    adminSocket: '/run/admin.sock',
+    uid: unprivilegedId,
+    gid: unprivilegedId,
+  })
+  await host.writeFile(balancerConfig, config, { mode: 0o644 })
+  await host.writeFile(unitFile(unit), unitText, { mode: 0o644 })
+  await host.run(['sh', '-c', startScript])
+  const connection = { ...ready.connection, proxy: await proxyOn(host, [endpoint.port, port]) }
+  // A balancer that runs counts as done, so one that does not work is removed.
+  const requestAt = (address: string, at: number): Promise<void> =>
+    untilAnswered({ ...connection, server: `https://${address}:${at}` }).catch((error: unknown) =>
+      giveUp(host, error),
+    )
+  await requestAt('127.0.0.1', endpoint.port)
+  if (!master) return
+  await host.writeFile(redirectFile, redirectScript(port, master), { mode: 0o644 })
+  await host.run(['sh', redirectFile])
+  await requestAt(master.address, port)
+}
+
+/** Where anonymous requests are turned off, checks get a certificate that has no rights beyond those of every user. */
+async function identityFor(
+  host: Host,
+  { host: master, connection }: { host: Host; connection: KubeConnection },
+): Promise<string | undefined> {
+  const { cert: _cert, key: _key, ...anonymous } = connection
+  const api = kubeApi(anonymous)
+  const isRefused = await api.rawGet(readinessPath).then(
+    () => false,
+    (error: unknown) => error instanceof KubeApiError && [401, 403].includes(error.status),
+  )
+  api.close()
+  if (!isRefused) return undefined
+  const path = `${balancerFolder}${identityFile}`
+  if (await host.run(['test', '-f', path]).catch(() => undefined)) return identityFile
+  const { certPem, keyPem } = await issuePair(master, { name: 'holdfast:balancer', lastsMs: identityLastsMs })
+  await host.writeFile(path, `${certPem}${keyPem}`)
+  return identityFile
+}
+
+async function untilAnswered(connection: KubeConnection): Promise<void> {
+  const api = kubeApi(connection)
+  await retry(() => api.rawGet(readinessPath, { timeoutMs: 10_000 }), {
+    timeoutMs: 60_000,
+    everyMs: 200,
+  }).finally(() => api.close())
+}
+
+async function giveUp(host: Host, error: unknown): Promise<never> {
+  const { stdout } = await host.run([
+    'journalctl',
+    `--unit=${unit}`,
+    '--lines=5',
+    '--no-pager',
+    '--output=cat',
+  ])
+  // Its kubelet may already depend on it, and the apiservers may be the cause.
+  if (!(await readFiles(host, [endpointFile])).has(endpointFile)) await stopBalancer(host)
+  throw new HoldfastError(
+    'balancer-not-ready',
+    `HAProxy on ${host.name} does not lead to the API: ${messageOf(error)}\n${stdout.trim()}`,
+    {
+      remedy: `Check that ${host.name} reaches the masters, and that its firewall allows connections to itself. Then run the same command again.`,
+    },
+  )
+}
+
+/**
+ * HAProxy must listen first. `tproxy` hands it a new connection without changing the packet, so a firewall still sees the
+ * port that it knows. If HAProxy is gone, or the kernel has no `tproxy`, connections reach the apiserver itself.
+ * The certificate's other addresses count only while this host has them, because the kernel does not forward a packet after `tproxy`.
+ */
+function redirectScript(
+  port: number,
+  { address, nodes, names, shared }: NonNullable<BalancerPlace['master']>,
+): string {
+  const handOver = `tcp dport ${port} tcp flags & (syn | ack) == syn tproxy to :${masterPort}`
+  const others = new Set([...names, shared ?? ''].filter((one) => isIPv4(one) && !one.startsWith('127.')))
+  return `for try in $(seq 50); do ss -Hltn 'sport = :${masterPort}' | grep -q . && break; [ $try != 50 ] || exit 1; sleep 0.1; done
+command -v nft >/dev/null || exit 0
+nft -f - <<'END'
+table ip ${table}
+delete table ip ${table}
+table ip ${table} {
+  chain from-here {
+    type nat hook output priority -110;
+    ip daddr ${address} tcp dport ${port} redirect to :${masterPort}
+  }
+}
+END
+nft -f - <<'END' || :
+table ip ${table} {
+  chain from-outside {
+    type filter hook prerouting priority -150;
+    ip saddr != { ${[...new Set(nodes)].join(', ')} } ip daddr ${address} ${handOver}
+  }
+}
+END
+rule='add rule ip ${table} from-outside'
+nft "$rule ip daddr { ${[...others.add(address)].join(', ')} } ip daddr != ${address} fib daddr type local ${handOver}" ||
+  ${shared ? `nft "$rule ip daddr ${shared} ${handOver}" || :` : ':'}
+`
+}
+
+/** The balancer of an earlier release takes no connections to its master's other addresses. */
+export const takesAllAddresses = async (host: Host): Promise<boolean> =>
+  (await readFiles(host, [redirectFile])).get(redirectFile)?.includes('fib daddr type local') ?? false
+
+/** Requests that HAProxy has already taken get this long to end. */
+const lastRequestsMs = 1_000
+
+/** The apiserver of a new master needs the port. Ends the redirection first. */
+export async function stopBalancer(host: Host): Promise<void> {
+  if (await host.run(['nft', 'delete', 'table', 'ip', table]).catch(() => undefined))
+    await sleep(lastRequestsMs)
+  await removeUnits(host, { remove: [unit], files: [redirectFile, balancerFolder] })
+}
+
+/**
+ * Earlier balancers close the connections of a busy apiserver. That of commit dd27bbd also needs anonymous requests, and a
+ * firewall may reject its redirection. Pure.
+ */
+export const isOutdated = (config = ''): boolean => /expect status 200\n|shutdown-sessions/.test(config)

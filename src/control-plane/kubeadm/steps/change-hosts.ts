@@ -1,0 +1,52 @@
+import type { ChangeHosts } from '../../../clouds/cloud.ts'
+import { checkBalancers } from '../checks/check-balancer.ts'
+import { foundCluster, installPrograms, joinHosts } from './create-cluster.ts'
+import { uncordonHosts } from './drain.ts'
+import { nameEndpoints, useEndpoint } from './endpoint.ts'
+import { guardEtcd, restoreEtcd } from './guard-etcd.ts'
+import { configureKubeProxy } from './kube-proxy.ts'
+import { certifyMasters, prepareMasters, renewCertificates, startMasters } from './masters.ts'
+import { addMembers, compareData } from './members.ts'
+import { removeHosts } from './remove-host.ts'
+import { retireMasters } from './retire-master.ts'
+import { configureHosts, recordSettings } from './settings.ts'
+import { copyAgents, startAgents } from './start-agents.ts'
+import type { StepContext } from './step-context.ts'
+import { restoreEndpoint, restoreHosts, undoMasters } from './undo.ts'
+import { upgradeNodes } from './upgrade.ts'
+
+/** Each step can be interrupted at any point and repeated. */
+const steps: Record<
+  ChangeHosts['action'],
+  (context: StepContext, nodes: readonly string[]) => Promise<void>
+> = {
+  'install-programs': installPrograms,
+  'found-cluster': foundCluster,
+  'join-hosts': joinHosts,
+  'prepare-masters': prepareMasters,
+  'certify-masters': certifyMasters,
+  'name-endpoint': nameEndpoints,
+  'use-endpoint': useEndpoint,
+  'add-members': addMembers,
+  'start-masters': startMasters,
+  'retire-master': retireMasters,
+  'guard-etcd': guardEtcd,
+  'renew-certificates': renewCertificates,
+  'check-balancer': checkBalancers,
+  'compare-members': compareData,
+  'upgrade-node': upgradeNodes,
+  'configure-host': configureHosts,
+  'record-settings': recordSettings,
+  'configure-kube-proxy': configureKubeProxy,
+  'remove-host': removeHosts,
+  'uncordon-hosts': uncordonHosts,
+  'copy-agent': copyAgents,
+  'start-agent': startAgents,
+  'restore-etcd': restoreEtcd,
+  'restore-endpoint': restoreEndpoint,
+  'undo-master': undoMasters,
+  'restore-hosts': restoreHosts,
+}
+
+export const changeHosts = (context: StepContext, { action, nodes }: ChangeHosts): Promise<void> =>
+  steps[action](context, nodes)

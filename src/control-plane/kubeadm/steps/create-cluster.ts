@@ -1,0 +1,274 @@
+import { parse } from 'yaml'
+import { inBatches } from '../../../base/batches.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import { until } from '../../../base/until.ts'
+import { imagesService } from '../../../clouds/machine-archive.ts'
+import { containerdConfig, kubeletUnit } from '../../../clouds/machine-services.ts'
+import { certificateNames } from '../../../core/plan/api-route.ts'
+import { apiserverFolder, renderApiserverFiles } from '../../../kube/config/apiserver-files.ts'
+import { hardened } from '../../../kube/config/kubeadm-config.ts'
+import { reservedResources } from '../../../kube/config/machine-limits.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
+import { createSecretsKey } from '../../../state/pki/secrets-keys.ts'
+import { ownAddress } from '../checks/examine.ts'
+import { driverOf, readRuntime } from '../checks/runtime.ts'
+import { apiPortIn } from '../manifests/static-pod.ts'
+import type { ClusterConfiguration } from '../observe/cluster-configuration.ts'
+import { endpointName, urlOf } from '../observe/endpoint-choice.ts'
+import { hasOwnPrograms } from '../observe/installation.ts'
+import { nodePath } from '../observe/nodes.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { foundingMark, kubeadmFile } from '../paths.ts'
+import { placeFormerMaster, readFormerMaster } from './former-master.ts'
+import { pullImagesOn } from './pull-images.ts'
+import { startAgents } from './start-agents.ts'
+import { hostsNamed, type StepContext, workingMaster } from './step-context.ts'
+import { etcdImageTag } from './upgrade.ts'
+
+const installTimeoutMs = 15 * 60_000
+const kubeadmTimeoutMs = 5 * 60_000
+const hostsAtOnce = 8
+
+/**
+ * `kubeadm` is renamed last, so a host that has it has everything. An existing container runtime is not ours to
+ * replace.
+ */
+const installScript = `
+set -e
+if [ -n "$(ls -A /var/lib/containerd 2>/dev/null)" ] && [ ! -e /opt/holdfast/bin ]; then
+  echo "this host has a container runtime already: install kubeadm, kubelet and kubectl $3 next to it, or remove it" >&2
+  exit 1
+fi
+echo "$2  $1" | sha256sum --check --quiet
+tar -xzf "$1" -C / --transform 's,^\\./opt/holdfast/bin/kubeadm$,./opt/holdfast/bin/.kubeadm,'
+sync -f /opt/holdfast
+rm "$1"
+`
+
+const startScript = `
+set -e
+systemctl daemon-reload
+systemctl enable --quiet holdfast-boot containerd kubelet
+systemctl start holdfast-boot
+systemctl restart containerd
+systemctl start ${imagesService}
+mv /opt/holdfast/bin/.kubeadm /opt/holdfast/bin/kubeadm`
+
+/** Copies Kubernetes to bare hosts, which need no internet access. */
+export async function installPrograms(context: StepContext, names: readonly string[]): Promise<void> {
+  const { kubernetesVersion } = context.cluster.spec
+  const archive = '/var/lib/holdfast/machine.tar.gz'
+  for (const { name, host } of hostsNamed(context, names)) {
+    const { path, sha256 } = await context.programs(host, kubernetesVersion)
+    context.progress(`copying to ${name}`)
+    await host.upload(path, archive)
+    const words = [archive, sha256, kubernetesVersion]
+    await host.run(['sh', '-c', installScript, 'sh', ...words], { timeoutMs: installTimeoutMs })
+    await host.writeFile('/etc/containerd/config.toml', containerdConfig(await cgroupVersion(host)))
+    // Unlike on other clouds, no agent starts it.
+    const unit = `${kubeletUnit}\n[Install]\nWantedBy=multi-user.target\n`
+    await host.writeFile('/etc/systemd/system/kubelet.service', unit, { mode: 0o644 })
+    await host.run(['sh', '-c', startScript], { timeoutMs: installTimeoutMs })
+  }
+}
+
+async function cgroupVersion(host: Host): Promise<1 | 2> {
+  const { stdout } = await host.run(['stat', '--file-system', '--format=%T', '/sys/fs/cgroup'])
+  return stdout.trim() === 'cgroup2fs' ? 2 : 1
+}
+
+const foundScript = `
+set -e
+if [ -e /var/lib/etcd/member ] && [ ! -e ${foundingMark} ]; then
+  echo "/var/lib/etcd has data of another cluster: move it away first" >&2
+  exit 1
+fi
+: >${foundingMark}`
+
+const hasWorkers = ({ hosts = [] }: ClusterSpec['spec']): boolean =>
+  hosts.some(({ role }) => role !== 'master')
+
+/** Creates a cluster with one master. Can be repeated until it is complete. */
+export async function foundCluster(context: StepContext, names: readonly string[]): Promise<void> {
+  const [first] = hostsNamed(context, names)
+  if (!first) return
+  const { host, name } = first
+  const { metadata, spec } = context.cluster
+  const former = await readFormerMaster(context)
+  const endpoint = {
+    name: endpointName(metadata.name),
+    port: former ? apiPortIn(former.pods) : spec.api.port,
+  }
+  const address = await ownAddress(host, first.address)
+  const imageTag = etcdImageTag(spec.kubernetesVersion)
+  const configuration = {
+    apiVersion: 'kubeadm.k8s.io/v1beta4',
+    kind: 'ClusterConfiguration',
+    clusterName: metadata.name,
+    kubernetesVersion: `v${spec.kubernetesVersion}`,
+    controlPlaneEndpoint: `${endpoint.name}:${endpoint.port}`,
+    networking: {
+      podSubnet: spec.networking.podCidr,
+      serviceSubnet: spec.networking.serviceCidr,
+      dnsDomain: spec.networking.clusterDomain,
+    },
+    // The images that `install-programs` copies. kubeadm itself may name an older patch.
+    etcd: { local: imageTag ? { imageTag } : {} },
+    apiServer: {
+      ...hardened.apiServer,
+      certSANs: [
+        ...new Set([
+          ...certificateNames({ endpoint, nodes: [] }, [], spec.balancer),
+          ...(former?.certificateNames ?? []).map((one) => one.toLowerCase()),
+        ]),
+      ],
+    },
+    controllerManager: hardened.controllerManager,
+    scheduler: hardened.scheduler,
+  } satisfies ClusterConfiguration
+  // A restored master runs the images of its former manifests.
+  if (!former) await pullAllImages(context, configuration)
+  await context.agents.run(host, 'name-endpoint', { name: endpoint.name, address: '127.0.0.1' })
+  const documents = [
+    {
+      apiVersion: 'kubeadm.k8s.io/v1beta4',
+      kind: 'InitConfiguration',
+      localAPIEndpoint: { advertiseAddress: address, bindPort: endpoint.port },
+      // Without workers, the masters have to run the pods.
+      nodeRegistration: {
+        ...(await registration(host, name, address)),
+        ...(hasWorkers(spec) ? {} : { taints: [] }),
+      },
+    },
+    configuration,
+    {
+      apiVersion: 'kubelet.config.k8s.io/v1beta1',
+      kind: 'KubeletConfiguration',
+      cgroupDriver: driverOf(await readRuntime(host)),
+      failCgroupV1: false,
+      ...hardened.kubelet,
+    },
+    // The host's own limits of connection tracking stay.
+    {
+      apiVersion: 'kubeproxy.config.k8s.io/v1alpha1',
+      kind: 'KubeProxyConfiguration',
+      mode: 'nftables',
+      conntrack: { maxPerCore: 0, min: 0 },
+    },
+  ]
+  const text = documents.map((document) => JSON.stringify(document)).join('\n---\n')
+  await host.writeFile(kubeadmFile, text)
+  await host.run(['sh', '-c', foundScript])
+  await (former
+    ? placeFormerMaster(context, host, address, former)
+    : writeApiserverFiles(host, context.cluster))
+  const skipped = ['preflight', ...(former ? ['control-plane', 'etcd'] : [])]
+  await host.run(
+    ['kubeadm', 'init', `--skip-phases=${skipped}`, '--skip-token-print', `--config=${kubeadmFile}`],
+    { timeoutMs: kubeadmTimeoutMs },
+  )
+  await startAgents(context, names)
+  await host.run(['rm', '-f', foundingMark])
+}
+
+/** Before the first host changes. Those that were bare have them. */
+async function pullAllImages(context: StepContext, configuration: ClusterConfiguration): Promise<void> {
+  await inBatches(context.cluster.spec.hosts ?? [], hostsAtOnce, async ({ name, address: login, role }) => {
+    const host = context.hostOf(name, login)
+    if (await hasOwnPrograms(host)) return
+    const address = await ownAddress(host, login)
+    await pullImagesOn(context, host, { name, address, isMaster: role === 'master' }, configuration)
+  })
+}
+
+/** `kubeadm join` looks for the cluster here before it uses its token. */
+const clusterInfo = '/api/v1/namespaces/kube-public/configmaps/cluster-info'
+
+/** Other masters get copies. A key that exists is kept, because Secrets may be encrypted with it. */
+async function writeApiserverFiles(host: Host, cluster: ClusterSpec): Promise<void> {
+  const folder = await host.run(['sh', '-c', 'ls "$1" 2>/dev/null || :', 'sh', apiserverFolder])
+  const there = folder.stdout.split('\n')
+  const keys = { keys: [createSecretsKey()], encrypts: true }
+  for (const [name, text] of Object.entries(renderApiserverFiles(cluster, keys, [clusterInfo]))) {
+    if (!there.includes(name)) await host.writeFile(`${apiserverFolder}/${name}`, text)
+  }
+}
+
+async function registration(host: Host, name: string, address: string): Promise<object> {
+  const memoryKib = /^MemTotal:\s+(\d+)/m.exec(await host.readFile('/proc/meminfo'))?.[1] ?? 0
+  const flags = { 'node-ip': address, ...reservedResources(Number(memoryKib) * 1024) }
+  return { name, kubeletExtraArgs: Object.entries(flags).map(([flag, value]) => ({ name: flag, value })) }
+}
+
+const joinFile = '/etc/kubernetes/holdfast-join.yaml'
+const discoveryFile = '/etc/kubernetes/holdfast-discovery.conf'
+
+/** Makes hosts nodes of the cluster. The token is valid for this only. */
+export async function joinHosts(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  const { host: master, node } = workingMaster(context, seen)
+  const { stdout } = await master.run(['kubeadm', 'token', 'create', '--ttl=15m'], { timeoutMs: 60_000 })
+  const token = stdout.trim()
+  try {
+    await Promise.all(
+      hostsNamed(context, names).map(({ name, address, host }) =>
+        joinHost(context, host, { name, address, token, seen, via: node.address }),
+      ),
+    )
+  } finally {
+    const [id = ''] = token.split('.')
+    await master.run(['kubeadm', 'token', 'delete', id], { timeoutMs: 60_000 })
+  }
+  // kubeadm may end before a kubelet has registered its node.
+  const api = await context.api()
+  for (const name of names) await until(() => api.tryGet(nodePath(name)), { timeoutMs: 60_000, everyMs: 200 })
+  await startAgents(context, names)
+}
+
+/** With a user, because the apiserver may refuse anonymous requests. */
+function discoveryWith({ configMaps, endpoint }: SeenCluster, token: string): string {
+  const { clusters } = parse(configMaps['cluster-info']['kubeconfig'] ?? '') as {
+    clusters: { cluster: object }[]
+  }
+  const name = 'join'
+  return JSON.stringify({
+    apiVersion: 'v1',
+    kind: 'Config',
+    clusters: [{ name, cluster: { ...clusters[0]?.cluster, server: urlOf(endpoint) } }],
+    users: [{ name, user: { token } }],
+    contexts: [{ name, context: { cluster: name, user: name } }],
+    'current-context': name,
+  })
+}
+
+interface Join {
+  name: string
+  address: string
+  token: string
+  seen: SeenCluster
+  /** The address of a master. */
+  via: string
+}
+
+async function joinHost(
+  { agents }: StepContext,
+  host: Host,
+  { name, address, token, seen, via }: Join,
+): Promise<void> {
+  await agents.run(host, 'name-endpoint', { name: seen.endpoint.name, address: via })
+  const own = await ownAddress(host, address)
+  await host.writeFile(discoveryFile, discoveryWith(seen, token))
+  const configuration = {
+    apiVersion: seen.configuration.apiVersion,
+    kind: 'JoinConfiguration',
+    discovery: { file: { kubeConfigPath: discoveryFile }, tlsBootstrapToken: token },
+    nodeRegistration: await registration(host, name, own),
+  }
+  await host.writeFile(joinFile, JSON.stringify(configuration))
+  try {
+    const join = ['kubeadm', 'join', '--skip-phases=preflight', '--config', joinFile] as const
+    await host.run(join, { timeoutMs: kubeadmTimeoutMs })
+  } finally {
+    await host.run(['rm', '-f', joinFile, discoveryFile])
+  }
+}

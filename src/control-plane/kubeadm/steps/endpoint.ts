@@ -1,0 +1,186 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { untilClear } from '../../../base/until.ts'
+import {
+  type ApiRoute,
+  apiRoute,
+  hasRoute,
+  namesToCertify,
+  ownApiserver,
+  turnOf,
+  turns,
+} from '../../../core/plan/api-route.ts'
+import type { HostNode } from '../../../core/plan/host-node.ts'
+import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import { sharedAddress } from '../../../spec/balancer.ts'
+import { checkBalancer } from '../checks/check-balancer.ts'
+import {
+  type ClusterConfiguration,
+  withMasters,
+  writeClusterConfiguration,
+} from '../observe/cluster-configuration.ts'
+import { urlOf } from '../observe/endpoint-choice.ts'
+import { configMapPath, type SeenCluster } from '../observe/observe.ts'
+import { startBalancer, stopBalancer } from './balancer.ts'
+import { startGateway, stopGateway } from './gateway.ts'
+import { forgetsReadiness, pointKubelet, restartKubelet } from './kubelet.ts'
+import { restartBorrowers } from './restart-borrowers.ts'
+import { type ConnectedNode, connected, nodesNamed, type StepContext } from './step-context.ts'
+
+export const kubeProxyOn = (node: string): string =>
+  `/api/v1/namespaces/kube-system/pods?${new URLSearchParams({ labelSelector: 'k8s-app=kube-proxy', fieldSelector: `spec.nodeName=${node}` })}`
+
+/** kube-proxy has a copy of the hosts file from the time of its start. Its rules stay while it restarts. */
+export const restartKubeProxy = (api: KubeApi, node: string): Promise<void> => api.delete(kubeProxyOn(node))
+
+/** The others follow once it runs again on the first node. */
+export async function restartKubeProxies(api: KubeApi, { nodes }: SeenCluster): Promise<void> {
+  type Pod = KubeObject & { status?: { phase?: string } }
+  const [first, ...others] = nodes
+    .filter(({ unreachable }) => !unreachable)
+    .toSorted((one, other) => Number(!!one.notReady) - Number(!!other.notReady))
+  if (!first) return
+  const running = async (): Promise<(string | undefined)[]> =>
+    (await api.list<Pod>(kubeProxyOn(first.name))).items
+      .filter(({ status }) => status?.phase === 'Running')
+      .map(({ metadata }) => metadata?.uid)
+  const before = await running()
+  await restartKubeProxy(api, first.name)
+  const obstacle = async (): Promise<string | undefined> =>
+    before.length === 0 || (await running()).some((uid) => !before.includes(uid))
+      ? undefined
+      : `kube-proxy does not start again on ${first.name}`
+  const reason = await untilClear(obstacle, { timeoutMs: 5 * 60_000, everyMs: 500 })
+  if (reason) throw new Error(reason)
+  for (const { name } of others) await restartKubeProxy(api, name)
+}
+
+/**
+ * Gives nodes their route to the API. Changes nothing for programs that use another address.
+ * @throws HoldfastError `balancer-not-ready`. No worker was changed then.
+ */
+export async function nameEndpoints(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  const { balancer } = context.cluster.spec
+  const shared = sharedAddress(balancer, seen.nodes)
+  await stopLeavingGateways(context, seen)
+  const changing = nodesNamed(context, seen, names)
+    .map((one) => ({ ...one, route: apiRoute(one.node, seen.nodes, context.wanted, balancer) }))
+    .filter(({ node, route }) => !hasRoute(node, route))
+  for (const turn of turns) {
+    const next = changing.filter(({ node, route }) => turnOf(node, route) === turn)
+    const led = next.filter(({ route }) => route.address === shared && !route.gateway)
+    await Promise.all(led.map(({ host }) => checkBalancer(context, seen, host)))
+    const reroute = async (one: (typeof next)[number]): Promise<void> => {
+      const { node, route } = one
+      await routeApi(context, one, seen, route)
+      const usesName = !seen.usingOldAddress.includes('kube-proxy')
+      if (usesName && node.endpointAddress !== route.address)
+        await restartKubeProxy(await context.api(), node.name)
+      if (needsNewConnections(seen, node, route)) await restartKubelet(context, one)
+    }
+    const inTurns = next.filter(
+      ({ node, route }) => forgetsReadiness(node) && needsNewConnections(seen, node, route),
+    )
+    await Promise.all(next.filter((one) => !inTurns.includes(one)).map(reroute))
+    for (const one of inTurns) await reroute(one)
+  }
+}
+
+/** A kubelet would keep its connections past a new balancer, or through one that has just ended. Pure. */
+function needsNewConnections(seen: SeenCluster, node: HostNode, route: ApiRoute): boolean {
+  const server = seen.facts.get(node.name)?.servers['kubelet.conf']
+  const isPointedNext = seen.usingOldAddress.includes(node.name) && server !== urlOf(seen.endpoint)
+  const isMoved = node.endpointAddress !== undefined && node.endpointAddress !== route.address
+  const keepsBalancer = (route.targets.length === 0) === (node.targets.length === 0)
+  return !isPointedNext && (isMoved || !keepsBalancer)
+}
+
+/** A master that no longer hears the others would claim their address too. */
+async function stopLeavingGateways(context: StepContext, { nodes }: SeenCluster): Promise<void> {
+  const leaving = nodes.filter(
+    ({ name, gateway, unreachable }) =>
+      gateway?.kind === 'vip' && !unreachable && !context.wanted.includes(name),
+  )
+  await Promise.all(leaving.map((node) => stopGateway(connected(context, node).host)))
+}
+
+/** Programs in Go notice a changed hosts file within this time. The former address works until then. */
+export const hostsFileCacheMs = 5_000
+
+export async function routeApi(
+  context: StepContext,
+  { node, host }: ConnectedNode,
+  { endpoint, nodes }: SeenCluster,
+  { address, targets, gateway }: ApiRoute,
+): Promise<void> {
+  const { name, port } = endpoint
+  const master = {
+    address: node.address,
+    nodes: nodes.map((other) => other.address),
+    names: node.certificateNames,
+    shared: gateway?.address,
+  }
+  if (targets.length > 0)
+    await startBalancer(context, host, { port, targets, ...(targets.includes(ownApiserver) && { master }) })
+  if (gateway) await startGateway(host, () => context.gateway(host), gateway, { own: node.address, port })
+  await context.agents.run(host, 'name-endpoint', { name, address })
+  const stopsBalancer = targets.length === 0 && node.targets.length > 0
+  if (stopsBalancer || (!gateway && node.gateway)) await sleep(hostsFileCacheMs)
+  if (stopsBalancer) await stopBalancer(host)
+  if (!gateway && node.gateway) await stopGateway(host)
+}
+
+/** Replaces the old address wherever nodes and new nodes look for the API. Clients outside may keep using it. */
+export async function useEndpoint(context: StepContext): Promise<void> {
+  const seen = await context.look()
+  const { endpoint, configuration, usingOldAddress } = seen
+  const api = await context.api()
+  const server = urlOf(endpoint)
+  await setServers(api, seen, { 'cluster-info': server, 'kube-proxy': server })
+  const isNewName = configuration.controlPlaneEndpoint !== `${endpoint.name}:${endpoint.port}`
+  if (usingOldAddress.includes('kube-proxy') || isNewName) {
+    context.progress('kube-proxy restarts')
+    await restartKubeProxies(api, seen)
+  }
+  for (const node of seen.nodes) {
+    // A master may keep its own address, but not a former endpoint.
+    if (node.unreachable || !usingOldAddress.includes(node.name)) continue
+    context.progress(`kubelet on ${node.name}`)
+    await pointKubelet(context, connected(context, node), server)
+  }
+  if (isNewName || usingOldAddress.some((user) => user !== 'kubeadm'))
+    await restartBorrowers(api, seen.nodes, context.progress)
+  // Last, so that an interrupted command repeats all of this.
+  const names = namesToCertify(seen, context.wanted, context.cluster.spec.balancer)
+  await writeConfiguration(api, withMasters(configuration, endpoint, names))
+}
+
+export const writeConfiguration = (api: KubeApi, configuration: ClusterConfiguration): Promise<unknown> =>
+  api.patch(configMapPath('kubeadm-config'), {
+    data: { ClusterConfiguration: writeClusterConfiguration(configuration) },
+  })
+
+/** Which entry of each ConfigMap is a kubeconfig. */
+const kubeconfigKeys = { 'cluster-info': 'kubeconfig', 'kube-proxy': 'kubeconfig.conf' } as const
+const mapNames = Object.keys(kubeconfigKeys) as (keyof typeof kubeconfigKeys)[]
+const serverForm = /(?<=server: )\S+/
+
+/** The server that each of kubeadm's ConfigMaps names. */
+export const serversIn = ({ configMaps }: SeenCluster): Record<string, string> =>
+  Object.fromEntries(
+    mapNames.flatMap((name) =>
+      (serverForm.exec(configMaps[name][kubeconfigKeys[name]] ?? '') ?? []).map((server) => [name, server]),
+    ),
+  )
+
+export async function setServers(
+  api: KubeApi,
+  { configMaps }: SeenCluster,
+  servers: Record<string, string>,
+): Promise<void> {
+  for (const name of mapNames) {
+    const before = configMaps[name][kubeconfigKeys[name]]
+    const after = before?.replace(serverForm, (server) => servers[name] ?? server)
+    if (after !== before) await api.patch(configMapPath(name), { data: { [kubeconfigKeys[name]]: after } })
+  }
+}

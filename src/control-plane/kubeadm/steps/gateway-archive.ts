@@ -1,0 +1,50 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Architecture } from '../../../assets/architecture.ts'
+import { haproxyRecipe } from '../../../assets/debian/catalog.ts'
+import { programRoot, programsRecipe } from '../../../assets/debian/programs.ts'
+import { listTree } from '../../../assets/manifest.ts'
+import { type AssetContext, obtain, type Recipe } from '../../../assets/recipe.ts'
+import { fileEntry, type TarEntry, textEntry, withFolders, writeTarball } from '../../../assets/tar.ts'
+import { nginxStream } from '../../../kube/balancer/nginx.ts'
+
+const gatewayRecipe = (arch: Architecture): Recipe =>
+  programsRecipe(
+    {
+      name: 'gateway',
+      title: 'keepalived and nginx',
+      suite: 'bookworm',
+      packages: ['bash', 'keepalived', 'libnginx-mod-stream', 'nginx'],
+      programs: ['/usr/sbin/keepalived', '/usr/sbin/nginx', nginxStream, '/bin/bash'],
+    },
+    arch,
+  )
+
+/** Both programs look up the users that they run as. */
+const users = [
+  textEntry('etc/passwd', 'root:x:0:0:root:/:/bin/bash\nnobody:x:65534:65534:nobody:/:/bin/false\n'),
+  textEntry('etc/group', 'root:x:0:\nnogroup:x:65534:\n'),
+]
+
+/** A tar with keepalived, nginx and their libraries. Only clusters that use them need it. */
+export const gatewayArchive = (arch: Architecture, context: AssetContext): Promise<string> =>
+  rootArchive(gatewayRecipe(arch), users, context)
+
+/** A tar with HAProxy and its libraries, because hosts may have none. */
+export const haproxyArchive = (arch: Architecture, context: AssetContext): Promise<string> =>
+  rootArchive(haproxyRecipe(arch), [], context)
+
+/** The root folder that a service runs in. */
+async function rootArchive(
+  recipe: Recipe,
+  more: readonly TarEntry[],
+  context: AssetContext,
+): Promise<string> {
+  const { dir, name, sha256 } = await obtain(recipe, context)
+  const archive = join(context.cache, 'machines', `${name}-${sha256.slice(0, 12)}.tar.gz`)
+  if (existsSync(archive)) return archive
+  const root = programRoot(dir)
+  const files = await Promise.all(listTree(root).map(({ path }) => fileEntry(path, join(root, path), 0o755)))
+  await writeTarball(withFolders([...files, ...more], ['empty', 'etc', 'run']), archive)
+  return archive
+}

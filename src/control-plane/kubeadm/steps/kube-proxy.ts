@@ -1,0 +1,95 @@
+import { decisiveLine } from '../../../agent/settings/log-tail.ts'
+import { messageOf } from '../../../base/errors.ts'
+import { untilClear } from '../../../base/until.ts'
+import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import { readKubeProxy } from '../../../kube/settings/record.ts'
+import { settingsFailed } from '../applied-settings.ts'
+import { configMapPath } from '../observe/observe.ts'
+import {
+  kubeProxyDigest,
+  lastWorking,
+  type RecordedSettings,
+  recordedFormat,
+  recordedKey,
+  withProxyFields,
+} from '../observe/recorded-settings.ts'
+import { kubeProxyOn, restartKubeProxy } from './endpoint.ts'
+import type { StepContext } from './step-context.ts'
+
+/** For a merge patch of kubeadm-config. */
+export const recordedData = (recorded: RecordedSettings): Record<string, string | null> => ({
+  [recordedKey]: (recorded.controlPlane ?? recorded.kubeProxy) ? recordedFormat.write(recorded) : null,
+})
+
+/** kube-proxy has no probes. With a wrong configuration, it ends within this time. */
+const settleMs = 5_000
+const patience = { timeoutMs: 3 * 60_000, everyMs: 500 }
+
+/**
+ * Puts the declared fields into kube-proxy's ConfigMap, and restarts it on one node after the other. Its rules stay
+ * while it does not run.
+ * @throws HoldfastError `settings-failed`
+ */
+export async function configureKubeProxy(context: StepContext): Promise<void> {
+  const { recorded = {}, configMaps, nodes } = await context.look()
+  const api = await context.api()
+  const record = (kubeProxy: RecordedSettings['kubeProxy']) =>
+    api.patch(configMapPath('kubeadm-config'), { data: recordedData({ ...recorded, kubeProxy }) })
+  const write = (text: string) => api.patch(configMapPath('kube-proxy'), { data: { 'config.conf': text } })
+  const [present = '', old] = [configMaps['kube-proxy']['config.conf'], recorded.kubeProxy]
+  const fields = await readKubeProxy(context.store, context.cluster.metadata.name)
+  const { base, next, former } = withProxyFields(present, old, fields)
+  const good = lastWorking(present, old)
+  const unfinished = { digest: '', proven: good.recorded?.fields }
+  const trial = { digest: '', fields, former }
+  // At each point, the record covers the fields in the ConfigMap. Without a digest, the next plan has this step.
+  const move = async (from: typeof old, to: typeof old, text: string): Promise<void> => {
+    if (from) await record({ ...from, ...unfinished })
+    await write(base)
+    await record({ fields: {}, former: {}, ...to, ...unfinished })
+    await write(text)
+  }
+  await move(old, trial, next)
+  const restarted: string[] = []
+  for (const { name } of nodes.filter(({ notReady }) => !notReady)) {
+    context.progress(name)
+    restarted.unshift(name)
+    const fault = await restartOn(api, name)
+    if (fault === undefined) continue
+    await move(trial, good.recorded, good.text)
+    const faults: string[] = []
+    for (const node of restarted) faults.push(...[(await restartOn(api, node)) ?? []].flat())
+    await record(good.recorded)
+    throw settingsFailed(fault, faults)
+  }
+  const digest = kubeProxyDigest(fields)
+  await record(digest ? { ...trial, digest } : undefined)
+}
+
+interface Pod extends KubeObject {
+  status?: { containerStatuses?: { restartCount: number; state?: { running?: object } }[] }
+}
+
+/** @returns why it does not work afterwards */
+async function restartOn(api: KubeApi, node: string): Promise<string | undefined> {
+  const pods = async (): Promise<Pod[]> => (await api.list<Pod>(kubeProxyOn(node))).items
+  const before = (await pods()).map(({ metadata }) => metadata?.uid)
+  if (before.length === 0) return undefined
+  await restartKubeProxy(api, node)
+  let sinceMs: number | undefined
+  let words: string | undefined
+  const obstacle = async (): Promise<string | undefined> => {
+    const pod = (await pods()).find(({ metadata }) => !before.includes(metadata?.uid))
+    const [status] = pod?.status?.containerStatuses ?? []
+    if (status?.state?.running) {
+      sinceMs ??= performance.now()
+      if (status.restartCount === 0) return performance.now() - sinceMs < settleMs ? 'it starts' : undefined
+    }
+    if (!status?.restartCount) return 'it does not start'
+    const log = `/api/v1/namespaces/kube-system/pods/${pod?.metadata?.name}/log?tailLines=50&previous=true`
+    words = decisiveLine((await api.rawGet(log)).split('\n')) || 'it keeps ending'
+    return undefined
+  }
+  const fault = (await untilClear(() => obstacle().catch(messageOf), patience)) ?? words
+  return fault && `kube-proxy on ${node} does not work: ${fault}`
+}

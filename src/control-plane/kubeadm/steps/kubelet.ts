@@ -1,0 +1,81 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { until, untilClear } from '../../../base/until.ts'
+import type { HostNode } from '../../../core/plan/host-node.ts'
+import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import { compareVersions } from '../../../spec/kubernetes-version.ts'
+import { kubeconfigs } from '../observe/host-facts.ts'
+import type { ConnectedNode, StepContext } from './step-context.ts'
+
+export const restartKubelet = (context: StepContext, one: ConnectedNode): Promise<void> =>
+  keepingPodsReady(context, one, () => one.host.run(['systemctl', 'restart', 'kubelet']))
+
+/** Restarts kubelet if its kubeconfig changes. @param servers one for all files, or by their names */
+export function pointKubelet(
+  context: StepContext,
+  one: ConnectedNode,
+  servers: string | Record<string, string>,
+): Promise<void> {
+  const byFile =
+    typeof servers === 'string' ? Object.fromEntries(kubeconfigs.map((file) => [file, servers])) : servers
+  return keepingPodsReady(context, one, () =>
+    context.agents.run(one.host, 'point-kubeconfigs', { servers: byFile }),
+  )
+}
+
+/** kubelet's first reports about its pods follow its lease within this time. */
+const reportsWithinMs = 5_000
+const patience = { timeoutMs: 3 * 60_000, everyMs: 500 }
+
+/** Before 1.35, a kubelet that starts reports pods as not ready until they pass their next probe (kubernetes/kubernetes#100277). */
+export const forgetsReadiness = ({ notReady, versions }: HostNode): boolean =>
+  !notReady && compareVersions(versions?.[0] ?? '', '1.35.0') < 0
+
+/**
+ * Waits until such pods are ready again, so that a Service does not lose its pods on several nodes at once. A pod may also
+ * fail for other reasons, so the wait ends without an error.
+ */
+export async function keepingPodsReady(
+  context: StepContext,
+  { node }: ConnectedNode,
+  restart: () => Promise<unknown>,
+): Promise<void> {
+  const before = forgetsReadiness(node) ? await readyAfterProbes(await context.api(), node.name) : []
+  await restart()
+  if (before.length === 0) return
+  const api = await context.api()
+  const renewal = async (): Promise<string | undefined> =>
+    (await api.tryGet(`/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/${node.name}`))
+      ?.metadata?.resourceVersion
+  const first = await renewal()
+  // An unchanged lease after a whole period was renewed before the first look.
+  await until(async () => (await renewal()) !== first, { ...patience, timeoutMs: 10_000 })
+  await sleep(reportsWithinMs)
+  const unready = async (): Promise<string | undefined> => {
+    const pods = await probedPods(api, node.name)
+    const waiting = pods.find(({ name, isReady }) => !isReady && before.includes(name))
+    return waiting && `waiting for the pod ${waiting.name} on ${node.name}`
+  }
+  await untilClear(unready, { ...patience, progress: context.progress })
+}
+
+interface Pod extends KubeObject {
+  spec?: { containers: { readinessProbe?: object; startupProbe?: object }[] }
+  status?: { conditions?: { type: string; status: string }[] }
+}
+
+/** Static pods belong to no Service. */
+async function probedPods(api: KubeApi, node: string): Promise<{ name: string; isReady: boolean }[]> {
+  const found: { name: string; isReady: boolean }[] = []
+  const query = new URLSearchParams({ fieldSelector: `spec.nodeName=${node}` })
+  await api.each<Pod>(`/api/v1/pods?${query}`, ({ metadata, spec, status }) => {
+    const isProbed = spec?.containers.some((one) => one.readinessProbe ?? one.startupProbe)
+    if (!isProbed || metadata?.deletionTimestamp || metadata?.annotations?.['kubernetes.io/config.mirror'])
+      return
+    const isReady = status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True') ?? false
+    found.push({ name: `${metadata?.namespace}/${metadata?.name}`, isReady })
+  })
+  return found
+}
+
+const readyAfterProbes = async (api: KubeApi, node: string): Promise<string[]> =>
+  (await probedPods(api, node)).filter(({ isReady }) => isReady).map(({ name }) => name)

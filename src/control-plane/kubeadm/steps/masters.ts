@@ -1,0 +1,157 @@
+import { InvalidInputError } from '../../../base/errors.ts'
+import { untilClear } from '../../../base/until.ts'
+import { apiRoute, namesToCertify } from '../../../core/plan/api-route.ts'
+import { asMaster, type HostNode, masterManifests, taintsNewMasters } from '../../../core/plan/host-node.ts'
+import type { KubeadmInput } from '../agent/kubeadm.ts'
+import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
+import { manifestsFor, masterHost } from '../manifests/new-manifests.ts'
+import { containersOf, type Manifests, parsePod } from '../manifests/static-pod.ts'
+import { withMasters } from '../observe/cluster-configuration.ts'
+import { markNode, type NodeObject, nodePath, whyNotReady } from '../observe/nodes.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { inheritedEditsFile } from '../paths.ts'
+import { editsFileOn } from '../plan-settings.ts'
+import { restartKubeProxy, routeApi } from './endpoint.ts'
+import { restartKubelet } from './kubelet.ts'
+import {
+  type ConnectedNode,
+  hostsNamed,
+  nodesNamed,
+  type StepContext,
+  untilReady,
+  workingMaster,
+} from './step-context.ts'
+
+function kubeadmInput(
+  { wanted, cluster }: StepContext,
+  seen: SeenCluster,
+  { name, address }: HostNode,
+): KubeadmInput {
+  const names = namesToCertify(seen, wanted, cluster.spec.balancer)
+  return {
+    configuration: withMasters(seen.configuration, seen.endpoint, names),
+    identity: { name, address, port: seen.endpoint.port },
+  }
+}
+
+/** Gives future masters the images and the cluster's keys, and makes their own certificates and kubeconfigs. Starts nothing. */
+export async function prepareMasters(context: StepContext, names: readonly string[]): Promise<void> {
+  const { agents } = context
+  const seen = await context.look()
+  const model = workingMaster(context, seen)
+  const { pods } = masterHost(seen, model.node)
+  const images = Object.values(pods).flatMap((text) =>
+    containersOf(parsePod(text)).flatMap(({ image }) => image ?? []),
+  )
+  const joining = nodesNamed(context, seen, names).map(({ node, host }) => ({
+    host,
+    input: kubeadmInput(context, seen, node),
+  }))
+  // First, so that no host gets keys unless all can run a control plane.
+  await Promise.all(joining.map(({ host, input }) => agents.run(host, 'pull-images', { ...input, images })))
+  const keys = await agents.run(model.host, 'read-files', { paths: clusterKeys })
+  await Promise.all(joining.map(({ host, input }) => agents.run(host, 'prepare-master', { ...input, keys })))
+}
+
+/**
+ * Copies what a present master's control plane reads to a new one: settings for encryption and audit, for example.
+ * @returns the manifests for the new one
+ */
+export async function followModel(
+  context: StepContext,
+  seen: SeenCluster,
+  { node, host }: ConnectedNode,
+  initialCluster?: string,
+): Promise<Required<Manifests>> {
+  const { agents } = context
+  const model = workingMaster(context, seen, node.name)
+  const source = masterHost(seen, model.node)
+  const edits = editsFileOn(seen.facts.get(source.name))
+  const needs = await readNeeds(model.host, source.pods, edits)
+  const master = { name: source.name, host: model.host, files: await listNeeded(model.host, needs) }
+  const { copies, blanks, problems } = await compareFiles(
+    needs,
+    master,
+    host,
+    seen.facts.get(node.name)?.copied ?? [],
+  )
+  if (problems.length > 0) throw new InvalidInputError(`${node.name} cannot become a master`, problems)
+  if (copies.length > 0)
+    await agents.run(host, 'write-files', {
+      files: await agents.run(model.host, 'read-files', { paths: copies }),
+    })
+  if (blanks.length > 0) await agents.run(host, 'write-files', { files: blanks })
+  if (edits) {
+    const files = await agents.run(model.host, 'read-files', { paths: [edits] })
+    await agents.run(host, 'write-files', {
+      files: files.map((file) => ({ ...file, path: inheritedEditsFile })),
+    })
+  }
+  return manifestsFor(source, masterHost(seen, node), initialCluster)
+}
+
+/** Gives the apiservers certificates with the endpoint's name and the address of every master. */
+export async function certifyMasters(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  for (const { node, host } of nodesNamed(context, seen, names)) {
+    await context.agents.run(host, 'certify', kubeadmInput(context, seen, node))
+    await untilServed(context, host, seen.endpoint.name)
+  }
+}
+
+/** Nodes must not use a name before the apiserver has loaded its certificate. Without a notice, that takes a minute. */
+async function untilServed(
+  { apiserverOn }: StepContext,
+  host: ConnectedNode['host'],
+  serverName: string,
+): Promise<void> {
+  await untilReady({ apiserverOn: async () => ({ ...(await apiserverOn(host)), serverName }) }, host)
+}
+
+/** One after the other, because each apiserver that starts keeps the others busy. */
+export async function startMasters(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  for (const next of nodesNamed(context, seen, names)) {
+    context.progress(next.node.name)
+    await startMaster(context, seen, next)
+  }
+}
+
+async function startMaster(
+  context: StepContext,
+  seen: SeenCluster,
+  { node, host }: ConnectedNode,
+): Promise<void> {
+  // One that only lacks its label keeps its manifests, and may be the only master.
+  const isComplete = masterManifests.every((name) => node.manifests.includes(name))
+  const {
+    etcd: _,
+    'kube-apiserver': apiserver,
+    ...controllers
+  }: Manifests = isComplete ? {} : await followModel(context, seen, { node, host })
+  if (apiserver) await context.agents.run(host, 'start-pods', { manifests: { 'kube-apiserver': apiserver } })
+  await untilReady(context, host)
+  const nodes = seen.nodes.map((other) => (other.name === node.name ? asMaster(other) : other))
+  await routeApi(context, { node, host }, seen, apiRoute(asMaster(node), nodes, context.wanted))
+  await restartKubelet(context, { node, host })
+  await context.agents.run(host, 'start-pods', { manifests: controllers })
+  const api = await context.api()
+  // The label comes last, because it says that the master is complete.
+  await restartKubeProxy(api, node.name)
+  await markNode(api, node.name, { isMaster: true, isTainted: taintsNewMasters(seen.nodes, context.wanted) })
+  // Without a pod network, no node is ready.
+  if (node.notReady) return
+  const reason = await untilClear(async () => whyNotReady(await api.get<NodeObject>(nodePath(node.name))), {
+    timeoutMs: 60_000,
+    everyMs: 500,
+  })
+  if (reason !== undefined) throw new Error(`${node.name} is not ready: ${reason}`)
+}
+
+export async function renewCertificates(context: StepContext, names: readonly string[]): Promise<void> {
+  for (const { name, host } of hostsNamed(context, names)) {
+    context.progress(name)
+    await context.agents.run(host, 'renew-certificates')
+    await untilReady(context, host)
+  }
+}

@@ -1,0 +1,110 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { retry } from '../../../base/until.ts'
+import type { HostNode } from '../../../core/plan/host-node.ts'
+import type { EtcdClient, EtcdMember } from '../../../kube/etcd/client.ts'
+import { compareMembers } from '../../../kube/etcd/compare.ts'
+import { endConnections } from '../../../kube/etcd/members.ts'
+import { peerUrl } from '../manifests/new-manifests.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { followModel } from './masters.ts'
+import { type ConnectedNode, connected, nodesNamed, type StepContext, workingMaster } from './step-context.ts'
+
+/** etcd refuses changes while a member is not connected, so each is tried for a while. */
+const changing = { timeoutMs: 60_000, everyMs: 200 }
+/** The image may have to be pulled, and the database may be large. */
+const joining = { timeoutMs: 10 * 60_000, everyMs: 200 }
+
+/**
+ * While two members vote, losing either stops all writes. etcd accepts another member only if all voters have been
+ * connected for five seconds. So each learner waits that long before it votes, and the next one joins at once.
+ */
+const settleMs = 6_000
+
+/** The member of a master that works, other than this node's. */
+async function otherMember(context: StepContext, seen: SeenCluster, node: HostNode): Promise<EtcdClient> {
+  const { memberId } = workingMaster(context, seen, node.name).node
+  const { clients, masters, members } = await context.etcd()
+  const name = members.find(({ id }) => id === memberId)?.name
+  return clients.of(masters.find(({ seat }) => seat === name) ?? { address: '' }, 'main')
+}
+
+/** Adds one member after the other: as a learner that copies the data first, then with a vote. */
+export async function addMembers(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  const nodes = nodesNamed(context, seen, names)
+  // A learner of an interrupted command comes first, because etcd takes only one at a time.
+  nodes.sort((one, other) => Number(!!other.node.member) - Number(!!one.node.member))
+  for (const next of nodes) await addMember(context, seen, next, next === nodes.at(-1) ? 0 : settleMs)
+}
+
+async function addMember(
+  context: StepContext,
+  seen: SeenCluster,
+  { node, host }: ConnectedNode,
+  pauseMs: number,
+): Promise<void> {
+  context.progress(`${node.name} copies the data`)
+  const etcd = await otherMember(context, seen, node)
+  const list = async (): Promise<EtcdMember[]> => (await etcd.memberList()).members
+  const own = async (): Promise<EtcdMember | undefined> =>
+    (await list()).find(({ peerUrls }) => peerUrls.includes(peerUrl(node)))
+  // A member without a manifest has lost its data, and must not come back under the same ID.
+  if (node.member && node.member !== 'unstarted' && !node.manifests.includes('etcd'))
+    await removeMember(context, seen, node)
+  const { id, name } = await retry(
+    async () => (await own()) ?? etcd.memberAdd({ peerUrls: [peerUrl(node)], isLearner: true }),
+    changing,
+  )
+  if (name === '') {
+    const peers = (await retry(list, changing)).flatMap((member) =>
+      member.peerUrls.map((url) => `${member.name || node.name}=${url}`),
+    )
+    const { etcd: manifest } = await followModel(context, seen, { node, host }, peers.join(','))
+    await context.agents.run(host, 'start-member', { manifest })
+  }
+  await retry(async () => {
+    if (!(await own())?.name)
+      throw new Error(
+        `etcd does not start on ${node.name}. Check \`holdfast logs ${node.name} --component etcd-main\``,
+      )
+  }, joining)
+  await sleep(pauseMs)
+  await retry(async () => (await own())?.isLearner && etcd.memberPromote(id), joining)
+}
+
+/** If the leader left, writes would wait for an election. */
+export async function handOver(context: StepContext, seen: SeenCluster, node: HostNode): Promise<void> {
+  const own = seen.etcd.statuses.find(({ status }) => status && status.memberId === node.memberId)
+  const { memberId } = workingMaster(context, seen, node.name).node
+  if (!own || !memberId) return
+  const client = (await context.etcd()).clients.of(own.machine, 'main')
+  await retry(
+    async () => (await client.status()).leaderId === node.memberId && client.moveLeader(memberId),
+    changing,
+  )
+}
+
+export async function removeMember(context: StepContext, seen: SeenCluster, node: HostNode): Promise<void> {
+  const { memberId } = node
+  if (!memberId) return
+  const etcd = await otherMember(context, seen, node)
+  const leaderId = seen.etcd.statuses.find(({ serves }) => serves)?.status?.leaderId
+  const leader = seen.nodes.find((one) => one.memberId === leaderId && !one.unreachable)
+  // Not every kernel can do that, and it only saves seconds.
+  if (node.memberFault && leader)
+    await endConnections(connected(context, leader).host, 'main', node.address).catch(() => {})
+  await retry(
+    async () =>
+      (await etcd.memberList()).members.some(({ id }) => id === memberId) && etcd.memberRemove(memberId),
+    changing,
+  )
+}
+
+/** @throws Error if members have different data. */
+export async function compareData(context: StepContext): Promise<void> {
+  const difference = await retry(async () => {
+    const { clients, masters } = await context.etcd()
+    return compareMembers(masters.map((master) => ({ name: master.id, client: clients.of(master, 'main') })))
+  }, changing)
+  if (difference) throw new Error(`In etcd, ${difference}`)
+}

@@ -1,0 +1,89 @@
+import { retry } from '../../../base/until.ts'
+import { mastersToUntaint } from '../../../core/plan/host-node.ts'
+import { cniConfigFile, podBridge } from '../../../kube/network/cni.ts'
+import { vxlan } from '../../../kube/network/pod-network.ts'
+import { sourceTable } from '../../../kube/network/policies/sources.ts'
+import { policyTable } from '../../../kube/network/policies/table.ts'
+import { isForeign } from '../checks/check-hosts.ts'
+import { stopDoor } from '../front-door.ts'
+import { type HostFacts, readHostFacts } from '../observe/host-facts.ts'
+import { markNode, nodePath } from '../observe/nodes.ts'
+import { guardFile } from '../paths.ts'
+import { stopBalancer } from './balancer.ts'
+import { drain } from './drain.ts'
+import { stopGateway } from './gateway.ts'
+import { removeAgent } from './start-agents.ts'
+import { hostsNamed, type StepContext } from './step-context.ts'
+
+const resetTimeoutMs = 10 * 60_000
+
+/** Takes workers out of the cluster. A dead one is only forgotten; one that answers is cleaned up. */
+export async function removeHosts(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  for (const { name, host } of hostsNamed(context, names)) {
+    const node = seen.nodes.find((one) => one.name === name)
+    for (const last of mastersToUntaint(seen.nodes, names)) {
+      context.progress(`no worker remains, so ${last.name} runs pods from now on`)
+      await markNode(await context.api(), last.name, { isMaster: true, isTainted: false })
+    }
+    if (node && !node.unreachable) await drain(context, name)
+    const isOurs = (own: HostFacts): boolean => !isForeign(name, own, seen)
+    if (node ? !node.unreachable : await readHostFacts(host).then(isOurs, () => false)) {
+      context.progress('kubeadm resets it')
+      await context.agents.run(host, 'name-endpoint', {
+        name: seen.endpoint.name,
+        address: undefined,
+        isReleased: true,
+      })
+      if (seen.facts.get(name)?.fingerprint) await context.agents.run(host, 'forget-settings')
+      await removeAgent(context, host)
+      await host.run(['sh', '-c', resetScript, 'sh', context.cluster.spec.networking.serviceCidr], {
+        timeoutMs: resetTimeoutMs,
+      })
+      await stopBalancer(host)
+      await stopGateway(host)
+      await stopDoor(host)
+      await host.run(['sh', '-c', forgetScript])
+    }
+    await retry(async () => (await context.api()).delete(nodePath(name)), {
+      timeoutMs: 20_000,
+      everyMs: 1_000,
+    })
+  }
+}
+
+const tables = ['ip holdfast', policyTable, sourceTable, 'ip kube-proxy', 'ip6 kube-proxy']
+
+/** What Holdfast added to a node of kubeadm. kubeadm removes neither the network of pods nor kube-proxy's rules. */
+const resetScript = `
+set -e
+if command -v kubeadm >/dev/null; then
+  kubeadm reset --force --cleanup-tmp-dir --skip-phases=preflight,remove-etcd-member >/dev/null
+fi
+if [ -f ${cniConfigFile} ]; then
+  systemctl disable --now --quiet holdfast-pod-network 2>/dev/null || :
+  for device in ${vxlan.device} ${podBridge}; do ip link delete $device 2>/dev/null || :; done
+  ip route delete "$1" 2>/dev/null || :
+  rm -f /etc/systemd/system/holdfast-pod-network.service ${cniConfigFile}
+fi
+for table in ${tables.map((table) => `'${table}'`).join(' ')}; do nft delete table $table 2>/dev/null || :; done
+rm -rf /etc/kubernetes/holdfast-*
+rm -f ${guardFile} /etc/systemd/system/*.service.d/30-holdfast-stopped.conf`
+
+/** The programs, if Holdfast installed them, and its own folder except the data of etcd and of claims. */
+const forgetScript = `
+set -e
+if [ -e /opt/holdfast/bin ]; then
+  systemctl disable --now --quiet kubelet containerd holdfast-boot || :
+  cd /etc/systemd/system
+  rm -rf kubelet.service kubelet.service.d containerd.service holdfast-boot.service holdfast-images.service
+  rm -f containerd.service.d/10-images.conf
+  cd /etc
+  rm -rf crictl.yaml profile.d/holdfast.sh sysctl.d/90-holdfast.conf containerd /opt/holdfast /opt/cni
+  rm -rf /run/containerd /var/lib/containerd
+fi
+if [ -d /var/lib/holdfast ]; then
+  find /var/lib/holdfast -mindepth 1 -maxdepth 1 ! -name 'etcd*' ! -name claims -exec rm -rf {} +
+  rmdir --ignore-fail-on-non-empty /var/lib/holdfast
+fi
+systemctl daemon-reload`

@@ -1,0 +1,42 @@
+import { messageOf } from '../../../base/errors.ts'
+import { untilClear } from '../../../base/until.ts'
+import type { HostNode } from '../../../core/plan/host-node.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import { borrowsKubeconfig, hasEnded, isOfDaemonSet, type Pod, workloadName } from '../observe/pod-clients.ts'
+
+const patience = { timeoutMs: 5 * 60_000, everyMs: 500 }
+
+const isReady = ({ status }: Pod): boolean =>
+  status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True') ?? false
+
+/**
+ * Restarts the pods of DaemonSets that use a kubeconfig of kube-proxy or of their node, one at a time. They would keep its
+ * former server.
+ * @throws Error if one that was ready does not come back. The others keep running then.
+ */
+export async function restartBorrowers(
+  api: Pick<KubeApi, 'each' | 'list' | 'delete'>,
+  nodes: readonly HostNode[],
+  progress: (detail: string) => void,
+): Promise<void> {
+  const working = nodes.filter(({ notReady }) => !notReady).map(({ name }) => name)
+  const pods: Pod[] = []
+  await api.each<Pod>('/api/v1/pods', (pod) => {
+    const isRunning = !hasEnded(pod) && working.includes(pod.spec?.nodeName ?? '')
+    if (isRunning && isOfDaemonSet(pod) && borrowsKubeconfig(pod)) pods.push(pod)
+  })
+  for (const pod of pods) {
+    const [name, node] = [workloadName(pod), pod.spec?.nodeName]
+    const folder = `/api/v1/namespaces/${pod.metadata?.namespace}/pods`
+    const obstacle = async (): Promise<string | undefined> => {
+      const { items } = await api.list<Pod>(`${folder}?fieldSelector=spec.nodeName%3D${node}`)
+      const isNext = (one: Pod): boolean =>
+        workloadName(one) === name && one.metadata?.uid !== pod.metadata?.uid
+      return items.some((one) => isNext(one) && isReady(one)) ? undefined : 'its new pod is not ready'
+    }
+    progress(`${name} restarts on ${node}`)
+    await api.delete(`${folder}/${pod.metadata?.name}`)
+    const reason = isReady(pod) ? await untilClear(() => obstacle().catch(messageOf), patience) : undefined
+    if (reason) throw new Error(`${name} does not work again on ${node}: ${reason}`)
+  }
+}

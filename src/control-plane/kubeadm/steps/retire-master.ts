@@ -1,0 +1,68 @@
+import { apiRoute } from '../../../core/plan/api-route.ts'
+import { urlOf } from '../observe/endpoint-choice.ts'
+import { markNode } from '../observe/nodes.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { stopBalancer } from './balancer.ts'
+import { restartKubeProxy, routeApi } from './endpoint.ts'
+import { pointKubelet, restartKubelet } from './kubelet.ts'
+import { handOver, removeMember } from './members.ts'
+import { type ConnectedNode, nodesNamed, type StepContext, workingMaster } from './step-context.ts'
+
+/** Turns masters into workers while their pods keep running. Of a dead one, only the member is removed. */
+export async function retireMasters(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  const { name } = seen.endpoint
+  for (const leaving of nodesNamed(context, seen, names)) {
+    const { node, host } = leaving
+    if (node.unreachable) {
+      await removeMember(context, seen, node)
+      continue
+    }
+    await context.agents.run(host, 'name-endpoint', {
+      name,
+      address: workingMaster(context, seen, node.name).node.address,
+    })
+    await pointKubelet(context, leaving, urlOf(seen.endpoint))
+    await leaveControlPlane(context, seen, leaving, { keepsData: true })
+    await becomeWorker(context, seen, leaving)
+  }
+}
+
+/** Ends a master's components and takes its keys away. Its kubelet must already use another master. */
+export async function leaveControlPlane(
+  context: StepContext,
+  seen: SeenCluster,
+  { node, host }: ConnectedNode,
+  { keepsData, forgetsSettings = false }: { keepsData: boolean; forgetsSettings?: boolean },
+): Promise<void> {
+  await handOver(context, seen, node)
+  context.progress('its apiserver stops')
+  await context.agents.run(host, 'end-apiserver')
+  context.progress('its member leaves etcd')
+  // A member that stops before it has left counts as lost.
+  await removeMember(context, seen, node)
+  // While its manifest of etcd exists, an interrupted command finds it again.
+  await markNode(await context.api(), node.name, { isMaster: false, isTainted: false })
+  if (forgetsSettings && seen.facts.get(node.name)?.fingerprint)
+    await context.agents.run(host, 'forget-settings')
+  await context.agents.run(host, 'forget-master', { keepsData })
+}
+
+async function becomeWorker(
+  context: StepContext,
+  seen: SeenCluster,
+  { node, host }: ConnectedNode,
+): Promise<void> {
+  const { member: _, gateway: _gateway, wasPromoted: _promoted, ...rest } = node
+  const worker = { ...rest, manifests: [], isMarked: false }
+  const nodes = seen.nodes.map((other) => (other.name === node.name ? worker : other))
+  await stopBalancer(host)
+  await routeApi(
+    context,
+    { node, host },
+    seen,
+    apiRoute(worker, nodes, context.wanted, context.cluster.spec.balancer),
+  )
+  await restartKubelet(context, { node, host })
+  await restartKubeProxy(await context.api(), node.name)
+}

@@ -1,0 +1,153 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { inBatches } from '../../../base/batches.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { untilClear } from '../../../base/until.ts'
+import { ownApiserver } from '../../../core/plan/api-route.ts'
+import { type HostNode, isMaster, masterManifests } from '../../../core/plan/host-node.ts'
+import { kubeApi } from '../../../kube/api/api.ts'
+import {
+  noSettings,
+  readInputs,
+  recordKey,
+  settingsRecordFormat,
+  versionsOf,
+} from '../../../kube/settings/record.ts'
+import { changedSettings, fingerprintOf } from '../../../spec/settings/of-group.ts'
+import type { Role } from '../../../spec/types.ts'
+import type { SettingsQuestion } from '../agent/settings-draft.ts'
+import { readFiles } from '../connect/read-files.ts'
+import { changeOf, editsFormat } from '../manifests/edit-manifest.ts'
+import { writeClusterConfiguration } from '../observe/cluster-configuration.ts'
+import { configMapPath, type SeenCluster } from '../observe/observe.ts'
+import { controlPlaneDigest, withChanges } from '../observe/recorded-settings.ts'
+import { editsFile } from '../paths.ts'
+import { groupOf, whyNoOtherApiserver, whyNotRestart } from '../plan-settings.ts'
+import { recordedData } from './kube-proxy.ts'
+import { keepingPodsReady } from './kubelet.ts'
+import { handOver } from './members.ts'
+import { type ConnectedNode, connected, nodesNamed, type StepContext } from './step-context.ts'
+
+/** What the step `store-settings` has recorded for hosts of this role. */
+async function storedSettings(
+  { store, cluster }: StepContext,
+  role: Role,
+): Promise<Pick<SettingsQuestion, 'record' | 'fingerprint'>> {
+  const { name } = cluster.metadata
+  const group = groupOf(cluster, role)
+  const fingerprint = fingerprintOf(
+    { cluster, inputVersions: versionsOf(await readInputs(store, name)) },
+    group,
+  )
+  if (!fingerprint) return { record: noSettings, fingerprint }
+  const key = recordKey(name, group.metadata.name, fingerprint)
+  const stored = await store.get(key)
+  if (!stored) throw new Error(`The state store lacks ${key}`)
+  return { record: settingsRecordFormat.parse(stored.value, key), fingerprint }
+}
+
+/** @throws HoldfastError `settings-failed`, `cluster-incomplete` */
+export async function configureHosts(context: StepContext, names: readonly string[]): Promise<void> {
+  for (const name of names) {
+    const role = context.wanted.includes(name) ? 'master' : 'node'
+    const seen = role === 'master' ? await untilOthersWork(context, name) : await context.look()
+    const stored = await storedSettings(context, role)
+    const fields = changedSettings(seen.facts.get(name)?.fingerprint, stored.fingerprint)
+    const changes = (...some: string[]): boolean => some.some((field) => fields.includes(field))
+    for (const one of nodesNamed(context, seen, [name])) {
+      const hasPeers = isMaster(one.node) && seen.nodes.some((node) => node !== one.node && isMaster(node))
+      if (hasPeers && changes('etcd')) await handOver(context, seen, one.node)
+      context.progress('its components restart if their settings change')
+      const { networking } = context.cluster.spec
+      const apply = () =>
+        context.agents.run(one.host, 'apply-settings', {
+          ...stored,
+          networking,
+          kubernetesVersion: seen.version,
+        })
+      const mayRestartKubelet = changes('kubelet', 'kubeletExtraArgs', 'featureGates', 'files')
+      const gently = hasPeers ? () => whileDrained(context, seen, one.node, apply) : apply
+      await (mayRestartKubelet ? keepingPodsReady(context, one, gently) : gently())
+    }
+  }
+}
+
+const hostsAtOnce = 8
+/** For the requests that the apiserver has already got. */
+const lastRequestsMs = 1_000
+
+/** A load balancer that cannot be told still notices by its own checks. */
+export async function whileDrained(
+  context: StepContext,
+  { nodes }: SeenCluster,
+  master: HostNode,
+  action: () => Promise<unknown>,
+): Promise<void> {
+  const balancers = nodes.filter(({ targets, unreachable }) => targets.length > 0 && !unreachable)
+  const tell = (task: (one: ConnectedNode) => Promise<unknown>) =>
+    inBatches(balancers, hostsAtOnce, (node) =>
+      task(connected(context, node)).catch((error: unknown) => context.progress(messageOf(error))),
+    )
+  await tell(({ node, host }) =>
+    context.agents.run(host, 'drain-apiserver', { address: node === master ? ownApiserver : master.address }),
+  )
+  await sleep(lastRequestsMs)
+  await action().finally(() => tell(({ host }) => context.agents.run(host, 'end-drain')))
+}
+
+async function askIfReady(context: StepContext, node: HostNode): Promise<void> {
+  const api = kubeApi(await context.apiserverOn(connected(context, node).host))
+  await api.rawGet('/readyz', { timeoutMs: 5_000 }).finally(() => api.close())
+}
+
+/** Waits until this master may restart. @throws HoldfastError `cluster-incomplete` */
+export async function untilOthersWork(context: StepContext, name: string): Promise<SeenCluster> {
+  let seen: SeenCluster | undefined
+  const obstacle = async (): Promise<string | undefined> => {
+    seen = await context.look()
+    // The task of a killed command may still be restarting its control plane.
+    const busy = seen.nodes.find(
+      (node) => node.name !== name && node.member && seen?.facts.get(node.name)?.isConfiguring,
+    )
+    if (busy) return `the settings of ${busy.name} are still changing`
+    return (
+      whyNotRestart(seen.nodes, name) ??
+      whyNoOtherApiserver(seen.nodes, name, (node) => askIfReady(context, node))
+    )
+  }
+  const reason = await untilClear(() => obstacle().catch(messageOf), {
+    timeoutMs: 5 * 60_000,
+    everyMs: 2_000,
+    progress: context.progress,
+  })
+  if (seen && reason === undefined) return seen
+  throw new HoldfastError('cluster-incomplete', `${name} was not changed: ${reason}`, {
+    remedy: 'Once that is fixed, run the same command again to continue.',
+    exitCode: 3,
+  })
+}
+
+/** Writes the settings that the masters have into kubeadm's configuration. */
+export async function recordSettings(context: StepContext): Promise<void> {
+  const seen = await context.look()
+  const { record, fingerprint } = await storedSettings(context, 'master')
+  const model = seen.nodes.find((node) => {
+    const own = seen.facts.get(node.name)
+    return own && isMaster(node) && changedSettings(own.fingerprint, fingerprint).length === 0
+  })
+  if (!model) throw new Error('No master has the declared settings')
+  const text = (await readFiles(connected(context, model).host, [editsFile])).get(editsFile)
+  const manifests = text === undefined ? {} : editsFormat.parse(text, editsFile).manifests
+  const changes = masterManifests.flatMap((component) => {
+    const base = manifests[component]?.before
+    return base ? [[component, changeOf(base, component, record, { kubernetesVersion: seen.version })]] : []
+  })
+  const former = seen.recorded?.controlPlane?.edits ?? {}
+  const { configuration, edits } = withChanges(seen.configuration, former, Object.fromEntries(changes))
+  const digest = controlPlaneDigest(fingerprint)
+  await (await context.api()).patch(configMapPath('kubeadm-config'), {
+    data: {
+      ClusterConfiguration: writeClusterConfiguration(configuration),
+      ...recordedData({ ...seen.recorded, controlPlane: digest ? { digest, edits } : undefined }),
+    },
+  })
+}

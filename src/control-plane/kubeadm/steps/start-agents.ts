@@ -1,0 +1,143 @@
+import { etcdToolsFolder } from '../../../agent/command.ts'
+import { ofPodNetwork, ofPolicies } from '../../../agent/installed/access.ts'
+import { pathOf } from '../../../agent/installed/manifest.ts'
+import { agentFiles } from '../../../agent/tasks/protocol.ts'
+import { inBatches } from '../../../base/batches.ts'
+import { HoldfastError } from '../../../base/errors.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import { agentService } from '../../../clouds/machine-services.ts'
+import { isMaster } from '../../../core/plan/host-node.ts'
+import { isPlugin } from '../../../spec/networking.ts'
+import { readWishes, settingsFor } from '../agent-settings.ts'
+import { readFiles } from '../connect/read-files.ts'
+import { imageIn, manifestsIn } from '../manifests/static-pod.ts'
+import {
+  agentUnit,
+  frozenNetwork,
+  installedFile,
+  manifestPlaces,
+  settingsFile,
+  stateFolder,
+  unitFile,
+} from '../paths.ts'
+import { hasAddons, settingsFormat } from '../settings.ts'
+import { isOutdated } from './balancer.ts'
+import { routeApi } from './endpoint.ts'
+import { hostsNamed, nodesNamed, type StepContext } from './step-context.ts'
+import { removeUnits } from './units.ts'
+
+/** After a boot, kubelet starts pods only once the agent has closed their network. It waits half a minute at most. */
+const unit = `[Unit]
+Description=Holdfast agent
+After=network-online.target
+Wants=network-online.target
+Before=kubelet.service
+StartLimitIntervalSec=0
+
+${agentService}Type=notify
+TimeoutStartSec=30
+
+[Install]
+WantedBy=multi-user.target
+`
+
+const workloadsUnit = 'holdfast-workloads.service'
+/** Before there was an agent, these took backups. */
+const legacy = {
+  backups: ['holdfast-backup.timer', 'holdfast-backup.service'],
+  script: `${stateFolder}/back-up-etcd.sh`,
+}
+
+const hostsAtOnce = 8
+
+/** Comes before any change, because a host that cannot run the agent must not be found halfway. */
+export async function copyAgents(context: StepContext, names: readonly string[]): Promise<void> {
+  await inBatches(hostsNamed(context, names), hostsAtOnce, ({ host }) => context.agents.install(host))
+}
+
+/** Starts the resident agents, or restarts them with new settings. Pods keep running. */
+export async function startAgents(context: StepContext, names: readonly string[]): Promise<void> {
+  const { cluster, agents } = context
+  const seen = await context.look()
+  const wishes = await readWishes(context.store, cluster, await agents.sha256())
+  const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
+  const api = await context.api()
+  for (const right of [
+    ...(hasPodNetwork || hasAddons(cluster) ? ofPodNetwork : []),
+    ...(hasPodNetwork ? ofPolicies : []),
+  ])
+    await api.patch(pathOf(right), right, { type: 'apply' })
+  await inBatches(nodesNamed(context, seen, names), hostsAtOnce, async ({ node, host }) => {
+    const settings = settingsFor(wishes, { ...node, role: isMaster(node) ? 'master' : 'node' }, seen.facts)
+    await agents.install(host)
+    if (node.endpointAddress)
+      await agents.run(host, 'name-endpoint', { name: seen.endpoint.name, address: node.endpointAddress })
+    if (node.endpointAddress && isOutdated(seen.facts.get(node.name)?.balancer))
+      await routeApi(context, { node, host }, seen, { ...node, address: node.endpointAddress })
+    if (node.isGuarded) await agents.run(host, 'guard-etcd')
+    if (isMaster(node)) await provideEtcdutl(context, host)
+    await host.writeFile(unitFile(agentUnit), unit, { mode: 0o644 })
+    // Stopped first: an agent with old settings must not look up to date if this is interrupted.
+    await removeUnits(host, {
+      stop: [agentUnit, workloadsUnit],
+      remove: legacy.backups,
+      files: [legacy.script],
+    })
+    await host.writeFile(settingsFile, settingsFormat.write(settings))
+    await host.run(['systemctl', 'enable', '--now', '--quiet', agentUnit]).catch(() => notStarted(host))
+    if (hasPodNetwork)
+      await removeUnits(host, { remove: [frozenNetwork.unit], files: [frozenNetwork.script] })
+  })
+}
+
+async function notStarted(host: Host): Promise<never> {
+  const { stdout } = await host.run([
+    'journalctl',
+    `--unit=${agentUnit}`,
+    '--lines=10',
+    '--no-pager',
+    '--output=cat',
+  ])
+  throw new HoldfastError(
+    'agent-not-installed',
+    `The agent does not start on ${host.name}:\n${stdout.trim()}`,
+    {
+      remedy: 'Fix the cause, then run the same command again.',
+    },
+  )
+}
+
+/** Kubernetes' first images of etcd 3.6 have no program that restores a snapshot (kubernetes/kubernetes#134251). */
+export async function provideEtcdutl({ etcdutl }: Pick<StepContext, 'etcdutl'>, host: Host): Promise<void> {
+  const image = imageIn(manifestsIn(await readFiles(host, manifestPlaces('etcd'))), 'etcd')
+  if (!/:3\.6\.[0-4]-\d/.test(image)) return
+  const path = `${etcdToolsFolder}/etcdutl`
+  await host
+    .run(['test', '-x', path])
+    .catch(async () => host.upload(await etcdutl(host), path, { mode: 0o755 }))
+}
+
+/** A cluster must outlast its agents. So the present routes of Holdfast's pod network become a script that runs at each boot. */
+export async function releaseHost(
+  context: Pick<StepContext, 'agents'>,
+  host: Host,
+  hasPodNetwork: boolean,
+): Promise<void> {
+  if (hasPodNetwork && (await readFiles(host, [settingsFile])).has(settingsFile)) {
+    await host.run(['systemctl', 'stop', agentUnit])
+    await removeUnits(host, { stop: [workloadsUnit] })
+    await context.agents.run(host, 'freeze-pod-network')
+  }
+  await removeAgent(context, host)
+}
+
+/** Backups, the pod network's devices and routes, and claims' data stay. */
+export async function removeAgent({ agents }: Pick<StepContext, 'agents'>, host: Host): Promise<void> {
+  agents.forget(host)
+  await removeUnits(host, {
+    remove: [agentUnit, ...legacy.backups],
+    stop: [workloadsUnit],
+    files: [installedFile, settingsFile, agentFiles.node, agentFiles.bundle, etcdToolsFolder, legacy.script],
+  })
+  await host.run(['rmdir', '/opt/holdfast', '/etc/holdfast', stateFolder]).catch(() => {})
+}

@@ -1,0 +1,83 @@
+import { HoldfastError } from '../../../base/errors.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import { retry } from '../../../base/until.ts'
+import type { DrainSettings } from '../../../clouds/cloud.ts'
+import { type HostNode, hasControlPlane, isMaster } from '../../../core/plan/host-node.ts'
+import { kubeApi } from '../../../kube/api/api.ts'
+import type { ClusterSpec } from '../../../spec/types.ts'
+import type { StateStore } from '../../../state/store/store.ts'
+import type { Access } from '../connect/access.ts'
+import type { Agents } from '../connect/agents.ts'
+import type { Software } from '../connect/software.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+
+/** What the steps work with. Each looks again and decides by what exists. */
+export interface StepContext extends Access, Software<Host> {
+  cluster: ClusterSpec
+  /** The masters that the cluster will have. */
+  wanted: readonly string[]
+  agents: Agents
+  store: StateStore
+  drain: DrainSettings
+  progress(detail: string): void
+}
+
+export interface ConnectedNode {
+  node: HostNode
+  host: SshHost
+}
+
+export const connected = ({ hostOf }: StepContext, node: HostNode): ConnectedNode => ({
+  node,
+  host: hostOf(node.name, node.internalIp),
+})
+
+export const nodesNamed = (
+  context: StepContext,
+  { nodes }: SeenCluster,
+  names: readonly string[],
+): ConnectedNode[] => nodes.filter(({ name }) => names.includes(name)).map((node) => connected(context, node))
+
+/** Hosts that may not be nodes yet. */
+export const hostsNamed = (
+  { cluster, hostOf }: StepContext,
+  names: readonly string[],
+): { name: string; address: string; host: SshHost }[] =>
+  (cluster.spec.hosts ?? [])
+    .filter(({ name }) => names.includes(name))
+    .map(({ name, address }) => ({ name, address, host: hostOf(name, address) }))
+
+/** The master that new ones are made like: one that works, and stays if possible. Pure. */
+export function modelAmong(
+  nodes: readonly HostNode[],
+  wanted: readonly string[],
+  except?: string,
+): HostNode | undefined {
+  const rank = (node: HostNode): number =>
+    [hasControlPlane(node), !node.memberFault, wanted.includes(node.name)].reduce(
+      (sum, is) => 2 * sum + Number(is),
+      0,
+    )
+  return nodes
+    .filter((node) => isMaster(node) && !node.unreachable && !node.stopped?.length && node.name !== except)
+    .toSorted((one, other) => rank(other) - rank(one))[0]
+}
+
+/** @throws HoldfastError `no-master`. */
+export function workingMaster(context: StepContext, { nodes }: SeenCluster, except?: string): ConnectedNode {
+  const node = modelAmong(nodes, context.wanted, except)
+  if (node) return connected(context, node)
+  throw new HoldfastError('no-master', 'No other master of this cluster can be reached', {
+    remedy: 'Start its host, then run the same command again.',
+  })
+}
+
+/** Waits for a master's own apiserver. @throws KubeApiError with its last reason */
+export async function untilReady({ apiserverOn }: Pick<Access, 'apiserverOn'>, host: SshHost): Promise<void> {
+  const api = kubeApi(await apiserverOn(host))
+  await retry(() => api.rawGet('/readyz', { timeoutMs: 5_000 }), {
+    timeoutMs: 4 * 60_000,
+    everyMs: 500,
+  }).finally(() => api.close())
+}

@@ -1,0 +1,147 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { eventsFile } from '../../../base/constants.ts'
+import { type Format, jsonFormat } from '../../../base/format.ts'
+import { boolean, listOf, mapOf, object, objectWith, optional, string } from '../../../base/shape.ts'
+import { isManaged } from '../../../core/plan/host-node.ts'
+import type { BalancerSpec } from '../../../spec/types.ts'
+import { keys } from '../../../state/store/keys.ts'
+import type { StateStore } from '../../../state/store/store.ts'
+import {
+  type EndpointFields,
+  endpointFieldsOf,
+  isForMasters,
+  withEndpointFields,
+} from '../observe/cluster-configuration.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { agentUnit, guardFile, originalEtcdManifest } from '../paths.ts'
+import { stopBalancer } from './balancer.ts'
+import {
+  hostsFileCacheMs,
+  restartKubeProxies,
+  serversIn,
+  setServers,
+  writeConfiguration,
+} from './endpoint.ts'
+import { stopGateway } from './gateway.ts'
+import { pointKubelet } from './kubelet.ts'
+import { removeMember } from './members.ts'
+import { restartBorrowers } from './restart-borrowers.ts'
+import { leaveControlPlane } from './retire-master.ts'
+import { removeAgent } from './start-agents.ts'
+import { nodesNamed, type StepContext } from './step-context.ts'
+import { removeUnits } from './units.ts'
+
+/** How a cluster was before a `convert`. */
+export interface Conversion {
+  masters: string[]
+  balancer?: BalancerSpec | undefined
+  /** The next `convert` then begins a new record. */
+  isFinished: boolean
+  /** Only before the first one. */
+  original?: Original | undefined
+}
+
+/** What led nodes to the API. */
+interface Original {
+  /** The name that the conversion takes. */
+  endpoint: string
+  fields: EndpointFields
+  /** By ConfigMap. */
+  servers: Record<string, string>
+  nodes: Record<string, { servers: Record<string, string>; endpointAddress?: string | undefined }>
+}
+
+export const conversionFormat: Format<Conversion> = jsonFormat(
+  object<Conversion>({
+    masters: listOf(string),
+    balancer: optional(objectWith<BalancerSpec>({})),
+    isFinished: boolean,
+    original: optional(
+      object<Original>({
+        endpoint: string,
+        fields: object<EndpointFields>({
+          controlPlaneEndpoint: optional(string),
+          certSANs: optional(listOf(string)),
+          clusterState: optional(string),
+        }),
+        servers: mapOf(string),
+        nodes: mapOf(
+          object<Original['nodes'][string]>({ servers: mapOf(string), endpointAddress: optional(string) }),
+        ),
+      }),
+    ),
+  }),
+)
+
+export async function readConversion(store: StateStore, cluster: string): Promise<Conversion | undefined> {
+  const stored = await store.get(keys.conversion(cluster))
+  return stored && conversionFormat.parse(stored.value, keys.conversion(cluster))
+}
+
+/** Undefined if Holdfast has changed the cluster already. Pure. */
+export function originalOf(seen: SeenCluster): Original | undefined {
+  const { nodes, facts, configuration, endpoint } = seen
+  if (isManaged(nodes) || isForMasters(configuration, endpoint)) return undefined
+  const entries = nodes.flatMap(({ name, endpointAddress }) => {
+    const servers = facts.get(name)?.servers
+    return servers ? [[name, { servers, endpointAddress }] as const] : []
+  })
+  return {
+    endpoint: endpoint.name,
+    fields: endpointFieldsOf(configuration),
+    servers: serversIn(seen),
+    nodes: Object.fromEntries(entries),
+  }
+}
+
+/** Leads every node to the API as before. Its load balancer goes last. */
+export async function restoreEndpoint(context: StepContext, names: readonly string[]): Promise<void> {
+  const original = (await readConversion(context.store, context.cluster.metadata.name))?.original
+  if (!original) throw new Error('there is no record of the cluster before its conversion')
+  const seen = await context.look()
+  const api = await context.api()
+  const nodes = nodesNamed(context, seen, names)
+  await setServers(api, seen, original.servers)
+  for (const { node, host } of nodes) {
+    context.progress(node.name)
+    // A node that joined later uses what a new one would have got.
+    const { servers, endpointAddress } = original.nodes[node.name] ?? {
+      servers: { 'kubelet.conf': original.servers['cluster-info'] ?? seen.server },
+    }
+    await pointKubelet(context, { node, host }, servers)
+    await context.agents.run(host, 'name-endpoint', {
+      name: original.endpoint,
+      address: endpointAddress,
+      isReleased: true,
+    })
+  }
+  if (seen.nodes.some(({ targets, gateway }) => targets.length > 0 || gateway)) {
+    await Promise.all([restartKubeProxies(api, seen), sleep(hostsFileCacheMs)])
+    await restartBorrowers(api, seen.nodes, context.progress)
+  }
+  const configuration = withEndpointFields(seen.configuration, original.fields)
+  if (isForMasters(seen.configuration, seen.endpoint)) await writeConfiguration(api, configuration)
+  for (const { host } of nodes) {
+    await stopGateway(host)
+    await stopBalancer(host)
+  }
+}
+
+/** No update follows that would give them a worker's settings, so they lose the masters' texts and files here. */
+export async function undoMasters(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  for (const one of nodesNamed(context, seen, names))
+    await (one.node.unreachable
+      ? removeMember(context, seen, one.node)
+      : leaveControlPlane(context, seen, one, { keepsData: false, forgetsSettings: true }))
+}
+
+/** Backups that the agents took stay. */
+export async function restoreHosts(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  for (const { node, host } of nodesNamed(context, seen, names)) {
+    if (node.wasPromoted) await context.agents.run(host, 'restore-certificate')
+    await removeUnits(host, { stop: [agentUnit], files: [guardFile, originalEtcdManifest, eventsFile] })
+    await removeAgent(context, host)
+  }
+}

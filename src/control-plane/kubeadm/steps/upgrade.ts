@@ -1,0 +1,258 @@
+import { readdir } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { imageReferences } from '../../../assets/images.ts'
+import { componentVersions } from '../../../assets/versions.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import type { Host } from '../../../base/exec/host.ts'
+import { sha256OfFile } from '../../../base/exec/local.ts'
+import { untilClear } from '../../../base/until.ts'
+import { importImageCommand } from '../../../clouds/machine-archive.ts'
+import { isMaster } from '../../../core/plan/host-node.ts'
+import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
+import { kubeApi } from '../../../kube/api/api.ts'
+import { versionFault, withoutV } from '../../../spec/kubernetes-version.ts'
+import { phasesToSkip, readAddons } from '../checks/addon-drift.ts'
+import { readFiles } from '../connect/read-files.ts'
+import { keepingPatch } from '../manifests/kubelet-config.ts'
+import type { ClusterConfiguration } from '../observe/cluster-configuration.ts'
+import { hasOwnPrograms, type Installation, ownFolder, readInstallation } from '../observe/installation.ts'
+import { type NodeObject, nodePath, whyNotReady } from '../observe/nodes.ts'
+import type { SeenCluster } from '../observe/observe.ts'
+import { heldPackages, holdPackages, installPackages, type WantedPackages } from '../packages.ts'
+import { inKubernetes } from '../paths.ts'
+import { drain, uncordonHosts } from './drain.ts'
+import { writeConfiguration } from './endpoint.ts'
+import { keepingPodsReady } from './kubelet.ts'
+import { pullImagesOn } from './pull-images.ts'
+import { type ConnectedNode, connected, nodesNamed, type StepContext, untilReady } from './step-context.ts'
+
+const upgradeTimeoutMs = 15 * 60_000
+const returnTimeoutMs = 5 * 60_000
+const steadyMs = 20_000
+
+/**
+ * Exists until a node's upgrade is complete, because the version of its kubelet does not tell. It has what must outlast an
+ * interruption: the patch for kubelet's configuration, and the packages that were held.
+ */
+const workFolder = 'holdfast-upgrade'
+const patchesFolder = inKubernetes(`${workFolder}/patches`)
+const patchFile = `${patchesFolder}/kubeletconfiguration+merge.json`
+const holdsFile = inKubernetes(`${workFolder}/held-packages`)
+
+export const unfinishedNodes = ({ facts }: Pick<SeenCluster, 'facts'>): string[] =>
+  [...facts].flatMap(([name, { files }]) =>
+    files.some((file) => file.startsWith(`${workFolder}/`)) ? name : [],
+  )
+
+/** kubeadm's documented way: https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-upgrade/ */
+export async function upgradeNodes(context: StepContext, names: readonly string[]): Promise<void> {
+  const seen = await context.look()
+  for (const next of nodesNamed(context, seen, names)) await upgradeNode(context, seen, next)
+}
+
+async function upgradeNode(context: StepContext, seen: SeenCluster, one: ConnectedNode): Promise<void> {
+  const { node, host } = one
+  const version = context.cluster.spec.kubernetesVersion
+  const configuration = withEtcdImage(seen, version)
+  const isFirst = isMaster(node) && seen.version !== version
+  const addons = await readAddons(await context.api())
+  const prepare = (other: ConnectedNode): Promise<void> =>
+    prepareNode(
+      context,
+      seen,
+      other,
+      { ...configuration, kubernetesVersion: `v${version}` },
+      !!addons['kube-proxy'],
+    )
+  // What may fail on any node comes before the first change.
+  const prepared = isFirst ? seen.nodes.filter(({ unreachable }) => !unreachable) : [node]
+  for (const other of prepared) await prepare(connected(context, other))
+
+  const installation = await readInstallation(host)
+  await host.writeFile(patchFile, JSON.stringify(keepingPatch(installation.config ?? {})))
+  if (installation.isOwn) await copyPrograms(context, host, version, ['kubeadm', 'kubectl'])
+  context.progress(isMaster(node) ? 'its control plane restarts' : 'its configuration')
+  if (isFirst && configuration !== seen.configuration)
+    await writeConfiguration(await context.api(), configuration)
+  const verb = isFirst ? ['apply', `v${version}`, '--yes'] : ['node']
+  // The plan has run the preflight.
+  const skipped = ['preflight', ...phasesToSkip(addons)]
+  await host.run(['kubeadm', 'upgrade', ...verb, `--skip-phases=${skipped}`, `--patches=${patchesFolder}`], {
+    timeoutMs: upgradeTimeoutMs,
+  })
+  if (isMaster(node)) await untilReady(context, host)
+
+  await upgradeKubelet(context, one, installation, version)
+  await untilBack(context, node.name, version)
+  if (isMaster(node)) await untilSteady(context, one)
+  await uncordonHosts(context, [node.name])
+  await host.run(['rm', '-rf', inKubernetes(workFolder)])
+}
+
+/** Gets a node's images. Changes nothing that runs. */
+async function prepareNode(
+  context: StepContext,
+  { version: present }: SeenCluster,
+  { node, host }: ConnectedNode,
+  configuration: ClusterConfiguration,
+  hasProxy: boolean,
+): Promise<void> {
+  const version = withoutV(configuration.kubernetesVersion)
+  if (await hasOwnPrograms(host)) await copyImages(context, host, version)
+  else if (isMaster(node) || hasProxy)
+    await pullImagesOn(context, host, { ...node, isMaster: isMaster(node) }, configuration)
+  // Once the cluster has the version, nothing else would tell that this node still needs its turn.
+  const isAhead = present !== version && compareVersions(node.versions?.[0] ?? '', version) >= 0
+  if (isAhead) await host.writeFile(inKubernetes(`${workFolder}/due`), '')
+}
+
+/** The packages that Holdfast upgrades on a node. One that is new enough already stays. Pure. */
+export function outdatedPackages(
+  { manager, packages, programs }: Installation,
+  version: string,
+): WantedPackages | undefined {
+  const names = (['kubelet', 'kubectl'] as const).filter(
+    (name) => packages.includes(name) && compareVersions(programs[name] ?? '', version) < 0,
+  )
+  return manager && names.length > 0 ? { manager, names, version } : undefined
+}
+
+async function upgradeKubelet(
+  context: StepContext,
+  one: ConnectedNode,
+  installation: Installation,
+  version: string,
+): Promise<void> {
+  const { node, host } = one
+  // Only a new minor version of kubelet may need other containers.
+  const isDrained = minorOf(node.versions?.[0] ?? '') !== minorOf(version)
+  if (isDrained) await drain(context, node.name)
+  const restart = async (): Promise<void> => {
+    if (installation.isOwn) await upgradeRuntime(context, host, version)
+    if (installation.isOwn) await copyPrograms(context, host, version, ['kubelet'])
+    else await upgradePackages(context, host, outdatedPackages(installation, version))
+    context.progress('kubelet restarts')
+    await host.run(['sh', '-c', 'systemctl daemon-reload && systemctl restart kubelet'])
+  }
+  await (isDrained ? restart() : keepingPodsReady(context, one, restart))
+}
+
+async function upgradePackages(
+  context: StepContext,
+  host: Host,
+  wanted: WantedPackages | undefined,
+): Promise<void> {
+  const before = (await readFiles(host, [holdsFile])).get(holdsFile)?.split('\n').filter(Boolean) ?? []
+  if (!wanted) return holdPackages(host, before)
+  context.progress(`${wanted.manager} installs ${wanted.names.join(' and ')}`)
+  const held = [...new Set([...before, ...(await heldPackages(host, wanted.manager))])]
+  await host.writeFile(holdsFile, held.join('\n'))
+  await installPackages(host, wanted)
+  await holdPackages(host, held)
+}
+
+/** Undefined if Holdfast has no images for this version. */
+export const etcdImageTag = (version: string): string | undefined =>
+  versionFault(version) ? undefined : `${componentVersions(version).etcd}-0`
+
+/** A cluster that names the image of etcd of its old version gets that of the new one. One that an administrator chose stays. */
+export function withEtcdImage({ configuration, version }: SeenCluster, wanted: string): ClusterConfiguration {
+  const { etcd } = configuration
+  const [old, next] = [etcdImageTag(version), etcdImageTag(wanted)]
+  if (!old || !next || old === next || etcd?.local?.imageTag !== old) return configuration
+  return { ...configuration, etcd: { ...etcd, local: { ...etcd.local, imageTag: next } } }
+}
+
+/** @throws HoldfastError `node-not-back`. */
+async function untilBack({ api }: StepContext, name: string, version: string): Promise<void> {
+  const obstacle = async (): Promise<string | undefined> => {
+    const node = await (await api()).get<NodeObject>(nodePath(name))
+    const runs = node.status?.nodeInfo?.kubeletVersion
+    return compareVersions(runs ?? '', version) >= 0 ? whyNotReady(node) : `its kubelet reports ${runs}`
+  }
+  const reason = await untilClear(() => obstacle().catch(messageOf), {
+    timeoutMs: returnTimeoutMs,
+    everyMs: 1_000,
+  })
+  if (reason === undefined) return
+  throw new HoldfastError('node-not-back', `${name} is not ready with Kubernetes ${version}: ${reason}`, {
+    remedy: `Check \`holdfast logs ${name} --component kubelet\`, then run the same command again.`,
+  })
+}
+
+/**
+ * A new kubelet may replace the static pods, seconds after it has reported its node as ready. The next node must wait for
+ * that, or two members of etcd could be away at once.
+ * @throws HoldfastError `node-not-back`.
+ */
+async function untilSteady(
+  { apiserverOn, progress }: StepContext,
+  { node, host }: ConnectedNode,
+): Promise<void> {
+  progress('waiting until its control plane stays ready')
+  const api = kubeApi(await apiserverOn(host))
+  let since = Date.now()
+  const obstacle = async (): Promise<string | undefined> => {
+    const fault = await api.rawGet('/readyz', { timeoutMs: 5_000 }).then(() => undefined, messageOf)
+    if (fault) since = Date.now()
+    return fault ?? (Date.now() - since < steadyMs ? 'it keeps restarting' : undefined)
+  }
+  const reason = await untilClear(obstacle, { timeoutMs: returnTimeoutMs, everyMs: 500 }).finally(() =>
+    api.close(),
+  )
+  if (reason === undefined) return
+  throw new HoldfastError('node-not-back', `The apiserver of ${node.name} does not stay ready: ${reason}`, {
+    remedy: `Check \`holdfast logs ${node.name} --component kubelet\`, then run the same command again.`,
+  })
+}
+
+/** Containers keep running while containerd restarts. */
+async function upgradeRuntime(context: StepContext, host: Host, version: string): Promise<void> {
+  const { binDir, cniDir } = await context.assets(host, version)
+  const files = [
+    ...['containerd-shim-runc-v2', 'runc', 'ctr', 'containerd'].map(
+      (name) => [join(binDir, name), join(ownFolder, name)] as const,
+    ),
+    ...(await readdir(cniDir)).map((name) => [join(cniDir, name), join('/opt/cni/bin', name)] as const),
+  ]
+  const { stdout } = await host.run([
+    'sh',
+    '-c',
+    'sha256sum "$@" 2>/dev/null || :',
+    'sh',
+    ...files.map(([, path]) => path),
+  ])
+  for (const [source, path] of files) {
+    if (stdout.includes(await sha256OfFile(source))) continue
+    context.progress(`copying ${basename(path)}`)
+    await host.upload(source, path, { mode: 0o755 })
+  }
+  await host.run(['systemctl', 'restart', 'containerd'])
+}
+
+async function copyPrograms(
+  context: StepContext,
+  host: Host,
+  version: string,
+  names: readonly string[],
+): Promise<void> {
+  const { binDir } = await context.assets(host, version)
+  for (const name of names) {
+    context.progress(`copying ${name}`)
+    await host.upload(join(binDir, name), join(ownFolder, name), { mode: 0o755 })
+  }
+}
+
+async function copyImages(context: StepContext, host: Host, version: string): Promise<void> {
+  const { imagesDir } = await context.assets(host, version)
+  const { stdout } = await host.run(['ctr', '--namespace', 'k8s.io', 'images', 'list', '--quiet'])
+  const present = stdout.split('\n')
+  for (const [name, reference] of Object.entries(imageReferences(componentVersions(version)))) {
+    if (present.includes(reference)) continue
+    context.progress(`copying the image of ${name}`)
+    const archive = `/var/lib/holdfast/${name}.tar`
+    await host.upload(join(imagesDir, `${name}.tar`), archive)
+    await host.run([...importImageCommand, archive], { timeoutMs: upgradeTimeoutMs })
+    await host.run(['rm', archive])
+  }
+}

@@ -1,0 +1,87 @@
+import { rethrowTooNew } from '../../base/format.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import { hasOnlyLegacyMasters, replaceLegacyMachines } from '../../core/plan/legacy-machines.ts'
+import { operatorCredentials } from '../../operations/access/credentials.ts'
+import { backupsOf, warnOfNewer } from '../../operations/backups/store.ts'
+import { type Operation, openDeclared } from '../../operations/operation.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { readGenesis } from '../../state/store/etcd-records.ts'
+import { readHeartbeat } from '../../state/store/heartbeats.ts'
+import { addonChecks } from '../checks/addons.ts'
+import { nothingBlocks } from '../checks/admission.ts'
+import { agentsReport } from '../checks/agents.ts'
+import { recentBackups } from '../checks/backups.ts'
+import { type CheckContext, createCheckContext } from '../checks/context.ts'
+import { roomOnDisks, sameData } from '../checks/etcd-data.ts'
+import { clusterChecks } from '../checks/list.ts'
+import { noRepairs } from '../checks/repairs.ts'
+import type { CheckResult } from '../checks/result.ts'
+import { builtInRoles } from '../checks/roles.ts'
+import { runChecks, waitForChecks } from '../checks/run.ts'
+import { nothingUnfinished } from '../checks/unfinished.ts'
+import { workloadsRun } from '../checks/workloads.ts'
+import type { Upkeep } from '../control-plane.ts'
+import { checksAsApplied } from './as-applied.ts'
+
+/** For clouds whose machines take minutes. They may also limit how often they are asked. */
+const slowPauseMs = 2_000
+
+/** See `Upkeep.check`. */
+export async function checkSeats(
+  operation: Operation,
+  cluster: string,
+  { isThorough, asApplied, waiting }: Parameters<Upkeep['check']>[0],
+): Promise<CheckResult[]> {
+  const { cloud, declaration } = await openDeclared(operation, cluster)
+  const basic = asApplied ? await checksAsApplied(operation, cloud, declaration) : clusterChecks
+  const withAddons = isThorough && !(await lacksAddons(operation, cloud, cluster))
+  const context = await openCheckContext(operation, cluster)
+  const checks = withAddons
+    ? [
+        ...basic,
+        noRepairs,
+        sameData,
+        roomOnDisks,
+        nothingUnfinished,
+        agentsReport,
+        workloadsRun,
+        nothingBlocks,
+        builtInRoles,
+        recentBackups,
+        ...addonChecks(context.declaration),
+      ]
+    : basic
+  const pace = cloud.limits.isSlow ? { pauseMs: slowPauseMs } : {}
+  try {
+    return await (waiting
+      ? waitForChecks(checks, context, { ...waiting, ...pace })
+      : runChecks(checks, context))
+  } finally {
+    context.close()
+  }
+}
+
+/** Legacy masters take no backups and install no add-ons. That is no failure of theirs, but the operator must know. */
+async function lacksAddons({ report }: Operation, cloud: Cloud, cluster: string): Promise<boolean> {
+  // The checks report a cloud that does not answer.
+  const inventory = await cloud.observe(cluster).catch(rethrowTooNew)
+  if (!inventory || !hasOnlyLegacyMasters(inventory.machines)) return false
+  const message = `${cluster} has no backups and no add-ons, because its masters run a legacy agent. ${replaceLegacyMachines(cluster)}`
+  report({ type: 'warning', message })
+  return true
+}
+
+/** Looks at the cluster from this host. The caller closes it. */
+export async function openCheckContext(operation: Operation, cluster: string): Promise<CheckContext> {
+  const { cloud, declaration } = await openDeclared(operation, cluster)
+  const credentials = await operatorCredentials(operation, cluster)
+  const heartbeat = (machine: string) => readHeartbeat(operation.store, cluster, machine)
+  const genesis = (etcd: EtcdName) => readGenesis(operation.store, cluster, etcd)
+  const kept = await backupsOf(operation, cluster)
+  const warn = warnOfNewer(operation)
+  const backups = async () => {
+    const uuid = (await genesis('main'))?.uuid
+    return uuid === undefined ? [] : kept.list(cluster, warn, { uuid })
+  }
+  return createCheckContext({ cloud, declaration, heartbeat, genesis, backups, credentials })
+}

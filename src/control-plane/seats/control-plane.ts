@@ -1,0 +1,137 @@
+import { checkReleased } from '../../assets/released.ts'
+import { componentVersions } from '../../assets/versions.ts'
+import { ports } from '../../base/constants.ts'
+import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import { isLegacy } from '../../core/plan/legacy-machines.ts'
+import { etcdUpgradeFault } from '../../core/plan/versions.ts'
+import { etcdMembers } from '../../kube/etcd/members.ts'
+import { type EtcdAccess, memberStatuses } from '../../kube/etcd/view.ts'
+import { clusterNotMade, exportedPair, operatorCredentials } from '../../operations/access/credentials.ts'
+import { type Operation, openDeclared } from '../../operations/operation.ts'
+import { versionFault } from '../../spec/kubernetes-version.ts'
+import { ETCD_NAMES } from '../../spec/types.ts'
+import { backupFolder } from '../../state/backups/folder.ts'
+import { announcedBackupKey } from '../../state/backups/operator-key.ts'
+import { ensureClusterPki } from '../../state/pki/cluster-pki.ts'
+import { readSecretsKeys } from '../../state/pki/secrets-keys.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { Administrator, ControlPlane } from '../control-plane.ts'
+import { renewOn } from './certificates.ts'
+import { checkSeats, openCheckContext } from './checks.ts'
+import { runTask } from './machine-task.ts'
+import { surveySeats } from './survey.ts'
+
+/** The control plane of a cluster whose masters have seats, and whose keys are in the state store. */
+export async function seatControlPlane(operation: Operation, cluster: string): Promise<ControlPlane> {
+  const { home, store, stop } = operation
+  const { cloud, declaration } = await openDeclared(operation, cluster)
+  const masters = async (): Promise<Machine[]> =>
+    (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
+  const running = async (): Promise<Machine[]> => (await masters()).filter(({ state }) => state === 'running')
+
+  async function accessTo(machines: readonly Machine[]): Promise<EtcdAccess> {
+    const { etcd, etcdCaPem, proxy } = await operatorCredentials(operation, cluster)
+    return {
+      names: ETCD_NAMES,
+      identity: { ca: etcdCaPem, cert: etcd.certPem, key: etcd.keyPem, proxy },
+      masters: machines
+        .toSorted((one, other) => one.id.localeCompare(other.id))
+        .map(({ id, address, userData }) => ({
+          id,
+          address,
+          seat: userData?.seat,
+          quotaBytes: userData?.settings?.etcdQuotaBytes,
+        })),
+    }
+  }
+
+  return {
+    administrator: () => administratorOf(operation, cloud, cluster),
+    issueCertificate: (group, lastsMs, user) => exportedPair(operation, cluster, group, lastsMs, user),
+    async apiserver({ address }) {
+      const { admin, caPem, proxy } = await operatorCredentials(operation, cluster)
+      return {
+        server: `https://${address}:${ports.apiserver}`,
+        ca: caPem,
+        cert: admin.certPem,
+        key: admin.keyPem,
+        proxy,
+      }
+    },
+    etcdNames: ETCD_NAMES,
+    etcdAccess: async () => accessTo(await masters()),
+    async etcdStatus() {
+      const context = await openCheckContext(operation, cluster)
+      const asked = ETCD_NAMES.map(async (etcd) =>
+        memberStatuses(etcd, await context.etcd(etcd), declaration.cluster.spec.etcd[etcd].quotaBytes),
+      )
+      return (await Promise.all(asked).finally(() => context.close())).flat()
+    },
+    async createKeys() {
+      // Machines read their authorities from the store as soon as they boot.
+      await ensureClusterPki(store, cluster)
+      await createBackupKey(operation, cloud, cluster)
+    },
+    check: (options) => checkSeats(operation, cluster, options),
+    async checkUpgrade(version) {
+      const fault = versionFault(version)
+      if (fault) throw new InvalidInputError(fault.message, [], fault.remedy)
+      await checkReleased({ kubernetesVersion: version, cache: home.cache, stop })
+      const machines = await running()
+      if (machines.length > 0) await refuseOldEtcd(await accessTo(machines), version)
+    },
+    checkRotation: () => {},
+    renewCertificates: (master, progress) => renewOn(cloud, master, progress),
+    async backUp(etcd, manual) {
+      const machines = await running()
+      const master = machines.find((one) => !isLegacy(one)) ?? machines[0]
+      if (master) return runTask(cloud, master, 'backup', { etcd, manual })
+      throw new HoldfastError('no-machine-runs', `No master of ${cluster} is running`, {
+        remedy: `Check \`holdfast get machines ${cluster}\`.`,
+      })
+    },
+    snapshotKeys: async () => (await readSecretsKeys(store, cluster))?.keys ?? [],
+    surveyData: (question) => surveySeats(operation, cluster, question),
+  }
+}
+
+async function administratorOf(operation: Operation, cloud: Cloud, cluster: string): Promise<Administrator> {
+  const { endpoint } = await cloud.observe(cluster)
+  if (!endpoint) throw clusterNotMade(cluster)
+  const { admin, caPem, proxy } = await operatorCredentials(operation, cluster)
+  const { address, port, certificateName, dnsName } = endpoint
+  return {
+    server: `https://${address}:${port}`,
+    ...(certificateName ? { certificateName } : {}),
+    caPem,
+    ...admin,
+    proxy,
+    lastingServer: dnsName && `https://${dnsName}:${port}`,
+  }
+}
+
+/**
+ * Backups are encrypted to it. Machines that keep their backups outside this home read it from the state store, so there
+ * the key of the home that came first counts.
+ */
+async function createBackupKey(
+  { home, store, report }: Operation,
+  cloud: Cloud,
+  cluster: string,
+): Promise<void> {
+  const key = keys.backupKey(cluster)
+  const isElsewhere = (await cloud.backups(cluster)).location !== backupFolder(home).location
+  if (isElsewhere && (await store.get(key))) return
+  const pem = await announcedBackupKey(home, report)
+  if (isElsewhere) await store.put(key, pem)
+}
+
+async function refuseOldEtcd(access: EtcdAccess, version: string): Promise<void> {
+  const etcd = etcdMembers(access)
+  for (const { machine, version: runs } of await etcd.versions().finally(() => etcd.close())) {
+    const fault = etcdUpgradeFault(runs, componentVersions(version).etcd)
+    if (fault)
+      throw new InvalidInputError(`${machine}: ${fault}`, [], 'Upgrade to an older Kubernetes first.')
+  }
+}

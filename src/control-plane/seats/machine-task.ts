@@ -1,0 +1,86 @@
+import { ask, type Hello, helloShape, longestTaskMs, taskVersion } from '../../agent/tasks/protocol.ts'
+import type { Tasks } from '../../agent/tasks/tasks.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import { type Host, HostCommandError } from '../../base/exec/host.ts'
+import { checked, FormatTooNewError } from '../../base/format.ts'
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import { isLegacy, replaceLegacyMachines } from '../../core/plan/legacy-machines.ts'
+
+type Target = Pick<Machine, 'id' | 'userData'>
+
+const movesData: readonly (keyof Tasks)[] = ['backup', 'prepare']
+const taskTimeoutMs = 25 * 60_000
+const helloTimeoutMs = 2 * 60_000
+
+/** What agents can do that have tasks, but not yet `hello`. */
+const beforeHello: Hello = {
+  versions: [1],
+  tasks: ['backup', 'copies', 'prepare', 'advance', 'renew-kubelet'],
+}
+
+/**
+ * Runs a task on a machine; see `src/agent/tasks/tasks.ts`.
+ * @throws HoldfastError the task's error, or one of `meetAgent`.
+ */
+export async function runTask<Name extends keyof Tasks>(
+  cloud: Pick<Cloud, 'host'>,
+  machine: Target,
+  name: Name,
+  question?: Parameters<Tasks[Name]>[1],
+): Promise<Awaited<ReturnType<Tasks[Name]>>> {
+  const host = await meetAgent(cloud, machine, name)
+  return (await ask(
+    host,
+    name,
+    question,
+    movesData.includes(name) ? longestTaskMs : taskTimeoutMs,
+  )) as Awaited<ReturnType<Tasks[Name]>>
+}
+
+/**
+ * Checks that a machine's agent has this task, in the version that we speak. Changes nothing.
+ * @throws HoldfastError `agent-too-old`, `format-too-new`
+ */
+export async function meetAgent(
+  cloud: Pick<Cloud, 'host'>,
+  machine: Target,
+  name: keyof Tasks,
+): Promise<Host> {
+  const what = `run the task ${name}`
+  // A legacy agent must not even be asked: it ignores its arguments and would run a second time.
+  refuseLegacyAgents([machine], what)
+  const host = await cloud.host(machine.id)
+  const { versions, tasks } = await helloOf(host)
+  if (versions.every((version) => version > taskVersion)) {
+    const why = `its tasks have version ${versions.join(' or ')}, and this release knows version ${taskVersion}`
+    throw new FormatTooNewError(`The agent of ${machine.id}`, why)
+  }
+  if (!versions.includes(taskVersion) || !tasks.includes(name)) throw agentTooOld(machine, what)
+  return host
+}
+
+/** @param what the thing that they cannot do: `renew certificates`. @throws HoldfastError `agent-too-old` */
+export function refuseLegacyAgents(machines: readonly Target[], what: string): void {
+  const legacy = machines.find(isLegacy)
+  if (legacy) throw agentTooOld(legacy, what)
+}
+
+export const isAgentTooOld = (error: unknown): boolean =>
+  error instanceof HoldfastError && error.code === 'agent-too-old'
+
+function agentTooOld({ id, userData }: Target, what: string): HoldfastError {
+  const cluster = userData?.cluster ?? 'NAME'
+  return new HoldfastError('agent-too-old', `The agent of ${id} is too old to ${what}`, {
+    remedy: `${replaceLegacyMachines(cluster)} If the cluster is down, run \`holdfast delete cluster ${cluster} --keep-volumes --yes\` first: new machines then continue with the same data.`,
+  })
+}
+
+async function helloOf(host: Host): Promise<Hello> {
+  try {
+    return checked(helloShape, await ask(host, 'hello', null, helloTimeoutMs), `hello from ${host.name}`)
+  } catch (error) {
+    if (error instanceof HostCommandError && error.stderr.includes('there is no task hello'))
+      return beforeHello
+    throw error
+  }
+}

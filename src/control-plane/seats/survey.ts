@@ -1,0 +1,173 @@
+import { componentVersions } from '../../assets/versions.ts'
+import { messageOf } from '../../base/errors.ts'
+import { isTooNew } from '../../base/format.ts'
+import { until } from '../../base/until.ts'
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import { olderThan } from '../../core/plan/versions.ts'
+import type { Genesis } from '../../core/quorum/records.ts'
+import { decideRecovery, type Left, rankCopies } from '../../core/quorum/recovery.ts'
+import { type Operation, openDeclared } from '../../operations/operation.ts'
+import { versionFault } from '../../spec/kubernetes-version.ts'
+import { ETCD_NAMES } from '../../spec/types.ts'
+import type { Backup } from '../../state/backups/backup.ts'
+import { readSeatRecords } from '../../state/store/etcd-records.ts'
+import type { CheckContext } from '../checks/context.ts'
+import {
+  copyOfBackup,
+  type DataCopy,
+  type DataSurvey,
+  type EtcdSurvey,
+  isLost,
+  type MasterVersion,
+  type SurveyQuestion,
+} from '../control-plane.ts'
+import { openCheckContext } from './checks.ts'
+import { isAgentTooOld, runTask } from './machine-task.ts'
+import { nextGeneration, resumeAgents, type Seats, type VolumeCopy } from './rebuild.ts'
+
+const lookEveryMs = 1_000
+
+type SeenSeats = Seats & { etcds: EtcdSurvey[] }
+
+/** Looks until the situation can be judged, because a starting machine may bring its data with it. */
+export async function surveySeats(
+  operation: Operation,
+  cluster: string,
+  question: SurveyQuestion,
+): Promise<DataSurvey> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const context = await openCheckContext(operation, cluster)
+  const judge = async (
+    isLast: boolean,
+    progress: (detail: string) => void,
+  ): Promise<SeenSeats | undefined> => {
+    context.nextRound()
+    try {
+      const seen = await look(operation, context, cluster, question)
+      const why = await whyNotYet(context, seen)
+      if (why === undefined || isLast) return seen
+      progress(why)
+    } catch (error) {
+      // A member or machine that is starting may answer once and then be gone again.
+      if (isLast || isTooNew(error) || isAgentTooOld(error)) throw error
+      progress(messageOf(error))
+    }
+    return undefined
+  }
+  const patience = { timeoutMs: cloud.limits.returnsWithinMs, everyMs: lookEveryMs }
+  const seen = (await question
+    .asStep((progress) => until((isLast) => judge(isLast, progress), patience))
+    .finally(() => context.close())) as SeenSeats
+  warnOfOlder(operation, seen)
+  return {
+    cluster,
+    masters: versionsOf(seen.masters),
+    etcds: seen.etcds,
+    // The cloud proves that a machine is dead.
+    rivals: [],
+    isPlaceholder: false,
+    // It loads parts of the agent, which other commands do not need.
+    checkRoom: async (sizeBytes, etcd) =>
+      (await import('./room.ts')).checkRoom(operation, seen, etcd, sizeBytes),
+    canPreviewRoom: true,
+    rebuild: (etcds, means) => nextGeneration(operation, seen, etcds, means),
+    resume: () => resumeAgents(seen),
+  }
+}
+
+function warnOfOlder({ report }: Operation, { masters, etcds }: SeenSeats): void {
+  const sources = etcds.filter(isLost).map(({ decision }) => decision.from.where)
+  const older = new Set(sources.flatMap((source) => olderThan(source, versionsOf(masters))))
+  if (older.size === 0) return
+  const message = `${[...older].join(', ')} cannot join data that an upgraded master recovers. Replace them with \`holdfast delete instance\` while \`recover\` waits for them, or afterwards.`
+  report({ type: 'warning', message })
+}
+
+const versionsOf = (masters: readonly Machine[]): MasterVersion[] =>
+  masters.flatMap(({ id, userData }) => {
+    const version = userData?.kubernetesVersion ?? ''
+    return versionFault(version) ? [] : { id, etcdVersion: componentVersions(version).etcd }
+  })
+
+async function look(
+  operation: Operation,
+  context: CheckContext,
+  cluster: string,
+  { chosen, backups: backupsOf }: SurveyQuestion,
+): Promise<SeenSeats> {
+  const cloud = await operation.cloud(context.declaration.cluster.spec.cloud)
+  const { machines } = await context.inventory()
+  const masters = machines.filter(({ role, state }) => role === 'master' && state === 'running')
+  const found = await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))
+  const seats = await readSeatRecords(operation.store, cluster)
+  const uuid = (await context.genesis('main'))?.uuid
+  const backups = uuid === undefined ? [] : await backupsOf(uuid)
+  const etcds: EtcdSurvey[] = []
+  for (const etcd of ETCD_NAMES) {
+    const genesis = await context.genesis(etcd)
+    if (!genesis) continue
+    const { members, statuses } = await context.etcd(etcd)
+    const voters = members.filter(({ isLearner }) => !isLearner)
+    const answers = (id: string): boolean => statuses.some(({ status }) => status?.memberId === id)
+    const recorded = seats.filter((seat) => seat.members[etcd].state !== 'unused').length
+    const copies = rankCopies<DataCopy>([
+      ...found.flat().filter((copy) => copy.found.etcd === etcd && copy.found.stamp.uuid === genesis.uuid),
+      ...backups
+        .filter((backup) => backup.etcd === etcd && !isOfTwin(backup, genesis, chosen))
+        .map(copyOfBackup),
+    ])
+    const left: Left<DataCopy> = {
+      etcd,
+      genesis,
+      voters: voters.length || recorded,
+      answering: voters.filter(({ id }) => answers(id)).length,
+      quorum: statuses.some(({ serves }) => serves),
+      copies,
+    }
+    const wanted = copies.some(({ where }) => where === chosen) ? chosen : undefined
+    etcds.push({ ...left, etcd, genesis, decision: decideRecovery(left, wanted) })
+  }
+  return { cluster, cloud, masters, seats, etcds }
+}
+
+/** A cluster that was restored elsewhere, for example as a drill, has the same UUID and may use the same destination. */
+const isOfTwin = (
+  { id, copiedTo, generation }: Backup,
+  genesis: Genesis,
+  chosen: string | undefined,
+): boolean => copiedTo !== undefined && generation > genesis.generation && id !== chosen
+
+async function copiesOn(cloud: Cloud, machine: Machine): Promise<VolumeCopy[]> {
+  const { id } = machine
+  const copies = await runTask(cloud, machine, 'copies')
+  return copies.map((found) => ({
+    kind: found.current ? 'member' : 'set-aside',
+    where: id,
+    generation: found.stamp.generation,
+    attempt: found.stamp.attempt,
+    ...found.log,
+    machine: id,
+    found,
+  }))
+}
+
+/** What may still change without help; undefined if nothing will, or if nothing has to be recovered. */
+async function whyNotYet(
+  context: CheckContext,
+  { masters, seats, etcds }: SeenSeats,
+): Promise<string | undefined> {
+  if (etcds.every(({ decision }) => decision.do === 'nothing')) return undefined
+  const declared = context.declaration.groups.filter(({ spec }) => spec.role === 'master' && spec.size > 0)
+  const away = declared.find(
+    ({ metadata, spec }) =>
+      !masters.some(
+        ({ group, id }) =>
+          group === metadata.name && seats.some(({ seat, machine }) => seat === spec.seat && machine === id),
+      ),
+  )
+  if (away) return `waiting for a machine of ${away.metadata.name}`
+  const { volumes } = await context.inventory()
+  const unused = volumes.find(({ attachedTo }) => attachedTo === undefined)
+  if (unused) return `waiting until volume ${unused.id} is attached`
+  return etcds.find(({ decision }) => decision.do === 'wait')?.decision.reason
+}

@@ -1,0 +1,105 @@
+import { sharedAddress } from '../../spec/balancer.ts'
+import type { BalancerSpec } from '../../spec/types.ts'
+import { type Gateway, type HostNode, type HostsCluster, hasTraces, isMaster } from './host-node.ts'
+
+const loopback = '127.0.0.1'
+
+/** How a node reaches the API, and what runs there for that. */
+export interface ApiRoute {
+  /** Where its hosts file sends the endpoint's name. */
+  address: string
+  /** What its own load balancer uses. Without any, it has none. */
+  targets: readonly string[]
+  /** What it does for the other nodes. */
+  gateway?: Gateway
+}
+
+/** Leads a master's balancer to the apiserver on the same host. Its usual address leads to the balancer. */
+export const ownApiserver = '127.0.0.2'
+
+/**
+ * By default, every node has a balancer of its own, so there is no single point of failure. Masters always have one: while
+ * etcd restarts there, the apiserver next to it does not answer, and kubelet would wait for that before it starts etcd
+ * again. A worker that becomes a master uses another master until its own apiserver is ready, which needs the balancer's
+ * port.
+ */
+export function apiRoute(
+  node: HostNode,
+  nodes: readonly HostNode[],
+  wanted: readonly string[],
+  balancer?: BalancerSpec,
+): ApiRoute {
+  const serving = nodes.filter((other) => isMaster(other) && !other.unreachable)
+  const staying = serving.filter(({ name }) => wanted.includes(name))
+  const shared = sharedAddress(balancer, nodes)
+  if (isMaster(node) && wanted.includes(node.name)) {
+    const others = staying.filter(({ name }) => name !== node.name).map(({ address }) => address)
+    return {
+      address: node.address,
+      targets: [ownApiserver, ...others].sort(),
+      ...(balancer?.kind === 'vip' && shared
+        ? { gateway: { kind: 'vip', address: shared, masters: others.sort() } }
+        : {}),
+    }
+  }
+  const [next] = staying.length > 0 ? staying : serving
+  if (wanted.includes(node.name) || hasTraces(node))
+    return { address: next?.address ?? loopback, targets: [] }
+  const masters = staying.map(({ address }) => address).sort()
+  if (!shared) return { address: loopback, targets: masters }
+  const isGateway = balancer?.kind === 'nginx' && node.address === shared
+  return {
+    address: shared,
+    targets: [],
+    ...(isGateway ? { gateway: { kind: 'nginx', address: shared, masters } } : {}),
+  }
+}
+
+const gatewayText = (gateway: Gateway | undefined): string =>
+  gateway ? [gateway.kind, gateway.address, ...gateway.masters].join() : ''
+
+export const hasRoute = (node: HostNode, { address, targets, gateway }: ApiRoute): boolean =>
+  node.endpointAddress === address &&
+  node.targets.join() === targets.join() &&
+  gatewayText(node.gateway) === gatewayText(gateway)
+
+/**
+ * The order in which nodes change: those that already serve others, those that begin to, all others, and last those
+ * that others no longer need.
+ */
+export const turns = [0, 1, 2, 3] as const
+
+export function turnOf(node: HostNode, route: ApiRoute): (typeof turns)[number] {
+  if (route.gateway) return node.gateway ? 0 : 1
+  return node.gateway ? 3 : 2
+}
+
+/** Names that every apiserver's certificate needs, because clients may reach any of them by any address. */
+export const certificateNames = (
+  { endpoint, nodes }: Pick<HostsCluster, 'endpoint' | 'nodes'>,
+  wanted: readonly string[],
+  balancer?: BalancerSpec,
+): readonly string[] => [
+  endpoint.name,
+  loopback,
+  ...nodes.filter(({ name, member }) => wanted.includes(name) || member).map(({ address }) => address),
+  ...[sharedAddress(balancer, nodes)].filter((address) => address !== undefined),
+]
+
+/**
+ * What a new certificate gets: the names that it needs, and all that a master's certificate has now. kubeadm's
+ * configuration does not list those of the endpoint or of the master itself, and clients may use any of them.
+ */
+export const namesToCertify = (
+  cluster: Pick<HostsCluster, 'endpoint' | 'nodes'>,
+  wanted: readonly string[],
+  balancer?: BalancerSpec,
+): string[] => [
+  ...new Set([
+    ...certificateNames(cluster, wanted, balancer),
+    ...cluster.nodes
+      .filter(isMaster)
+      .flatMap((master) => master.certificateNames.map((name) => name.toLowerCase()))
+      .filter((name) => !/^kubernetes(\.default(\.svc)?)?$/.test(name)),
+  ]),
+]

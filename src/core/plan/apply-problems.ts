@@ -1,0 +1,83 @@
+import type { Problem } from '../../base/errors.ts'
+import type { Inventory } from '../../clouds/cloud.ts'
+import { type Declaration, ETCD_NAMES } from '../../spec/types.ts'
+import { upgradeProblems } from './versions.ts'
+
+/**
+ * Declared changes that are impossible from the current state. An error rejects the whole plan. Paths refer to the
+ * declaration. Pure.
+ */
+export function applyProblems({ cluster, groups }: Declaration, inventory: Inventory): Problem[] {
+  const problems: Problem[] = []
+  const at = (severity: Problem['severity'], path: string, message: string, remedy: string) =>
+    problems.push({ severity, path, message, remedy })
+
+  const masters = groups.filter(({ spec }) => spec.role === 'master').length
+  for (const [index, group] of groups.entries()) {
+    const { name } = group.metadata
+    const { role, seat, zones } = group.spec
+    const observed = inventory.groups.find((one) => one.name === name)
+    if (observed && observed.role !== role) {
+      const message = `group ${name} has ${observed.role}s and cannot change to ${role}s`
+      at('error', `groups[${index}].spec.role`, message, 'Add a group with another name.')
+      continue
+    }
+    if (role !== 'master') continue
+    const formerSeat = observed?.userData?.seat
+    if (formerSeat !== undefined && formerSeat !== seat)
+      at(
+        'error',
+        `groups[${index}].spec.seat`,
+        `master group ${name} cannot move from seat ${formerSeat} to seat ${seat}: its members of etcd are those of seat ${formerSeat}`,
+        `Write ${formerSeat}.`,
+      )
+    const zone = zones[0] ?? ''
+    const elsewhere = inventory.volumes.find((volume) => volume.seat === seat && volume.zone !== zone)
+    const from = elsewhere?.zone ?? observed?.zones.find((one) => one !== zone)
+    if (from !== undefined && masters === 1)
+      at(
+        'error',
+        `groups[${index}].spec.zones`,
+        `the only master cannot move from zone ${from} to zone ${zone}: its data is in ${from}`,
+        `Write ${from}, or scale to three masters first.`,
+      )
+  }
+  for (const etcd of ETCD_NAMES) {
+    const wanted = cluster.spec.etcd[etcd].volumeSizeGib
+    const sizes = inventory.volumes.filter((volume) => volume.etcd === etcd).map((volume) => volume.sizeGib)
+    const path = `cluster.spec.etcd.${etcd}.volumeSizeGib`
+    const largest = Math.max(...sizes)
+    const smallest = Math.min(...sizes)
+    if (sizes.length > 0 && largest > wanted)
+      at(
+        'error',
+        path,
+        `volumes of etcd ${etcd} have ${largest} GiB and cannot shrink to ${wanted}`,
+        `Write ${largest}.`,
+      )
+    else if (sizes.length > 0 && smallest < wanted)
+      at(
+        'warning',
+        path,
+        `existing volumes of etcd ${etcd} keep their ${smallest} GiB`,
+        'New volumes get the new size.',
+      )
+  }
+  const { network, endpoint } = inventory
+  const { networking, api } = cluster.spec
+  if (network && networking.machineCidr !== undefined && networking.machineCidr !== network.cidr)
+    at(
+      'error',
+      'cluster.spec.networking.machineCidr',
+      `the network is ${network.cidr} and cannot become ${networking.machineCidr}`,
+      `Use ${network.cidr}, or leave it out.`,
+    )
+  if (endpoint && endpoint.port !== api.port)
+    at(
+      'error',
+      'cluster.spec.api.port',
+      `the endpoint has the port ${endpoint.port} and cannot get ${api.port}`,
+      `Write ${endpoint.port}.`,
+    )
+  return [...problems, ...upgradeProblems(cluster.spec.kubernetesVersion, inventory)]
+}

@@ -1,0 +1,284 @@
+import type { Problem } from '../../base/errors.ts'
+import type { ChangeHosts, StepWords } from '../../clouds/cloud.ts'
+import type { BalancerSpec } from '../../spec/types.ts'
+import { majority } from '../quorum/majority.ts'
+import { apiRoute, certificateNames, hasRoute } from './api-route.ts'
+import {
+  asMaster,
+  type HostNode,
+  type HostsCluster,
+  hasControlPlane,
+  hasTraces,
+  isMaster,
+  isWholeMaster,
+  taintsNewMasters,
+} from './host-node.ts'
+
+export type ConvertStep = StepWords & ChangeHosts
+
+/** The nodes that any step with one of these actions changes. */
+export const nodesIn = (steps: readonly ConvertStep[], ...actions: ConvertStep['action'][]): string[] => [
+  ...new Set(steps.flatMap(({ action, nodes }) => (actions.includes(action) ? nodes : []))),
+]
+
+/** Whether a master gets another manifest of etcd, so that it cannot found a cluster. */
+export const restartsEtcd = (nodes: readonly HostNode[], steps: readonly ConvertStep[]): boolean =>
+  nodes.some(({ name, canFoundEtcd }) => canFoundEtcd && nodesIn(steps, 'guard-etcd').includes(name))
+
+/**
+ * The steps that give the cluster exactly these masters. Pure. New masters join before others leave, except dead ones:
+ * etcd accepts no member while another is silent. After an interruption, the rest is planned from what exists.
+ */
+export function planConversion(
+  cluster: HostsCluster,
+  wanted: readonly string[],
+  balancer?: BalancerSpec,
+): ConvertStep[] {
+  const { nodes, endpoint } = cluster
+  const steps: ConvertStep[] = []
+  let voters = nodes.filter(({ member }) => member === 'voter').length
+  const named = (some: readonly HostNode[]) => some.map(({ name }) => name)
+  const add = (step: Omit<ConvertStep, 'votersAfter'>) => steps.push({ ...step, votersAfter: voters })
+  const leaving = nodes.filter((node) => !wanted.includes(node.name) && hasTraces(node))
+  const retire = (node: HostNode) => {
+    if (node.member === 'voter') voters -= 1
+    const reason = node.unreachable ? 'it does not answer' : 'becomes a worker; its pods keep running'
+    add({ action: 'retire-master', nodes: [node.name], where: `master ${node.name}`, reason })
+  }
+  // The rest of a dead master waits until its host is back.
+  const isDead = ({ unreachable, member, memberFault }: HostNode): boolean =>
+    !!member && !!(unreachable ?? memberFault)
+  // etcd takes only one learner at a time.
+  const first = leaving.filter((node) => isDead(node) || (node.member && node.member !== 'voter'))
+  for (const node of first) retire(node)
+
+  const joining = nodes.filter(
+    (node) =>
+      wanted.includes(node.name) &&
+      !hasControlPlane(node) &&
+      (!isMaster(node) || !node.manifests.includes('etcd')),
+  )
+  const unprepared = joining.filter(({ isPrepared }) => !isPrepared)
+  if (unprepared.length > 0)
+    add({
+      action: 'prepare-masters',
+      nodes: named(unprepared),
+      where: `hosts ${listed(unprepared)}`,
+      reason: 'keys of the cluster, certificates and kubeconfigs of their own',
+    })
+  const needed = certificateNames(cluster, wanted, balancer)
+  const uncertified = nodes.filter(
+    (node) =>
+      !node.unreachable &&
+      isMaster(node) &&
+      !leaving.includes(node) &&
+      needed.some((name) => !node.certificateNames.includes(name)),
+  )
+  if (uncertified.length > 0)
+    add({
+      action: 'certify-masters',
+      nodes: named(uncertified),
+      where: `apiserver of ${listed(uncertified)}`,
+      reason: `a certificate for ${endpoint.name} and the address of every master`,
+    })
+  const astray = nodes.filter(
+    (node) =>
+      !node.unreachable &&
+      !leaving.includes(node) &&
+      !hasRoute(node, apiRoute(node, nodes, wanted, balancer)),
+  )
+  if (astray.length > 0)
+    add({
+      action: 'name-endpoint',
+      nodes: named(astray),
+      where: `${endpoint.name} on ${listed(astray)}`,
+      reason: reasons[balancer?.kind ?? 'per-node'],
+    })
+  if (cluster.usingOldAddress.length > 0)
+    add({
+      action: 'use-endpoint',
+      nodes: [],
+      where: `${endpoint.name}:${endpoint.port}`,
+      reason: `used by ${cluster.usingOldAddress.join(', ')}`,
+    })
+  // A voter without a manifest has lost its data.
+  const voteless = joining.filter(
+    ({ member, manifests }) => member !== 'voter' || !manifests.includes('etcd'),
+  )
+  // If it restarted after they have joined, it would leave them, and both sides would accept writes.
+  const forcing = nodes.filter(
+    (node) => node.forcesNewEtcd && isMaster(node) && voters === 1 && voteless.length > 0,
+  )
+  if (forcing.length > 0)
+    add({
+      action: 'guard-etcd',
+      nodes: named(forcing),
+      where: `etcd's data on ${listed(forcing)}`,
+      reason: `--force-new-cluster would drop new members; etcd and the apiserver restart on ${listed(forcing)}, and the API is away meanwhile`,
+    })
+  if (voteless.length > 0) {
+    voters += voteless.filter(({ member }) => member !== 'voter').length
+    add({
+      action: 'add-members',
+      nodes: named(voteless),
+      where: `members of etcd on ${listed(voteless)}`,
+      reason: 'each copies the data first and votes afterwards',
+    })
+  }
+  const unfinished = nodes.filter((node) => wanted.includes(node.name) && !isWholeMaster(node))
+  const starting = unfinished.filter((node) => joining.includes(node) || !node.isMarked)
+  if (starting.length > 0)
+    add({
+      action: 'start-masters',
+      nodes: named(starting),
+      where: `control plane of ${listed(starting)}`,
+      reason: taintsNewMasters(nodes, wanted)
+        ? 'apiserver, controllers, scheduler, label and taint'
+        : 'apiserver, controllers, scheduler and label; no taint, so pods can still run there',
+    })
+  const grown = nodes.map((node) => (joining.includes(node) ? asMaster(node) : node))
+  const behind = grown.filter(
+    (node) =>
+      !node.unreachable &&
+      !leaving.some(({ name }) => name === node.name) &&
+      !hasRoute(node, apiRoute(node, grown, wanted, balancer)),
+  )
+  if (joining.length > 0 && behind.length > 0)
+    add({
+      action: 'name-endpoint',
+      nodes: named(behind),
+      where: `load balancers of ${listed(behind)}`,
+      reason: `use ${wanted.join(', ')}`,
+    })
+  for (const node of leaving.filter((one) => !one.unreachable && !first.includes(one)).reverse()) retire(node)
+  const unguarded = nodes.filter(
+    (node) =>
+      !node.unreachable &&
+      wanted.includes(node.name) &&
+      !forcing.includes(node) &&
+      (joining.includes(node) || !node.isGuarded || node.canFoundEtcd),
+  )
+  const founders = unguarded.filter((node) => node.canFoundEtcd && !voteless.includes(node))
+  const outage = wanted.length === 1 ? ', and the API is away meanwhile' : ''
+  const restart =
+    founders.length > 0 ? `; etcd and the apiserver restart on ${listed(founders)}${outage}` : ''
+  if (unguarded.length > 0)
+    add({
+      action: 'guard-etcd',
+      nodes: named(unguarded),
+      where: `etcd's data on ${listed(unguarded)}`,
+      reason: `without it, etcd does not start, instead of founding an empty cluster${restart}`,
+    })
+  const expiring = nodes.filter(
+    (node) => !node.unreachable && wanted.includes(node.name) && isMaster(node) && node.expiring.length > 0,
+  )
+  if (expiring.length > 0)
+    add({
+      action: 'renew-certificates',
+      nodes: named(expiring),
+      where: `certificates of ${listed(expiring)}`,
+      reason: 'they expire within 30 days',
+    })
+  if (steps.length > 0 && balancer?.kind === 'external')
+    add({
+      action: 'check-balancer',
+      nodes: [],
+      where: `load balancer ${balancer.address}`,
+      reason: `must forward TCP port ${endpoint.port} to ${forwardingTo(nodes, wanted)}`,
+    })
+  if (steps.length > 0)
+    add({ action: 'compare-members', nodes: [], where: 'the data of all members', reason: 'must be equal' })
+  return steps
+}
+
+const reasons = {
+  'per-node': 'every node gets a load balancer of its own',
+  external: 'workers use your load balancer',
+  vip: 'masters share an address, which workers use',
+  nginx: 'workers use nginx on one host',
+}
+
+/** `10.0.0.1 (host-a), …`: what an external load balancer needs to know. */
+export const forwardingTo = (nodes: readonly HostNode[], wanted: readonly string[]): string =>
+  nodes
+    .filter(({ name }) => wanted.includes(name))
+    .map(({ name, address }) => `${address} (${name})`)
+    .join(', ')
+
+const listed = (nodes: readonly HostNode[]): string => nodes.map(({ name }) => name).join(', ')
+
+/** What prevents a conversion. Nothing is changed if there is an error. */
+export function conversionProblems(
+  cluster: HostsCluster,
+  wanted: readonly string[],
+  balancer?: BalancerSpec,
+): Problem[] {
+  const { nodes } = cluster
+  const error = (message: string, remedy: string): Problem => ({
+    severity: 'error',
+    path: 'masters',
+    message,
+    remedy,
+  })
+  const problems: Problem[] = []
+  const known = nodes.map(({ name }) => name)
+  const unknown = wanted.filter((name) => !known.includes(name))
+  if (unknown.length > 0)
+    problems.push(error(`there is no node ${unknown.join(', ')}`, `The nodes are ${known.join(', ')}.`))
+  if (new Set(wanted).size < wanted.length)
+    problems.push(error('a master is named twice', 'Name each master once.'))
+  if (wanted.length % 2 === 0)
+    problems.push(
+      error(
+        `${wanted.length} masters are no safer than ${Math.max(1, wanted.length - 1)}`,
+        'Name 1, 3 or 5.',
+      ),
+    )
+  for (const { name, unreachable } of nodes)
+    if (unreachable && wanted.includes(name))
+      problems.push(error(`${name} cannot be reached: ${unreachable}`, 'Repair it or name another host.'))
+  const voters = nodes.filter(({ member }) => member === 'voter')
+  const alive = voters.filter(({ unreachable, memberFault }) => !unreachable && !memberFault)
+  if (alive.length < majority(voters.length))
+    problems.push(
+      error(
+        `etcd has no quorum: ${alive.length} of ${voters.length} members work`,
+        'Start the hosts of the other members first.',
+      ),
+    )
+  const steps = planConversion(cluster, wanted, balancer)
+  if (steps.length > 0) problems.push(...stoppedProblems(nodes))
+  if (nodesIn(steps, 'add-members', 'retire-master').length > 0 || restartsEtcd(nodes, steps))
+    problems.push(...silentMemberProblems(nodes.filter(({ name }) => wanted.includes(name))))
+  if (!voters.some(({ name, unreachable }) => wanted.includes(name) && !unreachable))
+    problems.push(error('none of the current masters would stay', `Keep at least one of ${listed(voters)}.`))
+  return problems
+}
+
+/** While one member is silent, the next change could cost the quorum. One that lost its data joins again. */
+export const silentMemberProblems = (nodes: readonly HostNode[]): Problem[] =>
+  nodes
+    .filter(
+      ({ memberFault, unreachable, manifests }) => memberFault && !unreachable && manifests.includes('etcd'),
+    )
+    .map(({ name, memberFault }) => ({
+      severity: 'error',
+      path: name,
+      message: `in etcd, ${memberFault}`,
+      remedy: `Check \`holdfast logs ${name} --component etcd-main\`, or choose other masters.`,
+    }))
+
+/** Changes to masters need all of their components. */
+export const stoppedProblems = (nodes: readonly HostNode[]): Problem[] =>
+  nodes.flatMap(({ name, stopped = [] }) =>
+    stopped.length === 0
+      ? []
+      : [
+          {
+            severity: 'error',
+            path: name,
+            message: `stopped on purpose on ${name}: ${stopped.join(', ')}`,
+            remedy: `Start everything with \`holdfast component start --on ${name}\`.`,
+          },
+        ],
+  )

@@ -1,0 +1,176 @@
+import type { CloudStep, Inventory, ObservedGroup, StepWords, UserData, Volume } from '../../clouds/cloud.ts'
+import { apiRecord } from '../../spec/aws.ts'
+import { inSeatOrder } from '../../spec/master-groups.ts'
+import { andList } from '../../spec/nearest.ts'
+import { type Declaration, ETCD_NAMES, type InstanceGroupSpec } from '../../spec/types.ts'
+import type { SeatRecord } from '../quorum/records.ts'
+import { differences, userDataFor } from './machine-settings.ts'
+import { recordedVolumes } from './recorded-volumes.ts'
+import { compareVersions, oldestMaster } from './versions.ts'
+
+/** What a plan needs to know besides the declaration and the inventory. */
+export interface ApplyFacts {
+  /** SHA-256 of the agent's bundle, hexadecimal. */
+  agentSha256: string
+  seats: readonly SeatRecord[]
+}
+
+/**
+ * The steps from what exists to what is declared: only what is missing or different. Pure. Network, endpoint,
+ * volumes, masters, workers; worker groups that are no longer declared go last. Masters that leave or move are
+ * planned by `planRemovals`, and machines that run keep their settings until `planRollingUpdate`.
+ */
+export function planApply(declaration: Declaration, inventory: Inventory, facts: ApplyFacts): CloudStep[] {
+  const groups = inSeatOrder(declaration.groups)
+  const masters = groups.filter((group) => group.spec.role === 'master')
+  const volumes = [...inventory.volumes, ...recordedVolumes(facts.seats)]
+  const declared = new Set(groups.map((group) => group.metadata.name))
+  const observed = new Map(inventory.groups.map((group) => [group.name, group]))
+  const held = heldVersion(declaration, inventory)
+  return [
+    ...foundations(declaration, inventory),
+    ...sideBySide(masters.flatMap((group) => volumeSteps(declaration, group, volumes))),
+    ...sideBySide(
+      groups.flatMap((group) => {
+        const userData = userDataFor(declaration, group, facts.agentSha256)
+        const isWorker = group.spec.role === 'node'
+        const told = isWorker && held !== undefined ? { ...userData, kubernetesVersion: held } : userData
+        return groupStep(group, observed.get(group.metadata.name), inventory, told)
+      }),
+      (step) => !stopsMaster(step, observed),
+    ),
+    ...inventory.groups
+      .filter(({ name, role }) => role === 'node' && !declared.has(name))
+      .map(
+        ({ name }): CloudStep => ({
+          where: `group ${name}`,
+          reason: 'it is no longer declared',
+          action: 'delete-group',
+          group: name,
+        }),
+      ),
+  ]
+}
+
+function foundations({ cluster }: Declaration, inventory: Inventory): CloudStep[] {
+  const { networking, egress, api } = cluster.spec
+  const record = apiRecord(cluster)
+  const steps: CloudStep[] = []
+  if (!inventory.network)
+    steps.push({
+      where: `network ${networking.machineCidr ?? '(a free range)'}`,
+      reason:
+        egress === 'nat'
+          ? 'machines can reach each other and the internet'
+          : 'machines can reach only each other',
+      action: 'create-network',
+      ...(networking.machineCidr === undefined ? {} : { cidr: networking.machineCidr }),
+      taken: [networking.podCidr, networking.serviceCidr],
+      egress,
+    })
+  if (!inventory.endpoint)
+    steps.push({
+      where: `endpoint, port ${api.port}`,
+      reason: `one address for all masters${record ? `, named ${record}` : ''}`,
+      action: 'create-endpoint',
+      port: api.port,
+    })
+  return steps
+}
+
+/** A stopped master (size 0) keeps the volumes it has, and needs none that it never had. */
+export function volumeSteps(
+  { cluster }: Declaration,
+  group: InstanceGroupSpec,
+  volumes: readonly Pick<Volume, 'seat' | 'etcd'>[],
+): CloudStep[] {
+  const { seat, size, zones } = group.spec
+  const [zone] = zones
+  if (seat === undefined || zone === undefined || size === 0) return []
+  return ETCD_NAMES.filter(
+    (etcd) => !volumes.some((volume) => volume.seat === seat && volume.etcd === etcd),
+  ).map((etcd) => ({
+    where: `volume ${etcd} of seat ${seat}, zone ${zone}`,
+    reason: `keeps the data of etcd ${etcd} when machines are replaced`,
+    action: 'create-volume',
+    volume: { seat, etcd, zone, sizeGib: cluster.spec.etcd[etcd].volumeSizeGib },
+  }))
+}
+
+/** Marks steps that do not depend on each other, except those that must not run together. */
+export const sideBySide = <T extends StepWords>(
+  steps: readonly T[],
+  mayRunBeside: (step: T) => boolean = () => true,
+): T[] => steps.map((step, index) => (index === 0 || !mayRunBeside(step) ? step : { ...step, beside: true }))
+
+const stopsMaster = (step: CloudStep, observed: ReadonlyMap<string, ObservedGroup>): boolean =>
+  step.action === 'set-group' &&
+  step.group.role === 'master' &&
+  step.group.size < (observed.get(step.group.name)?.size ?? 0)
+
+/** A kubelet must not be newer than an apiserver: new workers get the old version until every master has the new one. */
+export function heldVersion({ cluster }: Declaration, inventory: Inventory): string | undefined {
+  const oldest = oldestMaster(inventory)
+  return oldest !== undefined && compareVersions(oldest, cluster.spec.kubernetesVersion) < 0
+    ? oldest
+    : undefined
+}
+
+function groupStep(
+  group: InstanceGroupSpec,
+  observed: ObservedGroup | undefined,
+  inventory: Inventory,
+  userData: UserData,
+): CloudStep[] {
+  const { role, zones, seat } = group.spec
+  if (observed && (observed.role !== role || (role === 'master' && !sameZones(observed.zones, zones))))
+    return []
+  if (
+    role === 'master' &&
+    inventory.volumes.some((volume) => volume.seat === seat && volume.zone !== zones[0])
+  )
+    return []
+  const reason = observed ? changeReason(observed, group, userData) : newReason(group)
+  return reason === undefined ? [] : [setGroup(group, userData, reason)]
+}
+
+export const setGroup = (
+  { metadata: { name }, spec: { role, zones, size } }: InstanceGroupSpec,
+  userData: UserData,
+  reason: string,
+): CloudStep => ({
+  where: `group ${name}`,
+  reason,
+  action: 'set-group',
+  group: { name, role, zones: [...zones], size },
+  userData,
+})
+
+const machines = (count: number): string => `${count} machine${count === 1 ? '' : 's'}`
+
+const newReason = ({ spec }: InstanceGroupSpec): string =>
+  spec.role === 'master'
+    ? `master in seat ${spec.seat}, zone ${spec.zones[0]}: replaced automatically if it dies`
+    : `${machines(spec.size)} in zone${spec.zones.length === 1 ? '' : 's'} ${andList(spec.zones)}: replaced automatically if they die`
+
+/** Why an existing group changes; undefined if it matches its declaration. */
+function changeReason(
+  observed: ObservedGroup,
+  group: InstanceGroupSpec,
+  userData: UserData,
+): string | undefined {
+  const { size, zones, role } = group.spec
+  const reasons: string[] = []
+  if (observed.size !== size) {
+    const direction = size > observed.size ? 'grows' : 'shrinks'
+    const stopped = role === 'master' && size === 0 ? ': the master stops, but keeps its volumes' : ''
+    reasons.push(`${direction} from ${observed.size} to ${machines(size)}${stopped}`)
+  }
+  if (!sameZones(observed.zones, zones)) reasons.push(`zones become ${andList(zones)}`)
+  const changed = observed.userData ? differences(observed.userData, userData) : []
+  if (changed.length > 0) reasons.push(`new machines get ${changed.join(', ')}`)
+  return reasons.length > 0 ? reasons.join('; ') : undefined
+}
+
+export const sameZones = (a: readonly string[], b: readonly string[]): boolean =>
+  a.length === b.length && [...a].sort().every((zone, index) => zone === [...b].sort()[index])

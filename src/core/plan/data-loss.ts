@@ -1,0 +1,215 @@
+import { andList } from '../../spec/nearest.ts'
+import type { InstanceGroupSpec } from '../../spec/types.ts'
+import { valueAt } from '../../spec/value-at.ts'
+import type { NamedObject, NodeData, OwnedClaim, StoredVolume, Unknown } from '../stored-data.ts'
+
+/** A machine is terminated. `readNodeData` gives `data`. */
+interface MachineEnds {
+  machine: {
+    id: string
+    hasRawDisks?: boolean | undefined
+    userData?: { settings?: { rawDisks?: readonly unknown[] } } | undefined
+  }
+  group: Pick<InstanceGroupSpec['spec'], 'rawDisks' | 'repair'> | undefined
+  data: NodeData | Unknown
+}
+
+/** Objects are deleted from a cluster, except those that `remaining` has too. `readOwnedClaims` gives `claims`. */
+interface ObjectsGo {
+  objects: readonly NamedObject[]
+  remaining?: readonly NamedObject[]
+  claims: readonly OwnedClaim[] | Unknown
+}
+
+/** An application, given as its manifests, starts again in another cluster. */
+interface ApplicationMoves {
+  application: readonly NamedObject[]
+}
+
+/** Each kind of loss, with its words for one name and for several. */
+const words = {
+  'raw-disks': ['its raw disks'],
+  protected: ['whatever `repair.replace: false` protects'],
+  'local-volume': ['the local volume of the claim', 'the local volumes of the claims'],
+  'host-path': ['the hostPath folder', 'the hostPath folders'],
+  'ceph-monitor': ["Ceph's monitor", "Ceph's monitors"],
+  'ceph-osd': ["Ceph's OSD", "Ceph's OSDs"],
+  'longhorn-replica': ["Longhorn's replica", "Longhorn's replicas"],
+  ceph: ["Ceph's data in"],
+  claim: ['the claim', 'the claims'],
+  'claims-of': ['the claims of'],
+  volume: ['the volume', 'the volumes'],
+  namespace: ['everything in the namespace', 'everything in the namespaces'],
+  crd: ['every object of the CRD', 'every object of the CRDs'],
+  unknown: ['any data that could not be checked:'],
+} as const
+
+export interface Loss {
+  kind: keyof typeof words
+  /** For `unknown`, the reason. */
+  name?: string
+}
+
+/** What would be lost. An empty list means that nothing would: facts that could not be read are a loss of kind `unknown`. */
+export function dataLoss(change: MachineEnds | ObjectsGo | ApplicationMoves): Loss[] {
+  if ('machine' in change) return withMachine(change)
+  return 'application' in change ? change.application.flatMap(leftBehind) : withObjects(change)
+}
+
+const mostNames = 5
+
+/** Continues "… deletes" or "… loses": `its raw disks; the claims shop/a and shop/b`. */
+export const describeLoss = (losses: readonly Loss[]): string =>
+  [...Map.groupBy(losses, ({ kind }) => kind)]
+    .map(([kind, some]) => {
+      const names = [...new Set(some.flatMap(({ name }) => name ?? []))]
+      const more = names.length > mostNames ? [`${names.length - mostNames} more`] : []
+      const [one, several = one] = words[kind]
+      return `${names.length > 1 ? several : one} ${andList([...names.slice(0, mostNames), ...more])}`.trim()
+    })
+    .join('; ')
+
+const lossesOf = (kind: Loss['kind'], names: readonly string[]): Loss[] =>
+  names.map((name) => ({ kind, name }))
+
+function withMachine({ machine, group, data }: MachineEnds): Loss[] {
+  // A machine keeps the disks that it was created with.
+  const disks = (machine.userData?.settings ?? group)?.rawDisks ?? []
+  return [
+    ...(machine.hasRawDisks || disks.length > 0 ? [{ kind: 'raw-disks' } as const] : []),
+    ...(group?.repair?.replace === false ? [{ kind: 'protected' } as const] : []),
+    ...('unknown' in data ? lossesOf('unknown', [data.unknown]) : onNode(machine.id, data)),
+  ]
+}
+
+function onNode(node: string, { volumes, daemons, pods }: NodeData): Loss[] {
+  const own = pods.filter((pod) => pod.node === node)
+  const mounted = own.flatMap(({ claims }) => claims)
+  const ephemeral = own.flatMap(({ ephemeralClaims }) => ephemeralClaims)
+  const claims = volumes
+    .filter((volume) => isOn(volume, node, mounted) && !ephemeral.includes(volume.claim))
+    .map(({ claim }) => claim)
+  // Every machine has these pods, and their successors start afresh. Ceph's pods are among the daemons.
+  const folders = own
+    .filter(({ owners }) => !owners.includes('DaemonSet') && !owners.includes('Node'))
+    .flatMap(({ name, spec }) => dataFolders(spec).map((path) => `${path} of ${name}`))
+  return [
+    ...lossesOf('local-volume', claims),
+    ...daemons.filter((one) => one.node === node).map(({ kind, name }) => ({ kind, name })),
+    ...lossesOf('host-path', folders),
+  ]
+}
+
+function isOn(
+  { claim, source, annotations, allows, names }: StoredVolume,
+  node: string,
+  mounted: readonly string[],
+): boolean {
+  // A CSI driver for local disks names the node too. The storage add-on does so unless all machines share the folder.
+  if (names.includes(node)) return true
+  if (source === 'other' || annotations['pv.kubernetes.io/provisioned-by'] === 'holdfast.dev/shared-folder')
+    return false
+  return allows ? allows.includes(node) : mounted.includes(claim)
+}
+
+/** Pods mount these to reach the system, not to keep data. */
+const systemPath =
+  /^\/(dev|proc|sys|run|etc|lib|lib64|usr|boot|tmp|opt\/cni|var\/(run|log|tmp|lib\/(kubelet|containerd|docker|calico|rook|longhorn)))(\/|$)|^\/$/
+
+const listAt = (value: unknown, ...path: string[]): unknown[] => [valueAt(value, path) ?? []].flat()
+
+/** The `hostPath` folders to which a pod may write data. */
+function dataFolders(podSpec: unknown): string[] {
+  const written = [...listAt(podSpec, 'containers'), ...listAt(podSpec, 'initContainers')]
+    .flatMap((container) => listAt(container, 'volumeMounts'))
+    .filter((mount) => valueAt(mount, ['readOnly']) !== true)
+    .map((mount) => valueAt(mount, ['name']))
+  return listAt(podSpec, 'volumes').flatMap((volume) => {
+    const path = valueAt(volume, ['hostPath', 'path'])
+    const isSpecial = /Socket|Device/.test(String(valueAt(volume, ['hostPath', 'type'])))
+    const isData = typeof path === 'string' && !isSpecial && !systemPath.test(path)
+    return isData && written.includes(valueAt(volume, ['name'])) ? [path] : []
+  })
+}
+
+const groupOf = ({ apiVersion = '' }: NamedObject): string => apiVersion.split('/').at(-2) ?? ''
+const typeOf = (object: NamedObject): string => `${groupOf(object)}/${object.kind}`
+const nameOf = ({ metadata }: NamedObject): string =>
+  [metadata?.namespace, metadata?.name].filter(Boolean).join('/')
+const titleOf = (object: NamedObject): string => `${object.kind} ${nameOf(object)}`
+
+/** An owner that belongs to no namespace has none, whatever its manifest says. */
+export const isSameObject = (one: NamedObject, other: NamedObject): boolean =>
+  typeOf(one) === typeOf(other) &&
+  one.metadata?.name === other.metadata?.name &&
+  (one.metadata?.namespace ?? other.metadata?.namespace) ===
+    (other.metadata?.namespace ?? one.metadata?.namespace)
+
+const clusterHolders = new Map<string, Loss['kind']>([
+  ['/PersistentVolume', 'volume'],
+  ['/Namespace', 'namespace'],
+  ['apiextensions.k8s.io/CustomResourceDefinition', 'crd'],
+])
+const cephHolders = /^ceph\.rook\.io\/Ceph(Cluster|BlockPool|Filesystem|ObjectStore)$/
+
+function withObjects({ objects, remaining = [], claims }: ObjectsGo): Loss[] {
+  const deleted = objects.filter((object) => !remaining.some((other) => isSameObject(object, other)))
+  const direct = objects.flatMap((object) => {
+    const successor = remaining.find((other) => isSameObject(object, other))
+    return successor ? byScaling(object, successor) : byDeleting(object)
+  })
+  if (deleted.length === 0) return direct
+  if ('unknown' in claims) return [...direct, ...lossesOf('unknown', [claims.unknown])]
+  const owned = claims
+    .filter(({ owners }) => owners.some((owner) => deleted.some((object) => isSameObject(owner, object))))
+    .map(({ claim }) => claim)
+  return [...direct, ...lossesOf('claim', owned)]
+}
+
+export const deletesClaims = (object: NamedObject, when: 'whenDeleted' | 'whenScaled'): boolean =>
+  listAt(object, 'spec', 'volumeClaimTemplates').length > 0 &&
+  valueAt(object, ['spec', 'persistentVolumeClaimRetentionPolicy', when]) === 'Delete'
+
+function byDeleting(object: NamedObject): Loss[] {
+  const kind = clusterHolders.get(typeOf(object))
+  if (kind) return lossesOf(kind, [object.metadata?.name ?? ''])
+  if (typeOf(object) === '/PersistentVolumeClaim') return lossesOf('claim', [nameOf(object)])
+  if (cephHolders.test(typeOf(object))) return lossesOf('ceph', [titleOf(object)])
+  return deletesClaims(object, 'whenDeleted') ? lossesOf('claims-of', [titleOf(object)]) : []
+}
+
+function byScaling(before: NamedObject, after: NamedObject): Loss[] {
+  const replicas = (object: NamedObject): number => Number(valueAt(object, ['spec', 'replicas']) ?? 1)
+  const isLoss = deletesClaims(after, 'whenScaled') && replicas(after) < replicas(before)
+  return isLoss ? lossesOf('claims-of', [`the removed replicas of ${titleOf(after)}`]) : []
+}
+
+/** A namespace or a CRD is the same in another cluster; what was written to volumes is not. */
+function leftBehind(object: NamedObject): Loss[] {
+  const direct = byDeleting(object).filter(({ kind }) => kind !== 'namespace' && kind !== 'crd')
+  if (direct.length > 0) return direct
+  const spec = valueAt(object, ['spec'])
+  if (object.kind === 'CustomResourceDefinition') return []
+  if (asksForStorage(spec)) return lossesOf('claims-of', [titleOf(object)])
+  if (object.kind === 'DaemonSet') return []
+  const podSpecs = [[], ['template', 'spec'], ['jobTemplate', 'spec', 'template', 'spec']]
+  const folders = podSpecs.flatMap((path) => dataFolders(valueAt(spec, path)))
+  return lossesOf(
+    'host-path',
+    folders.map((path) => `${path} of ${titleOf(object)}`),
+  )
+}
+
+/** The fields with which workloads, and by convention operators' resources, name claims or ask for them. */
+const storageField =
+  /^(\w*volumeClaim(Templates?|Spec)?|claimName|storage|storageClass(Name)?|persistence|volume)$/i
+/** An ephemeral volume ends with its pod. The keys of the others are the user's own. */
+const otherField = /^(ephemeral|labels|annotations|matchLabels|selector|nodeSelector|hard)$/
+
+function asksForStorage(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return false
+  return Object.entries(value).some(([key, inner]) => {
+    const isEmpty = !inner || (Array.isArray(inner) && inner.length === 0)
+    return !isEmpty && !otherField.test(key) && (storageField.test(key) || asksForStorage(inner))
+  })
+}

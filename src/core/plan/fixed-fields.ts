@@ -1,0 +1,58 @@
+import type { Problem } from '../../base/errors.ts'
+import { isNetworkPreset } from '../../spec/networking.ts'
+import { type ClusterSpec, topologyOf } from '../../spec/types.ts'
+
+/** Fields that are part of what a running cluster is, each with what it takes to change it. */
+const fixed: [path: string, of: (cluster: ClusterSpec) => string, why: string][] = [
+  ['cluster.metadata.name', (cluster) => cluster.metadata.name, 'names and certificates contain it'],
+  ['cluster.spec.cloud', (cluster) => cluster.spec.cloud, 'machines do not move between clouds'],
+  [
+    'cluster.spec.networking.kind',
+    (cluster) => cluster.spec.networking.kind,
+    'running pods would lose each other',
+  ],
+  [
+    'cluster.spec.networking.podCidr',
+    (cluster) => cluster.spec.networking.podCidr,
+    'every node uses a part of it',
+  ],
+  [
+    'cluster.spec.networking.serviceCidr',
+    (cluster) => cluster.spec.networking.serviceCidr,
+    'services and certificates contain its addresses',
+  ],
+  [
+    'cluster.spec.networking.clusterDomain',
+    (cluster) => cluster.spec.networking.clusterDomain,
+    'running pods use it',
+  ],
+  ['cluster.spec.egress', (cluster) => cluster.spec.egress, 'running machines use their current routes'],
+  [
+    'cluster.spec.topology',
+    ({ spec }) => topologyOf(spec) ?? 'not set',
+    'AWS would replace the endpoint, which certificates contain',
+  ],
+  [
+    'cluster.spec.aws.vpc',
+    ({ spec }) => spec.aws?.vpc ?? 'not set',
+    'machines and load balancers do not move between networks',
+  ],
+  ['cluster.spec.api.port', (cluster) => String(cluster.spec.api.port), 'kubeconfigs and workers use it'],
+]
+
+/** Rejects changes to fields that are fixed once the cluster exists. Pure. */
+export const fixedFieldProblems = (before: ClusterSpec, after: ClusterSpec): Problem[] =>
+  fixed
+    .filter(([, of]) => of(before) !== of(after))
+    .map(([path, of, why]) => ({
+      severity: 'error',
+      path,
+      message: `${path} is ${of(before)} and cannot become ${of(after)}: ${why}`,
+      remedy: of(before) === 'not set' ? 'Leave it out.' : `Write ${of(before)}.`,
+    }))
+
+/** A preset would be installed beside the present pod network, or removed from under running pods. Pure. */
+export const secondNetworkProblems = (before: ClusterSpec, after: ClusterSpec): Problem[] =>
+  [before, after].some(({ spec }) => isNetworkPreset(spec.networking.kind))
+    ? fixedFieldProblems(before, after).filter(({ path }) => path.endsWith('networking.kind'))
+    : []

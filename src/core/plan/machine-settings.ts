@@ -1,0 +1,114 @@
+import type { Inventory, Machine, MachineSettings, UserData } from '../../clouds/cloud.ts'
+import { defaultRootVolumeGib } from '../../spec/aws.ts'
+import { tokenIssuerOf } from '../../spec/service-accounts.ts'
+import { changedSettings, fingerprintOf } from '../../spec/settings/of-group.ts'
+import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
+
+/** The settings for a group's new machines. */
+export function userDataFor(
+  declaration: Omit<Declaration, 'groups'>,
+  group: InstanceGroupSpec,
+  agentSha256: string,
+): UserData & { settings: MachineSettings } {
+  const { cluster } = declaration
+  const fingerprint = fingerprintOf(declaration, group)
+  const machineType = group.spec.mixedInstancesPolicy?.instances?.[0] ?? group.spec.machineType
+  const { role, seat, image, rootVolumeSizeGib, rawDisks, nodeLabels, taints } = group.spec
+  const { api, etcd, kubernetesVersion, podSecurity } = cluster.spec
+  const tokenIssuer = tokenIssuerOf(cluster)
+  return {
+    cluster: cluster.metadata.name,
+    group: group.metadata.name,
+    role,
+    ...(seat === undefined ? {} : { seat }),
+    kubernetesVersion,
+    agentSha256,
+    settings: {
+      ...(machineType === undefined ? {} : { machineType }),
+      ...(image === undefined ? {} : { image }),
+      ...(rootVolumeSizeGib === undefined ? {} : { rootVolumeSizeGib }),
+      ...(rawDisks?.length ? { rawDisks } : {}),
+      nodeLabels,
+      taints,
+      ...(fingerprint && { fingerprint }),
+      ...(role === 'master'
+        ? {
+            apiNames: [...(api.dnsName === undefined ? [] : [api.dnsName]), ...api.extraNames],
+            etcdQuotaBytes: { main: etcd.main.quotaBytes, events: etcd.events.quotaBytes },
+            podSecurity,
+            ...(tokenIssuer && { tokenIssuer }),
+          }
+        : {}),
+    },
+  }
+}
+
+const compared: [what: string, of: (settings: MachineSettings) => unknown][] = [
+  ['machine type', ({ machineType }) => machineType ?? 'default'],
+  ['image', ({ image }) => image ?? 'default'],
+  ['root volume', ({ rootVolumeSizeGib }) => `${rootVolumeSizeGib ?? defaultRootVolumeGib} GiB`],
+  ['raw disks', ({ rawDisks }) => rawDisks],
+  ['labels', ({ nodeLabels }) => nodeLabels],
+  ['taints', ({ taints }) => taints],
+  ['names in certificates', ({ apiNames }) => apiNames],
+  ['etcd quota', ({ etcdQuotaBytes }) => etcdQuotaBytes],
+  ['pod security', ({ podSecurity }) => podSecurity ?? 'warn'],
+  ['issuer of tokens', ({ tokenIssuer }) => tokenIssuer],
+]
+
+/**
+ * How two machines differ that were told this, in words: `Kubernetes 1.36.3 → 1.37.3`, `labels`. The settings of a legacy
+ * machine are unknown, but its agent always differs.
+ */
+export function differences(told: UserData, wanted: UserData): string[] {
+  const [had, gets] = [told.settings, wanted.settings]
+  return [
+    ...difference('Kubernetes', told.kubernetesVersion, wanted.kubernetesVersion),
+    ...(had && gets ? compared.flatMap(([what, of]) => difference(what, of(had), of(gets))) : []),
+    ...changedSettings(had?.fingerprint, gets?.fingerprint),
+    ...(told.agentSha256 === wanted.agentSha256 ? [] : ['agent']),
+  ]
+}
+
+function difference(what: string, before: unknown, after: unknown): string[] {
+  if (sorted(before) === sorted(after)) return []
+  return typeof after === 'string' ? [`${what} ${before} → ${after}`] : [what]
+}
+
+/** Labels are equal in any order. */
+const sorted = (value: unknown): string =>
+  JSON.stringify(value, (_, inner: unknown) =>
+    inner !== null && typeof inner === 'object' && !Array.isArray(inner)
+      ? Object.fromEntries(Object.entries(inner).sort(([one], [other]) => (one < other ? -1 : 1)))
+      : inner,
+  ) ?? ''
+
+export interface OutdatedMachine {
+  machine: Machine
+  /** See `differences`. */
+  differences: string[]
+  /** Its successor's components get another version or other settings. */
+  isTrial: boolean
+}
+
+/** Machines that were created from other settings than their group has now. Pure. */
+export function outdatedMachines(
+  declaration: Declaration,
+  { machines, otherImages = {} }: Pick<Inventory, 'machines' | 'otherImages'>,
+  agentSha256: string,
+): OutdatedMachine[] {
+  const wanted = new Map(
+    declaration.groups.map((group) => [group.metadata.name, userDataFor(declaration, group, agentSha256)]),
+  )
+  return machines.flatMap((machine) => {
+    const data = wanted.get(machine.group)
+    const told = machine.userData
+    if (!data || !told) return []
+    const images = told.settings?.image === data.settings.image ? otherImages[machine.id] : undefined
+    const found = [...differences(told, data), ...difference('image', images?.had, images?.gets)]
+    const isTrial =
+      told.kubernetesVersion !== data.kubernetesVersion ||
+      changedSettings(told.settings?.fingerprint, data.settings.fingerprint).length > 0
+    return found.length > 0 ? [{ machine, differences: found, isTrial }] : []
+  })
+}

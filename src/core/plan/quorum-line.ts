@@ -1,0 +1,87 @@
+import type { Problem } from '../../base/errors.ts'
+import type { Inventory, ObservedGroup, PlanStep, Volume } from '../../clouds/cloud.ts'
+import { majority } from '../quorum/majority.ts'
+
+/** etcd after one step of a plan, once its machines have come up; while a machine is being replaced, for that step. */
+export interface QuorumLine {
+  /** Members that vote. */
+  voters: number
+  /** Of those, how many run. */
+  running: number
+  /** How many must run. */
+  needed: number
+  /** How many running masters may fail without losing the quorum; 0 if it is already lost. */
+  mayLose: number
+  /** Whether a majority runs. */
+  quorum: boolean
+}
+
+/** Groups of masters whose size a step sets. */
+export function mastersSetBy(step: PlanStep): readonly ObservedGroup[] {
+  const groups = step.action === 'set-group' ? [step.group] : step.action === 'apply-stack' ? step.groups : []
+  return groups.filter(({ role }) => role === 'master')
+}
+
+const lineOf = (voters: number, running: number): QuorumLine => {
+  const needed = voters === 0 ? 0 : majority(voters)
+  const quorum = needed > 0 && running >= needed
+  return { voters, running, needed, mayLose: quorum ? running - needed : 0, quorum }
+}
+
+/**
+ * The quorum after each step of a plan, in the order of the steps. Pure. Founders vote from the
+ * first on, since they form one cluster together; masters that are added later vote as they come.
+ */
+export function simulateQuorum(steps: readonly PlanStep[], inventory: Inventory): QuorumLine[] {
+  // An interrupted removal leaves a group or volumes whose members have left. The plan that continues it only deletes those.
+  const removals = steps.filter((step) => step.action === 'remove-member')
+  const deletions = removals.length > 0 ? steps : []
+  const isLeftGroup = ({ name }: ObservedGroup): boolean =>
+    deletions.some((step) => step.action === 'delete-group' && step.group === name) &&
+    !removals.some(({ group }) => group === name)
+  const isLeftVolume = ({ id, seat }: Volume): boolean =>
+    deletions.some((step) => step.action === 'delete-volume' && step.volume === id) &&
+    !removals.some((one) => one.seat === seat)
+  const masters = inventory.groups.filter((group) => group.role === 'master' && !isLeftGroup(group))
+  const sizes = new Map(masters.map((group) => [group.name, group.size]))
+  const seats = new Set(
+    inventory.volumes
+      .filter((volume) => volume.etcd === 'main' && !isLeftVolume(volume))
+      .map((volume) => volume.seat),
+  )
+  const arrivals = steps.flatMap(mastersSetBy).filter(({ size }) => size > 0)
+  // A creation that was cut off has made the volumes of all its founders already.
+  let voters = Math.max(masters.length, seats.size, masters.length === 0 ? arrivals.length : 0)
+  return steps.map((step) => {
+    if ('votersAfter' in step) return lineOf(step.votersAfter, step.votersMeanwhile ?? step.votersAfter)
+    for (const { name, size } of mastersSetBy(step)) if (size > 0 || sizes.has(name)) sizes.set(name, size)
+    if (step.action === 'delete-group') sizes.delete(step.group)
+    if (step.action === 'remove-member') {
+      sizes.delete(step.group)
+      voters -= 1
+    }
+    voters = Math.max(voters, sizes.size)
+    const alive = [...sizes.values()].filter((size) => size > 0).length
+    const isReplaced = step.action === 'replace-machine' && step.role === 'master'
+    return lineOf(voters, isReplaced ? alive - 1 : alive)
+  })
+}
+
+/**
+ * Steps that would stop etcd although they only replace or remove one master. Pure. The only master of a cluster may
+ * be replaced: its API is away until it is back.
+ */
+export const quorumProblems = (steps: readonly PlanStep[], lines: readonly QuorumLine[]): Problem[] =>
+  steps.flatMap((step, index) => {
+    const line = lines[index]
+    const isRisky = step.action === 'replace-machine' || step.action === 'remove-member'
+    if (!isRisky || !line || line.quorum || line.voters < 2) return []
+    return [
+      {
+        severity: 'error',
+        path: 'groups',
+        message: `${step.where}: ${line.running} of ${line.voters} masters would run, and etcd needs ${line.needed}`,
+        remedy: 'Start the stopped masters first: set the size of their groups to 1.',
+      },
+    ]
+  })

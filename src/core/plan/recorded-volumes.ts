@@ -1,0 +1,66 @@
+import type { Problem } from '../../base/errors.ts'
+import type { Volume } from '../../clouds/cloud.ts'
+import { andList } from '../../spec/nearest.ts'
+import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import type { SeatRecord } from '../quorum/records.ts'
+
+interface RecordedVolume {
+  id: string
+  seat: string
+  etcd: EtcdName
+}
+
+/** The volumes that hold members' data according to the seats' records. Before it has joined, a member has none. */
+export const recordedVolumes = (seats: readonly SeatRecord[]): RecordedVolume[] =>
+  seats.flatMap(({ seat, members }) =>
+    ETCD_NAMES.flatMap((etcd) => {
+      const { state, volumeId } = members[etcd]
+      return volumeId === undefined || state === 'unused' || state === 'founding'
+        ? []
+        : [{ id: volumeId, seat, etcd }]
+    }),
+  )
+
+/**
+ * Where the cloud's volumes are not those that the seats' records name. Pure. No plan creates a volume for such a
+ * seat: the cloud's list may be incomplete, and its master knows when it can do without the data.
+ */
+export function volumeProblems(seats: readonly SeatRecord[], volumes: readonly Volume[]): Problem[] {
+  const recorded = recordedVolumes(seats)
+  const missing = recorded.filter(({ id }) => !volumes.some((volume) => volume.id === id))
+  const names = andList(missing.map(({ id }) => id))
+  if (missing.length > 0 && missing.length === recorded.length) {
+    return [
+      {
+        severity: 'error',
+        path: 'host.volumes',
+        message: `all volumes with the data of etcd are missing: ${names}`,
+        remedy:
+          'Restore them, or run the command again if they are only missing temporarily. ' +
+          'If they are lost, the cluster is lost too.',
+      },
+    ]
+  }
+  const problems: Problem[] = []
+  if (missing.length > 0) {
+    problems.push({
+      severity: 'warning',
+      path: 'host.volumes',
+      message: `${names} ${missing.length === 1 ? 'is' : 'are'} missing; no new volume is created`,
+      remedy: 'If a volume is lost, its master creates a new one once the others have a quorum.',
+    })
+  }
+  for (const { id, seat, etcd } of recorded) {
+    if (missing.some((one) => one.id === id)) continue
+    for (const spare of volumes) {
+      if (spare.seat !== seat || spare.etcd !== etcd || spare.id === id) continue
+      problems.push({
+        severity: 'warning',
+        path: 'host.volumes',
+        message: `${spare.id} is not used: etcd ${etcd} of seat ${seat} is on ${id}`,
+        remedy: 'It may hold older data, and stays until the cluster is deleted.',
+      })
+    }
+  }
+  return problems
+}

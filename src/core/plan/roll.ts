@@ -1,0 +1,205 @@
+import type { Problem } from '../../base/errors.ts'
+import type { Inventory, Machine, NodeStep, PlanStep } from '../../clouds/cloud.ts'
+import { ETCD_NAMES } from '../../spec/types.ts'
+import { brokenMachines, type Health, type MachineHealth, whyNeeded } from './health.ts'
+
+/**
+ * What was wrong before a plan began to replace machines. It does not hold up the plan; whatever goes wrong later does,
+ * because the plan may be the cause.
+ */
+export interface Roll {
+  /** Machines that were broken. */
+  broken: readonly string[]
+  /** Machines that the plan replaces. */
+  planned: readonly string[]
+  /** Groups that lacked machines, and that the plan has nothing to do with. */
+  groups: readonly string[]
+  /** Checks that have failed ever since. */
+  checks: readonly string[]
+  /** Whether a master has been replaced. */
+  tookMaster: boolean
+  /** Whether a worker's successor has to prove that new machines work. */
+  tookWorker: boolean
+  /** New machines get another version or other settings, so a component that crashes there will not recover. */
+  isTrial: boolean
+  /** Kubernetes is not asked. */
+  cloudOnly: boolean
+}
+
+/** Something that the next step has to wait for. */
+export interface Obstacle {
+  title: string
+  reason: string
+  /** Waiting would not help. */
+  isFinal?: true
+}
+
+const replacements = (steps: readonly PlanStep[]): NodeStep[] =>
+  steps.filter((step) => step.action === 'replace-machine')
+
+/**
+ * @param outdated the machines that this rolling update replaces because of their settings. An earlier run may have
+ * stopped because their new settings do not work, so machines that have those settings already are not excused.
+ */
+export function beginRoll(
+  steps: readonly PlanStep[],
+  { machines }: Pick<Inventory, 'machines'>,
+  health: Health | undefined,
+  {
+    outdated,
+    cloudOnly,
+    isTrial = false,
+  }: { outdated: readonly string[]; cloudOnly: boolean; isTrial?: boolean },
+): Roll {
+  const replaced = replacements(steps)
+  const planned = replaced.map(({ machine }) => machine)
+  const old = machines.filter(({ id }) => outdated.includes(id) && planned.includes(id))
+  const successors = machines.filter((one) => !outdated.includes(one.id) && old.some(precedes(one)))
+  const broken = brokenMachines(health)
+  const rollsMasters = old.some(({ role }) => role === 'master')
+  const isInvolved = (group: string): boolean =>
+    replaced.some((step) => step.group === group) ||
+    steps.some((step) => step.action === 'set-group' && step.group.name === group) ||
+    (rollsMasters && !machines.some((one) => one.group === group))
+  return {
+    broken: broken.filter((id) => planned.includes(id) || !successors.some((one) => one.id === id)),
+    planned,
+    groups: health?.shortGroups.filter((group) => !isInvolved(group)) ?? [],
+    checks: health?.failing.map(({ name }) => name) ?? [],
+    tookMaster: false,
+    tookWorker: successors.some(({ id, role }) => role === 'node' && broken.includes(id)),
+    isTrial,
+    cloudOnly,
+  }
+}
+
+/** Whether the change that an outdated machine is waiting for has reached this one already. */
+const precedes =
+  (current: Machine) =>
+  (old: Machine): boolean =>
+    old.group === current.group ||
+    (old.role === 'master' && current.role === 'master') ||
+    old.userData?.kubernetesVersion !== current.userData?.kubernetesVersion ||
+    old.userData?.agentSha256 !== current.userData?.agentSha256
+
+export function afterSteps(roll: Roll, steps: readonly PlanStep[]): Roll {
+  const roles = replacements(steps).map(({ role }) => role)
+  return {
+    ...roll,
+    tookMaster: roll.tookMaster || roles.includes('master'),
+    tookWorker: roll.tookWorker || roles.includes('node'),
+  }
+}
+
+/** A check that has passed once has to keep passing. During an alarm, apiservers crash whatever their settings. */
+export const afterLook = (roll: Roll, { failing, etcd }: Health): Roll => ({
+  ...roll,
+  isTrial: roll.isTrial && !etcd.main.alarm,
+  checks: roll.checks.filter((name) => failing.some((check) => check.name === name)),
+})
+
+/**
+ * What has to change before the next steps may begin; with `end`, before the plan is done. Pure. The cases are in
+ * test/core/plan/roll.cases.txt.
+ */
+export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] | 'end'): Obstacle[] {
+  const taken = health.machines.filter(
+    ({ id }) => next !== 'end' && replacements(next).some(({ machine }) => machine === id),
+  )
+  const takesMaster = taken.some(({ role }) => role === 'master')
+  const quorum = taken.flatMap(({ id }) => titled('etcd keeps its quorum', whyNeeded(health, id)))
+  // From here, masters that are all down look the same as a network that does not lead to them.
+  const isBlind = ETCD_NAMES.every((name) => health.etcd[name].voters === 0)
+  if (takesMaster && isBlind && health.machines.filter(({ role }) => role === 'master').length > 1) {
+    if (roll.tookMaster) return titled('etcd answers', 'no member answers')
+    if (!roll.cloudOnly)
+      return titled('etcd answers', 'no member answers. If all masters are down, add --cloudonly')
+  }
+  // Workers may be down for a common reason that new ones will share, so only the first goes without a wait.
+  const isLost = ({ id, role, isDown }: MachineHealth): boolean =>
+    isDown === true && roll.broken.includes(id) && (role === 'master' || !roll.tookWorker)
+  if (taken.length > 0 && taken.every(isLost)) return quorum
+
+  const isOld = ({ id }: MachineHealth): boolean => roll.broken.includes(id) || roll.planned.includes(id)
+  const watched = health.machines.filter((machine) => !machine.isStopped && !isOld(machine))
+  const missing = health.shortGroups
+    .filter((group) => !roll.groups.includes(group))
+    .flatMap((group) => titled('All machines are running', `group ${group} lacks a machine`))
+  const voting = watched.flatMap((machine) => titled('New masters vote', whyNotVoting(health, machine)))
+  // Agents report these two themselves, so they count without Kubernetes too.
+  const tried = roll.isTrial ? watched : []
+  const crashes = tried.flatMap(({ id, crash }): Obstacle[] =>
+    crash === undefined ? [] : [{ title: `Machine ${id} does not work`, reason: crash, isFinal: true }],
+  )
+  if (crashes.length > 0) return crashes
+  const starting = tried.flatMap(({ id, role, starts }) =>
+    titled(`Machine ${id} works`, role === 'master' ? starts : undefined),
+  )
+  if (roll.cloudOnly) return takesMaster ? [...missing, ...voting, ...starting, ...quorum] : []
+  // An alarm is about all members, and no node can register during it. It may take new settings on every master.
+  const hasAlarm = ETCD_NAMES.some((name) => health.etcd[name].alarm)
+  const hasOldMaster = health.machines.some((machine) => machine.role === 'master' && isOld(machine))
+  if (hasAlarm && (takesMaster || (next === 'end' && hasOldMaster)))
+    return [...missing, ...voting, ...starting, ...quorum]
+
+  const faults = watched.flatMap(({ id, fault }) => titled(`Machine ${id} works`, fault))
+  // One broken machine can make almost any check fail.
+  const isExplained = hasOldFault(roll, health) || taken.some(({ fault }) => fault !== undefined)
+  const checks = isExplained ? [] : health.failing.filter(({ name }) => !roll.checks.includes(name))
+  const own = [...missing, ...faults, ...quorum]
+  return [own, withoutApi(health, taken), checks].find((found) => found.length > 0) ?? []
+}
+
+const hasOldFault = (roll: Roll, health: Health): boolean =>
+  roll.groups.some((group) => health.shortGroups.includes(group)) ||
+  brokenMachines(health).some((id) => roll.broken.includes(id))
+
+/** Whether the checks that still fail are likely to pass soon, because the last broken machine has just been replaced. */
+export const mayHeal = (roll: Roll, health: Health): boolean =>
+  health.failing.length > 0 &&
+  roll.planned.some((id) => roll.broken.includes(id)) &&
+  !hasOldFault(roll, health)
+
+const titled = (title: string, reason: string | undefined): Obstacle[] =>
+  reason === undefined ? [] : [{ title, reason }]
+
+function whyNotVoting({ etcd }: Health, { id, role }: MachineHealth): string | undefined {
+  const silent = ETCD_NAMES.find((name) => !etcd[name].working.includes(id))
+  return role === 'master' && silent ? `${id} does not vote in etcd ${silent}` : undefined
+}
+
+/** Only a broken master is replaced without the API, because it may be the reason. */
+function withoutApi(health: Health, taken: readonly MachineHealth[]): Obstacle[] {
+  if (taken.some(({ role, fault }) => role === 'master' && fault !== undefined)) return []
+  if (taken.length === 0) return titled('The API answers', health.apiFault)
+  const why = whyNoDrain(health)
+  return titled('Pods can move', why && `${why}. Repair the masters first, or add --cloudonly`)
+}
+
+/** Why no node can be drained now. */
+export function whyNoDrain({ apiFault, etcd }: Health): string | undefined {
+  if (etcd.main.alarm) return `etcd main refuses writes (${etcd.main.alarm})`
+  return apiFault && `the API does not answer: ${apiFault}`
+}
+
+/** Tells the reader of a plan about broken machines that it keeps, and about a master that cannot go because of them. */
+export function healthProblems(steps: readonly PlanStep[], health: Health | undefined): Problem[] {
+  const replaced = replacements(steps)
+  if (!health || replaced.length === 0) return []
+  const kept = health.machines.filter(
+    ({ id, fault }) => fault !== undefined && !steps.some((step) => 'machine' in step && step.machine === id),
+  )
+  const firstMaster = replaced.find(({ role }) => role === 'master')
+  const needed = firstMaster && whyNeeded(health, firstMaster.machine)
+  return [
+    ...kept.map(
+      ({ id, fault }): Problem => ({
+        severity: 'warning',
+        path: id,
+        message: `this plan keeps ${id}, which does not work: ${fault}`,
+        remedy: `If that lasts, replace it with \`holdfast delete instance ${id}\`.`,
+      }),
+    ),
+    ...(needed ? [{ severity: 'warning', path: firstMaster.machine, message: needed } as const] : []),
+  ]
+}

@@ -1,0 +1,180 @@
+import type { Inventory, Machine, NodeStep, PlanStep } from '../../clouds/cloud.ts'
+import { inSeatOrder } from '../../spec/master-groups.ts'
+import { andList } from '../../spec/nearest.ts'
+import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
+import { type ApplyFacts, heldVersion, planApply, setGroup } from './create.ts'
+import { outdatedMachines, userDataFor } from './machine-settings.ts'
+import { planRemovals } from './remove-masters.ts'
+import { surplusWorkers } from './surplus.ts'
+import { endedBy, halfRemoved, planUncordon } from './take-back.ts'
+
+/** Which machines to replace; all outdated ones when nothing is set. */
+export interface Replacements {
+  /** Also machines that are as declared. */
+  force?: boolean
+  groups?: readonly string[]
+  machines?: readonly string[]
+}
+
+export interface RunningFacts extends ApplyFacts {
+  /** Machines that do not work. */
+  broken?: readonly string[]
+  /** Nodes that Holdfast has cordoned. */
+  cordoned?: readonly string[]
+}
+
+/**
+ * The steps that lead to the declaration, and with `replacements` also those that give it to machines that run. Pure.
+ * Broken machines are replaced first, then masters one at a time, then the workers of each group in batches. Killed at
+ * any point and planned again, it continues with the machines that are still outdated, or takes back what was begun.
+ */
+export function planSteps(
+  declaration: Declaration,
+  inventory: Inventory,
+  facts: RunningFacts,
+  replacements?: Replacements,
+): PlanStep[] {
+  const { broken = [], cordoned = [] } = facts
+  const removals = planRemovals(declaration, inventory, facts, broken)
+  const removed = endedBy(removals, inventory)
+  const replaced = machinesToReplace(declaration, inventory, facts, replacements)
+    .filter(({ machine }) => !removed.includes(machine.id))
+    .sort((one, other) => one.rank - other.rank)
+  const byGroup = Map.groupBy(replaced, ({ machine }) => machine.group)
+  const masters = inSeatOrder(declaration.groups)
+    .filter(({ spec }) => spec.role === 'master')
+    .flatMap(({ metadata }) => byGroup.get(metadata.name) ?? [])
+    .sort((one, other) => one.rank - other.rank)
+  // A kubelet must not be newer than an apiserver, so during an upgrade even broken workers wait for the masters.
+  const mayGoEarly = heldVersion(declaration, inventory) === undefined
+  const workers = declaration.groups
+    .filter(({ spec }) => spec.role === 'node')
+    .map((group) => rollWorkers(declaration, group, inventory, facts, byGroup.get(group.metadata.name) ?? []))
+  const brokenWorkers = workers.flatMap(({ urgent }) => urgent)
+  const steps = [
+    // A group of workers that is rolled changes when its turn comes.
+    ...planApply(declaration, inventory, facts).filter(
+      (step) => step.action !== 'set-group' || step.group.role === 'master' || !byGroup.has(step.group.name),
+    ),
+    ...masters.filter(isBroken).map(replaceStep),
+    ...(mayGoEarly ? brokenWorkers : []),
+    ...removals,
+    ...masters.filter((one) => !isBroken(one)).map(replaceStep),
+    ...(mayGoEarly ? [] : brokenWorkers),
+    ...workers.flatMap(({ rest }) => rest),
+  ].map((step) => withSurplus(step, inventory, broken))
+  // The other groups get the new version as soon as no master holds it back.
+  const ended = endedBy(steps, inventory)
+  const staying = { ...inventory, machines: inventory.machines.filter(({ id }) => !ended.includes(id)) }
+  const isReleased = !mayGoEarly && heldVersion(declaration, staying) === undefined
+  const released = declaration.groups
+    .filter(({ metadata, spec }) => isReleased && spec.role === 'node' && !byGroup.has(metadata.name))
+    .map((group) => {
+      const userData = userDataFor(declaration, group, facts.agentSha256)
+      return setGroup(group, userData, `new machines get Kubernetes ${userData.kubernetesVersion}`)
+    })
+  return [...planUncordon(cordoned, inventory, steps), ...steps, ...released]
+}
+
+/** Names the workers that go when a group shrinks: broken ones first. */
+function withSurplus(step: PlanStep, { machines }: Inventory, broken: readonly string[]): PlanStep {
+  if (step.action !== 'set-group') return step
+  const removes = surplusWorkers(step.group, machines, broken).map(({ id }) => id)
+  if (removes.length === 0) return step
+  return { ...step, reason: `${step.reason}; removes ${andList(removes)}`, removes }
+}
+
+interface Replaced {
+  machine: Machine
+  reason: string
+  rank: (typeof ranks)[keyof typeof ranks]
+}
+
+/** A drain that was interrupted continues before another one begins. */
+const ranks = { broken: 0, cordoned: 1, other: 2 } as const
+
+const isBroken = ({ rank }: Replaced): boolean => rank === ranks.broken
+
+function machinesToReplace(
+  declaration: Declaration,
+  inventory: Inventory,
+  { agentSha256, seats, broken = [], cordoned = [] }: RunningFacts,
+  replacements: Replacements | undefined,
+): Replaced[] {
+  const { force = false, groups, machines } = replacements ?? { machines: [] as string[] }
+  const returning = halfRemoved(declaration, inventory, seats)
+  const outdated = new Map(
+    outdatedMachines(declaration, inventory, agentSha256).map((one) => [
+      one.machine.id,
+      one.differences.join(', '),
+    ]),
+  )
+  const declared = new Set(declaration.groups.map(({ metadata }) => metadata.name))
+  return inventory.machines.flatMap((machine): Replaced[] => {
+    if (returning.includes(machine))
+      return [
+        {
+          machine,
+          reason: 'its removal had begun, and a new machine takes the seat again',
+          rank: ranks.broken,
+        },
+      ]
+    const isMeant =
+      declared.has(machine.group) &&
+      (groups?.includes(machine.group) ?? true) &&
+      (machines?.includes(machine.id) ?? true)
+    const reason = outdated.get(machine.id) ?? (force ? 'as asked' : undefined)
+    if (!isMeant || reason === undefined) return []
+    if (broken.includes(machine.id))
+      return [{ machine, reason: `${reason}; it does not work`, rank: ranks.broken }]
+    return [{ machine, reason, rank: cordoned.includes(machine.id) ? ranks.cordoned : ranks.other }]
+  })
+}
+
+const replaceStep = ({ machine: { id, group, role }, reason }: Replaced): NodeStep => ({
+  where: `machine ${id}`,
+  reason,
+  action: 'replace-machine',
+  machine: id,
+  group,
+  role,
+})
+
+/** A share such as `25%` may be a fraction. */
+const machinesIn = (most: number | string, size: number): number =>
+  typeof most === 'number' ? most : (Number.parseInt(most, 10) / 100) * size
+
+/**
+ * `maxSurge` more machines start first, then the group's machines are replaced in batches. The last ones are only
+ * removed, since their successors run already. `urgent` has the steps up to the last broken machine.
+ */
+function rollWorkers(
+  declaration: Declaration,
+  group: InstanceGroupSpec,
+  inventory: Inventory,
+  facts: ApplyFacts,
+  replaced: readonly Replaced[],
+): { urgent: PlanStep[]; rest: PlanStep[] } {
+  if (replaced.length === 0) return { urgent: [], rest: [] }
+  const { size, rollingUpdate = {} } = group.spec
+  const { maxSurge = 1, maxUnavailable = 0 } = rollingUpdate
+  const surge = Math.min(Math.ceil(machinesIn(maxSurge, size)), replaced.length)
+  const batch = Math.max(1, surge + Math.floor(machinesIn(maxUnavailable, size)))
+  const observed = inventory.groups.find(({ name }) => name === group.metadata.name)
+  const userData = userDataFor(declaration, group, facts.agentSha256)
+  const grown = { ...group, spec: { ...group.spec, size: size + surge } }
+  const unchanged =
+    observed?.size === size + surge && JSON.stringify(observed.userData) === JSON.stringify(userData)
+  const more = surge > 0 ? `${surge} more while others are replaced` : 'new machines get its settings'
+  const first = unchanged ? [] : [setGroup(grown, userData, more)]
+  const broken = replaced.filter(isBroken).length
+  const steps = replaced.map(
+    (one, index): PlanStep => ({
+      ...replaceStep(one),
+      ...(index < replaced.length - surge ? {} : { shrink: true }),
+      ...((index < broken ? index : index - broken) % batch === 0 ? {} : { beside: true }),
+    }),
+  )
+  if (broken === 0) return { urgent: [], rest: [...first, ...steps] }
+  return { urgent: [...first, ...steps.slice(0, broken)], rest: steps.slice(broken) }
+}

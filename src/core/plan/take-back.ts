@@ -1,0 +1,63 @@
+import type { Inventory, Machine, PlanStep, UncordonStep } from '../../clouds/cloud.ts'
+import type { Declaration } from '../../spec/types.ts'
+import type { SeatRecord } from '../quorum/records.ts'
+import type { ConvertStep } from './convert.ts'
+import type { HostNode } from './host-node.ts'
+
+/**
+ * Masters whose removal had begun, and that are declared again. They may be out of the endpoint and of etcd. A new
+ * machine puts all that right: it joins the endpoint, and its claim ends the seat's `leaving`. Pure.
+ */
+export const halfRemoved = (
+  { groups }: Declaration,
+  { machines }: Pick<Inventory, 'machines'>,
+  seats: readonly SeatRecord[],
+): Machine[] =>
+  machines.filter(
+    ({ id, group }) =>
+      seats.some(({ machine, leaving }) => leaving && machine === id) &&
+      groups.some(({ metadata, spec }) => metadata.name === group && spec.size > 0),
+  )
+
+/** The machines that these steps end. */
+export const endedBy = (steps: readonly PlanStep[], { machines }: Pick<Inventory, 'machines'>): string[] =>
+  steps.flatMap((step) => {
+    if (step.action === 'set-group') return step.removes ?? []
+    if (step.action === 'delete-group')
+      return machines.flatMap(({ id, group }) => (group === step.group ? [id] : []))
+    return 'machine' in step && step.machine !== undefined ? [step.machine] : []
+  })
+
+const uncordonReason = 'takes pods again: Holdfast cordoned it for a drain that did not finish'
+
+/** Lifts Holdfast's cordons from the machines that stay after these steps. Pure. */
+export function planUncordon(
+  cordoned: readonly string[],
+  inventory: Pick<Inventory, 'machines'>,
+  steps: readonly PlanStep[],
+): UncordonStep[] {
+  const ended = cordoned.length > 0 ? endedBy(steps, inventory) : []
+  return inventory.machines
+    .filter(({ id }) => cordoned.includes(id) && !ended.includes(id))
+    .map(({ id }) => ({
+      where: `node ${id}`,
+      reason: uncordonReason,
+      action: 'uncordon-node',
+      node: id,
+    }))
+}
+
+/** The same on existing hosts. An upgrade lifts the cordons of its own nodes when it is done with them. Pure. */
+export function planUncordonHosts(
+  nodes: readonly HostNode[],
+  upgrade: readonly ConvertStep[],
+): ConvertStep[] {
+  const names = nodes
+    .filter(({ name, isDrained }) => isDrained && !upgrade.some((step) => step.nodes.includes(name)))
+    .map(({ name }) => name)
+  if (names.length === 0) return []
+  const votersAfter = nodes.filter(({ member }) => member === 'voter').length
+  return [
+    { action: 'uncordon-hosts', nodes: names, where: names.join(', '), reason: uncordonReason, votersAfter },
+  ]
+}

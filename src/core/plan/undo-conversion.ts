@@ -1,0 +1,93 @@
+import type { Problem } from '../../base/errors.ts'
+import { type ConvertStep, silentMemberProblems, stoppedProblems } from './convert.ts'
+import { type HostNode, hasTraces, isMaster } from './host-node.ts'
+
+const works = ({ unreachable, memberFault }: HostNode): boolean => !unreachable && !memberFault
+
+/**
+ * The steps that take a cluster's first conversion back, wherever it stopped. They do not complete it first, because what
+ * stopped it would stop them too. Pure.
+ * @param masters those that it had before
+ */
+export function planUndo(nodes: readonly HostNode[], masters: readonly string[]): ConvertStep[] {
+  let voters = nodes.filter(({ member }) => member === 'voter').length
+  const step = (
+    action: ConvertStep['action'],
+    some: readonly HostNode[],
+    where: string,
+    reason: string,
+  ): ConvertStep => ({
+    action,
+    nodes: some.map(({ name }) => name),
+    where,
+    reason,
+    votersAfter: voters,
+  })
+  const reached = nodes.filter(({ unreachable }) => !unreachable)
+  const names = reached.map(({ name }) => name).join(', ')
+  const leaving = nodes
+    .filter((node) => !masters.includes(node.name) && hasTraces(node) && (node.member || !node.unreachable))
+    // Dead members first, so that each removal keeps the quorum.
+    .toSorted((one, other) => Number(works(one)) - Number(works(other)))
+  // Only while clients do not notice the restart. Otherwise etcd keeps its flag, which does no harm.
+  const members = nodes.filter(({ member }) => member === 'voter')
+  const mayRestart = members.length >= 3 && members.every((node) => works(node) && isMaster(node))
+  const edited = members.filter((node) => mayRestart && node.hasOriginalEtcd && masters.includes(node.name))
+  return [
+    ...edited.map((node) =>
+      step(
+        'restore-etcd',
+        [node],
+        `etcd's manifest on ${node.name}`,
+        'as before; etcd and the apiserver restart',
+      ),
+    ),
+    step('restore-endpoint', reached, `the API's address on ${names}`, 'as before, without load balancers'),
+    ...leaving.map((node) => {
+      if (node.member === 'voter') voters -= 1
+      return step(
+        'undo-master',
+        [node],
+        `master ${node.name}`,
+        node.unreachable ? 'it does not answer' : 'becomes a worker again',
+      )
+    }),
+    step(
+      'restore-hosts',
+      reached,
+      `files on ${names}`,
+      "the apiserver's old certificate; the agent is removed",
+    ),
+  ]
+}
+
+/** What prevents these steps. Pure. */
+export function undoProblems(nodes: readonly HostNode[], masters: readonly string[]): Problem[] {
+  const lost = masters.filter(
+    (name) => !nodes.some((node) => node.name === name && isMaster(node) && !node.unreachable),
+  )
+  return [
+    ...lost.map(
+      (name): Problem => ({
+        severity: 'error',
+        path: name,
+        message: `${name} was a master, but is no working one now`,
+        remedy: 'Repair it, or choose other masters with --masters.',
+      }),
+    ),
+    ...nodes.flatMap(({ name, unreachable }): Problem[] =>
+      unreachable && !masters.includes(name)
+        ? [
+            {
+              severity: 'warning',
+              path: name,
+              message: `${name} stays as it is: ${unreachable}`,
+              remedy: 'Run the same command again once it is back.',
+            },
+          ]
+        : [],
+    ),
+    ...stoppedProblems(nodes),
+    ...silentMemberProblems(nodes.filter(({ name }) => masters.includes(name))),
+  ]
+}

@@ -1,0 +1,118 @@
+import type { Problem } from '../../base/errors.ts'
+import { versionNumbers } from '../../spec/kubernetes-version.ts'
+import { type ConvertStep, silentMemberProblems, stoppedProblems } from './convert.ts'
+import { type HostNode, type HostsCluster, isMaster } from './host-node.ts'
+import { compareVersions, minorOf, versionProblems } from './versions.ts'
+
+/** A cluster with the version that kubeadm recorded for it. */
+type Versioned = Pick<HostsCluster, 'nodes'> & { version: string }
+
+const versionsOf = ({ versions = [] }: HostNode): string[] => versions.toSorted(compareVersions)
+
+/**
+ * One node after the other: masters first, then workers. Pure. kubeadm records the new version when it has upgraded the
+ * first master. Until then every node needs its turn, even if its kubelet is new already.
+ * @param unfinished nodes that still need theirs afterwards, whatever they run
+ */
+export function planUpgrade(
+  { nodes, version }: Versioned,
+  wanted: string,
+  unfinished: readonly string[] = [],
+): ConvertStep[] {
+  if (compareVersions(version, wanted) > 0) return []
+  const isOlder = (one: string) => compareVersions(one, wanted) < 0
+  const voters = nodes.filter(({ member }) => member === 'voter').length
+  const due = nodes.filter(
+    (node) => isOlder(version) || unfinished.includes(node.name) || versionsOf(node).some(isOlder),
+  )
+  const masters = due.filter(isMaster)
+  const workers = due.filter((node) => !isMaster(node) && !node.unreachable)
+  return [...masters, ...workers].map((node) => ({
+    action: 'upgrade-node',
+    nodes: [node.name],
+    where: `${isMaster(node) ? 'master' : 'node'} ${node.name}`,
+    reason: reasonOf([...versionsOf(node), version].find(isOlder), wanted),
+    votersAfter: voters,
+    ...(isMaster(node) ? { votersMeanwhile: voters - 1 } : {}),
+  }))
+}
+
+const reasonOf = (from: string | undefined, wanted: string): string =>
+  from ? `Kubernetes ${from} becomes ${wanted}` : `its upgrade to Kubernetes ${wanted} has not finished`
+
+/** What prevents these steps. */
+export function upgradeHostsProblems(cluster: Versioned, wanted: string): Problem[] {
+  const { nodes, version } = cluster
+  const lost = nodes.filter((node) => isMaster(node) && node.unreachable)
+  const unready = nodes.filter(
+    (node) => isMaster(node) && node.notReady && !node.unreachable && !node.stopped?.length,
+  )
+  return [
+    ...versionProblems(wanted, [version, ...nodes.filter(isMaster).flatMap(versionsOf)]),
+    ...stoppedProblems(nodes),
+    ...silentMemberProblems(nodes),
+    ...skewProblems(cluster, wanted),
+    ...unready.map(
+      ({ name, notReady }): Problem => ({
+        severity: 'error',
+        path: name,
+        message: `${name} is not ready, and kubeadm needs the kubelet of every master: ${notReady}`,
+        remedy: `Check \`holdfast logs ${name} --component kubelet\`. If a new kubelet does not start, install the former one again.`,
+      }),
+    ),
+    ...lost.map(
+      ({ name, unreachable }): Problem => ({
+        severity: 'error',
+        path: name,
+        message: `${name} cannot be reached: ${unreachable}`,
+        remedy: 'Upgrade when every master works.',
+      }),
+    ),
+  ]
+}
+
+/**
+ * kubeadm only asks for a quorum before it restarts a member, which then ends the quorum. The member joins again after the
+ * steps of an upgrade, so none must be planned.
+ */
+export function lostDataProblems({ nodes, version }: Versioned, wanted: string): Problem[] {
+  const hasBegun = compareVersions(version, wanted) >= 0
+  return nodes
+    .filter((node) => node.member === 'voter' && !node.unreachable && !node.stopped?.length)
+    .filter(({ manifests }) => !manifests.includes('etcd'))
+    .map(({ name }) => ({
+      severity: hasBegun ? 'warning' : 'error',
+      path: name,
+      message: `${name} lost its data, so etcd could lose its quorum during the upgrade`,
+      remedy: hasBegun
+        ? 'It joins again first. Then run the same command again to continue the upgrade.'
+        : `First let it join again: run \`holdfast update cluster --yes\` with Kubernetes ${version} declared.`,
+    }))
+}
+
+/** How many minor versions a kubelet may be behind the apiserver (https://kubernetes.io/releases/version-skew-policy/). */
+const largestLag = 3
+
+/** Kubelets that are newer than the apiserver, or that an upgrade to `wanted` would leave too far behind. */
+export function skewProblems({ nodes, version }: Versioned, wanted?: string): Problem[] {
+  const minor = (one: string): number => versionNumbers(one)[1]
+  return nodes.flatMap(({ name, versions: [kubelet] = [] }) => {
+    if (!kubelet) return []
+    const say = (severity: Problem['severity'], fault: string, remedy: string): Problem => ({
+      severity,
+      path: `nodes.${name}`,
+      message: `kubelet ${kubelet} on ${name} is ${fault}`,
+      remedy,
+    })
+    if (wanted && minor(wanted) - minor(kubelet) > largestLag)
+      return say('error', `too old for Kubernetes ${wanted}`, 'Upgrade or remove this node first.')
+    if (minor(kubelet) <= minor(version)) return []
+    const fault = `newer than the apiserver ${version}, which Kubernetes does not support`
+    if (wanted && minor(kubelet) <= minor(wanted)) return say('warning', fault, 'This upgrade corrects that.')
+    return say(
+      wanted ? 'error' : 'warning',
+      fault,
+      `Install kubelet ${minorOf(version)} there, or upgrade the cluster.`,
+    )
+  })
+}

@@ -1,0 +1,86 @@
+import type { Problem } from '../../base/errors.ts'
+import type { Inventory, Machine } from '../../clouds/cloud.ts'
+import { compareVersions, minorOf, versionNumbers } from '../../spec/kubernetes-version.ts'
+
+export { compareVersions, minorOf } from '../../spec/kubernetes-version.ts'
+
+const path = 'cluster.spec.kubernetesVersion'
+
+/** The oldest Kubernetes that a master's machine was created with; undefined while there is none. */
+export const oldestMaster = ({ machines }: Pick<Inventory, 'machines'>): string | undefined =>
+  machines
+    .flatMap(({ role, userData }) => (role === 'master' && userData ? [userData.kubernetesVersion] : []))
+    .sort(compareVersions)[0]
+
+/**
+ * Why the machines cannot change to this version of Kubernetes. Control planes go up one minor version at a time, and
+ * down only to another patch (https://kubernetes.io/releases/version-skew-policy/).
+ */
+export function upgradeProblems(
+  wanted: string,
+  inventory: Pick<Inventory, 'groups' | 'machines'>,
+): Problem[] {
+  // While every machine is stopped, its group knows.
+  const source = inventory.machines.length > 0 ? inventory.machines : inventory.groups
+  const running = source.flatMap(({ userData }) => (userData ? [userData.kubernetesVersion] : []))
+  const isLaterPatch = (one: string): boolean =>
+    minorOf(one) === minorOf(wanted) && compareVersions(one, wanted) > 0
+  const later = running.find(isLaterPatch)
+  const message = `Kubernetes goes back from ${later} to ${wanted}`
+  return [
+    ...versionProblems(
+      wanted,
+      running.map((one) => (isLaterPatch(one) ? wanted : one)),
+    ),
+    ...(later
+      ? [{ severity: 'warning', path, message, remedy: `If you did not mean that, write ${later}.` } as const]
+      : []),
+  ]
+}
+
+/** Why a cluster that runs these versions cannot change to another one. */
+export function versionProblems(wanted: string, running: readonly string[]): Problem[] {
+  const told = running.toSorted(compareVersions)
+  const [oldest, newest] = [told[0], told.at(-1)]
+  if (oldest === undefined || newest === undefined) return []
+  if (compareVersions(wanted, newest) < 0) {
+    const message = `Kubernetes cannot go back from ${newest} to ${wanted}`
+    return [{ severity: 'error', path, message, remedy: `Use ${newest} or a newer version.` }]
+  }
+  const [major, minor] = versionNumbers(oldest)
+  if (versionNumbers(wanted)[1] <= minor + 1) return []
+  const message = `Kubernetes cannot go from ${oldest} to ${wanted} at once`
+  return [{ severity: 'error', path, message, remedy: `Upgrade to ${major}.${minor + 1} first.` }]
+}
+
+/** etcd 3.6 needs members that ran at least 3.5.26 before (https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/). */
+const leastBefore36 = '3.5.26'
+
+/** Why members of version `from` cannot become `to`; undefined when they can. */
+export function etcdUpgradeFault(from: string, to: string): string | undefined {
+  const [before, after] = [versionNumbers(from), versionNumbers(to)]
+  if (after[1] > before[1] + 1) return `etcd ${from} has to become ${before[0]}.${before[1] + 1} first`
+  if (after[1] < before[1]) return `etcd cannot go back from ${from} to ${to}`
+  if (before[1] === 5 && after[1] === 6 && compareVersions(from, leastBefore36) < 0)
+    return `etcd ${from} has to become ${leastBefore36} before ${to}`
+  return undefined
+}
+
+/**
+ * During an upgrade, a new generation must start on a master with the older etcd. A member that runs alone raises the
+ * cluster's version to its own, and older members could then not join.
+ */
+export const oldestFirst = <Master extends Pick<Machine, 'userData'>>(masters: readonly Master[]): Master[] =>
+  masters.toSorted((one, other) =>
+    compareVersions(one.userData?.kubernetesVersion ?? '', other.userData?.kubernetesVersion ?? ''),
+  )
+
+/** A member that founds a generation alone raises it to its own version, and older ones cannot join then. */
+export function olderThan(source: string, masters: readonly { id: string; etcdVersion: string }[]): string[] {
+  const founder = masters.find(({ id }) => id === source)
+  return masters
+    .filter(
+      ({ etcdVersion }) => founder && compareVersions(minorOf(etcdVersion), minorOf(founder.etcdVersion)) < 0,
+    )
+    .map(({ id }) => id)
+}

@@ -1,0 +1,238 @@
+import { repairAfterMs } from '../../spec/repair.ts'
+import { ETCD_NAMES, type EtcdName, type InstanceGroupSpec, type Role } from '../../spec/types.ts'
+import { dataLoss, describeLoss, type Loss } from '../plan/data-loss.ts'
+import type { ComponentName } from '../quorum/components.ts'
+import { hasQuorum } from '../quorum/majority.ts'
+import type { Clocks } from './clocks.ts'
+import { isBroken, isNodeDown, isOnPurpose, type MachineSeen, problemOf } from './health.ts'
+import { predecessorsOf, type RepairHistory, replacementsOf } from './history.ts'
+import { whyOutage } from './outages.ts'
+
+/** What the coordinating master finds out once a machine has been broken for a while. */
+export interface Circumstances {
+  groups: ReadonlyMap<string, Pick<InstanceGroupSpec['spec'], 'role' | 'size' | 'rawDisks' | 'repair'>>
+  /** Why the API cannot tell the truth about nodes at the moment. */
+  apiTrouble?: string | undefined
+  /** Why no worker can join at the moment. */
+  joinTrouble?: string | undefined
+  /** What an operator is doing to the cluster, or has not finished. */
+  operation?: string | undefined
+  /** By machine: components that were stopped on purpose. */
+  stopped: ReadonlyMap<string, readonly ComponentName[]>
+  /** By machine: what outside of it keeps it from being a ready node, such as a webhook. */
+  obstacles: ReadonlyMap<string, string>
+  /** Machines whose kubelet does not answer while their obstacle is a webhook that is down. They may be its servers. */
+  silent: ReadonlySet<string>
+  /** By machine: what `dataLoss` finds in the cluster's objects. Missing until the workloads process has read them. */
+  losses: ReadonlyMap<string, readonly Loss[]>
+  /** `serving`: the machines whose members answer with a quorum. */
+  etcd: Record<EtcdName, { voters: number; serving: readonly string[] }>
+}
+
+export interface Situation extends Circumstances {
+  /** The coordinating master. */
+  self: string
+  machines: readonly MachineSeen[]
+  clocks: Clocks
+  history: RepairHistory
+  /** How long a machine of this cloud may take to start or to restart. */
+  bootMs: number
+}
+
+export type Repair = 'restart' | 'replace'
+
+export type Verdict = { machine: MachineSeen; problem: string } & (
+  | { do: Repair }
+  /** The coordinating master never repairs itself. A healthy one takes over. */
+  | { do: 'hand-over' }
+  /** Its time runs. */
+  | { do: 'wait'; next: Repair; inMs: number }
+  /** Its time runs, but others come first. */
+  | { do: 'queue'; reason: string }
+  /** Its time does not run, and begins again when the reason is gone. */
+  | { do: 'leave'; reason: string }
+)
+
+/** If this many machines in a row were broken, the next one will be too. */
+const mostRounds = 3
+const handOverMs = 15_000
+
+/** Decides what happens to each broken machine. docs/repair.md has the rules. */
+export function decideRepairs(seen: Situation): Verdict[] {
+  const verdicts = seen.machines.flatMap((machine): Verdict[] => {
+    const problem = problemOf(machine)
+    if (problem === undefined) return []
+    const reason = whyNever(seen, machine) ?? whyNotNow(seen, machine) ?? whyDataUnknown(seen, machine)
+    if (reason !== undefined) return [{ machine, problem, do: 'leave', reason }]
+    return [{ machine, problem, ...nextStep(seen, machine) }]
+  })
+  const queued = new Set([...beyondLimit(seen, 'master'), ...beyondLimit(seen, 'node')])
+  return verdicts.map((verdict) => {
+    const { machine, problem } = verdict
+    if (!queued.has(machine.id) || verdict.do === 'leave' || verdict.do === 'hand-over') return verdict
+    const reason =
+      machine.role === 'master'
+        ? 'masters are repaired one at a time'
+        : `workers are repaired ${limitOf(seen, 'node')} at a time`
+    return { machine, problem, do: 'queue', reason }
+  })
+}
+
+function nextStep(
+  seen: Situation,
+  machine: MachineSeen,
+): { do: Repair | 'hand-over' } | { do: 'wait'; next: Repair; inMs: number } {
+  if (machine.id === seen.self && countedMs(seen, machine) >= handOverMs) return { do: 'hand-over' }
+  const next = nextRepair(seen, machine)
+  const inMs = remainingMs(seen, machine)
+  return inMs > 0 ? { do: 'wait', next, inMs } : { do: next }
+}
+
+/** A step that the cloud may not have heard of is taken again. */
+function nextRepair({ history }: Situation, { id }: MachineSeen): Repair {
+  const step = history.machines[id]
+  return step === 'restarted' || step === 'replacing' ? 'replace' : 'restart'
+}
+
+const countedMs = ({ clocks }: Situation, { id }: MachineSeen): number => clocks.get(id)?.countedMs ?? 0
+
+function remainingMs(seen: Situation, machine: MachineSeen): number {
+  const { groups, history, bootMs } = seen
+  const mayBeBooting = machine.node === 'missing' || history.machines[machine.id] !== undefined
+  const patienceMs = Math.max(repairAfterMs(groups.get(machine.group) ?? {}), mayBeBooting ? bootMs : 0)
+  const backOff = nextRepair(seen, machine) === 'replace' ? 2 ** predecessorsOf(history, machine) : 1
+  return patienceMs * backOff - countedMs(seen, machine)
+}
+
+/** Reasons that may last until an operator acts. Such a machine keeps no other one waiting. */
+function whyNever(seen: Situation, machine: MachineSeen): string | undefined {
+  const group = seen.groups.get(machine.group)
+  if (!group) return `its group ${machine.group} is not declared`
+  if (group.repair?.enabled === false) return `repairs are turned off in group ${machine.group}`
+  const stopped = seen.stopped.get(machine.id) ?? []
+  if (isOnPurpose(machine, stopped)) return `an operator stopped ${stopped.join(', ')}`
+  if (nextRepair(seen, machine) === 'restart') return undefined
+  const lost = lostWith(seen, machine).filter(({ kind }) => kind !== 'unknown')
+  if (lost.some(({ kind }) => kind === 'protected'))
+    return `a restart did not help, and group ${machine.group} allows no replacement`
+  if (lost.length > 0) return `a restart did not help, and a replacement would delete ${describeLoss(lost)}`
+  const outage = whyOutage(machine, expectedNodes(seen), (one) => isDown(seen, one))
+  if (outage) return whyNotNow(seen, machine) ?? `${outage}, so it is not replaced`
+  const rounds = replacementsOf(seen.history, machine.group)?.rounds ?? 0
+  if (rounds < mostRounds || seen.history.machines[machine.id] === 'replacing') return undefined
+  return `${mostRounds} replacements in a row did not help its group; find the cause, then run \`holdfast delete instance\``
+}
+
+/** What a replacement would lose without its group's consent. */
+function lostWith({ groups, losses }: Situation, machine: MachineSeen): Loss[] {
+  const group = groups.get(machine.group)
+  if (group?.repair?.replace) return []
+  const inCluster = losses.get(machine.id)
+  const data = inCluster
+    ? { volumes: [], pods: [], daemons: [] }
+    : { unknown: 'the workloads process of the coordinating master has not answered' }
+  return [...dataLoss({ machine, group, data }), ...(inCluster ?? [])]
+}
+
+/** Such a machine keeps its place in the queue, because the answer usually comes within seconds. */
+function whyDataUnknown(seen: Situation, machine: MachineSeen): string | undefined {
+  const lost = nextRepair(seen, machine) === 'replace' ? lostWith(seen, machine) : []
+  return lost.length > 0 ? `a replacement would delete ${describeLoss(lost)}` : undefined
+}
+
+/** Reasons to think that the machine is not the cause, or that the cluster cannot spare it. */
+function whyNotNow(seen: Situation, machine: MachineSeen): string | undefined {
+  if (machine.state !== 'running') return 'the cloud is starting or stopping it'
+  const masters = ofRole(seen, 'master')
+  if (machine.role === 'master' && masters.length === 1) return 'it is the only master'
+  const outside = seen.operation ?? seen.apiTrouble
+  if (outside !== undefined) return outside
+  // Such a webhook makes all nodes flap, and keeps its own pod from moving. Only a restart brings it back.
+  if (maybeServesWebhook(seen, machine))
+    return machine.role === 'master' ? whyNoQuorum(seen, machine) : undefined
+  if (seen.obstacles.has(machine.id)) return seen.obstacles.get(machine.id)
+  if (masters.every(isBroken)) return 'no master is healthy, so the control plane is the likely cause'
+  if (machine.role === 'master') return whyNoQuorum(seen, machine)
+  // A restart needs no join, and may bring back the webhook that prevents them.
+  const needsJoin = machine.node === 'missing' || nextRepair(seen, machine) === 'replace'
+  return whySharedCause(seen) ?? (needsJoin ? seen.joinTrouble : undefined)
+}
+
+const maybeServesWebhook = (seen: Situation, machine: MachineSeen): boolean =>
+  seen.silent.has(machine.id) &&
+  nextRepair(seen, machine) === 'restart' &&
+  !areMost(seen.silent.size, ofRole(seen, machine.role).length)
+
+/** More than two thirds, and at least two. */
+const areMost = (some: number, all: number): boolean => some >= 2 && 3 * some > 2 * all
+
+function whyNoQuorum({ etcd }: Situation, { id }: MachineSeen): string | undefined {
+  const weak = ETCD_NAMES.find((name) => {
+    const { voters, serving } = etcd[name]
+    return !hasQuorum(voters, serving.filter((other) => other !== id).length)
+  })
+  return weak && `the other masters have no quorum in etcd ${weak}`
+}
+
+const expectedNodes = ({ machines, stopped }: Situation): MachineSeen[] =>
+  machines.filter((one) => one.state === 'running' && !isOnPurpose(one, stopped.get(one.id) ?? []))
+
+/** Nodes that flap are seldom down in the same look. */
+const isDown = ({ clocks }: Situation, machine: MachineSeen): boolean =>
+  isNodeDown(machine) || (clocks.get(machine.id)?.brokenMs ?? 0) > 0
+
+function whySharedCause(seen: Situation): string | undefined {
+  const workers = expectedNodes(seen).filter(({ role }) => role === 'node')
+  const down = workers.filter((one) => isDown(seen, one)).length
+  if (!areMost(down, workers.length)) return undefined
+  return `${down} of ${workers.length} workers are down at once, so the network or the API is the likely cause`
+}
+
+const ofRole = ({ machines }: Situation, role: Role): MachineSeen[] =>
+  machines.filter((machine) => machine.role === role)
+
+/** With one or two workers, a third would be none. */
+function limitOf(seen: Situation, role: Role): number {
+  if (role === 'master') return 1
+  const existing = ofRole(seen, role).filter(({ id }) => seen.history.machines[id] !== 'replacing')
+  return Math.max(1, Math.floor(existing.length / 3))
+}
+
+/**
+ * Broken machines form a queue, and only its head is repaired. A repair keeps its place until the machine or its
+ * successor is healthy, also while that successor does not exist yet.
+ */
+function beyondLimit(seen: Situation, role: Role): string[] {
+  const { history } = seen
+  const rank = (machine: MachineSeen): number => {
+    const step = history.machines[machine.id]
+    if (step !== undefined) return step === 'replacing' ? -1 : 0
+    const isJoining = role === 'master' && machine.node === 'missing'
+    return isJoining || predecessorsOf(history, machine) > 0 ? 1 : 2
+  }
+  const hasPlace = (machine: MachineSeen): boolean => {
+    // It may look healthy until the cloud gets round to it.
+    if (role === 'master' && history.machines[machine.id] === 'replacing') return true
+    if (!isBroken(machine) || whyNever(seen, machine) !== undefined) return false
+    // A master that the quorum needs must not keep out the one that it waits for.
+    if (role === 'master' && whyNoQuorum(seen, machine) !== undefined) return false
+    return rank(machine) < 2 || whyNotNow(seen, machine) === undefined
+  }
+  const queue = ofRole(seen, role)
+    .filter(hasPlace)
+    .map((machine) => ({ id: machine.id, rank: rank(machine), inMs: remainingMs(seen, machine) }))
+    .sort((one, other) => one.rank - other.rank || one.inMs - other.inMs || (one.id < other.id ? -1 : 1))
+  return queue.slice(Math.max(0, limitOf(seen, role) - missingOf(seen, role))).map(({ id }) => id)
+}
+
+/** Machines that are gone, and whose successors the cloud has yet to start. Declarations may not be applied yet. */
+function missingOf(seen: Situation, role: Role): number {
+  if (role === 'master') return Math.max(0, seen.etcd.main.voters - ofRole(seen, role).length)
+  return [...seen.groups]
+    .filter(([, group]) => group.role === role)
+    .map(([name, { size }]) => {
+      const had = Math.min(size, replacementsOf(seen.history, name)?.before.length ?? 0)
+      return Math.max(0, had - seen.machines.filter(({ group }) => group === name).length)
+    })
+    .reduce((sum, count) => sum + count, 0)
+}

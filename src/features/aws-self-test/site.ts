@@ -1,0 +1,100 @@
+import { randomBytes } from 'node:crypto'
+import { parseBucketUrl } from '../../base/aws/bucket.ts'
+import { awsClient } from '../../base/aws/client.ts'
+import { operatorAws } from '../../base/aws/operator.ts'
+import { textAt } from '../../base/aws/xml.ts'
+import { InvalidInputError } from '../../base/errors.ts'
+import { type AwsApi, awsApi, filters } from '../../clouds/aws/api.ts'
+import { bucketFiles } from '../../clouds/aws/bucket.ts'
+import { defaultMachineType } from '../../clouds/aws/defaults.ts'
+import { declaredClusters } from '../../operations/declared.ts'
+import type { Operation } from '../../operations/operation.ts'
+import { regionOf } from '../../spec/aws-zones.ts'
+import { declarationFromFlags } from '../../spec/flags.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { backupPrefix } from '../../state/backups/bucket.ts'
+import { type BucketObjects, bucketObjects } from '../../state/backups/bucket-objects.ts'
+import { openStore } from '../../state/store/open.ts'
+import type { StateStore } from '../../state/store/store.ts'
+
+/** Names the self-test's folder and its lock. A cluster's name cannot have an underscore. */
+export const reservedName = 'self_test'
+const answerTimeoutMs = 30_000
+
+/** Where a self-test runs. */
+export interface Site {
+  /** A state store of its own, in a folder of the user's bucket. It never reads or writes the user's clusters. */
+  store: StateStore
+  /** The objects in that folder. */
+  objects: BucketObjects
+  /** In the bucket's region. */
+  api: AwsApi
+  /** Clusters of self-tests that were killed, failed to clean up, or still run. */
+  earlier: string[]
+}
+
+export const isTestCluster = (name: string): boolean => /^self-test-[0-9a-f]{6}$/.test(name)
+
+/**
+ * Changes nothing.
+ * @throws InvalidInputError unless the user's store is in a bucket
+ */
+export async function findSite(users: StateStore): Promise<Site> {
+  const place = parseBucketUrl(users.location)
+  if (!place) {
+    const remedy = 'Add --state s3://BUCKET, or set HOLDFAST_STATE_STORE.'
+    throw new InvalidInputError(`The self-test needs a bucket, not ${users.location}`, [], remedy)
+  }
+  // The operator's policy allows deleting objects only among the backups.
+  const prefix = backupPrefix(place.prefix, reservedName).replace(/\/$/, '')
+  const store = await openStore(`s3://${place.bucket}/${prefix}`)
+  const earlier = await declaredClusters(store)
+  const foreign = earlier.find((name) => !isTestCluster(name))
+  if (foreign) {
+    const message = `${store.location} is reserved for the self-test, but has the cluster ${foreign}`
+    throw new InvalidInputError(message, [], 'Name another folder of the bucket with --state.')
+  }
+  const aws = operatorAws()
+  const client = (region: string) => awsClient({ ...aws, region, timeoutMs: answerTimeoutMs })
+  const asked = aws.region ?? 'us-east-1'
+  const region = await bucketFiles(client(asked), asked, place).region()
+  const objects = bucketObjects({ ...aws, region, bucket: place.bucket, prefix })
+  return { store, objects, api: awsApi(client(region), region), earlier }
+}
+
+/** An operation in the self-test's store, which leaves the user's kubeconfig alone. */
+export const operationAt = (
+  users: Operation,
+  { store }: Site,
+  changes: Partial<Pick<Operation, 'stop' | 'report'>> = {},
+): Operation => ({
+  ...users.another({ store, ...changes }),
+  kubeconfig: { files: [] },
+})
+
+/** One master and one worker with all defaults, under a new name. */
+export async function smallestCluster({ api }: Site, givenZone: string | undefined): Promise<Declaration> {
+  const zones = await usableZones(api)
+  const zone = givenZone ?? zones[0]
+  if (zone === undefined || !zones.includes(zone)) {
+    throw new InvalidInputError(
+      `The bucket's region ${api.region} has no zone ${givenZone ? `${givenZone} ` : ''}with machines of type ${defaultMachineType}`,
+      [],
+      zones.length > 0 ? `Use one of ${zones.join(', ')}.` : 'Use a bucket in another region.',
+    )
+  }
+  const name = `self-test-${randomBytes(3).toString('hex')}`
+  const { declaration, errors } = declarationFromFlags({ name, cloud: 'aws', zones: zone, nodeCount: 1 })
+  if (declaration) return declaration
+  throw new InvalidInputError('The self-test cannot declare its cluster', errors, 'Nothing was changed.')
+}
+
+/** Local Zones are left out, because most of them have no NAT gateways. */
+async function usableZones(api: AwsApi): Promise<string[]> {
+  const wanted = { LocationType: 'availability-zone', ...filters({ 'instance-type': defaultMachineType }) }
+  const all = await api.all('ec2', 'DescribeInstanceTypeOfferings', 'instanceTypeOfferingSet/item', wanted)
+  return all
+    .map((one) => textAt(one, 'location'))
+    .filter((zone) => regionOf(zone) === api.region)
+    .sort()
+}

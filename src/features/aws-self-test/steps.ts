@@ -1,0 +1,74 @@
+import { localHost } from '../../base/exec/local.ts'
+import { applyCluster } from '../../operations/cluster/apply.ts'
+import { createCluster } from '../../operations/cluster/create.ts'
+import { validateCluster } from '../../operations/cluster/validate.ts'
+import { shellCommand } from '../../operations/machines/machines.ts'
+import { openDeclared } from '../../operations/operation.ts'
+import { loadTestImage, tryClaim, tryService, waitForApi } from './application.ts'
+import { type Subject, testFailed, waitFor } from './subject.ts'
+
+export interface TestStep {
+  name: string
+  title: string
+  /** It is skipped unless this step has passed. Other failures do not stop it, so that one run finds them all. */
+  needs?: string
+  run(subject: Subject): Promise<void>
+}
+
+const marker = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'before-termination' } }
+const markerPath = `/api/v1/namespaces/default/configmaps/${marker.metadata.name}`
+
+/** What a self-test does before it deletes its cluster. */
+export const testSteps: readonly TestStep[] = [
+  { name: 'create', title: 'Create one master and one worker', run: create },
+  { name: 'validate', title: 'Validate the cluster', needs: 'create', run: validate },
+  { name: 'shell', title: 'Run a command on each machine', needs: 'create', run: tryShell },
+  { name: 'image', title: 'Load an image', needs: 'validate', run: loadTestImage },
+  { name: 'claim', title: 'Write to the disk of a claim', needs: 'image', run: tryClaim },
+  { name: 'service', title: 'Reach a pod through a public load balancer', needs: 'image', run: tryService },
+  { name: 'terminate', title: 'Terminate the master', needs: 'validate', run: terminateMaster },
+  { name: 'heal', title: 'Validate the new master and its data', needs: 'terminate', run: validateWithData },
+]
+
+async function create({ operation, cluster, declaration }: Subject): Promise<void> {
+  await createCluster(operation, declaration)
+  const { problems } = await applyCluster(operation, cluster)
+  for (const { message } of problems) operation.report({ type: 'warning', message })
+}
+
+async function validate({ operation, cluster, waitMs }: Subject): Promise<void> {
+  await validateCluster(operation, cluster, { waitMs, mustPass: true, withAddons: true })
+}
+
+async function tryShell({ operation, cluster }: Subject): Promise<void> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const { machines } = await cloud.observe(cluster)
+  if (machines.length === 0) throw testFailed('There is no machine')
+  for (const { id } of machines) {
+    const command = await shellCommand(operation, id, { cluster, command: ['id', '-un'] })
+    const user = (await localHost().run(command)).stdout.trim()
+    if (user !== 'root') throw testFailed(`The shell on ${id} runs as "${user}", not as root`)
+  }
+}
+
+/** Without notice, as if its hardware had failed. Ends once its group has started another one. */
+async function terminateMaster(subject: Subject): Promise<void> {
+  const { operation, cluster } = subject
+  const { cloud } = await openDeclared(operation, cluster)
+  const masters = async () => (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
+  await waitForApi(subject, (api) => api.patch(markerPath, marker, { type: 'apply' }))
+  const [first] = await masters()
+  if (!first) throw testFailed('There is no master')
+  await cloud.power(first.id, 'kill')
+  await waitFor(subject, async () => {
+    const now = await masters()
+    if (now.some(({ id }) => id === first.id)) throw testFailed(`${first.id} has not ended`)
+    if (!now.some(({ state }) => state === 'running')) throw testFailed('no new master runs')
+  })
+}
+
+async function validateWithData(subject: Subject): Promise<void> {
+  await validate(subject)
+  if (!(await waitForApi(subject, (api) => api.tryGet(markerPath))))
+    throw testFailed('The new master lacks an object that was written before the termination')
+}

@@ -1,0 +1,35 @@
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { retry } from '../../base/until.ts'
+import type { Operation } from '../../operations/operation.ts'
+import type { Declaration } from '../../spec/types.ts'
+
+/** The cluster under test, as each step gets it. */
+export interface Subject {
+  operation: Operation
+  cluster: string
+  declaration: Declaration
+  /** For each thing that a step waits for. */
+  waitMs: number
+  progress: (detail: string) => void
+}
+
+const pauseMs = 3_000
+
+export const testFailed = (message: string, cause?: unknown): HoldfastError =>
+  new HoldfastError('self-test-failed', message, { cause })
+
+/** Repeats `attempt` until it no longer throws, and shows why it did. */
+export async function waitFor<T>(
+  { operation: { stop }, waitMs, progress }: Subject,
+  attempt: () => Promise<T>,
+): Promise<T> {
+  const shown = () =>
+    attempt().catch((error: unknown) => {
+      progress(messageOf(error))
+      throw error
+    })
+  const patience = { timeoutMs: waitMs, everyMs: pauseMs, wakeOn: stop }
+  return retry(shown, patience, () => stop.aborted).catch((error: unknown) => {
+    throw testFailed(stop.aborted ? 'Stopped.' : `After ${waitMs / 1000} s, ${messageOf(error)}`, error)
+  })
+}

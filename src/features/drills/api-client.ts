@@ -1,0 +1,135 @@
+import { Agent } from 'node:https'
+import { isIP } from 'node:net'
+import { checkServerIdentity, createSecureContext, type PeerCertificate } from 'node:tls'
+import { messageOf } from '../../base/errors.ts'
+import { readLines, readText, sendRequest } from '../../base/system/http.ts'
+import { parseKubeconfig, pemsOf, readKubeconfig } from '../../state/pki/kubeconfig.ts'
+
+/**
+ * How to reach one apiserver, which authority to trust and which certificate to use. Never log it: it has a private
+ * key.
+ */
+export interface ApiTarget {
+  host: string
+  port: number
+  /**
+   * The name expected in the server's certificate. It remains the endpoint's name when a master is contacted
+   * directly.
+   */
+  serverName: string
+  ca?: string
+  cert?: string
+  key?: string
+  token?: string
+  /** URL of an HTTPS proxy. */
+  proxy?: string
+}
+
+export type KubeconfigSource = ({ path: string } | { content: string }) & { proxy?: string | undefined }
+
+/**
+ * @param context used instead of the current one
+ * @throws HoldfastError `kubeconfig-unusable`
+ */
+export async function apiTarget(source: KubeconfigSource, context?: string): Promise<ApiTarget> {
+  const found =
+    'path' in source
+      ? await readKubeconfig(source.path, context)
+      : parseKubeconfig(source.content, 'The given kubeconfig', context)
+  const url = new URL(found.server)
+  const host = url.hostname.replace(/^\[(.*)\]$/, '$1')
+  return {
+    host,
+    port: Number(url.port || 443),
+    serverName: found.serverName ?? host,
+    ...(await pemsOf(found)),
+    ...(found.token ? { token: found.token } : {}),
+    ...(source.proxy ? { proxy: source.proxy } : {}),
+  }
+}
+
+/** A response. If its body is incomplete, `cut` says why. */
+export interface HttpAnswer {
+  status: number
+  body: string
+  cut?: string
+}
+
+export interface HttpCall {
+  method: 'GET' | 'POST' | 'PUT' | 'DELETE'
+  path: string
+  body?: unknown
+  accept?: string
+  /** Limit for everything: connection, TLS handshake, request and response. */
+  timeoutMs: number
+}
+
+/** Sends requests to one apiserver. */
+export interface ApiClient {
+  /** @throws Error with the connection's error or `no answer within N ms` */
+  call(call: HttpCall): Promise<HttpAnswer>
+  /** The lines of a response as they arrive, until `signal` ends it. An error's body is among them. */
+  lines(path: string, signal: AbortSignal): AsyncIterable<string>
+  /** Closes a connection that is kept. */
+  close(): void
+}
+
+/** `new`: each request has its own connection, with a full TLS handshake. */
+export type Connections = 'new' | 'reused'
+
+/** Limit for the size of a response. A page of a list is far smaller. */
+const maxBodyBytes = 16 * 1024 * 1024
+
+export function apiClient(target: ApiTarget, connections: Connections = 'new'): ApiClient {
+  // Keys and certificates are parsed only once, which keeps the client cheap. Every connection still makes a full
+  // handshake.
+  const secureContext = createSecureContext({ ca: target.ca, cert: target.cert, key: target.key })
+  const agent = new Agent({
+    keepAlive: connections === 'reused',
+    maxCachedSessions: 0,
+    // Node reuses no connection of a request that brings its own check.
+    checkServerIdentity: (_host: string, certificate: PeerCertificate) =>
+      checkServerIdentity(target.serverName, certificate),
+    ...(target.proxy ? { proxyEnv: { HTTPS_PROXY: target.proxy } } : {}),
+  })
+  const tls = {
+    agent,
+    secureContext,
+    hostname: target.host,
+    port: target.port,
+    servername: isIP(target.serverName) ? '' : target.serverName,
+  }
+  const authorization = target.token ? { authorization: `Bearer ${target.token}` } : {}
+  return {
+    close: () => agent.destroy(),
+    async *lines(path, signal) {
+      const url = new URL(path, 'https://apiserver')
+      yield* readLines(await sendRequest(url, { ...tls, headers: authorization, signal }))
+    },
+    async call({ method, path, body, accept, timeoutMs }) {
+      const signal = AbortSignal.timeout(timeoutMs)
+      const reasonOf = (error: unknown) =>
+        signal.aborted ? `no answer within ${timeoutMs} ms` : messageOf(error)
+      const response = await sendRequest(new URL(path, 'https://apiserver'), {
+        ...tls,
+        method,
+        headers: {
+          accept: accept ?? 'application/json',
+          ...(body === undefined ? {} : { 'content-type': 'application/json' }),
+          ...authorization,
+        },
+        body: body === undefined ? undefined : JSON.stringify(body),
+        signal,
+      }).catch((error) => {
+        throw new Error(reasonOf(error), { cause: error })
+      })
+      const status = response.statusCode ?? 0
+      try {
+        return { status, body: await readText(response, maxBodyBytes) }
+      } catch (error) {
+        // The status alone acknowledges a write.
+        return { status, body: '', cut: reasonOf(error) }
+      }
+    },
+  }
+}

@@ -1,0 +1,84 @@
+import { randomBytes } from 'node:crypto'
+import { messageOf } from '../../base/errors.ts'
+import { readText, sendRequest } from '../../base/system/http.ts'
+import { retry } from '../../base/until.ts'
+import type { HttpAnswer } from './api-client.ts'
+import type { MasterReadBack } from './readback.ts'
+import { type Verdict, verdict } from './verdict.ts'
+import { runSchedule, type Writer } from './workload.ts'
+
+/** Clients of an application in the cluster, which speaks like assets/guestbook.yaml. They never use the API. */
+
+export interface ApplicationReport {
+  url: string
+  /** In `lost` and `unread`, the URL stands for the master. */
+  verdict: Verdict
+}
+
+/** Each request starts a process, and the cluster needs the same processors to heal. */
+const usualRatePerSecond = 5
+const leastRatePerSecond = 2
+const writeTimeoutMs = 1000
+const readTimeoutMs = 5000
+const maxBodyBytes = 16 * 1024 * 1024
+
+/** One request on a new connection, so that the load balancer chooses a replica each time. */
+export async function askApplication(
+  url: string,
+  method: 'GET' | 'POST',
+  query = '',
+  timeoutMs = writeTimeoutMs,
+): Promise<HttpAnswer> {
+  const signal = AbortSignal.timeout(timeoutMs)
+  try {
+    const response = await sendRequest(new URL(`/?${query}`, url), { method, agent: false, signal })
+    return { status: response.statusCode ?? 0, body: await readText(response, maxBodyBytes) }
+  } catch (error) {
+    throw new Error(signal.aborted ? `no answer within ${timeoutMs} ms` : messageOf(error), { cause: error })
+  }
+}
+
+/**
+ * Adds entries at a fixed rate, and never retries. Their names differ from those of any earlier run.
+ * @param slowdown 2 for half the usual rate
+ */
+export const startClients = (url: string, slowdown = 1): Writer =>
+  runSchedule((name) => askApplication(url, 'POST', name), {
+    ratePerSecond: Math.max(leastRatePerSecond, usualRatePerSecond / slowdown),
+    prefix: randomBytes(4).toString('hex'),
+  })
+
+/** Stops the clients, reads every entry back, and compares. */
+export async function whatClientsNoticed(
+  url: string,
+  clients: Writer,
+  faultMs: number,
+  timeoutMs = 30_000,
+): Promise<ApplicationReport> {
+  const { records, endedMs } = await clients.stop()
+  return {
+    url,
+    verdict: verdict({ records, endedMs, faultMs, readBack: [await readEntries(url, timeoutMs)] }),
+  }
+}
+
+async function readEntries(url: string, timeoutMs: number): Promise<MasterReadBack> {
+  const read = async (): Promise<MasterReadBack> => {
+    const { status, body } = await askApplication(url, 'GET', 'all', readTimeoutMs)
+    if (status !== 200) throw new Error(`status ${status}`)
+    return { master: url, names: new Set(body.split('\n')) }
+  }
+  return retry(read, { timeoutMs, everyMs: 500 }).catch((error: unknown) => ({
+    master: url,
+    error: messageOf(error),
+  }))
+}
+
+/** One sentence for each way in which the application was harmed for good. Failed requests have no limit. Pure. */
+export function harmTo({ lost, unread, recovered }: Verdict): string[] {
+  return [
+    ...(lost.length > 0 ? [`the application lost ${lost.length} acknowledged entries`] : []),
+    ...unread.map(({ error }) => `the application's entries could not be read back: ${error}`),
+    ...(recovered ? [] : ['the application stored nothing after the fault']),
+  ]
+}

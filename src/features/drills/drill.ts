@@ -1,0 +1,172 @@
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import type { KubeconfigSource } from './api-client.ts'
+import type { ApplicationReport } from './application.ts'
+import type { Drill } from './catalog.ts'
+import type { Losses, Random } from './choose-victim.ts'
+import type { Consistency, ConsistencyOptions } from './consistency/consistency.ts'
+import type { Injector } from './injector.ts'
+import type { Observation, Observer } from './observation.ts'
+import type { measureCapacity, Pace } from './pace.ts'
+import type { ProbeReport } from './probe.ts'
+import type { Bounds, Judgement, Verdict } from './verdict.ts'
+import type { WorkloadSnapshot } from './workload.ts'
+
+/** Which drill to run. */
+export interface DrillRequest {
+  drill: Drill | 'random'
+  /** A machine, a zone, `leader` or `follower`. Default: the drill's own target. */
+  on?: string | undefined
+  /** How long the fault lasts, or how long `random` starts new ones. */
+  forMs?: number | undefined
+  random?: Random | undefined
+  /** Wait a moment for full strength, as after another drill. */
+  isPatient?: boolean | undefined
+}
+
+/** What every drill needs. */
+export interface DrillContext {
+  cloud: Cloud
+  cluster: string
+  kubeconfig: KubeconfigSource
+  /** The kubeconfig context to use instead of the current one. */
+  kubeconfigContext?: string
+  /** The address of a machine that the clients depend on, so it is never hit. Default: the kubeconfig's server. */
+  spared?: string | undefined
+  observer: Observer
+  injector: Injector
+  /** The internal addresses of each Node. An existing host may be known by another one, which only SSH uses. */
+  nodeAddresses?: () => Promise<Record<string, string[]>>
+  /** What a kill would delete, in words, for each of these machines that has such data. */
+  lossesOn?: (machines: readonly Machine[]) => Promise<Losses>
+  /** Default: the one of pace.ts. */
+  measureCapacity?: typeof measureCapacity
+  /** For the workload. Default: a new name. */
+  namespace?: string
+  /** Saves which machines may have a fault. It is called before they get one. */
+  remember?: (machines: string[]) => Promise<void>
+  /** Adds clients that read, update and watch. */
+  consistency?: ConsistencyOptions | undefined
+  /** The user's own URL, which is measured too. */
+  probe?: URL | undefined
+  /** Inject the fault even if the cluster is not at full strength. */
+  force?: boolean
+  /** The URL of an application in the cluster. Its clients are measured too. */
+  application?: string | undefined
+  /** These replace the drill's own. */
+  bounds?: Bounds
+  timing?: Partial<DrillTiming>
+  /** Called with each observation, for a live view. Must not throw. */
+  watch?: (moment: DrillMoment) => void
+  /** Ends the drill early. The fault is undone, the workload stops and its namespace is deleted. */
+  signal?: AbortSignal
+}
+
+export interface DrillTiming {
+  /** How long to wait until each kubelet of a new cluster has a Lease. */
+  leasesTimeoutMs: number
+  /** The most creates per second. A cluster that is slow before the fault gets fewer. */
+  ratePerSecond: number
+  /** Writes that must succeed in a row before the fault, at the full rate. */
+  steadyWrites: number
+  steadyTimeoutMs: number
+  observeEveryMs: number
+  /** After a process was killed, the cluster may look whole for this long. */
+  noticeMs: number
+  /** A fault ends early after so long without a successful request, unless the limit for the gap is larger. */
+  longestOutageMs: number
+  fullStrengthTimeoutMs: number
+  /** Requests for the user's URL that must succeed in a row once the cluster has healed. */
+  steadyProbes: number
+  /** How long the workload continues after full strength, to detect failures caused by the machine's return. */
+  afterwardsMs: number
+  /**
+   * The workload runs at least this long after a machine was killed, so that failure rates can be compared however fast the
+   * recovery was.
+   */
+  atLeastMs: number
+}
+
+const drillTiming: DrillTiming = {
+  leasesTimeoutMs: 15_000,
+  ratePerSecond: 20,
+  steadyWrites: 40,
+  steadyTimeoutMs: 30_000,
+  observeEveryMs: 400,
+  noticeMs: 2000,
+  longestOutageMs: 15_000,
+  fullStrengthTimeoutMs: 120_000,
+  steadyProbes: 15,
+  afterwardsMs: 3000,
+  atLeastMs: 25_000,
+}
+
+export const timingOf = (context: Pick<DrillContext, 'timing'>): DrillTiming => ({
+  ...drillTiming,
+  ...context.timing,
+})
+
+export type DrillPhase = 'warming up' | 'fault active' | 'healing' | 'whole again' | 'reading back' | 'done'
+
+export interface DrillMoment {
+  phase: DrillPhase
+  observation: Observation
+  workload: WorkloadSnapshot
+  /** `kills`: the machine's plug was pulled. */
+  fault?: { machine: string; atMs: number; title: string; kills: boolean }
+  /** What is missing for full strength. */
+  missing: string[]
+  /** Known after all writes were read back. */
+  lost?: number
+  /** The same for the application's clients, if there are any. */
+  application?: { workload: WorkloadSnapshot; lost: number | undefined }
+}
+
+export interface FaultReport {
+  drill: string
+  title: string
+  machines: string[]
+  /** RFC 3339. */
+  at: string
+  /** 0 for a kill. */
+  lastedMs: number
+  /** Time from the fault until the cluster first reacted; undefined if it did not. See `firstReaction`. */
+  detectedMs?: number
+  /** Time from the fault's end until full strength; undefined if it was not reached in time. */
+  fullStrengthMs?: number
+  /** When each condition of full strength was met and stayed met, in milliseconds after the fault's end. */
+  milestones: { name: string; afterMs: number }[]
+  /** What was still missing when the time was over. */
+  missing?: string[]
+  /** Why the drill ended the fault before its time. */
+  stoppedEarly?: string
+  /** The user's URL did not answer steadily again. */
+  isProbeDown?: boolean
+}
+
+export interface DrillReport extends Pick<FaultReport, 'fullStrengthMs' | 'milestones' | 'missing'> {
+  drill: string
+  cluster: string
+  /** The machine that the first fault hit, its seat and its zone. */
+  machine: string
+  seat?: string
+  zone: string
+  /** The leader of etcd `main` just before the fault. */
+  leaderBefore: string
+  /** RFC 3339. */
+  faultAt: string
+  /** Share of time, from 0 to 1, that the host's processors were busy during the recovery. */
+  cpuBusy: number
+  /** `fullStrengthMs`, `milestones` and `missing` above are those of the one that healed last. */
+  faults: FaultReport[]
+  pace: Pace
+  verdict: Verdict
+  consistency?: Consistency
+  application?: ApplicationReport
+  probe?: ProbeReport
+  bounds: Bounds
+  judgement: Judgement
+  /** It repeats the drill's choices. */
+  seed?: number
+  /** The paths of the report with its timeline. */
+  files?: { html: string; json: string }
+}

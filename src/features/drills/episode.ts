@@ -1,0 +1,157 @@
+import { asStep, type Report } from '../../base/events.ts'
+import type { Machine } from '../../clouds/cloud.ts'
+import { type Drill, isKill } from './catalog.ts'
+import type { Victims } from './choose-victim.ts'
+import { nowMs } from './clock.ts'
+import { type DrillContext, type DrillMoment, type FaultReport, timingOf } from './drill.ts'
+import { whyToStop } from './guard.ts'
+import { waitForStrength } from './heal.ts'
+import { loseVolumes } from './lose-volumes.ts'
+import type { Observation } from './observation.ts'
+import { lookOn, stopWhenAsked } from './observe.ts'
+import type { Bounds } from './verdict.ts'
+import type { Workload, Writer } from './workload.ts'
+
+/** One fault, from its injection until the cluster is at full strength again. */
+
+export interface Episode {
+  drill: Drill
+  victims: Victims
+  /** What the victims were chosen from. */
+  before: Observation
+  /** Missing for a fault that is over at once. */
+  forMs: number | undefined
+  bounds: Bounds
+}
+
+export interface Played
+  extends Pick<FaultReport, 'fullStrengthMs' | 'missing' | 'milestones' | 'isProbeDown'> {
+  episode: Episode
+  fault: NonNullable<DrillMoment['fault']>
+  endedMs: number
+  cpuBusy: number
+  /** Why the fault was ended early. */
+  stoppedEarly?: string
+}
+
+export interface Clients {
+  workload: Workload
+  probe: Writer | undefined
+}
+
+function titleOf({ drill, victims: { hit, leader } }: Pick<Episode, 'drill' | 'victims'>): string {
+  const [{ id, role, zone }] = hit
+  if (drill.target === 'zone') return `${drill.name} on zone ${zone} (${hit.map((one) => one.id).join(', ')})`
+  if (drill.target === 'masters') return `${drill.name} on all masters`
+  const which = role !== 'master' ? 'a worker' : `${id === leader ? 'leader' : 'follower'} of etcd main`
+  return isKill(drill) ? `Kill the machine ${id}, ${which}` : `${drill.name} on ${id}, ${which}`
+}
+
+export async function play(
+  context: DrillContext,
+  clients: Clients,
+  episode: Episode,
+  report: Report,
+): Promise<Played> {
+  const { drill, victims } = episode
+  const [machine] = victims.hit
+  const title = titleOf(episode)
+  const kills = isKill(drill)
+  // `drill stop` may have come since the last look at its record, and a kill cannot be undone.
+  if (kills) await context.remember?.([])
+  stopWhenAsked(context)
+  const fault = { machine: machine.id, atMs: nowMs(), title, kills }
+  let stoppedEarly: string | undefined
+  if (kills) await asStep(report, 'drill-kill', title, () => kill(context, episode, report))
+  else stoppedEarly = await asStep(report, 'drill-fault', title, () => hold(context, clients, episode, fault))
+  const endedMs = episode.forMs === undefined ? fault.atMs : nowMs()
+  const siblings = victims.others.filter(({ group }) => group === machine.group).map(({ id }) => id)
+  const expected = kills ? { replaced: { machine, sinceMs: fault.atMs, siblings } } : {}
+  const healed = await asStep(report, 'drill-heal', 'Full strength again', (progress) =>
+    waitForStrength(context, clients.workload, { fault, sinceMs: endedMs, expected }, progress),
+  )
+  return { episode, fault, endedMs, ...healed, ...(stoppedEarly ? { stoppedEarly } : {}) }
+}
+
+/**
+ * Pods may need longer than machines. Waits until the user's URL answers steadily, also if it failed only just now.
+ * @returns whether it did in time; true without a probe
+ */
+export async function waitForProbe(
+  context: DrillContext,
+  { workload, probe }: Clients,
+  { fault, episode, stoppedEarly, missing }: Played,
+  report: Report,
+): Promise<boolean> {
+  if (!probe) return true
+  const { steadyProbes, fullStrengthTimeoutMs, longestOutageMs } = timingOf(context)
+  const sinceMs = nowMs()
+  const limitMs =
+    missing || stoppedEarly
+      ? longestOutageMs
+      : Math.max(fullStrengthTimeoutMs, episode.bounds.probeGapMs ?? 0)
+  const ifSteady = (): string | undefined => {
+    const { inARow, records } = probe.snapshot()
+    // A request that hangs has no record yet, so an earlier success proves nothing.
+    return inARow >= steadyProbes && (records.at(-1)?.startedMs ?? 0) > sinceMs ? 'steady' : undefined
+  }
+  const reason = await asStep(report, 'drill-probe', 'Wait until the probe is steady', () =>
+    lookOn(context, workload, { phase: 'whole again', fault }, limitMs, ifSteady),
+  )
+  return reason !== undefined
+}
+
+async function kill({ cloud, cluster }: DrillContext, { drill, victims, before }: Episode, report: Report) {
+  const [{ id }] = victims.hit
+  await cloud.power(id, 'kill')
+  const volumes = before.inventory.volumes.filter(({ attachedTo }) => attachedTo === id)
+  if (drill.fault === 'kill-with-volumes') await loseVolumes(cloud, cluster, volumes, report)
+}
+
+/**
+ * Injects the fault, watches it and takes it back. Sets `fault.atMs`.
+ * @returns why it was ended early
+ */
+async function hold(
+  context: DrillContext,
+  { workload, probe }: Clients,
+  { drill, victims: { hit, others }, forMs, bounds }: Episode,
+  fault: Played['fault'],
+): Promise<string | undefined> {
+  if (typeof drill.fault === 'string') return undefined
+  const { injector, cloud } = context
+  const { noticeMs, longestOutageMs } = timingOf(context)
+  const ofNodes = (await context.nodeAddresses?.()) ?? {}
+  const addresses = (machines: readonly Machine[]): string[] => [
+    ...new Set(machines.flatMap(({ id, address }) => [address, ...(ofNodes[id] ?? [])])),
+  ]
+  const order = {
+    fault: drill.fault({ hit: addresses(hit), others: addresses(others), support: cloud.faults }),
+    forMs: forMs ?? noticeMs,
+  }
+  const ids = hit.map(({ id }) => id)
+  await context.remember?.(ids)
+  try {
+    fault.atMs = Math.min(...(await all(ids.map((id) => injector.start(id, order)))))
+    const bystanders = others.filter(({ role }) => role === 'master').map(({ id }) => id)
+    const isWorse = (observation: Observation): string | undefined => {
+      const records = { writes: workload.snapshot().records, probe: probe?.snapshot().records }
+      return whyToStop(
+        { nowMs: nowMs(), faultMs: fault.atMs, ...records, bystanders, observation },
+        bounds,
+        longestOutageMs,
+      )
+    }
+    const leftMs = fault.atMs + order.forMs - nowMs()
+    return await lookOn(context, workload, { phase: 'fault active', fault }, leftMs, isWorse)
+  } finally {
+    await all(ids.map((id) => injector.stop(id)))
+    await context.remember?.([])
+  }
+}
+
+/** Like `Promise.all`, but it waits for the others if one fails. */
+export async function all<T>(promises: readonly Promise<T>[]): Promise<T[]> {
+  await Promise.allSettled(promises)
+  return Promise.all(promises)
+}

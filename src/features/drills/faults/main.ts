@@ -1,0 +1,14 @@
+import { text } from 'node:stream/consumers'
+import { printAnswer, runProgram } from '../../../agent/program.ts'
+import { answer } from '../../../agent/tasks/protocol.ts'
+import { undoAll } from './undo.ts'
+import { holdFault, startFault, stopFault } from './unit.ts'
+
+/** The program that injects faults. A drill copies it to the machine, so it works with the agent of any release. */
+runProgram(async (name = '') => {
+  if (name === 'hold') return holdFault()
+  if (name === 'undo') return undoAll()
+  const asked = { name, version: undefined, input: await text(process.stdin) }
+  const tasks = { start: startFault, stop: stopFault }
+  printAnswer(await answer<(order: never) => Promise<unknown>>(tasks, asked, (task, order) => task(order)))
+})

@@ -1,0 +1,45 @@
+import { readdir, readFile } from 'node:fs/promises'
+import { command } from '../../../agent/command.ts'
+import { ports } from '../../../base/constants.ts'
+import { HoldfastError } from '../../../base/errors.ts'
+import { type Component, faultUnit } from './fault.ts'
+import { saveUndo, signal } from './undo.ts'
+
+const portOf: Record<Component, number> = { etcd: ports.etcd.main.client, 'kube-apiserver': ports.apiserver }
+
+/** The fault cannot be injected here, and nothing was changed. */
+export const cannotInject = (why: string): HoldfastError => new HoldfastError('drill-refused', why)
+
+/** Finds a component by its port in the machine's own network, so that an application's etcd is never hit. */
+export async function pidOf(component: Component): Promise<number> {
+  const port = portOf[component]
+  const sockets = await command('ss', ['--no-header', '-ltnp', `sport = :${port}`])
+  const pid = new RegExp(`"${component}",pid=(\\d+)`).exec(sockets)?.[1]
+  if (pid === undefined) throw cannotInject(`${component} does not listen on port ${port}`)
+  return Number(pid)
+}
+
+export async function hang(pids: number[]): Promise<void> {
+  if (pids.length === 0) return
+  await saveUndo({ do: 'continue', pids })
+  for (const pid of pids) signal(pid, 'SIGSTOP')
+}
+
+/** Whether a process with this /proc/PID/cgroup belongs to Kubernetes, a pod or Holdfast. Pure. */
+const isOfCluster = (cgroups: string): boolean =>
+  /\/(kubepods|(kubelet|containerd|crio|holdfast-[a-z-]+)\.service)/.test(cgroups) &&
+  !cgroups.includes(`/${faultUnit}`)
+
+/** Returns what hangs the cluster's processes on this machine. Call it again and again, because systemd starts new ones. */
+export function machineHanger(): () => Promise<void> {
+  const hung = new Set<number>()
+  return async () => {
+    const found: number[] = []
+    for (const pid of (await readdir('/proc')).map(Number)) {
+      if (!(pid > 1) || hung.has(pid)) continue
+      if (isOfCluster(await readFile(`/proc/${pid}/cgroup`, 'utf8').catch(() => ''))) found.push(pid)
+    }
+    await hang(found)
+    for (const pid of found) hung.add(pid)
+  }
+}

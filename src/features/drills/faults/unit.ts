@@ -1,0 +1,123 @@
+import { readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { command } from '../../../agent/command.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { makeFolder, readIfThere, writeDurably } from '../../../base/system/files.ts'
+import { until } from '../../../base/until.ts'
+import { expiredCertificate } from './certificate.ts'
+import { fillDisk, slowDisk } from './disk.ts'
+import { type FaultOrder, faultFiles, faultUnit, type MachineFault } from './fault.ts'
+import { dropRules, dropTable, sshPortsIn } from './packets.ts'
+import { cannotInject, hang, machineHanger, pidOf } from './processes.ts'
+import { saveUndo, signal, undoAll } from './undo.ts'
+
+/** A fault lasts as long as its systemd unit. However the unit ends, systemd runs the saved steps that undo it. */
+
+const orderFile = join(faultFiles.folder, 'order.json')
+const outcomeFile = join(faultFiles.folder, 'outcome.json')
+const injectTimeoutMs = 30_000
+const repeatEveryMs = 250
+
+type Outcome = { atMs: number } | { code: string; message: string }
+
+/** @returns how long ago the fault began, because the operator has another clock */
+export async function startFault(order: FaultOrder): Promise<{ agoMs: number }> {
+  await stopFault()
+  makeFolder(faultFiles.folder)
+  await writeDurably(orderFile, JSON.stringify(order))
+  const self = [process.execPath, faultFiles.program]
+  await command('systemd-run', [
+    `--unit=${faultUnit}`,
+    '--collect',
+    '--quiet',
+    `--property=RuntimeMaxSec=${Math.ceil((order.forMs + injectTimeoutMs) / 1000)}`,
+    `--property=ExecStopPost=${self.join(' ')} undo`,
+    ...self,
+    'hold',
+  ])
+  const text = await until(() => readIfThere(outcomeFile), { timeoutMs: injectTimeoutMs, everyMs: 20 })
+  const outcome: Outcome = text
+    ? JSON.parse(text)
+    : { code: 'fault-failed', message: `${faultUnit} did not answer within ${injectTimeoutMs / 1000} s` }
+  if ('atMs' in outcome) return { agoMs: Date.now() - outcome.atMs }
+  await stopFault()
+  if (outcome.code === 'drill-refused') throw new HoldfastError('drill-refused', outcome.message)
+  throw new HoldfastError('fault-failed', outcome.message)
+}
+
+/** Ends the fault, if there is one, and leaves nothing behind. */
+export async function stopFault(): Promise<void> {
+  await command('systemctl', ['stop', faultUnit]).catch((error: unknown) => {
+    if (!messageOf(error).includes('not loaded')) throw error
+  })
+  // After a reboot, or if the unit's own attempt failed.
+  await undoAll()
+  await rm(faultFiles.folder, { recursive: true, force: true })
+}
+
+/** The unit's process. */
+export async function holdFault(): Promise<void> {
+  const { fault, forMs }: FaultOrder = JSON.parse(await readFile(orderFile, 'utf8'))
+  const tell = (outcome: Outcome) => writeDurably(outcomeFile, JSON.stringify(outcome))
+  try {
+    const inject = await prepare(fault)
+    const [atMs, endMs] = [Date.now(), performance.now() + forMs]
+    await inject()
+    await tell({ atMs })
+    while (performance.now() < endMs) {
+      await sleep(Math.min(repeatEveryMs, endMs - performance.now()))
+      if (fault.kind === 'hang-machine') await inject()
+    }
+  } catch (error) {
+    const isRefusal = error instanceof HoldfastError && error.code === 'drill-refused'
+    await tell({ code: isRefusal ? error.code : 'fault-failed', message: messageOf(error) })
+  }
+}
+
+/** Does what takes time and changes nothing. @returns what injects the fault */
+async function prepare(fault: MachineFault): Promise<() => Promise<unknown>> {
+  switch (fault.kind) {
+    case 'kill':
+    case 'hang': {
+      const pid = await pidOf(fault.component)
+      return async () => (fault.kind === 'kill' ? signal(pid, 'SIGKILL') : hang([pid]))
+    }
+    case 'hang-machine':
+      return machineHanger()
+    case 'drop-packets': {
+      await command('nft', ['--version']).catch(() => {
+        throw cannotInject('nft is missing. Install the package nftables')
+      })
+      const rules = dropRules(fault, sshPortsIn(await command('ss', ['--no-header', '-ltnp'])))
+      await command('nft', ['--check', rules]).catch((error: unknown) => {
+        throw cannotInject(`nft rejects the rules: ${messageOf(error)}`)
+      })
+      const state =
+        fault.silences && (await command('systemctl', ['is-active', fault.silences]).catch(() => ''))
+      const unit = state ? fault.silences : undefined
+      if (unit) await saveUndo({ do: 'start-unit', unit })
+      await saveUndo({ do: 'delete-table', table: dropTable })
+      return async () => {
+        await command('nft', [rules])
+        if (unit) await command('systemctl', ['stop', unit])
+      }
+    }
+    case 'fill-disk':
+      return () => fillDisk(fault.isOnVolume)
+    case 'slow-disk':
+      return () => slowDisk(fault.writesPerSecond)
+    case 'expire-certificate':
+      return expiredCertificate()
+    case 'hide-store':
+      return () => hideStore(fault.folder)
+  }
+}
+
+/** The agent restarts too. Otherwise it would keep the connections that it has. */
+async function hideStore(folder: string): Promise<void> {
+  const source = 'holdfast-drill'
+  await saveUndo({ do: 'unmount', folder, source })
+  await command('mount', ['--types=tmpfs', '--read-only', source, folder])
+  await command('systemctl', ['try-restart', '--no-block', 'holdfast-agent'])
+}

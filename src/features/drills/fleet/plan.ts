@@ -1,0 +1,197 @@
+import { HoldfastError, InvalidInputError } from '../../../base/errors.ts'
+import type { CheckResult } from '../../../control-plane/checks/result.ts'
+import { andList } from '../../../spec/nearest.ts'
+import type { Fleet } from '../../fleet/records.ts'
+import { type AppStatus, faultsOf, servingOn } from '../../fleet/status.ts'
+import { killCluster } from '../catalog.ts'
+import { pick, type Random, refusal } from '../choose-victim.ts'
+import type { Bounds } from '../verdict.ts'
+
+/** Whether `kill-cluster` may run, on which member, for how long and with which limits. Pure. */
+
+/** What the drill needs of a fleet's health. */
+export interface FleetLook {
+  fleet: string
+  margin: number
+  checks: readonly CheckResult[]
+  hub: { name: string; fault?: string | undefined }
+  members: readonly { name: string; state: 'up' | 'drained' | 'down' }[]
+  apps: readonly Pick<AppStatus, 'name' | 'clusters' | 'data' | 'pinnedTo' | 'copies' | 'addresses'>[]
+}
+
+export interface FleetBounds extends Pick<Bounds, 'failedOverall' | 'probeGapMs' | 'probeFailedOverall'> {
+  /** For an application that also runs on another member. */
+  longestGapMs: number
+  /** For one that has to move. */
+  moveGapMs: number
+  /** The share of requests that may fail once the fault has ended. */
+  returnFailed: number
+  fullStrengthMs: number
+}
+
+export interface KillPlan {
+  fleet: string
+  member: string
+  forMs: number
+  bounds: FleetBounds
+  before: FleetLook
+  /** The applications that serve only on this member. */
+  moving: string[]
+  /** Those that are pinned to it instead, and are down until it returns. */
+  waiting: string[]
+  /** Those that go on without their data. */
+  separated: string[]
+  /** The front door's address, if masters of the members share it. */
+  sharedAddress: string | undefined
+}
+
+interface Asked {
+  on?: string | undefined
+  forMs?: number | undefined
+  force?: boolean | undefined
+  leaveDataBehind?: boolean | undefined
+  bounds?: Partial<FleetBounds> | undefined
+}
+
+/** Half of it is for the hub, and half for the start of a pod. */
+const moveMs = 30_000
+/** Until Route 53 and its clients have noticed a change. */
+const dnsMs = 120_000
+/** The fault outlasts the limit for a move, so that a slow move is measured and not cut short. */
+export const graceMs = 15_000
+
+type SeenApp = FleetLook['apps'][number]
+
+/** The applications that are pinned to this member and serve on no other. */
+const waitingFor = ({ apps }: FleetLook, member: string): SeenApp[] =>
+  apps.filter((app) => app.pinnedTo?.includes(member) && servingOn(app).every((one) => one === member))
+
+/** The applications with data that the hub would start on another member, for good. */
+const separatedBy = ({ apps, members }: FleetLook, member: string): SeenApp[] =>
+  apps.filter(
+    ({ data, pinnedTo, clusters, copies }) =>
+      data &&
+      !pinnedTo &&
+      clusters !== 'all' &&
+      clusters < members.length &&
+      copies.some((copy) => copy.member === member),
+  )
+
+/**
+ * Refuses what is wrong whatever state the fleet is in.
+ * @param managed the members whose machines Holdfast can reach
+ */
+export function refuseTarget(
+  { name, hub, members, downAfterMs }: Pick<Fleet, 'name' | 'hub' | 'members' | 'downAfterMs'>,
+  managed: readonly string[],
+  { on, forMs }: Asked,
+): void {
+  if (forMs !== undefined && forMs <= downAfterMs)
+    throw new InvalidInputError(
+      `Nothing would move: ${name} waits ${downAfterMs / 1000} s before it counts a member as down`,
+      [],
+      'Make --for longer, or leave it out.',
+    )
+  if (on === undefined) return
+  if (!members.includes(on))
+    throw new InvalidInputError(
+      on === hub ? `${hub} is the hub of ${name}, not a member` : `${name} has no member "${on}"`,
+      [],
+      `Its members are ${andList(members)}.`,
+    )
+  if (!managed.includes(on))
+    throw new HoldfastError(
+      'drill-refused',
+      `Holdfast does not manage ${on}, so it cannot reach its machines`,
+      {
+        remedy: 'Name another member with --on.',
+        exitCode: 2,
+      },
+    )
+}
+
+/** Prefers a member on which no application depends for its data. @throws HoldfastError `drill-no-victim` */
+export function chooseMember(look: FleetLook, managed: readonly string[], random: Random): string {
+  const { fleet, apps } = look
+  const withCopy = new Set(apps.flatMap(servingOn))
+  const candidates = managed.filter((name) => withCopy.has(name)).sort()
+  const harmless = candidates.filter(
+    (name) => waitingFor(look, name).length + separatedBy(look, name).length === 0,
+  )
+  const chosen = pick(harmless.length > 0 ? harmless : candidates, random)
+  if (chosen) return chosen
+  throw new HoldfastError(
+    'drill-no-victim',
+    `No application of ${fleet} serves on a member that Holdfast manages`,
+    {
+      remedy: `See \`holdfast get apps --fleet ${fleet}\`, or name a member with --on.`,
+    },
+  )
+}
+
+/** @throws HoldfastError `drill-refused` unless the fleet works, and can lose this member without losing data */
+export function planKill(
+  fleet: Pick<Fleet, 'name' | 'downAfterMs' | 'address' | 'dns'>,
+  before: FleetLook,
+  member: string,
+  { forMs, force, leaveDataBehind, bounds: given }: Asked,
+): KillPlan {
+  const { name } = fleet
+  const [waiting, separated] = [waitingFor(before, member), separatedBy(before, member)]
+  if (separated.length > 0 && !leaveDataBehind) {
+    const losses = separated.map((app) => `${app.name} would leave ${member} for good, without ${app.data}`)
+    throw new HoldfastError('drill-refused', `${killCluster.name} is refused: ${losses.join('; ')}`, {
+      remedy: `If that data may stay behind, add --leave-data-behind. Otherwise, name another member with --on, or pin the application: see docs/fleets.md, "Applications with data".`,
+    })
+  }
+  const failing = faultsOf(before.checks)
+  if (failing.length > 0 && !force)
+    throw refusal(
+      name,
+      killCluster,
+      failing.join('; '),
+      `Wait with \`holdfast validate fleet ${name} --wait 5m\``,
+    )
+  if (before.members.filter(({ state }) => state === 'up').length < 2 && !force)
+    throw refusal(name, killCluster, 'it cannot lose a cluster', 'Undrain or add a member')
+  const namesOf = (apps: readonly SeenApp[]): string[] => apps.map((app) => app.name)
+  if (waiting.length > 0 && !force) {
+    const reason = `${andList(namesOf(waiting))} would be down, because the data is on ${member}`
+    throw refusal(name, killCluster, reason, 'Name another member with --on')
+  }
+  const usual = usualBoundsOf(fleet)
+  const bounds = { ...usual, ...given }
+  return {
+    fleet: name,
+    member,
+    forMs: forMs ?? Math.max(usual.moveGapMs, bounds.moveGapMs) + graceMs,
+    bounds,
+    before,
+    sharedAddress: fleet.address,
+    moving: namesOf(before.apps.filter((app) => servingOn(app).join() === member && !waiting.includes(app))),
+    waiting: namesOf(waiting),
+    separated: namesOf(separated),
+  }
+}
+
+function usualBoundsOf({
+  downAfterMs,
+  address,
+  dns,
+}: Pick<Fleet, 'downAfterMs' | 'address' | 'dns'>): FleetBounds {
+  const usual = {
+    longestGapMs: 1000,
+    moveGapMs: downAfterMs + moveMs,
+    returnFailed: 0,
+    fullStrengthMs: 120_000,
+  }
+  // The member may have the shared address, and another host takes it over in about four seconds.
+  if (!dns) return address ? { ...usual, longestGapMs: 6000 } : usual
+  // An extra copy stays for three minutes, and some clients still use it when it goes.
+  return { longestGapMs: dnsMs, moveGapMs: usual.moveGapMs + dnsMs, returnFailed: 1, fullStrengthMs: 480_000 }
+}
+
+export function gapLimitOf({ moving, waiting, forMs, bounds }: KillPlan, app: string): number {
+  if (waiting.includes(app)) return forMs + bounds.fullStrengthMs
+  return moving.includes(app) ? bounds.moveGapMs : bounds.longestGapMs
+}

@@ -1,0 +1,170 @@
+import { doorAddressUnit } from '../../../base/constants.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { asStep, type Report } from '../../../base/events.ts'
+import { untilClear } from '../../../base/until.ts'
+import { servingOn } from '../../fleet/status.ts'
+import { nowMs, sleep } from '../clock.ts'
+import { all } from '../episode.ts'
+import type { MachineFault } from '../faults/fault.ts'
+import { watchCpus } from '../heal.ts'
+import type { Injector } from '../injector.ts'
+import { type FleetClients, startFleetClients } from './clients.ts'
+import { whyToEndEarly } from './guard.ts'
+import { type FleetDrillReport, fleetReportOf, type Recorded, type TimedLook } from './judge.ts'
+import type { FleetLook, KillPlan } from './plan.ts'
+import { type FleetTimeline, fleetTimelineOf } from './timeline.ts'
+
+export interface FleetDrillContext {
+  injector: Injector
+  /** The member's machines, and all their addresses. */
+  machines: string[]
+  addresses: readonly string[]
+  look(): Promise<FleetLook>
+  /** Stores which machines may have a fault. */
+  remember(machines: string[]): Promise<void>
+  signal: AbortSignal
+  probe: URL | undefined
+  /** Tests shorten these. */
+  timing?: typeof usualTiming
+}
+
+const usualTiming = {
+  lookEveryMs: 1000,
+  returnWithinMs: 5 * 60_000,
+  /** The pods of a removed copy end after its workload is gone, so the clients go on for a while. */
+  afterwardsMs: 5000,
+}
+
+type Progress = (detail: string) => void
+type Held = Pick<Recorded, 'faultMs' | 'cutOffMs' | 'endedMs' | 'during' | 'stoppedEarly'>
+
+/**
+ * Cuts a member off while independent clients use the applications, waits until the fleet works again, and judges the
+ * result.
+ * @throws HoldfastError `drill-not-steady`, `drill-stopped`, `fault-failed`
+ */
+export async function cutOffMember(
+  context: FleetDrillContext,
+  plan: KillPlan,
+  report: Report,
+): Promise<{ report: FleetDrillReport; timeline: FleetTimeline }> {
+  const { machines, probe: url, signal, timing = usualTiming } = context
+  const waitMs = Math.max(timing.returnWithinMs, plan.bounds.fullStrengthMs)
+  // Injecting and undoing may take two minutes each.
+  const atMostMs = plan.forMs + waitMs + 10 * 60_000
+  const clients = await asStep(report, 'drill-steady', 'Use every address until it is steady', () =>
+    startFleetClients(plan, { url, atMostMs }, report),
+  )
+  try {
+    stopWhenAsked(context, plan)
+    const cpuBusy = watchCpus()
+    const title = `Cut ${plan.member} off for ${plan.forMs / 1000} s`
+    const held = await asStep(report, 'drill-fault', title, (progress) =>
+      hold(context, plan, clients, progress),
+    )
+    const healed = await asStep(report, 'drill-heal', 'Full strength again', (progress) =>
+      waitForReturn(context, plan, { sinceMs: held.endedMs, waitMs }, progress),
+    )
+    await sleep(timing.afterwardsMs, signal)
+    const recorded = { machines, ...held, ...healed, ...(await clients.stop()), cpuBusy: cpuBusy() }
+    return { report: fleetReportOf(plan, recorded), timeline: fleetTimelineOf(plan, recorded) }
+  } finally {
+    await clients.stop()
+  }
+}
+
+/** Injects the fault, watches it and takes it back. */
+async function hold(
+  context: FleetDrillContext,
+  plan: KillPlan,
+  clients: FleetClients,
+  progress: Progress,
+): Promise<Held> {
+  const { injector, machines, addresses, signal } = context
+  // The pods' addresses are not excepted, so forwarded traffic stops too.
+  const fault: MachineFault = {
+    kind: 'drop-packets',
+    peers: { except: addresses },
+    direction: 'both',
+    silences: plan.sharedAddress && doorAddressUnit,
+  }
+  const over = new AbortController()
+  await context.remember(machines)
+  try {
+    const began = await all(machines.map((id) => injector.start(id, { fault, forMs: plan.forMs })))
+    const [faultMs, cutOffMs] = [Math.min(...began), Math.max(...began)]
+    const during = keepLooking(context, over.signal, progress)
+    for (;;) {
+      stopWhenAsked(context, plan)
+      const held = { faultMs, cutOffMs, during }
+      const atMs = nowMs()
+      if (atMs >= faultMs + plan.forMs) return { ...held, endedMs: faultMs + plan.forMs }
+      const stoppedEarly = whyToEndEarly(plan, { nowMs: atMs, faultMs, looks: during, ...clients.records() })
+      if (stoppedEarly) return { ...held, endedMs: atMs, stoppedEarly }
+      await sleep(Math.min(250, faultMs + plan.forMs - atMs), signal)
+    }
+  } finally {
+    over.abort()
+    await all(machines.map((id) => injector.stop(id)))
+    await context.remember([])
+  }
+}
+
+/** A look waits for the silent member, and the end of the fault must not wait for a look. @returns a growing list */
+function keepLooking(
+  { look, timing = usualTiming }: FleetDrillContext,
+  over: AbortSignal,
+  progress: Progress,
+): TimedLook[] {
+  const looks: TimedLook[] = []
+  void (async () => {
+    while (!over.aborted) {
+      const seen = await look().catch(() => undefined)
+      if (seen && !over.aborted) {
+        looks.push({ ...seen, atMs: nowMs() })
+        progress(
+          seen.apps.map((app) => `${app.name} on ${servingOn(app).join(', ') || 'no member'}`).join('; '),
+        )
+      }
+      await sleep(timing.lookEveryMs, over)
+    }
+  })()
+  return looks
+}
+
+/** Waits for the checks that passed before the fault. */
+async function waitForReturn(
+  context: FleetDrillContext,
+  plan: KillPlan,
+  { sinceMs, waitMs }: { sinceMs: number; waitMs: number },
+  progress: Progress,
+): Promise<Pick<Recorded, 'afterwards' | 'fullStrengthMs' | 'missing'>> {
+  const { look, signal, timing = usualTiming } = context
+  const excused = plan.before.checks.filter(({ ok }) => !ok).map(({ name }) => name)
+  const afterwards: TimedLook[] = []
+  let missing: string[] = []
+  const lacking = async (): Promise<string[]> => {
+    const seen = await look()
+    afterwards.push({ ...seen, atMs: nowMs() })
+    return seen.checks
+      .filter(({ name, ok }) => !ok && !excused.includes(name))
+      .map(({ title, reason }) => `${title}: ${reason}`)
+  }
+  const obstacle = async (): Promise<string | undefined> => {
+    stopWhenAsked(context, plan)
+    missing = await lacking().catch((error: unknown) => [messageOf(error)])
+    return missing[0]
+  }
+  await untilClear(obstacle, { timeoutMs: waitMs, everyMs: timing.lookEveryMs, wakeOn: signal, progress })
+  return missing.length > 0
+    ? { afterwards, missing }
+    : { afterwards, fullStrengthMs: Math.round(nowMs() - sinceMs) }
+}
+
+function stopWhenAsked({ signal }: FleetDrillContext, { fleet }: KillPlan): void {
+  if (!signal.aborted) return
+  throw new HoldfastError('drill-stopped', 'The drill was interrupted; the fleet heals by itself', {
+    remedy: `Watch it with \`holdfast validate fleet ${fleet} --wait 5m\`.`,
+    exitCode: 130,
+  })
+}

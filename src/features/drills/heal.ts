@@ -1,0 +1,71 @@
+import { cpus } from 'node:os'
+import { nowMs, sleep } from './clock.ts'
+import { type DrillContext, type DrillMoment, type DrillReport, timingOf } from './drill.ts'
+import { look, stopWhenAsked } from './observe.ts'
+import type { StrengthCondition, StrengthExpectation } from './strength.ts'
+import type { Workload } from './workload.ts'
+
+interface Healing {
+  fault: NonNullable<DrillMoment['fault']>
+  /** When the fault ended. */
+  sinceMs: number
+  expected: Omit<StrengthExpectation, 'masters'>
+}
+
+/**
+ * Waits for full strength and records when each of its conditions was met and stayed met. A timeout is a result, not
+ * an error: `fullStrengthMs` is undefined then.
+ */
+export async function waitForStrength(
+  context: DrillContext,
+  workload: Workload,
+  { fault, sinceMs, expected }: Healing,
+  progress: (detail: string) => void,
+): Promise<Pick<DrillReport, 'fullStrengthMs' | 'milestones' | 'missing' | 'cpuBusy'>> {
+  const cpuBusy = watchCpus()
+  const { fullStrengthTimeoutMs, observeEveryMs } = timingOf(context)
+  const deadline = sinceMs + fullStrengthTimeoutMs
+  const metSince = new Map<string, number>()
+  let last: string[] = []
+  const milestones = (): DrillReport['milestones'] =>
+    [...metSince].map(([name, atMs]) => ({ name, afterMs: Math.round(atMs - sinceMs) }))
+  while (nowMs() < deadline) {
+    stopWhenAsked(context)
+    const { observation, conditions, missing } = await look(
+      context,
+      workload,
+      { phase: 'healing', fault },
+      expected,
+    )
+    const seenMs = nowMs()
+    for (const condition of conditions) note(metSince, condition, seenMs)
+    if (missing.length === 0)
+      return { fullStrengthMs: Math.round(seenMs - sinceMs), milestones: milestones(), cpuBusy: cpuBusy() }
+    last = missing
+    progress(missing.join('; '))
+    await sleep(observation.atMs + observeEveryMs - nowMs(), context.signal)
+  }
+  return { milestones: milestones(), missing: last, cpuBusy: cpuBusy() }
+}
+
+/**
+ * @returns a function that returns the share of time since then, from 0 to 1, that the host's processors were busy
+ */
+export function watchCpus(): () => number {
+  const read = () => {
+    const times = cpus().map((cpu) => cpu.times)
+    const idle = times.reduce((sum, { idle }) => sum + idle, 0)
+    const all = times.reduce((sum, { user, nice, sys, idle, irq }) => sum + user + nice + sys + idle + irq, 0)
+    return { idle, all }
+  }
+  const before = read()
+  return () => {
+    const now = read()
+    return now.all === before.all ? 0 : 1 - (now.idle - before.idle) / (now.all - before.all)
+  }
+}
+
+function note(metSince: Map<string, number>, { name, missing }: StrengthCondition, atMs: number): void {
+  if (missing) metSince.delete(name)
+  else if (!metSince.has(name)) metSince.set(name, atMs)
+}

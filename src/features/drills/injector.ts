@@ -1,0 +1,56 @@
+import { extname, join } from 'node:path'
+import { agentFiles, parseTaskAnswer } from '../../agent/tasks/protocol.ts'
+import { bundleAgent } from '../../assets/agent-bundle.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import { checked } from '../../base/format.ts'
+import { number, object } from '../../base/shape.ts'
+import type { MachineAccess } from '../../clouds/cloud.ts'
+import { nowMs } from './clock.ts'
+import { type FaultOrder, faultFiles } from './faults/fault.ts'
+
+/** Starts and ends faults on machines. */
+export interface Injector {
+  /**
+   * @returns when the fault began, by `nowMs`
+   * @throws HoldfastError `drill-refused` if the machine cannot have this fault; `fault-failed`
+   */
+  start(machine: string, order: FaultOrder): Promise<number>
+  /** Does nothing if the machine has no fault. */
+  stop(machine: string): Promise<void>
+}
+
+/** In the npm package all sources are compiled. */
+const entry = join(import.meta.dirname, 'faults', `main${extname(import.meta.filename)}`)
+const timeoutMs = 120_000
+
+export function openInjector(cloud: Pick<MachineAccess, 'agentHost'>, cache: string): Injector {
+  let bundle: Promise<{ path: string }> | undefined
+  async function ask(machine: string, task: 'start' | 'stop', order?: FaultOrder): Promise<unknown> {
+    bundle ??= bundleAgent(entry, cache)
+    const host = await cloud.agentHost(machine)
+    await host.upload((await bundle).path, faultFiles.program)
+    const input = JSON.stringify(order ?? null)
+    const { stdout } = await host.run([agentFiles.node, faultFiles.program, task], { input, timeoutMs })
+    const said = parseTaskAnswer(stdout, `the fault on ${machine}`)
+    if ('answer' in said) return said.answer
+    if (said.error.code === 'drill-refused') {
+      throw new HoldfastError('drill-refused', `${machine} cannot have this fault: ${said.error.message}`, {
+        remedy: 'Nothing was changed. Choose another drill or machine.',
+      })
+    }
+    throw new HoldfastError(
+      'fault-failed',
+      `The fault on ${machine} did not ${task}: ${said.error.message}`,
+      {
+        remedy: `Run \`holdfast drill stop\`, and see \`journalctl -u holdfast-drill\` in \`holdfast shell ${machine}\`.`,
+      },
+    )
+  }
+  return {
+    async start(machine, order) {
+      const answer = await ask(machine, 'start', order)
+      return nowMs() - checked(object<{ agoMs: number }>({ agoMs: number }), answer, machine).agoMs
+    },
+    stop: async (machine) => void (await ask(machine, 'stop')),
+  }
+}

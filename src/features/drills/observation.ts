@@ -1,0 +1,113 @@
+import { z } from 'zod'
+import { nodeLeasesPath } from '../../base/constants.ts'
+import { messageOf } from '../../base/errors.ts'
+import type { Cloud, EndpointTarget, Inventory, Machine } from '../../clouds/cloud.ts'
+import type { EtcdIdentity } from '../../kube/etcd/client.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { type ApiClient, type ApiTarget, apiClient, apiTarget, type KubeconfigSource } from './api-client.ts'
+import { nowMs } from './clock.ts'
+import { type EtcdStatus, etcdProbe } from './etcd-status.ts'
+import { clientOf, type OwnApiserver } from './readback.ts'
+
+/** The state of a cluster at one moment. Parts that did not answer are undefined. */
+export interface Observation {
+  atMs: number
+  inventory: Inventory
+  /** The etcd clusters that should answer. */
+  etcds: readonly EtcdName[]
+  etcd: { main?: EtcdStatus; events?: EtcdStatus }
+  /** Time of each node's last lease renewal, in milliseconds since the epoch. */
+  leases?: Record<string, number>
+  endpoint?: EndpointTarget[]
+}
+
+export interface ObserverOptions {
+  cloud: Pick<Cloud, 'observe' | 'endpointTargets'>
+  cluster: string
+  kubeconfig: KubeconfigSource
+  context?: string
+  etcds: readonly EtcdName[]
+  /** For all of them. */
+  etcdIdentity: EtcdIdentity & { proxy?: string | undefined }
+  ownApiserver(master: Machine): Promise<OwnApiserver>
+}
+
+export interface Observer extends Pick<ObserverOptions, 'ownApiserver'> {
+  /** Throws only if the cloud itself does not answer. */
+  observe(): Promise<Observation>
+}
+
+const leasesSchema = z.object({
+  items: z.array(
+    z.object({ metadata: z.object({ name: z.string() }), spec: z.object({ renewTime: z.string() }) }),
+  ),
+})
+/** Each connection through a tunnel starts a process. */
+const limitFor = ({ proxy }: { proxy?: string | undefined }): number => (proxy ? 3000 : 1000)
+
+/**
+ * Observes a cluster from outside: the cloud, its etcd clusters, the API and the load balancer. If the balancer does not
+ * tell what it sees, the apiservers are asked whether they are ready.
+ */
+export async function createObserver(options: ObserverOptions): Promise<Observer> {
+  const { cloud, cluster, etcds, ownApiserver } = options
+  const target = await apiTarget(options.kubeconfig, options.context)
+  const api = apiClient(target)
+  const askEtcd = etcdProbe(options.etcdIdentity)
+  const askWhetherReady = async (master: Machine): Promise<EndpointTarget> => ({
+    name: master.id,
+    up: await ownApiserver(master)
+      .then((own) => isReady(target, own))
+      .catch(() => false),
+  })
+  return {
+    ownApiserver,
+    async observe() {
+      const atMs = nowMs()
+      const inventory = await cloud.observe(cluster)
+      const masters = inventory.machines.filter(
+        (machine) => machine.role === 'master' && machine.state === 'running',
+      )
+      const [etcd, leases, endpoint] = await Promise.all([
+        askEtcd(masters).catch(() => ({})),
+        readLeases(api, limitFor(target)).catch(() => undefined),
+        cloud.endpointTargets(cluster).then(
+          (targets) => targets ?? Promise.all(masters.map(askWhetherReady)),
+          () => undefined,
+        ),
+      ])
+      return {
+        atMs,
+        inventory,
+        etcds,
+        etcd,
+        ...(leases ? { leases } : {}),
+        ...(endpoint ? { endpoint } : {}),
+      }
+    },
+  }
+}
+
+async function readLeases(api: ApiClient, timeoutMs: number): Promise<Record<string, number>> {
+  const answer = await api.call({ method: 'GET', path: nodeLeasesPath, timeoutMs })
+  if (answer.status !== 200) throw new Error(`status ${answer.status}`)
+  return leasesIn(answer.body)
+}
+
+export function leasesIn(body: string): Record<string, number> {
+  try {
+    const list = leasesSchema.parse(JSON.parse(body))
+    return Object.fromEntries(list.items.map((item) => [item.metadata.name, Date.parse(item.spec.renewTime)]))
+  } catch (error) {
+    throw new Error(`unexpected list of leases: ${messageOf(error)}`)
+  }
+}
+
+async function isReady(target: ApiTarget, own: OwnApiserver): Promise<boolean> {
+  const answer = await clientOf(target, own).call({
+    method: 'GET',
+    path: '/readyz',
+    timeoutMs: limitFor(own),
+  })
+  return answer.status === 200
+}

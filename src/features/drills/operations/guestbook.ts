@@ -1,0 +1,114 @@
+import { readFile } from 'node:fs/promises'
+import { parseAllDocuments } from 'yaml'
+import type { Service } from '../../../agent/addons/load-balancer/addresses.ts'
+import { busyboxArchive, obtainBusybox } from '../../../assets/busybox.ts'
+import { assetContext } from '../../../assets/resolve.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { asStep } from '../../../base/events.ts'
+import { retry } from '../../../base/until.ts'
+import { hasOnlyLegacyMasters } from '../../../core/plan/legacy-machines.ts'
+import { type KubeApi, type KubeObject, kubeApi } from '../../../kube/api/api.ts'
+import { adminEntry } from '../../../operations/access/admin-entry.ts'
+import { loadImage } from '../../../operations/machines/load-image.ts'
+import { type Operation, openDeclared, throwIfStopped } from '../../../operations/operation.ts'
+import { askApplication } from '../application.ts'
+
+const manifestFile = new URL('../../../../assets/guestbook.yaml', import.meta.url)
+const namespace = 'holdfast-guestbook'
+const inCore = (resource: string): string => `/api/v1/namespaces/${namespace}/${resource}/guestbook`
+const paths = {
+  Namespace: `/api/v1/namespaces/${namespace}`,
+  ConfigMap: inCore('configmaps'),
+  PersistentVolumeClaim: inCore('persistentvolumeclaims'),
+  Service: inCore('services'),
+  Deployment: `/apis/apps/v1/namespaces/${namespace}/deployments/guestbook`,
+}
+
+const startTimeoutMs = 180_000
+const pauseMs = 250
+
+/**
+ * Installs the demo's application, or finds it there with its data, and waits until every replica answers.
+ * @returns its URL; undefined, with a warning, if this cluster cannot run it
+ * @throws HoldfastError `demo-application-not-ready`
+ */
+export async function startGuestbook(operation: Operation, cluster: string): Promise<string | undefined> {
+  const { report, stop, home } = operation
+  const lacking = await whatIsLacking(operation, cluster)
+  if (lacking) {
+    report({ type: 'warning', message: `The demo runs without its application, because ${lacking}.` })
+    return undefined
+  }
+  const image = await obtainBusybox(await assetContext({ cache: home.cache, report, stop }))
+  if (!image) return undefined
+  const path = busyboxArchive(image.dir)
+  await loadImage(operation, cluster, { source: path, path })
+  const { server, caPem, ...admin } = await adminEntry(operation, cluster)
+  const api = kubeApi({ server, ca: caPem, cert: admin.certPem, key: admin.keyPem })
+  return asStep(report, 'guestbook', 'Start the guestbook', async (progress) => {
+    let isInstalled = false
+    const start = async (): Promise<string> => {
+      try {
+        if (!isInstalled) await install(api)
+        isInstalled = true
+        return await urlOnceReady(api)
+      } catch (error) {
+        progress(messageOf(error))
+        throw error
+      }
+    }
+    return retry(start, { timeoutMs: startTimeoutMs, everyMs: pauseMs }, () => stop.aborted).catch(
+      (error: unknown) => {
+        throwIfStopped(operation, cluster)
+        throw notReady(cluster, error)
+      },
+    )
+  }).finally(() => api.close())
+}
+
+async function whatIsLacking(operation: Operation, cluster: string): Promise<string | undefined> {
+  const { cloud, declaration } = await openDeclared(operation, cluster)
+  const { storage, loadBalancer, kubeProxy }: Record<string, boolean | undefined> =
+    declaration.cluster.spec.addons
+  const off = Object.entries({ storage, loadBalancer, kubeProxy }).find(([, isOn]) => isOn === false)
+  if (off) return `spec.addons.${off[0]} of ${cluster} is false`
+  const { machines } = await cloud.observe(cluster)
+  return hasOnlyLegacyMasters(machines) ? `the masters of ${cluster} run a legacy agent` : undefined
+}
+
+async function install(api: KubeApi): Promise<void> {
+  for (const document of parseAllDocuments(await readFile(manifestFile, 'utf8'))) {
+    const object = document.toJS() as KubeObject & { kind: keyof typeof paths }
+    await api.patch(paths[object.kind], object, { type: 'apply' })
+  }
+}
+
+/** @throws Error with what is missing */
+async function urlOnceReady(api: KubeApi): Promise<string> {
+  const { spec } = await api.get<{ spec: { replicas: number } }>(paths.Deployment)
+  const address = (await api.get<Service>(paths.Service)).status?.loadBalancer?.ingress?.[0]?.ip
+  if (!address) throw new Error('its Service has no address yet')
+  const url = `http://${address}/`
+  // The summary names the replica, and the load balancer chooses one at random.
+  const answering = new Set<string>()
+  for (let tries = 0; tries < 5 * spec.replicas && answering.size < spec.replicas; tries++) {
+    const answer = await askApplication(url, 'GET').catch((error: unknown) => {
+      throw new Error(`${url} does not answer yet: ${messageOf(error)}`)
+    })
+    if (answer.status !== 200) throw new Error(`${url} answers with status ${answer.status}`)
+    answering.add(answer.body.replace(/ .*/s, ''))
+  }
+  if (answering.size < spec.replicas) throw new Error(`${answering.size} of ${spec.replicas} replicas answer`)
+  return url
+}
+
+const notReady = (cluster: string, cause: unknown): HoldfastError =>
+  new HoldfastError(
+    'demo-application-not-ready',
+    `The demo's application did not start in ${cluster} within ${startTimeoutMs / 1000} s: ${messageOf(cause)}`,
+    {
+      remedy: `No master was killed. Look at \`holdfast --name ${cluster} kubectl get pods,events --namespace ${namespace}\`, and run the demo again.`,
+      exitCode: 3,
+      cause,
+    },
+  )

@@ -1,0 +1,102 @@
+import { randomInt } from 'node:crypto'
+import { HoldfastError } from '../../../base/errors.ts'
+import { declaredClusters } from '../../../operations/declared.ts'
+import { withOperationLock } from '../../../operations/lock.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { keys } from '../../../state/store/keys.ts'
+import { drillFormat } from '../../../state/store/marks.ts'
+import type { StateStore } from '../../../state/store/store.ts'
+import { withFleetLock } from '../../fleet/operations/site.ts'
+import { lookAtHealth } from '../../fleet/operations/status.ts'
+import { isForeign, readFleet } from '../../fleet/records.ts'
+import { killCluster } from '../catalog.ts'
+import { refusal, seededRandom } from '../choose-victim.ts'
+import type { FleetDrillReport } from '../fleet/judge.ts'
+import { chooseMember, type FleetBounds, planKill, refuseTarget } from '../fleet/plan.ts'
+import { cutOffMember } from '../fleet/run.ts'
+import { fleetPage } from '../report/fleet.ts'
+import type { DrillOptions } from './run.ts'
+import { openDrillSite } from './site.ts'
+import { endLeftDrill, withDrillRecord } from './stop.ts'
+import { writeReportFiles } from './write-report.ts'
+
+export interface KillClusterOptions
+  extends Pick<DrillOptions, 'on' | 'forMs' | 'seed' | 'force' | 'probe' | 'reportFolder'> {
+  bounds?: Partial<FleetBounds> | undefined
+  leaveDataBehind?: boolean | undefined
+}
+
+/**
+ * Changes nothing.
+ * @returns the seed too, if it has decided
+ * @throws InvalidInputError; HoldfastError `drill-refused`, `drill-no-victim`
+ */
+export async function chooseMemberOf(
+  operation: Operation,
+  name: string,
+  options: KillClusterOptions,
+): Promise<{ on: string; seed: number | undefined }> {
+  const fleet = await readFleet(operation.store, name)
+  const managed = (await declaredClusters(operation.store)).filter((cluster) => !isForeign(fleet, cluster))
+  refuseTarget(fleet, managed, options)
+  if (options.on !== undefined) return { on: options.on, seed: undefined }
+  const seed = options.seed ?? randomInt(1_000_000)
+  return { on: chooseMember(await lookAtHealth(operation, name), managed, seededRandom(seed)), seed }
+}
+
+/** Cuts a member off while clients use the fleet's applications, judges the result, and writes its report. */
+export async function runKillCluster(
+  operation: Operation,
+  name: string,
+  options: KillClusterOptions & { on: string },
+): Promise<FleetDrillReport> {
+  const { on: member, seed } = options
+  const look = () => lookAtHealth(operation, name)
+  // The fleet's lock keeps drains and other drills away, and the member's makes its repairs wait.
+  const { timeline, ...outcome } = await withFleetLock(operation, name, () =>
+    withOperationLock(operation, member, async () => {
+      // The hosts of different clusters may have the same names, so each gets an operation of its own.
+      const left = await memberUnderDrill(operation.store, name)
+      for (const cluster of new Set([left ?? member, member]))
+        await endLeftDrill(operation.another({}), cluster)
+      const plan = planKill(await readFleet(operation.store, name), await look(), member, options)
+      for (const { name: app, data } of plan.before.apps.filter((one) => plan.separated.includes(one.name)))
+        operation.report({ type: 'warning', message: `${app} leaves ${member} for good, without ${data}` })
+      const site = await machinesOf(operation.another({}), member, options)
+      return withDrillRecord(operation, member, killCluster.name, (own) =>
+        cutOffMember({ ...site, ...own, look, probe: options.probe }, plan, operation.report),
+      )
+    }),
+  )
+  const report = { ...outcome.report, ...(seed === undefined ? {} : { seed }) }
+  return writeReportFiles(operation, report, fleetPage(report, timeline), { timeline }, options.reportFolder)
+}
+
+async function machinesOf(operation: Operation, member: string, { force }: KillClusterOptions) {
+  const { cloud, injector, nodeAddresses } = await openDrillSite(operation, member)
+  const { machines } = await cloud.observe(member)
+  const running = machines.filter(({ state }) => state === 'running')
+  if (running.length === 0)
+    throw new HoldfastError('drill-no-victim', `No machine of ${member} runs`, {
+      remedy: `Check \`holdfast get machines ${member}\`, or name another member with --on.`,
+    })
+  // It would get no fault, and might begin to serve.
+  const missed = machines.find((one) => !running.includes(one))
+  if (missed && !force) throw refusal(member, killCluster, `${missed.id} is ${missed.state}`)
+  const ofNodes = (await nodeAddresses?.()) ?? {}
+  return {
+    injector,
+    machines: running.map(({ id }) => id),
+    addresses: [...new Set(running.flatMap(({ id, address }) => [address, ...(ofNodes[id] ?? [])]))],
+  }
+}
+
+/** The member that a running or killed `kill-cluster` has hit. */
+export async function memberUnderDrill(store: StateStore, fleet: string): Promise<string | undefined> {
+  for (const member of (await readFleet(store, fleet)).members) {
+    const stored = await store.get(keys.drill(member))
+    if (stored && drillFormat.parse(stored.value, keys.drill(member)).drill === killCluster.name)
+      return member
+  }
+  return undefined
+}

@@ -1,0 +1,64 @@
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { type Drill, drills, killCluster, randomDrill } from '../catalog.ts'
+import type { Choice } from '../choose-victim.ts'
+import type { DrillContext } from '../drill.ts'
+import type { Observation } from '../observation.ts'
+import { isRefusal, nextEpisode, weaknessOf } from '../schedule.ts'
+import { openDrillSite } from './site.ts'
+
+export interface DrillOffer {
+  name: string
+  summary: string
+  /** What it hits by default. */
+  target: Drill['target'] | 'any' | 'member'
+  /** How long its fault lasts by default; missing if it is over at once. */
+  forMs?: number
+  /** Why it would be refused now. */
+  refusal?: string
+}
+
+/** Every drill of a single cluster. */
+export const allDrills = (): DrillOffer[] => [
+  ...drills.map(({ name, summary, target, forMs }) => ({
+    name,
+    summary,
+    target,
+    ...(forMs ? { forMs } : {}),
+  })),
+  { ...randomDrill, target: 'any' },
+]
+
+/** The duration is that for a fleet with the usual wait. */
+export const fleetDrillOffer: DrillOffer = { ...killCluster, target: 'member', forMs: 60_000 }
+
+/** Changes nothing. A few refusals, such as that of a disk which etcd shares, come only from the machine itself. */
+export async function listDrills(operation: Operation, cluster: string): Promise<DrillOffer[]> {
+  const site = await openDrillSite(operation, cluster).catch((error: unknown) => {
+    if (!(error instanceof HoldfastError) || error.code !== 'cluster-not-made') throw error
+  })
+  if (!site) return allDrills().map((offer) => ({ ...offer, refusal: `${cluster} is not created yet` }))
+  const observation = await site.observer.observe()
+  return drillOffers({ ...site, losses: await site.lossesOn?.(observation.inventory.machines) }, observation)
+}
+
+/** Pure. */
+export function drillOffers(
+  site: Pick<DrillContext, 'cluster' | 'cloud'> & Pick<Choice, 'losses'>,
+  observation: Observation,
+): DrillOffer[] {
+  const refusalOf = (name: string): string | undefined => {
+    const drill = drills.find((one) => one.name === name) ?? 'random'
+    const unsupported = drill === 'random' ? undefined : drill.unsupported?.(site.cloud.faults)
+    try {
+      return unsupported ?? weaknessOf(observation) ?? void nextEpisode(site, { drill }, observation)
+    } catch (error) {
+      if (!isRefusal(error)) throw error
+      return messageOf(error).replace(/^[^:]*: /, '')
+    }
+  }
+  return allDrills().map((offer) => {
+    const refusal = refusalOf(offer.name)
+    return refusal ? { ...offer, refusal } : offer
+  })
+}

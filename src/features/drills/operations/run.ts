@@ -1,0 +1,113 @@
+import { randomInt } from 'node:crypto'
+import { join } from 'node:path'
+import { linearizableRecipe } from '../../../assets/catalog.ts'
+import { obtain } from '../../../assets/recipe.ts'
+import { assetContext } from '../../../assets/resolve.ts'
+import { InvalidInputError, messageOf } from '../../../base/errors.ts'
+import type { Report } from '../../../base/events.ts'
+import { withOperationLock } from '../../../operations/lock.ts'
+import { type Operation, throwIfStopped } from '../../../operations/operation.ts'
+import { drillNames, drills, killCluster, randomDrill } from '../catalog.ts'
+import { seededRandom } from '../choose-victim.ts'
+import type { ConsistencyOptions } from '../consistency/consistency.ts'
+import type { DrillMoment, DrillReport, DrillRequest, DrillTiming } from '../drill.ts'
+import { runDrill as inject } from '../run.ts'
+import { nameOf } from '../schedule.ts'
+import type { Bounds } from '../verdict.ts'
+import { openDrillSite } from './site.ts'
+import { endLeftDrill, withDrillRecord } from './stop.ts'
+import { writeReport } from './write-report.ts'
+
+export interface DrillOptions extends Pick<DrillRequest, 'on' | 'forMs' | 'isPatient'> {
+  name: string
+  /** Default: a new one. */
+  seed?: number | undefined
+  /** Run the drill even if the cluster is not complete. */
+  force?: boolean | undefined
+  bounds?: Bounds | undefined
+  probe?: URL | undefined
+  /** See `DrillContext`. */
+  application?: string | undefined
+  /** Only the client that creates objects, and the first possible victim. This needs no Go. */
+  isPlain?: boolean | undefined
+  /** These replace the cloud's own. */
+  timing?: Partial<DrillTiming>
+  /** Default: a folder in Holdfast's home. */
+  reportFolder?: string | undefined
+}
+
+/** How a drill is shown while it runs. */
+export interface DrillView {
+  watch(moment: DrillMoment): void
+  report: Report
+}
+
+/** @throws InvalidInputError */
+export function findDrill(name: string): DrillRequest['drill'] {
+  const found = name === randomDrill.name ? name : drills.find((drill) => drill.name === name)
+  if (found) return found
+  throw new InvalidInputError(
+    `There is no drill ${name}`,
+    [],
+    `Choose from ${[...drillNames, killCluster.name].join(', ')}.`,
+  )
+}
+
+/** Injects a fault while clients use the cluster, judges the result, and writes its report. */
+export async function runDrill(
+  given: Operation,
+  cluster: string,
+  options: DrillOptions,
+  view: DrillView,
+): Promise<DrillReport> {
+  const operation = { ...given, report: view.report }
+  const drill = findDrill(options.name)
+  const seed = options.isPlain ? undefined : (options.seed ?? randomInt(1_000_000))
+  const request: DrillRequest = {
+    drill,
+    on: options.on,
+    forMs: options.forMs ?? (drill === 'random' ? randomDrill.forMs : undefined),
+    random: seed === undefined ? undefined : seededRandom(seed),
+    isPatient: options.isPatient,
+  }
+  const site = await openDrillSite(operation, cluster, request)
+  const consistency = options.isPlain ? undefined : await consistencyOf(given, cluster, site.kubeconfig.proxy)
+  const { application, probe, bounds = {}, force = false } = options
+  const timing = { ...site.timing, ...options.timing }
+  const context = { ...site, timing, application, probe, bounds, force, consistency, watch: view.watch }
+  // Two drills at once could cost the quorum, and so could a drill during a change.
+  const outcome = await withOperationLock(operation, cluster, async () => {
+    await endLeftDrill(operation, cluster)
+    return withDrillRecord(operation, cluster, nameOf(request), (own) =>
+      inject({ ...context, ...own }, request, view.report),
+    )
+  })
+  const report = { ...outcome.report, ...(seed === undefined ? {} : { seed }) }
+  return writeReport(operation, { ...outcome, report }, options.reportFolder)
+}
+
+/** Without porcupine, everything else is still checked. */
+async function consistencyOf(
+  operation: Operation,
+  cluster: string,
+  proxy: string | undefined,
+): Promise<ConsistencyOptions> {
+  const { home, report, stop } = operation
+  const checker = await obtain(
+    linearizableRecipe(),
+    await assetContext({ cache: home.cache, report, stop }),
+  ).then(
+    ({ dir }) => join(dir, 'linearizable'),
+    (error: unknown) => {
+      throwIfStopped(operation, cluster)
+      const why = messageOf(error).split('\n')[0]
+      report({
+        type: 'warning',
+        message: `Linearizability is not checked, because Go could not build porcupine: ${why}`,
+      })
+      return undefined
+    },
+  )
+  // Each connection through a tunnel starts a process.
+  return { checker, pauseMs: proxy ? 1000 : 200, renewMs: [3000, 10_000] }
+}

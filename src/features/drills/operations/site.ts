@@ -1,0 +1,150 @@
+import { z } from 'zod'
+import type { Cloud, Machine } from '../../../clouds/cloud.ts'
+import type { ControlPlane } from '../../../control-plane/control-plane.ts'
+import { adminEntry } from '../../../operations/access/admin-entry.ts'
+import { readLosses } from '../../../operations/cluster/losses.ts'
+import { controlPlaneOf } from '../../../operations/control-plane.ts'
+import { type Operation, openDeclared } from '../../../operations/operation.ts'
+import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
+import { apiClient, apiTarget, type KubeconfigSource } from '../api-client.ts'
+import type { DrillContext, DrillRequest } from '../drill.ts'
+import { openInjector } from '../injector.ts'
+import { createObserver } from '../observation.ts'
+import type { OwnApiserver } from '../readback.ts'
+
+/** For clouds whose machines take minutes. They may also limit how often they are asked. */
+const observeEveryMs = 2_000
+/** Each connection through a tunnel starts a process. */
+const proxied = { ratePerSecond: 5, steadyWrites: 15 }
+
+/** The ways into a cluster that a drill needs. */
+export async function openDrillSite(
+  operation: Operation,
+  cluster: string,
+  request?: DrillRequest,
+): Promise<DrillContext> {
+  const { cloud, declaration } = await openDeclared(operation, cluster)
+  const controlPlane = await controlPlaneOf(operation, cluster)
+  const entry = await adminEntry(operation, cluster)
+  const logins = (declaration.cluster.spec.hosts ?? []).map(({ address }) => address)
+  const masters = { cloud, cluster, controlPlane, logins }
+  const { tunnel, spared } = await tunnelPastVictim(masters, request)
+  const usual = { server: entry.server, proxy: tunnel ?? entry.proxy }
+  const { server, proxy } = request ? await pastVictim(usual, masters, request) : usual
+  const kubeconfig = { content: renderKubeconfig({ ...entry, server }), proxy }
+  const { names, identity } = await controlPlane.etcdAccess()
+  const observer = await createObserver({
+    cloud,
+    cluster,
+    kubeconfig,
+    etcds: names,
+    etcdIdentity: { ...identity, proxy: tunnel ?? identity.proxy },
+    ownApiserver: (master) => ownApiserver(controlPlane, master, tunnel),
+  })
+  const { returnsWithinMs, isSlow } = cloud.limits
+  const timing = isSlow
+    ? { fullStrengthTimeoutMs: returnsWithinMs, observeEveryMs, ...(proxy ? proxied : {}) }
+    : {}
+  return {
+    cloud,
+    cluster,
+    kubeconfig,
+    spared,
+    observer,
+    timing,
+    injector: openInjector(cloud, operation.home.cache),
+    nodeAddresses: () => nodeAddresses(kubeconfig),
+    ...(cloud.faults.hasVolumes
+      ? { lossesOn: (machines) => readLosses(operation, declaration, machines) }
+      : {}),
+  }
+}
+
+async function ownApiserver(
+  controlPlane: ControlPlane,
+  master: Machine,
+  tunnel?: string,
+): Promise<OwnApiserver> {
+  const { server, proxy } = await controlPlane.apiserver(master)
+  const { hostname, port } = new URL(server)
+  return { address: hostname, port: Number(port), proxy: tunnel ?? proxy }
+}
+
+interface Way {
+  server: string
+  proxy: string | undefined
+}
+
+interface Masters {
+  cloud: Cloud
+  cluster: string
+  controlPlane: ControlPlane
+  /** The addresses that SSH uses for existing hosts. */
+  logins: readonly string[]
+}
+
+/** A voter that the drill does not aim at. */
+async function masterToSpare(
+  { cloud, cluster, controlPlane }: Masters,
+  { drill, on }: DrillRequest,
+): Promise<Machine | undefined> {
+  const target = on ?? (drill === 'random' ? 'leader' : drill.target)
+  const [{ machines }, members] = await Promise.all([cloud.observe(cluster), controlPlane.etcdStatus()])
+  return machines.find(({ id, zone }) => {
+    const state = members.find(({ machine }) => machine === id)?.state
+    return (state === 'leader' || state === 'follower') && ![state, id, zone].includes(target)
+  })
+}
+
+/** A cloud's own tunnel leads through one master. Through the victim, every other machine would look down. */
+async function tunnelPastVictim(
+  masters: Masters,
+  request: DrillRequest | undefined,
+): Promise<{ tunnel: string | undefined; spared?: string }> {
+  const { cloud, cluster } = masters
+  const tunnel = await cloud.proxy(cluster)
+  const spared = tunnel && request && (await masterToSpare(masters, request))
+  return spared ? { tunnel: await cloud.proxy(cluster, spared.id), spared: spared.address } : { tunnel }
+}
+
+/**
+ * Where masters share no address, a client has that of one master. It must not be the victim's, or the drill would only
+ * measure how long that machine is gone. The same goes for the master that SSH leads through.
+ */
+async function pastVictim(usual: Way, masters: Masters, request: DrillRequest): Promise<Way> {
+  const { cloud, cluster, controlPlane, logins } = masters
+  const { machines } = await cloud.observe(cluster)
+  const { hostname } = new URL(usual.server)
+  const isAdvertised = machines.some(({ address }) => address === hostname)
+  if (!isAdvertised && !logins.includes(hostname)) return usual
+  const spared = await masterToSpare(masters, request)
+  if (!spared) return usual
+  const isReached = isAdvertised && !usual.proxy
+  const proxy = isReached ? undefined : (await controlPlane.apiserver(spared)).proxy
+  return { server: usual.server.replace(hostname, spared.address), proxy }
+}
+
+const nodesSchema = z.object({
+  items: z.array(
+    z.object({
+      metadata: z.object({ name: z.string() }),
+      status: z.object({
+        addresses: z.array(z.object({ type: z.string(), address: z.string() })).default([]),
+      }),
+    }),
+  ),
+})
+
+async function nodeAddresses(kubeconfig: KubeconfigSource): Promise<Record<string, string[]>> {
+  const api = apiClient(await apiTarget(kubeconfig))
+  const { status, body } = await api.call({ method: 'GET', path: '/api/v1/nodes', timeoutMs: 20_000 })
+  if (status !== 200) throw new Error(`The nodes cannot be listed: status ${status}`)
+  return Object.fromEntries(
+    nodesSchema
+      .parse(JSON.parse(body))
+      .items.map(({ metadata, status }) => [
+        metadata.name,
+        status.addresses.filter(({ type }) => type === 'InternalIP').map(({ address }) => address),
+      ]),
+  )
+}

@@ -1,0 +1,127 @@
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { asStep } from '../../../base/events.ts'
+import { adminEntry } from '../../../operations/access/admin-entry.ts'
+import { type Operation, openDeclared } from '../../../operations/operation.ts'
+import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
+import { keys } from '../../../state/store/keys.ts'
+import { drillFormat, type RunningDrill } from '../../../state/store/marks.ts'
+import { StoreConflictError } from '../../../state/store/store.ts'
+import { apiTarget } from '../api-client.ts'
+import { killCluster } from '../catalog.ts'
+import type { DrillContext } from '../drill.ts'
+import { openInjector } from '../injector.ts'
+import { deleteNamespace } from '../readback.ts'
+import { newNamespace } from '../workload.ts'
+
+/** A record in the state store says what a drill may have left. A drill whose record changes or disappears stops. */
+
+const lookEveryMs = 1000
+
+/** Runs a drill. Its record stays only if a fault could not be undone. */
+export async function withDrillRecord<T>(
+  { store, stop }: Operation,
+  cluster: string,
+  drill: string,
+  action: (own: Required<Pick<DrillContext, 'namespace' | 'remember' | 'signal'>>) => Promise<T>,
+): Promise<T> {
+  const key = keys.drill(cluster)
+  let record: RunningDrill = { drill, namespace: newNamespace(), machines: [] }
+  let revision = await store.put(key, drillFormat.write(record))
+  const stopped = new AbortController()
+  const look = async (): Promise<void> => {
+    const stored = await store.get(key)
+    if (!stored || drillFormat.parse(stored.value, key).isStopped) stopped.abort()
+  }
+  const timer = setInterval(() => void look().catch(() => {}), lookEveryMs)
+  const remember = async (machines: string[]): Promise<void> => {
+    record = { ...record, machines }
+    try {
+      revision = await store.put(key, drillFormat.write(record), { ifRevision: revision })
+    } catch (error) {
+      if (!(error instanceof StoreConflictError)) throw error
+      throw new HoldfastError('drill-stopped', 'The drill was stopped', { exitCode: 130 })
+    }
+  }
+  try {
+    return await action({
+      namespace: record.namespace,
+      remember,
+      signal: AbortSignal.any([stop, stopped.signal]),
+    })
+  } finally {
+    clearInterval(timer)
+    if (record.machines.length === 0) await store.delete(key, { ifRevision: revision }).catch(() => {})
+  }
+}
+
+/**
+ * Undoes the fault of a drill that runs or was killed, and deletes its namespace. It takes no lock, because the drill
+ * has that.
+ * @returns undefined if there is no drill
+ */
+export async function stopDrills(operation: Operation, cluster: string): Promise<RunningDrill | undefined> {
+  const { store, report } = operation
+  const key = keys.drill(cluster)
+  const record = await markStopped(operation, key)
+  if (!record) return undefined
+  const { cloud } = await openDeclared(operation, cluster)
+  const injector = openInjector(cloud, operation.home.cache)
+  // The fault of a machine that was replaced has gone with it. A host that does not answer may still have its own.
+  const { machines } = await cloud.observe(cluster)
+  const hit = machines.filter(
+    ({ id, state, trouble }) =>
+      record.machines.includes(id) && (state === 'running' || (trouble && !cloud.faults.hasVolumes)),
+  )
+  const undone = hit.map(({ id }) =>
+    asStep(report, `drill-undo-${id}`, `Undo the fault on ${id}`, () => injector.stop(id)),
+  )
+  await Promise.allSettled(undone)
+  await Promise.all(undone)
+  // Its clients never use the API.
+  if (record.drill !== killCluster.name)
+    await asStep(report, 'drill-namespace', `Delete the namespace ${record.namespace}`, async () => {
+      const entry = await adminEntry(operation, cluster)
+      const proxy = (await cloud.proxy(cluster)) ?? entry.proxy
+      await deleteNamespace(await apiTarget({ content: renderKubeconfig(entry), proxy }), record.namespace)
+    })
+  // The next drill may have begun meanwhile.
+  const now = await store.get(key)
+  if (now && drillFormat.parse(now.value, key).namespace === record.namespace)
+    await store.delete(key, { ifRevision: now.revision })
+  return record
+}
+
+/** From then on, the drill cannot name another machine, and so injects no other fault. */
+async function markStopped(
+  { store }: Operation,
+  key: string,
+  attempts = 5,
+): Promise<RunningDrill | undefined> {
+  for (let attempt = 1; ; attempt++) {
+    const stored = await store.get(key)
+    if (!stored) return undefined
+    const record = drillFormat.parse(stored.value, key)
+    try {
+      await store.put(key, drillFormat.write({ ...record, isStopped: true }), {
+        ifRevision: stored.revision,
+      })
+      return record
+    } catch (error) {
+      if (!(error instanceof StoreConflictError) || attempt === attempts) throw error
+    }
+  }
+}
+
+/** Call this under the operation lock, where any drill with a record was killed. */
+export async function endLeftDrill(operation: Operation, cluster: string): Promise<void> {
+  await stopDrills(operation, cluster).catch((error: unknown) => {
+    throw new HoldfastError(
+      'drill-refused',
+      `An earlier drill on ${cluster} cannot be cleaned up: ${messageOf(error)}`,
+      {
+        remedy: `Fix that, and run \`holdfast drill stop ${cluster}\`.`,
+        cause: error,
+      },
+    )
+  })
+}

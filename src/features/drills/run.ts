@@ -1,0 +1,178 @@
+import { messageOf } from '../../base/errors.ts'
+import { asStep, type Report } from '../../base/events.ts'
+import { type ApiTarget, apiClient, apiTarget } from './api-client.ts'
+import { startClients, whatClientsNoticed } from './application.ts'
+import { isKill } from './catalog.ts'
+import { nowMs } from './clock.ts'
+import { type ConsistencyClients, startConsistencyClients } from './consistency/consistency.ts'
+import { type DrillContext, type DrillMoment, type DrillRequest, timingOf } from './drill.ts'
+import { type Clients, type Episode, type Played, play, waitForProbe } from './episode.ts'
+import { type Measured, type Outcome, outcomeOf } from './judge.ts'
+import { look, lookOn, untilSteady } from './observe.ts'
+import { measureCapacity, paceFor } from './pace.ts'
+import { shownUrl, startProbe } from './probe.ts'
+import { deleteNamespace, type MasterReadBack, readBack } from './readback.ts'
+import { isRefusal, nextEpisode, refuseWhenWeak } from './schedule.ts'
+import { type Sample, sampleOf } from './timeline.ts'
+import { verdict } from './verdict.ts'
+import { createNamespace, newNamespace, startWorkload, type Workload } from './workload.ts'
+
+/** Enough for the longest drill at the usual rate. */
+const maxRequests = 40_000
+
+/**
+ * Injects faults while independent clients use the cluster, waits for full strength, reads everything back through
+ * each master and judges the result.
+ *
+ * @throws HoldfastError `drill-refused` if the fault could cost the quorum, or `drill-not-steady` if writes fail
+ * beforehand; neither harms anything. `drill-stopped` after an abort.
+ */
+export async function runDrill(given: DrillContext, request: DrillRequest, report: Report): Promise<Outcome> {
+  await refuseWhenWeak(given, request)
+  const { kubeconfig, kubeconfigContext: name, namespace = newNamespace() } = given
+  const target = await apiTarget(kubeconfig, name)
+  // It changes nothing, so a drill that finds no victim is refused before anything is created.
+  await chooseEpisode(given, { ...request, random: undefined }, target)
+  const cleanUps: (() => Promise<unknown>)[] = []
+  try {
+    const probe = given.probe && (await startProbe(given.probe, maxRequests))
+    if (probe) cleanUps.push(probe.stop)
+    await createNamespace(apiClient(target), namespace)
+    cleanUps.push(() => deleteNamespace(target, namespace))
+    const timing = timingOf(given)
+    const capacity = await (given.measureCapacity ?? measureCapacity)(target, namespace)
+    const pace = paceFor(capacity, timing.ratePerSecond)
+    const { ratePerSecond } = pace
+    const slowdown = timing.ratePerSecond / ratePerSecond
+    const application =
+      given.application === undefined ? undefined : startClients(given.application, slowdown)
+    if (application) cleanUps.push(application.stop)
+    const samples: Sample[] = []
+    let lostEntries: number | undefined
+    const watch = (moment: DrillMoment): void => {
+      samples.push(sampleOf(moment.observation))
+      const clients = application && { application: { workload: application.snapshot(), lost: lostEntries } }
+      given.watch?.({ ...moment, ...clients })
+    }
+    const context = { ...given, watch }
+    const names = { ...(name ? { context: name } : {}), namespace }
+    const workload = await startWorkload({ kubeconfig, ratePerSecond, maxRequests, ...names })
+    cleanUps.push(workload.stop)
+    const { consistency } = context
+    const slowed = consistency && { ...consistency, pauseMs: consistency.pauseMs * slowdown }
+    const checked = slowed && (await startConsistencyClients(target, namespace, slowed))
+    if (checked) cleanUps.push(() => checked.stop([]))
+
+    await asStep(report, 'drill-steady', `Write ${ratePerSecond} times a second until it is steady`, () =>
+      untilSteady(context, workload, Math.ceil(timing.steadyWrites / slowdown)),
+    )
+    const played = await playAll(context, request, { workload, probe }, target, report)
+    const faultMs = played[0].fault.atMs
+    const [writes, probed, noticed] = await Promise.all([
+      workload.stop(),
+      probe?.stop(),
+      application && whatClientsNoticed(given.application ?? '', application, faultMs),
+    ])
+    if (noticed?.verdict.unread.length === 0) lostEntries = noticed.verdict.lost.length
+    const found = await examine(context, workload, checked, target, report)
+    const seen = verdict({ ...writes, faultMs, readBack: found.read })
+    const last = played.at(-1) ?? played[0]
+    const { observation } = await look(context, workload, {
+      phase: 'done',
+      fault: last.fault,
+      lost: seen.lost.length,
+    })
+    const measured: Measured = {
+      played,
+      pace,
+      writes,
+      verdict: seen,
+      samples,
+      after: observation,
+      ...found.checked,
+    }
+    if (noticed) measured.application = noticed
+    if (probed && given.probe) measured.probe = { url: shownUrl(given.probe), ...probed }
+    return outcomeOf(context.cluster, request, measured)
+  } finally {
+    for (const cleanUp of cleanUps.reverse())
+      await cleanUp().catch((error: unknown) => report({ type: 'warning', message: messageOf(error) }))
+  }
+}
+
+async function chooseEpisode(
+  context: DrillContext,
+  request: DrillRequest,
+  target: ApiTarget,
+): Promise<Episode> {
+  const { observer, lossesOn, spared = target.host } = context
+  const mayKill = request.drill === 'random' || isKill(request.drill)
+  const losses = mayKill ? await lossesOn?.((await observer.observe()).inventory.machines) : undefined
+  return nextEpisode({ ...context, losses }, request, await observer.observe(), spared)
+}
+
+/** One fault, or with `random` one after the other until the time is over or the cluster does not heal. */
+async function playAll(
+  context: DrillContext,
+  request: DrillRequest,
+  clients: Clients,
+  target: ApiTarget,
+  report: Report,
+): Promise<[Played, ...Played[]]> {
+  const { afterwardsMs, atLeastMs } = timingOf(context)
+  const one = async (): Promise<Played> => {
+    const played = await play(context, clients, await chooseEpisode(context, request, target), report)
+    const { fault } = played
+    const rest = Math.max(afterwardsMs, fault.kills ? fault.atMs + atLeastMs - nowMs() : 0)
+    await lookOn(context, clients.workload, { phase: 'whole again', fault }, rest)
+    return (await waitForProbe(context, clients, played, report)) ? played : { ...played, isProbeDown: true }
+  }
+  if (request.drill !== 'random') return [await one()]
+  const endMs = nowMs() + (request.forMs ?? 0)
+  const all: Played[] = []
+  const mayGoOn = (last: Played): boolean =>
+    nowMs() < endMs && !last.stoppedEarly && !last.missing && !last.isProbeDown
+  for (let last: Played | undefined, refusals = 0; !last || mayGoOn(last); last = all.at(-1)) {
+    // A machine may refuse a fault, and the cluster may look weak for a moment.
+    await one().then(
+      (played) => all.push(played),
+      async (error: unknown) => {
+        if (!isRefusal(error) || (all.length === 0 && ++refusals > 10)) throw error
+        report({ type: 'note', message: messageOf(error) })
+        await lookOn(context, clients.workload, { phase: 'whole again' }, afterwardsMs)
+      },
+    )
+  }
+  return all as [Played, ...Played[]]
+}
+
+async function examine(
+  { cloud, cluster, observer }: DrillContext,
+  workload: Workload,
+  clients: ConsistencyClients | undefined,
+  target: ApiTarget,
+  report: Report,
+): Promise<{ read: MasterReadBack[]; checked: Pick<Measured, 'consistency' | 'history'> }> {
+  const checked = clients
+    ? await asStep(report, 'drill-history', 'Check the history and the watches', () =>
+        clients.stop(workload.snapshot().records),
+      )
+    : {}
+  const read = await asStep(
+    report,
+    'drill-read-back',
+    'Read every write back through each master',
+    async () => {
+      const masters = (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
+      const read: MasterReadBack[] = []
+      for (const master of masters) {
+        const own = await observer.ownApiserver(master).catch((error: unknown) => {
+          read.push({ master: master.id, error: messageOf(error) })
+        })
+        if (own) read.push(...(await readBack(target, [{ name: master.id, ...own }], workload.namespace)))
+      }
+      return read
+    },
+  )
+  return { read, checked }
+}

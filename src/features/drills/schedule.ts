@@ -1,0 +1,117 @@
+import { HoldfastError } from '../../base/errors.ts'
+import { until } from '../../base/until.ts'
+import { type Drill, drills, usualBounds } from './catalog.ts'
+import { type Choice, chooseVictims, pick, refusal } from './choose-victim.ts'
+import { type DrillContext, type DrillRequest, timingOf } from './drill.ts'
+import type { Episode } from './episode.ts'
+import type { Observation } from './observation.ts'
+import { wantedMasters } from './observe.ts'
+import { lacksOnlyLeases, missingStrength } from './strength.ts'
+import type { Bounds } from './verdict.ts'
+
+/** Decides whether a fault may be injected now, and which. */
+
+type Setting = Pick<DrillContext, 'cluster' | 'cloud' | 'force' | 'bounds'> & Pick<Choice, 'losses'>
+
+export const nameOf = ({ drill }: DrillRequest): string => (drill === 'random' ? drill : drill.name)
+
+export const isRefusal = (error: unknown): error is HoldfastError =>
+  error instanceof HoldfastError && ['drill-refused', 'drill-no-victim'].includes(error.code)
+
+/** What keeps a cluster from full strength, in words. Pure. */
+export function weaknessOf(observation: Observation): string | undefined {
+  const missing = missingStrength(observation, { masters: wantedMasters(observation) })
+  return missing.length > 0 ? `it is not at full strength (${missing.join('; ')})` : undefined
+}
+
+/** The first look also opens every connection, and one late answer is no weakness. */
+const leastLooks = 3
+
+/**
+ * Refuses a fault that could cost the quorum or would measure nothing.
+ * @throws HoldfastError `drill-refused`, with what is not at full strength
+ */
+export async function refuseWhenWeak(context: DrillContext, request: DrillRequest): Promise<void> {
+  if (context.force) return
+  const { leasesTimeoutMs, observeEveryMs } = timingOf(context)
+  let looks = 0
+  const isStrong = async (isLast: boolean): Promise<boolean> => {
+    const observation = await context.observer.observe()
+    const weakness = weaknessOf(observation)
+    if (!weakness) return true
+    const mayWait = request.isPatient || lacksOnlyLeases(observation, { masters: wantedMasters(observation) })
+    if ((mayWait || ++looks < leastLooks) && !isLast) return false
+    throw refusal(context.cluster, { name: nameOf(request) }, weakness)
+  }
+  await until(isStrong, { timeoutMs: leasesTimeoutMs, everyMs: observeEveryMs })
+}
+
+/**
+ * The next fault and its victims. Pure but for `request.random`.
+ * @param spared see `Choice`
+ * @throws HoldfastError `drill-refused`, `drill-no-victim`
+ */
+export function nextEpisode(
+  setting: Setting,
+  request: DrillRequest,
+  before: Observation,
+  spared?: string,
+): Episode {
+  const { drill, forMs, random } = request
+  if (drill !== 'random') return episodeOf(setting, drill, request, before, spared, forMs)
+  const refusals: unknown[] = []
+  const possible = drills.flatMap((one) => {
+    try {
+      // A fault that usually hits the leader may hit a follower here, and the other way round.
+      const isOfMaster = one.target === 'leader' || one.target === 'follower'
+      const on = request.on ?? (isOfMaster ? pick(['leader', 'follower'], random) : undefined)
+      return [episodeOf(setting, one, { on, random }, before, spared)]
+    } catch (error) {
+      refusals.push(error)
+      return []
+    }
+  })
+  const chosen = pick(possible, random)
+  if (!chosen) throw refusals[0]
+  // The limits for a single kill would count the failures of the whole run.
+  return { ...chosen, bounds: limitsOf(setting, usualBounds) }
+}
+
+function episodeOf(
+  setting: Setting,
+  drill: Drill,
+  { on, random }: Pick<DrillRequest, 'on' | 'random'>,
+  before: Observation,
+  spared: string | undefined,
+  forMs?: number,
+): Episode {
+  const { cluster, cloud, force, losses } = setting
+  const unsupported = drill.unsupported?.(cloud.faults)
+  if (unsupported) {
+    throw new HoldfastError('drill-refused', `${drill.name} is not possible on ${cluster}: ${unsupported}`, {
+      remedy: `\`holdfast drill list ${cluster}\` shows the drills that are.`,
+      exitCode: 2,
+    })
+  }
+  const victims = chooseVictims(cluster, drill, before, { on, random, spared, force, losses })
+  const hitsLeader = victims.hit.some(({ id }) => id === victims.leader)
+  // A load balancer of AWS takes ten seconds to drop a dead master.
+  const own = (cloud.limits.isSlow && !hitsLeader ? undefined : drill.bounds?.(hitsLeader)) ?? usualBounds
+  return {
+    drill,
+    victims,
+    before,
+    forMs: drill.forMs && (forMs ?? drill.forMs),
+    bounds: limitsOf(setting, own),
+  }
+}
+
+/** The user's limits replace the drill's. A limit for all failed requests replaces those for some of them. */
+function limitsOf({ cloud: { limits }, bounds: given = {} }: Setting, own: Bounds): Bounds {
+  const { failedFraction: _, failedAfterWindow: __, ...others } = own
+  return {
+    ...(given.failedOverall === undefined ? own : others),
+    ...(limits.isSlow ? { fullStrengthMs: limits.returnsWithinMs } : {}),
+    ...given,
+  }
+}

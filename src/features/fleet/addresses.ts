@@ -1,0 +1,69 @@
+import { isIPv4 } from 'node:net'
+import type { KubeObject } from '../../kube/api/api.ts'
+import type { Backend } from '../../kube/balancer/front-door.ts'
+import type { Exposed, Fleet } from './records.ts'
+import type { DoorKind } from './traits.ts'
+
+/** The one address of an exposed Service, and what is behind it. Pure. */
+
+type Door = Pick<Fleet, 'name' | 'address' | 'dns'>
+
+export const doorKindOf = ({ address, dns }: Door): DoorKind =>
+  dns ? 'dns' : address ? 'address' : 'loopback'
+
+/** All of a fleet's records are below this name. */
+export const domainOf = ({ name, dns }: Door): string => `${name}.${dns?.zone}`
+
+export const hostOf = (fleet: Door, { service, namespace }: Exposed): string =>
+  fleet.dns ? `${service}.${namespace}.${domainOf(fleet)}` : (fleet.address ?? '127.0.0.1')
+
+export const addressOf = (fleet: Door, exposed: Exposed): string =>
+  `${hostOf(fleet, exposed)}:${exposed.frontPort}`
+
+/**
+ * For how long a new copy has to be ready before clients use it. HAProxy needs a second. On AWS, the load balancer's checks,
+ * Route 53 and the minute for which its answers are cached follow each other.
+ */
+export const settlingMs = ({ dns }: Door): number => (dns ? 180_000 : 3_000)
+
+export interface Service {
+  spec?: { externalTrafficPolicy?: string; ports?: { port: number; protocol?: string; nodePort?: number }[] }
+  status?: { loadBalancer?: { ingress?: { ip?: string; hostname?: string }[] } }
+}
+
+export interface Node extends KubeObject {
+  status?: { addresses?: { type: string; address: string }[] }
+}
+
+/** The member's own load balancer. */
+export function balancerBackends(member: string, { status }: Service, kind: DoorKind): Backend[] {
+  const { ip = '', hostname } = status?.loadBalancer?.ingress?.[0] ?? {}
+  const address = kind === 'dns' ? hostname?.toLowerCase() : isIPv4(ip) && ip
+  return address ? [{ member, address }] : []
+}
+
+/** Any node passes a connection on, unless the Service's policy is `Local`. */
+const mostNodes = { any: 5, local: 64 }
+
+/** Masters come first, because they change least often. */
+export function nodeBackends(
+  member: string,
+  { spec }: Service,
+  wanted: number,
+  nodes: readonly Node[],
+): Backend[] {
+  const port = spec?.ports?.find(
+    ({ port, protocol = 'TCP' }) => port === wanted && protocol === 'TCP',
+  )?.nodePort
+  if (!port) return []
+  const rank = ({ metadata }: Node): string =>
+    `${metadata?.labels?.['node-role.kubernetes.io/control-plane'] === undefined ? 1 : 0}${metadata?.name}`
+  return nodes
+    .toSorted((one, other) => (rank(one) < rank(other) ? -1 : 1))
+    .flatMap(
+      ({ status }) =>
+        status?.addresses?.find(({ type, address }) => type === 'InternalIP' && isIPv4(address)) ?? [],
+    )
+    .slice(0, spec?.externalTrafficPolicy === 'Local' ? mostNodes.local : mostNodes.any)
+    .map(({ address }) => ({ member, address, port }))
+}

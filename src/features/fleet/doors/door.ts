@@ -1,0 +1,77 @@
+import type { Problem } from '../../../base/errors.ts'
+import type { Backend, Door } from '../../../kube/balancer/front-door.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { balancerBackends, doorKindOf, type Node, nodeBackends, type Service } from '../addresses.ts'
+import type { Site } from '../operations/site.ts'
+import type { DeclaredFleet, Exposed } from '../records.ts'
+
+/** Gives each exposed Service one address. It leads to every member, so it works without the hub. */
+export interface FrontDoor {
+  /** What would keep it from working. Changes nothing. */
+  check(site: Site, fleet: DeclaredFleet): Promise<Problem[]>
+  /** Where clients reach this port of a Service. */
+  choosePort(
+    operation: Operation,
+    fleet: DeclaredFleet,
+    port: number,
+    taken: readonly number[],
+  ): Promise<number>
+  /** Only clients inside a network use it, so the members' load balancers should not be public. */
+  isPrivate?(fleet: DeclaredFleet): Promise<boolean>
+  /** @param isQuick only whether it works, and not what is left to clean up */
+  look(site: Site, fleet: DeclaredFleet, isQuick?: boolean): Promise<DoorState>
+  /** Makes it as declared. Nothing is left of it if nothing is exposed. It can be repeated. */
+  set(site: Site, fleet: DeclaredFleet): Promise<void>
+}
+
+export interface DoorState {
+  /** False while a member that answers has no address for a Service. */
+  isComplete: boolean
+  /** `set` would change nothing. */
+  isCurrent: boolean
+  /** What is wrong although it is current. */
+  faults: string[]
+}
+
+export const exposedOf = ({ apps }: DeclaredFleet): Exposed[] =>
+  apps.flatMap(({ exposed }) => exposed).toSorted((one, other) => one.frontPort - other.frontPort)
+
+/** The ways to one port of a Service on each member. Undefined for a member that does not answer. */
+export function backendsFinder(
+  { reached, traits }: Site,
+  fleet: DeclaredFleet,
+): (member: string, exposed: Exposed) => Promise<Backend[] | undefined> {
+  const kind = doorKindOf(fleet)
+  const nodes = new Map<string, Node[]>()
+  return async (member, { namespace, service: name, port }) => {
+    const api = reached.get(member)?.api
+    if (!api) return undefined
+    const service = (await api.tryGet<Service>(`/api/v1/namespaces/${namespace}/services/${name}`)) ?? {}
+    const balanced = kind === 'address' ? [] : balancerBackends(member, service, kind)
+    if (balanced.length > 0 || kind === 'dns' || traits.get(member)?.isLocal) return balanced
+    if (!nodes.has(member)) nodes.set(member, (await api.list<Node>('/api/v1/nodes')).items)
+    return nodeBackends(member, service, port, nodes.get(member) ?? [])
+  }
+}
+
+/** For HAProxy. A member that does not answer keeps its recorded addresses. */
+export async function wantedDoors(
+  site: Site,
+  fleet: DeclaredFleet,
+  recorded: readonly Door[],
+): Promise<{ doors: Door[]; isComplete: boolean }> {
+  const backendsOn = backendsFinder(site, fleet)
+  let isComplete = true
+  const doors: Door[] = []
+  for (const exposed of exposedOf(fleet)) {
+    const { frontPort, port } = exposed
+    const former = recorded.find((door) => door.frontPort === frontPort)?.backends ?? []
+    const found = await Promise.all(fleet.members.map((member) => backendsOn(member, exposed)))
+    if (found.some((backends) => backends?.length === 0)) isComplete = false
+    const backends = fleet.members.flatMap(
+      (name, at) => found[at] ?? former.filter(({ member }) => member === name),
+    )
+    doors.push({ frontPort, port, backends })
+  }
+  return { doors, isComplete }
+}

@@ -1,0 +1,178 @@
+import { isDeepStrictEqual } from 'node:util'
+import type { Host } from '../../../base/exec/host.ts'
+import { type Format, jsonFormat } from '../../../base/format.ts'
+import { error, warning } from '../../../base/problems.ts'
+import { listOf, object, objectWith, optional, string } from '../../../base/shape.ts'
+import { vipFault } from '../../../control-plane/kubeadm/checks/check-balancer.ts'
+import { connectTo } from '../../../control-plane/kubeadm/connect/access.ts'
+import { softwareOfHosts } from '../../../control-plane/kubeadm/connect/software.ts'
+import {
+  type DoorHost,
+  doorUnits,
+  isCurrentOn,
+  lookAtDoorHost,
+  startDoor,
+  stopDoor,
+} from '../../../control-plane/kubeadm/front-door.ts'
+import { type Door, doorShape, firstFrontPort } from '../../../kube/balancer/front-door.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { remoteSoftware } from '../../../operations/software.ts'
+import { andList } from '../../../spec/nearest.ts'
+import type { HostSpec } from '../../../spec/types.ts'
+import { keys } from '../../../state/store/keys.ts'
+import { readTraits } from '../operations/site.ts'
+import type { DeclaredFleet } from '../records.ts'
+import { exposedOf, type FrontDoor, wantedDoors } from './door.ts'
+
+/** keepalived's priorities leave room for this many. */
+const mostHosts = 7
+/** Until then, a host that left while it was down still gets the others' messages, so that it does not claim the address. */
+const forgetAfterMs = 7 * 86_400_000
+
+interface Keeper {
+  member: string
+  /** Kept here, because its cluster may leave the fleet. */
+  host: HostSpec
+  /** Its own address in the network of the shared one. */
+  own: string
+  /** It should no longer run the front door, but did not answer. RFC 3339. */
+  leftAt?: string | undefined
+}
+
+/** Where the front door may run, and what it was last told. */
+interface Recorded {
+  keepers: Keeper[]
+  doors: Door[]
+}
+
+const recordFormat: Format<Recorded> = jsonFormat(
+  object<Recorded>({
+    keepers: listOf(
+      object<Keeper>({
+        member: string,
+        host: objectWith<HostSpec>({ name: string, address: string }),
+        own: string,
+        leftAt: optional(string),
+      }),
+    ),
+    doors: listOf(doorShape),
+  }),
+)
+
+interface Visited extends Keeper {
+  ssh: Host
+  /** Undefined if it does not answer. */
+  seen: DoorHost | undefined
+}
+
+const isSame = (one: Omit<Keeper, 'own'>) => (other: Keeper) =>
+  one.member === other.member && one.host.name === other.host.name
+
+const asRecorded = (some: readonly Visited[]): Keeper[] =>
+  some.map(({ member, host, own, leftAt }) => ({ member, host, own, leftAt }))
+
+/**
+ * The first two masters of each member, if they are in the address's network. One that does not answer stays what it was.
+ * @param isQuick hosts that left while they were down are neither asked nor forgotten
+ */
+async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = false) {
+  const key = keys.frontDoor(fleet.name)
+  const stored = await operation.store.get(key)
+  const recorded = stored ? recordFormat.parse(stored.value, key) : { keepers: [], doors: [] }
+  const traits = await readTraits(operation, [fleet])
+  const candidates = [0, 1]
+    .flatMap((at) =>
+      fleet.members.flatMap((member) =>
+        (traits.get(member)?.masters.slice(at, at + 1) ?? []).map((host) => ({ member, host })),
+      ),
+    )
+    .slice(0, mostHosts)
+  const visit = async ({ member, host, leftAt }: Omit<Keeper, 'own'>): Promise<Visited> => {
+    const ssh = connectTo(host, operation)
+    const seen =
+      isQuick && leftAt ? undefined : await lookAtDoorHost(ssh, fleet.address ?? '').catch(() => undefined)
+    const own = seen ? seen.own?.address : recorded.keepers.find(isSame({ member, host }))?.own
+    return { member, host, own: own ?? '', ssh, seen }
+  }
+  const others = recorded.keepers.filter((one) => !candidates.some((candidate) => isSame(candidate)(one)))
+  const visited = await Promise.all([...candidates, ...others].map(visit))
+  const usable = visited.slice(0, candidates.length).filter(({ own }) => own !== '')
+  const staying = exposedOf(fleet).length > 0 ? usable : []
+  const leaving = visited.flatMap((one) => {
+    const { own = '', leftAt = new Date().toISOString() } = recorded.keepers.find(isSame(one)) ?? {}
+    // Another member may have the same host by now.
+    const isGone = own === '' || staying.some((other) => other === one || other.own === own)
+    return isGone || (!isQuick && !one.seen && Date.now() - Date.parse(leftAt) > forgetAfterMs)
+      ? []
+      : { ...one, own, leftAt }
+  })
+  const away = leaving.filter(({ seen }) => !seen)
+  return { key, recorded, usable, staying, leaving, away, hosts: [...staying, ...away].map(({ own }) => own) }
+}
+
+const namesOf = (some: readonly Keeper[]): string => andList(some.map(({ host }) => host.name))
+
+/** HAProxy and keepalived on masters of the members. It leads to their node ports. */
+export const sharedAddressDoor: FrontDoor = {
+  async check({ operation }, fleet) {
+    const { recorded, usable } = await visitHosts(operation, fleet)
+    const [{ address = '' }, [first]] = [fleet, usable]
+    const remedy =
+      'Choose a free address in a network that the masters of several members on existing hosts share.'
+    if (!first) return [error('front door', `no master that answers is in the network of ${address}`, remedy)]
+    const fault = recorded.keepers.length === 0 && (await vipFault(first.ssh, address))
+    if (fault) return [error('front door', `${address} ${fault} ${first.host.name}`, remedy)]
+    if (usable.some(({ member }) => member !== first.member)) return []
+    return [warning('front door', `${address} would be lost with ${first.member}`, remedy)]
+  },
+
+  /** The Service's own, if it is free. */
+  async choosePort(operation, fleet, port, taken) {
+    const listening = (await visitHosts(operation, fleet)).usable.flatMap(({ seen }) => seen?.listening ?? [])
+    const isFree = (one: number): boolean =>
+      !taken.includes(one) && !['0.0.0.0', '*', '[::]'].some((any) => listening.includes(`${any}:${one}`))
+    let other = firstFrontPort
+    while (!isFree(other)) other++
+    return isFree(port) ? port : other
+  },
+
+  async look(site, fleet, isQuick) {
+    const { recorded, staying, leaving, hosts } = await visitHosts(site.operation, fleet, isQuick)
+    const { doors, isComplete } = await wantedDoors(site, fleet, recorded.doors)
+    const door = { address: fleet.address ?? '', hosts, doors }
+    const isCurrent =
+      leaving.every(({ seen }) => !seen) &&
+      isDeepStrictEqual(recorded.doors, doors) &&
+      staying.every(({ seen }) => !seen || isCurrentOn(seen, door))
+    const [holders, silent] = [
+      staying.filter(({ seen }) => seen?.hasAddress),
+      staying.filter(({ seen }) => !seen),
+    ]
+    const faults = [
+      holders.length > 1 &&
+        `${namesOf(holders)} have ${door.address} at the same time. Let them exchange VRRP, IP protocol 112`,
+      doors.length > 0 && holders.length === 0 && `no host that answers has ${door.address}`,
+      silent.length > 0 && `there is no answer from ${namesOf(silent)}`,
+    ]
+    return { isComplete, isCurrent, faults: faults.filter((fault) => fault !== false) }
+  },
+
+  async set(site, fleet) {
+    const { store, home, report, stop } = site.operation
+    const { key, recorded, staying, leaving, away, hosts } = await visitHosts(site.operation, fleet)
+    const { doors } = await wantedDoors(site, fleet, recorded.doors)
+    const door = { address: fleet.address ?? '', hosts, doors }
+    const software = softwareOfHosts(remoteSoftware({ cache: home.cache, report, stop }))
+    // First, so that whatever an interrupted command has started is found again.
+    await store.put(key, recordFormat.write({ keepers: asRecorded([...staying, ...leaving]), doors }))
+    for (const { ssh, seen } of staying)
+      if (seen && !isCurrentOn(seen, door)) await startDoor(ssh, software, seen, door)
+    for (const { ssh, seen } of leaving) {
+      const message = `${ssh.name} does not answer, and may claim ${door.address} if it returns. Then run \`systemctl disable --now ${doorUnits.join(' ')}\` there.`
+      if (seen) await stopDoor(ssh)
+      else report({ type: 'warning', message })
+    }
+    if (doors.length === 0) await store.delete(key)
+    else await store.put(key, recordFormat.write({ keepers: asRecorded([...staying, ...away]), doors }))
+  },
+}

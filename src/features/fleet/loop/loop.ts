@@ -1,0 +1,151 @@
+import { messageOf } from '../../../base/errors.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import { lookAtCopy } from '../copies.ts'
+import { decideHold, decideReplacement, decideState, type Member, someoneAnswers } from '../decide.ts'
+import {
+  hold,
+  type PlacedApp,
+  placedApps,
+  type Registered,
+  registeredMembers,
+  select,
+  tellReach,
+  tellState,
+} from '../engine-api.ts'
+import {
+  expiryOf,
+  type MemberAccess,
+  newToken,
+  readAccesses,
+  tokenLifeMs,
+  writeAccess,
+} from '../member-access.ts'
+import { watchOutages } from './outages.ts'
+import { type Probe, startProbe } from './probes.ts'
+
+export interface LoopOptions {
+  fleet: string
+  downAfterMs: number
+  /** Until the front door uses a new copy. Default 3,000. */
+  servingForMs?: number
+  /** A copy without a ready pod is replaced after this time. Default: five minutes, or `downAfterMs` if that is more. */
+  replaceAfterMs?: number
+  log: (line: string) => void
+}
+
+const renewAfterMs = 3_600_000
+/** An apiserver may give shorter tokens than it was asked for. */
+const renewEveryMs = 60_000
+
+/**
+ * Holdfast's part beside the engine: it reports which members are down, holds and replaces copies, and renews tokens.
+ * All that has to last is on the hub, so it can be killed at any time.
+ * @returns a function that does one round
+ */
+export function openLoop({
+  fleet,
+  downAfterMs,
+  servingForMs = 3_000,
+  replaceAfterMs = Math.max(300_000, downAfterMs),
+  log,
+}: LoopOptions): (hub: KubeApi) => Promise<void> {
+  const probes = new Map<string, Probe>()
+  const servingSince = new Map<string, number>()
+  const renewedAt = new Map<string, number>()
+  const outagesOf = watchOutages((member) => probes.get(member)?.api(), replaceAfterMs / 20)
+  let [unwitnessedAt, answeredAt] = [performance.now(), performance.now()]
+
+  /** No round may have seen the silence that this answer ends, for example if the hub's machine was frozen. */
+  function noteAnswer(): void {
+    if (!someoneAnswers([{ silentMs: performance.now() - answeredAt }])) unwitnessedAt = performance.now()
+    answeredAt = performance.now()
+  }
+
+  function follow(accesses: ReadonlyMap<string, MemberAccess>): void {
+    for (const [name, probe] of probes) if (!accesses.has(name) && probes.delete(name)) probe.stop()
+    for (const [name, access] of accesses) {
+      if (!probes.has(name)) probes.set(name, startProbe(access, noteAnswer))
+      probes.get(name)?.use(access)
+    }
+  }
+
+  async function hasServed({ name, selected, workloads }: PlacedApp): Promise<boolean> {
+    const looks = selected.map(async (member) => {
+      const api = probes.get(member)?.api()
+      return api !== undefined && (await lookAtCopy(api, workloads)).fault === undefined
+    })
+    const isServing = (await Promise.all(looks).catch(() => [false])).every(Boolean)
+    if (!isServing) servingSince.delete(name)
+    else if (!servingSince.has(name)) servingSince.set(name, performance.now())
+    return performance.now() - (servingSince.get(name) ?? Number.POSITIVE_INFINITY) >= servingForMs
+  }
+
+  async function keepHold(hub: KubeApi, app: PlacedApp, members: ReadonlyMap<string, Member>): Promise<void> {
+    const [cautious, hopeful] = [decideHold(app, members, []), decideHold(app, members, app.selected)]
+    // Members are asked only while a copy could go.
+    const mayRelease = hopeful.length < cautious.length
+    if (!mayRelease) servingSince.delete(app.name)
+    const next = mayRelease && (await hasServed(app)) ? hopeful : cautious
+    if (next.join() === app.held.join()) return
+    await hold(hub, app.name, next)
+    log(`${app.name} is held on ${next.join(', ') || 'no member'}`)
+  }
+
+  async function replace(hub: KubeApi, app: PlacedApp, members: ReadonlyMap<string, Member>): Promise<void> {
+    // Members are asked only if a copy could move.
+    if (app.pinnedTo || app.wanted >= members.size) return
+    const next = decideReplacement(app, members, outagesOf(app), replaceAfterMs)
+    if (next === app.selected) return
+    await select(hub, app.name, next)
+    log(`${app.name} has a copy without a ready pod, so it is selected on ${next.join(', ')}`)
+  }
+
+  async function reportReach(hub: KubeApi, { name, isReached }: Registered): Promise<void> {
+    const probe = probes.get(name)
+    const hasChanged = isReached ? probe && probe.times().silentMs > downAfterMs : probe?.fault() === ''
+    if (!hasChanged) return
+    await tellReach(hub, name, !isReached)
+    log(isReached ? `${name} does not answer: ${probe?.fault()}` : `${name} answers`)
+  }
+
+  async function renew(hub: KubeApi, name: string, access: MemberAccess): Promise<void> {
+    const isDue = expiryOf(access) - Date.now() < tokenLifeMs - renewAfterMs
+    const api = probes.get(name)?.api()
+    if (!api || !isDue || performance.now() - (renewedAt.get(name) ?? -renewEveryMs) < renewEveryMs) return
+    renewedAt.set(name, performance.now())
+    await writeAccess(hub, name, { ...access, token: await newToken(api, fleet) })
+    log(`the token for ${name} was renewed`)
+  }
+
+  return async (hub) => {
+    const [registered, accesses, apps] = await Promise.all([
+      registeredMembers(hub),
+      readAccesses(hub),
+      placedApps(hub),
+    ]).catch((error: unknown) => {
+      unwitnessedAt = performance.now()
+      throw error
+    })
+    follow(accesses)
+    const unknown = { silentMs: Number.POSITIVE_INFINITY, steadyMs: 0 }
+    const members = registered.map(
+      (one): Member => ({ ...one, ...(probes.get(one.name)?.times() ?? unknown) }),
+    )
+    if (!someoneAnswers(members)) unwitnessedAt = performance.now()
+    // First, so that every selected member is held before a new state deselects it.
+    const byName = new Map(members.map((member) => [member.name, member]))
+    await Promise.all(apps.map((app) => keepHold(hub, app, byName)))
+    for (const member of members) {
+      const state = decideState(member, performance.now() - unwitnessedAt, downAfterMs)
+      if (state === member.state) continue
+      await tellState(hub, member.name, state)
+      log(`${member.name} is ${state}`)
+      for (const { name, pinnedTo } of state === 'down' ? apps : [])
+        if (pinnedTo?.includes(member.name)) log(`${name} stays on ${member.name}, which has its data`)
+    }
+    for (const app of apps) await replace(hub, app, byName)
+    for (const member of registered) await reportReach(hub, member)
+    for (const [name, access] of accesses)
+      renew(hub, name, access).catch((error: unknown) => log(`the token for ${name}: ${messageOf(error)}`))
+  }
+}

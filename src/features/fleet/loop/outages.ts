@@ -1,0 +1,47 @@
+import type { KubeApi } from '../../../kube/api/api.ts'
+import { lookAtCopy } from '../copies.ts'
+import type { PlacedApp } from '../engine-api.ts'
+
+interface Watched {
+  askedAt: number
+  /** Of the first look that found no ready pod. */
+  downAt?: number | undefined
+  outageMs?: number | undefined
+}
+
+/**
+ * Asks for the copies of an application in the background, so that a silent member delays no round.
+ * @returns a function that tells, by member, for how long a copy has had no ready pod. It says 0 for one that serves,
+ * and leaves out one that is unknown or only partly ready.
+ */
+export function watchOutages(
+  apiOf: (member: string) => KubeApi | undefined,
+  everyMs: number,
+): (app: PlacedApp) => Map<string, number> {
+  const apps = new Map<string, Map<string, Watched>>()
+
+  async function ask(member: string, workloads: readonly string[], watched: Watched): Promise<void> {
+    const api = apiOf(member)
+    watched.askedAt = performance.now()
+    const copy = api && (await lookAtCopy(api, workloads).catch(() => undefined))
+    const now = performance.now()
+    watched.downAt = copy?.isDown ? (watched.downAt ?? now) : undefined
+    const serves = copy !== undefined && copy.fault === undefined
+    watched.outageMs = serves ? 0 : watched.downAt && Math.max(1, now - watched.downAt)
+  }
+
+  return ({ name, digest, workloads, selected, held }) => {
+    // A new version gets the whole time to start.
+    const keyOf = (member: string): string => `${member} ${digest}`
+    const [before, now] = [apps.get(name), new Map<string, Watched>()]
+    const outages = new Map<string, number>()
+    for (const member of new Set([...selected, ...held])) {
+      const watched = before?.get(keyOf(member)) ?? { askedAt: performance.now() }
+      now.set(keyOf(member), watched)
+      if (performance.now() - watched.askedAt > everyMs) void ask(member, workloads, watched)
+      if (watched.outageMs !== undefined) outages.set(member, watched.outageMs)
+    }
+    apps.set(name, now)
+    return outages
+  }
+}

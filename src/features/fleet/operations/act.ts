@@ -1,0 +1,103 @@
+import { randomUUID } from 'node:crypto'
+import { keys } from '../../../state/store/keys.ts'
+import { applyObject } from '../apply-object.ts'
+import { takeOver } from '../copies.ts'
+import {
+  accessSecret,
+  hold,
+  hubPaths,
+  libApi,
+  marks,
+  placedApps,
+  registeredMembers,
+  select,
+  workloadProfile,
+} from '../engine-api.ts'
+import { appOnHub } from '../hub-objects.ts'
+import { admitHub, dismissHub, newToken, writeAccess } from '../member-access.ts'
+import type { FleetStep } from '../plan.ts'
+import type { App, DeclaredFleet } from '../records.ts'
+import { setFrontDoor } from './front-door.ts'
+import { clearHub, prepareHub, startEngine } from './hub.ts'
+import { openNetwork } from './network.ts'
+import { membersWith } from './observe.ts'
+import { reach, type Site } from './site.ts'
+
+/** Carries out one step. Each can be repeated. */
+export async function actOnFleet(
+  site: Site,
+  fleet: DeclaredFleet,
+  { action, name }: FleetStep,
+  progress: (detail: string) => void,
+): Promise<unknown> {
+  const { api: hub } = reach(site, fleet.hub)
+  switch (action) {
+    case 'open-network':
+      return openNetwork(site, fleet)
+    case 'reset-hub':
+      await clearHub(site, fleet, progress)
+      return site.operation.store.delete(keys.restoredHub(fleet.name))
+    case 'prepare-hub':
+      return prepareHub(site, fleet)
+    case 'register-member':
+      return register(site, fleet, name)
+    case 'drain-member':
+    case 'undrain-member':
+      return hub.patch(`${hubPaths.members}/${name}`, {
+        metadata: { annotations: { [marks.drained]: String(action === 'drain-member') } },
+      })
+    case 'apply-app':
+      return Promise.all(
+        fleet.apps.filter((app) => app.name === name).map((app) => applyApp(site, fleet, app)),
+      )
+    case 'remove-member': {
+      const member = site.reached.get(name)
+      if (member) await dismissHub(member.api, fleet.name)
+      await hub.delete(`${hubPaths.secrets}/${accessSecret(name)}`)
+      return hub.delete(`${hubPaths.members}/${name}`)
+    }
+    case 'start-engine':
+      return startEngine(site, fleet, progress)
+    case 'set-front-door':
+      return setFrontDoor(site, fleet, progress)
+  }
+}
+
+async function register(site: Site, fleet: DeclaredFleet, name: string): Promise<void> {
+  const [{ api: hub }, { api, server, serverName, caPem }] = [reach(site, fleet.hub), reach(site, name)]
+  const path = `${hubPaths.members}/${name}`
+  const isKnown = (await hub.tryGet(path)) !== undefined
+  // A former hub that returns must not manage this member too.
+  if (!isKnown) await dismissHub(api, fleet.name)
+  await admitHub(api, fleet.name)
+  await writeAccess(hub, name, { server, serverName, caPem, token: await newToken(api, fleet.name) })
+  const isDrained = fleet.drained.includes(name)
+  const labels = { [marks.fleet]: fleet.name, [marks.state]: isDrained ? 'drained' : 'up' }
+  const metadata = { name, labels, annotations: { [marks.drained]: String(isDrained) } }
+  if (!isKnown)
+    await hub.create(hubPaths.members, { apiVersion: libApi, kind: 'SveltosCluster', metadata, spec: {} })
+  // Never false again: the engine would remove everything from the member.
+  await hub.patch(`${path}/status`, { status: { ready: true } })
+}
+
+/** Takes over the copies that really run, so that a new hub restarts none. */
+async function applyApp(site: Site, fleet: DeclaredFleet, app: App): Promise<void> {
+  const { api: hub } = reach(site, fleet.hub)
+  const known = (await registeredMembers(hub))
+    .map(({ name }) => name)
+    .filter((name) => fleet.members.includes(name))
+  const running = await membersWith(site, known, app)
+  const { digest, objects } = appOnHub(fleet, app, known, randomUUID())
+  for (const object of objects) await applyObject(hub, object)
+  const name = workloadProfile(app.name)
+  const placed = (await placedApps(hub)).find((one) => one.name === app.name) ?? {
+    wanted: 0,
+    selected: [],
+    held: [],
+  }
+  const empty = known.filter((one) => site.reached.has(one) && !running.includes(one))
+  const { selected, held } = takeOver(placed, { running, empty, drained: fleet.drained })
+  if (selected !== placed.selected) await select(hub, app.name, selected)
+  if (held !== placed.held) await hold(hub, app.name, held)
+  await hub.patch(`${hubPaths.profiles}/${name}`, { metadata: { annotations: { [marks.digest]: digest } } })
+}

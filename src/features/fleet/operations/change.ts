@@ -1,0 +1,194 @@
+import type { Problem } from '../../../base/errors.ts'
+import { asStep } from '../../../base/events.ts'
+import { error } from '../../../base/problems.ts'
+import { throwOnProblems } from '../../../operations/cluster/create.ts'
+import { tryReadDeclared } from '../../../operations/declared.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { exposedOf } from '../doors/door.ts'
+import { dryRun } from '../dry-run.ts'
+import { copyToHub } from '../hub-records.ts'
+import { foreignProblems, type Identity, membershipProblems } from '../membership.ts'
+import { type Consent, pinApps } from '../pins.ts'
+import { type FleetStep, fleetProblems, planFleet } from '../plan.ts'
+import { type DeclaredFleet, fleetNames, readFleet, tryReadFleet, writeFleet } from '../records.ts'
+import { actOnFleet } from './act.ts'
+import { closeFrontDoor, doorProblems } from './front-door.ts'
+import { isTaken } from './hub.ts'
+import { lookAtFleet, lookAtWhereabouts, membersWith } from './observe.ts'
+import { reach, readTraits, type Site, throwIfInterrupted, withFleetLock, withSite } from './site.ts'
+
+export interface FleetPlan {
+  fleet: string
+  steps: FleetStep[]
+  problems: Problem[]
+}
+
+export interface FleetChange {
+  /** @param former undefined for a new fleet */
+  change(former: DeclaredFleet | undefined): Promise<DeclaredFleet>
+  /** What only the clusters can tell. */
+  check?(site: Site, wanted: DeclaredFleet): Promise<Problem[]>
+  consent?: Consent | undefined
+  /** Otherwise the change is only planned, and nothing is stored. */
+  carryOut: boolean
+}
+
+/**
+ * Changes a fleet's declaration and makes it true. If it is interrupted, the same command continues.
+ * @throws InvalidInputError with all problems. Nothing was changed then.
+ */
+export async function changeFleet(
+  operation: Operation,
+  name: string,
+  asked: FleetChange,
+): Promise<FleetPlan> {
+  const refused = `The fleet ${name} cannot be changed like this`
+  const declare = async () => {
+    const former = await tryReadFleet(operation.store, name)
+    const wanted = await asked.change(former)
+    throwOnProblems(fleetProblems(wanted), refused)
+    const found = [
+      ...membershipProblems(wanted, former, await readTraits(operation, [wanted])),
+      ...(await nameProblems(operation, wanted)),
+    ]
+    throwOnProblems(found, refused)
+    return { former, wanted, warnings: found }
+  }
+  const run = async (): Promise<FleetPlan> => {
+    const { former, wanted: declared, warnings } = await declare()
+    const before = former ?? declared
+    return withSite(operation, [declared, before], async (site) => {
+      const seen = await lookAtWhereabouts(site, before, declared)
+      const { fleet: wanted, problems: losses } = pinApps(before, declared, seen, asked.consent ?? {})
+      const { steps, problems } = planFleet(wanted, await lookAtFleet(site, wanted))
+      const hasOtherDoor = former?.address !== wanted.address || former?.dns?.zone !== wanted.dns?.zone
+      const exposesMore = exposedOf(wanted).some((one) => !former || !exposedOf(former).includes(one))
+      problems.push(
+        ...warnings,
+        ...losses,
+        ...foreignProblems(wanted, await identitiesOf(site, wanted)),
+        ...(await doorProblems(site, wanted, hasOtherDoor || exposesMore)),
+        ...(await siteProblems(site, wanted, former)),
+        ...((await asked.check?.(site, wanted)) ?? []),
+      )
+      problems.push(...(await joiningProblems(site, wanted, steps)))
+      throwOnProblems(problems, refused)
+      if (!asked.carryOut) return { fleet: name, steps, problems }
+      // Nothing is exposed then, but an interrupted command may have left something.
+      if (former && hasOtherDoor) await closeFrontDoor(site, former)
+      await writeFleet(operation.store, wanted)
+      await runSteps(site, [wanted, before], steps)
+      await copyToHub(reach(site, wanted.hub).api, wanted)
+      return { fleet: name, steps, problems }
+    })
+  }
+  if (!asked.carryOut) return run()
+  // A lock is a record in the store, so bad input must not get one.
+  await declare()
+  return withFleetLock(operation, name, run)
+}
+
+async function runSteps(
+  site: Site,
+  fleets: readonly [wanted: DeclaredFleet, former: DeclaredFleet],
+  steps: readonly FleetStep[],
+): Promise<void> {
+  const { operation } = site
+  for (const [at, step] of steps.entries()) {
+    throwIfInterrupted(operation)
+    await asStep(
+      operation.report,
+      `${step.action} ${step.name}`,
+      `${step.name}: ${step.reason}`,
+      (progress) => actOnFleet(site, fleets[0], step, progress),
+    )
+    // Building the engine may take longer than a plugin's token lasts.
+    if (step.action === 'prepare-hub')
+      return withSite(operation, fleets, (fresh) => runSteps(fresh, fleets, steps.slice(at + 1)))
+  }
+}
+
+async function identitiesOf(
+  { reached }: Site,
+  { kubeconfigs }: DeclaredFleet,
+): Promise<Map<string, Identity>> {
+  const found = [...(kubeconfigs ? reached : [])].map(
+    async ([name, { api, caPem }]): Promise<[string, Identity]> => {
+      const { metadata } = await api.get('/api/v1/namespaces/kube-system')
+      return [name, { caPem, uid: metadata?.uid }]
+    },
+  )
+  return new Map(await Promise.all(found))
+}
+
+/** The same for a fleet that must exist. */
+export const changeDeclaredFleet = (
+  operation: Operation,
+  name: string,
+  change: (former: DeclaredFleet) => DeclaredFleet | Promise<DeclaredFleet>,
+  options: Omit<FleetChange, 'change'>,
+): Promise<FleetPlan> =>
+  changeFleet(operation, name, {
+    ...options,
+    change: async (former) => change(former ?? (await readFleet(operation.store, name))),
+  })
+
+async function nameProblems({ store }: Operation, wanted: DeclaredFleet): Promise<Problem[]> {
+  const problems: Problem[] = []
+  for (const { member } of wanted.kubeconfigs ?? [])
+    if (await tryReadDeclared(store, member))
+      problems.push(
+        error('members', `Holdfast has a cluster called ${member}`, 'Give its kubeconfig another name.'),
+      )
+  for (const name of (await fleetNames(store)).filter((one) => one !== wanted.name)) {
+    // A damaged record of another fleet must not hold up a repair of this one.
+    const { hub = '', members = [] } = (await readFleet(store, name).catch(() => undefined)) ?? {}
+    for (const shared of [wanted.hub, ...wanted.members].filter((one) => [hub, ...members].includes(one)))
+      problems.push(
+        error(
+          shared === wanted.hub ? 'hub' : 'members',
+          `${shared} belongs to the fleet ${name}`,
+          'Name another cluster.',
+        ),
+      )
+  }
+  return problems
+}
+
+async function siteProblems(
+  site: Site,
+  wanted: DeclaredFleet,
+  former: DeclaredFleet | undefined,
+): Promise<Problem[]> {
+  const problems: Problem[] = []
+  const hub = site.reached.get(wanted.hub)
+  if (hub && (await isTaken(hub.api, wanted.name)))
+    problems.push(
+      error('hub', `${wanted.hub} already runs Sveltos for someone else`, 'Name another cluster.'),
+    )
+  if (former && former.hub !== wanted.hub && site.reached.has(former.hub))
+    problems.push(error('hub', `the present hub, ${former.hub}, still answers`, 'Delete that cluster first.'))
+  const leaving = former?.members.filter((name) => !wanted.members.includes(name)) ?? []
+  for (const app of wanted.apps)
+    for (const name of await membersWith(site, leaving, app))
+      problems.push(
+        error(
+          'members',
+          `${name} still runs ${app.name}`,
+          `Run \`holdfast fleet drain ${wanted.name} ${name}\` first.`,
+        ),
+      )
+  return problems
+}
+
+/** A member that joins gets the applications, and may have objects of the same names. */
+async function joiningProblems(
+  site: Site,
+  { apps }: DeclaredFleet,
+  steps: readonly FleetStep[],
+): Promise<Problem[]> {
+  const problems: Problem[] = []
+  for (const { name } of steps.filter(({ action }) => action === 'register-member'))
+    for (const app of apps) problems.push(...(await dryRun(reach(site, name).api, name, app, undefined)))
+  return problems
+}

@@ -1,0 +1,136 @@
+import { HoldfastError, InvalidInputError } from '../../../base/errors.ts'
+import { asStep } from '../../../base/events.ts'
+import { dataLoss, describeLoss } from '../../../core/plan/data-loss.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { andList } from '../../../spec/nearest.ts'
+import { keys } from '../../../state/store/keys.ts'
+import { deleteObject, pathOf, resourceOf } from '../apply-object.ts'
+import { baseProfile, hubPaths, marks, workloadProfile } from '../engine-api.ts'
+import { appOnHub } from '../hub-objects.ts'
+import { appRecordPath } from '../hub-records.ts'
+import { isBase } from '../manifest.ts'
+import { dismissHub } from '../member-access.ts'
+import { dependantsOf } from '../read-app.ts'
+import { type App, type DeclaredFleet, readFleet } from '../records.ts'
+import { closeFrontDoor, setFrontDoor } from './front-door.ts'
+import { clearHub, isTaken, waitOn } from './hub.ts'
+import { closeNetwork } from './network.ts'
+import { ownedClaimsOn } from './observe.ts'
+import { reach, type Site, withFleetLock, withSite } from './site.ts'
+
+function appToDelete({ name: fleet, apps }: DeclaredFleet, name: string): App {
+  const app = apps.find((one) => one.name === name)
+  if (!app)
+    throw new InvalidInputError(
+      `${fleet} has no application "${name}"`,
+      [],
+      `See \`holdfast get apps --fleet ${fleet}\`.`,
+    )
+  const dependants = dependantsOf(app, apps)
+  if (dependants.length === 0) return app
+  throw new InvalidInputError(
+    `The namespaces or CRDs of ${name} have objects of ${andList(dependants)}`,
+    [],
+    'Delete those applications first.',
+  )
+}
+
+/** The data that `deleteApp` deletes, on any member. */
+export async function dataOfApp(operation: Operation, fleetName: string, name: string): Promise<string[]> {
+  const fleet = await readFleet(operation.store, fleetName)
+  const app = appToDelete(fleet, name)
+  const found = await withSite(operation, [fleet], (site) => ownedClaimsOn(site, fleet.members, [app]))
+  const losses = fleet.members.flatMap((member) =>
+    dataLoss({ objects: app.objects, claims: found.get(member) ?? { unknown: `${member} does not answer` } }),
+  )
+  return [...new Set(losses.map((loss) => describeLoss([loss])))]
+}
+
+/** @throws HoldfastError `fleet-not-ready` while a member is down, because the engine would wait for it without end */
+export function deleteApp(operation: Operation, fleetName: string, name: string): Promise<void> {
+  return withFleetLock(operation, fleetName, async () => {
+    const fleet = await readFleet(operation.store, fleetName)
+    const app = appToDelete(fleet, name)
+    await withSite(operation, [fleet], async (site) => {
+      const silent = [...site.silent.keys()]
+      if (silent.length > 0) {
+        throw new HoldfastError(
+          'fleet-not-ready',
+          `${name} cannot be deleted, because ${andList(silent)} gave no answer`,
+          {
+            remedy: `Wait, or leave a dead member out with \`holdfast update fleet ${fleetName} --members LIST --yes\`.`,
+            exitCode: 3,
+          },
+        )
+      }
+      await asStep(operation.report, 'delete-app', `Delete ${name} from every member`, async (progress) => {
+        await removeFromHub(site, fleet, app, progress)
+        await deleteBase(site, fleet, app)
+        await setFrontDoor(site, { ...fleet, apps: fleet.apps.filter((one) => one !== app) }, progress)
+      })
+    })
+    await operation.store.delete(keys.app(fleetName, name))
+  })
+}
+
+/** The engine removes the workloads, and leaves the base. */
+async function removeFromHub(
+  site: Site,
+  fleet: DeclaredFleet,
+  app: App,
+  progress: (detail: string) => void,
+): Promise<void> {
+  const { api } = reach(site, fleet.hub)
+  const profiles = [workloadProfile, baseProfile].map((named) => `${hubPaths.profiles}/${named(app.name)}`)
+  for (const path of profiles) await api.delete(path)
+  const isLeft = async (): Promise<boolean> =>
+    (await Promise.all(profiles.map((path) => api.tryGet(path)))).some(Boolean)
+  await waitOn(
+    site,
+    fleet,
+    async () => ((await isLeft()) ? 'the engine is removing its copies' : undefined),
+    progress,
+  )
+  for (const object of appOnHub(fleet, app, []).objects) await deleteObject(api, object)
+  await api.delete(appRecordPath(app.name))
+}
+
+async function deleteBase(site: Site, { members }: DeclaredFleet, app: App): Promise<void> {
+  for (const { api } of members.map((member) => reach(site, member))) {
+    for (const object of app.objects.filter(isBase)) {
+      const resource = await resourceOf(api, object)
+      const path = resource && pathOf(object, resource)
+      if (path && (await api.tryGet(path))?.metadata?.labels?.[marks.app] === app.name) await api.delete(path)
+    }
+  }
+}
+
+/** Applications keep running where they are, and the clusters stay. Works without those that are down. */
+export function deleteFleet(operation: Operation, name: string): Promise<void> {
+  const { store, report } = operation
+  return withFleetLock(operation, name, async () => {
+    const fleet = await readFleet(store, name)
+    await withSite(operation, [fleet], async (site) => {
+      const hub = site.reached.get(fleet.hub)
+      if (hub && !(await isTaken(hub.api, name)))
+        await asStep(report, 'clear-hub', `Remove the engine from ${fleet.hub}`, (progress) =>
+          clearHub(site, fleet, progress),
+        )
+      for (const member of fleet.members) {
+        const api = site.reached.get(member)?.api
+        if (api) await dismissHub(api, name)
+      }
+      await closeFrontDoor(site, fleet)
+      for (const cluster of site.silent.keys())
+        report({
+          type: 'warning',
+          message: `${cluster} does not answer, so it keeps what it has of the fleet. docs/fleets.md lists that.`,
+        })
+    })
+    await closeNetwork(operation, fleet)
+    const last = keys.fleetSpec(name)
+    for (const key of await store.list(`${keys.fleet(name)}/`))
+      if (key !== last && key !== keys.lock(keys.fleet(name), 'operation')) await store.delete(key)
+    await store.delete(last)
+  })
+}

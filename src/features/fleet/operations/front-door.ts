@@ -1,0 +1,75 @@
+import { messageOf, type Problem } from '../../../base/errors.ts'
+import { rethrowTooNew } from '../../../base/format.ts'
+import { warning } from '../../../base/problems.ts'
+import { until } from '../../../base/until.ts'
+import { KubeApiError } from '../../../kube/api/api.ts'
+import { doorKindOf } from '../addresses.ts'
+import { dnsDoor } from '../doors/dns.ts'
+import { exposedOf, type FrontDoor, wantedDoors } from '../doors/door.ts'
+import { loopbackDoor } from '../doors/loopback.ts'
+import { sharedAddressDoor } from '../doors/shared-address.ts'
+import type { DeclaredFleet } from '../records.ts'
+import type { DoorKind } from '../traits.ts'
+import type { Site } from './site.ts'
+
+const addressWaitMs = 90_000
+
+const doors: Record<DoorKind, FrontDoor> = {
+  loopback: loopbackDoor,
+  address: sharedAddressDoor,
+  dns: dnsDoor,
+}
+
+export const frontDoorOf = (fleet: DeclaredFleet): FrontDoor => doors[doorKindOf(fleet)]
+
+/** Waits a while for the members' addresses, and then uses those that there are. */
+export async function setFrontDoor(
+  site: Site,
+  fleet: DeclaredFleet,
+  progress: (detail: string) => void,
+): Promise<void> {
+  const { report, stop } = site.operation
+  const hasAll = async (): Promise<boolean> => {
+    progress('waiting until each member has an address for each Service')
+    return stop.aborted || (await wantedDoors(site, fleet, [])).isComplete
+  }
+  if (!(await until(hasAll, { timeoutMs: addressWaitMs, everyMs: 500 }))) {
+    const message = `A member has no address for a Service yet. See \`holdfast validate fleet ${fleet.name}\`.`
+    report({ type: 'warning', message })
+  }
+  await frontDoorOf(fleet).set(site, fleet)
+}
+
+export const closeFrontDoor = (site: Site, fleet: DeclaredFleet): Promise<void> =>
+  frontDoorOf(fleet).set(site, { ...fleet, apps: [] })
+
+/** Unless `isStrict`, nothing is an error, so that trouble with the front door holds up no repair of the fleet. */
+export async function doorProblems(site: Site, fleet: DeclaredFleet, isStrict: boolean): Promise<Problem[]> {
+  const checking = frontDoorOf(fleet).check(site, fleet)
+  if (isStrict) return checking
+  const found = await checking.catch((error: unknown) => [
+    warning('front door', rethrowTooNew(error) ?? messageOf(error), 'Run the command again later.'),
+  ])
+  return found.map((problem) => ({ ...problem, severity: 'warning' }))
+}
+
+/** If it cannot be looked at, its own step fails with the reason, after all others. */
+export const isDoorCurrent = (site: Site, fleet: DeclaredFleet): Promise<boolean> =>
+  frontDoorOf(fleet)
+    .look(site, fleet)
+    .then(
+      ({ isComplete, isCurrent }) => isComplete && isCurrent,
+      (error: unknown) => rethrowTooNew(error) ?? exposedOf(fleet).length === 0,
+    )
+
+export async function doorFaults(site: Site, fleet: DeclaredFleet): Promise<string[]> {
+  if (exposedOf(fleet).length === 0) return []
+  try {
+    const { isComplete, isCurrent, faults } = await frontDoorOf(fleet).look(site, fleet, true)
+    if (!isComplete) return ['a member has no address for an exposed Service that the front door can use']
+    return isCurrent ? faults : [`it is outdated. Run \`holdfast update fleet ${fleet.name} --yes\``]
+  } catch (error) {
+    if (error instanceof KubeApiError) throw error
+    return [rethrowTooNew(error) ?? messageOf(error)]
+  }
+}

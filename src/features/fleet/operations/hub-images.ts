@@ -1,0 +1,139 @@
+import { readFile } from 'node:fs/promises'
+import { extname, join } from 'node:path'
+import { bundleAgent } from '../../../assets/agent-bundle.ts'
+import { architecture } from '../../../assets/architecture.ts'
+import { engineRecipe, imageOf, nodeImageRecipe } from '../../../assets/fleet.ts'
+import { obtain } from '../../../assets/recipe.ts'
+import { assetContext } from '../../../assets/resolve.ts'
+import { InvalidInputError } from '../../../base/errors.ts'
+import { sha256OfFile } from '../../../base/exec/local.ts'
+import type { KubeObject } from '../../../kube/api/api.ts'
+import { loadImage } from '../../../operations/machines/load-image.ts'
+import { openDeclared } from '../../../operations/operation.ts'
+import { keys } from '../../../state/store/keys.ts'
+import { masterImagesFormat } from '../../../state/store/master-images.ts'
+import { hubPaths, marks } from '../engine-api.ts'
+import { digestOf, type Programs } from '../hub-objects.ts'
+import type { Manifest } from '../manifest.ts'
+import type { Fleet } from '../records.ts'
+import { reach, type Site } from './site.ts'
+
+/**
+ * The images of the engine and the loop. The local cloud gives them to all later machines, and AWS to later masters. Existing
+ * hosts that have them get a label.
+ */
+
+const loopEntry = join(import.meta.dirname, '..', 'loop', `main${extname(import.meta.filename)}`)
+
+type Node = KubeObject & {
+  status?: { nodeInfo?: { architecture?: string }; conditions?: { type: string; status: string }[] }
+}
+
+const isLocal = ({ traits }: Site, { hub }: Fleet): boolean => traits.get(hub)?.isLocal ?? true
+
+async function readyNodes(site: Site, { hub }: Fleet): Promise<Node[]> {
+  const { items } = await reach(site, hub).api.list<Node>('/api/v1/nodes')
+  return items.filter(({ status }) =>
+    status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True'),
+  )
+}
+
+/** @throws InvalidInputError if the hub has several kinds of processors */
+async function recipesOf(site: Site, fleet: Fleet) {
+  const { home, report, stop } = site.operation
+  const nodes = isLocal(site, fleet) ? [] : await readyNodes(site, fleet)
+  const [kind, other] = new Set(nodes.map(({ status }) => status?.nodeInfo?.architecture))
+  if (other)
+    throw new InvalidInputError(
+      `${fleet.hub} has both ${kind} and ${other} machines`,
+      [],
+      'Name a hub with one kind.',
+    )
+  const context = await assetContext({ cache: home.cache, report, stop })
+  const [engine, node] = [engineRecipe(architecture(kind)), nodeImageRecipe(architecture(kind), context)]
+  const { cloud } = await openDeclared(site.operation, fleet.hub)
+  const isKept = isLocal(site, fleet) || cloud.upload !== undefined
+  return {
+    context,
+    engine,
+    node,
+    cloud,
+    label: isKept ? undefined : digestOf([imageOf(engine), imageOf(node)]),
+  }
+}
+
+/** Builds no image. */
+export async function programsOf(site: Site, fleet: Fleet): Promise<Programs> {
+  const [{ engine, node, cloud, label }, { path }] = await Promise.all([
+    recipesOf(site, fleet),
+    bundleAgent(loopEntry, site.operation.home.cache),
+  ])
+  const loop = await readFile(path, 'utf8')
+  const masters = cloud.upload && { 'node-role.kubernetes.io/control-plane': '' }
+  const nodeSelector = label ? { [marks.images]: label } : masters
+  return { engineImage: imageOf(engine), nodeImage: imageOf(node), loop, nodeSelector }
+}
+
+/** @returns the engine's CRDs */
+export async function loadImages(site: Site, fleet: Fleet): Promise<Manifest[]> {
+  const { context, engine, node, cloud, label } = await recipesOf(site, fleet)
+  const assets = [await obtain(node, context), await obtain(engine, context)] as const
+  // First, so that a master that starts meanwhile gets them in one way or the other.
+  if (cloud.upload) {
+    const archives: string[] = []
+    for (const path of assets.map(({ dir }) => join(dir, 'image.tar'))) {
+      const sha256 = await sha256OfFile(path)
+      await cloud.upload(fleet.hub, { path, sha256 })
+      archives.push(sha256)
+    }
+    await site.operation.store.put(keys.masterImages(fleet.hub), masterImagesFormat.write({ archives }))
+  }
+  const nodes = label ? await readyNodes(site, fleet) : []
+  // Members may have hosts of the same names as the hub's.
+  const operation = label ? site.operation.another({}) : site.operation
+  const imports: string[] = []
+  const onImported = (id: string): number => imports.push(id)
+  for (const { dir, name } of assets)
+    await loadImage(operation, fleet.hub, {
+      source: name,
+      path: join(dir, 'image.tar'),
+      isOwn: true,
+      onImported,
+    })
+  for (const { metadata: { name } = {} } of nodes)
+    if (imports.filter((id) => id === name).length === assets.length)
+      await labelNode(site, fleet, name, label)
+  return JSON.parse(await readFile(join(assets[1].dir, 'crds.json'), 'utf8')) as Manifest[]
+}
+
+const labelNode = (
+  site: Site,
+  { hub }: Fleet,
+  node: string | undefined,
+  label: string | undefined,
+): Promise<unknown> =>
+  reach(site, hub).api.patch(`/api/v1/nodes/${node}`, {
+    metadata: { labels: { [marks.images]: label ?? null } },
+  })
+
+/** Machines keep the images that they have. */
+export async function forgetImages(site: Site, fleet: Fleet): Promise<void> {
+  const [{ store }, key] = [site.operation, keys.masterImages(fleet.hub)]
+  if (await store.get(key)) await store.delete(key)
+  const { items } = await reach(site, fleet.hub).api.list(
+    `/api/v1/nodes?labelSelector=${encodeURIComponent(marks.images)}`,
+  )
+  for (const { metadata } of items) await labelNode(site, fleet, metadata?.name, undefined)
+}
+
+/** Masters on existing hosts that have joined the hub since the images were loaded, or were down then. */
+export async function nodesWithoutImages(site: Site, fleet: Fleet): Promise<string[]> {
+  const masters = site.traits.get(fleet.hub)?.masters.map(({ name }) => name) ?? []
+  if (masters.length === 0 || !site.reached.has(fleet.hub)) return []
+  type Deployment = { spec: { template: { spec: { nodeSelector?: Record<string, string> } } } }
+  const engine = await reach(site, fleet.hub).api.tryGet<Deployment>(`${hubPaths.deployments}/engine`)
+  const wanted = engine?.spec.template.spec.nodeSelector?.[marks.images]
+  return (await readyNodes(site, fleet)).flatMap(({ metadata: { name = '', labels } = {} }) =>
+    wanted !== undefined && masters.includes(name) && labels?.[marks.images] !== wanted ? name : [],
+  )
+}

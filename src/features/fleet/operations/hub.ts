@@ -1,0 +1,112 @@
+import { HoldfastError } from '../../../base/errors.ts'
+import { retry, untilClear } from '../../../base/until.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import { applyObject, deleteObject } from '../apply-object.ts'
+import { lookAtCopy } from '../copies.ts'
+import { hubNamespace, hubPaths, marks } from '../engine-api.ts'
+import { hubFoundation, hubPrograms } from '../hub-objects.ts'
+import type { Manifest } from '../manifest.ts'
+import type { Fleet } from '../records.ts'
+import { forgetImages, loadImages, programsOf } from './hub-images.ts'
+import { reach, type Site, throwIfInterrupted } from './site.ts'
+
+/** Installs and removes the engine and the loop. */
+
+const crdsPath = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
+const programPaths = ['loop', 'engine'].map((name) => `${hubPaths.deployments}/${name}`)
+const patience = { timeoutMs: 180_000, everyMs: 500 }
+
+export const installedDigest = async (hub: KubeApi): Promise<string | undefined> =>
+  (await hub.tryGet(`${hubPaths.deployments}/engine`))?.metadata?.annotations?.[marks.digest]
+
+/** Undefined if both programs run. */
+export const whyNotRunning = async (hub: KubeApi): Promise<string | undefined> =>
+  (await lookAtCopy(hub, programPaths)).fault
+
+/** Whether the cluster has Sveltos, or a namespace of our name, that is not this fleet's. */
+export async function isTaken(hub: KubeApi, fleet: string): Promise<boolean> {
+  const paths = [`/api/v1/namespaces/${hubNamespace}`, `${crdsPath}/clusterprofiles.config.projectsveltos.io`]
+  const found = await Promise.all(paths.map((path) => hub.tryGet(path)))
+  return found.some((one) => one && one.metadata?.labels?.[marks.fleet] !== fleet)
+}
+
+export async function prepareHub(site: Site, fleet: Fleet): Promise<void> {
+  const { api } = reach(site, fleet.hub)
+  for (const crd of await loadImages(site, fleet))
+    await applyObject(api, { ...crd, metadata: { ...crd.metadata, labels: { [marks.fleet]: fleet.name } } })
+  for (const object of hubFoundation(fleet)) await applyObject(api, object)
+  await retry(
+    () => Promise.all([hubPaths.members, hubPaths.sets, hubPaths.profiles].map((path) => api.list(path))),
+    patience,
+  )
+}
+
+export async function startEngine(
+  site: Site,
+  fleet: Fleet,
+  progress: (detail: string) => void,
+): Promise<void> {
+  const { api } = reach(site, fleet.hub)
+  for (const object of hubPrograms(fleet, await programsOf(site, fleet)).objects)
+    await applyObject(api, object)
+  await waitOn(site, fleet, () => whyNotRunning(api), progress)
+}
+
+/** @throws HoldfastError `fleet-not-ready` with the last obstacle */
+export async function waitOn(
+  { operation }: Site,
+  { hub }: Fleet,
+  obstacle: () => Promise<string | undefined>,
+  progress: (detail: string) => void,
+): Promise<void> {
+  const look = (): Promise<string | undefined> => {
+    throwIfInterrupted(operation)
+    return obstacle()
+  }
+  const reason = await untilClear(look, { ...patience, progress })
+  if (reason === undefined) return
+  throw new HoldfastError('fleet-not-ready', `The hub makes no progress: ${reason}`, {
+    remedy: `See \`holdfast --name ${hub} kubectl -n ${hubNamespace} logs deployment/engine\`, and run the command again.`,
+    exitCode: 3,
+  })
+}
+
+export async function stopEngine(hub: KubeApi): Promise<void> {
+  for (const path of programPaths) await hub.delete(path)
+}
+
+/** The engine ends first, so that it removes nothing from the members. */
+export async function clearHub(site: Site, fleet: Fleet, progress: (detail: string) => void): Promise<void> {
+  const { api } = reach(site, fleet.hub)
+  await stopEngine(api)
+  const hasAny = async (path: string, what: string): Promise<string | undefined> =>
+    (await api.tryGet<{ items: unknown[] }>(path))?.items.length ? what : undefined
+  await waitOn(
+    site,
+    fleet,
+    () => hasAny(`/api/v1/namespaces/${hubNamespace}/pods`, 'the engine is still running'),
+    progress,
+  )
+  const ownCrds = `${crdsPath}?labelSelector=${encodeURIComponent(`${marks.fleet}=${fleet.name}`)}`
+  type Crd = {
+    spec: { group: string; names: { plural: string }; versions: { name: string; storage: boolean }[] }
+  }
+  for (const { spec } of (await api.list<Crd>(ownCrds)).items) {
+    const group = `/apis/${spec.group}/${spec.versions.find(({ storage }) => storage)?.name}`
+    for (const { metadata } of (await api.tryGet<{ items: Manifest[] }>(`${group}/${spec.names.plural}`))
+      ?.items ?? []) {
+      const namespace = metadata.namespace ? `/namespaces/${metadata.namespace}` : ''
+      await api.patch(`${group}${namespace}/${spec.names.plural}/${metadata.name}`, {
+        metadata: { finalizers: null },
+      })
+    }
+  }
+  await api.delete(ownCrds)
+  await forgetImages(site, fleet)
+  for (const object of hubFoundation(fleet).toReversed()) await deleteObject(api, object)
+  const left = async (): Promise<string | undefined> =>
+    (await api.tryGet(`/api/v1/namespaces/${hubNamespace}`))
+      ? 'its namespace is being deleted'
+      : hasAny(ownCrds, 'its CRDs are being deleted')
+  await waitOn(site, fleet, left, progress)
+}

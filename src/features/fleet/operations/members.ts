@@ -1,0 +1,107 @@
+import { randomBytes } from 'node:crypto'
+import { HoldfastError, InvalidInputError } from '../../../base/errors.ts'
+import { error } from '../../../base/problems.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { andList } from '../../../spec/nearest.ts'
+import type { Consent } from '../pins.ts'
+import type { DeclaredFleet, Fleet, ForeignMember } from '../records.ts'
+import { readTurn, writeTurn } from '../upgrade/record.ts'
+import { changeDeclaredFleet, changeFleet, type FleetPlan } from './change.ts'
+
+/** What is left out stays as it is. */
+export interface GivenFleet {
+  hub?: string | undefined
+  members?: string[] | undefined
+  /** Of members that Holdfast did not create. */
+  kubeconfigs?: ForeignMember[] | undefined
+  downAfterMs?: number | undefined
+  /** `none` ends these two. */
+  address?: string | undefined
+  dnsZone?: string | undefined
+}
+
+const defaultDownAfterMs = 15_000
+
+function changed(former: DeclaredFleet, given: GivenFleet): DeclaredFleet {
+  const { hub = former.hub, members = former.members, downAfterMs = former.downAfterMs } = given
+  const { address = former.address, dnsZone = former.dns?.zone, kubeconfigs: named = [] } = given
+  const kept = (former.kubeconfigs ?? []).filter(
+    ({ member }) => members.includes(member) && !named.some((one) => one.member === member),
+  )
+  const kubeconfigs = [...kept, ...named]
+  const zone = dnsZone?.toLowerCase().replace(/\.$/, '') ?? 'none'
+  return {
+    ...former,
+    hub,
+    members,
+    downAfterMs,
+    drained: former.drained.filter((one) => members.includes(one)),
+    kubeconfigs: kubeconfigs.length > 0 ? kubeconfigs : undefined,
+    address: address === 'none' ? undefined : address,
+    dns: zone === 'none' ? undefined : { zone, owner: former.dns?.owner ?? randomBytes(4).toString('hex') },
+  }
+}
+
+/** Repeating it continues. @throws HoldfastError `fleet-exists` if the fleet has other clusters */
+export function createFleet(
+  operation: Operation,
+  name: string,
+  given: GivenFleet & Pick<Fleet, 'hub' | 'members'>,
+  carryOut: boolean,
+): Promise<FleetPlan> {
+  const change = async (former: DeclaredFleet | undefined): Promise<DeclaredFleet> => {
+    const { hub, members } = given
+    if (!former)
+      return changed({ name, hub, members, drained: [], downAfterMs: defaultDownAfterMs, apps: [] }, given)
+    if (former.hub === hub && former.members.join() === members.join()) return changed(former, given)
+    throw new HoldfastError('fleet-exists', `The fleet ${name} already exists with other clusters`, {
+      remedy: `Change it with \`holdfast update fleet ${name}\`, or choose another name.`,
+      exitCode: 4,
+    })
+  }
+  return changeFleet(operation, name, { change, carryOut })
+}
+
+export function updateFleet(
+  operation: Operation,
+  name: string,
+  given: GivenFleet,
+  carryOut: boolean,
+  consent: Consent = {},
+): Promise<FleetPlan> {
+  return changeDeclaredFleet(operation, name, (former) => changed(former, given), { carryOut, consent })
+}
+
+/** A drain of the user's stays, even if an upgrade that has stopped had drained the same member. */
+export async function setDrained(
+  operation: Operation,
+  name: string,
+  member: string,
+  isDrained: boolean,
+  { by = 'user', ...consent }: Consent & { by?: 'user' | 'upgrade' } = {},
+): Promise<FleetPlan> {
+  const change = (former: DeclaredFleet): DeclaredFleet => {
+    if (!former.members.includes(member))
+      throw new InvalidInputError(
+        `${name} has no member "${member}"`,
+        [],
+        `Its members are ${andList(former.members)}.`,
+      )
+    return {
+      ...former,
+      drained: former.members.filter((one) => (one === member ? isDrained : former.drained.includes(one))),
+    }
+  }
+  const plan = await changeDeclaredFleet(operation, name, change, {
+    carryOut: true,
+    consent,
+    check: async ({ reached }, { members, drained }) =>
+      !isDrained || members.some((one) => reached.has(one) && !drained.includes(one))
+        ? []
+        : [error('members', 'no other member answers that could take its applications', 'Repair one first.')],
+  })
+  const turn = by === 'user' ? await readTurn(operation.store, name) : undefined
+  if (turn?.cluster === member && turn.isOwnDrain)
+    await writeTurn(operation.store, name, { ...turn, isOwnDrain: false })
+  return plan
+}

@@ -1,0 +1,51 @@
+import { isIPv4 } from 'node:net'
+import { isDeepStrictEqual } from 'node:util'
+import { peerRoute } from '../../../clouds/local/machine/boot.ts'
+import { removeFrontDoor } from '../../../clouds/local/network/front-door.ts'
+import { type Peer, readFleetNetwork, writeFleetNetwork } from '../../../clouds/local/records/fleets.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import type { Fleet } from '../records.ts'
+import type { Site } from './site.ts'
+
+/** A local hub's way to the members, which its firewall has to allow. */
+
+/** A member that does not answer keeps its recorded address. One with a name in DNS is reached through the hub's egress. */
+const peersOf = ({ reached }: Site, { members }: Fleet, recorded: readonly Peer[] = []): Peer[] =>
+  members.flatMap((member) => {
+    const url = URL.parse(reached.get(member)?.server ?? '')
+    if (!url) return recorded.filter((peer) => peer.member === member)
+    return isIPv4(url.hostname) ? { member, address: url.hostname, port: Number(url.port || 443) } : []
+  })
+
+export async function isNetworkOpen(site: Site, fleet: Fleet): Promise<boolean> {
+  if (!site.traits.get(fleet.hub)?.isLocal) return true
+  const { hub, peers, isOpening } = (await readFleetNetwork(site.operation.home, fleet.name)) ?? {}
+  return hub === fleet.hub && !isOpening && isDeepStrictEqual(peers, peersOf(site, fleet, peers))
+}
+
+export async function openNetwork(site: Site, fleet: Fleet): Promise<void> {
+  const { home } = site.operation
+  const recorded = await readFleetNetwork(home, fleet.name)
+  const wanted = {
+    hub: fleet.hub,
+    peers: peersOf(site, fleet, recorded?.peers),
+    doors: recorded?.doors ?? [],
+  }
+  await writeFleetNetwork(home, fleet.name, { ...wanted, isOpening: true })
+  const cloud = await site.operation.localCloud()
+  await cloud.refreshNetwork(fleet.hub)
+  // Machines without egress have no default route. Those that boot later get these routes then.
+  const { machines, endpoint } = await cloud.observe(fleet.hub)
+  for (const { id } of machines.filter(({ state }) => state === 'running'))
+    for (const { address } of wanted.peers)
+      await (await cloud.host(id)).run(peerRoute(address, endpoint?.address ?? ''))
+  await writeFleetNetwork(home, fleet.name, wanted)
+}
+
+/** Removes whatever the fleet has on this computer. */
+export async function closeNetwork(operation: Operation, { name }: Fleet): Promise<void> {
+  const recorded = await readFleetNetwork(operation.home, name)
+  if (!recorded) return
+  await removeFrontDoor(operation.home, name)
+  await (await operation.localCloud()).refreshNetwork(recorded.hub)
+}

@@ -1,0 +1,177 @@
+import { isDeepStrictEqual } from 'node:util'
+import { messageOf } from '../../../base/errors.ts'
+import { deletesClaims } from '../../../core/plan/data-loss.ts'
+import { isKubeReason, type KubeApi, kubeApi } from '../../../kube/api/api.ts'
+import { objectGetter, readOwnedClaims } from '../../../kube/api/live-objects.ts'
+import { type Copy, lookAtCopy, whyAstray } from '../copies.ts'
+import { type PlacedApp, placedApps, type Registered, registeredMembers } from '../engine-api.ts'
+import { hubPrograms, versionOf } from '../hub-objects.ts'
+import { isCustom, namespaceOf, workloadPaths } from '../manifest.ts'
+import { type MemberAccess, readAccesses } from '../member-access.ts'
+import type { Whereabouts } from '../pins.ts'
+import type { SeenFleet } from '../plan.ts'
+import type { App, DeclaredFleet, Fleet } from '../records.ts'
+import { whyPodsWait } from '../waiting-pods.ts'
+import { isDoorCurrent } from './front-door.ts'
+import { installedDigest, whyNotRunning } from './hub.ts'
+import { nodesWithoutImages, programsOf } from './hub-images.ts'
+import { isNetworkOpen } from './network.ts'
+import { isHubRestored } from './restored-hub.ts'
+import type { Reached, Site } from './site.ts'
+
+/** Empty if there is no hub, or it has no engine yet. */
+export async function lookAtHub(
+  hub: KubeApi | undefined,
+): Promise<{ members: Registered[]; apps: PlacedApp[] }> {
+  if (!hub) return { members: [], apps: [] }
+  try {
+    return { members: await registeredMembers(hub), apps: await placedApps(hub) }
+  } catch (error) {
+    if (!isKubeReason(error, 'NotFound')) throw error
+    return { members: [], apps: [] }
+  }
+}
+
+/** Of the members that answer. */
+export async function copiesOf({ reached }: Site, { members }: Fleet, app: App): Promise<Map<string, Copy>> {
+  const [workloads, version] = [workloadPaths(app.objects), versionOf(app)]
+  const found = members.map(async (member): Promise<[string, Copy][]> => {
+    const api = reached.get(member)?.api
+    if (!api) return []
+    const copy = await lookAtCopy(api, workloads, version)
+    const cause = copy.isComplete && copy.fault && (await whyPodsWait(api, workloads))
+    return [[member, cause ? { ...copy, fault: `${copy.fault}: ${cause}` } : copy]]
+  })
+  return new Map((await Promise.all(found)).flat())
+}
+
+async function astrayApps(
+  site: Site,
+  fleet: DeclaredFleet,
+  placed: readonly PlacedApp[],
+): Promise<Map<string, string>> {
+  const astray = new Map<string, string>()
+  for (const app of fleet.apps) {
+    const placement = placed.find(({ name }) => name === app.name)
+    const why = placement && whyAstray(placement, await copiesOf(site, fleet, app))
+    if (why) astray.set(app.name, why)
+  }
+  return astray
+}
+
+/** Undefined if it does not answer, or has the data of a backup. */
+const trustedHub = async (site: Site, fleet: Fleet): Promise<KubeApi | undefined> =>
+  (await isHubRestored(site.operation, fleet)) ? undefined : site.reached.get(fleet.hub)?.api
+
+/** The members that answer and have a copy. */
+export async function membersWith(
+  { reached }: Site,
+  members: readonly string[],
+  app: App,
+): Promise<string[]> {
+  const found = members.map(async (name) => {
+    const api = reached.get(name)?.api
+    return api && (await lookAtCopy(api, workloadPaths(app.objects))).exists ? [name] : []
+  })
+  return (await Promise.all(found)).flat()
+}
+
+/** Of the members that answer. Only for a custom resource can an operator have made claims. */
+export async function ownedClaimsOn(
+  { reached }: Site,
+  members: readonly string[],
+  apps: readonly App[],
+): Promise<Whereabouts['claims']> {
+  const hasCustom = apps.some(({ objects }) => objects.some(isCustom))
+  const found = [...reached]
+    .filter(([name]) => members.includes(name))
+    .map(async ([name, { api }]) => [name, hasCustom ? await readOwnedClaims(api) : []] as const)
+  return new Map(await Promise.all(found))
+}
+
+async function scaledOn(
+  { reached }: Site,
+  apps: readonly App[],
+): Promise<NonNullable<Whereabouts['scaled']>> {
+  const declared = apps
+    .flatMap(({ objects }) => objects.filter((one) => deletesClaims(one, 'whenScaled')))
+    .map((one) => ({ ...one, metadata: { ...one.metadata, namespace: namespaceOf(one) } }))
+  const found = [...reached].map(async ([name, { api }]) => {
+    const live = await Promise.all(declared.map(objectGetter(api)))
+    return [name, live.filter((one) => one !== undefined)] as const
+  })
+  return new Map(await Promise.all(found))
+}
+
+/** Where the applications and their data are before a change from `former` to `wanted`. */
+export async function lookAtWhereabouts(
+  site: Site,
+  former: DeclaredFleet,
+  wanted: DeclaredFleet,
+): Promise<Whereabouts> {
+  const members = [...new Set([...former.members, ...wanted.members])]
+  const { apps: placed } = await lookAtHub(await trustedHub(site, wanted))
+  const found = wanted.apps.map(async (app) => {
+    const placement = placed.find(({ name }) => name === app.name)
+    const old = former.apps.find(({ name }) => name === app.name) ?? app
+    return [app.name, { placement, running: placement ? [] : await membersWith(site, members, old) }] as const
+  })
+  const changed = wanted.apps.filter(
+    (app) => !former.apps.some(({ objects }) => isDeepStrictEqual(objects, app.objects)),
+  )
+  return {
+    apps: new Map(await Promise.all(found)),
+    claims: await ownedClaimsOn(site, members, former.apps),
+    scaled: await scaledOn(site, changed),
+  }
+}
+
+/** Changes nothing. */
+export async function lookAtFleet(site: Site, fleet: DeclaredFleet): Promise<SeenFleet> {
+  const isRestored = await isHubRestored(site.operation, fleet)
+  const hub = isRestored ? undefined : site.reached.get(fleet.hub)?.api
+  const [{ members, apps }, accesses, isFrontDoorCurrent] = await Promise.all([
+    lookAtHub(hub),
+    hub && readAccesses(hub),
+    isDoorCurrent(site, fleet),
+  ])
+  const registered = members.map(async ({ name, isDrained, isReady }) => {
+    const access = isReady ? accesses?.get(name) : undefined
+    return { name, isDrained, accessFault: await accessFault(access, site.reached.get(name)) }
+  })
+  const isEngineCurrent =
+    hub !== undefined &&
+    (await installedDigest(hub)) === hubPrograms(fleet, await programsOf(site, fleet)).digest &&
+    (await nodesWithoutImages(site, fleet)).length === 0 &&
+    // Elsewhere, its images may be gone, as after a restore.
+    (site.traits.get(fleet.hub)?.isLocal === true || (await whyNotRunning(hub)) === undefined)
+  return {
+    silent: site.silent,
+    isNetworkOpen: await isNetworkOpen(site, fleet),
+    isFrontDoorCurrent,
+    isEngineCurrent,
+    isHubRestored: isRestored,
+    registered: await Promise.all(registered),
+    astray: await astrayApps(site, fleet, apps),
+    apps: new Map(apps.map(({ name, digest }) => [name, digest])),
+  }
+}
+
+async function accessFault(
+  access: MemberAccess | undefined,
+  member: Reached | undefined,
+): Promise<string | undefined> {
+  if (!access) return 'its registration was interrupted'
+  if (!member) return undefined
+  if (access.server !== member.server || access.caPem !== member.caPem)
+    return 'its endpoint or its CA has changed'
+  // Through the operator's way, which may be a tunnel.
+  const api = kubeApi({ ...member.way, token: access.token, timeoutMs: 10_000 })
+  return api
+    .get('/api/v1/namespaces/kube-system')
+    .then(
+      () => undefined,
+      (error: unknown) => `the hub’s token does not work: ${messageOf(error)}`,
+    )
+    .finally(api.close)
+}

@@ -1,0 +1,136 @@
+import { messageOf } from '../../../base/errors.ts'
+import { type Format, jsonFormat } from '../../../base/format.ts'
+import { object, string } from '../../../base/shape.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import { withAdminApi } from '../../../operations/access/admin-entry.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { andList } from '../../../spec/nearest.ts'
+import { keys } from '../../../state/store/keys.ts'
+import { hubNamespace, marks } from '../engine-api.ts'
+import { readFromHub } from '../hub-records.ts'
+import {
+  accessesPath,
+  apiThrough,
+  dismissHub,
+  type MemberAccess,
+  readAccesses,
+  revokeRights,
+} from '../member-access.ts'
+import { type Fleet, fleetNames, readFleet, writeFleet } from '../records.ts'
+import { stopEngine } from './hub.ts'
+import { withSite } from './site.ts'
+
+/**
+ * A hub that gets older data would act on it at once: it would finish removing a copy that has since become the only one,
+ * or apply a version without the newer claims. So it first loses its rights, and `update fleet` then starts it anew.
+ */
+
+type Accesses = ReadonlyMap<string, MemberAccess>
+
+const timeoutMs = 3_000
+
+const markFormat: Format<{ hub: string }> = jsonFormat(object({ hub: string }))
+
+export async function isHubRestored({ store }: Operation, { name, hub }: Fleet): Promise<boolean> {
+  const key = keys.restoredHub(name)
+  const stored = await store.get(key)
+  return stored !== undefined && markFormat.parse(stored.value, key).hub === hub
+}
+
+/**
+ * Before a cluster gets older data. Does nothing for one that is no hub. It only warns, because nothing may hold up a
+ * restore.
+ * @param mayAnswer whether to ask the cluster itself, because a new state store may not know its fleet
+ */
+export async function fenceHub(
+  operation: Operation,
+  cluster: string,
+  { mayAnswer }: { mayAnswer: boolean },
+): Promise<void> {
+  const ask = (api: KubeApi): Promise<Accesses> => learnFrom(operation, cluster, api)
+  const accesses = mayAnswer
+    ? await withAdminApi(operation, cluster, ask, { timeoutMs }).catch(() => undefined)
+    : undefined
+  const fleet = await fleetOfHub(operation, cluster)
+  if (fleet) await dismiss(operation, fleet, accesses)
+}
+
+/** As soon as the API has the older data, which alone may tell that the cluster is a hub. */
+export async function fenceRestoredHub(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
+  const name = await fleetNamedBy(api)
+  if (name === undefined) return
+  const warn = (message: string): void => operation.report({ type: 'warning', message })
+  try {
+    const accesses = await readAccesses(api)
+    // Without its tokens, an engine that has started already reaches no member.
+    await api.delete(accessesPath)
+    await stopEngine(api)
+    await learnFrom(operation, cluster, api)
+    const fleet = await fleetOfHub(operation, cluster)
+    if (!fleet)
+      warn(
+        `${cluster} was the hub of ${name}, but not in this state store. Its engine is stopped. To use it again, see docs/fleets.md, "Backups".`,
+      )
+    else if (!(await isHubRestored(operation, fleet))) await dismiss(operation, fleet, accesses)
+  } catch (error) {
+    warn(
+      `${cluster} was the hub of ${name}, and may act on old data. Check that no pod runs in its namespace ${hubNamespace}. ${messageOf(error)}`,
+    )
+  }
+}
+
+const fleetNamedBy = async (api: KubeApi): Promise<string | undefined> =>
+  (await api.tryGet(`/api/v1/namespaces/${hubNamespace}`))?.metadata?.labels?.[marks.fleet]
+
+/** A damaged record must not hold up a restore. */
+async function storedFleets({ store }: Operation): Promise<Fleet[]> {
+  const read = (await fleetNames(store)).map((name) => readFleet(store, name).catch(() => []))
+  return (await Promise.all(read)).flat()
+}
+
+const fleetOfHub = async (operation: Operation, cluster: string): Promise<Fleet | undefined> =>
+  (await storedFleets(operation)).find(({ hub }) => hub === cluster)
+
+/** Stores the hub's copy of its fleet, unless the state store has that fleet, or another with one of its clusters. */
+async function learnFrom(operation: Operation, cluster: string, hub: KubeApi): Promise<Accesses> {
+  const { store, report } = operation
+  const copy = await readFromHub(hub)
+  const taken = (await storedFleets(operation)).flatMap((fleet) => [fleet.hub, ...fleet.members])
+  const isFree = copy?.hub === cluster && ![cluster, ...copy.members].some((one) => taken.includes(one))
+  if (isFree && !(await store.get(keys.fleetSpec(copy.name)))) {
+    await writeFleet(store, copy)
+    const message = `The state store got the fleet ${copy.name} from its hub. It needs ${andList(copy.members)} too: restore or adopt those that it lacks.`
+    report({ type: 'note', message })
+  }
+  return readAccesses(hub)
+}
+
+async function dismiss(operation: Operation, fleet: Fleet, accesses: Accesses | undefined): Promise<void> {
+  const { name, hub } = fleet
+  await operation.store.put(keys.restoredHub(name), markFormat.write({ hub }))
+  const missed = await dismissEverywhere(operation.another({}), fleet, accesses)
+  const risk = missed.length > 0 ? ` It may keep its rights on ${andList(missed)}.` : ''
+  const message = `${hub} is the hub of ${name}, and moves nothing until you run \`holdfast update fleet ${name} --yes\`.${risk}`
+  operation.report({ type: 'warning', message })
+}
+
+/** @returns the members where it failed, with the reason */
+function dismissEverywhere(operation: Operation, fleet: Fleet, accesses?: Accesses): Promise<string[]> {
+  return withSite(operation, [fleet], async ({ reached }) => {
+    const dismissOn = async (member: string): Promise<void> => {
+      const [api, access] = [reached.get(member)?.api, accesses?.get(member)]
+      if (api) return dismissHub(api, fleet.name)
+      if (!access) throw new Error('no answer')
+      // The state store may not have this member yet.
+      const asHub = apiThrough(access, timeoutMs)
+      return revokeRights(asHub, fleet.name).finally(asHub.close)
+    }
+    const attempts = fleet.members.map((member) =>
+      dismissOn(member).then(
+        () => [],
+        (error: unknown) => [`${member} (${messageOf(error)})`],
+      ),
+    )
+    return (await Promise.all(attempts)).flat()
+  }).catch((error: unknown) => [`its members (${messageOf(error)})`])
+}

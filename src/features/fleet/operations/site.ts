@@ -1,0 +1,121 @@
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
+import { rethrowTooNew } from '../../../base/format.ts'
+import { within } from '../../../base/time-limit.ts'
+import { type KubeApi, type KubeConnection, kubeApi } from '../../../kube/api/api.ts'
+import { readinessPath } from '../../../kube/balancer/render.ts'
+import { adminEntry, identityOf } from '../../../operations/access/admin-entry.ts'
+import { tryReadDeclared } from '../../../operations/declared.ts'
+import { withOperationLock } from '../../../operations/lock.ts'
+import { interrupted, type Operation } from '../../../operations/operation.ts'
+import { keys } from '../../../state/store/keys.ts'
+import { foreignConnection } from '../foreign-access.ts'
+import type { Endpoint, Traits } from '../membership.ts'
+import type { Fleet, ForeignMember } from '../records.ts'
+import { type FleetTraits, fleetTraits, foreignTraits } from '../traits.ts'
+
+export interface Reached extends Endpoint {
+  api: KubeApi
+  /** The operator's connection, without its credentials. */
+  way: KubeConnection
+}
+
+/** The clusters of a fleet as their administrator. Any of them may be down. */
+export interface Site {
+  operation: Operation
+  traits: Traits
+  reached: ReadonlyMap<string, Reached>
+  /** Why each of the others does not answer. */
+  silent: ReadonlyMap<string, string>
+}
+
+const answerTimeoutMs = 5_000
+const requestTimeoutMs = 30_000
+
+const clustersOf = (fleets: readonly Fleet[]): Set<string> =>
+  new Set(fleets.flatMap(({ hub, members }) => [hub, ...members]))
+
+const foreignIn = (fleets: readonly Fleet[], name: string): ForeignMember | undefined =>
+  fleets
+    .find(({ hub, members }) => [hub, ...members].includes(name))
+    ?.kubeconfigs?.find(({ member }) => member === name)
+
+/** @param fleets versions of one fleet. The first that has a cluster describes it. */
+export async function readTraits({ store }: Operation, fleets: readonly Fleet[]): Promise<Traits> {
+  const found = [...clustersOf(fleets)].map(async (name): Promise<[string, FleetTraits][]> => {
+    if (foreignIn(fleets, name)) return [[name, foreignTraits]]
+    const declared = await tryReadDeclared(store, name)
+    return declared ? [[name, fleetTraits(declared.declaration.cluster.spec)]] : []
+  })
+  return new Map((await Promise.all(found)).flat())
+}
+
+/** The operator may have a tunnel, or use whichever master answers. The hub needs an address that lasts. */
+async function ownConnection(
+  operation: Operation,
+  name: string,
+  traits: FleetTraits | undefined,
+): Promise<[connection: KubeConnection, serverForHub: string]> {
+  const entry = await adminEntry(operation, name)
+  const { server, proxy } = entry
+  const connection = { server, proxy, ...identityOf(entry) }
+  if (!traits || traits.masters.length === 0) return [connection, server]
+  const observe = async () => (await operation.hostsCloud()).observe(name)
+  const address =
+    traits.sharedAddress ?? (await observe()).machines.find(({ role }) => role === 'master')?.address
+  return [connection, `https://${address}:${new URL(server).port || 443}`]
+}
+
+/** @param fleets as for `readTraits` */
+export async function withSite<T>(
+  operation: Operation,
+  fleets: readonly Fleet[],
+  action: (site: Site) => Promise<T>,
+): Promise<T> {
+  const [reached, silent] = [new Map<string, Reached>(), new Map<string, string>()]
+  const traits = await readTraits(operation, fleets)
+  const opened: KubeApi[] = []
+  const connect = async (name: string): Promise<[KubeConnection, string]> => {
+    const foreign = foreignIn(fleets, name)
+    return foreign
+      ? [await foreignConnection(foreign), foreign.server]
+      : ownConnection(operation, name, traits.get(name))
+  }
+  const reach = async (name: string): Promise<void> => {
+    const [connection, server] = await within(requestTimeoutMs, connect(name))
+    const api = kubeApi({ ...connection, timeoutMs: requestTimeoutMs })
+    opened.push(api)
+    await api.rawGet(readinessPath, { timeoutMs: answerTimeoutMs })
+    const { cert: _1, key: _2, certFile: _3, keyFile: _4, token: _5, ...way } = connection
+    reached.set(name, { api, way, server, serverName: connection.serverName, caPem: connection.ca ?? '' })
+  }
+  try {
+    await Promise.all(
+      [...clustersOf(fleets)].map((name) =>
+        reach(name).catch(
+          (error: unknown) => rethrowTooNew(error) ?? silent.set(name, messageOf(error).split('\n')[0] ?? ''),
+        ),
+      ),
+    )
+    return await action({ operation, traits, reached, silent })
+  } finally {
+    for (const api of opened) api.close()
+  }
+}
+
+/** @throws HoldfastError `cluster-not-ready` */
+export function reach({ reached, silent }: Site, cluster: string): Reached {
+  const found = reached.get(cluster)
+  if (found) return found
+  throw new HoldfastError('cluster-not-ready', `${cluster} does not answer: ${silent.get(cluster)}`, {
+    remedy: `Check \`holdfast validate cluster ${cluster}\`, and run the command again.`,
+    exitCode: 3,
+  })
+}
+
+export const withFleetLock = <T>(operation: Operation, fleet: string, action: () => Promise<T>): Promise<T> =>
+  withOperationLock(operation, keys.fleet(fleet), action)
+
+/** Stops between two steps if the user asked for it. */
+export function throwIfInterrupted({ stop }: Operation): void {
+  if (stop.aborted) throw interrupted('Run the same command again to continue.')
+}

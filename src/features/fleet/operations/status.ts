@@ -1,0 +1,108 @@
+import { asStep } from '../../../base/events.ts'
+import { until } from '../../../base/until.ts'
+import type { CheckResult } from '../../../control-plane/checks/result.ts'
+import { KubeApiError } from '../../../kube/api/api.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { baseProfile, engineFailures, workloadProfile } from '../engine-api.ts'
+import { type DeclaredFleet, readFleet } from '../records.ts'
+import {
+  type AppStatus,
+  appStatus,
+  type FleetFacts,
+  fleetChecks,
+  fleetMargin,
+  type MemberStatus,
+  memberStatuses,
+} from '../status.ts'
+import { doorFaults } from './front-door.ts'
+import { whyNotRunning } from './hub.ts'
+import { nodesWithoutImages } from './hub-images.ts'
+import { copiesOf, lookAtHub } from './observe.ts'
+import { isHubRestored } from './restored-hub.ts'
+import { type Site, throwIfInterrupted, withSite } from './site.ts'
+
+export interface FleetHealth {
+  fleet: string
+  ok: boolean
+  /** How many more members it can lose. */
+  margin: number
+  checks: CheckResult[]
+  /** `fault` says why nothing moves. */
+  hub: { name: string; fault?: string | undefined }
+  members: MemberStatus[]
+  apps: readonly AppStatus[]
+}
+
+/** Asks the members themselves, so it works without the hub. */
+async function factsOf(site: Site, fleet: DeclaredFleet): Promise<FleetFacts> {
+  const isRestored = await isHubRestored(site.operation, fleet)
+  const hub = isRestored ? undefined : site.reached.get(fleet.hub)?.api
+  const whyNoHub = isRestored
+    ? `${fleet.hub} was restored. Run \`holdfast update fleet ${fleet.name} --yes\``
+    : `${fleet.hub} does not answer: ${site.silent.get(fleet.hub)}`
+  const { members: registered, apps: placed } = await lookAtHub(hub)
+  const failed = hub && registered.length > 0 ? await engineFailures(hub) : []
+  const apps = fleet.apps.map(async (app) => {
+    const copies = await copiesOf(site, fleet, app)
+    const failures = failed
+      .filter(
+        ({ profile, member }) =>
+          copies.has(member) && [workloadProfile(app.name), baseProfile(app.name)].includes(profile),
+      )
+      .map(({ member, message }) => `${member}: ${message}`)
+    return appStatus(fleet, app, {
+      placement: placed.find(({ name }) => name === app.name),
+      copies,
+      failures,
+    })
+  })
+  return {
+    apps: await Promise.all(apps),
+    silent: site.silent,
+    hubFault: hub ? await whyNotRunning(hub) : whyNoHub,
+    withoutImages: await nodesWithoutImages(site, fleet),
+    registered,
+    doorFaults: await doorFaults(site, fleet),
+  }
+}
+
+export async function lookAtHealth(operation: Operation, name: string): Promise<FleetHealth> {
+  const fleet = await readFleet(operation.store, name)
+  const facts = await withSite(operation, [fleet], (site) => factsOf(site, fleet))
+  const checks = fleetChecks(fleet, facts)
+  return {
+    fleet: name,
+    ok: checks.every(({ ok }) => ok),
+    margin: fleetMargin(fleet, facts),
+    checks,
+    hub: { name: fleet.hub, fault: facts.hubFault },
+    members: memberStatuses(fleet, facts),
+    apps: facts.apps,
+  }
+}
+
+/**
+ * Looks until these checks pass, or the time is over.
+ * @returns the last look
+ */
+export async function waitForFleet(
+  operation: Operation,
+  name: string,
+  timeoutMs: number,
+  matters: (check: CheckResult) => boolean = () => true,
+): Promise<FleetHealth> {
+  if (timeoutMs === 0) return lookAtHealth(operation, name)
+  return asStep(operation.report, 'wait', `Wait for the fleet ${name}`, async (progress) => {
+    const look = async (isLast: boolean): Promise<FleetHealth | undefined> => {
+      throwIfInterrupted(operation)
+      // A cluster may go down during a look.
+      const health = await lookAtHealth(operation, name).catch((error: unknown) =>
+        error instanceof KubeApiError && !isLast ? undefined : Promise.reject(error),
+      )
+      const failing = health?.checks.find((check) => matters(check) && !check.ok)
+      if (failing) progress(`${failing.title}: ${failing.reason}`)
+      return failing && !isLast ? undefined : health
+    }
+    return (await until(look, { timeoutMs, everyMs: 1_000, wakeOn: operation.stop })) as FleetHealth
+  })
+}

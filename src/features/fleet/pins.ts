@@ -1,0 +1,204 @@
+import type { Problem } from '../../base/errors.ts'
+import { error, warning } from '../../base/problems.ts'
+import { dataLoss, describeLoss, isSameObject, type Loss } from '../../core/plan/data-loss.ts'
+import type { NamedObject, OwnedClaim, Unknown } from '../../core/stored-data.ts'
+import { andList } from '../../spec/nearest.ts'
+import { valueAt } from '../../spec/schema-problems.ts'
+import type { Placement } from './decide.ts'
+import { isBase, isCustom, type Manifest, namespaceOf, objectId } from './manifest.ts'
+import type { App, DeclaredFleet } from './records.ts'
+
+/** Keeps applications with their data: which members they are pinned to, and what a change of the fleet would lose. Pure. */
+
+/** What the user has accepted. */
+export interface Consent {
+  /** An application may go on without data, which stays where it is. */
+  leaveDataBehind?: boolean | undefined
+  /** Objects may be deleted although data goes with them. */
+  deleteData?: boolean | undefined
+}
+
+export interface Whereabouts {
+  /** The members that answer, and their claims that have owners. */
+  claims: ReadonlyMap<string, readonly OwnedClaim[] | Unknown>
+  /** By member: new versions' StatefulSets that delete claims when they shrink, as they run there now. */
+  scaled?: ReadonlyMap<string, readonly NamedObject[]>
+  /** By application. A new hub has no `placement`; `running` are then the members that answer and have a copy. */
+  apps: ReadonlyMap<string, { running: readonly string[]; placement: Placement | undefined }>
+}
+
+/** What an application would not have on another member. */
+export const dataOf = ({ objects }: App): Loss[] => dataLoss({ application: objects })
+
+/** One that runs on every member has nowhere to move to. */
+export const needsPin = (app: App): boolean =>
+  app.clusters !== undefined && !app.allowsMoves && dataOf(app).length > 0
+
+/** A drained member stays pinned if no other could take its place, so that the copy returns to it. */
+export const activePins = ({ pinnedTo }: App, drained: readonly string[]): string[] | undefined =>
+  pinnedTo?.filter((member) => !drained.includes(member))
+
+const without = (names: readonly string[], ...others: (readonly string[])[]): string[] =>
+  [...new Set(names)].filter((name) => !others.some((some) => some.includes(name)))
+
+interface Change {
+  former: DeclaredFleet
+  wanted: DeclaredFleet
+  seen: Whereabouts
+  /** Undefined for a new application. */
+  old: App | undefined
+  /** The members that have a copy. */
+  known: string[]
+  /** Silent members that may have one. */
+  possible: string[]
+}
+
+/** @returns the fleet with its pins. A loss is an error unless it was accepted, and then a warning. */
+export function pinApps(
+  former: DeclaredFleet,
+  wanted: DeclaredFleet,
+  seen: Whereabouts,
+  consent: Consent,
+): { fleet: DeclaredFleet; problems: Problem[] } {
+  const [apps, problems]: [App[], Problem[]] = [[], []]
+  for (const { pinnedTo: _, ...declared } of wanted.apps) {
+    const old = former.apps.find(({ name }) => name === declared.name)
+    const change = { former, wanted, seen, old, ...placesOf(declared.name, old, former, seen) }
+    const app = needsPin(declared) ? { ...declared, pinnedTo: choosePins(declared, change, apps) } : declared
+    apps.push(app)
+    if (!old) continue
+    problems.push(...separations(old, app, change, consent), ...unusedData(old, app, consent))
+    problems.push(...deletions(old, app, change, consent))
+  }
+  return { fleet: { ...wanted, apps }, problems }
+}
+
+/** The hub and the members count for more than the declaration, which may come from a backup. */
+function placesOf(
+  name: string,
+  old: App | undefined,
+  { members, drained }: DeclaredFleet,
+  { apps, claims }: Whereabouts,
+): Pick<Change, 'known' | 'possible'> {
+  const { running = [], placement } = apps.get(name) ?? {}
+  const silent = without(members, [...claims.keys()], drained)
+  if (placement && !placement.pinnedTo)
+    return { known: without([...placement.selected, ...without(placement.held, drained)]), possible: [] }
+  const known = [...(placement?.pinnedTo ?? without(running, drained))]
+  const isShort = old !== undefined && known.length < (old.clusters ?? members.length)
+  const suspects = old?.pinnedTo ?? (isShort ? members : [])
+  return { known, possible: without(silent, known).filter((one) => suspects.includes(one)) }
+}
+
+/** @param others the applications that have their pins, so that new ones spread over the members */
+function choosePins({ clusters = 1 }: App, change: Change, others: readonly App[]): string[] {
+  const { wanted, seen, old, known, possible } = change
+  const { members, drained } = wanted
+  const isSilent = (member: string): number => Number(!seen.claims.has(member))
+  const load = (member: string): number => others.filter(({ pinnedTo }) => pinnedTo?.includes(member)).length
+  const inService = without(members, drained)
+  const had = [...known, ...possible]
+  const staying = had
+    .filter((one) => inService.includes(one))
+    .sort((one, other) => isSilent(one) - isSilent(other))
+  const order = without([
+    ...staying,
+    ...without(old?.pinnedTo ?? [], had),
+    ...inService.toSorted((one, other) => isSilent(one) - isSilent(other) || load(one) - load(other)),
+    ...had,
+    ...members,
+  ]).filter((one) => members.includes(one))
+  // If it has more copies than declared, only its owner knows which has the right data.
+  const keepsAll = old?.clusters === clusters && dataOf(old).length > 0
+  const certain = staying.filter((one) => known.includes(one) || old?.pinnedTo)
+  return order.slice(0, keepsAll ? Math.max(clusters, certain.length) : clusters).sort()
+}
+
+/** Where the application would go on without its data. */
+function separations(old: App, app: App, change: Change, { leaveDataBehind }: Consent): Problem[] {
+  const { former, wanted, known, possible } = change
+  const had = without([...known, ...possible, ...(old.pinnedTo ?? [])])
+  // A pin without a copy is outdated, or its copy has yet to start.
+  const withData = [...known, ...possible, ...had.filter((one) => former.drained.includes(one))]
+  const data = describeLoss(dataOf(old))
+  if (data === '' || had.length === 0) return []
+  const inService = without(wanted.members, wanted.drained)
+  const isEverywhere = app.clusters === undefined
+  const places = app.pinnedTo ?? (isEverywhere ? wanted.members : inService)
+  const wasEverywhere = (old.clusters ?? former.members.length) >= former.members.length
+  const left = without(withData, places)
+  const fresh =
+    app.pinnedTo || (isEverywhere && old.clusters !== undefined)
+      ? without(places, had, wanted.drained, wasEverywhere ? former.members : [])
+      : []
+  if (left.length + fresh.length === 0) return []
+  const what = [
+    left.length > 0 && `leave ${andList(left)}`,
+    fresh.length > 0 && `start on ${andList(fresh)}`,
+  ].filter(Boolean)
+  const message = `it would ${what.join(' and ')}, and its data does not move: ${data}`
+  // To remove a member is to ask for the end of its copy.
+  const isAccepted = leaveDataBehind || app.allowsMoves || (isEverywhere && fresh.length === 0)
+  return [
+    isAccepted
+      ? warning(`app ${app.name}`, message, 'Each member keeps its own volumes.')
+      : error(`app ${app.name}`, message, 'If it may go on without that data, add --leave-data-behind.'),
+  ]
+}
+
+/** The data that a version works with. A named claim counts by itself, so that its workload can be renamed. */
+const usedData = ({ objects }: App): Loss[] =>
+  objects
+    .filter((one) => !isBase(one))
+    .flatMap((one) => {
+      const claims: Loss[] = []
+      const rest = JSON.stringify(one, (key, value: unknown) => {
+        const claim = key === 'persistentVolumeClaim' && valueAt(value, ['claimName'])
+        if (!claim) return value
+        claims.push({ kind: 'claim', name: `${namespaceOf(one)}/${claim}` })
+        return undefined
+      })
+      return [...claims, ...dataLoss({ application: [JSON.parse(rest) as Manifest] })]
+    })
+
+/** A forgotten file or value is enough to start an application on empty volumes. */
+function unusedData(old: App, app: App, { leaveDataBehind, deleteData }: Consent): Problem[] {
+  const used = usedData(app).map(({ name }) => name)
+  const unused = usedData(old).filter(({ name }) => !used.includes(name))
+  if (unused.length === 0) return []
+  const [path, message] = [`app ${app.name}`, `the new version does not use ${describeLoss(unused)}`]
+  return [
+    leaveDataBehind || deleteData || app.allowsMoves
+      ? warning(path, message, 'Check that your files are complete.')
+      : error(path, message, 'Check that your files are complete, or add --leave-data-behind.'),
+  ]
+}
+
+/** The engine deletes the objects of a copy that goes, and those that a new version lacks. The base stays. */
+function deletions(old: App, app: App, change: Change, { deleteData }: Consent): Problem[] {
+  const { wanted, seen, known, possible } = change
+  const objects = old.objects.filter((one) => !isBase(one))
+  const places = activePins(app, wanted.drained) ?? without(wanted.members, wanted.drained)
+  // The engine chooses which copies go.
+  const shrinks = !app.pinnedTo && (app.clusters ?? Infinity) < (old.clusters ?? wanted.members.length)
+  return [...known, ...possible]
+    .filter((member) => wanted.members.includes(member))
+    .flatMap((member) => {
+      const remaining = places.includes(member) && !shrinks ? app.objects : []
+      const staying = new Set(remaining.map(objectId))
+      const owners = objects.filter((one) => isCustom(one) && !staying.has(objectId(one)))
+      const mayOwnData = dataLoss({ application: owners }).length > 0
+      const claims = seen.claims.get(member) ?? (mayOwnData ? { unknown: `${member} does not answer` } : [])
+      // The engine takes back replicas that were added with kubectl or by an autoscaler.
+      const scaled = (seen.scaled?.get(member) ?? []).filter((live) =>
+        remaining.some((one) => isSameObject(live, one) && valueAt(one, ['spec', 'replicas']) !== undefined),
+      )
+      const asRunning = objects.map((one) => scaled.find((live) => isSameObject(live, one)) ?? one)
+      const losses = dataLoss({ objects: asRunning, remaining, claims })
+      if (losses.length === 0) return []
+      const message = `on ${member}, this deletes ${describeLoss(losses)}`
+      return deleteData
+        ? warning(`app ${app.name}`, message, 'It cannot be brought back.')
+        : error(`app ${app.name}`, message, 'If that data may go, add --delete-data.')
+    })
+}

@@ -1,0 +1,135 @@
+import type { Problem } from '../../base/errors.ts'
+import { error, warning } from '../../base/problems.ts'
+import { labelFault } from '../../spec/names.ts'
+import { andList } from '../../spec/nearest.ts'
+import { appOnHub } from './hub-objects.ts'
+import { activePins } from './pins.ts'
+import type { DeclaredFleet } from './records.ts'
+
+/** From what exists to the declared fleet. Pure. */
+
+export interface FleetStep {
+  action:
+    | 'open-network'
+    | 'reset-hub'
+    | 'prepare-hub'
+    | 'register-member'
+    | 'drain-member'
+    | 'undrain-member'
+    | 'apply-app'
+    | 'remove-member'
+    | 'start-engine'
+    | 'set-front-door'
+  /** The hub, a member, an application or the fleet. */
+  name: string
+  reason: string
+}
+
+export interface SeenFleet {
+  /** Why a cluster cannot be asked, by its name. */
+  silent: ReadonlyMap<string, string>
+  /** The hub may connect to every member. */
+  isNetworkOpen: boolean
+  isFrontDoorCurrent: boolean
+  isEngineCurrent: boolean
+  /** It has the data of a backup, so the other fields describe it as empty. */
+  isHubRestored?: boolean
+  /** `accessFault` says why the hub's token does not work. */
+  registered: readonly { name: string; isDrained: boolean; accessFault: string | undefined }[]
+  /** The digest of each application on the hub. */
+  apps: ReadonlyMap<string, string | undefined>
+  /** Why the members do not have an application as the hub believes. */
+  astray?: ReadonlyMap<string, string>
+}
+
+/** Names of the engine's objects contain two of these, and must fit into labels. */
+export const nameFault = (name: string): string | undefined => labelFault(name, 24)
+
+export function fleetProblems({ name, hub, members, drained, apps }: DeclaredFleet): Problem[] {
+  const names = [name, ...members, ...apps.map((app) => app.name)].flatMap((one) => {
+    const fault = nameFault(one)
+    return fault ? error('name', `${JSON.stringify(one)} ${fault}`, 'Choose another name.') : []
+  })
+  const found: (Problem | false)[] = [
+    members.length === 0 && error('members', 'the fleet has no members', 'Name some with --members.'),
+    members.includes(hub) &&
+      error(
+        'members',
+        `${hub} is the hub, and nothing could move its applications when it dies`,
+        'Leave it out of the members.',
+      ),
+    new Set(members).size < members.length &&
+      error('members', 'a member is named twice', 'Name each one once.'),
+    members.length > 0 &&
+      members.every((one) => drained.includes(one)) &&
+      error('members', 'every member would be drained', 'Take one back first with `holdfast fleet undrain`.'),
+    ...apps.map(
+      ({ name: app, clusters = 1 }) =>
+        (clusters < 1 || clusters > members.length) &&
+        error(
+          `app ${app}`,
+          `it cannot run on ${clusters} of ${members.length} members`,
+          'Change --clusters, or add members.',
+        ),
+    ),
+  ]
+  return [...names, ...found.filter((one) => one !== false)]
+}
+
+export function planFleet(
+  fleet: DeclaredFleet,
+  seen: SeenFleet,
+): { steps: FleetStep[]; problems: Problem[] } {
+  const { hub, members, drained } = fleet
+  const steps: FleetStep[] = []
+  const add = (action: FleetStep['action'], name: string, reason: string): number =>
+    steps.push({ action, name, reason })
+  if (seen.silent.has(hub)) {
+    const remedy = `Repair it, or name another cluster with \`holdfast update fleet ${fleet.name} --hub NAME\`.`
+    return { steps, problems: [error('hub', `${hub} does not answer: ${seen.silent.get(hub)}`, remedy)] }
+  }
+  if (!seen.isNetworkOpen) add('open-network', hub, 'let it connect to the members')
+  if (seen.isHubRestored) add('reset-hub', hub, 'forget what it knew when it was backed up')
+  if (!seen.isEngineCurrent) add('prepare-hub', hub, 'load the engine and its CRDs')
+  const known = members.filter((name) => {
+    const registered = seen.registered.find((one) => one.name === name)
+    const why = registered ? registered.accessFault : 'make the hub its administrator'
+    const isRegistering = why !== undefined && !seen.silent.has(name)
+    if (isRegistering) add('register-member', name, why)
+    if (registered && registered.isDrained !== drained.includes(name))
+      if (registered.isDrained) add('undrain-member', name, 'let it run applications again')
+      else add('drain-member', name, 'move its applications to other members')
+    return registered || isRegistering
+  })
+  for (const app of fleet.apps) {
+    const pins = activePins(app, drained)
+    const some = pins
+      ? `${andList(pins)}, pinned to its data`
+      : `${app.clusters} of ${members.length} members`
+    const copies = app.clusters === undefined ? 'every member' : some
+    if (seen.apps.get(app.name) !== appOnHub(fleet, app, known).digest)
+      add('apply-app', app.name, `${app.objects.length} objects, on ${copies}`)
+    else if (seen.astray?.has(app.name))
+      add('apply-app', app.name, `again, because ${seen.astray.get(app.name)}`)
+  }
+  for (const { name } of seen.registered)
+    if (!members.includes(name)) add('remove-member', name, 'forget it; its claims stay')
+  // A new hub knows by now what really runs.
+  if (!seen.isEngineCurrent) add('start-engine', hub, 'run the engine and the loop')
+  if (!seen.isFrontDoorCurrent) add('set-front-door', fleet.name, 'lead each address to every member')
+  const problems = members
+    .filter((name) => seen.silent.has(name))
+    .map((name) =>
+      warning(
+        `member ${name}`,
+        `it does not answer: ${seen.silent.get(name)}`,
+        `Once it does, run \`holdfast update fleet ${fleet.name} --yes\`.`,
+      ),
+    )
+  for (const name of [...seen.apps.keys()].filter((one) => !fleet.apps.some((app) => app.name === one))) {
+    const remedy =
+      'The state store may be older than the hub. Apply it again, and delete it then if you do not want it.'
+    problems.push(warning(`app ${name}`, 'the hub has it, but it is not declared', remedy))
+  }
+  return { steps, problems }
+}

@@ -1,0 +1,125 @@
+import { HoldfastError } from '../../base/errors.ts'
+import { type Format, jsonFormat } from '../../base/format.ts'
+import { boolean, listOf, number, object, optional, string } from '../../base/shape.ts'
+import { isKey, keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
+import type { Manifest } from './manifest.ts'
+
+/** Several independent clusters, and the one that decides where applications run. */
+export interface Fleet {
+  name: string
+  hub: string
+  members: string[]
+  /** Members that should run no application. */
+  drained: string[]
+  /** A member is down after its API was silent for so long. */
+  downAfterMs: number
+  /** The members that Holdfast did not create. */
+  kubeconfigs?: ForeignMember[] | undefined
+  /** The front door is this address, which masters of the members share. */
+  address?: string | undefined
+  /** The front door is in this zone of Route 53. `owner` is random, and marks the fleet's records. */
+  dns?: { zone: string; owner: string } | undefined
+}
+
+/** Its credentials stay in the operator's file. */
+export interface ForeignMember {
+  member: string
+  path: string
+  context: string
+  server: string
+}
+
+/** A port of a Service that has one address for all members. */
+export interface Exposed {
+  namespace: string
+  service: string
+  port: number
+  frontPort: number
+}
+
+export interface App {
+  name: string
+  /** On how many members it runs. Undefined: on all. */
+  clusters?: number | undefined
+  /** Its owner lets it move although its data does not. */
+  allowsMoves?: boolean | undefined
+  /** The only members on which it may run, because they have its data. */
+  pinnedTo?: string[] | undefined
+  objects: Manifest[]
+  exposed: Exposed[]
+}
+
+export interface DeclaredFleet extends Fleet {
+  apps: App[]
+}
+
+/** One of Holdfast's own clusters may have the same name. */
+export const isForeign = ({ kubeconfigs = [] }: Fleet, name: string): boolean =>
+  kubeconfigs.some(({ member }) => member === name)
+
+export const fleetFormat: Format<Fleet> = jsonFormat(
+  object<Fleet>({
+    name: string,
+    hub: string,
+    members: listOf(string),
+    drained: listOf(string),
+    downAfterMs: number,
+    kubeconfigs: optional(
+      listOf(object<ForeignMember>({ member: string, path: string, context: string, server: string })),
+    ),
+    address: optional(string),
+    dns: optional(object({ zone: string, owner: string })),
+  }),
+)
+
+export const appFormat: Format<App> = jsonFormat(
+  object<App>({
+    name: string,
+    clusters: optional(number),
+    allowsMoves: optional(boolean),
+    pinnedTo: optional(listOf(string)),
+    objects: listOf(
+      object<Manifest>({
+        apiVersion: string,
+        kind: string,
+        metadata: object<Pick<Manifest['metadata'], 'name'>>({ name: string }),
+      }),
+    ),
+    exposed: listOf(object<Exposed>({ namespace: string, service: string, port: number, frontPort: number })),
+  }),
+)
+
+/** Sorted. */
+export async function fleetNames(store: StateStore): Promise<string[]> {
+  return (await store.list('')).flatMap((key) => /^fleet_([^/]+)\/fleet\.json$/.exec(key)?.[1] ?? [])
+}
+
+export async function tryReadFleet(store: StateStore, name: string): Promise<DeclaredFleet | undefined> {
+  const key = keys.fleetSpec(name)
+  const stored = isKey(key) && (await store.get(key))
+  if (!stored) return undefined
+  const apps = (await store.entries(keys.apps(name))).map((one) => appFormat.parse(one.value, one.key))
+  return { ...fleetFormat.parse(stored.value, key), apps }
+}
+
+/** @throws HoldfastError `fleet-not-found` */
+export async function readFleet(store: StateStore, name: string): Promise<DeclaredFleet> {
+  const fleet = await tryReadFleet(store, name)
+  if (fleet) return fleet
+  const known = await fleetNames(store)
+  throw new HoldfastError('fleet-not-found', `There is no fleet "${name}" in ${store.location}`, {
+    remedy:
+      known.length > 0 ? `There are: ${known.join(', ')}.` : 'Create one with `holdfast fleet up NAME`.',
+    exitCode: 2,
+  })
+}
+
+/** Writes what differs, and the fleet's own record last. The caller holds its lock, if the fleet exists. */
+export async function writeFleet(store: StateStore, { apps, ...fleet }: DeclaredFleet): Promise<void> {
+  const records = [
+    ...apps.map((app) => [keys.app(fleet.name, app.name), appFormat.write(app)] as const),
+    [keys.fleetSpec(fleet.name), fleetFormat.write(fleet, 2)],
+  ] as const
+  for (const [key, text] of records) if ((await store.get(key))?.value !== text) await store.put(key, text)
+}

@@ -1,0 +1,194 @@
+import type { CheckResult } from '../../control-plane/checks/result.ts'
+import { describeLoss } from '../../core/plan/data-loss.ts'
+import { andList } from '../../spec/nearest.ts'
+import { addressOf } from './addresses.ts'
+import type { Copy } from './copies.ts'
+import type { MemberState, Placement } from './decide.ts'
+import type { Registered } from './engine-api.ts'
+import { activePins, dataOf, needsPin } from './pins.ts'
+import type { App, DeclaredFleet } from './records.ts'
+
+/** What `get apps` and `validate fleet` say. Pure. */
+
+export interface AppStatus {
+  name: string
+  clusters: number | 'all'
+  /** What it would not have on another member. */
+  data?: string | undefined
+  /** The hub does not move it away from these members. */
+  pinnedTo?: readonly string[] | undefined
+  copies: { member: string; serves: boolean; why: string }[]
+  addresses: { service: string; port: number; address: string }[]
+  /** What keeps it from running as declared. */
+  faults: string[]
+}
+
+export interface SeenApp {
+  /** Undefined without a hub. */
+  placement: Placement | undefined
+  /** Of the members that answer. */
+  copies: ReadonlyMap<string, Copy>
+  /** What the engine reports. */
+  failures: readonly string[]
+}
+
+export function appStatus(
+  fleet: DeclaredFleet,
+  app: App,
+  { placement, copies, failures }: SeenApp,
+): AppStatus {
+  const { members, drained } = fleet
+  const { selected = [], held = [] } = placement ?? {}
+  const pinnedTo = placement ? placement.pinnedTo : activePins(app, drained)
+  const listed = members.filter(
+    (name) =>
+      copies.get(name)?.exists || selected.includes(name) || held.includes(name) || pinnedTo?.includes(name),
+  )
+  const shown = listed.map((member) => {
+    const copy = copies.get(member)
+    const role = !placement
+      ? 'it runs there'
+      : selected.includes(member)
+        ? pinnedTo
+          ? 'pinned to its data'
+          : 'selected'
+        : held.includes(member)
+          ? 'held until others serve'
+          : 'being removed'
+    const why = copy ? [role, copy.fault].filter(Boolean).join('; ') : 'the member does not answer'
+    return { member, serves: copy !== undefined && copy.fault === undefined, why }
+  })
+  const wanted =
+    activePins(app, drained)?.length ??
+    Math.min(app.clusters ?? members.length, members.length - drained.length)
+  const staying = shown.filter(
+    ({ member }) => !drained.includes(member) && (!placement || selected.includes(member)),
+  )
+  const serving = staying.filter(({ serves }) => serves).length
+  const leaving = shown.filter((one) => !staying.includes(one) && copies.has(one.member))
+  const unready = staying.filter(({ serves }) => !serves).map(({ member, why }) => `${member}: ${why}`)
+  return {
+    name: app.name,
+    clusters: app.clusters ?? 'all',
+    data: describeLoss(dataOf(app)) || undefined,
+    pinnedTo,
+    copies: shown,
+    addresses: app.exposed.map((one) => ({
+      service: one.service,
+      port: one.port,
+      address: addressOf(fleet, one),
+    })),
+    faults: [
+      ...(serving < wanted ? [`${serving} of ${wanted} copies serve`, ...unready] : []),
+      ...leaving.map(({ member }) => `it is leaving ${member}`),
+      ...failures,
+      ...pinFaults(fleet, app, copies),
+    ],
+  }
+}
+
+/** What the hub leaves to the application's owner. */
+function pinFaults({ name, drained }: DeclaredFleet, app: App, copies: SeenApp['copies']): string[] {
+  const pins = activePins(app, drained) ?? []
+  const drain = (member: string): string => `\`holdfast fleet drain ${name} ${member} --leave-data-behind\``
+  if (pins.length > (app.clusters ?? 0))
+    return [`its copies on ${andList(pins)} have different data. Give one up with ${drain('MEMBER')}`]
+  return pins
+    .filter((member) => !copies.has(member))
+    .map((member) => `it waits for ${member}, which has its data. To go on without it, run ${drain(member)}`)
+}
+
+export const servingOn = ({ copies }: { copies: readonly { member: string; serves: boolean }[] }): string[] =>
+  copies.filter(({ serves }) => serves).map(({ member }) => member)
+
+export const faultsOf = (checks: readonly CheckResult[]): string[] =>
+  checks.filter(({ ok }) => !ok).map(({ title, reason }) => `"${title}" fails: ${reason}`)
+
+export interface FleetFacts {
+  silent: ReadonlyMap<string, string>
+  /** Why the engine or the loop does not run. */
+  hubFault: string | undefined
+  registered: readonly Registered[]
+  apps: readonly AppStatus[]
+  doorFaults: readonly string[]
+  /** Machines of the hub on which the engine could not start. */
+  withoutImages?: readonly string[]
+}
+
+const result = (name: string, title: string, faults: readonly string[], otherwise: string): CheckResult => ({
+  name,
+  title,
+  ok: faults.length === 0,
+  reason: faults.length === 0 ? otherwise : faults.join('; '),
+})
+
+export interface MemberStatus {
+  name: string
+  state: MemberState
+  /** Why it is down; otherwise empty. */
+  reason: string
+}
+
+export function memberStatuses(
+  { name, members, drained }: DeclaredFleet,
+  { silent, hubFault, registered }: FleetFacts,
+): MemberStatus[] {
+  const faultOf = (member: string): string => {
+    const known = registered.find((one) => one.name === member)
+    if (silent.has(member)) return `${member} does not answer: ${silent.get(member)}`
+    if (hubFault) return ''
+    if (!known) return `the hub does not know ${member}. Run \`holdfast update fleet ${name} --yes\``
+    return known.state === 'down' || !known.isReached ? `the hub does not reach ${member}` : ''
+  }
+  return members.map((member) => {
+    const reason = faultOf(member)
+    return { name: member, state: reason ? 'down' : drained.includes(member) ? 'drained' : 'up', reason }
+  })
+}
+
+export function fleetChecks(fleet: DeclaredFleet, facts: FleetFacts): CheckResult[] {
+  const [{ name, hub, members, drained }, { hubFault, apps, doorFaults, withoutImages = [] }] = [fleet, facts]
+  const lacking = `their images are missing on ${andList(withoutImages)}. Run \`holdfast update fleet ${name} --yes\``
+  const hubFaults = [hubFault ?? [], withoutImages.length > 0 ? lacking : []].flat()
+  const memberFaults = memberStatuses(fleet, facts).flatMap(({ reason }) => reason || [])
+  const states = members.map((member) => (drained.includes(member) ? `${member} (drained)` : member))
+  return [
+    result('hub', 'The engine and the loop run', hubFaults, `on ${hub}`),
+    result('members', 'Members are up', memberFaults, states.join(', ')),
+    ...apps.map((app) =>
+      result(`app-${app.name}`, `${app.name} serves`, app.faults, `on ${andList(servingOn(app))}`),
+    ),
+    ...pinChecks(fleet, apps),
+    result(
+      'front-door',
+      'Addresses lead to every member',
+      doorFaults,
+      apps.flatMap(({ addresses }) => addresses.map(({ address }) => address)).join(', ') || 'there are none',
+    ),
+  ]
+}
+
+export const pinCheck = 'pins'
+
+/** A hub keeps what an earlier release has told it until the next change of the fleet. */
+function pinChecks({ name, apps }: DeclaredFleet, seen: readonly AppStatus[]): CheckResult[] {
+  const names = apps.filter(needsPin).map((app) => app.name)
+  const loose = seen.filter((app) => names.includes(app.name) && !app.pinnedTo).map((app) => app.name)
+  const fault = `the hub may move ${andList(loose)} onto empty volumes. Run \`holdfast update fleet ${name} --yes\``
+  if (names.length === 0) return []
+  return [
+    result(pinCheck, 'Applications stay with their data', loose.length > 0 ? [fault] : [], andList(names)),
+  ]
+}
+
+/** How many more members may die before an application has no place. For one that cannot move, only its copies count. */
+export function fleetMargin(
+  { members, drained }: DeclaredFleet,
+  { silent, hubFault, registered, apps }: FleetFacts,
+): number {
+  const isUp = (name: string): boolean =>
+    registered.some((one) => one.name === name && one.state === 'up' && one.isReached)
+  const places = members.filter((name) => !silent.has(name) && !drained.includes(name))
+  const copies = apps.filter(({ pinnedTo }) => hubFault || pinnedTo).map((app) => servingOn(app).length)
+  return Math.max(0, Math.min((hubFault ? places : places.filter(isUp)).length, ...copies) - 1)
+}

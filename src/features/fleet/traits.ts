@@ -1,0 +1,39 @@
+import { sharedAddress } from '../../spec/balancer.ts'
+import { mastersAmong } from '../../spec/master-groups.ts'
+import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
+
+/** What gives an application one address: HAProxy on this computer, HAProxy and keepalived on hosts, or Route 53. */
+export type DoorKind = 'loopback' | 'address' | 'dns'
+
+/** What a fleet has to know about where a cluster runs. */
+export interface FleetTraits {
+  /** Only this computer reaches it. */
+  isLocal: boolean
+  /** Its machines may connect to others. */
+  hasEgress: boolean
+  /** Those that can lead to its Services. */
+  doors: readonly DoorKind[]
+  /** Its masters, if they are existing hosts. */
+  masters: readonly HostSpec[]
+  /** The address of those masters that survives the loss of one. */
+  sharedAddress?: string | undefined
+}
+
+/** Of a cluster that is known only by its kubeconfig. */
+export const foreignTraits: FleetTraits = {
+  isLocal: false,
+  hasEgress: true,
+  doors: ['loopback', 'address', 'dns'],
+  masters: [],
+}
+
+const doors = { local: ['loopback'], hosts: ['loopback', 'address'], aws: ['dns'] } as const
+
+/** Pure. */
+export const fleetTraits = ({ cloud, egress, hosts = [], balancer }: ClusterSpec['spec']): FleetTraits => ({
+  isLocal: cloud === 'local',
+  hasEgress: cloud !== 'local' || egress === 'nat',
+  doors: doors[cloud],
+  masters: mastersAmong(hosts),
+  sharedAddress: sharedAddress(balancer, hosts),
+})

@@ -1,0 +1,117 @@
+import { HoldfastError, InvalidInputError, messageOf } from '../../../base/errors.ts'
+import type { CheckResult } from '../../../control-plane/checks/result.ts'
+import { type ChangeOptions, changeCluster } from '../../../operations/cluster/change.ts'
+import { validateCluster } from '../../../operations/cluster/validate.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { withVersion } from '../../../spec/change.ts'
+import { setDrained, updateFleet } from '../operations/members.ts'
+import { waitForFleet } from '../operations/status.ts'
+import { faultsOf } from '../status.ts'
+import type { PlannedTurn, UpgradeStep } from './plan.ts'
+import { type Turn, writeTurn } from './record.ts'
+
+export interface TurnOptions extends Pick<ChangeOptions, 'completeWithinMs' | 'drain'> {
+  version: string
+  /** Also if applications would move away from their data. */
+  leaveDataBehind: boolean
+}
+
+const usualWaitMs = 10 * 60_000
+
+/**
+ * Carries out one cluster's steps. Each can be repeated.
+ * @throws HoldfastError `fleet-upgrade-stopped`, `interrupted`
+ */
+export async function takeTurn(
+  operation: Operation,
+  fleet: string,
+  { steps, ...planned }: PlannedTurn,
+  options: TurnOptions,
+): Promise<void> {
+  const { store, report, stop } = operation
+  let turn: Turn = planned
+  await writeTurn(store, fleet, turn)
+  try {
+    for (const step of steps) {
+      stop.throwIfAborted()
+      report({ type: 'note', message: `${step.name}: ${step.reason}` })
+      // Hosts of different clusters may have the same names.
+      await act(operation.another({}), fleet, step, options)
+      if (step.action !== 'undrain-member') continue
+      // A drain from now on is the user's.
+      turn = { ...turn, isOwnDrain: false }
+      await writeTurn(store, fleet, turn)
+    }
+  } catch (error) {
+    throw stop.aborted ? interrupted(fleet, turn) : stopped(fleet, turn, error)
+  }
+  await writeTurn(store, fleet, undefined)
+}
+
+async function act(
+  operation: Operation,
+  fleet: string,
+  { action, name }: UpgradeStep,
+  { version, completeWithinMs = usualWaitMs, drain, leaveDataBehind }: TurnOptions,
+): Promise<unknown> {
+  switch (action) {
+    case 'drain-member':
+    case 'undrain-member':
+      return setDrained(operation, fleet, name, action === 'drain-member', { by: 'upgrade', leaveDataBehind })
+    case 'update-fleet':
+      return updateFleet(operation, fleet, {}, true)
+    case 'wait-for-apps':
+      return untilPassing(operation, fleet, completeWithinMs, (check) => check.name.startsWith('app-'))
+    case 'upgrade-cluster': {
+      const options = { carryOut: true, replace: {}, completeWithinMs, drain }
+      const upgrade = () => changeCluster(operation, name, (former) => withVersion(former, version), options)
+      await upgrade()
+      // A group without machines gets the version only from a plan that is made once the masters have it. Otherwise the
+      // next run would drain the member again for that.
+      await upgrade()
+      // A change waits for nothing if an earlier run took its last step, or with `--cloudonly`.
+      return validateCluster(operation, name, { waitMs: completeWithinMs, mustPass: true })
+    }
+    case 'wait-for-fleet':
+      return untilPassing(operation, fleet, completeWithinMs, () => true)
+  }
+}
+
+async function untilPassing(
+  operation: Operation,
+  fleet: string,
+  timeoutMs: number,
+  matters: (check: CheckResult) => boolean,
+): Promise<void> {
+  const faults = faultsOf((await waitForFleet(operation, fleet, timeoutMs, matters)).checks.filter(matters))
+  if (faults.length === 0) return
+  throw new HoldfastError('fleet-not-ready', faults.join('\n'), {
+    remedy: `See \`holdfast validate fleet ${fleet}\`.`,
+    exitCode: 3,
+  })
+}
+
+const howToContinue = (fleet: string, { cluster, isOwnDrain }: Turn): string =>
+  `Run the same \`holdfast upgrade fleet ${fleet}\` command again to continue.${isOwnDrain ? ` ${cluster} stays drained until then, or until \`holdfast fleet undrain ${fleet} ${cluster}\`.` : ''}`
+
+const interrupted = (fleet: string, turn: Turn): HoldfastError =>
+  new HoldfastError('interrupted', `Stopped at ${turn.cluster}. Everything done so far is kept.`, {
+    remedy: howToContinue(fleet, turn),
+    exitCode: 130,
+  })
+
+function stopped(fleet: string, turn: Turn, cause: unknown): HoldfastError {
+  const { remedy, exitCode = 1 } = cause instanceof HoldfastError ? cause : {}
+  const problems = cause instanceof InvalidInputError ? cause.problems : []
+  const reasons = [messageOf(cause), ...problems.map(({ path, message }) => `  ${path}: ${message}`)]
+  return new HoldfastError(
+    'fleet-upgrade-stopped',
+    `The upgrade of ${fleet} stopped at ${turn.cluster}: ${reasons.join('\n')}`,
+    {
+      remedy: [remedy, howToContinue(fleet, turn)].filter(Boolean).join(' '),
+      // Exit code 2 would promise that nothing was changed.
+      exitCode: exitCode === 2 ? 1 : exitCode,
+      cause,
+    },
+  )
+}

@@ -1,0 +1,54 @@
+import type { KubeApi } from '../../kube/api/api.ts'
+
+interface Pod {
+  status?: {
+    conditions?: { type: string; status: string; message?: string }[]
+    initContainerStatuses?: ContainerStatus[]
+    containerStatuses?: ContainerStatus[]
+  }
+}
+
+interface ContainerStatus {
+  name: string
+  state?: { waiting?: { reason?: string } }
+}
+
+const usual = ['ContainerCreating', 'PodInitializing']
+const mostPods = 20
+
+/** Pure. */
+function whyWaiting({
+  status: { conditions, initContainerStatuses = [], containerStatuses = [] } = {},
+}: Pod): string | undefined {
+  const unplaced = conditions?.find(({ type, status }) => type === 'PodScheduled' && status === 'False')
+  const stuck = [...initContainerStatuses, ...containerStatuses].find(
+    ({ state }) => state?.waiting?.reason && !usual.includes(state.waiting.reason),
+  )
+  // The scheduler goes on about preemption.
+  return unplaced?.message?.split('. ')[0] ?? (stuck && `${stuck.name} is in ${stuck.state?.waiting?.reason}`)
+}
+
+/** Why a pod of these workloads does not start, if one says so. */
+export async function whyPodsWait(
+  member: KubeApi,
+  workloads: readonly string[],
+): Promise<string | undefined> {
+  for (const path of workloads) {
+    type Workload = {
+      metadata: { namespace: string }
+      spec: { selector: { matchLabels?: Record<string, string> } }
+    }
+    const workload = await member.tryGet<Workload>(path)
+    const labelSelector = Object.entries(workload?.spec.selector.matchLabels ?? {})
+      .map((pair) => pair.join('='))
+      .join()
+    if (!workload || !labelSelector) continue
+    const query = new URLSearchParams({ labelSelector, limit: String(mostPods) })
+    const { items } = await member.list<Pod>(
+      `/api/v1/namespaces/${workload.metadata.namespace}/pods?${query}`,
+    )
+    const reason = items.map(whyWaiting).find(Boolean)
+    if (reason) return reason
+  }
+  return undefined
+}

@@ -1,0 +1,97 @@
+import { resolve } from 'node:path'
+import { kubernetes } from '../../base/constants.ts'
+import type { Problem } from '../../base/errors.ts'
+import { tryRange } from '../../spec/cidr.ts'
+import { minorOf, versionFault } from '../../spec/kubernetes-version.ts'
+import { nearest, orList } from '../../spec/nearest.ts'
+import { API_VERSION } from '../../spec/types.ts'
+import type { Field } from './fields.ts'
+
+/** Parts that the translations share. Those that can drop a value add their warning to `problems`. */
+
+export const clusterDocument = (name: string | undefined, spec: object): object => ({
+  apiVersion: API_VERSION,
+  kind: 'Cluster',
+  metadata: { name },
+  spec,
+})
+
+export const groupDocument = (
+  cluster: string | undefined,
+  name: string | undefined,
+  spec: object,
+): object => ({
+  apiVersion: API_VERSION,
+  kind: 'InstanceGroup',
+  metadata: { name, cluster },
+  spec,
+})
+
+/** From `1.36.3`, `v1.36.3+k0s.0`, `kindest/node:v1.36.3@sha256:…` or `1.36`. Undefined means the default. */
+export function versionIn(field: Field, problems: Problem[]): string | undefined {
+  const text = field.text()
+  if (text === undefined) return undefined
+  const version = /(?:^|[v:/-])(1\.\d+(?:\.\d+)?)/.exec(text)?.[1] ?? text
+  const pinned = kubernetes.supportedVersions.find((one) => minorOf(one) === version)
+  const fault = versionFault(pinned ?? version)
+  if (!fault) return pinned ?? version
+  const remedy = `A new cluster gets ${kubernetes.defaultVersion}. Check that your manifests work with it.`
+  problems.push(field.problem('warning', fault.message, remedy))
+  return undefined
+}
+
+/** Of a dual-stack pair, the IPv4 range. Undefined means the default. */
+export function rangeIn(field: Field, problems: Problem[], longestPrefix = 28): string | undefined {
+  const text = field.text()
+  const [range, ...more] = (text?.split(',') ?? [])
+    .filter((one) => !one.includes(':'))
+    .map((one) => one.trim())
+  if (more.length > 0)
+    problems.push(field.problem('warning', `${more.join(', ')} is dropped`, 'A cluster has one such range.'))
+  const isSmall = (tryRange(range ?? '')?.prefix ?? 0) > longestPrefix
+  if (isSmall)
+    problems.push(
+      field.problem(
+        'warning',
+        `${range} is too small, so another range is chosen`,
+        `To choose it yourself, use a /${longestPrefix} or larger.`,
+      ),
+    )
+  else if (text?.includes(':'))
+    problems.push(field.problem('warning', 'its IPv6 range is dropped', 'Clusters use IPv4 only.'))
+  return isSmall ? undefined : range
+}
+
+/** An error if the field has another value than these. It has an equivalent, so `--ignore` does not help. */
+export function choiceProblems(field: Field, choices: readonly string[], anyCase?: 'anyCase'): Problem[] {
+  const text = field.text()
+  const fits = (one: string): boolean => (anyCase ? one.toLowerCase() === text?.toLowerCase() : one === text)
+  if (text === undefined || choices.some(fits)) return []
+  const meant = nearest(text, choices)
+  const remedy = meant ? `Did you mean ${meant}?` : `Write ${orList(choices)}.`
+  return [field.problem('error', `it cannot be "${text}"`, remedy)]
+}
+
+/** The other tools look for a key in the current folder. Later commands of Holdfast may run in another one. */
+export const keyPathOf = (path: string | undefined): string | undefined =>
+  path && !path.startsWith('~') ? resolve(path) : path
+
+/** Room for eight nodes. */
+export const smallestPodPrefix = 21
+
+/** The same rule for several fields, whose names are separated by spaces. */
+export const each = <T>(names: string, value: T): Record<string, T> =>
+  Object.fromEntries(words(names).map((name) => [name, value]))
+
+/** Undefined if none of the fields has a value. */
+export const orNothing = <T extends object>(fields: T): T | undefined =>
+  Object.values(fields).some((value) => value !== undefined) ? fields : undefined
+
+/** Unlike `table[name]`, it finds nothing for a name such as `constructor`. */
+export const entryOf = <T>(table: Readonly<Record<string, T>>, name: string): T | undefined =>
+  Object.hasOwn(table, name) ? table[name] : undefined
+
+export const words = (text: string): string[] => text.split(/\s+/).filter(Boolean)
+
+export const taintedMasters =
+  'Masters are tainted if there is a worker. Let pods tolerate that, or add workers.'

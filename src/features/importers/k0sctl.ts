@@ -1,0 +1,162 @@
+import type { Problem } from '../../base/errors.ts'
+import type { NetworkingKind } from '../../spec/networking.ts'
+import type { BalancerSpec } from '../../spec/types.ts'
+import type { YamlDocument } from '../../spec/yaml-source.ts'
+import {
+  choiceProblems,
+  clusterDocument,
+  each,
+  entryOf,
+  keyPathOf,
+  rangeIn,
+  smallestPodPrefix,
+  taintedMasters,
+  versionIn,
+  words,
+} from './common.ts'
+import { contextOf } from './context.ts'
+import { type Field, readFields, type TranslateOptions, type Translation, translated } from './fields.ts'
+import { k0sSettings } from './k0sctl-settings.ts'
+import { type Rules, unusedProblems } from './rules.ts'
+
+const config = 'k0s.config.spec'
+const sharedAddress = `${config}.network.controlPlaneLoadBalancing`
+
+const rules: Rules = {
+  defaults: {
+    ...each(
+      `hosts.noTaints hosts.reset hosts.uploadBinary hosts.useExistingK0s hosts.localhost.enabled k0s.dynamicConfig
+      options.evictTaint.enabled ${config}.telemetry.enabled ${config}.network.calico.wireguard ${config}.network.dualStack.enabled
+      ${config}.network.kubeProxy.disabled ${config}.network.nodeLocalLoadBalancing.enabled ${sharedAddress}.enabled`,
+      [false],
+    ),
+    ...each(`k0s.config ${config}`, [{}]),
+    'k0s.versionChannel': ['stable'],
+    'k0s.config.apiVersion': ['k0s.k0sproject.io/v1beta1'],
+    'k0s.config.kind': ['ClusterConfig', 'Cluster'],
+    'k0s.config.metadata.name': ['k0s'],
+    [`${config}.storage.type`]: ['etcd'],
+    [`${config}.api.k0sApiPort`]: [9443],
+    [`${sharedAddress}.type`]: ['Keepalived'],
+  },
+  needless: words(
+    `metadata options k0s.versionChannel k0s.dynamicConfig k0s.config.apiVersion k0s.config.kind k0s.config.metadata
+    hosts.uploadBinary hosts.useExistingK0s hosts.k0sBinaryPath hosts.k0sInstallPath hosts.k0sDownloadURL hosts.os
+    ${config}.telemetry ${config}.konnectivity ${config}.installConfig ${config}.api.k0sApiPort`,
+  ),
+  dropped: {
+    [sharedAddress]:
+      'Masters share one IPv4 address, and Holdfast configures keepalived itself. See `balancer`.',
+    [`${config}.network.nodeLocalLoadBalancing`]:
+      'Each node has a load balancer of its own, unless `balancer` says otherwise.',
+    [`${config}.network.kubeProxy`]: 'Hosts always run kube-proxy. Put its settings into `kubeProxy`.',
+    [`${config}.network.dualStack`]: 'Clusters use IPv4 only.',
+    [`${config}.network.calico`]: "Give these settings to Calico's chart, as `values` in `charts`.",
+    ...each(
+      'hosts.privateAddress hosts.privateInterface',
+      'Nodes use the address that SSH connects to, or the one of their default route.',
+    ),
+    'hosts.noTaints': taintedMasters,
+    'hosts.ssh.bastion.keyPath':
+      'Name the key of the bastion in ~/.ssh/config, unless the hosts have the same.',
+    [`${config}.api`]: 'Choose a load balancer in `balancer`.',
+    [`${config}.network`]: "Pods use Holdfast's own network. For another one, set `networking.kind` to cni.",
+    [`${config}.extensions`]: 'Install them with Helm once the cluster runs.',
+    [`${config}.images`]: "Hosts get Kubernetes' images from your computer.",
+  },
+  guarded: {
+    ...each('hosts.files hosts.hooks hosts.environment', 'Prepare the hosts yourself.'),
+    ...each('hosts.localhost hosts.winRM', 'Hosts are reached over SSH.'),
+    [`${config}.network.calico.wireguard`]: "Turn it on in the `values` of Calico's entry in `charts`.",
+    'hosts.reset': 'Remove that host from the file.',
+    'hosts.dataDir': 'etcd keeps its data in /var/lib/etcd. Mount the disk there.',
+    'hosts.installFlags': 'Only --kubelet-extra-args is translated, if all hosts have the same.',
+    [config]: 'See which settings the declaration has.',
+    [`${config}.api.extraArgs`]: 'Give each flag a text as its value.',
+  },
+}
+
+const roles: Record<string, string> = {
+  controller: 'master',
+  'controller+worker': 'master',
+  single: 'master',
+  worker: 'node',
+}
+
+/** A file of k0sctl (https://github.com/k0sproject/k0sctl#configuration-file) becomes a cluster on the same hosts. */
+export function fromK0sctl(document: YamlDocument, options: TranslateOptions): Translation {
+  const root = readFields(document)
+  const [spec, problems]: [Field, Problem[]] = [
+    root.at('spec'),
+    choiceProblems(root.at('kind'), ['Cluster'], 'anyCase'),
+  ]
+  const [network, hosts] = [spec.at(`${config}.network`), spec.at('hosts').items()]
+  const ranges = {
+    podCidr: rangeIn(network.at('podCIDR'), problems, smallestPodPrefix),
+    serviceCidr: rangeIn(network.at('serviceCIDR'), problems),
+    clusterDomain: network.at('clusterDomain').text(),
+  }
+  const context = contextOf('hosts', ranges, options)
+  const written = root.at('metadata.name').text()
+  const cluster = clusterDocument(options.name ?? written ?? 'k0s-cluster', {
+    cloud: 'hosts',
+    kubernetesVersion: versionIn(spec.at('k0s.version'), problems),
+    networking: {
+      kind: podNetworkOf(network.at('provider'), problems),
+      ...ranges,
+    },
+    api: { port: spec.at(`${config}.api.port`).number() },
+    balancer: balancerOf(spec.at(sharedAddress)),
+    ...k0sSettings(spec.at(config), hosts, context),
+    hosts: hosts.map(hostOf),
+  })
+  return {
+    documents: [translated(document, cluster)],
+    problems: [...problems, ...context.problems(), ...unusedProblems([root], rules, options)],
+  }
+}
+
+const podNetworks: Record<string, NetworkingKind> = { kuberouter: 'vxlan', calico: 'calico', custom: 'cni' }
+
+function podNetworkOf(provider: Field, problems: Problem[]): NetworkingKind {
+  problems.push(...choiceProblems(provider, Object.keys(podNetworks)))
+  if (provider.value === 'kuberouter')
+    problems.push(
+      provider.problem(
+        'warning',
+        "Holdfast's own vxlan takes the place of kube-router",
+        'To install kube-router yourself, set `networking.kind` to cni.',
+      ),
+    )
+  return entryOf(podNetworks, provider.text() ?? '') ?? 'vxlan'
+}
+
+/** The first IPv4 address. Others stay unused, and are reported. */
+function balancerOf(balancing: Field): BalancerSpec | undefined {
+  if (balancing.at('enabled').value === false || !balancing.at('enabled').boolean()) return undefined
+  const address = balancing
+    .at('keepalived.vrrpInstances')
+    .items()
+    .flatMap((instance) => instance.at('virtualIPs').items())
+    .find(({ value }) => !String(value).includes(':'))
+    ?.text()
+    ?.replace(/\/\d+$/, '')
+  return address === undefined ? undefined : { kind: 'vip', address }
+}
+
+function hostOf(host: Field, index: number): object {
+  const isOpenSsh = host.at('openSSH').value !== undefined
+  const ssh = host.at(isOpenSsh ? 'openSSH' : 'ssh')
+  const role = host.at('role').text() ?? ''
+  const jump = ssh.at('bastion.address').text()
+  const [jumpUser, jumpPort] = jump ? ['user', 'port'].map((name) => ssh.at(`bastion.${name}`).text()) : []
+  return {
+    name: host.at('hostname').text() ?? `host-${index + 1}`,
+    address: ssh.at('address').text(),
+    role: entryOf(roles, role) ?? role,
+    user: ssh.at('user').text() ?? (isOpenSsh ? undefined : 'root'),
+    port: ssh.at('port').number(),
+    identityFile: keyPathOf(ssh.at('keyPath').text()),
+    jump: jump && `${jumpUser ?? 'root'}@${jump}${jumpPort ? `:${jumpPort}` : ''}`,
+  }
+}

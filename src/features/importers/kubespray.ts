@@ -1,0 +1,210 @@
+import type { Problem } from '../../base/errors.ts'
+import { error, warning } from '../../base/problems.ts'
+import { isObject } from '../../base/shape.ts'
+import { andList } from '../../spec/nearest.ts'
+import type { Path, YamlDocument } from '../../spec/yaml-source.ts'
+import {
+  groupsIn,
+  groupVariablesIn,
+  hostsIn,
+  type InventoryHost,
+  isTemplate,
+  shapeProblems,
+} from './ansible-inventory.ts'
+import { clusterDocument, entryOf, keyPathOf, taintedMasters } from './common.ts'
+import { type TranslateOptions, type Translation, translated } from './fields.ts'
+import { kubespraySettings } from './kubespray-settings.ts'
+
+const controlPlanes = ['kube_control_plane', 'kube_master']
+
+export const isInventory = (value: unknown): boolean =>
+  isObject(value) && !('kind' in value) && groupsIn(value).some(({ name }) => controlPlanes.includes(name))
+
+/** A problem, and the place in the inventory that it is about. */
+type Found = [Problem, Path]
+
+const isIn = ({ groups }: InventoryHost, ...names: string[]): boolean => names.some((one) => groups.has(one))
+const isMaster = (host: InventoryHost): boolean => isIn(host, ...controlPlanes, 'etcd')
+
+/** An inventory of Kubespray becomes a cluster on the same hosts. */
+export function fromKubespray(document: YamlDocument, options: TranslateOptions): Translation {
+  const misshapen = shapeProblems(document)
+  if (misshapen.length > 0) return { documents: [], problems: misshapen }
+  const all = hostsIn(document.value)
+  const used = all.filter((host) => isMaster(host) || isIn(host, 'kube_node'))
+  // Kubespray takes the first host of this group (roles/bastion-ssh-config).
+  const bastion = all.find((host) => isIn(host, 'bastion')) ?? all.find(({ name }) => name === 'bastion')
+  const logins = bastion && !used.includes(bastion) ? [...used, bastion] : used
+  const unreadable = logins.flatMap(loginProblems)
+  const via = bastion && loginOf(bastion)
+  const jump = via && `${via.user ? `${via.user}@` : ''}${via.address}${via.port ? `:${via.port}` : ''}`
+  const hosts = used.map((host) => ({
+    name: host.name,
+    role: isMaster(host) ? 'master' : 'node',
+    ...loginOf(host),
+    jump: host === bastion ? undefined : jump,
+  }))
+  const { settings, understood, problems } = kubespraySettings(document, used.filter(isMaster), used, options)
+  const known = [...(options.ignore ?? []), ...understood]
+  const found: Found[] = [
+    [
+      warning(
+        '',
+        'only the inventory is read, not group_vars or host_vars',
+        'Check the output of --dry-run. If the cluster is running, use `holdfast adopt` instead.',
+      ),
+      [],
+    ],
+    ...unreadable,
+    ...roleProblems(used),
+    ...used.flatMap((host) => variableProblems(host, known)),
+    ...(bastion ? bastionProblems(bastion, used) : []),
+    ...leftOut(document.value, all, logins),
+  ]
+  const once = new Map(found.toReversed().map((one) => [`${one[0].path} ${one[0].message}`, one]))
+  const cluster = clusterDocument(options.name ?? 'kubespray', { cloud: 'hosts', hosts, ...settings })
+  return {
+    documents: unreadable.some(([{ severity }]) => severity === 'error')
+      ? []
+      : [translated(document, cluster)],
+    problems: [
+      ...[...once.values()]
+        .toReversed()
+        .map(([problem, path]) => ({ ...problem, ...document.locate(path, 'key') })),
+      ...problems,
+    ],
+  }
+}
+
+/** Ansible has an older name for each. */
+const login = {
+  address: ['ansible_host', 'ansible_ssh_host'],
+  user: ['ansible_user', 'ansible_ssh_user'],
+  port: ['ansible_port', 'ansible_ssh_port'],
+  identityFile: ['ansible_ssh_private_key_file', 'ansible_private_key_file'],
+}
+const loginNames = Object.values(login).flat()
+
+const givenOf = ({ variables }: InventoryHost, names: readonly string[]) =>
+  names.flatMap((name) => {
+    const one = variables.get(name)
+    return one && one.value !== null && one.value !== '' ? { ...one, name } : []
+  })
+
+function loginOf(host: InventoryHost) {
+  const read = (field: keyof typeof login): string | undefined =>
+    givenOf(host, login[field])[0]?.value?.toString()
+  const port = read('port')
+  return {
+    address: read('address') ?? host.name,
+    user: read('user'),
+    port: port && /^\d+$/.test(port) ? Number(port) : port,
+    identityFile: keyPathOf(read('identityFile')),
+  }
+}
+
+/** These have an equivalent, so `--ignore` does not help. */
+function loginProblems(host: InventoryHost): Found[] {
+  if (/\[\w+:\w+(:\d+)?\]/.test(host.name))
+    return [
+      [
+        error(host.name, 'ranges of hosts are not expanded', 'Write each host on a line of its own.'),
+        host.path,
+      ],
+    ]
+  return Object.values(login).flatMap((names) =>
+    givenOf(host, names).flatMap(({ name, value, path }, _, [first]): Found[] => {
+      if (isTemplate(value))
+        return [[error(name, 'templates are not evaluated', 'Write the value itself.'), path]]
+      if (typeof value === 'object') return [[error(name, 'it must be text', 'Write a single value.'), path]]
+      // In a section of variables, Ansible takes it for a part of the value too.
+      if (/\s[#;]\s/.test(String(value)))
+        return [[error(name, 'a comment has become part of its value', 'Put it on a line of its own.'), path]]
+      if (String(value) === String(first?.value)) return []
+      return [[warning(name, `it is dropped in favour of ${first?.name}`, 'Keep one of them.'), path]]
+    }),
+  )
+}
+
+function roleProblems(hosts: readonly InventoryHost[]): Found[] {
+  const about = (some: readonly InventoryHost[], say: (names: string) => Problem): Found[] =>
+    some.slice(0, 1).map(({ path }) => [say(andList(some.map(({ name }) => name))), path])
+  const masters = hosts.filter(isMaster)
+  const hasEtcd = masters.some((host) => isIn(host, 'etcd'))
+  const remedy = 'To avoid that, change the group etcd.'
+  return [
+    ...about(
+      masters.filter((host) => !isIn(host, ...controlPlanes)),
+      (names) => warning('etcd', `etcd runs on masters, so ${names} will have a control plane too`, remedy),
+    ),
+    ...about(
+      masters.filter((host) => hasEtcd && !isIn(host, 'etcd')),
+      (names) => warning('etcd', `${names} will run etcd too`, 'Every master has a member of etcd.'),
+    ),
+    ...about(
+      masters.filter((host) => masters.length < hosts.length && isIn(host, 'kube_node')),
+      (names) => warning('kube_node', `${names} will run no ordinary pods`, taintedMasters),
+    ),
+  ]
+}
+
+/** What Holdfast does anyway. */
+const defaults: Record<string, RegExp> = {
+  ansible_become: /^(true|yes)$/i,
+  ansible_become_user: /^root$/,
+  ansible_become_method: /^sudo$/,
+  ansible_connection: /^ssh$/,
+}
+
+/** Values are never shown, because some are passwords. */
+function variableProblems(host: InventoryHost, known: readonly string[]): Found[] {
+  const isAddress = (key: string): boolean => ['ip', 'access_ip'].includes(key)
+  const problemOf = (key: string): Problem => {
+    const dropped = (remedy: string): Problem => warning(key, `${key} is dropped`, remedy)
+    if (isAddress(key))
+      return dropped('Nodes use the address that SSH connects to, or the one of their default route.')
+    if (key === 'etcd_member_name') return dropped('Members of etcd are named after their hosts.')
+    if (key === 'ansible_python_interpreter') return dropped('Holdfast needs no Python.')
+    if (key.startsWith('ansible_'))
+      return dropped('Holdfast logs in with a key and ~/.ssh/config, and needs sudo without a password.')
+    return error(
+      key,
+      `${key} cannot be translated`,
+      `Settings must be the same for all hosts, without templates. To drop it, add --ignore ${key}.`,
+    )
+  }
+  return [...host.variables]
+    .filter(([key]) => !loginNames.includes(key) && !known.includes(key))
+    .filter(([key, { value }]) =>
+      isAddress(key) ? value !== loginOf(host).address : !entryOf(defaults, key)?.test(String(value)),
+    )
+    .map(([key, { path }]) => [problemOf(key), path])
+}
+
+/** A jump host has only a user, an address and a port. */
+function bastionProblems(bastion: InventoryHost, hosts: readonly InventoryHost[]): Found[] {
+  const kept = [...login.address, ...login.user, ...login.port]
+  const remedy = 'The bastion gets the same key as the hosts. Put other settings into ~/.ssh/config.'
+  return [...bastion.variables]
+    .filter(([key]) => !kept.includes(key))
+    .filter(([key, { value }]) => !hosts.some(({ variables }) => variables.get(key)?.value === value))
+    .map(([key, { path }]) => [warning(key, `${key} of the bastion is dropped`, remedy), path])
+}
+
+/** Hosts that are no part of the cluster, and the variables of groups without any of its hosts. */
+function leftOut(inventory: unknown, all: readonly InventoryHost[], kept: readonly InventoryHost[]): Found[] {
+  const remedy = 'Only the groups kube_control_plane, etcd and kube_node, and the first bastion, are used.'
+  const others = all.filter((host) => !kept.includes(host))
+  const groups = new Set(kept.flatMap((host) => [...host.groups]))
+  return [
+    ...others.map(({ name, path }): Found => [warning(name, 'this host is left out', remedy), path]),
+    ...groupVariablesIn(inventory)
+      .filter(({ group }) => !groups.has(group))
+      .map(
+        ({ group, name, path }): Found => [
+          warning(name, `it is dropped, because the group ${group} has no host of the cluster`, remedy),
+          path,
+        ],
+      ),
+  ]
+}

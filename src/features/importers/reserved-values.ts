@@ -1,0 +1,88 @@
+import { ports } from '../../base/constants.ts'
+import { isObject } from '../../base/shape.ts'
+import { type Reserved, whyReserved } from '../../spec/settings/reserved.ts'
+import { each, entryOf, words } from './common.ts'
+import type { Context } from './context.ts'
+import type { Given } from './fields.ts'
+
+/** Decides about flags and fields that Holdfast reserves. */
+
+const pki = '/etc/kubernetes/pki'
+
+/** What Holdfast uses anyway, by the name of a flag or the path of a field. A name means the same in every component. */
+const usual: Record<string, readonly string[]> = {
+  ...each(
+    `leader-elect allocate-node-cidrs use-service-account-credentials enable-bootstrap-token-auth enable-aggregator-routing
+    client-cert-auth peer-client-cert-auth strict-reconfig-check authentication-token-webhook rotate-certificates
+    rotate-server-certificates enable-server register-node rotateCertificates serverTLSBootstrap enableServer registerNode
+    authentication.webhook.enabled`,
+    ['true'],
+  ),
+  ...each('anonymous-auth auto-tls peer-auto-tls authentication.anonymous.enabled', ['false']),
+  ...each('client-ca-file root-ca-file authentication.x509.clientCAFile', [`${pki}/ca.crt`]),
+  ...each('authorization-mode authorization.mode', ['Webhook']),
+  // kubeadm prints 0s for a default.
+  'authentication.webhook.cacheTTL': ['0s', '2m', '2m0s'],
+  'authorization.webhook.cacheAuthorizedTTL': ['0s', '5m', '5m0s'],
+  'authorization.webhook.cacheUnauthorizedTTL': ['0s', '30s'],
+  ...each('bind-address bindAddress', ['0.0.0.0']),
+  ...each('node-cidr-mask-size node-cidr-mask-size-ipv4', ['24']),
+  ...each('cgroup-driver cgroupDriver', ['systemd']),
+  ...each('pod-manifest-path staticPodPath', ['/etc/kubernetes/manifests']),
+  ...each('container-runtime-endpoint containerRuntimeEndpoint', [
+    'unix:///run/containerd/containerd.sock',
+    'unix:///var/run/containerd/containerd.sock',
+  ]),
+  ...each('healthz-port healthzPort', ['10248']),
+  ...each('healthz-bind-address healthzBindAddress', ['127.0.0.1']),
+  'secure-port': [String(ports.apiserver), '10257', '10259'],
+  'storage-backend': ['etcd3'],
+  'etcd-prefix': ['/registry'],
+  'root-dir': ['/var/lib/kubelet'],
+  'clientConnection.kubeconfig': ['/var/lib/kube-proxy/kubeconfig.conf'],
+  port: ['10250'],
+  mode: ['nftables'],
+}
+
+function usualValues(name: string, { cloud, ranges }: Context): readonly (string | undefined)[] {
+  const { podCidr, serviceCidr, clusterDomain = 'cluster.local' } = ranges
+  const ofCluster = {
+    ...each('cluster-cidr clusterCIDR', [podCidr]),
+    ...each('cluster-domain clusterDomain', [clusterDomain]),
+    'service-cluster-ip-range': [serviceCidr],
+    'service-account-issuer': [`https://kubernetes.default.svc.${clusterDomain}`],
+    'cloud-provider': cloud === 'aws' ? ['aws', 'external'] : [],
+  }
+  return entryOf({ ...usual, ...ofCluster }, name) ?? []
+}
+
+/** These affect neither security nor data. */
+const harmless = words(
+  `advertise-address secure-port enable-aggregator-routing shutdown-delay-duration service-cluster-ip-range cluster-cidr
+  allocate-node-cidrs node-cidr-mask-size node-cidr-mask-size-ipv4 node-cidr-mask-size-ipv6 leader-elect master snapshot-count
+  listen-metrics-urls hostname-override node-ip provider-id cloud-provider cgroup-driver container-runtime-endpoint
+  cluster-domain healthz-port healthz-bind-address cgroupDriver containerRuntimeEndpoint providerID clusterDomain healthzPort
+  healthzBindAddress clusterCIDR mode hostnameOverride bindAddress`,
+)
+
+const isUsual = (name: string, value: unknown, context: Context): boolean =>
+  isObject(value)
+    ? Object.entries(value).every(([key, inner]) => isUsual(`${name}.${key}`, inner, context))
+    : value === null || value === '' || usualValues(name, context).includes(String(value))
+
+/** Leaves out what is reserved. The user hears of it unless it has the value that Holdfast uses anyway. */
+export function withoutReserved<Value>(
+  given: readonly Given<Value>[],
+  reserved: Reserved,
+  context: Context,
+): Given<Value>[] {
+  return given.filter(({ name, value, field }) => {
+    const remedy = whyReserved(reserved, name)?.replace(/ Remove it\.$/, '')
+    if (remedy === undefined) return true
+    if (isUsual(name, value, context)) field.use()
+    else if (harmless.includes(name))
+      context.warn(field, 'it is dropped, because Holdfast depends on it', remedy)
+    else context.refuse(field, 'Holdfast depends on it', remedy)
+    return false
+  })
+}

@@ -1,0 +1,50 @@
+import { valueAt } from '../../spec/schema-problems.ts'
+import type { YamlDocument } from '../../spec/yaml-source.ts'
+import type { TranslateOptions, Translation } from './fields.ts'
+import { fromK0sctl } from './k0sctl.ts'
+import { fromKind } from './kind.ts'
+import { fromKops } from './kops.ts'
+import { fromKubeadm } from './kubeadm.ts'
+import { fromKubespray, isInventory } from './kubespray.ts'
+
+interface Format {
+  has(value: unknown): boolean
+  translate(documents: readonly YamlDocument[], options: TranslateOptions): Translation
+}
+
+const inGroup =
+  (pattern: RegExp): Format['has'] =>
+  (value) => {
+    const version = valueAt(value, ['apiVersion'])
+    return typeof version === 'string' && pattern.test(version)
+  }
+
+const oneByOne =
+  (from: (document: YamlDocument, options: TranslateOptions) => Translation): Format['translate'] =>
+  (documents, options) =>
+    joined(documents.map((document) => from(document, options)))
+
+const formats: readonly Format[] = [
+  { has: inGroup(/^kops(\.k8s\.io)?\/v1alpha2$/), translate: fromKops },
+  { has: inGroup(/^kind\.x-k8s\.io\//), translate: oneByOne(fromKind) },
+  { has: inGroup(/^k0sctl\.k0sproject\.io\//), translate: oneByOne(fromK0sctl) },
+  { has: inGroup(/^(kubeadm|kubelet\.config|kubeproxy\.config)\.k8s\.io\//), translate: fromKubeadm },
+  { has: isInventory, translate: oneByOne(fromKubespray) },
+]
+
+const formatOf = ({ value }: YamlDocument): Format | undefined => formats.find(({ has }) => has(value))
+
+export const isForeign = (document: YamlDocument): boolean => formatOf(document) !== undefined
+
+/** Turns the documents of other tools into Holdfast's. Its own stay as they are. Pure. */
+export const translate = (documents: readonly YamlDocument[], options: TranslateOptions): Translation =>
+  joined(
+    [...Map.groupBy(documents, formatOf)].map(([format, some]) =>
+      format ? format.translate(some, options) : { documents: some, problems: [] },
+    ),
+  )
+
+const joined = (parts: readonly Translation[]): Translation => ({
+  documents: parts.flatMap(({ documents }) => documents),
+  problems: parts.flatMap(({ problems }) => problems),
+})

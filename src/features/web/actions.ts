@@ -1,0 +1,84 @@
+import { z } from 'zod'
+import { componentNames } from '../../core/quorum/components.ts'
+import { backupNow } from '../../operations/backups/backups.ts'
+import { moveLeader } from '../../operations/cluster/etcd.ts'
+import { changeComponents } from '../../operations/components/component.ts'
+import { findPlace } from '../../operations/components/place.ts'
+import type { Operation } from '../../operations/operation.ts'
+import { ETCD_NAMES } from '../../spec/types.ts'
+import { drillNames } from '../drills/catalog.ts'
+import { nowMs } from '../drills/clock.ts'
+import type { DrillMoment } from '../drills/drill.ts'
+import { runDrill } from '../drills/operations/run.ts'
+import { factsOf, gradeOf, gradeWords } from '../drills/report/facts.ts'
+import { stripOf } from '../drills/strip.ts'
+import type { Task } from './jobs.ts'
+import type { Action, Job } from './status/status.ts'
+
+/** The operations behind a cluster's buttons. They are those of the commands, and never forced. */
+
+const name = z.string().min(1).max(253)
+
+export const actionSchema = z.discriminatedUnion('kind', [
+  z.object({ kind: z.literal('drill'), drill: z.enum(drillNames) }),
+  z.object({ kind: z.literal('back-up') }),
+  z.object({ kind: z.literal('move-leader'), machine: name, seat: name }),
+  z.object({ kind: z.enum(['stop', 'start']), machine: name, component: z.enum(componentNames) }),
+]) satisfies z.ZodType<Action>
+
+export type CheckedAction = z.infer<typeof actionSchema>
+
+export const clusterTask = (cluster: string, action: CheckedAction): Task => ({
+  title: titleOf(action),
+  run: (operation, job) => run(operation, cluster, action, job),
+})
+
+function titleOf(action: CheckedAction): string {
+  if (action.kind === 'drill') return `Drill: ${action.drill}`
+  if (action.kind === 'back-up') return 'Back up etcd'
+  if (action.kind === 'move-leader') return `Make ${action.machine} the leader`
+  return `${action.kind === 'stop' ? 'Stop' : 'Start'} ${action.component} on ${action.machine}`
+}
+
+async function run(
+  operation: Operation,
+  cluster: string,
+  action: CheckedAction,
+  job: Job,
+): Promise<Job['state']> {
+  if (action.kind === 'drill') return drill(operation, cluster, action.drill, job)
+  if (action.kind === 'back-up')
+    job.lines.push(...(await backupNow(operation, cluster)).map(({ id }) => `Took ${id}.`))
+  else if (action.kind === 'move-leader') await moveLeader(operation, cluster, action.seat, ETCD_NAMES)
+  else {
+    const place = await findPlace(operation, cluster, [action.machine])
+    await changeComponents(operation, place, action.kind, {
+      names: [action.component],
+      force: false,
+      rolling: false,
+    })
+  }
+  return 'done'
+}
+
+const strip = { cells: 90, cellMs: 500 }
+
+async function drill(operation: Operation, cluster: string, name: string, job: Job): Promise<Job['state']> {
+  function watch({ phase, workload: { sent, failed, longestGapMs, records } }: DrillMoment): void {
+    // The clients have stopped by then, which would look like an outage.
+    const cells =
+      phase === 'done' ? job.drill?.cells : stripOf(records, [], nowMs(), strip.cells, strip.cellMs).cells
+    job.drill = { phase, sent, failed, longestGapMs, cells: (cells ?? []).map((cell) => cell ?? null) }
+  }
+  const report = await runDrill(
+    operation,
+    cluster,
+    { name, isPatient: true },
+    { watch, report: operation.report },
+  )
+  const grade = gradeOf(report)
+  job.lines.push(gradeWords[grade], ...report.judgement.reasons)
+  job.facts = factsOf(report)
+  if (report.files) job.facts.push(['report', report.files.html])
+  return ({ passed: 'done', unchecked: 'missed', missed: 'missed', failed: 'failed' } as const)[grade]
+}

@@ -1,0 +1,124 @@
+import { messageOf } from '../../../base/errors.ts'
+import { silent } from '../../../base/events.ts'
+import { declaredClusters, tryReadDeclared } from '../../../operations/declared.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { runsOnThisHost } from '../../../spec/types.ts'
+import { lookAtHealth } from '../../fleet/operations/status.ts'
+import { type DeclaredFleet, fleetNames, readFleet } from '../../fleet/records.ts'
+import { describeFleet } from '../status/fleet.ts'
+import type { FleetStatus, FleetSummary, Known } from '../status/status.ts'
+import { lastingStore } from './lasting-store.ts'
+import { poll } from './poll.ts'
+
+export interface DeclaredFleets {
+  fleets: ReadonlyMap<string, Known<DeclaredFleet>>
+  /** The clusters that have a view of their own. */
+  clusters: ReadonlySet<string>
+}
+
+export interface FleetWatch {
+  summary(): FleetSummary
+  status(): FleetStatus
+  /** Looks again, after a change. */
+  refresh(): void
+}
+
+const listEveryMs = 5_000
+/** Each look connects to every cluster. Elsewhere than on this host, it may also run commands or a credential plugin. */
+const pause = { localMs: 1_500, remoteMs: 10_000, perMemberMs: 100 }
+/** A look waits five seconds for a cluster that is silent. */
+const lookMs = 15_000
+const mostLevels = 200
+
+/** Requests to a bucket cost money. */
+const storeOf = ({ store }: Operation): ReturnType<typeof lastingStore> =>
+  lastingStore(store, store.location.startsWith('s3://') ? 15_000 : 0)
+
+/** @returns a function that gives what the store last said. A fleet that cannot be read hides no other. */
+export async function declaredFleets(operation: Operation): Promise<() => DeclaredFleets> {
+  const store = storeOf(operation)
+  const readOne = (name: string): Promise<[string, Known<DeclaredFleet>]> =>
+    readFleet(store, name).then(
+      (value) => [name, { value }],
+      (error: unknown) => [name, { error: messageOf(error) }],
+    )
+  const read = async (): Promise<DeclaredFleets> => ({
+    fleets: new Map(await Promise.all((await fleetNames(store)).map(readOne))),
+    clusters: new Set(await declaredClusters(store)),
+  })
+  const first = await read()
+  const later = poll(read, listEveryMs, operation.stop)
+  return () => later.known.value ?? first
+}
+
+async function isAllLocal(
+  { store }: Operation,
+  { hub, members, kubeconfigs = [] }: DeclaredFleet,
+): Promise<boolean> {
+  if (kubeconfigs.length > 0) return false
+  const found = await Promise.all([hub, ...members].map((name) => tryReadDeclared(store, name)))
+  return found.every((one) => !one || runsOnThisHost(one.declaration.cluster.spec))
+}
+
+/** Keeps the status of a fleet up to date until the operation is stopped. Until the first look ends, it has the declaration. */
+export function watchFleet(given: Operation, name: string, declared: () => DeclaredFleets): FleetWatch {
+  const store = storeOf(given)
+  const operation = given.another({ store, report: silent, stop: given.stop })
+  const levels: FleetStatus['levels'] = []
+  let isLocal = true
+  const listed = (): Known<DeclaredFleet> => declared().fleets.get(name) ?? {}
+  const pauseMs = (): number =>
+    Math.max(
+      isLocal ? pause.localMs : pause.remoteMs,
+      pause.perMemberMs * (listed().value?.members.length ?? 0),
+    )
+
+  function remember(level: FleetSummary['headline']['level']): void {
+    if (level !== levels.at(-1)?.level) levels.push({ atMs: Date.now(), level })
+    levels.splice(0, levels.length - mostLevels)
+  }
+
+  async function look(): Promise<ReturnType<typeof describeFleet>> {
+    try {
+      const fleet = await readFleet(store, name)
+      isLocal = await isAllLocal(operation, fleet)
+      const health = await lookAtHealth(operation, name)
+      const described = describeFleet(fleet, health, declared().clusters)
+      remember(described.headline.level)
+      return described
+    } catch (error) {
+      remember('unknown')
+      throw error
+    }
+  }
+  const looked = poll(look, pauseMs, operation.stop)
+
+  function status(): FleetStatus {
+    const { value: fleet, error: unreadable } = listed()
+    const { value, atMs = Date.now(), error } = looked.known
+    const known = value ?? (fleet && describeFleet(fleet, undefined, declared().clusters))
+    const troubles = [store.trouble(), unreadable ?? error].filter((one) => one !== undefined)
+    const isOld = value !== undefined && (error !== undefined || Date.now() - atMs > pauseMs() + lookMs)
+    const status = { ...(known ?? nothing), name, levels, troubles, isOld, seenMs: looked.known.atMs }
+    if (value || troubles.length === 0) return status
+    const text = unreadable ? 'Its declaration cannot be read' : 'Cannot look at it'
+    return { ...status, headline: { level: 'unknown', text } }
+  }
+
+  return {
+    status,
+    summary() {
+      const { headline, isOld, counts } = status()
+      return { name, headline, isOld, counts }
+    },
+    refresh: looked.refresh,
+  }
+}
+
+const nothing: ReturnType<typeof describeFleet> = {
+  headline: { level: 'unknown', text: 'Looking…' },
+  counts: '',
+  members: [],
+  apps: [],
+  failing: [],
+}

@@ -1,0 +1,137 @@
+import { nodeLeasesPath } from '../../../base/constants.ts'
+import type { Cloud, Inventory, Machine } from '../../../clouds/cloud.ts'
+import type { ControlPlane } from '../../../control-plane/control-plane.ts'
+import { type KubeApi, kubeApi } from '../../../kube/api/api.ts'
+import { readinessPath } from '../../../kube/balancer/render.ts'
+import { type EtcdClients, etcdClients } from '../../../kube/etcd/view.ts'
+import { controlPlaneOf } from '../../../operations/control-plane.ts'
+import type { Operation } from '../../../operations/operation.ts'
+import { askMembers } from '../../drills/etcd-status.ts'
+import { leasesIn, type Observation } from '../../drills/observation.ts'
+import { poll } from './poll.ts'
+
+const apiTimeoutMs = 3_000
+/** Keys are rotated, and a cluster may be created again. */
+const renewMs = { well: 10 * 60_000, silent: 30_000 }
+/** On existing hosts, each look at the machines runs a command on every one. */
+const inventoryMsPerMachine = 500
+
+/**
+ * Observes a cluster from outside until the operation is stopped. Unlike a drill, it asks each master by itself, so it needs
+ * no working endpoint. The function returns null for a cluster that has no machines yet.
+ */
+export function lastingObserver(
+  operation: Operation,
+  cloud: Cloud,
+  cluster: string,
+): () => Promise<Observation | null> {
+  const timeoutMs = cloud.limits.isSlow ? 3_000 : 1_000
+  const inventoryOf = cloud.limits.isSlow
+    ? slowInventory(operation, cloud, cluster)
+    : () => cloud.observe(cluster)
+  let clients: Clients | undefined
+  let renewAtMs = 0
+  operation.stop.addEventListener('abort', () => clients?.close())
+
+  return async () => {
+    const inventory = await inventoryOf()
+    if (inventory.machines.length + inventory.groups.length === 0) return null
+    if (!clients || Date.now() > renewAtMs) {
+      const controlPlane = await controlPlaneOf(operation, cluster)
+      clients?.close()
+      clients = openClients(controlPlane, timeoutMs)
+      renewAtMs = Date.now() + renewMs.well
+    }
+    const own = clients
+    const atMs = Date.now()
+    const masters = inventory.machines.filter(({ role, state }) => role === 'master' && state === 'running')
+    own.forgetOthers(masters)
+    const ask = async (master: Machine, path: string) =>
+      (await own.api(master)).rawGet(path, { timeoutMs: apiTimeoutMs })
+    const whoIsReady = () =>
+      Promise.all(
+        masters.map(async (one) => ({
+          name: one.id,
+          up: await ask(one, readinessPath).then(
+            () => true,
+            () => false,
+          ),
+        })),
+      )
+    // A load balancer that finds no apiserver in time still uses those that are only slow.
+    const balanced = cloud.endpointTargets(cluster).then(
+      (targets) => (targets?.some(({ up }) => up) ? targets : whoIsReady()),
+      () => undefined,
+    )
+    const [etcd, endpoint, leases] = await Promise.all([
+      own.etcd().then(
+        (members) => askMembers(members, masters, own.etcds),
+        () => ({}),
+      ),
+      balanced,
+      balanced
+        .then(async (targets) => {
+          const ready = masters.find(({ id }) => targets?.some(({ name, up }) => name === id && up))
+          return ready && leasesIn(await ask(ready, nodeLeasesPath))
+        })
+        .catch(() => undefined),
+    ])
+    if (!('main' in etcd)) renewAtMs = Math.min(renewAtMs, atMs + renewMs.silent)
+    return {
+      atMs,
+      inventory,
+      etcds: own.etcds,
+      etcd,
+      ...(leases && { leases }),
+      ...(endpoint && { endpoint }),
+    }
+  }
+}
+
+/** In the background, so that a host that hangs delays nothing else. */
+function slowInventory({ stop }: Operation, cloud: Cloud, cluster: string): () => Promise<Inventory> {
+  const first = Promise.withResolvers<void>()
+  const pauseMs = (last: Inventory | undefined): number =>
+    inventoryMsPerMachine * Math.max(10, last?.machines.length ?? 0)
+  const polled = poll(() => cloud.observe(cluster).finally(() => setImmediate(first.resolve)), pauseMs, stop)
+  return async () => {
+    await first.promise
+    const { value, error } = polled.known
+    if (!value || error) throw new Error(error)
+    return value
+  }
+}
+
+interface Clients {
+  etcds: ControlPlane['etcdNames']
+  etcd(): Promise<EtcdClients>
+  api(master: Machine): Promise<KubeApi>
+  forgetOthers(masters: readonly Machine[]): void
+  close(): void
+}
+
+/** Each connection may hold a process of `ssh`, so they are kept and closed. One that could not be opened is tried again. */
+function openClients(controlPlane: ControlPlane, timeoutMs: number): Clients {
+  const open = new Map<string, Promise<{ close(): void }>>()
+  function kept<T extends { close(): void }>(key: string, make: () => Promise<T>): Promise<T> {
+    const found = (open.get(key) as Promise<T> | undefined) ?? make()
+    open.set(key, found)
+    found.catch(() => open.delete(key))
+    return found
+  }
+  function closeExcept(keys: readonly string[]): void {
+    for (const [key, client] of open) {
+      if (keys.includes(key)) continue
+      open.delete(key)
+      client.then((one) => one.close()).catch(() => {})
+    }
+  }
+  const etcdKey = '/etcd'
+  return {
+    etcds: controlPlane.etcdNames,
+    etcd: () => kept(etcdKey, async () => etcdClients((await controlPlane.etcdAccess()).identity, timeoutMs)),
+    api: (master) => kept(master.id, async () => kubeApi(await controlPlane.apiserver(master))),
+    forgetOthers: (masters) => closeExcept([etcdKey, ...masters.map(({ id }) => id)]),
+    close: () => closeExcept([]),
+  }
+}

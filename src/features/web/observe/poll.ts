@@ -1,0 +1,39 @@
+import { messageOf } from '../../../base/errors.ts'
+import { within } from '../../../base/time-limit.ts'
+import { sleep } from '../../drills/clock.ts'
+import type { Known } from '../status/status.ts'
+
+export interface Poll<T> {
+  known: Known<T>
+  /** Reads again as soon as possible. */
+  refresh(): void
+}
+
+const limitMs = 120_000
+/** A source that fails is asked again this soon. */
+const retryMs = 10_000
+
+/** Reads again and again until `stop`, one read at a time. */
+export function poll<T>(
+  read: () => Promise<T>,
+  pause: number | ((last: T | undefined) => number),
+  stop: AbortSignal,
+): Poll<T> {
+  let waking = new AbortController()
+  const wake = (): void => waking.abort()
+  const polled: Poll<T> = { known: {}, refresh: wake }
+  async function loop(): Promise<void> {
+    while (!stop.aborted) {
+      waking = new AbortController()
+      polled.known = await within(limitMs, read()).then(
+        (value) => ({ value, atMs: Date.now() }),
+        (error: unknown) => ({ ...polled.known, error: messageOf(error) }),
+      )
+      const everyMs = typeof pause === 'number' ? pause : pause(polled.known.value)
+      await sleep(polled.known.error ? Math.min(everyMs, retryMs) : everyMs, waking.signal)
+    }
+  }
+  stop.addEventListener('abort', wake)
+  void loop()
+  return polled
+}

@@ -1,0 +1,85 @@
+import { stoppedFolder } from '../../../base/constants.ts'
+import type { Cloud, Machine } from '../../../clouds/cloud.ts'
+import { isComponent } from '../../../core/quorum/components.ts'
+import { backupsOf } from '../../../operations/backups/store.ts'
+import { certificatesOn } from '../../../operations/certs/certificates.ts'
+import { listMachines } from '../../../operations/cluster/lists.ts'
+import { planCluster } from '../../../operations/cluster/plan.ts'
+import { listEvents } from '../../../operations/events/events.ts'
+import { type Operation, openDeclared } from '../../../operations/operation.ts'
+import { ignoreNewer } from '../../../state/backups/backup.ts'
+import { certificateInfo } from '../../../state/pki/certificates.ts'
+import { readGenesis } from '../../../state/store/etcd-records.ts'
+import { describeWaiting, stoppedOnPurpose } from '../../../state/store/heartbeats.ts'
+import type { MachineDetails } from '../status/machines.ts'
+import type { ClusterStatus, TimelineEntry } from '../status/status.ts'
+
+/** The facts of the page that change slowly. None of them needs the Kubernetes API, or changes a machine. */
+
+type Fact<Name extends 'backup' | 'certificates' | 'pending'> = Exclude<
+  ClusterStatus[Name]['value'],
+  undefined
+>
+
+export async function machineDetails(
+  operation: Operation,
+  cluster: string,
+): Promise<Record<string, MachineDetails>> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const entries = (await listMachines(operation, cluster)).map(async (machine) => {
+    const { id, heartbeat, repair, differences = [] } = machine
+    const stopped = heartbeat ? stoppedOnPurpose(heartbeat) : await marksOn(cloud, machine)
+    const notes = [describeWaiting(heartbeat, Date.now()), repair].filter((note) => note !== undefined)
+    return [id, { stopped, notes, differences }] as const
+  })
+  return Object.fromEntries(await Promise.all(entries))
+}
+
+/** Existing hosts have no heartbeats. */
+async function marksOn(cloud: Cloud, { id, state }: Machine): Promise<string[]> {
+  if (state !== 'running') return []
+  const list = async (): Promise<string> =>
+    (await (await cloud.host(id)).run(['ls', stoppedFolder], { timeoutMs: 5_000 })).stdout
+  return (await list().catch(() => '')).split('\n').filter(isComponent)
+}
+
+export async function lastBackup(operation: Operation, cluster: string): Promise<Fact<'backup'>> {
+  // An earlier cluster may have had the same name.
+  const uuid = (await readGenesis(operation.store, cluster, 'main'))?.uuid
+  const all = await (await backupsOf(operation, cluster)).list(
+    cluster,
+    ignoreNewer,
+    uuid ? { uuid } : undefined,
+  )
+  const last = all.find((backup) => backup.etcd === 'main' && backup.uuid === (uuid ?? backup.uuid))
+  return last ? { id: last.id, takenMs: Date.parse(last.takenAt), copiedTo: last.copiedTo } : null
+}
+
+/** The first authority and the first other certificate to expire. A master that does not answer is left out. */
+export async function firstToExpire(operation: Operation, cluster: string): Promise<Fact<'certificates'>> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const masters = (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
+  const files = await Promise.all(masters.map(({ id }) => certificatesOn(cloud, id).catch(() => [])))
+  const all = files.flat().flatMap(({ machine, certificates: [first] }) => {
+    if (!first) return []
+    const { commonName: name, isCa, notAfter } = certificateInfo(first)
+    return [{ name, machine, isCa, expiresMs: notAfter.getTime() }]
+  })
+  if (all.length === 0) throw new Error('no master has shown its certificates')
+  all.sort((one, other) => one.expiresMs - other.expiresMs)
+  return [false, true].flatMap((isCa) => all.find((one) => one.isCa === isCa) ?? [])
+}
+
+export async function pendingSteps(operation: Operation, cluster: string): Promise<Fact<'pending'>> {
+  const { steps } = await planCluster(operation, cluster, { errorsOnly: true, stepsOnly: true })
+  return steps.map(({ where, reason }) => `${where}: ${reason}`)
+}
+
+export async function recordedEntries(operation: Operation, cluster: string): Promise<TimelineEntry[]> {
+  return (await listEvents(operation, cluster)).map(({ at, source, machine, message, severity }) => ({
+    atMs: Date.parse(at),
+    by: source === 'agent' ? (machine ?? source) : source,
+    text: message,
+    isWarning: severity === 'warning',
+  }))
+}

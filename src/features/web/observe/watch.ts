@@ -1,0 +1,181 @@
+import { silent } from '../../../base/events.ts'
+import type { Cloud, Inventory } from '../../../clouds/cloud.ts'
+import { type Operation, openDeclared } from '../../../operations/operation.ts'
+import type { Observation } from '../../drills/observation.ts'
+import { drillOffers } from '../../drills/operations/list.ts'
+import { happeningsOf, type Sample, sampleOf } from '../../drills/timeline.ts'
+import { headlineOf, notCreated } from '../status/headline.ts'
+import { machinesOf } from '../status/machines.ts'
+import { masterOffers } from '../status/offers.ts'
+import type { ClusterStatus, Headline, Offer, Summary, TimelineEntry } from '../status/status.ts'
+import { lastingStore } from './lasting-store.ts'
+import { lastingObserver } from './observe.ts'
+import { type Poll, poll } from './poll.ts'
+import { firstToExpire, lastBackup, machineDetails, pendingSteps, recordedEntries } from './sources.ts'
+
+export interface ClusterWatch {
+  summary(): Summary
+  /** The first call starts the sources that a summary does not need. */
+  status(): ClusterStatus
+  /** Reads the slow sources again, after a change. */
+  refresh(): void
+}
+
+/** Pauses between reads. On slow clouds, each read costs a connection or money. */
+const paces = {
+  fast: { observation: 300, store: 0, details: 1_000, events: 1_000, backup: 10_000, rarely: 120_000 },
+  slow: {
+    observation: 2_000,
+    store: 15_000,
+    details: 30_000,
+    events: 15_000,
+    backup: 60_000,
+    rarely: 600_000,
+  },
+}
+const mostEntries = 200
+
+/**
+ * Keeps the status of a cluster up to date until the operation is stopped. Each source is read by itself, so one that hangs
+ * delays no other.
+ * @throws HoldfastError `cluster-not-found`
+ */
+export async function watchCluster(given: Operation, cluster: string): Promise<ClusterWatch> {
+  const pace = paces[(await openDeclared(given, cluster)).cloud.limits.isSlow ? 'slow' : 'fast']
+  const store = lastingStore(given.store, pace.store)
+  const operation = given.another({ store, report: silent, stop: given.stop })
+  const { cloud, declaration } = await openDeclared(operation, cluster)
+  const every = <T>(ms: number, read: (operation: Operation, cluster: string) => Promise<T>): Poll<T> =>
+    poll(() => read(operation, cluster), ms, operation.stop)
+  const startSlowSources = () => ({
+    events: every(pace.events, recordedEntries),
+    backup: every(pace.backup, lastBackup),
+    certificates: every(pace.rarely, firstToExpire),
+    pending: every(pace.rarely, pendingSteps),
+  })
+  let slow: ReturnType<typeof startSlowSources> | undefined
+  const seen: TimelineEntry[] = []
+  const levels: ClusterStatus['levels'] = []
+  let last: Sample | undefined
+  let before: Headline | undefined
+  let declared = declaration
+
+  const details = every(pace.details, async () => {
+    const now = (await openDeclared(operation, cluster)).declaration
+    if (JSON.stringify(now) !== JSON.stringify(declared)) slow?.pending.refresh()
+    declared = now
+    return machineDetails(operation, cluster)
+  })
+  const observe = lastingObserver(operation, cloud, cluster)
+  const observed = every(pace.observation, async () => {
+    const now = await observe()
+    if (now) remember(now)
+    return now
+  })
+
+  function headlineFor(observation: Observation): Headline {
+    return headlineOf({
+      cluster,
+      observation,
+      machines: machinesOf(observation, details.known.value ?? {}),
+      before,
+      returnsWithinMs: cloud.limits.returnsWithinMs,
+    })
+  }
+
+  function remember(now: Observation): void {
+    const sample = sampleOf(now)
+    const news = last ? happeningsOf([last, sample]) : []
+    if (last && last.machines.join() !== sample.machines.join()) slow?.pending.refresh()
+    if (news.length > 0) details.refresh()
+    last = sample
+    seen.push(...news.map(({ atMs, text }) => ({ atMs, by: 'observed', text })))
+    before = headlineFor(now)
+    const { level } = before
+    if (level !== levels.at(-1)?.level) levels.push({ atMs: sample.atMs, level })
+    for (const list of [seen, levels]) list.splice(0, list.length - mostEntries)
+  }
+
+  function summary(): Summary {
+    const { value, atMs: seenMs, error } = observed.known
+    const { cloud: kind, kubernetesVersion } = declared.cluster.spec
+    const inventory = value?.inventory
+    const known = value ? headlineFor(value) : value === null ? notCreated(cluster) : looking
+    return {
+      ...{ name: cluster, cloud: kind, kubernetesVersion, seenMs },
+      headline: error === undefined ? known : { level: 'unknown', text: 'Cannot look at it', detail: error },
+      masters: countOf(inventory, 'master'),
+      workers: countOf(inventory, 'node'),
+    }
+  }
+
+  function status(): ClusterStatus {
+    slow ??= startSlowSources()
+    const { value } = observed.known
+    const machines = value ? machinesOf(value, details.known.value ?? {}) : []
+    const { events, backup, certificates, pending } = slow
+    const groups = value?.inventory.groups ?? []
+    return {
+      ...summary(),
+      zones: [
+        ...new Set([...groups.flatMap(({ zones }) => zones), ...machines.map(({ zone }) => zone)]),
+      ].sort(),
+      machines,
+      levels,
+      backup: backup.known,
+      certificates: certificates.known,
+      pending: pending.known,
+      timeline: [...(events.known.value ?? []), ...seen]
+        .sort((a, b) => a.atMs - b.atMs)
+        .slice(-mostEntries)
+        .reverse(),
+      troubles: [
+        ...new Set(
+          [store.trouble(), details.known.error, events.known.error].filter((one) => one !== undefined),
+        ),
+      ],
+      offers: value
+        ? [
+            ...clusterOffers({ cluster, cloud }, value),
+            ...masterOffers(value, machines, cloud.masterComponents),
+          ]
+        : [],
+    }
+  }
+
+  return {
+    summary,
+    status,
+    refresh() {
+      for (const source of [details, ...Object.values(slow ?? {})]) source.refresh()
+    },
+  }
+}
+
+const looking: Headline = { level: 'unknown', text: 'Looking…' }
+
+const countOf = (inventory: Inventory | undefined, role: 'master' | 'node'): Summary['masters'] => ({
+  running: inventory?.machines.filter((one) => one.role === role && one.state === 'running').length ?? 0,
+  wanted: (inventory?.groups ?? []).reduce((sum, one) => sum + (one.role === role ? one.size : 0), 0),
+})
+
+function clusterOffers(site: { cluster: string; cloud: Cloud }, observation: Observation): Offer[] {
+  const consent = site.cloud.faults.needsConsent
+    ? ' This is not a local cluster: its clients and pods may notice.'
+    : ''
+  return [
+    {
+      action: { kind: 'back-up' },
+      label: 'Back up now',
+      refusal: observation.etcd.main?.leaderMachine ? undefined : 'etcd has no leader',
+    },
+    ...drillOffers(site, observation).map(
+      ({ name, summary, refusal }): Offer => ({
+        action: { kind: 'drill', drill: name },
+        label: name,
+        warning: `${summary.replace(/\.?$/, '.')}${consent}`,
+        refusal,
+      }),
+    ),
+  ]
+}

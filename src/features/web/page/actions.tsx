@@ -1,0 +1,196 @@
+import type { JSX } from 'preact'
+import { useEffect, useId, useRef, useState } from 'preact/hooks'
+import type { Answer, Job, Level, Offer } from '../status/status.ts'
+import { Card, duration, Mark, Words } from './parts.tsx'
+import { ask } from './session.ts'
+
+export type Choose = (offer: Offer) => void
+
+interface Actions {
+  /** Why the server did not accept the last action. */
+  failure: string | undefined
+  /** None on a read-only page, and all refused while a job runs. */
+  available(offers: readonly Offer[]): Offer[]
+  choose: Choose
+  panel: JSX.Element | undefined
+  question: JSX.Element | undefined
+}
+
+/** The buttons of the cluster or fleet at this path. */
+export function useActions(path: string, answer: Answer<{ job?: Job | undefined }> | undefined): Actions {
+  const [asked, setAsked] = useState<Offer>()
+  const [failure, setFailure] = useState<string>()
+  const job = answer?.content.job
+  const busy = job?.state === 'running' ? 'another action is running' : undefined
+  const send = (method: string, body?: unknown): void =>
+    void ask(`${path}/job`, method, body).then(
+      () => setFailure(undefined),
+      ({ message }: Error) => setFailure(message),
+    )
+  const start = ({ action }: Offer): void => {
+    send('POST', action)
+    scrollTo({ top: 0 })
+  }
+  return {
+    failure,
+    available: (offers) =>
+      answer?.isReadOnly ? [] : offers.map((offer) => ({ ...offer, refusal: busy ?? offer.refusal })),
+    choose: (offer) => (offer.warning ? setAsked(offer) : start(offer)),
+    panel: job && <JobPanel job={job} nowMs={answer.nowMs} dismiss={() => send('DELETE')} />,
+    question: asked && (
+      <Question
+        offer={asked}
+        answer={(isYes) => {
+          setAsked(undefined)
+          if (isYes) start(asked)
+        }}
+      />
+    ),
+  }
+}
+
+/** A refused button stays in reach of the keyboard, so that its reason is read out. */
+export function OfferButton({
+  offer,
+  choose,
+  label,
+}: {
+  offer: Offer
+  choose: Choose
+  label?: string
+}): JSX.Element {
+  const id = useId()
+  const { refusal } = offer
+  return (
+    <div class="offer">
+      <button
+        type="button"
+        aria-disabled={refusal !== undefined}
+        aria-describedby={refusal && id}
+        onClick={() => refusal === undefined && choose(offer)}
+      >
+        {label ?? offer.label}
+      </button>
+      {refusal && (
+        <span id={id} class="quiet">
+          Not now: {refusal}
+        </span>
+      )}
+    </div>
+  )
+}
+
+function Question({ offer, answer }: { offer: Offer; answer(isYes: boolean): void }): JSX.Element {
+  const dialog = useRef<HTMLDialogElement>(null)
+  useEffect(() => dialog.current?.showModal(), [])
+  const title = offer.action.kind === 'drill' ? `Run ${offer.label}` : offer.label
+  return (
+    <dialog
+      ref={dialog}
+      aria-labelledby="question"
+      onClose={() => answer(dialog.current?.returnValue === 'yes')}
+    >
+      <h2 id="question">{title}?</h2>
+      <p>{offer.warning}</p>
+      <div class="row">
+        <button type="button" onClick={() => dialog.current?.close('no')}>
+          Cancel
+        </button>
+        <button type="button" class="danger" onClick={() => dialog.current?.close('yes')}>
+          {title}
+        </button>
+      </div>
+    </dialog>
+  )
+}
+
+export function Drills({ offers, choose }: { offers: readonly Offer[]; choose: Choose }): JSX.Element | null {
+  const [name, setName] = useState<string>()
+  const chosen = offers.find(({ label }) => label === name) ?? offers[0]
+  if (!chosen) return null
+  return (
+    <Card title="Drill">
+      <select
+        aria-label="Drill"
+        value={chosen.label}
+        onChange={(event) => setName(event.currentTarget.value)}
+      >
+        {offers.map(({ label }) => (
+          <option key={label}>{label}</option>
+        ))}
+      </select>
+      <p class="quiet">{chosen.warning}</p>
+      <OfferButton offer={chosen} choose={choose} label="Run drill" />
+    </Card>
+  )
+}
+
+const levels: Record<Job['state'], Level> = {
+  running: 'unknown',
+  done: 'good',
+  missed: 'warning',
+  failed: 'critical',
+}
+const outcomes = { running: 'running', done: 'done', missed: 'missed a limit', failed: 'failed' }
+
+function JobPanel({ job, nowMs, dismiss }: { job: Job; nowMs: number; dismiss(): void }): JSX.Element {
+  const { title, state, steps, lines, drill, facts } = job
+  const isRunning = state === 'running'
+  return (
+    <section class={`card job ${levels[state]}`} aria-label="Action">
+      <div class="row">
+        <h2 aria-live="polite">
+          {title}: {outcomes[state]}
+        </h2>
+        {isRunning && <span class="quiet">{duration(nowMs - job.startedMs)}</span>}
+        <button type="button" onClick={dismiss}>
+          {isRunning ? 'Cancel' : 'Dismiss'}
+        </button>
+      </div>
+      {drill && <Writes drill={drill} />}
+      <ol class="plain">
+        {(facts ? [] : steps.slice(-6)).map((step, index) => (
+          <li key={index}>
+            {step.state === 'running' ? <span class="mark busy" /> : <Mark level={levels[step.state]} />}{' '}
+            {step.title} <span class="quiet">{step.detail}</span>
+          </li>
+        ))}
+      </ol>
+      {lines.map((line, index) => (
+        <p key={index}>
+          <Words text={line} />
+        </p>
+      ))}
+      {facts && (
+        <dl>
+          {facts.map(([label, text]) => (
+            <div key={label}>
+              <dt>{label}</dt>
+              <dd>{text}</dd>
+            </div>
+          ))}
+        </dl>
+      )}
+    </section>
+  )
+}
+
+const levelOf = (share: number | null): string =>
+  share === null ? '' : share === 1 ? 'good' : share > 0 ? 'warning' : 'critical'
+
+const Writes = ({
+  drill: { cells, sent, failed, longestGapMs, phase },
+}: {
+  drill: NonNullable<Job['drill']>
+}): JSX.Element => (
+  <>
+    <div class="strip" aria-hidden="true">
+      {cells.map((share, index) => (
+        <i key={index} class={levelOf(share)} />
+      ))}
+    </div>
+    <p class="quiet">
+      {sent} writes, {failed} failed, longest gap {(longestGapMs / 1000).toFixed(2)} s · {phase}
+    </p>
+  </>
+)

@@ -1,0 +1,125 @@
+import { createHash, randomBytes, timingSafeEqual } from 'node:crypto'
+import { once } from 'node:events'
+import { createServer, type IncomingMessage } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import type { z } from 'zod'
+import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { readText } from '../../base/system/http.ts'
+import { actionSchema } from './actions.ts'
+import type { Clusters } from './clusters.ts'
+import { type PageFile, pageFiles } from './files.ts'
+import { fleetActionSchema } from './fleet-actions.ts'
+import type { Fleets } from './fleets.ts'
+import type { Answer } from './status/status.ts'
+
+export interface PageServer {
+  /** With the token, in the part that browsers send to no server. */
+  url: string
+  close(): void
+}
+
+interface Reply extends PageFile {
+  status: number
+}
+
+const headers = {
+  'content-security-policy':
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+  'x-content-type-options': 'nosniff',
+  'referrer-policy': 'no-referrer',
+  'cache-control': 'no-store',
+}
+
+/** Another name is a site that has pointed its own name here. A tunnel may change the port. */
+const ownHost = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/
+const largestBodyBytes = 4096
+const statuses: Record<string, number> = {
+  'invalid-input': 400,
+  'cluster-not-found': 404,
+  'fleet-not-found': 404,
+  'operation-busy': 409,
+}
+
+/**
+ * Serves the page on loopback. Other users of this computer and other sites in the browser can reach that too, so the data
+ * needs a token. It is no cookie, because browsers send those to every port.
+ * @param port 0 for any
+ * @throws InvalidInputError if the port is taken
+ */
+export async function servePage(
+  { clusters, fleets }: { clusters: Clusters; fleets: Fleets },
+  { port, isReadOnly }: { port: number; isReadOnly: boolean },
+): Promise<PageServer> {
+  const token = randomBytes(24).toString('base64url')
+  const files = await pageFiles()
+  const data = (content: unknown): Reply =>
+    json(200, { nowMs: Date.now(), isReadOnly, content } satisfies Answer<unknown>)
+
+  async function reply(request: IncomingMessage): Promise<Reply> {
+    const {
+      method,
+      url = '',
+      headers: { host = '', origin, authorization = '' },
+    } = request
+    if (!ownHost.test(host) || (origin !== undefined && origin !== `http://${host}`))
+      return refusal(403, 'This server only answers its own page')
+    const [path = ''] = url.split('?')
+    const file = files.get(path)
+    if (file && method === 'GET') return { status: 200, ...file }
+    if (!isSame(authorization, `Bearer ${token}`))
+      return refusal(401, 'Open the link that `holdfast ui` printed last.')
+    if (method !== 'GET' && isReadOnly) return refusal(403, 'This page is read-only')
+    const [, kind, name, job] = /^\/api\/(clusters|fleets)(?:\/([^/]+)(\/job)?)?$/.exec(path) ?? []
+    const isFleet = kind === 'fleets'
+    if (kind && !name && method === 'GET') return data(await (isFleet ? fleets : clusters).list())
+    if (name && !job && method === 'GET')
+      return data(
+        isFleet ? await fleets.view(name) : { ...(await clusters.view(name)), fleet: fleets.fleetOf(name) },
+      )
+    if (name && job && method === 'POST')
+      return data(
+        isFleet
+          ? await fleets.act(name, await actionIn(request, fleetActionSchema))
+          : await clusters.act(name, await actionIn(request, actionSchema)),
+      )
+    if (name && job && method === 'DELETE') return data((isFleet ? fleets : clusters).dismiss(name))
+    return refusal(404, 'There is no such page')
+  }
+
+  const server = createServer(async (request, response) => {
+    const { status, type, content } = await reply(request).catch((error: unknown) =>
+      refusal((error instanceof HoldfastError && statuses[error.code]) || 500, messageOf(error)),
+    )
+    response.writeHead(status, { ...headers, 'content-type': `${type}; charset=utf-8` }).end(content)
+  })
+  await once(server.listen(port, '127.0.0.1'), 'listening').catch((error: unknown) => {
+    throw new InvalidInputError(
+      `The page cannot use port ${port}: ${messageOf(error)}`,
+      [],
+      'Leave out --port to get a free one.',
+    )
+  })
+  return {
+    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/#token=${token}`,
+    close: () => server.close().closeAllConnections(),
+  }
+}
+
+const json = (status: number, value: unknown): Reply => ({
+  status,
+  type: 'application/json',
+  content: JSON.stringify(value),
+})
+
+const refusal = (status: number, error: string): Reply => json(status, { error })
+
+const digest = (text: string): Buffer => createHash('sha256').update(text).digest()
+const isSame = (one: string, other: string): boolean => timingSafeEqual(digest(one), digest(other))
+
+async function actionIn<T>(request: IncomingMessage, schema: z.ZodType<T>): Promise<T> {
+  try {
+    return schema.parse(JSON.parse(await readText(request, largestBodyBytes)))
+  } catch {
+    throw new InvalidInputError('The page knows no such action', [])
+  }
+}

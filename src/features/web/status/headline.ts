@@ -1,0 +1,137 @@
+import type { Observation } from '../../drills/observation.ts'
+import { marginOfEtcd } from '../../drills/strength.ts'
+import { votes } from './machines.ts'
+import type { Headline, Level, MachineStatus } from './status.ts'
+
+export interface Situation {
+  cluster: string
+  observation: Observation
+  machines: readonly MachineStatus[]
+  /** The headline of the observation before. Its time goes on while the level stays. */
+  before: Headline | undefined
+  /** How long a dead master or its successor may take to return. */
+  returnsWithinMs: number
+}
+
+/** How many more masters may fail before the API stops, in words, or what the cluster is waiting for. Pure. */
+export function headlineOf(situation: Situation): Headline {
+  const { observation, machines } = situation
+  const masters = machines.filter(({ isMaster }) => isMaster)
+  const margin = marginOf(observation)
+  const awaited = awaitedIn(observation, masters)
+  const down = { level: 'critical', sinceMs: since(situation, 'critical') } as const
+
+  if (margin === undefined) return withoutEtcd(situation, masters)
+  if (margin < 0) return withoutQuorum(situation, masters)
+  const alarm = observation.etcd.main?.alarm
+  if (alarm) return { ...down, text: `Writes fail: etcd ${alarm === 'NOSPACE' ? 'is full' : 'is corrupt'}` }
+  if (observation.endpoint?.every(({ up }) => !up))
+    return {
+      ...down,
+      text: 'The API is down: no apiserver is ready',
+      detail: `Waiting for ${awaited ?? 'an apiserver'}.`,
+    }
+  const text = marginText(margin, masters.length)
+  const stopped = stoppedOn(masters)
+  if (stopped) return { level: 'warning', text, detail: `Stopped on purpose: ${stopped}.` }
+  if (awaited === undefined) return { level: 'good', text, ...workersDetail(machines) }
+  return {
+    level: 'warning',
+    text: `${isOverdue(situation, 'warning') ? 'Degraded' : 'Recovering'}: waiting for ${awaited}`,
+    sinceMs: since(situation, 'warning'),
+    detail: `${text}.`,
+  }
+}
+
+const since = ({ before, observation }: Situation, level: Level): number =>
+  (before?.level === level ? before.sinceMs : undefined) ?? observation.atMs
+
+const isOverdue = (situation: Situation, level: Level): boolean =>
+  situation.observation.atMs - since(situation, level) > situation.returnsWithinMs
+
+const stoppedOn = (masters: readonly MachineStatus[]): string =>
+  masters
+    .flatMap(({ id, stopped }) => (stopped.length > 0 ? `${stopped.join(', ')} on ${id}` : []))
+    .join('; ')
+
+export const notCreated = (cluster: string): Headline => ({
+  level: 'unknown',
+  text: 'Not created yet',
+  detail: `Run \`holdfast update cluster ${cluster} --yes\`.`,
+})
+
+/** The API needs a quorum of etcd `main` and one apiserver. It does not need etcd `events`. */
+function marginOf({ etcd: { main }, endpoint }: Observation): number | undefined {
+  if (!main) return undefined
+  const ofEtcd = marginOfEtcd(main)
+  const apiservers = endpoint?.filter(({ up }) => up).length
+  return apiservers ? Math.min(ofEtcd, apiservers - 1) : ofEtcd
+}
+
+function marginText(margin: number, masters: number): string {
+  if (margin > 0) return `Can lose ${margin} more ${margin === 1 ? 'master' : 'masters'}`
+  return masters === 1 ? 'Cannot lose its only master' : 'Cannot lose another master'
+}
+
+/** The first thing that the control plane lacks. */
+function awaitedIn(
+  { inventory, etcd, etcds }: Observation,
+  masters: readonly MachineStatus[],
+): string | undefined {
+  const groups = inventory.groups.filter(({ role }) => role === 'master')
+  // The groups of existing hosts have other names than their machines say, but are always complete.
+  const isShort = masters.length < groups.reduce((sum, { size }) => sum + size, 0)
+  const empty = groups.find(({ name, size }) => masters.filter(({ group }) => group === name).length < size)
+  if (isShort && empty) return `a new machine in ${empty.name}`
+  const off = inventory.machines.find(({ role, state }) => role === 'master' && state !== 'running')
+  if (off) return `${off.id} to start`
+  for (const name of etcds) {
+    if (!etcd[name]?.leaderMachine) return `a leader of etcd ${name}`
+    const late = masters.find(({ members }) => members.some((one) => one.etcd === name && !votes(one.state)))
+    const lacksVolume =
+      inventory.volumes.length > 0 &&
+      !inventory.volumes.some((one) => one.etcd === name && one.attachedTo === late?.id)
+    if (late) return lacksVolume ? `the volume of ${late.id}` : `etcd ${name} on ${late.id}`
+    const homeless = etcd[name].members.find(({ machine }) => machine === undefined)
+    if (homeless) return `the member ${homeless.name || homeless.id} of etcd ${name}`
+  }
+  const avoided = masters.find(({ isBalanced }) => isBalanced === false)
+  return avoided && `the apiserver of ${avoided.id}`
+}
+
+/** Masters that still have their data restore the quorum by themselves, and `recover` can lose writes. */
+function withoutQuorum(situation: Situation, masters: readonly MachineStatus[]): Headline {
+  const { cluster } = situation
+  const common = { level: 'critical', sinceMs: since(situation, 'critical') } as const
+  const stopped = stoppedOn(masters.filter((master) => master.stopped.includes('etcd-main')))
+  if (stopped)
+    return {
+      ...common,
+      text: 'Quorum lost: start etcd',
+      detail: `Stopped on purpose: ${stopped}. Run \`holdfast component start --name ${cluster}\`.`,
+    }
+  const advice = `\`holdfast recover ${cluster}\` shows what is left, and changes nothing without --yes.`
+  return isOverdue(situation, 'critical')
+    ? { ...common, text: 'Quorum lost: run recover', detail: advice }
+    : {
+        ...common,
+        text: 'Quorum lost: waiting for masters to return',
+        detail: `If their data is gone, they will not. ${advice}`,
+      }
+}
+
+/** If an apiserver is ready, etcd works and only this computer cannot reach it. */
+function withoutEtcd(situation: Situation, masters: readonly MachineStatus[]): Headline {
+  if (masters.some(({ isBalanced }) => isBalanced))
+    return { level: 'unknown', text: 'The API answers, but etcd cannot be reached from here' }
+  const lost = withoutQuorum(situation, masters)
+  if (masters.some(({ stopped }) => stopped.includes('etcd-main'))) return lost
+  return { ...lost, text: 'No master answers', detail: `Check this computer's way to them. ${lost.detail}` }
+}
+
+function workersDetail(machines: readonly MachineStatus[]): Pick<Headline, 'detail'> {
+  const count = machines.filter(({ level }) => level === 'warning' || level === 'critical').length
+  return count === 0
+    ? {}
+    : { detail: `${count} ${count === 1 ? 'machine needs' : 'machines need'} attention.` }
+}

@@ -1,0 +1,102 @@
+import { randomBytes } from 'node:crypto'
+import { type Format, jsonFormat } from '../../base/format.ts'
+import { listOf, object, string } from '../../base/shape.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
+import { isKubeReason, type KubeApi, type KubeObject } from './api.ts'
+
+/**
+ * Certificates cannot be revoked, but their group can lose its rights. The binding is in etcd, where a restore takes it
+ * back, so the state store has this record too.
+ */
+interface Administrators {
+  group: string
+  revoked: string[]
+}
+
+const format: Format<Administrators> = jsonFormat(
+  object<Administrators>({ group: string, revoked: listOf(string) }),
+)
+
+export interface AdministratorsOf {
+  api: KubeApi
+  store: StateStore
+  cluster: string
+}
+
+const rbac = 'rbac.authorization.k8s.io'
+const bindings = `/apis/${rbac}/v1/clusterrolebindings`
+const bindingName = 'holdfast:administrators'
+const newGroup = (): string => `${bindingName}:${randomBytes(8).toString('hex')}`
+
+const bindingOf = (group: string) => ({
+  apiVersion: `${rbac}/v1`,
+  kind: 'ClusterRoleBinding',
+  metadata: { name: bindingName },
+  roleRef: { apiGroup: rbac, kind: 'ClusterRole', name: 'cluster-admin' },
+  subjects: [{ apiGroup: rbac, kind: 'Group', name: group }],
+})
+
+async function boundGroup(api: KubeApi): Promise<string | undefined> {
+  type Binding = KubeObject & { subjects?: { name: string }[] }
+  return (await api.tryGet<Binding>(`${bindings}/${bindingName}`))?.subjects?.[0]?.name
+}
+
+export async function readAdministrators(
+  store: StateStore,
+  cluster: string,
+): Promise<Administrators | undefined> {
+  const key = keys.administrators(cluster)
+  const stored = await store.get(key)
+  return stored && format.parse(stored.value, key)
+}
+
+/** Records that only this group has rights. */
+async function record({ store, cluster }: AdministratorsOf, group: string, bound?: string): Promise<void> {
+  const known = await readAdministrators(store, cluster)
+  const former = [...(known?.revoked ?? []), known?.group, bound]
+  const revoked = [...new Set(former.flatMap((one) => (one === undefined || one === group ? [] : [one])))]
+  await store.put(keys.administrators(cluster), format.write({ group, revoked }))
+}
+
+async function bind(place: AdministratorsOf, group: string): Promise<void> {
+  const bound = await boundGroup(place.api)
+  if (bound === group) return
+  await record(place, group, bound)
+  await place.api.patch(`${bindings}/${bindingName}`, bindingOf(group), { type: 'apply' })
+}
+
+/** Every kubeconfig that was exported until now stops working. */
+export const revokeAdministrators = (place: AdministratorsOf): Promise<void> => bind(place, newGroup())
+
+/** After a restore: kubeconfigs work as they did before it. */
+export async function bindRecordedGroup(place: AdministratorsOf): Promise<void> {
+  const known = await readAdministrators(place.store, place.cluster)
+  if (known) await bind(place, known.group)
+}
+
+/** Records the group that has the rights now, because earlier releases record nothing. A revoked one loses them again. */
+export async function recordBoundGroup(place: AdministratorsOf): Promise<void> {
+  if (await boundGroup(place.api)) await record(place, await administratorsGroup(place))
+}
+
+/** The group of exported kubeconfigs. It is created if there is none. */
+export async function administratorsGroup(place: AdministratorsOf): Promise<string> {
+  const { api, store, cluster } = place
+  const [bound, known] = await Promise.all([boundGroup(api), readAdministrators(store, cluster)])
+  if (bound && known?.revoked.includes(bound)) {
+    await bind(place, known.group)
+    return known.group
+  }
+  if (bound) return bound
+  const group = newGroup()
+  try {
+    await api.create(bindings, bindingOf(group))
+  } catch (error) {
+    const winner = isKubeReason(error, 'AlreadyExists') ? await boundGroup(api) : undefined
+    if (winner) return winner
+    throw error
+  }
+  if (known) await record(place, group)
+  return group
+}

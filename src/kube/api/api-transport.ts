@@ -1,0 +1,123 @@
+import type { IncomingMessage } from 'node:http'
+import { messageOf } from '../../base/errors.ts'
+import { ConnectionError, consume, readLines, readText, sendRequest } from '../../base/system/http.ts'
+import { KubeApiError, kubeApiError } from './api-error.ts'
+import { type KubeCredentials, rotatingAgent } from './credentials.ts'
+
+export interface KubeConnection extends KubeCredentials {
+  /** `https://10.1.0.2:6443` */
+  server: string
+  /** Limit for the whole request. Default 10,000. */
+  timeoutMs?: number
+  /** The same for everything but reading, which waits for no webhook. Default: `timeoutMs`. */
+  writeTimeoutMs?: number
+  /** The name in the server's certificate, if it is not the host in `server`. */
+  serverName?: string
+  /** URL of an HTTPS proxy. */
+  proxy?: string | undefined
+}
+
+export interface Exchange {
+  method: string
+  path: string
+  body?: string
+  contentType?: string
+  accept?: string
+  timeoutMs?: number
+  /** Limit for any silence. */
+  idleTimeoutMs?: number
+  signal?: AbortSignal
+}
+
+export interface Transport {
+  /** @throws KubeApiError */
+  text(exchange: Exchange): Promise<string>
+  /**
+   * Calls `onLine` for each line until the server ends the response or `signal` is aborted.
+   * @throws KubeApiError
+   */
+  lines(exchange: Exchange, onLine: (line: string) => Promise<void> | void): Promise<void>
+  /** The same for each piece of the response, as it arrives. */
+  pieces(exchange: Exchange, onPiece: (text: string) => void): Promise<void>
+  close(): void
+}
+
+/** HTTPS with client certificates. Connections are reused, and every request has a time limit. */
+export function openTransport(connection: KubeConnection): Transport {
+  const agents = rotatingAgent(connection, connection.proxy)
+  const defaultTimeoutMs = connection.timeoutMs ?? 10_000
+
+  const open = (exchange: Exchange, signal: AbortSignal) =>
+    sendRequest(new URL(exchange.path, connection.server), {
+      agent: agents.current(),
+      method: exchange.method,
+      headers: {
+        accept: exchange.accept ?? 'application/json',
+        'user-agent': 'holdfast',
+        ...(connection.token ? { authorization: `Bearer ${connection.token}` } : {}),
+        ...(exchange.body === undefined
+          ? {}
+          : { 'content-type': exchange.contentType ?? 'application/json' }),
+      },
+      ...(connection.serverName ? { servername: connection.serverName } : {}),
+      body: exchange.body,
+      ...(exchange.idleTimeoutMs ? { idleTimeoutMs: exchange.idleTimeoutMs } : {}),
+      signal,
+    })
+
+  const send = async <T>(exchange: Exchange, use: (response: IncomingMessage) => Promise<T>): Promise<T> => {
+    const timeoutMs =
+      exchange.timeoutMs ??
+      (exchange.method === 'GET' ? undefined : connection.writeTimeoutMs) ??
+      defaultTimeoutMs
+    const limit = AbortSignal.timeout(timeoutMs)
+    const signal = exchange.signal ? AbortSignal.any([limit, exchange.signal]) : limit
+    const where = `${exchange.method} ${connection.server}${exchange.path.split('?')[0]}`
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        return await use(await open(exchange, signal))
+      } catch (error) {
+        if (error instanceof KubeApiError) throw error
+        if (exchange.signal?.aborted) throw new KubeApiError(0, 'Aborted', `${where}: given up`, error)
+        const broken = error instanceof ConnectionError ? error : undefined
+        const reason = broken?.connected === false ? 'Unreachable' : 'Timeout'
+        if (limit.aborted) {
+          throw new KubeApiError(0, reason, `${where}: no answer within ${timeoutMs} ms`, error)
+        }
+        // The server may have closed a reused connection in the meantime. Reading again is safe.
+        if (broken?.reused && exchange.method === 'GET' && attempt <= 3) continue
+        throw new KubeApiError(0, reason, `${where}: ${messageOf(error)}`, error)
+      }
+    }
+  }
+
+  const refuse = async (response: IncomingMessage, exchange: Exchange): Promise<void> => {
+    const status = response.statusCode ?? 0
+    if (status >= 200 && status < 300) return
+    const where = `${exchange.method} ${exchange.path.split('?')[0]}`
+    throw kubeApiError(status, await readText(response), where)
+  }
+
+  const stream = async (
+    exchange: Exchange,
+    read: (response: IncomingMessage) => AsyncIterable<string>,
+    onText: (text: string) => Promise<void> | void,
+  ): Promise<void> => {
+    const failed = await send(exchange, async (response) => {
+      await refuse(response, exchange)
+      return consume(read(response), onText)
+    })
+    if (failed) throw failed.error
+  }
+
+  return {
+    text: (exchange) =>
+      send(exchange, async (response) => {
+        await refuse(response, exchange)
+        return readText(response)
+      }),
+    lines: (exchange, onLine) => stream(exchange, readLines, onLine),
+    pieces: (exchange, onPiece) => stream(exchange, (response) => response.setEncoding('utf8'), onPiece),
+    close: agents.close,
+  }
+}

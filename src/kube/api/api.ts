@@ -1,0 +1,222 @@
+import { readKubeconfig } from '../../state/pki/kubeconfig.ts'
+import { KubeApiError, kubeApiError } from './api-error.ts'
+import { type KubeConnection, openTransport } from './api-transport.ts'
+import { listReader, parseObject } from './list-reader.ts'
+
+export { isKubeReason, KubeApiError } from './api-error.ts'
+export type { KubeConnection } from './api-transport.ts'
+
+/** The fields that every Kubernetes object has. Callers add others with a type argument. */
+export interface KubeObject {
+  apiVersion?: string
+  kind?: string
+  metadata?: {
+    name?: string
+    namespace?: string
+    uid?: string
+    resourceVersion?: string
+    labels?: Record<string, string>
+    annotations?: Record<string, string>
+    creationTimestamp?: string
+    deletionTimestamp?: string
+  }
+}
+
+export interface KubeList<T> {
+  items: T[]
+  /** Where to continue a watch. */
+  resourceVersion: string
+  /** Where to continue a list that was asked for with a `limit`; undefined at its end. */
+  next?: string
+}
+
+export interface WatchEvent<T> {
+  type: 'ADDED' | 'MODIFIED' | 'DELETED' | 'BOOKMARK'
+  object: T
+}
+
+export interface PatchOptions {
+  /** `apply` is server-side apply. It takes over conflicting fields if `force` is set (default true). */
+  type?: 'merge' | 'strategic' | 'json' | 'apply'
+  fieldManager?: string
+  force?: boolean
+}
+
+export interface WatchOptions {
+  resourceVersion?: string
+  /** The server ends the watch after this time. Default 300. */
+  timeoutSeconds?: number
+  signal?: AbortSignal
+}
+
+export interface EachOptions {
+  /** Ends after this many objects. */
+  most?: number
+  signal?: AbortSignal
+}
+
+/** Paths begin with `/api` or `/apis` and can have a query. Every error is a KubeApiError. */
+export interface KubeApi {
+  readonly server: string
+  get<T = KubeObject>(path: string): Promise<T>
+  /** Returns undefined if the object does not exist. */
+  tryGet<T = KubeObject>(path: string): Promise<T | undefined>
+  /** Has the whole list in memory. Use `each` for whatever users can make large. */
+  list<T = KubeObject>(path: string): Promise<KubeList<T>>
+  /**
+   * Lists with only one object in memory at a time.
+   * @returns where to continue with a watch
+   */
+  each<T = KubeObject>(path: string, onObject: (object: T) => void, options?: EachOptions): Promise<string>
+  create<T = KubeObject>(path: string, body: unknown): Promise<T>
+  /** @throws KubeApiError `Conflict` if the object has changed since its resourceVersion */
+  replace<T = KubeObject>(path: string, body: unknown): Promise<T>
+  patch<T = KubeObject>(path: string, body: unknown, options?: PatchOptions): Promise<T>
+  /** Succeeds if the object does not exist. */
+  delete(path: string, body?: unknown): Promise<void>
+  /**
+   * Runs until the server or `signal` ends it.
+   * @throws KubeApiError `Expired` if the resourceVersion is too old; list again
+   */
+  watch<T = KubeObject>(
+    path: string,
+    onEvent: (event: WatchEvent<T>) => Promise<void> | void,
+    options?: WatchOptions,
+  ): Promise<void>
+  /** Returns the body unchanged, for `/readyz` and similar paths. */
+  rawGet(path: string, options?: { timeoutMs?: number; accept?: string }): Promise<string>
+  close(): void
+}
+
+const contentTypes: Record<NonNullable<PatchOptions['type']>, string> = {
+  merge: 'application/merge-patch+json',
+  strategic: 'application/strategic-merge-patch+json',
+  json: 'application/json-patch+json',
+  apply: 'application/apply-patch+yaml',
+}
+
+/** The apiserver gives up a request after a minute, so long lists come in pages. */
+const page = { objects: 500, timeoutMs: 65_000, idleTimeoutMs: 10_000 }
+
+/** A thin client for the Kubernetes API: JSON over HTTPS, without a cache, every request with a time limit. */
+export function kubeApi(connection: KubeConnection): KubeApi {
+  const transport = openTransport(connection)
+  const exchange = async <T>(
+    method: string,
+    path: string,
+    body?: unknown,
+    contentType?: string,
+  ): Promise<T> => {
+    const text = await transport.text({
+      method,
+      path,
+      ...(body === undefined ? {} : { body: JSON.stringify(body) }),
+      ...(contentType ? { contentType } : {}),
+    })
+    return JSON.parse(text) as T
+  }
+  const get = <T>(path: string) => exchange<T>('GET', path)
+
+  return {
+    server: connection.server,
+    get,
+    tryGet: <T>(path: string) => absentAs(get<T>(path), undefined),
+    async list<T>(path: string) {
+      const answer = await get<{
+        metadata?: { resourceVersion?: string; continue?: string }
+        items?: T[]
+      }>(path)
+      const { resourceVersion = '', continue: next } = answer.metadata ?? {}
+      return { items: answer.items ?? [], resourceVersion, ...(next ? { next } : {}) }
+    },
+    async each<T>(path: string, onObject: (object: T) => void, { most, signal }: EachOptions = {}) {
+      const { objects, ...limits } = page
+      const query = new URLSearchParams({ limit: String(most ?? objects) })
+      for (;;) {
+        const reader = listReader((item) => onObject(item as T))
+        const request = {
+          method: 'GET',
+          path: withQuery(path, query),
+          ...limits,
+          ...(signal ? { signal } : {}),
+        }
+        await transport.pieces(request, reader.push)
+        const { metadata } = reader.end() as { metadata?: { resourceVersion?: string; continue?: string } }
+        if (most !== undefined || !metadata?.continue) return metadata?.resourceVersion ?? ''
+        query.set('continue', metadata.continue)
+      }
+    },
+    create: (path, body) => exchange('POST', path, body),
+    replace: (path, body) => exchange('PUT', path, body),
+    patch: (path, body, options = {}) => {
+      const type = options.type ?? 'merge'
+      const query = new URLSearchParams()
+      if (options.fieldManager ?? type === 'apply')
+        query.set('fieldManager', options.fieldManager ?? 'holdfast')
+      if (type === 'apply') query.set('force', String(options.force ?? true))
+      return exchange('PATCH', withQuery(path, query), body, contentTypes[type])
+    },
+    delete: (path, body) =>
+      absentAs(
+        exchange<void>('DELETE', path, body).then(() => {}),
+        undefined,
+      ),
+    async watch<T>(
+      path: string,
+      onEvent: (event: WatchEvent<T>) => Promise<void> | void,
+      options: WatchOptions = {},
+    ) {
+      const timeoutSeconds = options.timeoutSeconds ?? 300
+      const query = new URLSearchParams({
+        watch: 'true',
+        allowWatchBookmarks: 'true',
+        timeoutSeconds: String(timeoutSeconds),
+      })
+      if (options.resourceVersion !== undefined) query.set('resourceVersion', options.resourceVersion)
+      try {
+        await transport.lines(
+          {
+            method: 'GET',
+            path: withQuery(path, query),
+            timeoutMs: (timeoutSeconds + 10) * 1000,
+            ...(options.signal ? { signal: options.signal } : {}),
+          },
+          (line) => {
+            const event = parseObject(line) as { type: string; object: T & { code?: number } }
+            if (event.type === 'ERROR') {
+              throw kubeApiError(event.object.code ?? 500, JSON.stringify(event.object), `watch ${path}`)
+            }
+            return onEvent(event as WatchEvent<T>)
+          },
+        )
+      } catch (error) {
+        if (!(error instanceof KubeApiError && error.reason === 'Aborted')) throw error
+      }
+    },
+    rawGet: (path, options = {}) => transport.text({ method: 'GET', path, accept: '*/*', ...options }),
+    close: transport.close,
+  }
+}
+
+function withQuery(path: string, query: URLSearchParams): string {
+  const text = query.toString()
+  return text === '' ? path : `${path}${path.includes('?') ? '&' : '?'}${text}`
+}
+
+async function absentAs<T, U>(answer: Promise<T>, absent: U): Promise<T | U> {
+  try {
+    return await answer
+  } catch (error) {
+    if (error instanceof KubeApiError && error.status === 404) return absent
+    throw error
+  }
+}
+
+/**
+ * A client for the current context of a kubeconfig.
+ * @throws HoldfastError `kubeconfig-unusable`
+ */
+export const fromKubeconfig = async (
+  file: string,
+  options: Pick<KubeConnection, 'timeoutMs' | 'writeTimeoutMs'> = {},
+): Promise<KubeApi> => kubeApi({ ...(await readKubeconfig(file)), ...options })

@@ -1,0 +1,74 @@
+import { readFileSync, statSync } from 'node:fs'
+import { Agent } from 'node:https'
+import { createSecureContext } from 'node:tls'
+import type { KubeconfigContext } from '../../state/pki/kubeconfig.ts'
+
+/** Client credentials. Files are read again when they change, as kubelet's do when it rotates its certificate. */
+export type KubeCredentials = Omit<KubeconfigContext, 'server' | 'serverName'>
+
+/**
+ * An agent with the current credentials. After a rotation, new connections use the new certificate, while requests in
+ * flight finish with the old one.
+ */
+export function rotatingAgent(
+  credentials: KubeCredentials,
+  proxy?: string,
+): { current(): Agent; close(): void } {
+  const files = [credentials.caFile, credentials.certFile, credentials.keyFile].filter(
+    (file) => file !== undefined,
+  )
+  let agent: Agent | undefined
+  let seen = ''
+
+  const load = (): Agent => {
+    const text = (value: string | undefined, file: string | undefined) =>
+      value ?? (file === undefined ? undefined : readFileSync(file, 'utf8'))
+    const tls = {
+      ca: text(credentials.ca, credentials.caFile),
+      cert: text(credentials.cert, credentials.certFile),
+      key: text(credentials.key, credentials.keyFile),
+    }
+    // Fails immediately if the certificate and the key do not match.
+    createSecureContext(tls)
+    return new Agent({
+      ...tls,
+      keepAlive: true,
+      // Each watch keeps one, and so does a write that waits for a webhook.
+      maxSockets: 64,
+      ...(proxy ? { proxyEnv: { HTTPS_PROXY: proxy } } : {}),
+    })
+  }
+
+  return {
+    current() {
+      const state = files.map(stateOf).join(' ')
+      if (agent && state === seen) return agent
+      try {
+        const fresh = load()
+        if (agent) retire(agent)
+        agent = fresh
+        seen = state
+      } catch (error) {
+        // The rotation may be in progress. Keep the old credentials and try again next time.
+        if (!agent) throw error
+      }
+      return agent
+    },
+    close: () => agent?.destroy(),
+  }
+}
+
+function stateOf(file: string): string {
+  try {
+    const { ino, mtimeMs, size } = statSync(file)
+    return `${ino}/${mtimeMs}/${size}`
+  } catch {
+    return 'none'
+  }
+}
+
+/** Closes idle connections now and the others after their request. */
+function retire(agent: Agent): void {
+  Object.assign(agent, { keepAlive: false, maxFreeSockets: 0 })
+  for (const sockets of Object.values(agent.freeSockets)) for (const socket of sockets ?? []) socket.destroy()
+}

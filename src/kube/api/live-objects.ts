@@ -1,0 +1,67 @@
+import { messageOf } from '../../base/errors.ts'
+import type { NamedObject, OwnedClaim, Unknown } from '../../core/stored-data.ts'
+import type { KubeApi } from './api.ts'
+
+type Reader = Pick<KubeApi, 'each' | 'tryGet'>
+
+interface Resource {
+  name: string
+  kind: string
+  namespaced: boolean
+}
+
+interface LiveObject extends NamedObject {
+  metadata?: NamedObject['metadata'] & {
+    uid?: string
+    ownerReferences?: { apiVersion: string; kind: string; name: string }[]
+  }
+}
+
+/** Returns a function that gets objects of any kind by their names, each once. It gives undefined for one that does not exist. */
+export function objectGetter(api: Reader): (object: NamedObject) => Promise<LiveObject | undefined> {
+  const answers = new Map<string, Promise<unknown>>()
+  const get = <T>(path: string): Promise<T | undefined> => {
+    if (!answers.has(path)) answers.set(path, api.tryGet(path))
+    return answers.get(path) as Promise<T | undefined>
+  }
+  return async ({ apiVersion = '', kind, metadata: { namespace, name = '' } = {} }) => {
+    const base = `${apiVersion.includes('/') ? '/apis' : '/api'}/${apiVersion}`
+    const { resources = [] } = (await get<{ resources: Resource[] }>(base)) ?? {}
+    const resource = resources.find((one) => one.kind === kind && !one.name.includes('/'))
+    if (!resource || name === '') return undefined
+    const place = resource.namespaced ? `/namespaces/${namespace}` : ''
+    return get<LiveObject>(`${base}${place}/${resource.name}/${encodeURIComponent(name)}`)
+  }
+}
+
+/** The claims that have owners, for `dataLoss`. Never throws. */
+export async function readOwnedClaims(api: Reader): Promise<OwnedClaim[] | Unknown> {
+  try {
+    const claims: LiveObject[] = []
+    await api.each<LiveObject>('/api/v1/persistentvolumeclaims', ({ metadata }) => {
+      if (metadata?.ownerReferences) claims.push({ metadata })
+    })
+    const get = objectGetter(api)
+    const owned: OwnedClaim[] = []
+    for (const claim of claims) {
+      const { namespace, name } = claim.metadata ?? {}
+      owned.push({ claim: `${namespace}/${name}`, owners: await ownersOf(claim, get) })
+    }
+    return owned
+  } catch (error) {
+    return { unknown: messageOf(error).split('\n')[0] ?? '' }
+  }
+}
+
+async function ownersOf(claim: LiveObject, get: ReturnType<typeof objectGetter>): Promise<NamedObject[]> {
+  // A Set's loop also visits what is added meanwhile, and ends even if objects own each other.
+  const chain = new Set([claim])
+  for (const { metadata: { namespace = '', ownerReferences = [] } = {} } of chain)
+    for (const { apiVersion, kind, name } of ownerReferences) {
+      // A pod's claim is an ephemeral volume, which is meant to end with it.
+      const owner =
+        kind === 'Pod' ? undefined : await get({ apiVersion, kind, metadata: { namespace, name } })
+      if (owner) chain.add(owner)
+    }
+  return [...chain].slice(1)
+}

@@ -1,0 +1,165 @@
+import { messageOf } from '../../base/errors.ts'
+import type { NodeData, StorageDaemon, StoredPod, StoredVolume, Unknown } from '../../core/stored-data.ts'
+import { type KubeApi, KubeApiError, type KubeObject } from './api.ts'
+import { type LabelSelector, matches } from './label-selector.ts'
+
+type Reader = Pick<KubeApi, 'each'>
+type Expressions = NonNullable<LabelSelector['matchExpressions']>
+
+interface NodeSelector {
+  nodeSelectorTerms?: { matchExpressions?: Expressions; matchFields?: Expressions }[]
+}
+
+interface Volume extends KubeObject {
+  spec?: {
+    local?: object
+    hostPath?: object
+    claimRef?: { namespace?: string; name?: string }
+    persistentVolumeReclaimPolicy?: string
+    nodeAffinity?: { required?: NodeSelector }
+  }
+  status?: { phase?: string }
+}
+
+interface Pod {
+  metadata: { name: string; namespace: string; ownerReferences?: { kind: string }[] }
+  spec: {
+    nodeName?: string
+    nodeSelector?: Record<string, string>
+    affinity?: { nodeAffinity?: { requiredDuringSchedulingIgnoredDuringExecution?: NodeSelector } }
+    volumes?: {
+      name: string
+      hostPath?: object
+      ephemeral?: object
+      persistentVolumeClaim?: { claimName: string }
+    }[]
+    containers: { volumeMounts?: object[] }[]
+    initContainers?: { volumeMounts?: object[] }[]
+  }
+}
+
+interface Daemon extends KubeObject {
+  spec?: { nodeID?: string; template?: { spec?: { nodeSelector?: Record<string, string> } } }
+}
+
+const hostname = 'kubernetes.io/hostname'
+
+/** By name. A machine whose Node is gone may still have volumes. */
+type Nodes = ReadonlyMap<string, Record<string, string>>
+
+/**
+ * What a cluster keeps on these nodes, for `dataLoss`. Never throws. It reads users' objects, so the agent leaves it to
+ * the workloads process.
+ */
+export async function readNodeData(api: Reader, names: readonly string[]): Promise<NodeData | Unknown> {
+  try {
+    const nodes = new Map(names.map((name) => [name, { [hostname]: name } as Record<string, string>]))
+    await api.each('/api/v1/nodes', ({ metadata: { name = '', labels } = {} }) => {
+      if (nodes.has(name)) nodes.set(name, { [hostname]: name, ...labels })
+    })
+    // The empty name selects the pods that wait for a node.
+    const queries =
+      names.length === 1 ? [...names, ''].map((name) => `?fieldSelector=spec.nodeName%3D${name}`) : ['']
+    const [volumes, daemons, ...pods] = await Promise.all([
+      collect(api, '/api/v1/persistentvolumes', (volume: Volume) => volumeOf(volume, nodes)),
+      readDaemons(api, nodes),
+      ...queries.map((query) => collect(api, `/api/v1/pods${query}`, (pod: Pod) => podOf(pod, nodes))),
+    ])
+    return { volumes, pods: pods.flat(), daemons }
+  } catch (error) {
+    return { unknown: messageOf(error).split('\n')[0] ?? '' }
+  }
+}
+
+async function collect<T, U>(api: Reader, path: string, keep: (object: T) => U[]): Promise<U[]> {
+  const kept: U[] = []
+  await api.each<T>(path, (object) => kept.push(...keep(object)))
+  return kept
+}
+
+const termsOf = (selector: NodeSelector | undefined): Expressions[] | undefined =>
+  selector?.nodeSelectorTerms?.map(({ matchExpressions = [], matchFields = [] }) => [
+    ...matchExpressions,
+    ...matchFields,
+  ])
+
+const valuesIn = (terms: readonly Expressions[] = []): string[] =>
+  terms.flat().flatMap(({ operator, values = [] }) => (operator === 'In' ? values : []))
+
+const nodesWhere = (nodes: Nodes, is: (labels: Record<string, string>) => boolean): string[] =>
+  [...nodes].flatMap(([name, labels]) => (is({ ...labels, 'metadata.name': name }) ? [name] : []))
+
+const nodesNamed = (nodes: Nodes, values: readonly string[]): string[] =>
+  nodesWhere(nodes, (labels) =>
+    values.some((one) => one === labels['metadata.name'] || one === labels[hostname]),
+  )
+
+function volumeOf({ metadata, spec, status }: Volume, nodes: Nodes): StoredVolume[] {
+  const isGivenUp = status?.phase === 'Released' && spec?.persistentVolumeReclaimPolicy !== 'Retain'
+  if (!spec?.claimRef || isGivenUp) return []
+  const terms = termsOf(spec.nodeAffinity?.required)
+  return [
+    {
+      claim: `${spec.claimRef.namespace}/${spec.claimRef.name}`,
+      source: spec.local ? 'local' : spec.hostPath ? 'hostPath' : 'other',
+      annotations: metadata?.annotations ?? {},
+      names: nodesNamed(nodes, valuesIn(terms)),
+      ...(terms && {
+        allows: nodesWhere(nodes, (labels) =>
+          terms.some((matchExpressions) => matches({ matchExpressions }, { metadata: { labels } })),
+        ),
+      }),
+    },
+  ]
+}
+
+/** After an eviction, only the successor that waits for the node shows that the node has its folders. */
+function nodesOf({ nodeName, nodeSelector = {}, affinity }: Pod['spec'], nodes: Nodes): string[] {
+  if (nodeName) return nodes.has(nodeName) ? [nodeName] : []
+  const terms = termsOf(affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution)
+  return nodesNamed(nodes, [...Object.values(nodeSelector), ...valuesIn(terms)])
+}
+
+function podOf(
+  { metadata: { name, namespace, ownerReferences = [] }, spec }: Pod,
+  nodes: Nodes,
+): StoredPod[] {
+  const { volumes = [], containers, initContainers = [] } = spec
+  return nodesOf(spec, nodes).map((node) => ({
+    name: `${namespace}/${name}`,
+    node,
+    owners: ownerReferences.map(({ kind }) => kind),
+    claims: volumes.flatMap(({ persistentVolumeClaim: claim }) =>
+      claim ? [`${namespace}/${claim.claimName}`] : [],
+    ),
+    ephemeralClaims: volumes.flatMap((volume) =>
+      volume.ephemeral ? [`${namespace}/${name}-${volume.name}`] : [],
+    ),
+    spec: {
+      volumes: volumes.filter(({ hostPath }) => hostPath),
+      containers: [...containers, ...initContainers].map(({ volumeMounts }) => ({ volumeMounts })),
+    },
+  }))
+}
+
+/** Rook ties a daemon that uses a node's disks to it with a selector. The Deployment outlasts an evicted pod. */
+const daemonPaths: Record<StorageDaemon['kind'], string> = {
+  'ceph-monitor': '/apis/apps/v1/deployments?labelSelector=app%3Drook-ceph-mon',
+  'ceph-osd': '/apis/apps/v1/deployments?labelSelector=app%3Drook-ceph-osd',
+  'longhorn-replica': '/apis/longhorn.io/v1beta2/replicas',
+}
+
+async function readDaemons(api: Reader, nodes: Nodes): Promise<StorageDaemon[]> {
+  const found = (Object.keys(daemonPaths) as StorageDaemon['kind'][]).map((kind) =>
+    collect(api, daemonPaths[kind], ({ metadata, spec }: Daemon) => {
+      const host = spec?.template?.spec?.nodeSelector?.[hostname]
+      return [...nodes]
+        .filter(([node, labels]) => node === spec?.nodeID || labels[hostname] === host)
+        .map(([node]) => ({ kind, name: metadata?.name ?? '', node }))
+    }).catch((error: unknown) => {
+      if (error instanceof KubeApiError && error.status === 404) return []
+      throw error
+    }),
+  )
+  return (await Promise.all(found)).flat()
+}

@@ -1,0 +1,104 @@
+import { listOf, number, object, optional, type Shape, string } from '../../base/shape.ts'
+import { balancerTimes as times, unprivilegedId } from './render.ts'
+
+/** One address of an application, and the same Service on each member of its fleet. */
+export interface Door {
+  frontPort: number
+  port: number
+  backends: Backend[]
+}
+
+export interface Backend {
+  member: string
+  address: string
+  /** Default: that of the Service. */
+  port?: number | undefined
+}
+
+export const doorShape: Shape<Door> = object<Door>({
+  frontPort: number,
+  port: number,
+  backends: listOf(object<Backend>({ member: string, address: string, port: optional(number) })),
+})
+
+/** It is below the ports that the kernel gives to clients. */
+export const firstFrontPort = 18080
+
+/** For all doors together. keepalived's check must still get through. */
+const mostConnections = 20_000
+/** The kernel also counts the time in which a healthy application does not read. */
+const unackedSeconds = 30
+
+/** An address that this host has only at times. keepalived asks `healthPort` whether HAProxy runs. */
+interface Shared {
+  address: string
+  healthPort: number
+}
+
+/**
+ * haproxy.cfg for a fleet. A member without a copy refuses connections, and a refused connection is tried on another member,
+ * so it needs no news from the hub. While a busy host lets every check fail, it tries all members with more patience.
+ * @param shared default: it listens on loopback
+ */
+export function renderFrontDoor(doors: readonly Door[], shared?: Shared): string {
+  return `global
+  log stdout format raw daemon notice
+  chroot /empty
+  uid ${unprivilegedId}
+  gid ${unprivilegedId}
+  maxconn ${mostConnections + 100}
+  no strict-limits
+  nbthread 1
+  hard-stop-after ${times.afterReload}
+
+defaults
+  mode tcp
+  log global
+  balance roundrobin
+  option dontlog-normal
+  option redispatch 1
+  option clitcpka
+  clitcpka-idle 1m
+  clitcpka-intvl 10s
+  clitcpka-cnt 3
+  option srvtcpka
+  srvtcpka-idle ${times.keepaliveSeconds}s
+  srvtcpka-intvl ${times.keepaliveSeconds}s
+  srvtcpka-cnt 2
+  timeout client ${times.idleTimeout}
+  timeout server ${times.idleTimeout}
+${shared ? healthSection(shared) : ''}${doors.map((door) => section(door, Math.floor(mostConnections / doors.length), shared)).join('')}`
+}
+
+const healthSection = ({ healthPort }: Shared): string => `
+frontend health
+  bind 127.0.0.1:${healthPort}
+  mode http
+  monitor-uri /
+`
+
+function section({ frontPort, port, backends }: Door, most: number, shared: Shared | undefined): string {
+  const name = `door-${frontPort}`
+  const common = `tcp-ut ${unackedSeconds}s`
+  // Only checks take a server out. Two slow connections on a busy host would take out the only one with a copy.
+  const checked = `check inter ${times.checkIntervalMs}ms fastinter ${times.fastCheckIntervalMs}ms fall ${times.fall} rise ${times.rise}`
+  const servers = (options: string): string =>
+    backends
+      .map((one) => `  server ${one.member}-${one.address} ${one.address}:${one.port ?? port} ${options}\n`)
+      .join('')
+  return `
+frontend ${name}
+  bind ${shared ? `${shared.address}:${frontPort} transparent` : `127.0.0.1:${frontPort}`}
+  maxconn ${most}
+  use_backend ${name}-patient if { nbsrv(${name}-checked) eq 0 }
+  default_backend ${name}-checked
+
+backend ${name}-checked
+  retries ${Math.max(3, backends.length)}
+  timeout connect ${times.connectTimeoutMs}ms
+${servers(`${checked} ${common}`)}
+backend ${name}-patient
+  retries ${3 * backends.length}
+  timeout connect ${times.unackedTimeoutMs}ms
+${servers(common)}`
+}

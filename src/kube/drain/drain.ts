@@ -1,0 +1,217 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { HoldfastError } from '../../base/errors.ts'
+import { isKubeReason, KubeApiError } from '../api/api.ts'
+import { describeBudgets, isAboutBudget } from './budgets.ts'
+import { cordon } from './cordon.ts'
+import {
+  type DrainApi,
+  type DrainedNode,
+  hasLeft,
+  isReady,
+  type LeavingPod,
+  listLeavingPods,
+  nameOf,
+  pathOf,
+} from './pods.ts'
+import { findHolds, findServedWebhooks, type ServedWebhook, serves } from './webhooks.ts'
+
+export interface DrainOptions {
+  /** Default: 15 minutes, as in kops. */
+  timeoutMs?: number | undefined
+  /** The machine was broken before the drain, so a node that is not ready is given no time to recover. */
+  isBroken?: boolean
+  /** Ends the drain early. */
+  stop?: AbortSignal | undefined
+  progress: (detail: string) => void
+  /** For tests. */
+  clock?: { nowMs(): number; sleep(ms: number): Promise<unknown> }
+}
+
+const defaultTimeoutMs = 15 * 60_000
+const pollMs = 500
+const refusedPauseMs = 2_000
+/** A node is not ready for a moment when its kubelet or its apiserver restarts. That must not override a budget. */
+const notReadyPatienceMs = 60_000
+/** A pod that is still there this long after its grace period is stuck. */
+const stuckAfterMs = 30_000
+/** How long a webhook's last pod waits for another node or pod, unless the webhook depends on that pod's successor. */
+const webhookPatienceMs = 60_000
+const evictionsAtOnce = 8
+
+/** What a drain knows so far. */
+interface Drain {
+  api: DrainApi
+  node: string
+  nowMs(): number
+  /** Listed once, because a pod that tolerates the cordon comes back as often as it is evicted. */
+  pods?: { staying: LeavingPod[]; webhooks: ServedWebhook[] }
+  /** Pods that are terminating, and when they count as stuck. */
+  terminating: Map<LeavingPod, number>
+  isBroken: boolean
+  unreadySinceMs?: number | undefined
+  heldSinceMs?: number | undefined
+}
+
+interface Waiting {
+  reason: string
+  pauseMs?: number
+  /** More time would not help. */
+  isFinal?: boolean
+}
+
+/**
+ * Cordons a node and evicts the pods that are on it, as `kubectl drain` does. PodDisruptionBudgets are respected, and
+ * pods that serve webhooks go last. It does not wait for a node that stays not ready, or for pods that are stuck.
+ *
+ * It never deletes a pod by force: its containers may still run, and a StatefulSet would start a second copy. Such pods
+ * disappear with their node, once the machine is gone.
+ * @throws HoldfastError `drain-not-finished`, with what it was waiting for; `interrupted`. The node stays cordoned.
+ */
+export async function drainNode(api: DrainApi, node: string, options: DrainOptions): Promise<void> {
+  const { timeoutMs = defaultTimeoutMs, stop, progress, isBroken = false } = options
+  const clock = options.clock ?? { nowMs: () => performance.now(), sleep }
+  const drain: Drain = { api, node, isBroken, nowMs: clock.nowMs, terminating: new Map() }
+  const deadline = clock.nowMs() + timeoutMs
+  for (;;) {
+    const waiting = await advance(drain).catch((error: unknown): Waiting => {
+      // For example, an apiserver that has just stopped, or a webhook that refuses the cordon.
+      if (error instanceof KubeApiError) return { reason: error.message }
+      throw error
+    })
+    if (!waiting) return
+    progress(waiting.reason)
+    if (stop?.aborted) throw interrupted(node, waiting.reason)
+    if (waiting.isFinal || clock.nowMs() >= deadline) throw notFinished(node, waiting.reason)
+    await clock.sleep(waiting.pauseMs ?? pollMs)
+  }
+}
+
+/** One round. Returns nothing when the drain is over. */
+async function advance(drain: Drain): Promise<Waiting | undefined> {
+  const { api } = drain
+  const node = await api.tryGet<DrainedNode>(`/api/v1/nodes/${drain.node}`)
+  if (!node) return undefined
+  if (isLost(drain, node)) return abandon(drain, node)
+  if (!drain.pods) {
+    await cordon(api, node)
+    const staying = await listLeavingPods(api, drain.node)
+    drain.pods = { staying, webhooks: await findServedWebhooks(api, staying) }
+  }
+  const { staying, webhooks } = drain.pods
+  const ordinary = staying.filter((pod) => !webhooks.some((webhook) => serves(pod, webhook)))
+  const holds = await findHolds(api, staying, webhooks)
+  const hopeless = [...holds.values()].find(({ kind }) => kind === 'hopeless')
+  if (hopeless) return { reason: hopeless.reason, pauseMs: refusedPauseMs, isFinal: isPatienceOver(drain) }
+
+  // The successors of the other pods need the webhooks.
+  const refused = await evictAll(drain, ordinary)
+  const waiting = refused ?? (await stillTerminating(drain))
+  if (waiting) {
+    drain.heldSinceMs = undefined
+    return waiting
+  }
+  const isFree = (pod: LeavingPod): boolean =>
+    !holds.has(pod) || (holds.get(pod)?.kind === 'courtesy' && isPatienceOver(drain))
+  const free = drain.pods.staying.filter(isFree)
+  const [hold] = holds.values()
+  if (hold && free.length === 0) return { reason: hold.reason }
+  return (await evictAll(drain, free)) ?? (await stillTerminating(drain)) ?? hold
+}
+
+function isPatienceOver(drain: Drain): boolean {
+  drain.heldSinceMs ??= drain.nowMs()
+  return drain.nowMs() - drain.heldSinceMs >= webhookPatienceMs
+}
+
+/** Whether its kubelet cannot be expected to stop pods. */
+function isLost(drain: Drain, node: DrainedNode): boolean {
+  const nowMs = drain.nowMs()
+  drain.unreadySinceMs = isReady(node) ? undefined : (drain.unreadySinceMs ?? nowMs)
+  return (
+    drain.unreadySinceMs !== undefined &&
+    (drain.isBroken || nowMs - drain.unreadySinceMs >= notReadyPatienceMs)
+  )
+}
+
+/**
+ * Kubernetes has taken the pods of this node out of their Services, so a budget has nothing left to protect. Evictions
+ * only let their successors start earlier, and nothing depends on them.
+ */
+async function abandon(drain: Drain, node: DrainedNode): Promise<undefined> {
+  const ignore = (error: unknown): void => {
+    if (!(error instanceof KubeApiError)) throw error
+  }
+  await cordon(drain.api, node).catch(ignore)
+  const pods = drain.pods?.staying ?? (await listLeavingPods(drain.api, drain.node).catch(ignore)) ?? []
+  await evictAll(drain, pods).catch(ignore)
+  return undefined
+}
+
+/** Returns why one of them could not be evicted. */
+async function evictAll(drain: Drain, pods: readonly LeavingPod[]): Promise<Waiting | undefined> {
+  const refused = new Map<LeavingPod, string>()
+  for (let from = 0; from < pods.length; from += evictionsAtOnce) {
+    const some = pods.slice(from, from + evictionsAtOnce)
+    await Promise.all(
+      some.map(async (pod) => {
+        const why = await evict(drain.api, pod)
+        if (why !== undefined) return refused.set(pod, why)
+        if (drain.pods) drain.pods.staying = drain.pods.staying.filter((other) => other !== pod)
+        return drain.terminating.set(pod, drain.nowMs() + pod.graceMs + stuckAfterMs)
+      }),
+    )
+    // A webhook that is down makes each request take many seconds.
+    if (some.every((pod) => refused.has(pod) && !isAboutBudget(refused.get(pod) ?? ''))) break
+  }
+  const pod = pods.find((one) => refused.has(one))
+  if (!pod) return undefined
+  const why = refused.get(pod) ?? ''
+  const reason = isAboutBudget(why) ? await describeBudgets(drain.api, pod) : `${nameOf(pod)}: ${why}`
+  return { reason: `${reason}${andMore(refused.size - 1)}`, pauseMs: refusedPauseMs }
+}
+
+/** Returns the apiserver's reason if it refuses. */
+async function evict(api: DrainApi, pod: LeavingPod): Promise<string | undefined> {
+  const { name, namespace, uid, isTerminating } = pod
+  if (isTerminating) return undefined
+  try {
+    await api.create(`${pathOf(pod)}/eviction`, {
+      apiVersion: 'policy/v1',
+      kind: 'Eviction',
+      metadata: { name, namespace },
+      // A StatefulSet's next pod has the same name, on another node.
+      deleteOptions: { preconditions: { uid } },
+    })
+    return undefined
+  } catch (error) {
+    if (!(error instanceof KubeApiError)) throw error
+    // The apiserver asks the budget before it compares the UID.
+    const isGone = isKubeReason(error, 'NotFound') || (await hasLeft(api, pod).catch(() => false))
+    return isGone ? undefined : error.message
+  }
+}
+
+/** Asks for one pod after the other until one is still there, so that large pods are not read again and again. */
+async function stillTerminating({ api, terminating, nowMs }: Drain): Promise<Waiting | undefined> {
+  for (const [pod, stuckAtMs] of terminating) {
+    if (nowMs() < stuckAtMs && !(await hasLeft(api, pod)))
+      return { reason: `pods are terminating: ${nameOf(pod)}${andMore(terminating.size - 1)}` }
+    terminating.delete(pod)
+  }
+  return undefined
+}
+
+const andMore = (count: number): string => (count > 0 ? ` (and ${count} more)` : '')
+
+const takeBack = '`holdfast update cluster` uncordons a node that is meant to stay.'
+
+const notFinished = (node: string, reason: string): HoldfastError =>
+  new HoldfastError('drain-not-finished', `Pods are still on ${node}: ${reason}`, {
+    remedy: `Fix that and run the same command again. --drain-timeout allows more time, and --cloudonly skips the drain. ${takeBack}`,
+  })
+
+const interrupted = (node: string, reason: string): HoldfastError =>
+  new HoldfastError('interrupted', `Stopped while draining ${node}: ${reason}`, {
+    remedy: `Run the same command again to continue. ${takeBack}`,
+    exitCode: 130,
+  })

@@ -1,0 +1,105 @@
+import type { KubeApi, KubeObject } from '../api/api.ts'
+import type { Cordonable } from './cordon.ts'
+
+/** The requests that a drain makes. */
+export type DrainApi = Pick<KubeApi, 'tryGet' | 'list' | 'patch' | 'create'>
+
+export interface DrainedNode extends Cordonable {
+  status?: { conditions?: { type: string; status: string }[] }
+}
+
+interface Toleration {
+  key?: string
+  operator?: string
+  value?: string
+  effect?: string
+}
+
+interface Pod extends KubeObject {
+  metadata?: KubeObject['metadata'] & {
+    ownerReferences?: { kind: string }[]
+    deletionGracePeriodSeconds?: number
+  }
+  spec?: { terminationGracePeriodSeconds?: number; tolerations?: Toleration[] }
+  status?: { phase?: string }
+}
+
+/** What a drain keeps of a pod. The whole object can have a megabyte. */
+export interface LeavingPod {
+  name: string
+  namespace: string
+  uid: string
+  labels: Record<string, string>
+  tolerations: Toleration[]
+  graceMs: number
+  isTerminating: boolean
+}
+
+const pageSize = 20
+const defaultGraceSeconds = 30
+const mirror = 'kubernetes.io/config.mirror'
+
+export const nameOf = ({ namespace, name }: LeavingPod): string => `${namespace}/${name}`
+export const pathOf = ({ namespace, name }: LeavingPod): string =>
+  `/api/v1/namespaces/${namespace}/pods/${name}`
+
+/** The pods that have to leave a node. Pods of DaemonSets and static pods stay. */
+export async function listLeavingPods(api: DrainApi, node: string): Promise<LeavingPod[]> {
+  const pods: LeavingPod[] = []
+  const query = new URLSearchParams({ fieldSelector: `spec.nodeName=${node}`, limit: String(pageSize) })
+  for (;;) {
+    const { items, next } = await api.list<Pod>(`/api/v1/pods?${query}`)
+    pods.push(...items.filter(hasToLeave).map(essence))
+    if (next === undefined) return pods
+    query.set('continue', next)
+  }
+}
+
+/** Whether the pod no longer runs. Another one may have its name by now. */
+export async function hasLeft(api: DrainApi, pod: LeavingPod): Promise<boolean> {
+  const found = await api.tryGet<Pod>(pathOf(pod))
+  return !found || found.metadata?.uid !== pod.uid || hasEnded(found)
+}
+
+/** Finalizers keep the object of a pod after its kubelet has stopped it and ended its grace period. */
+const hasEnded = ({ metadata, status }: Pod): boolean =>
+  ['Succeeded', 'Failed'].includes(status?.phase ?? '') || metadata?.deletionGracePeriodSeconds === 0
+
+const hasToLeave = (pod: Pod): boolean =>
+  !(mirror in (pod.metadata?.annotations ?? {})) &&
+  !pod.metadata?.ownerReferences?.some(({ kind }) => kind === 'DaemonSet') &&
+  !hasEnded(pod)
+
+const essence = ({ metadata, spec }: Pod): LeavingPod => ({
+  name: metadata?.name ?? '',
+  namespace: metadata?.namespace ?? '',
+  uid: metadata?.uid ?? '',
+  labels: metadata?.labels ?? {},
+  tolerations: spec?.tolerations ?? [],
+  graceMs:
+    1000 *
+    (metadata?.deletionGracePeriodSeconds ?? spec?.terminationGracePeriodSeconds ?? defaultGraceSeconds),
+  isTerminating: metadata?.deletionTimestamp !== undefined,
+})
+
+export const isReady = ({ status }: DrainedNode): boolean =>
+  status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ?? false
+
+export const isOpen = (node: DrainedNode): boolean => !node.spec?.unschedulable && isReady(node)
+
+/** Whether one of these nodes is open to the pod. Only taints are compared; the scheduler may have other objections. */
+export const hasPlace = ({ tolerations }: LeavingPod, nodes: readonly DrainedNode[]): boolean =>
+  nodes.some(
+    (node) =>
+      isOpen(node) &&
+      (node.spec?.taints ?? []).every(
+        (taint) =>
+          taint.effect === 'PreferNoSchedule' ||
+          tolerations.some(
+            ({ key, operator, value = '', effect }) =>
+              (!effect || effect === taint.effect) &&
+              (!key || key === taint.key) &&
+              (operator === 'Exists' || value === (taint.value ?? '')),
+          ),
+      ),
+  )

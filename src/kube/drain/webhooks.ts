@@ -1,0 +1,141 @@
+import { webhookPaths } from '../api/admission.ts'
+import type { KubeObject } from '../api/api.ts'
+import { type LabelSelector, matches } from '../api/label-selector.ts'
+import { type DrainApi, type DrainedNode, hasPlace, isOpen, type LeavingPod, nameOf } from './pods.ts'
+
+interface Webhook {
+  name: string
+  failurePolicy?: string
+  clientConfig?: { service?: { namespace: string; name: string } }
+  rules?: { apiGroups?: string[]; operations?: string[]; resources?: string[] }[]
+  namespaceSelector?: LabelSelector
+  objectSelector?: LabelSelector
+  matchConditions?: unknown[]
+}
+
+interface EndpointSlice {
+  endpoints?: { nodeName?: string; targetRef?: { uid?: string }; conditions?: { ready?: boolean } }[] | null
+}
+
+interface Server {
+  uid: string
+  node: string
+  isReady: boolean
+}
+
+/** A webhook that fails closed, and is served by at least one pod of the drained node. */
+export interface ServedWebhook {
+  name: string
+  /** Where to list the pods of its Service. */
+  slices: string
+  /** Its pods on all nodes when the drain began. */
+  servers: readonly Server[]
+  /** No machine can join without it. */
+  coversNodes: boolean
+  /** Its own pods cannot be created without it. */
+  coversItself: boolean
+}
+
+/**
+ * Why a pod has to stay for now. `courtesy`: evicting it only interrupts the webhook. `needed`: the webhook might never
+ * return, but another pod can take over. `hopeless`: as things are, none can.
+ */
+export interface Hold {
+  kind: 'courtesy' | 'needed' | 'hopeless'
+  reason: string
+}
+
+export const serves = ({ uid }: LeavingPod, { servers }: ServedWebhook): boolean =>
+  servers.some((server) => server.uid === uid)
+
+export async function findServedWebhooks(
+  api: DrainApi,
+  pods: readonly LeavingPod[],
+): Promise<ServedWebhook[]> {
+  if (pods.length === 0) return []
+  const lists = await Promise.all(webhookPaths.map((path) => api.list<{ webhooks?: Webhook[] }>(path)))
+  const found: ServedWebhook[] = []
+  for (const webhook of lists.flatMap(({ items }) => items.flatMap(({ webhooks = [] }) => webhooks))) {
+    const { service } = webhook.clientConfig ?? {}
+    if (webhook.failurePolicy === 'Ignore' || !service) continue
+    if (!pods.some(({ namespace }) => namespace === service.namespace)) continue
+    const selector = encodeURIComponent(`kubernetes.io/service-name=${service.name}`)
+    const slices = `/apis/discovery.k8s.io/v1/namespaces/${service.namespace}/endpointslices?labelSelector=${selector}`
+    const servers = await serversIn(api, slices)
+    const own = pods.find(({ uid }) => servers.some((server) => server.uid === uid))
+    if (!own) continue
+    const namespace = await api.tryGet<KubeObject>(`/api/v1/namespaces/${service.namespace}`)
+    const coversItself =
+      covers(webhook, 'pods') &&
+      matches(webhook.namespaceSelector ?? {}, namespace ?? {}) &&
+      matches(webhook.objectSelector ?? {}, { metadata: own })
+    found.push({ name: webhook.name, slices, servers, coversNodes: covers(webhook, 'nodes'), coversItself })
+  }
+  return found
+}
+
+/** Conditions in CEL are not evaluated, so a webhook that has them gets the benefit of the doubt. */
+const covers = ({ rules = [], matchConditions = [] }: Webhook, resource: string): boolean =>
+  matchConditions.length === 0 &&
+  rules.some(
+    ({ apiGroups = [], operations = [], resources = [] }) =>
+      apiGroups.some((group) => ['', '*'].includes(group)) &&
+      operations.some((operation) => ['CREATE', '*'].includes(operation)) &&
+      resources.some((one) => [resource, '*', '*/*'].includes(one)),
+  )
+
+async function serversIn(api: DrainApi, slices: string): Promise<Server[]> {
+  const { items } = await api.list<EndpointSlice>(slices)
+  return items.flatMap(({ endpoints }) =>
+    (endpoints ?? []).map(({ targetRef, nodeName = '', conditions }) => ({
+      uid: targetRef?.uid ?? '',
+      node: nodeName,
+      isReady: conditions?.ready !== false,
+    })),
+  )
+}
+
+/** The pods that cannot be evicted now without stopping a webhook. */
+export async function findHolds(
+  api: DrainApi,
+  pods: readonly LeavingPod[],
+  webhooks: readonly ServedWebhook[],
+): Promise<Map<LeavingPod, Hold>> {
+  const holds = new Map<LeavingPod, Hold>()
+  const served = webhooks.filter((webhook) => pods.some((pod) => serves(pod, webhook)))
+  if (served.length === 0) return holds
+  const { items: nodes } = await api.list<DrainedNode>('/api/v1/nodes')
+  for (const webhook of served) {
+    const now = await serversIn(api, webhook.slices)
+    for (const pod of pods) {
+      const hold = holdFor(pod, webhook, now, nodes)
+      if (hold && (holds.get(pod)?.kind ?? 'courtesy') === 'courtesy') holds.set(pod, hold)
+    }
+  }
+  return holds
+}
+
+/**
+ * A webhook's last pod stays until another one is ready on an open node. Several nodes can be drained at once, so all
+ * drains agree on which is the last: the one with the highest UID. Pure.
+ */
+function holdFor(
+  pod: LeavingPod,
+  { name, servers, coversNodes, coversItself }: ServedWebhook,
+  now: readonly Server[],
+  nodes: readonly DrainedNode[],
+): Hold | undefined {
+  const ready = now.filter(({ isReady }) => isReady)
+  const open = new Set(nodes.filter(isOpen).map(({ metadata }) => metadata?.name))
+  const isCovered = ready.some(({ uid, node }) => uid !== pod.uid && open.has(node))
+  if (isCovered || !ready.some(({ uid }) => uid === pod.uid)) return undefined
+  const last = `${nameOf(pod)} is the last pod of webhook ${name}`
+  const isPlaced = hasPlace(pod, nodes)
+  if (coversNodes && !isPlaced)
+    return { kind: 'hopeless', reason: `${last}. No other node takes it, and no node can join without it` }
+  if (ready.some(({ uid }) => uid > pod.uid)) return undefined
+  if (coversItself && (servers.length === 1 || !isPlaced))
+    return { kind: 'hopeless', reason: `${last}, which would have to admit its own successor` }
+  if (servers.length === 1 || !isPlaced) return undefined
+  return { kind: coversItself ? 'needed' : 'courtesy', reason: `${last} until another one is ready` }
+}

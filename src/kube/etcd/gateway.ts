@@ -1,0 +1,141 @@
+import { Agent } from 'node:https'
+import { isIP } from 'node:net'
+import { messageOf } from '../../base/errors.ts'
+import { ConnectionError, readText, sendRequest } from '../../base/system/http.ts'
+import { EtcdError, etcdErrorKind } from './errors.ts'
+
+/** The authority to trust and the certificate to use, in PEM. */
+export interface EtcdIdentity {
+  ca: string
+  cert: string
+  key: string
+}
+
+export interface EtcdConnection extends EtcdIdentity {
+  /**
+   * `https://a.main.example.com:2379`. They are tried in this order; `openGateway` explains when the next one is
+   * used.
+   */
+  endpoints: readonly string[]
+  /** Limit for the whole call. Default 5,000. */
+  timeoutMs?: number
+  /** Resolves names that DNS does not know: the seats' names. */
+  lookup?: (host: string) => string | undefined
+  /** URL of an HTTPS proxy. */
+  proxy?: string | undefined
+}
+
+/** A dead machine does not respond at all. After this time the next endpoint is tried. */
+const connectTimeoutMs = 1_000
+/** A proxy may have to connect to it through several others. */
+const proxiedTimeoutMs = 10_000
+
+export interface Gateway {
+  /** @throws EtcdError */
+  call<T>(path: string, body?: object, timeoutMs?: number): Promise<T>
+  /** A page of the first endpoint that is not JSON. @throws EtcdError */
+  text(path: string): Promise<string>
+  close(): void
+}
+
+/**
+ * etcd's JSON gateway over mutual TLS. Every call has a time limit, and connections are reused. A write moves on to
+ * the next endpoint only if it was certainly not carried out: there was no connection, or the strict reconfiguration
+ * check refused it. Each member makes that check with its own connections, and it can consider a peer unreachable for
+ * minutes after the peer came back with a new address.
+ */
+export function openGateway(connection: EtcdConnection): Gateway {
+  const agent = new Agent({
+    keepAlive: true,
+    maxSockets: 4,
+    ca: connection.ca,
+    cert: connection.cert,
+    key: connection.key,
+    ...(connection.proxy ? { proxyEnv: { HTTPS_PROXY: connection.proxy } } : {}),
+  })
+  const defaultTimeoutMs = connection.timeoutMs ?? 5_000
+  const limitMs = connection.proxy ? proxiedTimeoutMs : connectTimeoutMs
+
+  const open = (endpoint: string, path: string, body: object | undefined, signal: AbortSignal) => {
+    const url = new URL(path, endpoint)
+    const name = url.hostname.replace(/^\[|\]$/g, '')
+    return sendRequest(url, {
+      agent,
+      hostname: connection.lookup?.(name) ?? name,
+      // Check the certificate against the name, whatever the address is.
+      servername: isIP(name) ? '' : name,
+      method: body ? 'POST' : 'GET',
+      headers: { 'content-type': 'application/json', host: url.host },
+      body: body && JSON.stringify(body),
+      connectTimeoutMs: limitMs,
+      signal,
+    })
+  }
+
+  /** Sends to the first reachable endpoint. */
+  async function call<T>(path: string, body: object = {}, timeoutMs = defaultTimeoutMs): Promise<T> {
+    const signal = AbortSignal.timeout(timeoutMs)
+    let last: EtcdError | undefined
+    let refused: EtcdError | undefined
+    // A reused connection may have broken unnoticed. So reads get one more attempt.
+    const tries = isRead(path) ? connection.endpoints.flatMap((e) => [e, e]) : connection.endpoints
+    for (const endpoint of tries) {
+      if (last?.kind === 'unreachable' && last.endpoint === endpoint) continue
+      try {
+        const response = await open(endpoint, path, body, signal)
+        const answer = parse(await readText(response), endpoint)
+        if (response.statusCode !== 200) throw failure(answer, endpoint, response.statusCode)
+        return answer as T
+      } catch (error) {
+        if (error instanceof EtcdError) {
+          if (error.kind !== 'unhealthy-cluster') throw error
+          refused ??= error
+          continue
+        }
+        if (signal.aborted) {
+          const reason = last ? ` (before: ${last.message})` : ''
+          throw new EtcdError(
+            'timeout',
+            4,
+            endpoint,
+            `${path}: no answer within ${timeoutMs} ms${reason}`,
+            error,
+          )
+        }
+        const kind = error instanceof ConnectionError && !error.connected ? 'unreachable' : 'timeout'
+        last = new EtcdError(kind, 14, endpoint, `${path}: ${messageOf(error)}`, error)
+        if (kind === 'timeout' && !isRead(path)) throw last
+      }
+    }
+    throw refused ?? last ?? new EtcdError('unreachable', 14, '(none)', 'no endpoint was given')
+  }
+
+  async function text(path: string): Promise<string> {
+    const [endpoint = ''] = connection.endpoints
+    try {
+      return await readText(await open(endpoint, path, undefined, AbortSignal.timeout(defaultTimeoutMs)))
+    } catch (error) {
+      throw new EtcdError('unreachable', 14, endpoint, `${path}: ${messageOf(error)}`, error)
+    }
+  }
+
+  return { call, text, close: () => agent.destroy() }
+}
+
+const isRead = (path: string): boolean => /\/(list|range|status|hashkv)$/.test(path)
+
+function parse(text: string, endpoint: string): object {
+  try {
+    const value: unknown = JSON.parse(text)
+    if (typeof value === 'object' && value !== null) return value
+  } catch {
+    // Reported below, with the text that came instead.
+  }
+  throw new EtcdError('other', 2, endpoint, `the response is not JSON: ${text.slice(0, 200)}`)
+}
+
+function failure(answer: object, endpoint: string, status: number | undefined): EtcdError {
+  const code = 'code' in answer && typeof answer.code === 'number' ? answer.code : 2
+  const message = 'message' in answer ? String(answer.message) : `HTTP status ${status}`
+  return new EtcdError(etcdErrorKind(message, code), code, endpoint, message)
+}

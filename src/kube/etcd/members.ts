@@ -1,0 +1,216 @@
+import { ports } from '../../base/constants.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import type { Host } from '../../base/exec/host.ts'
+import { timeLimitMs } from '../../base/time-limit.ts'
+import { untilClear } from '../../base/until.ts'
+import { isNearlyFull } from '../../core/quorum/space.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { type EtcdClient, EtcdError, type EtcdMember, type EtcdStatus } from './client.ts'
+import { type EtcdAccess, type EtcdMaster, etcdClients } from './view.ts'
+
+const answerTimeoutMs = 5_000
+const pollMs = 500
+/** etcd refuses to remove a member while another one was connected for less than five seconds. */
+const settleTimeoutMs = 60_000
+
+export interface Defragmented {
+  etcd: EtcdName
+  machine: string
+  beforeBytes: number
+  afterBytes: number
+}
+
+/** Changes the members of a cluster's etcd from outside. */
+export interface EtcdMembers {
+  /** Versions of the members that answer. */
+  versions(): Promise<{ machine: string; version: string }[]>
+  /** If this machine leads, another voter takes over. Just stopping a leader would cost an election. */
+  moveLeaders(machineId: string): Promise<void>
+  /**
+   * Makes a seat's member the leader.
+   * @throws HoldfastError `leader-not-moved`.
+   */
+  lead(etcd: EtcdName, seat: string): Promise<void>
+  /**
+   * Gives unused space of every member's file back to the disk, one member after the other. Each serves nothing
+   * meanwhile, so a leader hands over first.
+   * @throws HoldfastError `not-defragmented` if a member does not answer: then the next one could cost the quorum.
+   */
+  defragment(etcd: EtcdName, progress: (detail: string) => void): Promise<Defragmented[]>
+  /**
+   * Removes a seat's members while they still run, once there are `voters` and all others answer.
+   * @param hostOf runs commands on a master.
+   * @throws HoldfastError `member-not-removed`.
+   */
+  remove(
+    seat: string,
+    voters: number,
+    hostOf: (machine: string) => Promise<Host>,
+    progress: (detail: string) => void,
+  ): Promise<void>
+  /** Ends the alarm `NOSPACE` if every master's quota has room for its database, as after the quota was raised. */
+  disarmIfRoomy(): Promise<void>
+  close(): void
+}
+
+interface Answer {
+  client: EtcdClient
+  machine: EtcdMaster
+  status: EtcdStatus
+}
+
+const leads = ({ status }: Answer): boolean => status.memberId === status.leaderId
+
+/** Returns the seats of the members that did not answer. */
+const silentAmong = (members: readonly EtcdMember[], answers: readonly Answer[]): string[] =>
+  members
+    .filter(({ id }) => !answers.some(({ status }) => status.memberId === id))
+    .map(({ id, name }) => name || id)
+
+/** The caller closes it. */
+export function etcdMembers({ names, identity, masters }: EtcdAccess): EtcdMembers {
+  const clients = etcdClients(identity, answerTimeoutMs)
+  const ask = async (etcd: EtcdName): Promise<Answer[]> => {
+    const asked = masters.map(async (machine): Promise<Answer[]> => {
+      const client = clients.of(machine, etcd)
+      const status = await client.status().catch(() => undefined)
+      return status ? [{ client, machine, status }] : []
+    })
+    return (await Promise.all(asked)).flat()
+  }
+
+  /** Returns what it is still waiting for. */
+  async function tryRemove(
+    etcd: EtcdName,
+    seat: string,
+    voters: number,
+    hostOf: (machine: string) => Promise<Host>,
+  ): Promise<string | undefined> {
+    const answers = await ask(etcd)
+    const via = answers.find(leads)
+    if (!via) return `etcd ${etcd} has no leader`
+    const { members } = await via.client.memberList()
+    const member = members.find(({ name }) => name === seat)
+    if (!member) return undefined
+    const others = members.filter(({ id }) => id !== member.id)
+    const silent = silentAmong(others, answers)
+    if (silent.length > 0) return `${silent.join(', ')} does not answer`
+    const learner = members.find(({ isLearner }) => isLearner)
+    if (learner) return `${learner.name || learner.id} does not vote yet`
+    if (members.length < voters) return `etcd ${etcd} has ${members.length} of ${voters} voters`
+    const address = masters.find((master) => master.seat === seat)?.address
+    const hangs = !answers.some(({ status }) => status.memberId === member.id)
+    if (hangs && address) await endConnections(await hostOf(via.machine.id), etcd, address)
+    await via.client.memberRemove(member.id)
+    return undefined
+  }
+
+  return {
+    async versions() {
+      const answers = (await Promise.all(names.map(ask))).flat()
+      return answers.map(({ machine, status }) => ({ machine: machine.id, version: status.version }))
+    },
+    async moveLeaders(machineId) {
+      for (const etcd of names) {
+        const answers = await ask(etcd)
+        const leader = answers.find(leads)
+        // Masters are replaced in order, so the last one can lead for the longest time.
+        const next = answers.findLast(({ status }) => status !== leader?.status && !status.isLearner)
+        if (leader?.machine.id === machineId && next) await leader.client.moveLeader(next.status.memberId)
+      }
+    },
+    async lead(etcd, seat) {
+      const seats = masters.flatMap((master) => master.seat ?? []).sort()
+      if (!seats.includes(seat)) {
+        throw new HoldfastError('leader-not-moved', `There is no master ${seat}`, {
+          remedy: `Choose one of: ${seats.join(', ')}.`,
+          exitCode: 2,
+        })
+      }
+      const answers = await ask(etcd)
+      const leader = answers.find(leads)
+      const next = answers.find(({ machine }) => machine.seat === seat)
+      if (!leader || !next || next.status.isLearner) {
+        const reason = !leader ? 'there is no leader' : next ? 'it does not vote yet' : 'it does not answer'
+        throw new HoldfastError('leader-not-moved', `Master ${seat} cannot lead etcd ${etcd}: ${reason}`, {
+          remedy: 'Check `holdfast etcd status`.',
+        })
+      }
+      if (next !== leader) await leader.client.moveLeader(next.status.memberId)
+    },
+    async defragment(etcd, progress) {
+      const done: Defragmented[] = []
+      for (;;) {
+        const answers = await ask(etcd)
+        const rest = answers.filter(({ machine }) => !done.some((one) => one.machine === machine.id))
+        const next = rest.find((one) => !leads(one)) ?? rest[0]
+        const members = (await answers.find(leads)?.client.memberList())?.members
+        const silent = members ? silentAmong(members, answers) : ['a leader']
+        if (silent.length > 0) throw notDefragmented(etcd, silent)
+        if (!next) {
+          // A member that is still full raises it again at the next write.
+          const leader = answers.find(leads)?.client
+          if (leader) await disarmNoSpace(leader)
+          return done
+        }
+        const { client, machine, status } = next
+        progress(machine.id)
+        const follower = answers.find((one) => one !== next && !one.status.isLearner)
+        if (leads(next) && follower) await client.moveLeader(follower.status.memberId)
+        await client.defragment(timeLimitMs(status.dbSizeBytes))
+        const { dbSizeBytes: afterBytes } = await client.status()
+        done.push({ etcd, machine: machine.id, beforeBytes: status.dbSizeBytes, afterBytes })
+      }
+    },
+    async remove(seat, voters, hostOf, progress) {
+      // `main` comes last, because the master works until then.
+      for (const etcd of names.toReversed()) {
+        const attempt = (): Promise<string | undefined> =>
+          tryRemove(etcd, seat, voters, hostOf).catch((error: unknown) => {
+            if (error instanceof EtcdError) return error.message
+            throw error
+          })
+        const reason = await untilClear(attempt, { timeoutMs: settleTimeoutMs, everyMs: pollMs, progress })
+        if (reason !== undefined) throw notRemoved(seat, reason)
+      }
+    },
+    async disarmIfRoomy() {
+      for (const etcd of names) {
+        const answers = await ask(etcd)
+        const roomy = answers.filter(
+          ({ machine, status }) => !isNearlyFull(status.dbSizeBytes, machine.quotaBytes?.[etcd] ?? 0),
+        )
+        const leader = answers.find(leads)?.client
+        if (!leader || roomy.length < (await leader.memberList()).members.length) continue
+        await disarmNoSpace(leader)
+      }
+    },
+    close: clients.close,
+  }
+}
+
+async function disarmNoSpace(leader: EtcdClient): Promise<void> {
+  for (const alarm of await leader.alarms()) if (alarm.type === 'NOSPACE') await leader.disarm(alarm)
+}
+
+/**
+ * Before a leader removes a member, it closes its connections, and TLS sends a message on each of them. A hanging
+ * member no longer reads, so once the buffers are full, this blocks all writes for up to five seconds.
+ */
+export async function endConnections(leader: Host, etcd: EtcdName, address: string): Promise<void> {
+  const port = `:${ports.etcd[etcd].peer}`
+  const which = ['dst', address, 'and', '(', 'dport', '=', port, 'or', 'sport', '=', port, ')']
+  await leader.run(['ss', '--kill', '--tcp', '--numeric', ...which])
+}
+
+const notDefragmented = (etcd: EtcdName, silent: readonly string[]) =>
+  new HoldfastError(
+    'not-defragmented',
+    `Members of etcd ${etcd} were not defragmented: no answer from ${silent.join(', ')}`,
+    { remedy: 'Wait until `holdfast validate cluster` reports no problem, then run the same command again.' },
+  )
+
+const notRemoved = (seat: string, reason: string) =>
+  new HoldfastError('member-not-removed', `Master ${seat} could not leave etcd: ${reason}`, {
+    remedy: 'Check `holdfast validate cluster`, then run the same command again.',
+  })

@@ -1,0 +1,81 @@
+import { timeLimitMs } from '../../base/time-limit.ts'
+import { isNearlyFull, toDefragment } from '../../core/quorum/space.ts'
+import { type EtcdClient, EtcdError } from './client.ts'
+
+/** etcd's own default. Version 3.5 does not tell its quota. */
+export const defaultQuotaBytes = 2 * 2 ** 30
+
+const mebibytes = (bytes: number): number => Math.round(bytes / 2 ** 20)
+
+/** Seats keep their records after they were removed, and other parts report members that are silent. */
+async function answeringAmong(clients: readonly EtcdClient[]) {
+  const answers = await Promise.allSettled(
+    clients.map(async (client) => ({ client, ...(await client.status()) })),
+  )
+  return answers
+    .flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []))
+    .map(({ client, dbSizeBytes, dbSizeInUseBytes, leaderId, memberId, revision }) => ({
+      client,
+      memberId,
+      revision,
+      sizeBytes: dbSizeBytes,
+      inUseBytes: dbSizeInUseBytes,
+      leads: leaderId === memberId,
+    }))
+}
+
+/** Filled in while an etcd is full of data. */
+export interface LastAttempt {
+  revision?: number
+  quotaBytes?: number
+  reason?: string
+}
+
+/**
+ * Defragments the members that need it. etcd refuses writes once a member's file reaches the quota, until the alarm is
+ * disarmed. Then this also compacts old revisions first.
+ * @param last a member serves nothing while it is defragmented, so a failed attempt is repeated only after a change
+ * @param tell is called after each member that was defragmented
+ * @returns why it is still full, if nothing could be freed.
+ */
+export async function freeSpace(
+  clients: readonly EtcdClient[],
+  quotaBytes: number,
+  last: LastAttempt = {},
+  tell: (what: string) => void = () => {},
+): Promise<string | undefined> {
+  const answering = await answeringAmong(clients)
+  const leader = answering.find(({ leads }) => leads)
+  if (!leader) return undefined
+  const alarms = (await leader.client.alarms()).filter(({ type }) => type === 'NOSPACE')
+  const isFull = alarms.length > 0
+  if (isFull && last.revision === leader.revision && last.quotaBytes === quotaBytes) return last.reason
+  if (isFull)
+    await leader.client.compact(leader.revision, { physical: true }).catch((error: unknown) => {
+      if (!(error instanceof EtcdError && error.kind === 'compacted')) throw error
+    })
+  const { members } = await leader.client.memberList()
+  const follower = answering.find(({ leads }) => !leads)
+  for (const { client, leads, memberId, sizeBytes } of toDefragment(answering, {
+    members: members.length,
+    isFull,
+  })) {
+    if (!isFull && (await answeringAmong(clients)).length < members.length) return undefined
+    // Writes would wait for the leader. If it has lost the lead meanwhile, this fails and the next look continues.
+    if (!isFull && leads && follower) await client.moveLeader(follower.memberId)
+    await client.defragment(timeLimitMs(sizeBytes))
+    const { dbSizeBytes } = await client.status()
+    const why = isFull ? 'it was full' : 'much of its file was unused'
+    tell(
+      `defragmented member ${memberId} from ${mebibytes(sizeBytes)} to ${mebibytes(dbSizeBytes)} MiB: ${why}`,
+    )
+    if (isFull && isNearlyFull(dbSizeBytes, quotaBytes)) {
+      const [size, quota] = [dbSizeBytes, quotaBytes].map(mebibytes)
+      Object.assign(last, { revision: leader.revision, quotaBytes })
+      last.reason = `it refuses writes: ${size} of ${quota} MiB are in use. Delete objects, or raise its quota`
+      return last.reason
+    }
+  }
+  for (const alarm of alarms) await leader.client.disarm(alarm)
+  return undefined
+}

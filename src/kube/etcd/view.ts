@@ -1,0 +1,126 @@
+import { ports } from '../../base/constants.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { type EtcdClient, type EtcdIdentity, type EtcdMember, type EtcdStatus, etcdClient } from './client.ts'
+
+/** A machine with members of etcd. */
+export interface EtcdMaster {
+  id: string
+  address: string
+  /** The name of its members. */
+  seat?: string | undefined
+  quotaBytes?: Record<EtcdName, number> | undefined
+}
+
+/** How an operator reaches the members of a cluster. */
+export interface EtcdAccess {
+  names: readonly EtcdName[]
+  /** It has a private key, so keep it in memory only. */
+  identity: EtcdIdentity & { proxy?: string | undefined }
+  /** In the order of their names. */
+  masters: readonly EtcdMaster[]
+}
+
+export interface EtcdClients {
+  of(master: Pick<EtcdMaster, 'address'>, etcd: EtcdName): EtcdClient
+  close(): void
+}
+
+/** One client for each member, created when it is first used. */
+export function etcdClients(identity: EtcdAccess['identity'], timeoutMs: number): EtcdClients {
+  const clients = new Map<string, EtcdClient>()
+  return {
+    of({ address }, etcd) {
+      const endpoint = `https://${address}:${ports.etcd[etcd].client}`
+      const client = clients.get(endpoint) ?? etcdClient({ endpoints: [endpoint], ...identity, timeoutMs })
+      clients.set(endpoint, client)
+      return client
+    },
+    close() {
+      for (const client of clients.values()) client.close()
+    },
+  }
+}
+
+/** One etcd cluster, seen from outside. */
+export interface EtcdView<Master = EtcdMaster> {
+  members: EtcdMember[]
+  /** By machine; undefined if it did not answer. `serves` is true if it answered a linearizable read. */
+  statuses: { machine: Master; status: EtcdStatus | undefined; serves: boolean }[]
+}
+
+/** Asks all members at once. It also works without a quorum. */
+export async function viewEtcd<Master extends EtcdMaster>(
+  clients: EtcdClients,
+  masters: readonly Master[],
+  etcd: EtcdName,
+): Promise<EtcdView<Master>> {
+  const statuses = await Promise.all(
+    masters.map(async (machine) => {
+      const client = clients.of(machine, etcd)
+      const [status, list] = await Promise.all([
+        client.status().catch(() => undefined),
+        client.memberList({ linearizable: true }).catch(() => undefined),
+      ])
+      return { machine, status, serves: list !== undefined, list }
+    }),
+  )
+  const agreed = statuses.find(({ list }) => list !== undefined)?.list
+  if (agreed) return { members: agreed.members, statuses }
+  const leader = statuses.find(({ status }) => status && status.leaderId === status.memberId)
+  const answering = leader ?? statuses.find(({ status }) => status !== undefined)
+  if (!answering) return { members: [], statuses }
+  const { members } = await clients.of(answering.machine, etcd).memberList({ linearizable: false })
+  return { members, statuses }
+}
+
+/** Why a member is no working voter; undefined if it is one. Pure. */
+export function memberFault(member: EtcdMember, { statuses }: EtcdView): string | undefined {
+  const name = member.name || member.id
+  if (member.isLearner) return `${name} is still a learner`
+  if (member.name === '') return `${name} has not started`
+  const said = statuses.find(({ status }) => status?.memberId === member.id)
+  if (!said) return `${name} does not answer`
+  // A member can receive from its leader while the leader cannot receive from it.
+  const isAlone = !said.serves && statuses.some(({ serves }) => serves)
+  return isAlone ? `${name} answers, but serves no linearizable reads` : undefined
+}
+
+/** Alarms, and a missing leader. Pure. */
+export const clusterFaults = ({ statuses }: EtcdView): string[] => [
+  ...statuses.flatMap(({ machine, status }) =>
+    (status?.errors ?? []).map((error) => `${machine.id}: ${error}`),
+  ),
+  ...(statuses.some(({ status }) => status && status.leaderId === status.memberId) ? [] : ['no leader']),
+]
+
+export interface MemberStatus {
+  etcd: EtcdName
+  /** Empty until the member has started once. */
+  seat: string
+  id: string
+  /** `silent`: no answer. `stuck`: it answers, but serves nothing. */
+  state: 'leader' | 'follower' | 'learner' | 'silent' | 'stuck'
+  machine?: string
+  sizeBytes?: number
+  quotaBytes: number
+  revision?: number
+  /** Alarms of the member, such as `NOSPACE` or `CORRUPT`. */
+  errors: string[]
+  /** Only on existing hosts. */
+  url?: string
+}
+
+/** Pure. */
+export const memberStatuses = (
+  etcd: EtcdName,
+  { members, statuses }: EtcdView,
+  quotaBytes: number,
+): MemberStatus[] =>
+  members.map(({ id, name: seat, isLearner }) => {
+    const common = { etcd, seat, id, quotaBytes }
+    const said = statuses.find(({ status }) => status?.memberId === id)
+    if (!said?.status) return { ...common, state: 'silent', errors: [] }
+    const { leaderId, dbSizeBytes: sizeBytes, revision, errors } = said.status
+    const state = isLearner ? 'learner' : !said.serves ? 'stuck' : leaderId === id ? 'leader' : 'follower'
+    return { ...common, state, machine: said.machine.id, sizeBytes, revision, errors }
+  })

@@ -1,0 +1,215 @@
+import { open, readdir, readFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { HoldfastError, isErrno, messageOf } from '../../base/errors.ts'
+
+/**
+ * The last entry of a member's log. Among members of one cluster, the one with the higher term, then the higher
+ * index, has more data.
+ */
+export interface LogEnd {
+  term: number
+  index: number
+}
+
+/** Raft's state on the disk. `vote` is an ID, which does not fit in a number. */
+interface HardState {
+  term: bigint
+  vote: bigint
+  commit: bigint
+}
+
+interface LogFile {
+  path: string
+  last?: LogEnd
+  state?: HardState
+  /** Position after the last complete record. */
+  end: number
+  /** Checksum of everything up to there. The next record's checksum continues from it. */
+  checksum: number
+  /** The record after `end` is wrong, although it was written completely and others follow. */
+  isDamaged?: boolean
+}
+
+/** @see etcd server/storage/wal/walpb/record.proto and wal.go */
+const recordTypes = { entry: 2, state: 3, checksum: 4 } as const
+const headBytes = 8
+const sectorBytes = 512
+
+/**
+ * Returns the end of the log in a member's data folder, whether or not the member runs; undefined if there is no log.
+ * @throws HoldfastError `etcd-copy-broken` if it cannot be read, because it may be the most advanced one
+ */
+export async function readLogEnd(dataDir: string): Promise<LogEnd | undefined> {
+  const log = await readLog(dataDir).catch((cause: unknown) => {
+    throw new HoldfastError(
+      'etcd-copy-broken',
+      `etcd's log in ${dataDir} cannot be read: ${messageOf(cause)}`,
+      {
+        remedy:
+          'It may have the newest writes. Repair that folder or its disk, or move it away to go on without it.',
+        cause,
+      },
+    )
+  })
+  return log?.last
+}
+
+/**
+ * Marks the whole log as committed. An acknowledged write can be missing from the last commit that this member heard
+ * of, although a majority stored it. `--force-new-cluster` would drop it. Use this only for a copy that never becomes
+ * a member again, because it also keeps entries that were never acknowledged.
+ * @throws HoldfastError `etcd-copy-broken`
+ */
+export async function commitWholeLog(dataDir: string): Promise<void> {
+  const log = await readLog(dataDir)
+  if (log?.isDamaged)
+    throw new HoldfastError(
+      'etcd-copy-broken',
+      `etcd's log ${basename(log.path)} is damaged at byte ${log.end}, so the writes after that would be lost`,
+      { remedy: "Use another master's data, or a backup." },
+    )
+  if (!log?.last || !log.state) return
+  const index = BigInt(log.last.index)
+  const term = BigInt(log.last.term)
+  const state = { ...log.state, term: log.state.term > term ? log.state.term : term, commit: index }
+  const file = await open(log.path, 'r+')
+  try {
+    const record = log.state.commit < index ? encodeState(state, log.checksum) : Buffer.alloc(0)
+    await file.write(record, 0, record.length, log.end)
+    // A record that was being written when the member died was never acknowledged. etcd refuses to start with one
+    // that lacks less than a whole sector.
+    await file.truncate(log.end + record.length)
+    await file.sync()
+  } finally {
+    await file.close()
+  }
+}
+
+/** The newest file. If it has no entry or state itself, they come from the files before it. */
+async function readLog(
+  dataDir: string,
+): Promise<(LogFile & { last?: LogEnd; state?: HardState }) | undefined> {
+  const folder = join(dataDir, 'member', 'wal')
+  const names = await readdir(folder).catch((error: unknown) => {
+    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return []
+    throw error
+  })
+  const files = names.filter((name) => name.endsWith('.wal')).sort()
+  let newest: LogFile | undefined
+  for (const name of files.reverse()) {
+    const found = parseLog(join(folder, name), await readFile(join(folder, name)))
+    const last = newest?.last ?? found.last
+    const state = newest?.state ?? found.state
+    newest = { ...(newest ?? found), ...(last ? { last } : {}), ...(state ? { state } : {}) }
+    if (last && state) break
+  }
+  return newest
+}
+
+/**
+ * Reads up to the first incomplete record. Files are allocated in advance, so zeros follow the last record.
+ * @see etcd server/storage/wal/decoder.go
+ */
+function parseLog(path: string, bytes: Buffer): LogFile {
+  const log: LogFile = { path, end: 0, checksum: 0 }
+  while (log.end + headBytes <= bytes.length) {
+    const head = bytes.readBigUInt64LE(log.end)
+    const length = Number(head & 0x00ff_ffff_ffff_ffffn)
+    const padding = head >> 63n ? Number((head >> 56n) & 7n) : 0
+    const start = log.end + headBytes
+    if (length === 0 || start + length + padding > bytes.length) break
+    const record = parseMessage(bytes.subarray(start, start + length))
+    const type = Number(record?.numbers.get(1) ?? 0n)
+    const checksum = Number(record?.numbers.get(2) ?? 0n)
+    const data = record?.data.get(3) ?? Buffer.alloc(0)
+    const { numbers } = parseMessage(data) ?? { numbers: new Map<number, bigint>() }
+    // No checksum covers the type. A state that is read as an entry would have a member's ID as its term.
+    const fitsType = type !== recordTypes.entry || Number.isSafeInteger(Number(numbers.get(2) ?? 0n))
+    const beginsFile = type === recordTypes.checksum && log.end === 0
+    if (!record || !fitsType || (!beginsFile && crc32c(data, log.checksum) !== checksum))
+      return { ...log, isDamaged: !isTorn(bytes, start, start + length + padding) }
+    if (type === recordTypes.entry) {
+      log.last = { term: Number(numbers.get(2) ?? 0n), index: Number(numbers.get(3) ?? 0n) }
+    } else if (type === recordTypes.state) {
+      const [term = 0n, vote = 0n, commit = 0n] = [1, 2, 3].map((field) => numbers.get(field))
+      log.state = { term, vote, commit }
+    }
+    log.checksum = checksum
+    log.end = start + length + padding
+  }
+  return log
+}
+
+/** Whether a wrong record can be a write that a crash interrupted: it is the last one, or lacks a whole sector. */
+function isTorn(bytes: Buffer, start: number, end: number): boolean {
+  const isBlank = (from: number, to: number): boolean => bytes.subarray(from, to).every((byte) => byte === 0)
+  for (let at = start - (start % sectorBytes); at < end; at += sectorBytes)
+    if (isBlank(Math.max(at, start), Math.min(at + sectorBytes, end))) return true
+  return isBlank(end, end + headBytes)
+}
+
+/** Parses a protobuf message with numbers and bytes; returns undefined for anything else. */
+function parseMessage(
+  bytes: Buffer,
+): { numbers: Map<number, bigint>; data: Map<number, Buffer> } | undefined {
+  const numbers = new Map<number, bigint>()
+  const data = new Map<number, Buffer>()
+  let at = 0
+  const next = (): bigint | undefined => {
+    let value = 0n
+    for (let shift = 0n; shift < 64n && at < bytes.length; shift += 7n) {
+      const byte = bytes[at++] ?? 0
+      value |= BigInt(byte & 0x7f) << shift
+      if (byte < 0x80) return value
+    }
+    return undefined
+  }
+  while (at < bytes.length) {
+    const [tag, value] = [Number(next()), next()]
+    if (value === undefined || !(tag >= 8)) return undefined
+    if ((tag & 7) === 0) numbers.set(tag >> 3, value)
+    else if ((tag & 7) === 2 && at + Number(value) <= bytes.length) {
+      data.set(tag >> 3, bytes.subarray(at, at + Number(value)))
+      at += Number(value)
+    } else return undefined
+  }
+  return { numbers, data }
+}
+
+function encodeState({ term, vote, commit }: HardState, checksum: number): Buffer {
+  const data = Buffer.concat([numberField(1, term), numberField(2, vote), numberField(3, commit)])
+  const sum = BigInt(crc32c(data, checksum))
+  const type = numberField(1, BigInt(recordTypes.state))
+  const dataHead = Buffer.concat([varint(BigInt((3 << 3) | 2)), varint(BigInt(data.length))])
+  const record = Buffer.concat([type, numberField(2, sum), dataHead, data])
+  const padding = (8 - (record.length % 8)) % 8
+  const head = Buffer.alloc(headBytes)
+  const mark = padding > 0 ? BigInt(0x80 | padding) << 56n : 0n
+  head.writeBigUInt64LE(BigInt(record.length) | mark)
+  return Buffer.concat([head, record, Buffer.alloc(padding)])
+}
+
+const numberField = (field: number, value: bigint): Buffer =>
+  Buffer.concat([varint(BigInt(field << 3)), varint(value)])
+
+function varint(value: bigint): Buffer {
+  const bytes: number[] = []
+  for (let rest = value; ; rest >>= 7n) {
+    if (rest < 0x80n) return Buffer.from([...bytes, Number(rest)])
+    bytes.push(Number(rest & 0x7fn) | 0x80)
+  }
+}
+
+/** Castagnoli's polynomial, which zlib does not support. */
+const table = Uint32Array.from({ length: 256 }, (_, byte) => {
+  let sum = byte
+  for (let bit = 0; bit < 8; bit++) sum = sum & 1 ? (sum >>> 1) ^ 0x82f63b78 : sum >>> 1
+  return sum >>> 0
+})
+
+/** Continues from the checksum of the previous data. */
+function crc32c(bytes: Buffer, before: number): number {
+  let sum = ~before
+  for (const byte of bytes) sum = (table[(sum ^ byte) & 0xff] ?? 0) ^ (sum >>> 8)
+  return ~sum >>> 0
+}

@@ -1,0 +1,196 @@
+import { repairDuty, repairPart } from '../../state/store/heartbeats.ts'
+import { repairReasons } from './names.ts'
+
+export interface AlertedCluster {
+  name: string
+  backupIntervalMs: number
+  /** Where docs/runbook.md can be read. */
+  runbookUrl: string
+}
+
+interface Alert {
+  alert: string
+  /** `critical` should wake someone, `warning` can wait for the morning, and `info` is for the record. */
+  severity: 'critical' | 'warning' | 'info'
+  expr: string
+  for: string
+  summary: string
+  /** A heading of docs/runbook.md. */
+  section: string
+}
+
+/** Agents renew certificates when a month or more is left. */
+const certificateDays = 21
+/** The backup itself, and the age of an agent's list of backups. */
+const backupSlackSeconds = 15 * 60
+
+/** A master that is cut off sees less than the others, so the best view counts. */
+function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
+  const own = `cluster="${name}"`
+  const etcd = `${own},job=~"etcd-main|etcd-events"`
+  // A job is also down if Prometheus cannot reach the agents.
+  const whileScraped = `and on () max(up{${own},job="holdfast"}) == 1`
+  const members = `max by (etcd) (holdfast_etcd_voters{${own}} + holdfast_etcd_learners{${own}})`
+  const lacking = `max(${members} - max by (etcd) (holdfast_etcd_healthy_voters{${own}}))`
+  const unready = `count(holdfast_apiserver_ready{${own}} == 0)`
+  const stopped = (kinds: string): string =>
+    `(count(sum by (instance) (holdfast_stopped_components{${own},kind=~"${kinds}"}) > 0) or vector(0))`
+  const machinesOfSeatWithin = (range: string): string =>
+    `count by (seat) (count_over_time(holdfast_seat_claimed_timestamp_seconds{${own}}[${range}]))`
+  const backupSeconds = (2 * backupIntervalMs) / 1000 + backupSlackSeconds
+  const backup = `max(max_over_time(holdfast_backup_timestamp_seconds{${own},etcd="main"}[${backupSeconds}s]))`
+  return [
+    {
+      alert: 'HoldfastQuorumLost',
+      severity: 'critical',
+      expr: `max(holdfast_etcd_margin{${own},etcd="main"}) < 0 or max(up{${own},job="etcd-main"}) == 0 ${whileScraped}`,
+      for: '1m',
+      summary: 'etcd has no quorum, so the API takes no writes.',
+      section: 'the-api-does-not-answer',
+    },
+    {
+      alert: 'HoldfastApiDown',
+      severity: 'critical',
+      expr: `max(holdfast_apiserver_ready{${own}}) == 0`,
+      for: '1m',
+      summary: 'No apiserver is ready.',
+      section: 'the-api-does-not-answer',
+    },
+    {
+      alert: 'HoldfastNotScraped',
+      severity: 'critical',
+      expr: `absent(up{${own},job="holdfast"} == 1)`,
+      for: '3m',
+      summary: 'Prometheus reaches no master, so the other alerts cannot fire.',
+      section: 'prometheus-reaches-no-master',
+    },
+    {
+      alert: 'HoldfastMasterNotScraped',
+      severity: 'warning',
+      expr: `up{${own},job="holdfast"} == 0 ${whileScraped}`,
+      for: '15m',
+      summary: 'Prometheus does not reach {{ $labels.instance }}.',
+      section: 'prometheus-reaches-no-master',
+    },
+    {
+      alert: 'HoldfastMasterDown',
+      severity: 'info',
+      expr: `${lacking} > 0 or ${unready}`,
+      for: '0s',
+      summary: 'A master does not serve.',
+      section: 'a-master-is-down',
+    },
+    {
+      // A replacement can take less time than two scrapes, so no gauge needs to have seen it.
+      alert: 'HoldfastMasterReplaced',
+      severity: 'info',
+      expr: `${machinesOfSeatWithin('10m')} > 1`,
+      for: '0s',
+      summary: 'A new machine has taken seat {{ $labels.seat }}.',
+      section: 'a-master-is-down',
+    },
+    {
+      alert: 'HoldfastMasterStaysDown',
+      severity: 'critical',
+      expr: `${lacking} > ${stopped('etcd')} or ${unready} > ${stopped('etcd|apiserver')}`,
+      for: '15m',
+      summary: 'A master has not served for 15 minutes, although it was not stopped on purpose.',
+      section: 'a-master-is-down',
+    },
+    {
+      alert: 'HoldfastComponentStopped',
+      severity: 'warning',
+      expr: `sum by (instance) (holdfast_stopped_components{${own}}) > 0`,
+      for: '1h',
+      summary: 'A component on {{ $labels.instance }} has been stopped for an hour.',
+      section: 'a-master-is-down',
+    },
+    {
+      alert: 'HoldfastControllerDown',
+      severity: 'critical',
+      expr: `max by (job) (up{${own},job=~"kube-controller-manager|kube-scheduler"}) == 0 ${whileScraped}`,
+      for: '10m',
+      summary: '{{ $labels.job }} answers on no master.',
+      section: 'a-machine-runs-but-does-not-work',
+    },
+    {
+      alert: 'HoldfastRepairsRepeat',
+      severity: 'warning',
+      expr: `sum(increase(holdfast_events_total{${own},reason=~"${repairReasons.join('|')}"}[1h])) > 3.5 or ${machinesOfSeatWithin('1h')} > 3`,
+      for: '0s',
+      summary: 'There were more than three repairs, or machines in one seat, within an hour.',
+      section: 'repairs-repeat',
+    },
+    {
+      alert: 'HoldfastMachineStaysBroken',
+      severity: 'warning',
+      expr: `max by (part) (max_over_time(holdfast_agent_waiting{${own},part=~"${repairPart('.+')}|${repairDuty}"}[2m]))`,
+      for: '30m',
+      summary: 'Repairs have made no progress for half an hour ({{ $labels.part }}).',
+      section: 'a-machine-runs-but-does-not-work',
+    },
+    {
+      alert: 'HoldfastBackupOld',
+      severity: 'warning',
+      expr: `absent(time() - ${backup} < ${backupSeconds})`,
+      for: '15m',
+      summary: 'At least two scheduled backups are missing.',
+      section: 'backups-are-missing',
+    },
+    {
+      // The cluster's own backup is recent even if its copy failed. The window bridges a change of the coordinating master.
+      alert: 'HoldfastBackupFails',
+      severity: 'warning',
+      expr: `max(max_over_time(holdfast_agent_waiting{${own},part="backups"}[${backupIntervalMs / 1000}s]))`,
+      for: `${backupSeconds}s`,
+      summary: 'Scheduled backups, or their copies to the destination, keep failing.',
+      section: 'backups-are-missing',
+    },
+    {
+      alert: 'HoldfastCertificateExpires',
+      severity: 'warning',
+      expr: `min by (file) (holdfast_certificate_expiry_timestamp_seconds{${own}}) - time() < ${certificateDays} * 86400`,
+      for: '15m',
+      summary: `{{ $labels.file }} expires within ${certificateDays} days.`,
+      section: 'certificates-expire',
+    },
+    {
+      alert: 'HoldfastEtcdNearlyFull',
+      severity: 'critical',
+      expr: `max by (job) (etcd_mvcc_db_total_size_in_use_in_bytes{${etcd}} / etcd_server_quota_backend_bytes{${etcd}}) > 0.85`,
+      for: '15m',
+      summary: 'The data of {{ $labels.job }} fills 85 % of its quota.',
+      section: 'writes-fail-with-database-space-exceeded',
+    },
+    {
+      alert: 'HoldfastEtcdDiskSlow',
+      severity: 'warning',
+      expr: `histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{${etcd}}[5m])) > 0.5`,
+      for: '10m',
+      summary: 'Syncs of {{ $labels.job }} on {{ $labels.instance }} take more than half a second.',
+      section: 'writes-are-slow',
+    },
+    {
+      alert: 'HoldfastEtcdDataDiffers',
+      severity: 'critical',
+      expr: `max by (part) (holdfast_agent_waiting{${own},part=~"data of etcd .+"})`,
+      for: '1m',
+      summary: 'Members disagree about the {{ $labels.part }}.',
+      section: 'etcd-members-have-different-data',
+    },
+  ]
+}
+
+/** A rule file for Prometheus. Pure. */
+export const alertRules = (cluster: AlertedCluster): object => ({
+  groups: [
+    {
+      name: `holdfast-${cluster.name}`,
+      rules: alertsOf(cluster).map(({ severity, summary, section, ...rule }) => ({
+        ...rule,
+        labels: { cluster: cluster.name, severity },
+        annotations: { summary, runbook_url: `${cluster.runbookUrl}#${section}` },
+      })),
+    },
+  ],
+})

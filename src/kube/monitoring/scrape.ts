@@ -1,0 +1,65 @@
+import { ports } from '../../base/constants.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { jobs } from './names.ts'
+
+/** Next to prometheus.yml, where Prometheus looks for files that it names. */
+export const fileNames = {
+  rules: 'rules.yml',
+  ca: 'ca.crt',
+  certificate: 'client.crt',
+  key: 'client.key',
+} as const
+
+export interface ScrapedCluster {
+  name: string
+  /** The URL of the API. */
+  server: string
+  etcds: readonly EtcdName[]
+  /** If given, the configuration lists them, and does not ask the API. */
+  masters?: readonly { id: string; address: string }[] | undefined
+}
+
+/**
+ * Prometheus finds the masters through the API, because their addresses change. It keeps the last ones while the API is
+ * down. Pure.
+ */
+export function prometheusConfig({ name, server, etcds, masters }: ScrapedCluster): object {
+  const tls_config = {
+    ca_file: fileNames.ca,
+    cert_file: fileNames.certificate,
+    key_file: fileNames.key,
+    // Agents show the apiserver's certificate, which has this name on every master.
+    server_name: 'kubernetes',
+  }
+  const selectors = [{ role: 'node', label: 'node-role.kubernetes.io/control-plane' }]
+  const discovery = masters
+    ? {
+        static_configs: masters.map(({ id, address }) => ({
+          targets: [`${address}:${ports.metrics}`],
+          labels: { instance: id },
+        })),
+      }
+    : { kubernetes_sd_configs: [{ role: 'node', api_server: server, tls_config, selectors }] }
+  const toAgent = {
+    source_labels: ['__meta_kubernetes_node_address_InternalIP'],
+    target_label: '__address__',
+    replacement: `$1:${ports.metrics}`,
+  }
+  const scraped = jobs.filter((job) => job !== 'etcd-events' || etcds.includes('events'))
+  return {
+    global: { scrape_interval: '15s', evaluation_interval: '15s' },
+    rule_files: [fileNames.rules],
+    scrape_configs: scraped.map((job) => ({
+      job_name: `${name}/${job}`,
+      scheme: 'https',
+      metrics_path: `/metrics/${job}`,
+      tls_config,
+      ...discovery,
+      relabel_configs: [
+        ...(masters ? [] : [toAgent]),
+        { target_label: 'job', replacement: job },
+        { target_label: 'cluster', replacement: name },
+      ],
+    })),
+  }
+}

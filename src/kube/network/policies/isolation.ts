@@ -1,0 +1,177 @@
+import { parseIpv4 } from '../../../spec/cidr.ts'
+import type { KubeObject } from '../../api/api.ts'
+import { matches } from '../../api/label-selector.ts'
+import { type NetworkPolicy, type Peer, type Pod, type PolicyPort, typesOf } from './objects.ts'
+import { allAddresses, allPorts, contains, type Ranges, subtract, union } from './ranges.ts'
+
+export interface PolicyObjects {
+  policies: readonly NetworkPolicy[]
+  namespaces: readonly KubeObject[]
+  pods: readonly Pod[]
+}
+
+/** New connections that a policy allows: from these addresses to the pod, or from the pod to them. */
+export interface Allowance {
+  addresses: Ranges
+  /** undefined: any protocol. */
+  protocol?: string
+  ports: Ranges
+}
+
+/** A pod on this node. A direction without a list is not isolated; with an empty one, nothing is allowed. */
+export interface LocalPod {
+  address: string
+  ingress?: Allowance[]
+  egress?: Allowance[]
+}
+
+type Peers = readonly Peer[] | undefined
+type Ports = readonly PolicyPort[] | undefined
+
+interface Place {
+  pod: Pod
+  address: number
+}
+
+/**
+ * What the policies allow the pods of a node. Pods in the host's network are not covered: they have their node's
+ * address. See https://kubernetes.io/docs/concepts/services-networking/network-policies/
+ */
+export function isolate(node: string, { policies, namespaces, pods }: PolicyObjects): LocalPod[] {
+  const places = pods.flatMap((pod): Place[] => {
+    const address = parseIpv4(pod.status?.podIP ?? '')
+    // The address of a pod that has ended may belong to another one already.
+    const hasEnded = ['Succeeded', 'Failed'].includes(pod.status?.phase ?? '')
+    return address === undefined || pod.spec?.hostNetwork || hasEnded ? [] : [{ pod, address }]
+  })
+  const local = places
+    .filter(({ pod }) => pod.spec?.nodeName === node)
+    .sort((one, other) => one.address - other.address)
+    .map((place) => ({ ...place, result: { address: place.pod.status?.podIP ?? '' } as LocalPod }))
+  const byNamespace = Map.groupBy(places, ({ pod }) => pod.metadata?.namespace)
+  // Many policies name the same peers, and a large cluster has thousands of addresses.
+  const addressesOf = once((peers: Peers, namespace: string) =>
+    lookUp(peers, namespace, namespaces, byNamespace),
+  )
+  const egressTo = once((peers: Peers, namespace: string, ports: Ports) =>
+    fromPod(addressesOf(peers, namespace), ports, places),
+  )
+  for (const policy of policies) {
+    const { metadata, spec = {} } = policy
+    const namespace = metadata?.namespace ?? ''
+    const selected = local.filter(
+      ({ pod }) => pod.metadata?.namespace === namespace && matches(spec.podSelector ?? {}, pod),
+    )
+    if (selected.length === 0) continue
+    const types = typesOf(policy)
+    if (types.includes('Ingress')) {
+      for (const { result } of selected) result.ingress ??= []
+      for (const { from, ports } of spec.ingress ?? []) {
+        const addresses = addressesOf(from, scopeOf(from, namespace))
+        for (const place of selected) append(place.result.ingress, toPod(place, addresses, ports))
+      }
+    }
+    if (types.includes('Egress')) {
+      for (const { result } of selected) result.egress ??= []
+      for (const { to, ports } of spec.egress ?? []) {
+        const allowances = egressTo(to, scopeOf(to, namespace), ports)
+        for (const { result } of selected) append(result.egress, allowances)
+      }
+    }
+  }
+  return local.map(({ result }) => result)
+}
+
+/** A policy can have more ports than a call can have arguments. */
+function append(list: Allowance[] | undefined, more: readonly Allowance[]): void {
+  for (const allowance of more) list?.push(allowance)
+}
+
+/** Calls `make` only once for equal arguments. */
+function once<Args extends unknown[], T>(make: (...args: Args) => T): (...args: Args) => T {
+  const known = new Map<string, T>()
+  return (...args) => {
+    const key = JSON.stringify(args)
+    const result = known.get(key) ?? make(...args)
+    known.set(key, result)
+    return result
+  }
+}
+
+/** The namespace, if the peers depend on it. */
+const scopeOf = (peers: Peers, namespace: string): string =>
+  peers?.some(({ ipBlock, namespaceSelector }) => !ipBlock && !namespaceSelector) ? namespace : ''
+
+/** Without peers, all addresses. */
+function lookUp(
+  peers: Peers,
+  namespace: string,
+  namespaces: readonly KubeObject[],
+  places: ReadonlyMap<string | undefined, readonly Place[]>,
+): Ranges {
+  if (!peers?.length) return allAddresses
+  const ranges = peers.flatMap(({ ipBlock, podSelector, namespaceSelector }) => {
+    if (ipBlock) return subtract(rangeOf(ipBlock.cidr), (ipBlock.except ?? []).flatMap(rangeOf))
+    const among = namespaceSelector
+      ? namespaces.filter((one) => matches(namespaceSelector, one)).map(({ metadata }) => metadata?.name)
+      : [namespace]
+    return among
+      .flatMap((name) => places.get(name) ?? [])
+      .filter(({ pod }) => matches(podSelector ?? {}, pod))
+      .map(({ address }) => [address, address] as const)
+  })
+  return union(ranges)
+}
+
+/** Kubernetes accepts ranges with bits after the prefix, and IPv6, which no pod here has. */
+function rangeOf(cidr: string): Ranges {
+  const [text = '', prefix = '32'] = cidr.split('/')
+  const address = parseIpv4(text)
+  if (address === undefined) return []
+  const size = 2 ** (32 - Number(prefix))
+  const first = Math.floor(address / size) * size
+  return [[first, first + size - 1]]
+}
+
+/** A named port is a port of the pod that is connected to. */
+const toPod = (place: Place, addresses: Ranges, ports: Ports): Allowance[] =>
+  !ports?.length
+    ? [{ addresses, ports: allPorts }]
+    : ports.map((port) => ({
+        addresses,
+        protocol: port.protocol ?? 'TCP',
+        ports: typeof port.port === 'string' ? union(named(port, place.pod)) : numbered(port),
+      }))
+
+function fromPod(addresses: Ranges, ports: Ports, places: readonly Place[]): Allowance[] {
+  if (!ports?.length) return [{ addresses, ports: allPorts }]
+  return ports.flatMap((port) => {
+    const protocol = port.protocol ?? 'TCP'
+    if (typeof port.port !== 'string') return [{ addresses, protocol, ports: numbered(port) }]
+    const byNumber = new Map<number, (readonly [number, number])[]>()
+    for (const { pod, address } of places) {
+      if (!contains(addresses, address)) continue
+      for (const [number] of named(port, pod))
+        byNumber
+          .set(number, byNumber.get(number) ?? [])
+          .get(number)
+          ?.push([address, address])
+    }
+    return [...byNumber].map(([number, pods]) => ({
+      addresses: union(pods),
+      protocol,
+      ports: [[number, number]] as const,
+    }))
+  })
+}
+
+function numbered({ port, endPort }: PolicyPort): Ranges {
+  if (port === undefined) return allPorts
+  return [[Number(port), endPort ?? Number(port)]]
+}
+
+const named = ({ port, protocol = 'TCP' }: PolicyPort, pod: Pod): Ranges =>
+  (pod.spec?.containers ?? [])
+    .flatMap((container) => container.ports ?? [])
+    .filter((one) => one.name === port && one.protocol === protocol)
+    .map(({ containerPort }) => [containerPort, containerPort] as const)

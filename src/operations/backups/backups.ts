@@ -1,0 +1,82 @@
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { asStep } from '../../base/events.ts'
+import { isTooNew } from '../../base/format.ts'
+import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import { type Backup, byAge } from '../../state/backups/backup.ts'
+import { backupPrivateKey } from '../../state/backups/operator-key.ts'
+import { refuseNewerSeal } from '../../state/backups/seal.ts'
+import { unsealState } from '../../state/backups/state.ts'
+import { controlPlaneOf } from '../control-plane.ts'
+import type { Operation } from '../operation.ts'
+import { backupsOf, pruneBackups, warnOfNewer } from './store.ts'
+
+/** Takes a backup of both etcd clusters now. It is never removed automatically. */
+export async function backupNow(operation: Operation, cluster: string): Promise<Backup[]> {
+  const taken = await takeBackups(operation, cluster, ETCD_NAMES)
+  await pruneBackups(operation, cluster)
+  return taken
+}
+
+/** Leaves out the etcd clusters that this cluster does not have. */
+export async function takeBackups(
+  operation: Operation,
+  cluster: string,
+  etcds: readonly EtcdName[],
+  manual = true,
+): Promise<Backup[]> {
+  const controlPlane = await controlPlaneOf(operation, cluster)
+  const taken: Backup[] = []
+  for (const etcd of controlPlane.etcdNames.filter((name) => etcds.includes(name))) {
+    const title = `Back up etcd ${etcd} of ${cluster}`
+    taken.push(await asStep(operation.report, etcd, title, () => controlPlane.backUp(etcd, manual)))
+  }
+  return taken
+}
+
+/**
+ * After a restore, a rotation or a revocation. Until then the newest backup has data or keys that were given up, and
+ * `restore` would take it. A failure is only a warning.
+ */
+export async function backUpAfter(operation: Operation, cluster: string, warning: string): Promise<void> {
+  try {
+    await takeBackups(operation, cluster, ['main'], false)
+  } catch (error) {
+    const message = `${warning}. Run \`holdfast etcd backup now ${cluster}\`. ${messageOf(error)}`
+    operation.report({ type: 'warning', message })
+  }
+}
+
+export interface ListedBackup extends Backup {
+  /** A file does not match its checksum, or is gone. */
+  damage?: string
+}
+
+/**
+ * Backups of every cluster that ever had this name, newest first. Each one is verified again. Copies of the state store can
+ * only be checked if their private key is in this home.
+ */
+export async function listBackups(operation: Operation, cluster: string): Promise<ListedBackup[]> {
+  const { home } = operation
+  const store = await backupsOf(operation, cluster)
+  const privateKey = await backupPrivateKey(home).catch(() => undefined)
+  const check = async (backup: Backup): Promise<void> => {
+    const sealed = await store.state(backup)
+    refuseNewerSeal(sealed, `Backup ${backup.id}`)
+    await store.verify(backup)
+    if (sealed !== undefined && privateKey !== undefined) await unsealState(sealed, backup, privateKey)
+  }
+  const warn = warnOfNewer(operation)
+  const found: ListedBackup[] = []
+  for (const backup of await store.list(cluster, warn)) {
+    try {
+      await check(backup)
+      found.push(backup)
+    } catch (error) {
+      // A copy from another home has another key.
+      const hasOtherKey = error instanceof HoldfastError && error.code === 'backup-key-wrong'
+      if (isTooNew(error)) warn({ id: backup.id, cluster, error })
+      else found.push(hasOtherKey ? backup : { ...backup, damage: messageOf(error) })
+    }
+  }
+  return found.sort(byAge)
+}

@@ -1,0 +1,96 @@
+import { createReadStream } from 'node:fs'
+import { HoldfastError } from '../../base/errors.ts'
+import type { Backup } from '../../state/backups/backup.ts'
+import { backupFolder } from '../../state/backups/folder.ts'
+import { backupPrivateKey } from '../../state/backups/operator-key.ts'
+import { recordIn, unsealState } from '../../state/backups/state.ts'
+import type { BackupSource } from '../../state/backups/store.ts'
+import { ensureClusterPki } from '../../state/pki/cluster-pki.ts'
+import {
+  readSecretsKeys,
+  type SecretsKey,
+  secretsKeysFormat,
+  withAdopted,
+} from '../../state/pki/secrets-keys.ts'
+import { changeRecord } from '../../state/store/change-record.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { Operation } from '../operation.ts'
+
+/** Where a backup is, and the file with its private key if that is not in this home. */
+export interface BackupAccess {
+  source: BackupSource
+  keyFile?: string | undefined
+}
+
+/**
+ * The keys for a backup's Secrets that the cluster lacks: the backup may be older than a rotation, or of an earlier
+ * cluster. One Secret that cannot be read keeps every apiserver from becoming ready. Changes nothing.
+ * @throws HoldfastError `backup-key-missing`, `backup-key-wrong`, `backup-damaged`, `secrets-key-damaged`
+ */
+export async function lackingSecretsKeys(
+  operation: Operation,
+  backup: Backup,
+  access: BackupAccess,
+): Promise<SecretsKey[]> {
+  if (backup.etcd !== 'main') return []
+  const present = (await readSecretsKeys(operation.store, backup.cluster))?.keys ?? []
+  const isLacking = (name: string): boolean => !present.some((key) => key.name === name)
+  try {
+    return (await keysOf(operation, backup, access)).filter(({ name }) => isLacking(name))
+  } catch (error) {
+    const isLocked = error instanceof HoldfastError && error.code.startsWith('backup-key-')
+    if (!isLocked || access.keyFile !== undefined) throw error
+    const needed = backup.secretsKeys ?? (await access.source.withSnapshot(backup, keyNamesIn))
+    if (!needed.some(isLacking)) return []
+    throw new HoldfastError(
+      error.code === 'backup-key-wrong' ? 'backup-key-wrong' : 'backup-key-missing',
+      `The Secrets in backup ${backup.id} need a key that only the backup has. ${error.message}`,
+      { remedy: 'Name the file with the private key for backups in --key.', exitCode: 2 },
+    )
+  }
+}
+
+/** Agents write all keys to their machines when they start again. */
+export async function adoptSecretsKeys(
+  { store }: Operation,
+  cluster: string,
+  adopted: readonly SecretsKey[],
+): Promise<void> {
+  if (adopted.length === 0) return
+  await ensureClusterPki(store, cluster)
+  await changeRecord(store, keys.secretsKeys(cluster), secretsKeysFormat, (now) => withAdopted(now, adopted))
+}
+
+/** Older backups have them in plain text. */
+async function keysOf(
+  { home }: Operation,
+  backup: Backup,
+  { source, keyFile }: BackupAccess,
+): Promise<readonly SecretsKey[]> {
+  const sealed = await source.state(backup)
+  const text =
+    sealed === undefined
+      ? await backupFolder(home).secretsKeys(backup)
+      : recordIn(await unsealState(sealed, backup, await backupPrivateKey(home, keyFile)), keys.secretsKeys)
+  if (text === undefined) return []
+  const record = secretsKeysFormat.tryParse(text, `The key for the Secrets in backup ${backup.id}`)
+  if (record) return record.keys
+  throw new HoldfastError(
+    'secrets-key-damaged',
+    `The key for the Secrets in backup ${backup.id} of ${backup.cluster} is damaged`,
+    { remedy: 'Use another copy of the backups, or another backup.' },
+  )
+}
+
+/** For backups whose record does not say. Free pages of the file may name keys that are no longer needed. */
+async function keyNamesIn(snapshot: string): Promise<string[]> {
+  const prefix = /k8s:enc:secretbox:v1:(key-[0-9a-f]{16}):/g
+  const longestPrefix = 64
+  const names = new Set<string>()
+  let text = ''
+  for await (const chunk of createReadStream(snapshot, 'latin1')) {
+    text = text.slice(-longestPrefix) + chunk
+    for (const [, name = ''] of text.matchAll(prefix)) names.add(name)
+  }
+  return [...names]
+}

@@ -1,0 +1,58 @@
+import { asStep } from '../base/events.ts'
+import type { PlanStep } from '../clouds/cloud.ts'
+import type { Journal } from './journal.ts'
+import { type Operation, throwIfStopped } from './operation.ts'
+
+export interface Around {
+  journal?: Journal
+  before?: (batch: readonly PlanStep[]) => Promise<void>
+}
+
+/** Carries out one step. */
+export type Act = (step: PlanStep, progress: (detail: string) => void) => Promise<void>
+
+/** Carries out steps one after the other, except those marked `beside`. Stops between steps when asked to. */
+export async function carryOutSteps(
+  operation: Operation,
+  cluster: string,
+  steps: readonly PlanStep[],
+  act: Act,
+  around: Around,
+): Promise<void> {
+  for (const batch of batches(steps)) {
+    throwIfStopped(operation, cluster)
+    await around.before?.(batch)
+    const results = await Promise.allSettled(
+      batch.map((step) =>
+        asStep(operation.report, `${step.action} ${step.where}`, titleOf(step), async (progress) => {
+          await around.journal?.mark(step, 'running')
+          await act(step, progress)
+          await around.journal?.mark(step, 'done')
+        }),
+      ),
+    )
+    for (const [index, result] of results.entries()) {
+      const step = batch[index]
+      if (result.status === 'fulfilled' || !step) continue
+      await around.journal?.mark(step, 'failed')
+      throw result.reason
+    }
+  }
+}
+
+/** Steps that run together. */
+export function batches(steps: readonly PlanStep[]): PlanStep[][] {
+  const found: PlanStep[][] = []
+  for (const step of steps) {
+    const last = found.at(-1)
+    if (last && step.beside) last.push(step)
+    else found.push([step])
+  }
+  return found
+}
+
+/** `where` begins with the kind of thing: `volume main of seat a`. */
+function titleOf({ action, where }: PlanStep): string {
+  const [verb = ''] = action.split('-')
+  return `${verb.charAt(0).toUpperCase()}${verb.slice(1)} ${where}`
+}

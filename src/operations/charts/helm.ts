@@ -1,0 +1,185 @@
+import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { runCommand } from '../../assets/command.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { isObject } from '../../base/shape.ts'
+import { withoutPasswords } from '../../base/system/proxy.ts'
+import { defaultChartTimeout } from '../../spec/charts/types.ts'
+import { durationMs } from '../../spec/repair.ts'
+import { type ResolvedChart, withoutSecrets } from './inputs.ts'
+
+export interface HelmPlace {
+  /** Fetches Helm if necessary. */
+  binary: () => Promise<string>
+  /** For the kubeconfig, logins and downloads. It is emptied before and after each use. */
+  folder: string
+  kubeconfig: string
+  /** Added to this process's environment. */
+  env: NodeJS.ProcessEnv
+  stop: AbortSignal
+}
+
+/** Helm's timeout applies to each hook, so the whole command gets a multiple of it. */
+const timeoutsPerCommand = 4
+const marginMs = 5 * 60_000
+const longestErrorChars = 2000
+
+/** Its message is Helm's own, without secrets. */
+export class HelmError extends Error {}
+
+type Helm = (words: readonly string[], input?: string) => Promise<string>
+
+/** The user's own repositories, plugins and `HELM_` variables have no effect, so every operator gets the same result. */
+async function withHelm<T>(
+  { binary, folder, kubeconfig, env, stop }: HelmPlace,
+  { timeout, secrets }: { timeout: string; secrets: readonly string[] },
+  action: (helm: Helm) => Promise<T>,
+): Promise<T> {
+  const program = await binary()
+  const unset = Object.keys(process.env).filter((name) => name.startsWith('HELM_'))
+  const options = {
+    cwd: folder,
+    env: {
+      ...Object.fromEntries(unset.map((name) => [name, undefined])),
+      ...env,
+      KUBECONFIG: join(folder, 'kubeconfig'),
+      HELM_CONFIG_HOME: folder,
+      HELM_CACHE_HOME: join(folder, 'cache'),
+      HELM_DATA_HOME: join(folder, 'data'),
+      KUBECACHEDIR: join(folder, 'discovery'),
+    },
+    timeoutMs: timeoutsPerCommand * durationMs(timeout) + marginMs,
+    // A Helm that outlived this process would hold no lock.
+    dieWithParent: 'alone',
+    stop,
+  } as const
+  await rm(folder, { recursive: true, force: true })
+  await mkdir(folder, { recursive: true, mode: 0o700 })
+  try {
+    await writeFile(options.env.KUBECONFIG, kubeconfig, { mode: 0o600 })
+    return await action((words, input = '') => {
+      return runCommand(program, words, { ...options, input }).catch((error: unknown) => {
+        throw new HelmError(
+          withoutPasswords(withoutSecrets(saidBy(error), secrets)).slice(0, longestErrorChars),
+        )
+      })
+    })
+  } finally {
+    await rm(folder, { recursive: true, force: true })
+  }
+}
+
+/** Warnings come before the error. */
+function saidBy(error: unknown): string {
+  const result = error instanceof HoldfastError && isObject(error.cause) ? error.cause : undefined
+  if (!result) return messageOf(error)
+  if (result['timedOut']) return 'it did not finish in time'
+  const written = String(result['stderr'] ?? '').trim()
+  return /^Error: ([\s\S]*)/m.exec(written)?.[1] ?? (written || String(result['shortMessage']))
+}
+
+/** Logs in where necessary. @returns the words that name the chart */
+async function sourceOf(helm: Helm, folder: string, { chart, password }: ResolvedChart): Promise<string[]> {
+  const { repository, username, version, plainHttp } = chart
+  if (repository === undefined) return [chart.folder ?? '']
+  const name = chart.chart ?? chart.name
+  if (!repository.startsWith('oci://')) {
+    const login = username === undefined ? [] : [`--username=${username}`, '--password-stdin']
+    await helm(['repo', 'add', 'declared', repository, ...login], password)
+    return [`declared/${name}`, `--version=${version}`]
+  }
+  const words = [`${repository.replace(/\/+$/, '')}/${name}`, `--version=${version}`]
+  if (plainHttp) words.push('--plain-http')
+  if (username === undefined) return words
+  // `helm registry login` would put the password into the user's keychain.
+  const auths = {
+    [new URL(repository).host]: { auth: Buffer.from(`${username}:${password}`).toString('base64') },
+  }
+  const file = join(folder, 'registries.json')
+  await writeFile(file, JSON.stringify({ auths }), { mode: 0o600 })
+  return [...words, `--registry-config=${file}`]
+}
+
+/**
+ * Installs or upgrades a release. Values and passwords go through standard input.
+ * @param isDeployed otherwise it is installed, also over a failed attempt, so that the hooks of an installation run
+ * @throws HelmError
+ */
+export function deployRelease(
+  place: HelmPlace,
+  resolved: ResolvedChart,
+  { isDeployed, labels }: { isDeployed: boolean; labels: Record<string, string> },
+): Promise<void> {
+  const { name, namespace, wait, timeout = defaultChartTimeout } = resolved.chart
+  return withHelm(place, { timeout, secrets: resolved.secrets }, async (helm) => {
+    const words = [
+      ...(isDeployed ? ['upgrade', '--reset-values'] : ['install', '--replace']),
+      name,
+      ...(await sourceOf(helm, place.folder, resolved)),
+      `--namespace=${namespace}`,
+      `--labels=${Object.entries(labels).map((label) => label.join('='))}`,
+      '--values=-',
+      // The declaration wins over `kubectl edit`. Objects of other releases are still refused.
+      '--server-side=true',
+      '--force-conflicts',
+      `--timeout=${timeout}`,
+      ...(wait ? ['--wait'] : []),
+    ]
+    await helm(words, resolved.values)
+  })
+}
+
+/** The part of Helm's record of a revision that has its objects, as YAML. It may contain secrets. */
+export interface Rendered {
+  manifest?: string
+  hooks?: { manifest: string; events?: string[] }[]
+}
+
+/**
+ * What an upgrade would apply. The templates can ask the cluster as they would then, but nothing changes.
+ * @throws HelmError
+ */
+export function renderUpgrade(place: HelmPlace, resolved: ResolvedChart): Promise<Rendered> {
+  const { name, namespace } = resolved.chart
+  return withHelm(place, { timeout: defaultChartTimeout, secrets: resolved.secrets }, async (helm) => {
+    const source = await sourceOf(helm, place.folder, resolved)
+    const flags = [`--namespace=${namespace}`, '--values=-', '--dry-run=server', '--output=json']
+    const output = await helm(['upgrade', '--reset-values', name, ...source, ...flags], resolved.values)
+    try {
+      // Lines about a pull from a registry may come first.
+      return JSON.parse(output.slice(output.search(/^\{/m))) as Rendered
+    } catch {
+      // The parser's error would quote the output.
+      throw new HelmError('the result of its dry run is not JSON')
+    }
+  })
+}
+
+/** @throws HelmError */
+export const removeRelease = (place: HelmPlace, namespace: string, name: string): Promise<void> =>
+  withHelm(place, { timeout: defaultChartTimeout, secrets: [] }, async (helm) => {
+    // It waits, because an operator that is removed next may have to release finalizers first.
+    await helm(['uninstall', name, `--namespace=${namespace}`, '--wait', `--timeout=${defaultChartTimeout}`])
+  })
+
+/**
+ * The objects of a chart without its hooks, as YAML. It asks no cluster.
+ * @param source the words that name the chart
+ * @throws HelmError
+ */
+export const renderChart = (
+  place: HelmPlace,
+  release: { name: string; namespace: string; kubernetesVersion: string; values: string },
+  source: readonly string[],
+): Promise<string> =>
+  withHelm(place, { timeout: defaultChartTimeout, secrets: [] }, (helm) => {
+    const flags = [
+      `--namespace=${release.namespace}`,
+      `--kube-version=${release.kubernetesVersion}`,
+      '--values=-',
+    ]
+    return helm(
+      ['template', release.name, ...source, ...flags, '--no-hooks', '--include-crds'],
+      release.values,
+    )
+  })

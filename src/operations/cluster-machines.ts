@@ -1,0 +1,21 @@
+import type { Cloud, Machine } from '../clouds/cloud.ts'
+import { clusterNotMade } from './access/credentials.ts'
+import { controlPlaneOf } from './control-plane.ts'
+import { type Operation, openDeclared } from './operation.ts'
+
+/** @throws HoldfastError `cluster-not-made`, or `cloud-not-there` if kubeadm keeps its keys. */
+export async function clusterMachines(
+  operation: Operation,
+  cluster: string,
+): Promise<{ cloud: Cloud; masters: Machine[]; workers: Machine[] }> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const controlPlane = await controlPlaneOf(operation, cluster)
+  controlPlane.checkRotation()
+  const { machines } = await cloud.observe(cluster)
+  if (machines.length === 0) throw clusterNotMade(cluster)
+  return {
+    cloud,
+    masters: machines.filter(({ role }) => role === 'master'),
+    workers: machines.filter(({ role }) => role !== 'master'),
+  }
+}

@@ -1,0 +1,49 @@
+import { asStep } from '../../base/events.ts'
+import type { Defragmented, EtcdMembers } from '../../kube/etcd/members.ts'
+import type { MemberStatus } from '../../kube/etcd/view.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { controlPlaneOf, withEtcdMembers } from '../control-plane.ts'
+import { withOperationLock } from '../lock.ts'
+import type { Operation } from '../operation.ts'
+
+/** Every member of etcd, seen from this computer. */
+export const etcdStatus = async (operation: Operation, cluster: string): Promise<MemberStatus[]> =>
+  (await controlPlaneOf(operation, cluster)).etcdStatus()
+
+/** Defragments every member, one after the other. */
+export const defragment = (operation: Operation, cluster: string): Promise<Defragmented[]> =>
+  withMembers(operation, cluster, async (members, names) => {
+    const done: Defragmented[] = []
+    for (const etcd of names) {
+      const title = `Defragment etcd ${etcd} of ${cluster}`
+      done.push(
+        ...(await asStep(operation.report, etcd, title, (progress) => members.defragment(etcd, progress))),
+      )
+    }
+    return done
+  })
+
+/** Makes the master in this seat the leader of these etcd clusters. Returns those that have their data. */
+export const moveLeader = (
+  operation: Operation,
+  cluster: string,
+  seat: string,
+  etcds: readonly EtcdName[],
+): Promise<readonly EtcdName[]> =>
+  withMembers(operation, cluster, async (members, names) => {
+    // Without a cluster of their own, events are in `main`.
+    const moved = [...new Set(etcds.map((etcd) => (names.includes(etcd) ? etcd : 'main')))]
+    for (const etcd of moved) await members.lead(etcd, seat)
+    return moved
+  })
+
+/** No other operation stops a member meanwhile. */
+const withMembers = <T>(
+  operation: Operation,
+  cluster: string,
+  action: (members: EtcdMembers, names: readonly EtcdName[]) => Promise<T>,
+): Promise<T> =>
+  withOperationLock(operation, cluster, async () => {
+    const { etcdNames } = await controlPlaneOf(operation, cluster)
+    return withEtcdMembers({ operation, cluster }, (members) => action(members, etcdNames))
+  })

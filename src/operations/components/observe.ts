@@ -1,0 +1,155 @@
+import { readFile } from 'node:fs/promises'
+import { extname, join } from 'node:path'
+import { ports, stoppedFolder } from '../../base/constants.ts'
+import { messageOf } from '../../base/errors.ts'
+import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import { type ComponentName, stoppedBy, unitNames } from '../../core/quorum/components.ts'
+import type { MasterSeen } from '../../core/quorum/may-stop.ts'
+import { healthUrls } from '../../kube/config/health-urls.ts'
+import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
+
+/** TypeScript in the repository, JavaScript in the npm package. */
+const probeFile = join(import.meta.dirname, `probe${extname(import.meta.filename)}`)
+const answerTimeoutMs = 10_000
+const pki = '/etc/kubernetes/pki'
+
+const etcd = (name: 'main' | 'events') => ({
+  program: 'etcd',
+  having: `:${ports.etcd[name].client}`,
+  health: healthUrls[`etcd-${name}`],
+  metrics: `http://127.0.0.1:${ports.etcd[name].metrics}/metrics`,
+  certificate: `${pki}/etcd/server.crt`,
+})
+
+const facts: Record<ComponentName, Omit<ComponentFacts, 'name' | 'isUnit'>> = {
+  containerd: { program: 'containerd', having: '' },
+  kubelet: {
+    program: 'kubelet',
+    having: '',
+    health: 'http://127.0.0.1:10248/healthz',
+    certificate: '/var/lib/kubelet/pki/kubelet-client-current.pem',
+  },
+  'etcd-main': etcd('main'),
+  'etcd-events': etcd('events'),
+  'kube-apiserver': {
+    program: 'kube-apiserver',
+    having: '',
+    health: healthUrls['kube-apiserver'],
+    certificate: `${pki}/apiserver.crt`,
+  },
+  'kube-controller-manager': {
+    program: 'kube-controller-manager',
+    having: '',
+    health: healthUrls['kube-controller-manager'],
+    certificate: '/etc/kubernetes/controller-manager.conf',
+  },
+  'kube-scheduler': {
+    program: 'kube-scheduler',
+    having: '',
+    health: healthUrls['kube-scheduler'],
+    certificate: '/etc/kubernetes/scheduler.conf',
+  },
+}
+
+/** `stopped`: on purpose. `down`: it should run, and does not. */
+export type ComponentState = 'ready' | 'running' | 'stopped' | 'down' | 'unknown'
+
+export interface ComponentStatus extends Omit<Probed, 'name' | 'stoppedAt'> {
+  machine: string
+  component: ComponentName
+  state: ComponentState
+  /** The component itself was stopped, not only something it needs. */
+  isStopped?: true
+}
+
+export const componentsOf = (
+  { masterComponents }: Pick<Cloud, 'masterComponents'>,
+  { role }: Pick<Machine, 'role'>,
+): readonly ComponentName[] => (role === 'master' ? masterComponents : unitNames)
+
+/** Asks the machine itself. @throws HostCommandError */
+export async function probeMachine(
+  cloud: Cloud,
+  machine: string,
+  components: readonly ComponentName[],
+  until?: ProbeRequest['until'],
+): Promise<Probed[]> {
+  const request: ProbeRequest = {
+    stoppedFolder,
+    components: components.map((name) => ({ name, ...facts[name], isUnit: unitNames.includes(name) })),
+    ...(until ? { until } : {}),
+  }
+  const source = await readFile(probeFile, 'utf8')
+  const words = ['--no-warnings', '--input-type=module-typescript', '-', JSON.stringify(request)]
+  const host = await cloud.agentHost(machine)
+  const { stdout } = await host.run(['/opt/holdfast/node', ...words], {
+    input: source,
+    timeoutMs: answerTimeoutMs + (until?.timeoutMs ?? 0),
+  })
+  return JSON.parse(stdout) as Probed[]
+}
+
+/** All components of these machines, asked at the same time. Those of a silent machine are `unknown`. */
+export async function lookAtComponents(
+  cloud: Cloud,
+  machines: readonly Machine[],
+): Promise<ComponentStatus[]> {
+  const seen = await Promise.all(
+    machines.map(async (machine) => {
+      const components = componentsOf(cloud, machine)
+      try {
+        return statusOf(machine.id, components, await probeMachine(cloud, machine.id, components))
+      } catch (error) {
+        const why = messageOf(error)
+        return components.map(
+          (component): ComponentStatus => ({
+            machine: machine.id,
+            component,
+            state: 'unknown',
+            ready: false,
+            why,
+          }),
+        )
+      }
+    }),
+  )
+  return seen.flat()
+}
+
+function statusOf(
+  machine: string,
+  components: readonly ComponentName[],
+  probed: readonly Probed[],
+): ComponentStatus[] {
+  const marked = components.filter((name) => probed.some((one) => one.name === name && one.stoppedAt))
+  const off = stoppedBy(new Map(marked.map((name) => [name, 'stop'])))
+  return components.flatMap((component) => {
+    const {
+      name: _,
+      stoppedAt,
+      ...one
+    } = probed.find(({ name }) => name === component) ?? {
+      name: component,
+      ready: false,
+    }
+    const state = one.pid ? (one.ready ? 'ready' : 'running') : off.includes(component) ? 'stopped' : 'down'
+    const stopped = stoppedAt ? { isStopped: true as const, since: one.since ?? stoppedAt } : {}
+    return [{ machine, component, state, ...one, ...stopped }]
+  })
+}
+
+/** The input of `mayStop`. */
+export function mastersSeen(
+  masters: readonly Machine[],
+  components: readonly ComponentStatus[],
+): MasterSeen[] {
+  return masters.map(({ id }) => {
+    const own = components.filter(({ machine }) => machine === id)
+    const members = (component: ComponentName) => own.find((one) => one.component === component)?.members ?? 0
+    return {
+      machine: id,
+      ready: own.filter(({ ready, isLearner }) => ready && !isLearner).map(({ component }) => component),
+      members: { main: members('etcd-main'), events: members('etcd-events') },
+    }
+  })
+}

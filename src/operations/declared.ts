@@ -1,0 +1,151 @@
+import { HoldfastError, InvalidInputError, type Problem } from '../base/errors.ts'
+import { FormatTooNewError } from '../base/format.ts'
+import { readInputs, versionsOf } from '../kube/settings/record.ts'
+import { joinDocuments } from '../spec/load.ts'
+import { nearest } from '../spec/nearest.ts'
+import { parseDocuments } from '../spec/parse.ts'
+import { referencesIn } from '../spec/settings/references.ts'
+import type { Declaration } from '../spec/types.ts'
+import { refuseNewerDeclaration } from '../state/store/declarations.ts'
+import { isKey, keys } from '../state/store/keys.ts'
+import { type StateStore, StoreUnavailableError } from '../state/store/store.ts'
+
+/** A declaration in the store, with the revisions of its documents. */
+export interface Declared {
+  declaration: Declaration
+  /** By key. */
+  revisions: Record<string, number>
+}
+
+/** Names of the clusters that are declared in this store, sorted. */
+export async function declaredClusters(store: StateStore): Promise<string[]> {
+  const found = await store.list('')
+  return found
+    .filter((key) => /^[^/]+\/cluster\.yaml$/.test(key))
+    .map((key) => key.slice(0, -'/cluster.yaml'.length))
+}
+
+/** @throws HoldfastError `cluster-not-found`, with the name that was most likely meant. */
+export async function requireCluster(store: StateStore, cluster: string): Promise<void> {
+  const known = isKey(keys.clusterSpec(cluster)) && (await store.get(keys.clusterSpec(cluster)))
+  if (!known) throw await clusterNotFound(store, cluster)
+}
+
+/** @throws HoldfastError `cluster-not-found`. */
+export async function readDeclared(store: StateStore, cluster: string): Promise<Declared> {
+  const declared = await tryReadDeclared(store, cluster)
+  if (!declared) throw await clusterNotFound(store, cluster)
+  return declared
+}
+
+/** Undefined when no such cluster is declared. */
+export async function tryReadDeclared(store: StateStore, cluster: string): Promise<Declared | undefined> {
+  const specKey = keys.clusterSpec(cluster)
+  if (!isKey(specKey)) return undefined
+  const spec = await store.get(specKey)
+  if (!spec) return undefined
+  refuseNewerDeclaration(spec.value, specKey)
+  const revisions: Record<string, number> = { [specKey]: spec.revision }
+  const texts = [spec.value]
+  for (const { key, value, revision } of await store.entries(keys.groups(cluster))) {
+    refuseNewerDeclaration(value, key)
+    revisions[key] = revision
+    texts.push(value)
+  }
+  const parsed = parseDocuments(
+    texts.map((text) => ({ text, file: `${store.location}/${cluster}`, isStored: true })),
+  )
+  const joined = joinDocuments(parsed.documents)
+  const problems = [...parsed.problems, ...joined.problems]
+  const { declaration } = joined
+  if (!declaration || problems.some((problem) => problem.severity === 'error')) {
+    refuseNewerFields(cluster, problems)
+    throw new InvalidInputError(`The declaration of ${cluster} in ${store.location} has errors`, problems)
+  }
+  const hasReferences = [declaration.cluster, ...declaration.groups].some(
+    ({ spec }) => referencesIn(spec).length > 0,
+  )
+  if (!hasReferences) return { declaration, revisions }
+  return {
+    declaration: { ...declaration, inputVersions: versionsOf(await readInputs(store, cluster)) },
+    revisions,
+  }
+}
+
+/** Only Holdfast writes to the store, and it writes only valid fields. So an unknown one comes from a newer release. */
+function refuseNewerFields(cluster: string, problems: readonly Problem[]): void {
+  const unknown = problems.filter(({ message }) => message.startsWith('unknown field '))
+  if (unknown.length === 0) return
+  const fields = unknown.map(({ path }) => path).join(', ')
+  throw new FormatTooNewError(`The declaration of ${cluster}`, `this release does not know ${fields}`)
+}
+
+/**
+ * A cluster whose data is partly deleted cannot be used any more.
+ * @throws HoldfastError `deletion-unfinished`.
+ */
+export async function refuseUnfinishedDeletion(store: StateStore, cluster: string): Promise<void> {
+  const key = keys.deletion(cluster)
+  if (!isKey(key) || !(await store.get(key))) return
+  throw new HoldfastError(
+    'deletion-unfinished',
+    `The deletion of ${cluster} was interrupted, and data is already deleted`,
+    {
+      remedy: `Finish it with \`holdfast delete cluster ${cluster} --yes --state ${store.location}\`. Then you can use the name again.`,
+      exitCode: 2,
+    },
+  )
+}
+
+/**
+ * Ends a wait for a cluster that was deleted. If the store does not answer, the wait continues.
+ * @throws HoldfastError `cluster-deleted`.
+ */
+export async function refuseDeleted(store: StateStore, cluster: string): Promise<void> {
+  try {
+    const declared = await store.get(keys.clusterSpec(cluster))
+    if (declared && !(await store.get(keys.deletion(cluster)))) return
+  } catch (error) {
+    if (error instanceof StoreUnavailableError) return
+    throw error
+  }
+  throw clusterDeleted(cluster)
+}
+
+export const clusterDeleted = (cluster: string) =>
+  new HoldfastError('cluster-deleted', `${cluster} was deleted while this command was running`, {
+    remedy: `Run \`holdfast up ${cluster}\` to create a new one.`,
+    exitCode: 4,
+  })
+
+export async function clusterNotFound(store: StateStore, cluster: string): Promise<HoldfastError> {
+  const known = await declaredClusters(store)
+  const meant = nearest(cluster, known)
+  const remedy = meant
+    ? `Did you mean ${meant}?`
+    : known.length > 0
+      ? `There are: ${known.join(', ')}.`
+      : 'Check HOLDFAST_HOME, HOLDFAST_STATE_STORE and --state, or create a cluster with `holdfast up`.'
+  return new HoldfastError('cluster-not-found', `There is no cluster "${cluster}" in ${store.location}`, {
+    remedy,
+    exitCode: 2,
+  })
+}
+
+/**
+ * For a file whose cluster is not the one that was named on the command line.
+ * @param edited the file is the edited declaration of that cluster.
+ */
+export const anotherName = (
+  file: string,
+  declared: string,
+  given: string,
+  edited = false,
+): InvalidInputError =>
+  new InvalidInputError(
+    `${file} declares ${declared}, but ${edited ? 'you are editing' : '--name or HOLDFAST_CLUSTER says'} ${given}`,
+    [],
+    edited ? nameStays : 'Use the same name, or leave out --name. Nothing was changed.',
+  )
+
+export const nameStays = 'The name of a cluster cannot change. Nothing was changed.'

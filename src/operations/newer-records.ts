@@ -1,0 +1,42 @@
+import { type Format, rethrowTooNew } from '../base/format.ts'
+import { readAdministrators } from '../kube/api/administrators.ts'
+import { ETCD_NAMES } from '../spec/types.ts'
+import { destinationFormat } from '../state/backups/destination.ts'
+import { rotationFormat } from '../state/pki/rotation.ts'
+import { secretsKeysFormat } from '../state/pki/secrets-keys.ts'
+import { genesisFormat, readSeatRecords } from '../state/store/etcd-records.ts'
+import { keys } from '../state/store/keys.ts'
+import {
+  deletionFormat,
+  localHomeFormat,
+  rebuiltFormat,
+  restoringFormat,
+  undoFormat,
+} from '../state/store/marks.ts'
+import type { StateStore } from '../state/store/store.ts'
+
+/**
+ * Call this before a cluster is changed, so that a change does not stop halfway at a record that it cannot read.
+ * Damaged records are left to the operation: a deletion must still work.
+ * @throws HoldfastError `format-too-new`
+ */
+export async function refuseNewerRecords(store: StateStore, cluster: string): Promise<void> {
+  const look = async (key: string, format: Pick<Format<unknown>, 'parse'>): Promise<void> => {
+    const stored = await store.get(key)
+    if (stored) format.parse(stored.value, key)
+  }
+  const looks = [
+    readSeatRecords(store, cluster),
+    ...ETCD_NAMES.map((etcd) => look(keys.genesis(cluster, etcd), genesisFormat)),
+    look(keys.rotation(cluster), rotationFormat),
+    look(keys.secretsKeys(cluster), secretsKeysFormat),
+    look(keys.deletion(cluster), deletionFormat),
+    look(keys.restoring(cluster), restoringFormat),
+    look(keys.rebuilt(cluster), rebuiltFormat),
+    look(keys.undo(cluster), undoFormat),
+    look(keys.backupDestination(cluster), destinationFormat),
+    readAdministrators(store, cluster),
+    look(keys.localHome(cluster), localHomeFormat),
+  ]
+  await Promise.all(looks.map((one) => one.catch(rethrowTooNew)))
+}

@@ -1,0 +1,155 @@
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { asStep } from '../../base/events.ts'
+import { timeLimitMs } from '../../base/time-limit.ts'
+import { retry, untilClear } from '../../base/until.ts'
+import { fenceRestoredHub } from '../../features/fleet/operations/restored-hub.ts'
+import { bindRecordedGroup, readAdministrators, recordBoundGroup } from '../../kube/api/administrators.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import { endExemption, exemptionName, exemptJoining, unreadyWebhooks } from '../../kube/api/exempt-joining.ts'
+import { defaultQuotaBytes, freeSpace } from '../../kube/etcd/space.ts'
+import { etcdClients } from '../../kube/etcd/view.ts'
+import { ensureClusterPki, readAuthorityCertificate } from '../../state/pki/cluster-pki.ts'
+import { readRotation } from '../../state/pki/rotation.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { Restored } from '../../state/store/marks.ts'
+import { withAdminApi } from '../access/admin-entry.ts'
+import { backUpAfter } from '../backups/backups.ts'
+import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../certs/forget-old-keys.ts'
+import { validateCluster } from '../cluster/validate.ts'
+import { controlPlaneOf } from '../control-plane.ts'
+import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
+
+const askEveryMs = 200
+const etcdTimeoutMs = 10_000
+const webhooksWithinMs = 5 * 60_000
+
+/**
+ * What follows `rebuildEtcd`: fits the data to today's keys and machines, waits until the cluster works, and backs it up.
+ * @throws HoldfastError `cluster-incomplete`, `checks-not-passed`
+ */
+export async function finishRestore(
+  operation: Operation,
+  cluster: string,
+  restored: Restored,
+): Promise<void> {
+  const { report, store } = operation
+  const orWarn = (warning: string, action: (api: KubeApi) => Promise<unknown>): Promise<unknown> =>
+    withAdminApi(operation, cluster, action).catch((error: unknown) =>
+      report({ type: 'warning', message: `${warning}. ${messageOf(error)}` }),
+    )
+  // At once, because until then the restored data decides which kubeconfigs and authorities work.
+  await asStep(report, 'revoked', 'Wait for the API, and keep out what was revoked', () =>
+    onceItAnswers(operation, cluster, restored, async (api) => {
+      await makeWritable(operation, cluster)
+      if (!restored.isCurrent) await fenceRestoredHub(operation, cluster, api)
+      await keepRevoked(operation, cluster, api, restored)
+      if (!restored.isCurrent) await admitNewMachines(operation, cluster, api)
+    }),
+  )
+  // The other seats join one after the other, and each gets all data.
+  const waitMs = 2 * timeLimitMs(restored.sizeBytes)
+  await validateCluster(operation, cluster, { waitMs, mustPass: true, asApplied: true })
+  await orWarn(`Once your webhooks run, remove their match condition ${exemptionName}`, async (api) => {
+    await untilWebhooksRun(operation, cluster, api)
+    await endExemption(api)
+  })
+  // Keys that are not in the state store were not replaced by Holdfast.
+  if (await readAuthorityCertificate(store, cluster, 'ca'))
+    await orWarn('Secrets may have tokens of an old key. Remove `data.token` from them', async (api) =>
+      replaceOldTokens(api, await ensureClusterPki(store, cluster)),
+    )
+  // Its pod may have started with the authority that the restored data had.
+  if (!restored.isCurrent && (await readRotation(store, cluster)))
+    await orWarn('Restart the Deployment metrics-server', restartMetricsServer)
+  await backUpAfter(operation, cluster, 'The restored data has no backup yet')
+  await store.delete(keys.undo(cluster))
+  await store.delete(keys.rebuilt(cluster))
+}
+
+/** A snapshot of a full etcd has its alarm. @throws Error if the data itself fills the quota */
+async function makeWritable(operation: Operation, cluster: string): Promise<void> {
+  const { identity, masters } = await (await controlPlaneOf(operation, cluster)).etcdAccess()
+  const clients = etcdClients(identity, etcdTimeoutMs)
+  try {
+    const members = masters.map((master) => clients.of(master, 'main'))
+    const { errors, quotaBytes } = await Promise.any(members.map((member) => member.status()))
+    if (!errors.some((text) => text.includes('NOSPACE'))) return
+    const reason = await freeSpace(members, masters[0]?.quotaBytes?.main ?? (quotaBytes || defaultQuotaBytes))
+    if (reason === undefined) return
+    throw new HoldfastError(
+      'cluster-incomplete',
+      `The data of ${cluster} is in place, but etcd is full, and ${reason}`,
+      {
+        remedy: `Then finish with \`holdfast recover ${cluster} --yes\`. Until then, revoked kubeconfigs may work.`,
+        exitCode: 3,
+      },
+    )
+  } finally {
+    clients.close()
+  }
+}
+
+async function keepRevoked(
+  { store }: Operation,
+  cluster: string,
+  api: KubeApi,
+  { isCurrent }: Restored,
+): Promise<void> {
+  // A member's data may have a revocation by an earlier release, which the record lacks.
+  if (await readAdministrators(store, cluster))
+    await (isCurrent ? recordBoundGroup : bindRecordedGroup)({ api, store, cluster })
+  if (await readRotation(store, cluster))
+    await forgetOldAuthorities(api, await ensureClusterPki(store, cluster))
+}
+
+async function admitNewMachines(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const unknown = new Set((await cloud.observe(cluster)).machines.map(({ id }) => id))
+  await api.each('/api/v1/nodes', ({ metadata }) => unknown.delete(metadata?.name ?? ''))
+  const changed = unknown.size > 0 ? await exemptJoining(api) : []
+  if (changed.length === 0) return
+  const message = `Until the cluster works, machines join without these webhooks: ${[...new Set(changed)].join(', ')}`
+  operation.report({ type: 'note', message })
+}
+
+async function untilWebhooksRun(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
+  if ((await unreadyWebhooks(api)).length === 0) return
+  await asStep(operation.report, 'webhooks', 'Wait for the pods of webhooks', async (progress) => {
+    const unready = await untilClear(
+      async () => {
+        throwIfStopped(operation, cluster)
+        return (await unreadyWebhooks(api)).join(', ') || undefined
+      },
+      { timeoutMs: webhooksWithinMs, everyMs: 1_000, progress },
+    )
+    if (unready) throw new Error(`No pod of ${unready} is ready`)
+  })
+}
+
+async function onceItAnswers(
+  operation: Operation,
+  cluster: string,
+  { sizeBytes }: Restored,
+  action: (api: KubeApi) => Promise<void>,
+): Promise<void> {
+  const attempt = (): Promise<void> =>
+    withAdminApi(operation, cluster, async (api) => {
+      await api.get('/api/v1/namespaces/kube-system')
+      await action(api)
+    })
+  const patience = { timeoutMs: 2 * timeLimitMs(sizeBytes), everyMs: askEveryMs }
+  const isFinal = (error: unknown): boolean =>
+    operation.stop.aborted || (error instanceof HoldfastError && error.code === 'cluster-incomplete')
+  await retry(attempt, patience, isFinal).catch((error: unknown) => {
+    throwIfStopped(operation, cluster)
+    if (isFinal(error)) throw error
+    throw new HoldfastError(
+      'cluster-incomplete',
+      `The data of ${cluster} is in place, but its API does not work: ${messageOf(error)}`,
+      {
+        remedy: `Check \`holdfast validate cluster ${cluster}\`. Revoked kubeconfigs may work until you run \`holdfast certs revoke-kubeconfigs ${cluster}\` again.`,
+        exitCode: 3,
+      },
+    )
+  })
+}

@@ -1,0 +1,244 @@
+import { parseBucketUrl } from '../../base/aws/bucket.ts'
+import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
+import { endpointFault } from '../../spec/backups.ts'
+import { withVersion } from '../../spec/change.ts'
+import { minorOf, versionFault, versionNumbers } from '../../spec/kubernetes-version.ts'
+import { type Declaration, runsOnThisHost } from '../../spec/types.ts'
+import { type Backup, filesOf, type NewerBackup } from '../../state/backups/backup.ts'
+import { backupFolder, filesIn, findBackups } from '../../state/backups/folder.ts'
+import { backupPrivateKey, usesOtherKey } from '../../state/backups/operator-key.ts'
+import { isFromFuture } from '../../state/backups/retention.ts'
+import { type ClusterState, unsealState } from '../../state/backups/state.ts'
+import type { BackupSource, BackupStore } from '../../state/backups/store.ts'
+import { keys } from '../../state/store/keys.ts'
+import { restoringFormat } from '../../state/store/marks.ts'
+import { openMemoryStore } from '../../state/store/memory.ts'
+import type { StateStore } from '../../state/store/store.ts'
+import { openAsOperator } from '../backups/destination.ts'
+import { backupsOf } from '../backups/store.ts'
+import { readDeclared, refuseUnfinishedDeletion } from '../declared.ts'
+import { refuseNewerRecords } from '../newer-records.ts'
+import type { Operation } from '../operation.ts'
+
+export interface RestoreOptions {
+  /** A folder with backups at any level, or `s3://BUCKET/FOLDER`. Default: where the cluster kept them. */
+  folder?: string | undefined
+  /** Of the bucket. */
+  endpoint?: string | undefined
+  region?: string | undefined
+  /** Default: the one that the cluster had. */
+  kubernetesVersion?: string | undefined
+  cluster?: string | undefined
+  /** The newest one of etcd `main` if it is not given. */
+  backup?: string | undefined
+  /** The file with the private key, if it is not in this home. */
+  keyFile?: string | undefined
+}
+
+interface FoundBackup {
+  backup: Backup
+  source: BackupSource
+}
+
+interface Chosen extends FoundBackup {
+  /** Later backups of the same cluster, newest first. */
+  newer: FoundBackup[]
+}
+
+/** A cluster as a backup has it. */
+export interface LostCluster extends FoundBackup {
+  state: ClusterState
+  declaration: Declaration
+  privateKey: string
+  keyFile: string | undefined
+  /** Of all its backups. If the cluster counted to it again, a recovery could take them for its own. */
+  newestGeneration: number
+}
+
+/**
+ * Opens the backup from which a cluster can be created again. Changes nothing.
+ * @throws HoldfastError `backup-not-found`, `backup-damaged`, `backup-key-missing`, `backup-key-wrong`, `cluster-exists`
+ */
+export async function openLostCluster(operation: Operation, options: RestoreOptions): Promise<LostCluster> {
+  const found = await chooseOrContinue(operation, options)
+  const { backup, source } = found
+  await refuseExisting(operation.store, backup)
+  const sealed = await source.state(backup)
+  if (sealed === undefined) {
+    throw new HoldfastError('backup-damaged', `Backup ${backup.id} has no copy of the state store`, {
+      remedy: `Copy ${filesOf(backup).state}, too, or use another backup with --backup. Without it, create a cluster called ${backup.cluster} and use \`holdfast etcd restore\`.`,
+    })
+  }
+  const privateKey = await backupPrivateKey(operation.home, options.keyFile)
+  const then = await unsealState(sealed, backup, privateKey)
+  // `verify` would trust a bucket's checksum, and damage would show only once the machines exist.
+  await source.withSnapshot(backup, async () => {})
+  const state = { ...then, ...(await newerKeys(operation, found.newer, privateKey)) }
+  const store = openMemoryStore()
+  for (const [key, value] of Object.entries(state)) await store.put(keys.cluster(backup.cluster) + key, value)
+  await refuseNewerRecords(store, backup.cluster)
+  const { declaration: declared } = await readDeclared(store, backup.cluster)
+  const { spec } = declared.cluster
+  // Hosts may have any version, also one that their administrator installed without Holdfast.
+  const declaration =
+    spec.hosts && options.kubernetesVersion === undefined
+      ? withVersion(declared, backup.kubernetesVersion)
+      : inVersion(declared, options.kubernetesVersion)
+  if (spec.hosts || runsOnThisHost(spec)) await warnOfOtherKey(operation, privateKey)
+  const newestGeneration = Math.max(...[found, ...found.newer].map((one) => one.backup.generation))
+  return { backup, source, state, declaration, privateKey, keyFile: options.keyFile, newestGeneration }
+}
+
+async function warnOfOtherKey({ home, report }: Operation, privateKey: string): Promise<void> {
+  if (!(await usesOtherKey(home, privateKey))) return
+  const message =
+    'This home already has another key for backups, and only that one will open new ones. Save it, too: `holdfast export backup-key`.'
+  report({ type: 'warning', message })
+}
+
+/** Keys do not go back in time: what was rotated or revoked before the newest backup stays so. */
+async function newerKeys(
+  { report }: Operation,
+  newer: readonly FoundBackup[],
+  privateKey: string,
+): Promise<ClusterState> {
+  for (const { backup, source } of newer) {
+    try {
+      const state = await unsealState((await source.state(backup)) ?? '', backup, privateKey)
+      return Object.fromEntries(Object.entries(state).filter(([key]) => key.startsWith('pki/')))
+    } catch (error) {
+      report({
+        type: 'warning',
+        message: `${messageOf(error)}. Keys that were replaced before it may work again.`,
+      })
+    }
+  }
+  return {}
+}
+
+/** Kubernetes reads the data of its own minor version, and of the one before. Pure. */
+function inVersion(declaration: Declaration, asked: string | undefined): Declaration {
+  const had = declaration.cluster.spec.kubernetesVersion
+  const wanted = asked ?? had
+  const [major, minor] = versionNumbers(had)
+  const fitting = [minorOf(had), `${major}.${minor + 1}`]
+  const fault = versionFault(wanted)
+  if (!fault && fitting.includes(minorOf(wanted))) return withVersion(declaration, wanted)
+  const offered = fitting.filter((one) => !versionFault(`${one}.0`))
+  throw new HoldfastError(
+    'kubernetes-version-unsupported',
+    `The backup is from Kubernetes ${had}, and ${fault?.message ?? `${wanted} cannot read its data`}`,
+    {
+      remedy:
+        offered.length > 0
+          ? `Name a patch of ${offered.join(' or ')} in --kubernetes-version.`
+          : `Restore it with a release of Holdfast that has Kubernetes ${minorOf(had)}.`,
+      exitCode: 2,
+    },
+  )
+}
+
+/** @returns undefined for a folder */
+function bucketOf(
+  operation: Operation,
+  { folder = '', cluster, endpoint, region }: RestoreOptions,
+): BackupStore | undefined {
+  if (!parseBucketUrl(folder)) {
+    if ((endpoint ?? region) === undefined) return undefined
+    throw new InvalidInputError(
+      '--endpoint and --region belong to a bucket',
+      [],
+      'Name it as s3://BUCKET/FOLDER.',
+    )
+  }
+  if (cluster === undefined)
+    throw new InvalidInputError(`${folder} may have several clusters`, [], 'Choose one with --name.')
+  const fault = endpoint === undefined ? undefined : endpointFault(endpoint)
+  if (fault)
+    throw new InvalidInputError(
+      `--endpoint is wrong: ${fault}`,
+      [],
+      'Write it like https://s3.example.com:9000.',
+    )
+  return openAsOperator(operation, { url: folder, endpoint, region })
+}
+
+async function findAll(
+  operation: Operation,
+  options: RestoreOptions,
+): Promise<{ location: string; all: FoundBackup[] }> {
+  const { folder, cluster, backup: id } = options
+  // An older backup is only used in place of an unreadable one if the operator names it.
+  const refuseIfMeant = (newer: NewerBackup): void => {
+    const isMeant = id === undefined ? newer.id.startsWith('main-') : newer.id === id
+    if (isMeant && (cluster === undefined || (newer.cluster ?? cluster) === cluster)) throw newer.error
+  }
+  const bucket = bucketOf(operation, options)
+  if ((bucket || folder === undefined) && cluster !== undefined) {
+    const source = bucket ?? (await backupsOf(operation, cluster))
+    const all = (await source.list(cluster, refuseIfMeant)).map((backup) => ({ backup, source }))
+    return { location: source.location, all }
+  }
+  const location = folder ?? backupFolder(operation.home).location
+  const found = await findBackups(location, refuseIfMeant)
+  return { location, all: found.map((one) => ({ backup: one.backup, source: filesIn(one.folder) })) }
+}
+
+/** An interrupted restore may have put its backup's data in place already, and its masters may have added newer backups. */
+async function chooseOrContinue(operation: Operation, options: RestoreOptions): Promise<Chosen> {
+  const found = await choose(operation, options)
+  const { cluster, id } = found.backup
+  const { store } = operation
+  const mark = (await store.get(keys.clusterSpec(cluster))) && (await store.get(keys.restoring(cluster)))
+  const begun = mark ? restoringFormat.parse(mark.value, keys.restoring(cluster)).backup : id
+  if (begun === id) return found
+  if (options.backup === undefined) return choose(operation, { ...options, cluster, backup: begun })
+  throw new HoldfastError('cluster-exists', `The restore of ${cluster} from ${begun} has not finished`, {
+    remedy: `Leave out --backup to finish it. To use ${id} instead, run \`holdfast delete cluster ${cluster} --yes\` first.`,
+    exitCode: 4,
+  })
+}
+
+async function choose(operation: Operation, options: RestoreOptions): Promise<Chosen> {
+  const { cluster, backup: id } = options
+  const { location, all } = await findAll(operation, options)
+  const main = all.filter(({ backup }) => backup.etcd === 'main')
+  const clusters = [...new Set(main.map(({ backup }) => backup.cluster))].sort()
+  const fitting = main.filter(
+    ({ backup }) => (cluster ?? backup.cluster) === backup.cluster && (id ?? backup.id) === backup.id,
+  )
+  const newest = fitting.find(({ backup }) => !isFromFuture(backup, Date.now())) ?? fitting[0]
+  if (!newest) {
+    const what = [id ?? 'a backup of etcd main', ...(cluster === undefined ? [] : [`of ${cluster}`])].join(
+      ' ',
+    )
+    throw new HoldfastError('backup-not-found', `${location} does not have ${what}`, {
+      remedy:
+        clusters.length > 0
+          ? `It has backups of ${clusters.join(', ')}.`
+          : 'Name a copy of the folder `backups` in the home of the lost cluster.',
+      exitCode: 2,
+    })
+  }
+  if (fitting.some(({ backup }) => backup.cluster !== newest.backup.cluster)) {
+    throw new InvalidInputError(
+      `${location} has backups of several clusters: ${clusters.join(', ')}`,
+      [],
+      'Choose one with --name.',
+    )
+  }
+  const newer = main
+    .slice(0, main.indexOf(newest))
+    .filter(({ backup }) => backup.uuid === newest.backup.uuid && !isFromFuture(backup, Date.now()))
+  return { ...newest, newer }
+}
+
+/** An interrupted restore may continue. */
+export async function refuseExisting(store: StateStore, { cluster, id }: Backup): Promise<void> {
+  await refuseUnfinishedDeletion(store, cluster)
+  if (!(await store.get(keys.clusterSpec(cluster))) || (await store.get(keys.restoring(cluster)))) return
+  throw new HoldfastError('cluster-exists', `Cluster ${cluster} already exists`, {
+    remedy: `To put the backup's data into it, use \`holdfast etcd restore ${id} --name ${cluster}\`. To create it again, delete it first.`,
+    exitCode: 4,
+  })
+}

@@ -1,0 +1,129 @@
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { asStep } from '../../base/events.ts'
+import type { Machine } from '../../clouds/cloud.ts'
+import { type DataSurvey, isLost, type SurveyQuestion } from '../../control-plane/control-plane.ts'
+import { fenceHub } from '../../features/fleet/operations/restored-hub.ts'
+import type { BackupSource } from '../../state/backups/store.ts'
+import type { SecretsKey } from '../../state/pki/secrets-keys.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { HeldLock } from '../../state/store/lock.ts'
+import { type Restored, rebuiltFormat } from '../../state/store/marks.ts'
+import { adoptSecretsKeys } from '../backups/secrets.ts'
+import { withPlainSnapshot } from '../backups/snapshot.ts'
+import { backupsOf, warnOfNewer } from '../backups/store.ts'
+import { controlPlaneOf } from '../control-plane.ts'
+import { refuseLostLock } from '../lock.ts'
+import { type Operation, openDeclared } from '../operation.ts'
+import { checkRestorable } from './restorable.ts'
+import { generationsOf, readUnfinished } from './unfinished.ts'
+
+/** Finds every copy of a cluster's data. Changes none of them. */
+export async function surveyData(
+  operation: Operation,
+  cluster: string,
+  question: Pick<SurveyQuestion, 'chosen' | 'gone'> = {},
+): Promise<DataSurvey> {
+  const controlPlane = await controlPlaneOf(operation, cluster)
+  const [kept, warn] = [await backupsOf(operation, cluster), warnOfNewer(operation)]
+  const backups: SurveyQuestion['backups'] = async (uuid) =>
+    (await kept.list(cluster, warn, { uuid })).filter((backup) => backup.uuid === uuid)
+  return controlPlane.surveyData({
+    ...question,
+    backups,
+    asStep: (look) => asStep(operation.report, 'left', `Look for what is left of ${cluster}`, look),
+  })
+}
+
+export interface RebuildOptions {
+  /** Where the backup is. Default: among the cluster's backups. */
+  source?: BackupSource
+  /** The private key for backups, if it is not in this home. */
+  keyFile?: string | undefined
+}
+
+/**
+ * Checks the backups that the decisions use, and the room for them. Changes nothing.
+ * @returns the keys for Secrets that the cluster has to adopt
+ */
+export async function checkBackups(
+  operation: Operation,
+  survey: DataSurvey,
+  { source, keyFile }: RebuildOptions,
+): Promise<SecretsKey[]> {
+  const { cluster, masters, etcds } = survey
+  const lacking: SecretsKey[] = []
+  for (const { etcd, decision } of etcds) {
+    if (decision.do !== 'rebuild' || !decision.from.backup) continue
+    const access = { source: source ?? (await backupsOf(operation, cluster)), keyFile }
+    lacking.push(...(await checkRestorable(operation, decision.from.backup, masters, access)))
+    if (survey.canPreviewRoom) await survey.checkRoom(decision.from.backup.sizeBytes, etcd)
+  }
+  return lacking
+}
+
+/** @throws HoldfastError `masters-silent` if the old cluster could continue beside the new one. */
+export function refuseRivals({ cluster, rivals }: DataSurvey): void {
+  if (rivals.length === 0) return
+  throw new HoldfastError(
+    'masters-silent',
+    `${rivals.join(', ')} cannot be reached. If they still run, they could continue ${cluster} with its old data`,
+    {
+      remedy: `Start them and check SSH. If their disks are lost or erased, add \`--gone ${rivals.join(',')}\`.`,
+      exitCode: 4,
+    },
+  )
+}
+
+/** Carries out a survey's decisions. `recover`, `etcd restore` and `restore` all come here, and then call `finishRestore`. */
+export async function rebuildEtcd(
+  operation: Operation,
+  survey: DataSurvey,
+  lock: HeldLock,
+  {
+    keyFile,
+    ...options
+  }: RebuildOptions & { /** No kubelet has registered yet. */ hasNewMachines?: boolean } = {},
+): Promise<Restored> {
+  const { cluster } = survey
+  const access = { source: options.source ?? (await backupsOf(operation, cluster)), keyFile }
+  refuseRivals(survey)
+  await adoptSecretsKeys(operation, cluster, await checkBackups(operation, survey, access))
+  const lost = survey.etcds.filter(isLost)
+  const main = lost.find(({ etcd }) => etcd === 'main')
+  const isOwnData = !main || (main.decision.do === 'rebuild' && main.decision.from.kind === 'member')
+  // A member may have the data of an interrupted restore.
+  const earlier = await readUnfinished(operation, survey)
+  const isCurrent = isOwnData && earlier?.isCurrent !== false
+  const sizes = survey.etcds.flatMap(({ copies }) => copies.map(({ backup }) => backup?.sizeBytes ?? 0))
+  const restored = { isCurrent, sizeBytes: Math.max(0, ...sizes) }
+  if (lost.length > 0) {
+    // An earlier attempt stays unfinished even if this one exchanges nothing.
+    const own = generationsOf(survey)
+    const generations = earlier ? earlier.generations && { ...own, ...earlier.generations } : own
+    await operation.store.put(keys.rebuilt(cluster), rebuiltFormat.write({ ...restored, generations }))
+    if (!isCurrent) await fenceHub(operation, cluster, { mayAnswer: !options.hasNewMachines })
+    await survey.rebuild(lost, {
+      withSnapshot: (backup, use) => withPlainSnapshot(operation, backup, access, use),
+      refuseLostLock: () => refuseLostLock(lock, cluster),
+    })
+  }
+  if (!isCurrent && !options.hasNewMachines) await registerNodes(operation, cluster)
+  return restored
+}
+
+/** kubelet only registers its node when it starts, and the data may not contain the node. Pods keep running. */
+async function registerNodes(operation: Operation, cluster: string): Promise<void> {
+  const { cloud } = await openDeclared(operation, cluster)
+  const { machines } = await cloud.observe(cluster)
+  const restart = async ({ id }: Machine): Promise<void> => {
+    try {
+      await (await cloud.host(id)).run(['systemctl', 'try-restart', 'kubelet'])
+    } catch (error) {
+      operation.report({
+        type: 'warning',
+        message: `The kubelet of ${id} was not restarted: ${messageOf(error)}`,
+      })
+    }
+  }
+  await Promise.all(machines.filter(({ state }) => state === 'running').map(restart))
+}

@@ -1,0 +1,65 @@
+import { HoldfastError } from '../../base/errors.ts'
+import { type DataSurvey, isLost } from '../../control-plane/control-plane.ts'
+import { journalled } from '../journal.ts'
+import { withOperationLock } from '../lock.ts'
+import type { Operation } from '../operation.ts'
+import { finishRestore } from './finish-restore.ts'
+import { rebuildEtcd, refuseRivals, surveyData } from './rebuild.ts'
+import { forgetFailedAttempt, readUnfinished } from './unfinished.ts'
+
+/**
+ * Brings back a cluster whose etcd lost its quorum, as the next generation, from the copy with the most data. It can
+ * be killed at any moment and run again.
+ * @param show is called before anything is changed.
+ * @throws HoldfastError `quorum-exists`, `nothing-left`, `member-not-rebuilt`
+ */
+export async function recoverCluster(
+  operation: Operation,
+  cluster: string,
+  options: {
+    from: string | undefined
+    gone?: readonly string[] | undefined
+    keyFile?: string | undefined
+    show: (left: DataSurvey) => void
+  },
+): Promise<void> {
+  const restored = await withOperationLock(operation, cluster, async (lock) => {
+    const left = await surveyData(operation, cluster, { chosen: options.from, gone: options.gone })
+    options.show(left)
+    // A restore that was killed early changed nothing, but left the agents paused.
+    if (!left.etcds.some(isLost)) await left.resume()
+    await forgetFailedAttempt(operation, left)
+    await refuseIfNeedless(operation, left, options.from)
+    return journalled(operation.store, cluster, 'recover', () => rebuildEtcd(operation, left, lock, options))
+  })
+  await finishRestore(operation, cluster, restored)
+}
+
+/** @throws HoldfastError if there is nothing to recover, or nothing to recover from. */
+export async function refuseIfNeedless(operation: Operation, left: DataSurvey, from?: string): Promise<void> {
+  const { cluster, etcds } = left
+  if (from !== undefined && !etcds.some(({ copies }) => copies.some(({ where }) => where === from))) {
+    throw new HoldfastError('copy-not-found', `Nothing of ${cluster} is left in ${from}`, {
+      remedy: `\`holdfast recover ${cluster}\` lists what is left.`,
+      exitCode: 2,
+    })
+  }
+  const reasons = etcds.map(({ decision }) => decision.reason).join('; ')
+  if (etcds.some(({ decision }) => decision.do === 'stop')) {
+    throw new HoldfastError('nothing-left', `${cluster} cannot be recovered: ${reasons}`, {
+      remedy:
+        'Attach a volume of one of its masters again, or restore a backup with `holdfast etcd restore`.',
+    })
+  }
+  refuseRivals(left)
+  if (etcds.some(({ decision }) => decision.do === 'rebuild' || decision.do === 'finish')) return
+  if (from === undefined && (await readUnfinished(operation, left)))
+    return operation.report({
+      type: 'note',
+      message: 'etcd has a quorum, but the last restore or recovery has not finished.',
+    })
+  throw new HoldfastError('quorum-exists', `${cluster} needs no recovery: ${reasons}`, {
+    remedy: `\`holdfast validate cluster ${cluster}\` shows what is missing.`,
+    exitCode: 2,
+  })
+}

@@ -1,0 +1,130 @@
+import { kubernetes } from '../../base/constants.ts'
+import { messageOf } from '../../base/errors.ts'
+import { withVersion } from '../../spec/change.ts'
+import { minorOf } from '../../spec/kubernetes-version.ts'
+import { type ClusterSpec, type Declaration, runsOnThisHost } from '../../spec/types.ts'
+import { writeCluster } from '../../spec/write.ts'
+import { backupPublicKey } from '../../state/backups/operator-key.ts'
+import type { ClusterState } from '../../state/backups/state.ts'
+import { seatFormat } from '../../state/store/etcd-records.ts'
+import { keys } from '../../state/store/keys.ts'
+import { restoringFormat } from '../../state/store/marks.ts'
+import { checkWritable } from '../../state/store/open.ts'
+import { exportedEntry } from '../access/admin-entry.ts'
+import { addContext, checkKubeconfig } from '../access/export-kubeconfig.ts'
+import { applyCluster } from '../cluster/apply.ts'
+import { checkMachine, fetchAssets } from '../cluster/prepare.ts'
+import { withOperationLock } from '../lock.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
+import { withProvenSettings } from '../settings/proven.ts'
+import { finishRestore } from './finish-restore.ts'
+import { type LostCluster, refuseExisting } from './lost-cluster.ts'
+import { rebuildEtcd, surveyData } from './rebuild.ts'
+import { rebuildFrom } from './restore.ts'
+
+type Networking = ClusterSpec['spec']['networking']
+
+/**
+ * Creates a lost cluster again: its declaration, authorities and records, then its machines, then its data. It can be
+ * killed at any moment and run again.
+ */
+export async function restoreCluster(operation: Operation, lost: LostCluster): Promise<{ context: string }> {
+  const { backup, source } = lost
+  const { cluster } = backup
+  const { store } = operation
+  await checkMachine(operation, lost.declaration)
+  await checkKubeconfig(operation)
+  await checkWritable(store)
+  const declaration = await withAssets(operation, lost.declaration)
+  await withOperationLock(operation, cluster, async () => {
+    await refuseExisting(store, backup)
+    if (await store.get(keys.clusterSpec(cluster))) return
+    const proven = withProvenSettings(declaration, lost.state)
+    const message =
+      'The backup declares settings that had not reached all machines. The cluster gets those from before that change.'
+    if (proven) operation.report({ type: 'warning', message })
+    await writeState(operation, { ...lost, declaration, ...proven })
+  })
+  await backupPublicKey(operation.home, lost.privateKey)
+  await applyCluster(operation, cluster, { keepsDestination: true, keepsCharts: true })
+  await withOperationLock(operation, cluster, async (lock) => {
+    const left = await surveyData(operation, cluster)
+    const main = left.etcds.find(({ etcd }) => etcd === 'main')
+    if (main?.decision.do === 'nothing' && !left.isPlaceholder) return
+    const hasData = main?.copies.some(({ kind }) => kind !== 'backup') === true
+    // An earlier attempt has put the data in place.
+    const isThere = hasData && !left.isPlaceholder
+    const wanted = isThere ? { ...left, etcds: [main] } : rebuildFrom(left, backup, lost.newestGeneration)
+    await rebuildEtcd(operation, wanted, lock, { source, keyFile: lost.keyFile, hasNewMachines: !hasData })
+  })
+  await finishRestore(operation, cluster, { isCurrent: false, sizeBytes: backup.sizeBytes })
+  await store.delete(keys.masterFiles(cluster))
+  await store.delete(keys.restoring(cluster))
+  return addContext(operation, await exportedEntry(operation, cluster))
+}
+
+/** If the declared patch cannot be downloaded, the one that this release can build takes its place. */
+async function withAssets(operation: Operation, declaration: Declaration): Promise<Declaration> {
+  const { metadata, spec } = declaration.cluster
+  try {
+    await fetchAssets(operation, declaration.cluster)
+    return declaration
+  } catch (error) {
+    throwIfStopped(operation, metadata.name)
+    const pinned = kubernetes.supportedVersions.find(
+      (one) => minorOf(one) === minorOf(spec.kubernetesVersion),
+    )
+    if (!pinned || pinned === spec.kubernetesVersion) throw error
+    const message = `Kubernetes ${spec.kubernetesVersion} is not available, so the cluster gets ${pinned}. ${messageOf(error)}`
+    operation.report({ type: 'warning', message })
+    return withAssets(operation, withVersion(declaration, pinned))
+  }
+}
+
+/**
+ * The cluster's own document is written last: without it, nothing else counts. Machines and volumes are gone, so masters
+ * claim their seats as in a new cluster. `events` has only what Kubernetes forgets after an hour: it is founded anew.
+ */
+async function writeState(operation: Operation, { backup, state, declaration }: LostCluster): Promise<void> {
+  const { store } = operation
+  const { cluster } = backup
+  const last = keys.clusterSpec(cluster)
+  const left = [last, keys.genesis(cluster, 'events'), keys.seats(cluster)]
+  await store.put(keys.restoring(cluster), restoringFormat.write({ backup: backup.id }))
+  for (const key of await store.list(keys.groups(cluster))) await store.delete(key)
+  for (const [name, value] of Object.entries(state)) {
+    const key = keys.cluster(cluster) + name
+    if (!left.some((one) => key.startsWith(one))) await store.put(key, value)
+  }
+  const { spec } = declaration.cluster
+  const networking = runsOnThisHost(spec)
+    ? await localNetworking(operation, spec.networking, state)
+    : spec.networking
+  await store.put(last, writeCluster({ ...declaration.cluster, spec: { ...spec, networking } }))
+}
+
+async function localNetworking(
+  operation: Operation,
+  { machineCidr, ...others }: Networking,
+  state: ClusterState,
+): Promise<Networking> {
+  const former = machineCidr ?? formerRange(state)
+  const isFree = former !== undefined && (await isFreeHere(operation, former))
+  return isFree ? { ...others, machineCidr: former } : others
+}
+
+/** The local cloud chose a /24, which the masters' addresses show. */
+function formerRange(state: ClusterState): string | undefined {
+  const seat = Object.entries(state).find(([key]) => key.startsWith('seats/'))
+  return seat && seatFormat.parse(seat[1], seat[0]).address.replace(/\.\d+$/, '.0/24')
+}
+
+/** In the same range, the endpoint has the same address, so that former kubeconfigs find it. */
+async function isFreeHere({ report }: Operation, cidr: string): Promise<boolean> {
+  const { hostRoutes, overlaps } = await import('../../clouds/local/network/routes.ts')
+  const taken = (await hostRoutes()).find((route) => overlaps(route.cidr, cidr))
+  if (!taken) return true
+  const message = `This host already uses ${taken.cidr} (${taken.device}), so the cluster gets another address. Kubeconfigs that you saved elsewhere need it, too.`
+  report({ type: 'note', message })
+  return false
+}

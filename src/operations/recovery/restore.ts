@@ -1,0 +1,165 @@
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { copyOfBackup, type DataSurvey } from '../../control-plane/control-plane.ts'
+import { rankCopies } from '../../core/quorum/recovery.ts'
+import { recordBoundGroup } from '../../kube/api/administrators.ts'
+import type { Backup, OnNewer } from '../../state/backups/backup.ts'
+import { keys } from '../../state/store/keys.ts'
+import { undoFormat } from '../../state/store/marks.ts'
+import { withAdministrators } from '../access/admin-entry.ts'
+import { clusterNotMade } from '../access/credentials.ts'
+import { takeBackups } from '../backups/backups.ts'
+import { backupsOf } from '../backups/store.ts'
+import { journalled } from '../journal.ts'
+import { withOperationLock } from '../lock.ts'
+import type { Operation } from '../operation.ts'
+import { finishRestore } from './finish-restore.ts'
+import { rebuildEtcd, refuseRivals, surveyData } from './rebuild.ts'
+import { checkRestorable, refuseNewerEtcd } from './restorable.ts'
+import { forgetFailedAttempt, generationsOf } from './unfinished.ts'
+
+export interface RestoreBackupOptions {
+  gone?: readonly string[] | undefined
+  /** The private key for backups, if it is not in this home. */
+  keyFile?: string | undefined
+  /** Default: true. */
+  backUpFirst?: boolean | undefined
+}
+
+export interface RestorePlan {
+  backup: Backup
+  /** Otherwise it belongs to an earlier cluster with the same name. */
+  isOwn: boolean
+  /** Writes since the backup, which would be lost; undefined if there is nothing to compare it with. */
+  lostWrites: number | undefined
+  /** The state of all etcd clusters, as it was found. */
+  found: DataSurvey
+  /** The state with the backup as the source. */
+  left: DataSurvey
+}
+
+/**
+ * What restoring a backup would do. Changes nothing.
+ * @throws HoldfastError `backup-not-found`, `member-not-rebuilt`, and those of `checkRestorable`
+ */
+export async function planRestore(
+  operation: Operation,
+  cluster: string,
+  id: string,
+  { gone, keyFile }: RestoreBackupOptions = {},
+): Promise<RestorePlan> {
+  const store = await backupsOf(operation, cluster)
+  const refuseIfMeant: OnNewer = (newer) => {
+    if (newer.id === id) throw newer.error
+  }
+  const listed = await store.list(cluster, refuseIfMeant, { id })
+  const backup = listed.find((one) => one.id === id)
+  if (!backup) {
+    throw new HoldfastError('backup-not-found', `There is no backup ${id} of ${cluster}`, {
+      remedy: `\`holdfast etcd backups ${cluster}\` lists them.`,
+      exitCode: 2,
+    })
+  }
+  await checkRestorable(operation, backup, [], { source: store, keyFile })
+  const left = await surveyData(operation, cluster, { gone })
+  refuseNewerEtcd(backup, left.masters)
+  if (left.canPreviewRoom) await left.checkRoom(backup.sizeBytes, backup.etcd)
+  const isOwn = backup.uuid === left.etcds.find(({ etcd }) => etcd === 'main')?.genesis.uuid
+  const copies = left.etcds.find(({ etcd }) => etcd === backup.etcd)?.copies ?? []
+  const [newest] = rankCopies(copies.filter(({ kind }) => kind !== 'backup'))
+  const isComparable = isOwn && newest?.generation === backup.generation
+  return {
+    backup,
+    isOwn,
+    lostWrites: isComparable ? Math.max(0, newest.index - backup.index) : undefined,
+    found: left,
+    left: rebuildFrom(left, backup),
+  }
+}
+
+/** The same state, with the decision to rebuild one etcd cluster from a backup, whatever else is left. */
+export function rebuildFrom(left: DataSurvey, backup: Backup, afterGeneration = 0): DataSurvey {
+  const present = left.etcds.find(({ etcd }) => etcd === backup.etcd)
+  if (!present) throw clusterNotMade(left.cluster)
+  const generation =
+    Math.max(afterGeneration, present.genesis.generation, ...present.copies.map((copy) => copy.generation)) +
+    1
+  const reason = `etcd ${backup.etcd} is restored from ${backup.id}`
+  const decision = { do: 'rebuild', from: copyOfBackup(backup), generation, reason } as const
+  return { ...left, etcds: [{ ...present, decision }] }
+}
+
+/**
+ * Replaces the data of one etcd cluster with a backup. Members continue as the next generation, so that old data
+ * cannot come back. If it is killed while data is being exchanged, `recover` or the same command completes it.
+ * @returns the command that undoes it, if the data could be backed up
+ */
+export async function restoreBackup(
+  operation: Operation,
+  cluster: string,
+  id: string,
+  options: RestoreBackupOptions = {},
+): Promise<string | undefined> {
+  const { store } = operation
+  const { before, restored } = await withOperationLock(operation, cluster, async (lock) => {
+    const plan = await planRestore(operation, cluster, id, options)
+    refuseRivals(plan.left)
+    // The rebuild checks this too, but only after the backup is taken and the restore is recorded as begun.
+    if (!plan.left.canPreviewRoom) await plan.left.checkRoom(plan.backup.sizeBytes, plan.backup.etcd)
+    await forgetFailedAttempt(operation, plan.found)
+    const taken = await rememberPresent(operation, plan, options)
+    const result = await journalled(store, cluster, 'restore', () =>
+      rebuildEtcd(operation, plan.left, lock, options),
+    )
+    return { before: taken, restored: result }
+  })
+  await finishRestore(operation, cluster, restored)
+  return before && restoreCommand(cluster, before)
+}
+
+const restoreCommand = (cluster: string, id: string): string =>
+  `holdfast etcd restore ${id} --name ${cluster} --yes`
+
+/**
+ * After an interrupted restore, the present data may be the backup's already. Then the first attempt's record counts.
+ * Otherwise `forgetFailedAttempt` has removed it.
+ * @returns the backup that undoes the restore
+ */
+async function rememberPresent(
+  operation: Operation,
+  { backup, left }: RestorePlan,
+  options: RestoreBackupOptions,
+): Promise<string | undefined> {
+  const { store, report } = operation
+  const key = keys.undo(left.cluster)
+  const stored = await store.get(key)
+  const begun = stored && undoFormat.parse(stored.value, key)
+  const hasQuorum = left.etcds.every(({ quorum }) => quorum)
+  if (!hasQuorum)
+    report({ type: 'note', message: `etcd ${backup.etcd} has no quorum, so it is not backed up first.` })
+  const taken = hasQuorum && options.backUpFirst !== false ? await backUpFirst(operation, backup) : undefined
+  // The API may be the reason for this restore. The record then has the last revocation.
+  if (hasQuorum && !begun) await withAdministrators(operation, left.cluster, recordBoundGroup).catch(() => {})
+  if (begun?.backup === backup.id) return begun.before
+  await store.put(
+    key,
+    undoFormat.write({ backup: backup.id, before: taken, generations: generationsOf(left) }),
+  )
+  return taken
+}
+
+/** It names the command at once, because the restore may fail or be killed. */
+async function backUpFirst(operation: Operation, { cluster, etcd }: Backup): Promise<string> {
+  const [taken] = await takeBackups(operation, cluster, [etcd]).catch((error: unknown) => {
+    throw new HoldfastError(
+      'backup-not-taken',
+      `Nothing was restored, because the present data cannot be backed up. ${messageOf(error)}`,
+      {
+        remedy: 'To restore without a way back, add --no-backup.',
+        cause: error,
+      },
+    )
+  })
+  const { id } = taken as Backup
+  operation.report({ type: 'note', message: `To return to the present data: ${restoreCommand(cluster, id)}` })
+  return id
+}

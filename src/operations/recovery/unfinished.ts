@@ -1,0 +1,65 @@
+import type { Format } from '../../base/format.ts'
+import { type DataSurvey, type EtcdSurvey, isLost } from '../../control-plane/control-plane.ts'
+import { ETCD_NAMES } from '../../spec/types.ts'
+import { keys } from '../../state/store/keys.ts'
+import {
+  type Attempt,
+  type Generations,
+  type Restored,
+  rebuiltFormat,
+  undoFormat,
+} from '../../state/store/marks.ts'
+import type { Operation } from '../operation.ts'
+
+/** The generations that a survey's decisions found. */
+export const generationsOf = ({ etcds }: DataSurvey): Generations =>
+  Object.fromEntries(
+    etcds
+      .filter(isLost)
+      .map(({ etcd, decision }) => [
+        etcd,
+        decision.do === 'rebuild' ? decision.generation : decision.from.generation,
+      ]),
+  )
+
+/** Undefined unless a restore or recovery may have exchanged data and has not finished. Changes nothing. */
+export async function readUnfinished(
+  { store }: Operation,
+  survey: DataSurvey,
+): Promise<(Restored & Attempt) | undefined> {
+  const key = keys.rebuilt(survey.cluster)
+  const stored = await store.get(key)
+  const attempt = stored && rebuiltFormat.parse(stored.value, key)
+  return attempt && mayHaveExchanged(attempt, survey) ? attempt : undefined
+}
+
+/**
+ * Removes the marks of an attempt that failed or was killed before it exchanged any data. Call it under the cluster's lock
+ * before another attempt, which may found a generation with the same number.
+ */
+export async function forgetFailedAttempt({ store }: Operation, survey: DataSurvey): Promise<void> {
+  const marks: [string, Pick<Format<Attempt>, 'parse'>][] = [
+    [keys.undo(survey.cluster), undoFormat],
+    [keys.rebuilt(survey.cluster), rebuiltFormat],
+  ]
+  for (const [key, format] of marks) {
+    const stored = await store.get(key)
+    if (stored && !mayHaveExchanged(format.parse(stored.value, key), survey)) await store.delete(key)
+  }
+}
+
+function mayHaveExchanged({ generations }: Attempt, { etcds }: DataSurvey): boolean {
+  if (!generations) return true
+  return ETCD_NAMES.some((name) => {
+    const generation = generations[name]
+    const left = etcds.find(({ etcd }) => etcd === name)
+    return generation !== undefined && (!left || mayHaveReached(left, generation))
+  })
+}
+
+function mayHaveReached({ genesis, copies, quorum }: EtcdSurvey, generation: number): boolean {
+  const onMasters = copies.filter(({ kind }) => kind !== 'backup')
+  // The state store learns of a generation last, and the only volume that has it may be out of reach.
+  const isUnknown = !quorum && !onMasters.some(({ kind }) => kind === 'member')
+  return isUnknown || [genesis, ...onMasters].some((one) => one.generation >= generation)
+}

@@ -1,0 +1,168 @@
+import type { HoldfastError } from '../../base/errors.ts'
+import { isTooNew, refuseNewer } from '../../base/format.ts'
+import { isObject } from '../../base/shape.ts'
+import { ETCD_NAMES, type EtcdName, type Retention } from '../../spec/types.ts'
+
+/** What is known about one snapshot of one etcd cluster. */
+export interface Backup {
+  /** `main-20261217t193005z`: which etcd, and when. Each is used once. */
+  id: string
+  cluster: string
+  /** Identifies the cluster. A later cluster with the same name has a different one. */
+  uuid: string
+  etcd: EtcdName
+  /** RFC 3339. */
+  takenAt: string
+  /** The master that it was taken from. */
+  seat: string
+  generation: number
+  /** How far that member was in its log, at least. */
+  term: number
+  index: number
+  revision: number
+  keys: number
+  /** How long it took to restore it once, to verify it. */
+  restoreMs: number
+  sizeBytes: number
+  /** Of the snapshot, hexadecimal. */
+  sha256: string
+  etcdVersion: string
+  /** The etcd that the snapshot needs. During an upgrade, it is older than the member's. */
+  storageVersion?: string
+  kubernetesVersion: string
+  /** The names of the keys that its Secrets may need. Older backups do not say. */
+  secretsKeys?: string[]
+  /** Taken on request, so it is never removed automatically. */
+  manual: boolean
+  /** What the cluster declared. That of its newest backup counts, also after the cluster is gone. */
+  retention?: Retention | undefined
+  /** The stored snapshot. Missing in version 1, whose snapshots are not encrypted. */
+  encrypted?: Encrypted
+  /** The destination that has a copy. Only lists say this. */
+  copiedTo?: string
+  /** The master whose disk has it, if this computer has no copy. Only lists say this. */
+  onMaster?: string
+}
+
+interface Encrypted {
+  sizeBytes: number
+  sha256: string
+  /** The name of the key for Secrets that opens it too. */
+  secretsKey?: string
+}
+
+/** The names of a backup's files. */
+export function filesOf({ id, encrypted }: Backup): Record<'snapshot' | 'state' | 'record', string> {
+  const ending = encrypted ? '.age' : ''
+  return { snapshot: `${id}.db${ending}`, state: `${id}.state${ending}`, record: `${id}.json` }
+}
+
+const version = 2
+const sha256Form = /^[0-9a-f]{64}$/
+
+const forms: Record<string, RegExp> = {
+  id: /^(main|events)-\d{8}t\d{6}z$/,
+  uuid: /^[0-9a-f-]{36}$/,
+  seat: /^[a-z\d][a-z\d.-]{0,252}$/,
+  sha256: sha256Form,
+  etcdVersion: /^[\w.+-]{1,40}$/,
+  kubernetesVersion: /^[\w.+-]{1,40}$/,
+}
+const counts = ['generation', 'term', 'index', 'revision', 'keys', 'restoreMs', 'sizeBytes'] as const
+
+/**
+ * Machines write these records, so nothing in them is trusted. Returns undefined if it is not a backup of this
+ * cluster.
+ * @param where the record's file, for errors
+ * @throws HoldfastError `format-too-new`
+ */
+export function parseBackup(
+  cluster: string,
+  value: unknown,
+  where = `A backup of ${cluster}`,
+): Backup | undefined {
+  const given = isObject(value) ? value : {}
+  refuseNewer(where, given.version, version)
+  const etcd = ETCD_NAMES.find((name) => name === given.etcd)
+  const takenAt = new Date(String(given.takenAt))
+  const texts = Object.entries(forms).map(([name, form]) => [name, form.test(String(given[name]))] as const)
+  const isWhole = texts.every(([, fits]) => fits) && counts.every((name) => Number.isSafeInteger(given[name]))
+  if (!etcd || !isWhole || Number.isNaN(takenAt.getTime()) || !String(given.id).startsWith(etcd))
+    return undefined
+  const { storageVersion, secretsKeys } = given
+  const [encrypted, retention] = [parseEncrypted(given.encrypted), parseRetention(given.retention)]
+  if (given.version === version && !encrypted) return undefined
+  const known = [...Object.keys(forms), ...counts].map((name) => [name, given[name]])
+  return {
+    ...(Object.fromEntries(known) as Omit<Backup, 'cluster' | 'etcd' | 'takenAt' | 'manual'>),
+    cluster,
+    etcd,
+    takenAt: takenAt.toISOString(),
+    manual: given.manual === true,
+    ...(/^\d+\.\d+\.\d+$/.test(String(storageVersion)) && { storageVersion: String(storageVersion) }),
+    ...(Array.isArray(secretsKeys) && { secretsKeys: secretsKeys.map(String) }),
+    ...(retention && { retention }),
+    ...(encrypted && { encrypted }),
+  }
+}
+
+const isCount = (value: unknown): value is number => Number.isSafeInteger(value) && Number(value) >= 0
+
+function parseEncrypted(value: unknown): Encrypted | undefined {
+  const { sizeBytes, sha256, secretsKey } = isObject(value) ? value : {}
+  if (!isCount(sizeBytes) || !sha256Form.test(String(sha256))) return undefined
+  return { sizeBytes, sha256: String(sha256), ...(typeof secretsKey === 'string' && { secretsKey }) }
+}
+
+function parseRetention(value: unknown): Retention | undefined {
+  const { hourly, daily, weekly } = isObject(value) ? value : {}
+  return isCount(hourly) && isCount(daily) && isCount(weekly) ? { hourly, daily, weekly } : undefined
+}
+
+/** The text of `ID.json`. */
+export const writeBackup = (backup: Backup): string =>
+  `${JSON.stringify({ version: backup.encrypted ? version : 1, ...backup }, undefined, 2)}\n`
+
+/** A backup that a newer release took. */
+export interface NewerBackup {
+  id: string
+  /** Undefined if its record does not say. */
+  cluster: string | undefined
+  error: HoldfastError
+}
+
+/** Decides what a list does about such a backup: it can throw, warn, or go on. */
+export type OnNewer = (backup: NewerBackup) => void
+
+export const failOnNewer: OnNewer = ({ error }) => {
+  throw error
+}
+
+/** For masters and for pruning, which only deal with backups that this release can restore. */
+export const ignoreNewer: OnNewer = () => {}
+
+/** Like `parseBackup`, for one entry of a list. Returns undefined for a backup of a newer release. */
+export function parseListed(
+  cluster: string,
+  id: string,
+  value: unknown,
+  where: string,
+  onNewer: OnNewer,
+): Backup | undefined {
+  try {
+    return parseBackup(cluster, value, where)
+  } catch (error) {
+    if (!isTooNew(error)) throw error
+    const named = isObject(value) && typeof value.cluster === 'string' ? value.cluster : undefined
+    // A folder can have other JSON files with a version.
+    if (ETCD_NAMES.some((etcd) => id.startsWith(`${etcd}-`))) onNewer({ id, cluster: named, error })
+    return undefined
+  }
+}
+
+export const backupId = (etcd: EtcdName, at: Date): string =>
+  `${etcd}-${at.toISOString().slice(0, 19).replaceAll(/[-:]/g, '').toLowerCase()}z`
+
+/** Newest first. */
+export const byAge = (one: Pick<Backup, 'takenAt'>, other: Pick<Backup, 'takenAt'>): number =>
+  other.takenAt.localeCompare(one.takenAt)

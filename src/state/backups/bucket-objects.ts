@@ -1,0 +1,217 @@
+import { createHash, hash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { type BucketOptions, bucketClient } from '../../base/aws/bucket.ts'
+import { type AwsAnswer, type AwsClient, awsError } from '../../base/aws/client.ts'
+import { notAListing, tryParseListing } from '../../base/aws/listing.ts'
+import type { FileBody } from '../../base/aws/sign.ts'
+import { textAt, tryParseXml } from '../../base/aws/xml.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { timeLimitMs } from '../../base/time-limit.ts'
+
+/** S3 takes 10,000 parts of at least 5 MiB, and at most 5 GB in one request. */
+const usualPartBytes = 64 * 1024 ** 2
+/** S3's answers if the content does not have the checksum that was sent with it. */
+const damagedCodes = ['BadDigest', 'XAmzContentSHA256Mismatch']
+/** S3 keeps no checksum of a whole object that came in parts, and other servers may keep none at all. */
+const checksumHeader = 'x-amz-meta-sha256'
+
+export interface StoredObject {
+  name: string
+  modifiedMs: number
+}
+
+/** The objects in a folder of a bucket. Every error is `backups-unavailable` or `backups-full`. */
+export interface BucketObjects {
+  readonly location: string
+  /** @param after a name; the list begins behind it */
+  list(start: string, after?: string): Promise<StoredObject[]>
+  /** Undefined if there is no such object. */
+  text(name: string): Promise<string | undefined>
+  /** False if there is no such object. */
+  download(name: string, file: string, sizeBytes: number): Promise<boolean>
+  /** The SHA-256 that the object arrived with; undefined if there is no such object, empty if it has none. */
+  checksum(name: string): Promise<string | undefined>
+  /** Never replaces an object. `damaged`: the file does not have its checksum. */
+  create(name: string, body: string | FileBody): Promise<'created' | 'exists' | 'damaged'>
+  remove(name: string): Promise<void>
+}
+
+/** `md5` is in Base64. A bucket with Object Lock refuses an upload without it or another checksum. */
+type Digests = Record<'sha256' | 'md5', string>
+type Part = FileBody & Digests
+
+type Request = Omit<Parameters<AwsClient>[0], 'service' | 'path'>
+
+/** @param isAws other servers may refuse or ignore conditional writes and S3's checksums, so they get neither */
+export function bucketObjects(
+  { bucket, prefix, ...aws }: BucketOptions,
+  { isAws = true, partBytes = usualPartBytes } = {},
+): BucketObjects {
+  const folder = prefix ? `${prefix}/` : ''
+  const location = `s3://${bucket}/${prefix}`.replace(/\/$/, '')
+  const client = bucketClient(aws)
+  const onlyNew: Record<string, string> = isAws ? { 'if-none-match': '*' } : {}
+
+  const unavailable = (reason: string, cause?: unknown) =>
+    new HoldfastError('backups-unavailable', `The backups in ${location} cannot be used: ${reason}`, {
+      remedy: 'Check that the server runs, that the bucket exists, and that you may use it.',
+      cause,
+    })
+
+  function refusal({ status, text }: AwsAnswer): HoldfastError {
+    const { code, message } = awsError(text)
+    const reason = `S3 answered ${[status, code, message].filter(Boolean).join(' ')}`
+    if (status !== 507 && !/quota|no space/i.test(code + message)) return unavailable(reason)
+    return new HoldfastError('backups-full', `A backup does not fit into ${location}: ${reason}`, {
+      remedy: 'Free some space there, or keep fewer backups with spec.backups.retention.',
+    })
+  }
+
+  async function ask(
+    name: string,
+    request: Request,
+    accepted: readonly (number | string)[] = [200],
+    timeoutMs?: number,
+  ): Promise<AwsAnswer> {
+    const path = name ? `/${bucket}/${folder}${name}` : `/${bucket}`
+    const answer = await client({ service: 's3', path, ...request }, timeoutMs).catch((error: unknown) => {
+      throw error instanceof HoldfastError ? error : unavailable(messageOf(error), error)
+    })
+    if (accepted.includes(answer.status) || accepted.includes(awsError(answer.text).code)) return answer
+    throw refusal(answer)
+  }
+
+  async function checksum(name: string): Promise<string | undefined> {
+    const wanted: Record<string, string> = isAws ? { 'x-amz-checksum-mode': 'ENABLED' } : {}
+    const { status, headers } = await ask(name, { method: 'HEAD', headers: wanted }, [200, 404])
+    if (status === 404) return undefined
+    const own = String(headers['x-amz-checksum-sha256'] ?? '')
+    if (/^[\w+/]{43}=$/.test(own)) return Buffer.from(own, 'base64').toString('hex')
+    return String(headers[checksumHeader] ?? '')
+  }
+
+  async function putWhole(
+    name: string,
+    body: string | FileBody,
+    { sha256, md5 }: Digests,
+  ): Promise<AwsAnswer> {
+    const checked: Record<string, string> = isAws
+      ? {
+          'x-amz-sdk-checksum-algorithm': 'SHA256',
+          'x-amz-checksum-sha256': Buffer.from(sha256, 'hex').toString('base64'),
+        }
+      : { [checksumHeader]: sha256, 'content-md5': md5 }
+    const request = { method: 'PUT', headers: { ...onlyNew, ...checked }, body } as const
+    // This finds the bucket's region. In another one, S3 may end the connection in the middle of a large body.
+    if (isAws && typeof body !== 'string') await ask(name, { method: 'HEAD' }, [200, 403, 404])
+    const timeoutMs = typeof body === 'string' ? undefined : timeLimitMs(body.sizeBytes)
+    return ask(name, request, [200, 412, ...damagedCodes], timeoutMs)
+  }
+
+  /** The server verifies each part. */
+  async function putParts(name: string, parts: readonly Part[], sha256: string): Promise<AwsAnswer> {
+    const headers = { [checksumHeader]: sha256 }
+    const begun = await ask(name, { method: 'POST', query: { uploads: '' }, headers })
+    const result = tryParseXml(begun.text)
+    const uploadId = result && textAt(result, 'InitiateMultipartUploadResult/UploadId')
+    if (!uploadId) throw unavailable('the server did not begin an upload in parts')
+    const limitMs = timeLimitMs(partBytes)
+    const abort = () => ask(name, { method: 'DELETE', query: { uploadId } }, [204, 404]).catch(() => {})
+    try {
+      const listed: string[] = []
+      for (const [index, body] of parts.entries()) {
+        const query = { partNumber: String(index + 1), uploadId }
+        const { etag } = (
+          await ask(
+            name,
+            { method: 'PUT', query, body, headers: { 'content-md5': body.md5 } },
+            [200],
+            limitMs,
+          )
+        ).headers
+        listed.push(`<Part><PartNumber>${query.partNumber}</PartNumber><ETag>${etag}</ETag></Part>`)
+      }
+      const body = `<CompleteMultipartUpload>${listed.join('')}</CompleteMultipartUpload>`
+      const request = { method: 'POST', query: { uploadId }, headers: onlyNew, body } as const
+      const answer = await ask(name, request, [200, 412, 'NoSuchUpload'], limitMs)
+      // S3 sends its status before it has put the parts together.
+      if (answer.status === 200 && awsError(answer.text).code) throw refusal(answer)
+      if (answer.status === 412) await abort()
+      return answer
+    } catch (error) {
+      await abort()
+      throw error
+    }
+  }
+
+  return {
+    location,
+    checksum,
+    async list(start, after) {
+      const found: StoredObject[] = []
+      for (let from: object | undefined = after ? { 'start-after': folder + after } : {}; from; ) {
+        const query = { 'list-type': '2', prefix: folder + start, ...from }
+        const page = tryParseListing((await ask('', { method: 'GET', query })).text)
+        if (!page) throw unavailable(notAListing)
+        for (const object of page.objects) {
+          const modifiedMs = Date.parse(textAt(object, 'LastModified'))
+          found.push({ name: textAt(object, 'Key').slice(folder.length), modifiedMs })
+        }
+        from = page.token ? { 'continuation-token': page.token } : undefined
+      }
+      return found
+    },
+    async text(name) {
+      const { status, text } = await ask(name, { method: 'GET' }, [200, 404])
+      return status === 200 ? text : undefined
+    },
+    download: async (name, toFile, sizeBytes) =>
+      (await ask(name, { method: 'GET', toFile }, [200, 404], timeLimitMs(sizeBytes))).status === 200,
+    async create(name, body) {
+      if (!isAws && (await checksum(name)) !== undefined) return 'exists'
+      const { parts, sha256, md5 } =
+        typeof body === 'string'
+          ? { parts: [], sha256: hash('sha256', body), md5: hash('md5', body, 'base64') }
+          : await split(body, partBytes)
+      if (typeof body !== 'string' && sha256 !== body.sha256) return 'damaged'
+      const answer = await (parts.length > 1
+        ? putParts(name, parts, sha256)
+        : putWhole(name, body, { sha256, md5 }))
+      if (answer.status === 200) return 'created'
+      // An earlier attempt without an answer may have succeeded.
+      if (answer.repeated && (await checksum(name)) === sha256) return 'created'
+      if (answer.status === 404) throw refusal(answer)
+      return answer.status === 412 ? 'exists' : 'damaged'
+    },
+    async remove(name) {
+      await ask(name, { method: 'DELETE' }, [200, 204, 404])
+    },
+  }
+}
+
+/** Reads the file once, for the checksums of its parts and of the whole. */
+async function split({ file, sizeBytes }: FileBody, partBytes: number): Promise<Digests & { parts: Part[] }> {
+  const whole = digests()
+  const parts: Part[] = []
+  for (let start = 0; start < sizeBytes; start += partBytes) {
+    const length = Math.min(partBytes, sizeBytes - start)
+    const part = digests()
+    for await (const chunk of createReadStream(file, { start, end: start + length - 1 })) {
+      part.update(chunk)
+      whole.update(chunk)
+    }
+    parts.push({ file, start, sizeBytes: length, ...part.end() })
+  }
+  return { parts, ...whole.end() }
+}
+
+function digests(): { update(chunk: Buffer): void; end(): Digests } {
+  const [sha256, md5] = [createHash('sha256'), createHash('md5')]
+  return {
+    update(chunk) {
+      sha256.update(chunk)
+      md5.update(chunk)
+    },
+    end: () => ({ sha256: sha256.digest('hex'), md5: md5.digest('base64') }),
+  }
+}

@@ -1,0 +1,183 @@
+import { mkdtemp, rm, stat } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import type { BucketOptions } from '../../base/aws/bucket.ts'
+import type { FileBody } from '../../base/aws/sign.ts'
+import { inBatches } from '../../base/batches.ts'
+import { sha256OfFile } from '../../base/exec/local.ts'
+import { parseJson } from '../../base/format.ts'
+import { makeFolder } from '../../base/system/files.ts'
+import { ETCD_NAMES } from '../../spec/types.ts'
+import {
+  type Backup,
+  backupId,
+  byAge,
+  failOnNewer,
+  filesOf,
+  ignoreNewer,
+  type OnNewer,
+  parseListed,
+  writeBackup,
+} from './backup.ts'
+import { type BucketObjects, bucketObjects, type StoredObject } from './bucket-objects.ts'
+import { type Dated, datedByName, expiredBackups, newestOfSeries, seriesOf } from './retention.ts'
+import { removableBackups } from './state.ts'
+import {
+  abandonedMs,
+  type BackupStore,
+  backupExists,
+  type NeededBackups,
+  refuseDamagedFile,
+} from './store.ts'
+
+const requestsAtOnce = 32
+/** Of each etcd, for a caller who needs the recent ones. With the default retention, there are about 40. */
+const mostRead = 100
+/** By one call of `prune`. Masters take at most 24 backups an hour. */
+const mostRemoved = 200
+
+/** Where a cluster's backups are in the state store's bucket. The store itself uses no names that begin with a dot. */
+export const backupPrefix = (prefix: string, cluster: string): string => `${rootIn(prefix)}/${cluster}/`
+
+const rootIn = (prefix: string): string => `${prefix ? `${prefix}/` : ''}.holdfast/backups`
+
+/** Backups next to the state store. @param scratch a folder for snapshots that are in use */
+export const backupBucket = (options: BucketOptions, scratch: string): BackupStore =>
+  backupsInBucket(bucketObjects({ ...options, prefix: rootIn(options.prefix) }), scratch)
+
+/** Backups with the same files as a folder has. Objects are never replaced. */
+export function backupsInBucket(objects: BucketObjects, scratch: string): BackupStore {
+  const { location } = objects
+  /** Records never change, so each is read once. */
+  const known = new Map<string, unknown>()
+  const nameOf = (backup: Backup, file: 'snapshot' | 'state' | 'record'): string =>
+    `${backup.cluster}/${backup.uuid}/${filesOf(backup)[file]}`
+  const refuseUnless = (backup: Backup, checksum: string | undefined): void =>
+    refuseDamagedFile(backup, checksum, `${location}/${nameOf(backup, 'snapshot')}`)
+
+  async function neededObjects(cluster: string, needed: NeededBackups | undefined): Promise<StoredObject[]> {
+    if (!needed) return objects.list(`${cluster}/`)
+    if ('id' in needed)
+      return (await objects.list(`${cluster}/`)).filter(({ name }) => name.endsWith(`/${needed.id}.json`))
+    const folder = `${cluster}/${needed.uuid}/`
+    const lists = ETCD_NAMES.map((etcd) =>
+      objects.list(`${folder}${etcd}-`, needed.since && folder + backupId(etcd, needed.since)),
+    )
+    return (await Promise.all(lists)).flatMap((some) =>
+      some.filter(({ name }) => name.endsWith('.json')).slice(-mostRead),
+    )
+  }
+
+  async function read(cluster: string, name: string, onNewer: OnNewer): Promise<Backup | undefined> {
+    if (!known.has(name)) known.set(name, parseJson((await objects.text(name)) ?? ''))
+    const backup = parseListed(
+      cluster,
+      basename(name, '.json'),
+      known.get(name),
+      `${location}/${name}`,
+      onNewer,
+    )
+    return backup && name === nameOf(backup, 'record') ? backup : undefined
+  }
+
+  async function backupsIn(
+    cluster: string,
+    listed: readonly Pick<StoredObject, 'name'>[],
+    onNewer = ignoreNewer,
+  ): Promise<Backup[]> {
+    const records = listed.filter(({ name }) => name.endsWith('.json'))
+    const found = await inBatches(records, requestsAtOnce, ({ name }) => read(cluster, name, onNewer))
+    return found.flatMap((backup) => backup ?? []).sort(byAge)
+  }
+
+  async function create(backup: Backup, name: string, body: string | FileBody): Promise<void> {
+    const result = await objects.create(name, body)
+    if (result === 'exists') throw backupExists(backup)
+    if (result === 'damaged') refuseUnless(backup, 'another one')
+  }
+
+  const withSnapshot: BackupStore['withSnapshot'] = async (backup, use) => {
+    makeFolder(scratch)
+    const folder = await mkdtemp(join(scratch, 'backup-'))
+    const file = join(folder, filesOf(backup).snapshot)
+    try {
+      const isThere = await objects.download(nameOf(backup, 'snapshot'), file, backup.sizeBytes)
+      refuseUnless(backup, isThere ? await sha256OfFile(file) : undefined)
+      return await use(file)
+    } finally {
+      await rm(folder, { recursive: true, force: true })
+    }
+  }
+
+  /** What names suggest. Only the newest record of each series is read, for its retention. */
+  async function byName(
+    cluster: string,
+    listed: readonly StoredObject[],
+  ): Promise<(Dated & { name: string })[]> {
+    const named = listed.flatMap(({ name }) => {
+      const dated = datedByName(cluster, name.slice(cluster.length + 1))
+      return dated ? [{ ...dated, name }] : []
+    })
+    const newest = await backupsIn(cluster, newestOfSeries(named, Date.now()))
+    const retentions = new Map(newest.map((backup) => [seriesOf(backup), backup.retention]))
+    return named.map((one) => ({ ...one, retention: retentions.get(seriesOf(one)) }))
+  }
+
+  /**
+   * Each record costs a request, and months of backups may have piled up. So their names choose some that have probably
+   * expired, and those that make them expire. A backup that expires among these also expires among all.
+   */
+  async function worthReading(cluster: string, listed: readonly StoredObject[]): Promise<Backup[]> {
+    const named = await byName(cluster, listed)
+    const expired = new Set(expiredBackups(named, Date.now()))
+    const oldestFirst = [...expired].sort(byAge).reverse()
+    const automatic: Backup[] = []
+    while (oldestFirst.length > 0 && automatic.length < mostRemoved) {
+      const some = await backupsIn(cluster, oldestFirst.splice(0, mostRemoved - automatic.length))
+      automatic.push(...some.filter(({ manual }) => !manual))
+    }
+    const series = new Set(automatic.map(seriesOf))
+    const staying = named.filter((one) => !expired.has(one) && series.has(seriesOf(one)))
+    return [...automatic, ...(await backupsIn(cluster, staying))]
+  }
+
+  const state: BackupStore['state'] = (backup) => objects.text(nameOf(backup, 'state'))
+
+  return {
+    location,
+    list: async (cluster, onNewer = failOnNewer, needed) =>
+      backupsIn(cluster, await neededObjects(cluster, needed), onNewer),
+    async add(backup, file, sealed) {
+      const { sha256 } = backup.encrypted ?? backup
+      await create(backup, nameOf(backup, 'snapshot'), { file, sha256, sizeBytes: (await stat(file)).size })
+      if (sealed !== undefined) await create(backup, nameOf(backup, 'state'), sealed)
+      // The backup exists once this is written.
+      await create(backup, nameOf(backup, 'record'), writeBackup(backup))
+    },
+    async prune(cluster) {
+      const listed = await objects.list(`${cluster}/`)
+      const names = new Set(listed.map(({ name }) => name))
+      // A machine may have died before it finished a backup. Files of other kinds may belong to a newer release.
+      const abandoned = listed.filter(({ name, modifiedMs }) => {
+        const [, backup] = /^(.*\/(?:main|events)-\d{8}t\d{6}z)\.(db|state)(\.age)?$/.exec(name) ?? []
+        return backup && !names.has(`${backup}.json`) && Date.now() - modifiedMs > abandonedMs
+      })
+      await inBatches(
+        await removableBackups(await worthReading(cluster, listed), state),
+        requestsAtOnce,
+        async (backup) => {
+          for (const file of ['record', 'state', 'snapshot'] as const)
+            await objects.remove(nameOf(backup, file))
+        },
+      )
+      await inBatches(abandoned, requestsAtOnce, ({ name }) => objects.remove(name))
+    },
+    async verify(backup) {
+      const found = await objects.checksum(nameOf(backup, 'snapshot'))
+      // It was copied here by another program.
+      if (found === '') return withSnapshot(backup, async () => {})
+      refuseUnless(backup, found)
+    },
+    withSnapshot,
+    state,
+  }
+}

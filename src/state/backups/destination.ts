@@ -1,0 +1,129 @@
+import { randomUUID } from 'node:crypto'
+import { mkdir, rm, stat, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { type BucketOptions, parseBucketUrl } from '../../base/aws/bucket.ts'
+import type { Credentials } from '../../base/aws/sign.ts'
+import { HoldfastError, isErrno, messageOf } from '../../base/errors.ts'
+import { type Format, jsonFormat } from '../../base/format.ts'
+import { object, optional, string } from '../../base/shape.ts'
+import { timeLimitMs } from '../../base/time-limit.ts'
+import type { DestinationSpec } from '../../spec/backups.ts'
+import { keys } from '../store/keys.ts'
+import type { StateStore } from '../store/store.ts'
+import { backupsInBucket } from './bucket.ts'
+import { bucketObjects } from './bucket-objects.ts'
+import { backupsInFolder, noRoom } from './folder.ts'
+import type { BackupStore } from './store.ts'
+
+type AccessKey = Pick<Credentials, 'accessKeyId' | 'secretAccessKey'>
+
+/** Where backups are copied. `update cluster` records it once it has tried it; until then the declaration does not count. */
+export interface Destination extends DestinationSpec {
+  /** Without it, machines use their role, and operators their own credentials. */
+  accessKey?: AccessKey | undefined
+}
+
+export const destinationFormat: Format<Destination> = jsonFormat(
+  object<Destination>({
+    url: string,
+    endpoint: optional(string),
+    region: optional(string),
+    accessKey: optional(object<AccessKey>({ accessKeyId: string, secretAccessKey: string })),
+  }),
+)
+
+export async function readDestination(store: StateStore, cluster: string): Promise<Destination | undefined> {
+  const key = keys.backupDestination(cluster)
+  const stored = await store.get(key)
+  return stored && destinationFormat.parse(stored.value, key)
+}
+
+/** How this process reaches S3 if the destination does not say. */
+export type UsualAws = Pick<BucketOptions, 'credentials' | 'endpoint' | 'region'>
+
+export interface DestinationStore extends BackupStore {
+  /** Proves that backups can be written, listed and removed. @throws HoldfastError `backups-unavailable`, `backups-full` */
+  prepare(cluster: string): Promise<void>
+}
+
+/** @param scratch a folder for snapshots that are downloaded */
+export function openDestination(destination: Destination, aws: UsualAws, scratch: string): DestinationStore {
+  const { url, endpoint, region, accessKey } = destination
+  const place = parseBucketUrl(url)
+  if (!place) return inFolder(url)
+  const objects = bucketObjects(
+    {
+      ...place,
+      endpoint: endpoint ?? aws.endpoint,
+      region: region ?? (endpoint ? undefined : aws.region),
+      credentials: accessKey ? async () => accessKey : aws.credentials,
+    },
+    { isAws: endpoint === undefined },
+  )
+  return {
+    ...backupsInBucket(objects, scratch),
+    async prepare(cluster) {
+      const probe = `${cluster}/probe-${randomUUID()}`
+      await objects.list(`${cluster}/probe-`)
+      await objects.create(probe, 'probe')
+      await objects.text(probe)
+      await objects.remove(probe)
+    },
+  }
+}
+
+const answerWithinMs = 10_000
+/** Folders with a call that has not returned. Each such call blocks one of the four threads that Node has for files. */
+const hanging = new Set<string>()
+
+/** The folder is probably a mount. Without the cluster's folder in it, it is not mounted, and nothing is written there. */
+function inFolder(root: string): DestinationStore {
+  const folder = backupsInFolder(root)
+  const unavailable = (reason: string, remedy = 'Check that it is mounted, and that root may write to it.') =>
+    new HoldfastError('backups-unavailable', `The backups in ${root} cannot be used: ${reason}`, { remedy })
+
+  function within<T>(limitMs: number, action: () => Promise<T>): Promise<T> {
+    if (hanging.has(root)) return Promise.reject(unavailable('it does not answer'))
+    return new Promise<T>((resolve, reject) => {
+      const timer = setTimeout(() => {
+        hanging.add(root)
+        reject(unavailable(`no answer within ${Math.round(limitMs / 1000)} s`))
+      }, limitMs)
+      action()
+        .then(resolve, (error: unknown) =>
+          reject(
+            error instanceof HoldfastError ? error : (noRoom(root, error) ?? unavailable(messageOf(error))),
+          ),
+        )
+        .finally(() => {
+          clearTimeout(timer)
+          hanging.delete(root)
+        })
+    })
+  }
+
+  async function refuseMissing(path: string): Promise<void> {
+    await stat(path).catch((error: unknown) => {
+      throw isErrno(error, 'ENOENT') ? unavailable(`${path} does not exist`, 'Mount or create it.') : error
+    })
+  }
+
+  async function ifMounted<T>(cluster: string, sizeBytes: number, action: () => Promise<T>): Promise<T> {
+    await within(answerWithinMs, () => refuseMissing(join(root, cluster)))
+    return within(timeLimitMs(sizeBytes), action)
+  }
+
+  return {
+    ...folder,
+    list: (cluster, ...rest) => ifMounted(cluster, 0, () => folder.list(cluster, ...rest)),
+    add: (backup, ...rest) => ifMounted(backup.cluster, backup.sizeBytes, () => folder.add(backup, ...rest)),
+    prune: (cluster) => ifMounted(cluster, 0, () => folder.prune(cluster)),
+    prepare: (cluster) =>
+      within(answerWithinMs, async () => {
+        await refuseMissing(root)
+        await mkdir(join(root, cluster), { recursive: true, mode: 0o700 })
+        const probe = join(root, cluster, `.probe-${randomUUID()}`)
+        await writeFile(probe, 'probe', { flush: true }).finally(() => rm(probe, { force: true }))
+      }),
+  }
+}

@@ -1,0 +1,173 @@
+import { constants, copyFile, link, readdir, rm, stat } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { HoldfastError, isErrno } from '../../base/errors.ts'
+import { sha256OfFile } from '../../base/exec/local.ts'
+import { parseJson } from '../../base/format.ts'
+import { isObject } from '../../base/shape.ts'
+import { makeFolder, readIfThere, syncPath, writeDurably } from '../../base/system/files.ts'
+import type { Home } from '../../base/system/home.ts'
+import {
+  type Backup,
+  byAge,
+  failOnNewer,
+  filesOf,
+  ignoreNewer,
+  type OnNewer,
+  parseListed,
+  writeBackup,
+} from './backup.ts'
+import { removableBackups } from './state.ts'
+import { abandonedMs, type BackupSource, type BackupStore, backupExists, refuseDamagedFile } from './store.ts'
+
+/** Backups of this home. */
+export interface BackupFolder extends BackupStore {
+  /** The keys for Secrets, which older backups have in plain text. */
+  secretsKeys(backup: Backup): Promise<string | undefined>
+}
+
+/** A backup and the folder that has its files. */
+interface FoundBackup {
+  backup: Backup
+  folder: string
+}
+
+/** Backups in `HOME/backups`. */
+export function backupFolder(home: Pick<Home, 'dir'>): BackupFolder {
+  const root = join(home.dir, 'backups')
+  const beside = ({ cluster, uuid }: Backup, name: string): string => join(root, cluster, uuid, name)
+  return {
+    ...backupsInFolder(root),
+    secretsKeys: (backup) => readIfThere(beside(backup, 'secrets.keys')),
+  }
+}
+
+/** Backups in `ROOT/CLUSTER/UUID`. */
+export function backupsInFolder(root: string): BackupStore {
+  const folderOf = ({ cluster, uuid }: Backup): string => join(root, cluster, uuid)
+  const fileOf = (backup: Backup, file: 'snapshot' | 'state' | 'record'): string =>
+    join(folderOf(backup), filesOf(backup)[file])
+
+  async function list(cluster: string, onNewer?: OnNewer): Promise<Backup[]> {
+    const found = await findBackups(join(root, cluster), onNewer)
+    return found.flatMap(({ backup, folder }) =>
+      backup.cluster === cluster && basename(folder) === backup.uuid ? [backup] : [],
+    )
+  }
+
+  async function remove(backup: Backup): Promise<void> {
+    for (const file of ['record', 'state', 'snapshot'] as const)
+      await rm(fileOf(backup, file), { force: true })
+  }
+
+  const state: BackupStore['state'] = (backup) => filesIn(folderOf(backup)).state(backup)
+
+  return {
+    location: root,
+    list,
+    async add(backup, file, sealed) {
+      await verify(backup, file)
+      if ((await readIfThere(fileOf(backup, 'record'))) !== undefined) throw backupExists(backup)
+      try {
+        makeFolder(folderOf(backup))
+        await linkOrCopy(file, fileOf(backup, 'snapshot'))
+        await syncPath(folderOf(backup))
+        if (sealed !== undefined) await writeDurably(fileOf(backup, 'state'), sealed)
+        // The backup exists once this is written.
+        await writeDurably(fileOf(backup, 'record'), writeBackup(backup))
+      } catch (error) {
+        if (isErrno(error, 'EEXIST')) throw backupExists(backup)
+        await remove(backup).catch(() => {})
+        throw noRoom(root, error) ?? error
+      }
+    },
+    async prune(cluster) {
+      const backups = await list(cluster, ignoreNewer)
+      for (const expired of await removableBackups(backups, state)) await remove(expired)
+      for (const folder of new Set(backups.map(folderOf))) await removeAbandoned(folder)
+    },
+    verify: (backup) => filesIn(folderOf(backup)).verify(backup),
+    withSnapshot: (backup, use) => filesIn(folderOf(backup)).withSnapshot(backup, use),
+    state,
+  }
+}
+
+/** A link needs the same file system, and one that has links. */
+async function linkOrCopy(from: string, to: string): Promise<void> {
+  await link(from, to).catch(async () => {
+    await copyFile(from, to, constants.COPYFILE_EXCL)
+    await syncPath(to)
+  })
+}
+
+/** What a process left that was killed while it added a backup. */
+async function removeAbandoned(folder: string): Promise<void> {
+  const names = await entries(folder)
+  for (const name of names) {
+    const [, id] = /^((?:main|events)-\d{8}t\d{6}z)\.(db|state)\.age$/.exec(name) ?? []
+    if (!id || names.includes(`${id}.json`)) continue
+    const file = join(folder, name)
+    if (Date.now() - (await stat(file)).ctimeMs > abandonedMs) await rm(file, { force: true })
+  }
+}
+
+/** `HOME/backups`, a cluster's folder in it, or the one below that: copies of each are fine. */
+const levels = 3
+
+/** Every backup in a folder and below it, newest first. */
+export async function findBackups(
+  folder: string,
+  onNewer = failOnNewer,
+  depth = levels,
+): Promise<FoundBackup[]> {
+  const found: FoundBackup[] = []
+  for (const name of await entries(folder)) {
+    const path = join(folder, name)
+    if (name.endsWith('.json')) {
+      const record = parseJson((await readIfThere(path).catch(() => undefined)) ?? '')
+      const cluster = String(isObject(record) ? record.cluster : undefined)
+      const backup = parseListed(cluster, basename(name, '.json'), record, path, onNewer)
+      if (backup && name === `${backup.id}.json`) found.push({ backup, folder })
+    } else if (depth > 1 && !name.startsWith('.'))
+      found.push(...(await findBackups(path, onNewer, depth - 1)))
+  }
+  return found.sort((one, other) => byAge(one.backup, other.backup))
+}
+
+/** Backups whose files are in this folder. */
+export function filesIn(folder: string): BackupSource {
+  const snapshotOf = (backup: Backup): string => join(folder, filesOf(backup).snapshot)
+  return {
+    verify: (backup) => verify(backup, snapshotOf(backup)),
+    async withSnapshot(backup, use) {
+      await verify(backup, snapshotOf(backup))
+      return use(snapshotOf(backup))
+    },
+    state: (backup) => readIfThere(join(folder, filesOf(backup).state)),
+  }
+}
+
+/** Explains a full disk. Returns undefined for other errors. */
+export function noRoom(location: string, error: unknown): HoldfastError | undefined {
+  if (!isErrno(error, 'ENOSPC', 'EDQUOT')) return undefined
+  return new HoldfastError('backups-full', `A backup does not fit into ${location}: the disk is full`, {
+    remedy: 'Free some space there, or keep fewer backups with spec.backups.retention.',
+    cause: error,
+  })
+}
+
+async function verify(backup: Backup, file: string): Promise<void> {
+  const found = await sha256OfFile(file).catch((error: unknown) => {
+    if (isErrno(error, 'ENOENT')) return undefined
+    throw error
+  })
+  refuseDamagedFile(backup, found, file)
+}
+
+async function entries(folder: string): Promise<string[]> {
+  try {
+    return (await readdir(folder)).sort()
+  } catch (error) {
+    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return []
+    throw error
+  }
+}

@@ -1,0 +1,61 @@
+import { defaultRetention } from '../../spec/backups.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { type Backup, byAge } from './backup.ts'
+
+const hourMs = 3_600_000
+/** An accident is often noticed only after the next backups, which contain it. */
+const allKeptMs = 2 * hourMs
+/** The newest backup of each period stays. */
+const periods = [
+  { name: 'hourly', ms: hourMs },
+  { name: 'daily', ms: 24 * hourMs },
+  { name: 'weekly', ms: 7 * 24 * hourMs },
+] as const
+/** Clocks differ by this much without being wrong. */
+const skewMs = 5 * 60_000
+
+/** What decides whether a backup is kept. */
+export type Dated = Pick<
+  Backup,
+  'cluster' | 'uuid' | 'etcd' | 'takenAt' | 'manual' | 'generation' | 'retention'
+>
+
+/** A machine with a wrong clock took it, so it is no proof that there is a recent backup. */
+export const isFromFuture = ({ takenAt }: Pick<Backup, 'takenAt'>, nowMs: number): boolean =>
+  Date.parse(takenAt) > nowMs + skewMs
+
+/** What the name `UUID/ID.json` suggests about a backup; undefined for other names. Only its record can tell for sure. */
+export function datedByName(cluster: string, name: string): Dated | undefined {
+  const [, uuid, etcd, time = ''] = /^([0-9a-f-]{36})\/(main|events)-(\d{8}t\d{6})z\.json$/.exec(name) ?? []
+  const takenAt = time.replace(/(....)(..)(..)t(..)(..)(..)/, '$1-$2-$3T$4:$5:$6.000Z')
+  return uuid && Date.parse(takenAt)
+    ? { cluster, uuid, etcd: etcd as EtcdName, takenAt, manual: false, generation: 1 }
+    : undefined
+}
+
+/** Backups to remove. Those from the future neither expire nor make others expire. Pure. */
+export function expiredBackups<T extends Dated>(backups: readonly T[], nowMs: number): T[] {
+  const past = backups.filter((backup) => !isFromFuture(backup, nowMs))
+  const staying = new Set(
+    past.filter(({ manual, takenAt }) => manual || nowMs - Date.parse(takenAt) <= allKeptMs),
+  )
+  for (const series of Map.groupBy(past, seriesOf).values()) {
+    const newestOfEach = (partOf: (backup: T) => number): T[] =>
+      [...Map.groupBy(series.toSorted(byAge), partOf).values()].flatMap((part) => part.slice(0, 1))
+    const retention = series.toSorted(byAge)[0]?.retention ?? defaultRetention
+    const ofPeriods = periods.flatMap(({ name, ms }) =>
+      newestOfEach(({ takenAt }) => Math.floor(Date.parse(takenAt) / ms)).slice(0, retention[name]),
+    )
+    // The last one before each restore or recovery.
+    for (const backup of [...ofPeriods, ...newestOfEach(({ generation }) => generation)]) staying.add(backup)
+  }
+  return past.filter((backup) => !staying.has(backup))
+}
+
+/** The backups whose retention counts. */
+export function newestOfSeries<T extends Dated>(backups: readonly T[], nowMs: number): T[] {
+  const past = backups.filter((backup) => !isFromFuture(backup, nowMs)).sort(byAge)
+  return [...Map.groupBy(past, seriesOf).values()].flatMap((series) => series.slice(0, 1))
+}
+
+export const seriesOf = ({ cluster, uuid, etcd }: Dated): string => [cluster, uuid, etcd].join()

@@ -1,0 +1,98 @@
+import { HoldfastError } from '../../base/errors.ts'
+import { checked, jsonFormat, parseJson } from '../../base/format.ts'
+import { mapOf, object, string } from '../../base/shape.ts'
+import { keys } from '../store/keys.ts'
+import type { StateStore } from '../store/store.ts'
+import { decryptText, encryptText } from './age.ts'
+import type { Backup } from './backup.ts'
+import { expiredBackups } from './retention.ts'
+import { isNewerSeal, refuseNewerSeal, unseal } from './seal.ts'
+
+/** A cluster's records in the state store, by key without the cluster's name. */
+export type ClusterState = Record<string, string>
+
+/**
+ * Everything that cannot be recreated. Locks, journals and heartbeats belong to machines and commands that no longer
+ * exist.
+ */
+const parts = ['cluster.yaml', 'groups/', 'pki/', 'etcd/', 'seats/', 'settings/']
+
+/** `backup` ties the copy to one snapshot. */
+const copyFormat = jsonFormat(
+  object<{ backup: string; records: ClusterState }>({ backup: string, records: mapOf(string) }),
+)
+
+export async function readState(store: StateStore, cluster: string): Promise<ClusterState> {
+  const prefix = keys.cluster(cluster)
+  const entriesOf = async (part: string) => {
+    const key = prefix + part
+    if (part.endsWith('/')) return store.entries(key)
+    // Machines may read this key, but list only folders.
+    const stored = await store.get(key)
+    return stored ? [{ key, ...stored }] : []
+  }
+  const found = (await Promise.all(parts.map(entriesOf))).flat()
+  return Object.fromEntries(found.map(({ key, value }) => [key.slice(prefix.length), value]))
+}
+
+/** One record, such as `keys.secretsKeys`. */
+export const recordIn = (state: ClusterState, keyOf: (cluster: string) => string): string | undefined =>
+  state[keyOf('').slice(keys.cluster('').length)]
+
+/** Encrypts a cluster's state for its operator. It can only be opened with this backup, whose snapshot it belongs to. */
+export const sealState = (
+  records: ClusterState,
+  backup: Backup,
+  publicPems: readonly string[],
+): Promise<string> => encryptText(publicPems, copyFormat.write({ backup: wordsAbout(backup), records }))
+
+/** @throws HoldfastError `backup-key-wrong`, `backup-damaged`, `format-too-new` */
+export async function unsealState(sealed: string, backup: Backup, privatePem: string): Promise<ClusterState> {
+  const opened = await (backup.encrypted ? openWithAge : openVersion1)(sealed, backup, privatePem)
+  if (opened === 'wrong-key') {
+    throw new HoldfastError('backup-key-wrong', `Backup ${backup.id} is encrypted to another key`, {
+      remedy:
+        'Use --key with the private key of the home in which the cluster was created. `holdfast export backup-key` prints it there.',
+      exitCode: 2,
+    })
+  }
+  if (opened === 'damaged') {
+    throw new HoldfastError(
+      'backup-damaged',
+      `The state store in backup ${backup.id} is damaged, or belongs to another backup`,
+      { remedy: 'Use another copy of this folder, or an older backup with --backup.' },
+    )
+  }
+  const records = Object.entries(opened)
+  return Object.fromEntries(records.filter(([key]) => parts.some((part) => key.startsWith(part))))
+}
+
+type Opened = ClusterState | 'wrong-key' | 'damaged'
+
+async function openWithAge(sealed: string, backup: Backup, privatePem: string): Promise<Opened> {
+  const opened = await decryptText(privatePem, sealed)
+  if (typeof opened === 'string') return opened
+  const copy = copyFormat.tryParse(opened.text, `Backup ${backup.id}`)
+  return copy?.backup === wordsAbout(backup) ? copy.records : 'damaged'
+}
+
+function openVersion1(sealed: string, backup: Backup, privatePem: string): Opened {
+  refuseNewerSeal(sealed, `Backup ${backup.id}`)
+  const opened = unseal(privatePem, sealed, wordsAbout(backup))
+  return typeof opened === 'string'
+    ? opened
+    : checked(mapOf(string), parseJson(opened.text), `${backup.id}.state`)
+}
+
+/** The expired backups, except those whose copy of the state store comes from a newer release. */
+export async function removableBackups(
+  backups: readonly Backup[],
+  stateOf: (backup: Backup) => Promise<string | undefined>,
+): Promise<Backup[]> {
+  const removable: Backup[] = []
+  for (const backup of expiredBackups(backups, Date.now()))
+    if (backup.encrypted || !isNewerSeal(await stateOf(backup))) removable.push(backup)
+  return removable
+}
+
+const wordsAbout = ({ cluster, uuid, id, sha256 }: Backup): string => [cluster, uuid, id, sha256].join('\n')

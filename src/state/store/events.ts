@@ -1,0 +1,82 @@
+import { type Format, isTooNew, jsonFormat } from '../../base/format.ts'
+import { isObject, listOf, object } from '../../base/shape.ts'
+import { keys } from './keys.ts'
+import type { StateStore } from './store.ts'
+
+/** Something that an agent did, and why. */
+export interface AgentEvent {
+  /** RFC 3339 with milliseconds, by the machine's clock. No two events of a machine have the same. */
+  at: string
+  /** CamelCase. docs/events.md lists them. */
+  reason: string
+  severity: 'normal' | 'warning'
+  message: string
+  /** The machine that it was done to, if that is not the agent's own. */
+  node?: string
+}
+
+/** `CLUSTER/events/ID.json`: a machine's newest events, oldest first. The record outlives the machine. */
+export interface MachineEvents {
+  machine: string
+  events: AgentEvent[]
+}
+
+export const eventsPerMachine = 100
+const longestMessage = 500
+/** The records of this many machines that are gone are kept. */
+export const goneMachinesKept = 30
+
+/** One line of limited length, without control characters. */
+export function asMessage(text: string): string {
+  const line = text.replaceAll(/[\p{Cc}\p{Cf}]+/gu, ' ').trim()
+  return line.length > longestMessage ? `${line.slice(0, longestMessage - 1).toWellFormed()}…` : line
+}
+
+/** Machines write these themselves, so nothing in them is trusted. An event that makes no sense is left out. */
+function sensible(value: unknown): AgentEvent[] {
+  const { at, reason, severity, message, node } = isObject(value) ? value : {}
+  if (typeof at !== 'string' || typeof reason !== 'string' || typeof message !== 'string') return []
+  if (!/^\d{4}-/.test(at) || Number.isNaN(Date.parse(at)) || !/^[A-Z][A-Za-z]{0,63}$/.test(reason)) return []
+  return [
+    {
+      at: new Date(at).toISOString(),
+      reason,
+      severity: severity === 'normal' ? 'normal' : 'warning',
+      message: asMessage(message),
+      ...(typeof node === 'string' && /^[a-z0-9][a-z0-9.-]{0,252}$/.test(node) ? { node } : {}),
+    },
+  ]
+}
+
+export const eventsFormat: Format<{ events: AgentEvent[] }> = jsonFormat(
+  object({ events: (value, path) => listOf(sensible)(value, path).flat().slice(-eventsPerMachine) }),
+)
+
+/** No events if the text is damaged or comes from a newer release: that must not hide those of other machines. */
+export function eventsIn(text: string | undefined): AgentEvent[] {
+  try {
+    return eventsFormat.tryParse(text ?? '', 'events')?.events ?? []
+  } catch (error) {
+    if (isTooNew(error)) return []
+    throw error
+  }
+}
+
+/** The events of all machines, also of those that are gone. */
+export async function readMachineEvents(store: StateStore, cluster: string): Promise<MachineEvents[]> {
+  const prefix = keys.allEvents(cluster)
+  return (await store.entries(prefix)).map(({ key, value }) => ({
+    machine: key.slice(prefix.length).replace(/\.json$/, ''),
+    events: eventsIn(value),
+  }))
+}
+
+/** The machines that are gone and whose records are too many. Those that were silent for longest go first. Pure. */
+export function surplusRecords(records: readonly MachineEvents[], alive: readonly string[]): string[] {
+  const lastAt = ({ events }: MachineEvents): string => events.at(-1)?.at ?? ''
+  return records
+    .filter(({ machine }) => !alive.includes(machine))
+    .toSorted((one, other) => lastAt(other).localeCompare(lastAt(one)))
+    .slice(goneMachinesKept)
+    .map(({ machine }) => machine)
+}

@@ -1,0 +1,124 @@
+import { type Format, isTooNew, jsonFormat } from '../../base/format.ts'
+import { isObject, ShapeError, string } from '../../base/shape.ts'
+import type { EtcdName } from '../../spec/types.ts'
+import { keys } from './keys.ts'
+import type { StateStore } from './store.ts'
+
+/**
+ * `CLUSTER/machines/ID.json`: a machine's report about itself. For people; it does not prove that the machine is
+ * alive.
+ */
+export interface Heartbeat {
+  machine: string
+  /** RFC 3339. */
+  at: string
+  seat?: string
+  /** What each part of the agent is waiting for. */
+  waiting: Record<string, string>
+}
+
+/** The part of `waiting` that lists components stopped on purpose. */
+export const stoppedPart = 'stopped on purpose'
+
+export const stoppedOnPurpose = (heartbeat: Heartbeat | undefined): string[] =>
+  heartbeat?.waiting[stoppedPart]?.split(', ') ?? []
+
+/** The part of `waiting` that says what a new machine with declared settings still has to prove. */
+export const startingPart = 'first start'
+
+/** The part of `waiting` with the error of a component that has never worked on this machine, and keeps failing. */
+export const crashingPart = 'failure'
+
+export const whyNotStartedYet = (heartbeat: Heartbeat | undefined): string | undefined =>
+  heartbeat?.waiting[crashingPart] ?? heartbeat?.waiting[startingPart]
+
+/** The part of `waiting` that says how the data of etcd's members differs. */
+export const dataPart = (etcd: EtcdName): string => `data of etcd ${etcd}`
+
+/** The part of `waiting` that says that the disk of an etcd member is nearly full. */
+export const diskPart = (etcd: EtcdName): string => `disk of etcd ${etcd}`
+
+/** The part of `waiting` that says why the workloads process does not work. Its own parts are `workloads: PART`. */
+export const workloadsPart = 'workloads'
+
+/** The parts of the workloads process that enforce NetworkPolicies begin with this. */
+export const policiesPart = 'network policies'
+
+/** The part of `waiting` that says why the coordinating master cannot decide about repairs. */
+export const repairDuty = 'repairs'
+
+/** The parts of `waiting` that say why the coordinating master cannot let workers join. */
+export const joinDuties = { tokens: 'join tokens', certificates: 'certificates of kubelets' } as const
+/** The start of a reason that concerns single requests, which anyone can make. */
+export const notApproved = 'not approved: '
+
+const repairPrefix = 'repair of '
+/** The part of the coordinating master's `waiting` that says what happens to a broken machine. */
+export const repairPart = (machine: string): string => `${repairPrefix}${machine}`
+
+/** What these masters say about broken machines, by machine. A frozen master's last words give way to newer ones. */
+export function repairsIn(heartbeats: readonly (Heartbeat | undefined)[]): Map<string, string> {
+  const parts = heartbeats
+    .flatMap((heartbeat) => heartbeat ?? [])
+    .sort((one, other) => one.at.localeCompare(other.at))
+    .flatMap(({ waiting }) => Object.entries(waiting))
+  return new Map(
+    parts.flatMap(([part, words]) =>
+      part.startsWith(repairPrefix) ? [[part.slice(repairPrefix.length), words]] : [],
+    ),
+  )
+}
+
+const longestReason = 160
+
+/** A machine's last heartbeat; undefined if there is none, or if it is unreadable. */
+export async function readHeartbeat(
+  store: StateStore,
+  cluster: string,
+  machine: string,
+): Promise<Heartbeat | undefined> {
+  const key = keys.machine(cluster, machine)
+  try {
+    const stored = await store.get(key)
+    return stored && { ...heartbeatFormat.parse(stored.value, key), machine }
+  } catch (error) {
+    // An unreadable heartbeat must not prevent a listing.
+    if (!isTooNew(error)) return undefined
+    return { machine, at: new Date().toISOString(), waiting: { heartbeat: error.message } }
+  }
+}
+
+/** Machines write these themselves. Nothing in them is trusted, and control characters never reach a terminal. */
+export const heartbeatFormat: Format<Heartbeat> = jsonFormat((value): Heartbeat => {
+  const { machine, at, seat, waiting } = isObject(value) ? value : {}
+  const date = new Date(string(at, 'at'))
+  if (Number.isNaN(date.getTime())) throw new ShapeError('at is not a time')
+  const said = Object.entries(isObject(waiting) ? waiting : {})
+  return {
+    machine: printable(String(machine)),
+    at: date.toISOString(),
+    ...(typeof seat === 'string' ? { seat: printable(seat) } : {}),
+    waiting: Object.fromEntries(said.map(([part, why]) => [printable(part), printable(String(why))])),
+  }
+})
+
+const printable = (text: string): string => text.replaceAll(/\p{Cc}+/gu, ' ')
+
+/** What a machine is waiting for and when it said so, in one line; undefined if it is not waiting. */
+export function describeWaiting(heartbeat: Heartbeat | undefined, nowMs: number): string | undefined {
+  const reasons = Object.entries(heartbeat?.waiting ?? {}).flatMap(([part, why]) =>
+    part === stoppedPart || part.startsWith(repairPrefix) ? [] : [`${part}: ${why}`],
+  )
+  if (!heartbeat || reasons.length === 0) return undefined
+  const text = reasons.join('; ')
+  const shown = text.length > longestReason ? `${text.slice(0, longestReason)}…` : text
+  return `${shown} (${inUnits(nowMs - Date.parse(heartbeat.at))} ago)`
+}
+
+/** A duration for people. The clocks of two machines may differ a little. */
+export function inUnits(ms: number): string {
+  const seconds = Math.max(0, Math.round(ms / 1000))
+  if (seconds < 120) return `${seconds} s`
+  if (seconds < 7200) return `${Math.round(seconds / 60)} min`
+  return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} d`
+}

@@ -1,0 +1,101 @@
+import { randomUUID } from 'node:crypto'
+import { jsonFormat } from '../../base/format.ts'
+import { object, optional, string } from '../../base/shape.ts'
+import { type StateStore, StoreConflictError } from './store.ts'
+
+const lockFormat = jsonFormat(
+  object<{ holder: string; nonce?: string }>({ holder: string, nonce: optional(string) }),
+)
+
+export interface LockOptions {
+  /** Who wants the lock. Others see this and pass it to `stateOf`. */
+  holder: string
+  /** A lock that is not renewed for this long may be taken. Everyone who wants this lock uses the same term. */
+  termMs: number
+  /** What is known about a holder. A dead one loses the lock at once, a living one never does. */
+  stateOf?: (holder: string) => Promise<'alive' | 'dead' | 'unknown'>
+  /** A clock that only goes forward. */
+  nowMs?: () => number
+}
+
+export interface HeldLock {
+  /**
+   * Keeps the lock for another term. Returns false if someone else has it now. Call this right before each change.
+   */
+  renew(): Promise<boolean>
+  /** Releases the lock, unless someone else has it now. */
+  release(): Promise<void>
+}
+
+export type LockOutcome = { acquired: true; lock: HeldLock } | { acquired: false; heldBy: string }
+
+/**
+ * A lock in the store with at most one holder, by compare-and-swap. It contains no times, because the clocks of two
+ * machines may differ by years. Whoever wants the lock watches its revision, and takes it if that has not changed for
+ * a full term of its own clock, as in Kubernetes' leader election. So keep using the same `StoreLock`, because a new
+ * one starts watching from the beginning.
+ */
+export interface StoreLock {
+  /** @throws StoreUnavailableError if it is unknown whether the lock was taken. */
+  acquire(): Promise<LockOutcome>
+}
+
+export function openLock(store: StateStore, key: string, options: LockOptions): StoreLock {
+  const { holder, termMs, stateOf = async () => 'unknown', nowMs = () => performance.now() } = options
+  let watched = { revision: 0, sinceMs: 0 }
+
+  async function mayTake(revision: number, heldBy: string): Promise<boolean> {
+    if (revision !== watched.revision) watched = { revision, sinceMs: nowMs() }
+    const state = await stateOf(heldBy)
+    return state === 'dead' || (state === 'unknown' && nowMs() - watched.sinceMs >= termMs)
+  }
+
+  async function acquire(): Promise<LockOutcome> {
+    const found = await store.get(key)
+    if (found) {
+      const heldBy = holderIn(found.value, key)
+      if (!(await mayTake(found.revision, heldBy))) return { acquired: false, heldBy }
+    }
+    const record = lockFormat.write({ holder, nonce: randomUUID() })
+    try {
+      await store.put(key, record, found ? { ifRevision: found.revision } : { ifAbsent: true })
+    } catch (error) {
+      // After a timeout, the current record tells who won.
+      const winner = await store.get(key)
+      if (winner?.value !== record) {
+        if (!(error instanceof StoreConflictError)) throw error
+        // Someone else was faster and may have released it already.
+        return winner ? { acquired: false, heldBy: holderIn(winner.value, key) } : acquire()
+      }
+    }
+    return { acquired: true, lock: heldLock(store, key, record) }
+  }
+
+  return { acquire }
+}
+
+function heldLock(store: StateStore, key: string, record: string): HeldLock {
+  /** Changes our own record, whatever its revision is now. Returns false if there is another one, or none. */
+  const change = async (act: (seen: { ifRevision: number }) => Promise<unknown>): Promise<boolean> => {
+    for (;;) {
+      const found = await store.get(key)
+      if (found?.value !== record) return false
+      try {
+        await act({ ifRevision: found.revision })
+        return true
+      } catch (error) {
+        // It was renewed in between, or someone else took it. Look again.
+        if (!(error instanceof StoreConflictError)) throw error
+      }
+    }
+  }
+  return {
+    renew: () => change((seen) => store.put(key, record, seen)),
+    async release() {
+      await change((seen) => store.delete(key, seen))
+    },
+  }
+}
+
+/** Empty if the record is unreadable. Then only time ends the hold. */
+const holderIn = (record: string, key: string): string => lockFormat.tryParse(record, key)?.holder ?? ''

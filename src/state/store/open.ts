@@ -1,0 +1,59 @@
+import { HoldfastError } from '../../base/errors.ts'
+import type { StateStore } from './store.ts'
+
+/**
+ * Opens the store named by `--state` or HOLDFAST_STATE_STORE. Nothing is created or read yet; `checkWritable` proves
+ * that it can be used.
+ * @throws HoldfastError `store-url-invalid`.
+ */
+export async function openStore(url: string): Promise<StateStore> {
+  let parsed: URL
+  try {
+    parsed = new URL(url)
+  } catch {
+    throw badUrl(url, 'it is not a URL')
+  }
+  if (parsed.protocol === 's3:') return openBucket(url, parsed)
+  if (parsed.protocol !== 'file:') throw badUrl(url, `"${parsed.protocol}" is not known`)
+  if (parsed.host !== '') throw badUrl(url, `it names a host ("${parsed.host}"), so a "/" is missing`)
+  if (parsed.search || parsed.hash) throw badUrl(url, 'it has a query or a fragment')
+  if (parsed.pathname === '/' || parsed.pathname === '') throw badUrl(url, 'it names no folder')
+  const { openFileStore } = await import('./file.ts')
+  return openFileStore(parsed.href)
+}
+
+/** Finds credentials in the same places as the AWS command line. */
+async function openBucket(url: string, { host, pathname, search, hash }: URL): Promise<StateStore> {
+  const prefix = pathname.replaceAll(/^\/+|\/+$/g, '')
+  if (!/^[\w.-]{3,63}$/.test(host)) throw badUrl(url, 'it names no bucket')
+  if (search || hash || !/^[\w./-]*$/.test(prefix))
+    throw badUrl(url, 'only letters, digits, ".", "_", "-" and "/" may follow the bucket')
+  const [{ openS3Store }, { operatorAws }] = await Promise.all([
+    import('./s3.ts'),
+    import('../../base/aws/operator.ts'),
+  ])
+  const { AWS_ENDPOINT_URL_S3 } = process.env
+  const { endpoint, ...aws } = operatorAws()
+  return openS3Store({
+    bucket: host,
+    prefix,
+    ...aws,
+    endpoint: AWS_ENDPOINT_URL_S3 || endpoint,
+  })
+}
+
+/**
+ * Proves with a write that the store can be used, before anything else is changed.
+ * @throws StoreUnavailableError with the reason.
+ */
+export async function checkWritable(store: StateStore): Promise<void> {
+  const key = 'probe/writable'
+  await store.put(key, '')
+  await store.delete(key)
+}
+
+const badUrl = (url: string, reason: string) =>
+  new HoldfastError('store-url-invalid', `${JSON.stringify(url)} cannot be a state store: ${reason}`, {
+    remedy: 'Name a folder or a bucket: --state file:///var/lib/holdfast/store or --state s3://bucket/folder',
+    exitCode: 2,
+  })

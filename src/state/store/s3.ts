@@ -1,0 +1,185 @@
+import { randomUUID } from 'node:crypto'
+import { type BucketOptions, bucketClient } from '../../base/aws/bucket.ts'
+import { type AwsAnswer, awsError } from '../../base/aws/client.ts'
+import { notAListing, tryParseListing } from '../../base/aws/listing.ts'
+import type { AwsRequest } from '../../base/aws/sign.ts'
+import { textAt } from '../../base/aws/xml.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { checkCondition } from './condition.ts'
+import { assertKey, isKey } from './keys.ts'
+import { decodeRecord, encodeRecord } from './record.ts'
+import { type PutCondition, type StateStore, type Stored, StoreUnavailableError } from './store.ts'
+
+/** An object as last seen. */
+interface Seen {
+  etag: string
+  revision: number
+  /** Undefined: the key was deleted. */
+  value: string | undefined
+  /** The writer, to recognize our own write if its answer was lost. */
+  writer: string | undefined
+}
+
+const writerHeader = 'x-amz-meta-holdfast-writer'
+/** Every lost race means that someone else succeeded. */
+const mostRaces = 50
+
+const tombstone = (revision: number): string => `# holdfast 1 deleted at revision ${revision}\n`
+const tombstoneForm = /^# holdfast 1 deleted at revision ([1-9]\d{0,14})\n$/
+/** Tombstones are smaller than any record, so that a listing shows which they are. */
+const smallestRecord = encodeRecord({ value: '', revision: 1 }).length
+
+/**
+ * A store in an S3 bucket: each key is an object, in the same form as the files of `file.ts`.
+ *
+ * Writes name the ETag that they replace. ETags follow content, and content contains the revision, so an ETag never
+ * comes back. A deleted key leaves a tombstone with its revision: a key that is made again counts on from there.
+ * Objects are only read, listed and written, never deleted.
+ * @see https://docs.aws.amazon.com/AmazonS3/latest/userguide/conditional-writes.html
+ */
+export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateStore {
+  const folder = prefix ? `${prefix}/` : ''
+  const location = `s3://${bucket}/${folder}`.replace(/\/$/, '')
+  const seen = new Map<string, Seen>()
+  const client = bucketClient(aws)
+  let wasUsed = false
+
+  async function ask(request: Omit<AwsRequest, 'host' | 'service' | 'path'>, key = ''): Promise<AwsAnswer> {
+    const path = key ? `/${bucket}/${folder}${key}` : `/${bucket}`
+    return client({ service: 's3', path, ...request }).catch((error: unknown) => {
+      throw error instanceof HoldfastError
+        ? error
+        : new StoreUnavailableError(location, messageOf(error), error)
+    })
+  }
+
+  function failure({ status, text }: AwsAnswer): StoreUnavailableError {
+    const { code, message } = awsError(text)
+    const isMistake = !wasUsed && (status === 403 || status === 404)
+    return new StoreUnavailableError(
+      location,
+      `S3 answered ${[status, code].join(' ').trim()}${message && `: ${message}`}`,
+      undefined,
+      isMistake,
+    )
+  }
+
+  async function read(key: string): Promise<Seen | undefined> {
+    const answer = await ask({ method: 'GET' }, key)
+    if (answer.status === 404 && awsError(answer.text).code === 'NoSuchKey') {
+      seen.delete(key)
+      return undefined
+    }
+    if (answer.status !== 200) throw failure(answer)
+    wasUsed = true
+    const deleted = tombstoneForm.exec(answer.text)
+    const record: { revision: number; value?: string } = deleted
+      ? { revision: Number(deleted[1]) }
+      : decodeRecord(`${location}/${key}`, Buffer.from(answer.text))
+    const writer = answer.headers[writerHeader]?.toString()
+    const found = {
+      etag: answer.headers.etag ?? '',
+      revision: record.revision,
+      value: record.value,
+      writer,
+    }
+    seen.set(key, found)
+    return found
+  }
+
+  /** Replaces or creates an object. Returns false if someone else was faster. */
+  async function replace(key: string, before: Seen | undefined, after: Stored | Deleted): Promise<boolean> {
+    const { revision, value } = after
+    const writer = randomUUID()
+    const body = value === undefined ? tombstone(revision) : encodeRecord({ value, revision })
+    const condition: Record<string, string> = before ? { 'if-match': before.etag } : { 'if-none-match': '*' }
+    const answer = await ask({ method: 'PUT', body, headers: { ...condition, [writerHeader]: writer } }, key)
+    if (answer.status === 200) {
+      wasUsed = true
+      seen.set(key, { etag: answer.headers.etag ?? '', revision, value, writer })
+      return true
+    }
+    const isLost = answer.status === 412 || awsError(answer.text).code === 'NoSuchKey'
+    if (!isLost) throw failure(answer)
+    if (!answer.repeated) return false
+    // An earlier attempt without an answer may have succeeded.
+    if ((await read(key))?.writer === writer) return true
+    throw new StoreUnavailableError(location, `it is not known whether ${key} was written`)
+  }
+
+  /** @param next what to write in place of the current record; undefined if nothing has to be written. */
+  async function change(
+    key: string,
+    condition: PutCondition | undefined,
+    next: (before: Seen | undefined) => Stored | Deleted | undefined,
+  ): Promise<number> {
+    assertKey(key)
+    // The last known state is usually current. If it is not, S3 refuses the write.
+    const last = seen.get(key)
+    const fits = !condition || ('ifRevision' in condition && last?.revision === condition.ifRevision)
+    let before = last?.value !== undefined && fits ? last : await read(key)
+    for (let race = 0; race < mostRaces; race += 1) {
+      checkCondition(key, before?.value === undefined ? undefined : before.revision, condition)
+      const after = next(before)
+      if (!after || (await replace(key, before, after))) return after?.revision ?? 0
+      before = await read(key)
+    }
+    throw new StoreUnavailableError(location, `${key} kept changing`)
+  }
+
+  async function listed(start: string): Promise<{ key: string; etag: string }[]> {
+    const found: { key: string; etag: string }[] = []
+    let token = ''
+    do {
+      // Backups and programs are below `.holdfast`. Every key sorts after `/`, and those names before it.
+      const from: Record<string, string> = token
+        ? { 'continuation-token': token }
+        : { 'start-after': `${folder}/` }
+      const query = { 'list-type': '2', prefix: folder + start, ...from }
+      const answer = await ask({ method: 'GET', query })
+      if (answer.status !== 200) throw failure(answer)
+      const page = tryParseListing(answer.text)
+      if (!page) throw new StoreUnavailableError(location, notAListing)
+      wasUsed = true
+      for (const object of page.objects) {
+        if (Number(textAt(object, 'Size')) < smallestRecord) continue
+        found.push({ key: textAt(object, 'Key').slice(folder.length), etag: textAt(object, 'ETag') })
+      }
+      token = page.token
+    } while (token)
+    return found.filter(({ key }) => isKey(key))
+  }
+
+  return {
+    location,
+    async get(key) {
+      assertKey(key)
+      return storedIn(await read(key))
+    },
+    put: (key, value, condition) =>
+      change(key, condition, (before) => ({ value, revision: (before?.revision ?? 0) + 1 })),
+    async delete(key, condition) {
+      await change(key, condition, (before) =>
+        before?.value === undefined ? undefined : { revision: before.revision },
+      )
+    },
+    list: async (start) => (await listed(start)).map(({ key }) => key),
+    async entries(start) {
+      const found = await Promise.all(
+        (await listed(start)).map(async ({ key, etag }) => {
+          const last = seen.get(key)
+          return { key, stored: storedIn(last?.etag === etag ? last : await read(key)) }
+        }),
+      )
+      return found.flatMap(({ key, stored }) => (stored ? [{ key, ...stored }] : []))
+    },
+  }
+}
+
+interface Deleted {
+  revision: number
+  value?: undefined
+}
+
+const storedIn = (seen: Seen | undefined): Stored | undefined =>
+  seen?.value === undefined ? undefined : { value: seen.value, revision: seen.revision }

@@ -1,0 +1,72 @@
+import { HoldfastError } from '../../base/errors.ts'
+
+/**
+ * StateStore: everything that must last (declarations, PKI, genesis, seats, journals). Values are text.
+ *
+ * Keys are lower-case paths below a cluster's name, for example `hacluster.example.com/seats/a.json`; see `keys.ts`.
+ * Every key has a revision that only grows while the key exists. So whoever remembers a higher one notices that a
+ * store was rolled back.
+ */
+export interface StateStore {
+  /** The store's location for people, for example `file:///var/lib/x`. */
+  readonly location: string
+  get(key: string): Promise<Stored | undefined>
+  /**
+   * Writes and returns the new revision. Without a condition, the last writer wins.
+   * @throws StoreConflictError if the condition does not hold. Nothing was written then.
+   * @throws StoreUnavailableError if the outcome is unknown. Read the key before trying again.
+   */
+  put(key: string, value: string, condition?: PutCondition): Promise<number>
+  /** Deletes a key. A missing key is not an error, unless `ifRevision` is given. */
+  delete(key: string, condition?: { ifRevision: number }): Promise<void>
+  /** Keys that start with `prefix`, sorted. */
+  list(prefix: string): Promise<string[]>
+  /**
+   * The keys of `list` with their values. Each entry is complete, but together they are not a snapshot: a key that
+   * changes meanwhile may be old or new.
+   */
+  entries(prefix: string): Promise<Entry[]>
+}
+
+export interface Entry extends Stored {
+  key: string
+}
+
+export interface Stored {
+  value: string
+  revision: number
+}
+
+export type PutCondition = { ifRevision: number } | { ifAbsent: true }
+
+export class StoreConflictError extends HoldfastError {
+  readonly key: string
+  constructor(key: string, message: string) {
+    super('store-conflict', message, {
+      remedy: 'Someone else changed it in the meantime. Check it and try again.',
+    })
+    this.key = key
+  }
+}
+
+export class StoreUnavailableError extends HoldfastError {
+  /** @param wrongPlace nothing was read or written, and the given location cannot be a store. */
+  constructor(location: string, reason: string, cause?: unknown, wrongPlace = false) {
+    super('store-unavailable', `The state store ${location} cannot be used: ${reason}`, {
+      ...(wrongPlace
+        ? {
+            remedy: 'Set --state or HOLDFAST_STATE_STORE to a writable folder or bucket.',
+            exitCode: 2,
+          }
+        : { remedy: 'A running cluster keeps working without it; changes wait until it is back.' }),
+      cause,
+    })
+  }
+}
+
+/** The caller's role may not read or write this key. */
+export class StoreDeniedError extends HoldfastError {
+  constructor(key: string, role: string) {
+    super('store-denied', `A ${role} may not use ${key} in the state store`)
+  }
+}

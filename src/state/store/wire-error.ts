@@ -1,0 +1,32 @@
+import { HoldfastError } from '../../base/errors.ts'
+import { StoreConflictError, StoreDeniedError, StoreUnavailableError } from './store.ts'
+
+/**
+ * How the local cloud talks over its unix sockets: JSON over HTTP, with typed errors. The agent contains this file
+ * too, so it imports nothing heavy.
+ */
+export interface WireError {
+  code: string
+  message: string
+  remedy?: string
+  /** Only for a conflict in the store. */
+  key?: string
+}
+
+/** The error that the other side threw. Errors of the store keep their class; all keep code and remedy. */
+export function decodeError(answer: unknown): HoldfastError {
+  const wire = (answer as { error?: Partial<WireError> } | undefined)?.error
+  if (!wire?.code)
+    return new HoldfastError('local-cloud-failed', 'The local cloud returned an error without details')
+  const message = wire.message ?? wire.code
+  switch (wire.code) {
+    case 'store-conflict':
+      return new StoreConflictError(wire.key ?? '', message)
+    case 'store-denied':
+      return Object.assign(new StoreDeniedError('', ''), { message })
+    case 'store-unavailable':
+      return Object.assign(new StoreUnavailableError('', ''), { message })
+    default:
+      return new HoldfastError(wire.code, message, wire.remedy ? { remedy: wire.remedy } : {})
+  }
+}

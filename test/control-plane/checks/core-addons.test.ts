@@ -1,0 +1,76 @@
+import { expect, test } from 'vitest'
+import { clusterChecks } from '../../../src/control-plane/checks/list.ts'
+import { runChecks } from '../../../src/control-plane/checks/run.ts'
+import { loadDeclaration } from '../../../src/spec/load.ts'
+import { validateDeclaration } from '../../../src/spec/validate.ts'
+import { writeDeclaration } from '../../../src/spec/write.ts'
+import { declare } from '../../operations/support.ts'
+import { contextOf, healthy, type Seen } from './support.ts'
+
+const failing = async (seen: Seen): Promise<string[]> =>
+  (await runChecks(clusterChecks, contextOf(seen))).flatMap(({ ok, name }) => (ok ? [] : [name]))
+
+test.each([
+  [{}, ['kube-proxy', 'coredns']],
+  [{ coreDns: false }, ['kube-proxy']],
+  [{ kubeProxy: false }, ['coredns']],
+  [{ kubeProxy: false, coreDns: false }, []],
+])('with %o, a cluster without both fails %o', async (addons, names) => {
+  const seen = { ...healthy(), pods: [], coredns: undefined }
+  Object.assign(seen.declaration.cluster.spec.addons, addons)
+
+  expect(await failing(seen)).toEqual(names)
+})
+
+test('CoreDNS may wait for a replacement of kube-proxy', async () => {
+  const seen = { ...healthy(), coredns: { status: { conditions: [] } } }
+  expect(await failing(seen)).toEqual(['coredns'])
+
+  seen.declaration.cluster.spec.addons.kubeProxy = false
+
+  expect(await failing(seen)).toEqual([])
+})
+
+const everything = [{ operator: 'Exists' }]
+
+test.each([
+  [{ tolerations: everything, nodeSelector: { 'kubernetes.io/os': 'linux' } }, ['kube-proxy']],
+  [{ tolerations: everything, nodeSelector: { proxy: 'yes' } }, []],
+  [{ tolerations: [{ key: 'dedicated', operator: 'Exists' }] }, []],
+])('a node may lack kube-proxy only if a user keeps it away: %j', async (pod, names) => {
+  const seen = healthy()
+  seen.pods.pop()
+  const status = { desiredNumberScheduled: 3, currentNumberScheduled: 3 }
+  const path = '/apis/apps/v1/namespaces/kube-system/daemonsets'
+  seen.objects[path] = [
+    { metadata: { name: 'logs' }, spec: { template: { spec: { tolerations: [] } } }, status },
+    { metadata: { name: 'kube-proxy' }, spec: { template: { spec: pod } }, status },
+  ]
+
+  expect(await failing(seen)).toEqual(names)
+})
+
+test('the fields are stored only if they were declared, so that earlier releases can read the others', () => {
+  const declaration = declare()
+  expect(writeDeclaration(declaration)).not.toMatch(/kubeProxy|coreDns/)
+
+  declaration.cluster.spec.addons.coreDns = false
+
+  expect(loadDeclaration([{ text: writeDeclaration(declaration), file: 'f' }]).declaration).toEqual(
+    declaration,
+  )
+})
+
+test.each([
+  ['hosts', 'cni', ['error', 'error']],
+  ['local', 'vxlan', ['warning']],
+  ['local', 'cni', []],
+] as const)('turning both off on %s with %s gives %o', (cloud, kind, severities) => {
+  const declaration = declare({ networking: kind })
+  Object.assign(declaration.cluster.spec.addons, { kubeProxy: false, coreDns: false })
+  declaration.cluster.spec.cloud = cloud
+
+  const problems = validateDeclaration(declaration).filter(({ path }) => path.includes('addons'))
+
+  expect(problems.map(({ severity }) => severity)).toEqual(severities)
+})

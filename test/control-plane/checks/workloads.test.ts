@@ -1,0 +1,21 @@
+import { expect, test } from 'vitest'
+import { workloadsRun } from '../../../src/control-plane/checks/workloads.ts'
+import { contextOf, healthy } from './support.ts'
+
+test.each<[string, Record<string, string>, string]>([
+  ['says nothing about it, like an older agent', { nodes: 'no answer' }, 'passed'],
+  ['says that it hangs', { workloads: 'the process hangs' }, 'failed'],
+  ['cannot enforce policies', { 'workloads: network policies: pods': 'forbidden' }, 'failed'],
+  ['cannot serve one claim', { 'workloads: storage: persistentvolumeclaims': 'no such class' }, 'warning'],
+])('the workloads process of a machine that %s', async (_, waiting, expected) => {
+  const seen = healthy()
+  const context = contextOf(seen)
+  const machine = (await context.inventory()).machines[0]?.id ?? ''
+  seen.heartbeats[machine] = { machine, at: new Date().toISOString(), waiting }
+
+  const { ok, note, reason } = await workloadsRun.run(context)
+
+  expect(note ?? (ok ? 'passed' : 'failed')).toBe(expected)
+  for (const named of [machine, ...Object.values(waiting)])
+    expect(reason.includes(named)).toBe(expected !== 'passed')
+})

@@ -1,0 +1,65 @@
+import { expect, test } from 'vitest'
+import { adoptionProblems, declarationOf } from '../../../src/control-plane/kubeadm/observe/adoption.ts'
+import { newNode } from '../../../src/control-plane/kubeadm/plan.ts'
+import { apiRoute } from '../../../src/core/plan/api-route.ts'
+import { type HostNode, masterManifests } from '../../../src/core/plan/host-node.ts'
+import type { BalancerSpec } from '../../../src/spec/types.ts'
+import { configurationWith, master, said, seenWith } from './seen.ts'
+
+const plain: HostNode[] = [
+  { ...newNode({ name: 'a', address: '10.0.0.1' }), member: 'voter', manifests: masterManifests },
+  newNode({ name: 'd', address: '10.0.0.4' }),
+]
+
+const balancerIn = (nodes: HostNode[]) =>
+  declarationOf('shop', { ...seenWith(), nodes }, logins).spec.balancer
+const logins = [...'abcd'].map((name) => ({ name, address: name, role: 'node' as const }))
+
+test.each<[BalancerSpec | undefined]>([
+  [undefined],
+  [{ kind: 'external', address: '10.0.0.100' }],
+  [{ kind: 'vip', address: '10.0.0.100' }],
+  [{ kind: 'nginx', host: 'd' }],
+])('another computer finds the load balancer that was chosen: %o', (balancer) => {
+  const nodes = plain.map((node) => {
+    const { address, ...way } = apiRoute(node, plain, ['a'], balancer)
+    return { ...node, endpointAddress: address, ...way }
+  })
+
+  expect(balancerIn(nodes)).toEqual(balancer)
+})
+
+test('a name that an administrator gave to a master is no load balancer', () => {
+  expect(balancerIn(plain.map((node) => ({ ...node, endpointAddress: '192.168.0.1' })))).toBeUndefined()
+})
+
+test('adopt needs a master that it reaches, with its keys and a recent version', () => {
+  expect(said(adoptionProblems({ ...seenWith(), nodes: seenWith().nodes.slice(1) }))).toMatch(
+    /^error.*none would be recorded/,
+  )
+  expect(said(adoptionProblems(seenWith({ facts: { a: { files: [] } } })))).toMatch(/^error.*pki\/ca.key/)
+  expect(said(adoptionProblems(seenWith({ version: '1.31.9' })))).toMatch(/^error.*1.32.0 or later/)
+  expect(adoptionProblems(seenWith({ version: '1.32.0' }))).toEqual([])
+})
+
+test('a silent master among others is adopted as a master', () => {
+  const seen = seenWith({ nodes: { b: master, c: { member: 'voter', unreachable: 'no route' } } })
+
+  const { hosts } = declarationOf('shop', seen, logins).spec
+
+  expect(adoptionProblems(seen).map(({ severity }) => severity)).toEqual(['warning'])
+  expect(hosts?.map(({ role }) => role)).toEqual(['master', 'master', 'master', 'node'])
+})
+
+test('a dual-stack cluster is declared with its IPv4 ranges, and without add-ons', () => {
+  const networking = { podSubnet: 'fd00:2::/56,10.0.0.0/8', serviceSubnet: '10.96.0.0/12,fd00:3::/112' }
+
+  const { spec } = declarationOf(
+    'shop',
+    seenWith({ configuration: configurationWith({ networking }) }),
+    logins,
+  )
+
+  expect(spec.networking).toMatchObject({ kind: 'cni', podCidr: '10.0.0.0/8', serviceCidr: '10.96.0.0/12' })
+  expect(spec.addons).toMatchObject({ storage: false, loadBalancer: false, metricsServer: false })
+})

@@ -1,0 +1,312 @@
+import { expect, test } from 'vitest'
+import { HostCommandError } from '../../../src/base/exec/host.ts'
+import { earlyKubeletProblems } from '../../../src/control-plane/kubeadm/checks/upgrade-problems.ts'
+import { keepingPatch } from '../../../src/control-plane/kubeadm/manifests/kubelet-config.ts'
+import { kubeletFiles } from '../../../src/control-plane/kubeadm/observe/installation.ts'
+import { upgradePlan } from '../../../src/control-plane/kubeadm/plan-upgrade.ts'
+import type { ConvertStep } from '../../../src/core/plan/convert.ts'
+import { printed } from './printed.ts'
+import { configurationWith, master, type Shape, said, seenWith } from './seen.ts'
+
+const [from, to] = ['1.34.3', '1.35.2']
+const shared = 'kind: KubeletConfiguration\nclusterDNS: [10.96.0.10]\nsyncFrequency: 0s\n'
+
+/** A node with the new kubeadm from apt, and nothing else changed. */
+const ready = {
+  kubeadm: `v${to}`,
+  kubelet: `Kubernetes v${from}`,
+  apt: 'kubelet',
+  cgroups: 'cgroup2fs',
+  free: '9000',
+  [kubeletFiles.config]: shared,
+  [kubeletFiles.flags]: 'KUBELET_KUBEADM_ARGS="--pod-infra-container-image=registry.k8s.io/pause:3.10.1"\n',
+}
+
+interface Situation extends Shape {
+  /** What a host says differently. `aptSays` and `kubeadmSays` make these programs fail. */
+  hosts?: Record<string, Record<string, string | undefined>>
+  objects?: Record<string, object | undefined>
+  etcdVersion?: string
+}
+
+async function planWith({
+  hosts = {},
+  objects = {},
+  etcdVersion = '3.6.5',
+  nodes = {},
+  ...shape
+}: Situation) {
+  const commands: string[] = []
+  const hostOf = (name: string) => ({
+    name,
+    async run(words: string[]) {
+      const [own, line] = [{ ...ready, ...hosts[name] } as Record<string, string>, words.join(' ')]
+      commands.push(`${name}: ${line}`)
+      const stderr = line.startsWith('apt-get') ? own.aptSays : line.includes('preflight') && own.kubeadmSays
+      if (stderr) throw new HostCommandError({ host: name, command: line, exitStatus: 1, stderr })
+      return {
+        stdout: line.includes('images list') ? 'registry.k8s.io/etcd:3.6.6-0\n' : printed(own),
+        stderr: '',
+      }
+    },
+  })
+  const all = { 'kubelet-config': { data: { kubelet: shared } }, ...objects } as Record<string, object>
+  const api = async () => ({ tryGet: async (path: string) => all[path.split('/').at(-1) ?? ''] })
+  const seen = seenWith({
+    version: from,
+    nodes: Object.fromEntries([...'abcd'].map((name) => [name, { versions: [from], ...nodes[name] }])),
+    etcd: { members: [], statuses: [{ machine: { id: 'a' }, status: { version: etcdVersion } } as never] },
+    ...shape,
+  })
+  const { steps, problems } = await upgradePlan({ hostOf, api } as never, seen, to)
+  return { upgraded: steps.flatMap(({ nodes }) => nodes).join(''), problems: said(problems), commands }
+}
+
+const onB = (own: Record<string, string | undefined>): Situation => ({ hosts: { b: own } })
+const withConfig = (more: string, own = {}): Situation =>
+  onB({ [kubeletFiles.config]: `${shared}${more}\n`, ...own })
+const edited = (manager: string, spec: object) => ({
+  metadata: { managedFields: [{ manager, fieldsV1: { 'f:spec': spec } }] },
+})
+const inTemplate = (spec: object) => ({ 'f:template': { 'f:spec': spec } })
+
+const cases: [string, Situation, RegExp | undefined][] = [
+  ['only kubeadm is new', {}, undefined],
+  [
+    'all packages were installed first',
+    onB({ kubelet: `Kubernetes v${to}`, aptSays: 'E: no network' }),
+    undefined,
+  ],
+  ['programs that were replaced by hand', onB({ kubelet: `Kubernetes v${to}`, apt: undefined }), undefined],
+  [
+    'an old kubelet that is no package',
+    onB({ apt: undefined }),
+    /^error packages: b has kubelet 1.34.3.*Do not restart/,
+  ],
+  [
+    'an old kubeadm',
+    onB({ kubeadm: `v${from}` }),
+    /^error .*NEEDRESTART_SUSPEND=1 apt-get .* kubeadm='1.35.2-\*' &&/,
+  ],
+  [
+    'an old kubeadm from dnf',
+    onB({ kubeadm: `v${from}`, apt: undefined, dnf: 'kubelet' }),
+    /^error .*dnf install .* kubeadm-1.35.2`/,
+  ],
+  [
+    'a kubeadm of the next minor version',
+    onB({ kubeadm: 'v1.36.0' }),
+    /^error packages: b has kubeadm 1.36.0/,
+  ],
+  [
+    'an installed kubelet that is too new',
+    onB({ kubelet: 'v1.36.0' }),
+    /^error packages: b has kubelet 1.36.0/,
+  ],
+  [
+    'a package that cannot be fetched',
+    onB({ aptSays: 'E: 404' }),
+    /^error packages: apt on b cannot get kubelet 1.35.2: E: 404/,
+  ],
+  ['cgroup v1', onB({ cgroups: 'tmpfs' }), /^error nodes.b: b uses cgroup v1/],
+  [
+    'cgroup v1, allowed in the file',
+    withConfig('failCgroupV1: false', { cgroups: 'tmpfs' }),
+    /^warning .* keeps/,
+  ],
+  [
+    'cgroup v1, allowed in a drop-in',
+    onB({ cgroups: 'tmpfs', 'dropIn:/a.conf': '{"failCgroupV1": false}' }),
+    undefined,
+  ],
+  ['cgroup v1, allowed by a flag', onB({ cgroups: 'tmpfs', flags: '--fail-cgroupv1=false' }), undefined],
+  [
+    'a flag that the new kubelet lacks',
+    onB({ flags: '--pod-infra-container-image=x' }),
+    /^error .* has --pod-infra/,
+  ],
+  ['a flag that a later kubelet lacks', onB({ flags: '--containerd=/run/x' }), undefined],
+  [
+    'more lines in the file of flags',
+    onB({ [kubeletFiles.flags]: 'KUBELET_KUBEADM_ARGS=""\nHTTP_PROXY=x' }),
+    /^error .* rewrites/,
+  ],
+  [
+    'edited fields',
+    withConfig('maxPods: 250\nkubeReserved: {cpu: 1}'),
+    /^warning .* keeps .*: maxPods: 250, kubeReserved.cpu: 1\./,
+  ],
+  [
+    'a field that only the ConfigMap has',
+    onB({ [kubeletFiles.config]: 'kind: KubeletConfiguration' }),
+    /^warning .* gets .*clusterDNS/,
+  ],
+  [
+    'what kubeadm writes on each node',
+    withConfig(
+      'resolvConf: /run/systemd/resolve/resolv.conf\ncontainerRuntimeEndpoint: unix:///a\nlogging: {verbosity: 0}',
+    ),
+    undefined,
+  ],
+  [
+    'an edited socket',
+    withConfig('containerRuntimeEndpoint: unix:///a', {
+      [kubeletFiles.instance]: 'containerRuntimeEndpoint: unix:///b',
+    }),
+    /^error .* would reset containerRuntimeEndpoint/,
+  ],
+  [
+    'feature gates',
+    onB({ flags: '--feature-gates=One=true,Two=false' }),
+    /^warning .* feature gates: One, Two\./,
+  ],
+  ['a damaged configuration', withConfig('{'), /^error .*config.yaml on b is missing or damaged/],
+  ['a damaged ConfigMap', { objects: { 'kubelet-config': { data: {} } } }, /^error kubelet-config/],
+  [
+    'an etcd that is too old for 3.6',
+    { etcdVersion: '3.5.21' },
+    /^error nodes.a: on a, etcd 3.5.21 has to become 3.5.26/,
+  ],
+  [
+    'an old etcd that stays',
+    {
+      etcdVersion: '3.5.21',
+      configuration: configurationWith({ etcd: { local: { imageTag: '3.5.26-0' } } }),
+    },
+    undefined,
+  ],
+  ['an etcd that is ahead of kubeadm', { etcdVersion: '3.7.1' }, undefined],
+  [
+    "no room for etcd's copy",
+    { hosts: { a: { etcd: '20000\t/var/lib/etcd' } } },
+    /^error nodes.a: .* lacks 11 MiB/,
+  ],
+  [
+    "kubeadm's own checks",
+    onB({ kubeadmSays: '\t[ERROR CRI]: no answer\n' }),
+    /^error b: kubeadm's check CRI fails on b: no answer/,
+  ],
+  ['a master that is not ready', { nodes: { a: { notReady: 'it stopped' } } }, /^error a: a is not ready/],
+  [
+    'a worker that is not ready',
+    { nodes: { b: { notReady: 'it stopped' } } },
+    /^error nodes.b: b is not ready/,
+  ],
+  [
+    'a kubelet that runs the new version early',
+    { nodes: { b: { versions: [to] } } },
+    /^warning .* newer than the apiserver/,
+  ],
+  [
+    'a kubelet beyond the new version',
+    { nodes: { b: { versions: ['1.36.0'] } } },
+    /^error .* newer than the apiserver/,
+  ],
+  [
+    'a kubelet that would be too far behind',
+    { nodes: { b: { versions: ['1.31.0'] } } },
+    /^error .* too old for/,
+  ],
+  [
+    'an edited CoreDNS',
+    {
+      objects: {
+        coredns: edited(
+          'kubectl-edit',
+          inTemplate({
+            'f:nodeSelector': {},
+            'f:containers': { 'k:{"name":"coredns"}': { 'f:resources': { 'f:limits': {} } } },
+          }),
+        ),
+      },
+    },
+    /^warning coredns: .* of spec.template.spec.nodeSelector, spec.template.spec.containers.resources\./,
+  ],
+  ['a scaled CoreDNS', { objects: { coredns: edited('autoscaler', { 'f:replicas': {} }) } }, undefined],
+  [
+    "kubeadm's own kube-proxy",
+    { objects: { 'kube-proxy': edited('kubeadm', inTemplate({ 'f:volumes': {} })) } },
+    undefined,
+  ],
+]
+
+test.each(cases)('%s', async (_, situation, expected) => {
+  const { upgraded, problems } = await planWith(situation)
+
+  expect(upgraded).toBe('abcd')
+  expect(problems).toMatch(expected ?? /^$/)
+})
+
+test('the plan downloads packages, and installs none', async () => {
+  const { commands } = await planWith(onB({ apt: 'kubelet\nkubectl', kubectl: `Client Version: v${from}` }))
+
+  const ofApt = commands.filter((line) => line.includes('apt-get'))
+  expect(ofApt.filter((line) => line.endsWith('--download-only'))).toHaveLength(4)
+  expect(ofApt).toContainEqual(expect.stringMatching(/^b: .* kubelet=1.35.2-\* kubectl=1.35.2-\*/))
+})
+
+test('once the cluster has the version, a node without the new kubeadm stays behind', async () => {
+  const hosts = { b: { kubeadm: `v${from}` } }
+
+  const { upgraded, problems } = await planWith({ version: to, nodes: { a: { versions: [to] } }, hosts })
+
+  expect([upgraded, problems]).toEqual([
+    'cd',
+    expect.stringMatching(/^warning packages: b has kubeadm[^\n]*$/),
+  ])
+  expect((await planWith({ version: to, hosts: { a: hosts.b } })).upgraded).toBe('')
+})
+
+test('a node whose upgrade was interrupted is finished, although its kubelet is new', async () => {
+  const nodes = Object.fromEntries([...'abcd'].map((name) => [name, { versions: [to] }]))
+
+  const { upgraded } = await planWith({
+    version: to,
+    nodes,
+    facts: { c: { files: ['holdfast-upgrade/due'] } },
+  })
+
+  expect(upgraded).toBe('c')
+})
+
+test("a node's values win over the ConfigMap's, except those that kubeadm writes for unset fields", () => {
+  const own = {
+    maxPods: 250,
+    failSwapOn: false,
+    oomScoreAdj: 0,
+    syncFrequency: '0s',
+    authorization: { mode: '', webhook: null },
+  }
+
+  expect(keepingPatch(own)).toEqual({ maxPods: 250, failSwapOn: false, oomScoreAdj: 0, authorization: {} })
+})
+
+test("a kubelet that was installed early is not restarted before its node's upgrade", () => {
+  const seen = seenWith({
+    version: from,
+    nodes: { b: { versions: [from] } },
+    facts: { b: { kubeletVersion: to } },
+  })
+  const problems = (...actions: ConvertStep['action'][]) =>
+    said(
+      earlyKubeletProblems(
+        seen,
+        actions.map((action) => ({ action, nodes: ['b'], where: '', reason: '', votersAfter: 1 })),
+      ),
+    )
+
+  expect(problems('configure-host', 'upgrade-node')).toMatch(/^error nodes.b: b has kubelet 1.35.2 installed/)
+  expect(problems('name-endpoint')).toMatch(/^error/)
+  expect(problems('copy-agent', 'upgrade-node', 'name-endpoint')).toBe('')
+})
+
+test('an upgrade does not begin while a member has lost its data, and one that has begun waits for it', async () => {
+  const lost = { ...master, manifests: ['kube-apiserver'], memberFault: 'c is silent', versions: [from] }
+  const nodes = { b: master, c: lost }
+
+  expect((await planWith({ nodes })).problems).toMatch(/^error c: c lost its data.*1\.34\.3/)
+  expect(await planWith({ nodes, version: to })).toMatchObject({
+    upgraded: '',
+    problems: expect.stringMatching(/^warning c: c lost its data[^\n]*$/),
+  })
+})

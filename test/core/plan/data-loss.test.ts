@@ -1,0 +1,212 @@
+import { describe, expect, test } from 'vitest'
+import { volumeFor } from '../../../src/agent/addons/storage/volumes.ts'
+import { dataLoss, describeLoss } from '../../../src/core/plan/data-loss.ts'
+import { KubeApiError } from '../../../src/kube/api/api.ts'
+import { kubeApiError } from '../../../src/kube/api/api-error.ts'
+import { readNodeData } from '../../../src/kube/api/node-data.ts'
+
+const hostname = 'kubernetes.io/hostname'
+const nodes = [
+  {
+    metadata: {
+      name: 'a',
+      labels: { [hostname]: 'host-a', disk: 'ssd', 'kubernetes.io/os': 'linux', zone: '1' },
+    },
+  },
+  { metadata: { name: 'b', labels: { [hostname]: 'b', 'kubernetes.io/os': 'linux', zone: '1' } } },
+]
+
+/** The losses of the nodes a, b and c. The last has no Node. */
+async function lostWith(lists: Record<string, object[] | KubeApiError>): Promise<string[]> {
+  const each = async (path, onObject) => {
+    const all = { nodes, persistentvolumes: [], pods: [], 'ceph-mon': [], 'ceph-osd': [], ...lists }
+    const list = Object.entries(all).find(([end]) => path.endsWith(end))?.[1] ?? kubeApiError(404, '', path)
+    if (list instanceof KubeApiError) throw list
+    list.forEach(onObject)
+    return ''
+  }
+  const data = await readNodeData({ each }, ['a', 'b', 'c'])
+  return ['a', 'b', 'c'].map((id) => describeLoss(dataLoss({ machine: { id }, group: {}, data })))
+}
+
+const claimRef = { namespace: 'shop', name: 'db' }
+const on = (key: string, value: string, field = 'matchExpressions') => ({
+  nodeAffinity: {
+    required: { nodeSelectorTerms: [{ [field]: [{ key, operator: 'In', values: [value] }] }] },
+  },
+})
+const local = 'the local volume of the claim shop/db'
+const podWith = (volume: object, { owner = 'ReplicaSet', readOnly = false } = {}) => ({
+  metadata: { namespace: 'shop', name: 'web', ownerReferences: [{ kind: owner }] },
+  spec: {
+    nodeName: 'b',
+    volumes: [{ name: 'v', ...volume }],
+    containers: [{ volumeMounts: [{ name: 'v', readOnly }] }],
+  },
+})
+
+describe('a machine', () => {
+  test.each([
+    ['local, by host name', { local: {}, ...on(hostname, 'host-a') }, [local, '', '']],
+    ['local, by another label', { local: {}, ...on('disk', 'ssd') }, [local, '', '']],
+    ['local, by a field', { local: {}, ...on('metadata.name', 'b', 'matchFields') }, ['', local, '']],
+    ['hostPath, on a machine without a Node', { hostPath: {}, ...on(hostname, 'c') }, ['', '', local]],
+    ['a driver for local disks', { csi: {}, ...on('topology.topolvm.io/node', 'a') }, [local, '', '']],
+    ['a disk of a zone', { csi: {}, ...on('zone', '1') }, ['', '', '']],
+    ['never claimed', { local: {}, ...on(hostname, 'b'), claimRef: undefined }, ['', '', '']],
+  ])('a volume: %s', async (_, spec, lost) => {
+    expect(await lostWith({ persistentvolumes: [{ spec: { claimRef, ...spec } }] })).toEqual(lost)
+  })
+
+  test('a released volume counts only if it is retained', async () => {
+    const released = (persistentVolumeReclaimPolicy: string, node: string) => ({
+      spec: { claimRef, local: {}, persistentVolumeReclaimPolicy, ...on(hostname, node) },
+      status: { phase: 'Released' },
+    })
+
+    const persistentvolumes = [released('Retain', 'b'), released('Delete', 'c')]
+    expect(await lostWith({ persistentvolumes })).toEqual(['', local, ''])
+  })
+
+  test("the storage add-on's volume counts only if one node has it", async () => {
+    const claim = { metadata: { ...claimRef, uid: '1' } }
+
+    expect(await lostWith({ persistentvolumes: [volumeFor(claim)] })).toEqual(['', '', ''])
+    expect(await lostWith({ persistentvolumes: [volumeFor(claim, 'Delete', 'b')] })).toEqual(['', local, ''])
+  })
+
+  test('a hostPath volume without affinity is where its pod is', async () => {
+    const pods = [podWith({ persistentVolumeClaim: { claimName: 'db' } })]
+
+    const persistentvolumes = [{ spec: { claimRef, hostPath: {} } }]
+    expect(await lostWith({ persistentvolumes, pods })).toEqual(['', local, ''])
+  })
+
+  test.each([
+    ['/srv/db', {}, 'the hostPath folder /srv/db of shop/web'],
+    ['/srv/db', { readOnly: true }, ''],
+    ['/srv/db', { owner: 'DaemonSet' }, ''],
+    ['/var/lib/etcd', { owner: 'Node' }, ''],
+    ['/var/run/docker.sock', {}, ''],
+  ])("a pod's hostPath %s %j", async (path, how, lost) => {
+    expect((await lostWith({ pods: [podWith({ hostPath: { path } }, how)] }))[1]).toBe(lost)
+  })
+
+  test('a pod that waits for the node which it names has its folder there', async () => {
+    const { metadata, spec } = podWith({ hostPath: { path: '/srv/db' } })
+    const waiting = (choice: object) => ({ metadata, spec: { ...spec, nodeName: undefined, ...choice } })
+    const { required } = on(hostname, 'c').nodeAffinity
+    const affinity = { nodeAffinity: { requiredDuringSchedulingIgnoredDuringExecution: required } }
+    const lost = 'the hostPath folder /srv/db of shop/web'
+
+    const selected = waiting({ nodeSelector: { [hostname]: 'host-a' } })
+    expect(await lostWith({ pods: [selected] })).toEqual([lost, '', ''])
+    expect(await lostWith({ pods: [waiting({ affinity })] })).toEqual(['', '', lost])
+    expect(await lostWith({ pods: [waiting({})] })).toEqual(['', '', ''])
+  })
+
+  test("a pod's ephemeral volume is no loss, even on a local disk", async () => {
+    const persistentvolumes = [
+      { spec: { claimRef: { namespace: 'shop', name: 'web-v' }, csi: {}, ...on(hostname, 'b') } },
+    ]
+
+    expect(await lostWith({ persistentvolumes, pods: [podWith({ ephemeral: {} })] })).toEqual(['', '', ''])
+    expect((await lostWith({ persistentvolumes, pods: [podWith({ emptyDir: {} })] }))[1]).toContain('web-v')
+  })
+
+  test("Ceph's daemons and Longhorn's replicas are where they are pinned", async () => {
+    const daemon = (name: string, host?: string) => ({
+      metadata: { name },
+      spec: { template: { spec: { nodeSelector: host && { [hostname]: host } } } },
+    })
+
+    expect(
+      await lostWith({
+        'ceph-mon': [daemon('mon-a', 'host-a'), daemon('mon-on-a-claim')],
+        'ceph-osd': [daemon('osd-0', 'b'), daemon('osd-1', 'b')],
+        replicas: [{ metadata: { name: 'r-1' }, spec: { nodeID: 'c' } }],
+      }),
+    ).toEqual(["Ceph's monitor mon-a", "Ceph's OSDs osd-0 and osd-1", "Longhorn's replica r-1"])
+  })
+
+  test.each(['nodes', 'persistentvolumes', 'pods', 'ceph-mon', 'replicas'])(
+    'the loss is unknown if %s cannot be read',
+    async (list) => {
+      for (const lost of await lostWith({ [list]: kubeApiError(503, '', list) }))
+        expect(lost).toMatch(/could not be checked/)
+    },
+  )
+
+  test('raw disks are those it was created with, and a group can protect it', () => {
+    const data = { volumes: [], pods: [], daemons: [] }
+    const rawDisks = [{ sizeGib: 1 }]
+    const kinds = (machine: object, group?: object) =>
+      dataLoss({ machine: { id: 'a', ...machine }, group, data }).map(({ kind }) => kind)
+
+    expect(kinds({ userData: { settings: { rawDisks } } })).toEqual(['raw-disks'])
+    expect(kinds({ hasRawDisks: true }, {})).toEqual(['raw-disks'])
+    expect(kinds({}, { rawDisks })).toEqual(['raw-disks'])
+    expect(kinds({ userData: { settings: {} } }, { rawDisks })).toEqual([])
+    expect(kinds({}, { repair: { replace: false } })).toEqual(['protected'])
+  })
+})
+
+const object = (apiVersion: string, kind: string, spec: object = {}, name = 'db') => ({
+  apiVersion,
+  kind,
+  metadata: { namespace: 'shop', name },
+  spec,
+})
+const claim = object('v1', 'PersistentVolumeClaim')
+const namespace = object('v1', 'Namespace')
+const crd = object('apiextensions.k8s.io/v1', 'CustomResourceDefinition', { versions: [{ storage: true }] })
+const set = (policy: object, replicas = 3) =>
+  object('apps/v1', 'StatefulSet', {
+    replicas,
+    volumeClaimTemplates: [{}],
+    persistentVolumeClaimRetentionPolicy: policy,
+  })
+const deployment = (volume: object) =>
+  object('apps/v1', 'Deployment', { template: { spec: podWith(volume).spec } })
+
+describe('objects', () => {
+  const kinds = (objects: object[], remaining: object[] = [], claims: object = []) =>
+    dataLoss({ objects, remaining, claims }).map(({ kind }) => kind)
+
+  test('holders of data count unless they remain', () => {
+    const all = [claim, namespace, crd, object('ceph.rook.io/v1', 'CephBlockPool'), object('v1', 'Service')]
+
+    expect(kinds(all)).toEqual(['claim', 'namespace', 'crd', 'ceph'])
+    expect(kinds(all, all)).toEqual([])
+    expect(kinds([claim], [object('v1', 'PersistentVolumeClaim', {}, 'renamed')])).toEqual(['claim'])
+  })
+
+  test('a StatefulSet counts only if its policy deletes the claims', () => {
+    expect(kinds([set({})])).toEqual([])
+    expect(kinds([set({ whenDeleted: 'Delete' })])).toEqual(['claims-of'])
+    expect(kinds([set({})], [set({}, 1)])).toEqual([])
+    expect(kinds([set({})], [set({ whenScaled: 'Delete' }, 1)])).toEqual(['claims-of'])
+  })
+
+  test('claims go with their owners, in any version of their API', () => {
+    const claims = [{ claim: 'shop/db-1', owners: [object('example.org/v2', 'Database')] }]
+
+    expect(kinds([object('example.org/v1', 'Database')], [], claims)).toEqual(['claim'])
+    expect(kinds([object('example.com/v1', 'Database')], [], claims)).toEqual([])
+    expect(kinds([object('v1', 'Service')], [], { unknown: 'no answer' })).toEqual(['unknown'])
+  })
+})
+
+test.each([
+  ['a claim', claim, true],
+  ['a StatefulSet', set({}), true],
+  ['the name of a claim', deployment({ persistentVolumeClaim: { claimName: 'db' } }), true],
+  ['a hostPath folder', deployment({ hostPath: { path: '/srv' } }), true],
+  ["an operator's database", object('example.org/v1', 'Database', { storage: { size: '1Gi' } }), true],
+  ['an ephemeral volume', deployment({ ephemeral: { volumeClaimTemplate: { spec: {} } } }), false],
+  ['an emptyDir', deployment({ emptyDir: {} }), false],
+  ['a namespace', namespace, false],
+  ['a CRD', crd, false],
+])('an application that moves with %s', (_, manifest, loses) => {
+  expect(dataLoss({ application: [manifest] }).length > 0).toBe(loses)
+})

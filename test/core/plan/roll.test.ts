@@ -1,0 +1,86 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import type { Machine, NodeStep } from '../../../src/clouds/cloud.ts'
+import type { Health, MachineHealth } from '../../../src/core/plan/health.ts'
+import { afterLook, afterSteps, beginRoll, mayHeal, obstacles } from '../../../src/core/plan/roll.ts'
+
+const text = readFileSync(join(import.meta.dirname, 'roll.cases.txt'), 'utf8')
+const cases = text
+  .split(/^= /m)
+  .slice(1)
+  .map((block) => block.trim().split('\n'))
+
+const isWorker = (id: string): boolean => /^[vw]/.test(id)
+const placeOf = (id: string) =>
+  isWorker(id)
+    ? ({ group: 'nodes', role: 'node' } as const)
+    : ({ group: `master-${id[0]}`, role: 'master' } as const)
+const stepFor = (machine: string): NodeStep => ({
+  ...{ where: machine, reason: '', action: 'replace-machine', machine },
+  ...placeOf(machine),
+})
+
+/** The words after these on all lines that begin with them. */
+const after = (lines: readonly string[], start: string): string[] =>
+  lines.flatMap((line) => (line.startsWith(`${start} `) ? line.slice(start.length + 1).split(' ') : []))
+
+function healthOf(
+  ids: readonly string[],
+  voters: number,
+  faults: readonly string[],
+  ended: string[],
+): Health {
+  const has = (fault: string, id: string) => after(faults, fault).includes(id)
+  const machines = ids.map((id): MachineHealth => {
+    const own = { id, ...placeOf(id) }
+    if (has('silent', id)) return { ...own, fault: 'silent', isDown: true }
+    if (has('crashes', id)) return { ...own, fault: `${id}: fails`, crash: 'wrong flag' }
+    if (has('stopped', id)) return { ...own, fault: 'stopped', isStopped: true }
+    if (has('unready', id))
+      return { ...own, fault: `${id} is not Ready`, ...(isWorker(id) ? { isDown: true } : {}) }
+    return has('faulty', id) ? { ...own, fault: `${id}: fails` } : own
+  })
+  const working = ids.filter((id) => !isWorker(id) && !has('silent', id))
+  const events = { voters: working.length > 0 ? voters : 0, working }
+  return {
+    machines,
+    shortGroups: ended.map((id) => placeOf(id).group),
+    etcd: { main: { ...events, ...(faults.includes('alarm') ? { alarm: 'NOSPACE' } : {}) }, events },
+    ...(faults.includes('no-api') ? { apiFault: 'timed out' } : {}),
+    failing: after(faults, 'check').map((name) => ({ name, title: name, reason: `${name} fails` })),
+  }
+}
+
+test.each(cases.map(([title = '', ...lines]) => ({ title, lines })))('$title', ({ lines }) => {
+  const words = (start: string) => after(lines, start)
+  const faults = (when: string) =>
+    lines.flatMap((line) => new RegExp(`^(?:${when}|always) (.*)`).exec(line)?.[1] ?? [])
+  const masters = words('masters').length > 0 ? words('masters') : ['a', 'b', 'c']
+  const ids = [...masters, 'v', 'w']
+  const machines = ids.map((id) => {
+    const userData = { kubernetesVersion: words('upgraded').includes(id) ? '1.37.3' : '1.36.3' }
+    return { id, ...placeOf(id), userData } as Machine
+  })
+  const steps = [...words('plan'), ...words('outdated')].map(stepFor)
+  const options = {
+    outdated: words('outdated'),
+    cloudOnly: lines.includes('cloudonly'),
+    isTrial: lines.includes('trial'),
+  }
+  const begun = beginRoll(steps, { machines }, healthOf(ids, masters.length, faults('before'), []), options)
+  const present = ids.flatMap((id) =>
+    words('ended').includes(id) ? [] : [words('replaced').includes(id) ? `${id}2` : id],
+  )
+  const now = healthOf(present, masters.length, faults('now'), words('ended'))
+  const roll = afterLook(afterSteps(begun, words('replaced').map(stepFor)), now)
+  const [next = ''] = words('next')
+
+  const found = obstacles(roll, now, next === 'end' ? next : [stepFor(next)])
+
+  if (next === 'end') expect(found.length === 0 && mayHeal(roll, now)).toBe(lines.includes('may heal'))
+  const expected = lines.flatMap((line) => /^-> (?!go$)(.*)/.exec(line)?.[1] ?? [])
+  expect(found.map(({ reason, isFinal }) => (isFinal ? `final: ${reason}` : reason))).toEqual(
+    expected.map((part) => expect.stringContaining(part)),
+  )
+})

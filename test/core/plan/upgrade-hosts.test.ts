@@ -1,0 +1,59 @@
+import { expect, test } from 'vitest'
+import { newNode } from '../../../src/control-plane/kubeadm/plan.ts'
+import { type HostNode, masterManifests } from '../../../src/core/plan/host-node.ts'
+import { planUpgrade, upgradeHostsProblems } from '../../../src/core/plan/upgrade-hosts.ts'
+
+const worker = (name: string, versions: string[], more: Partial<HostNode> = {}): HostNode => ({
+  ...newNode({ name, address: '10.0.0.1' }),
+  versions,
+  ...more,
+})
+const master = (name: string, versions: string[], more: Partial<HostNode> = {}) =>
+  worker(name, versions, { member: 'voter', manifests: masterManifests, ...more })
+
+const named = (nodes: HostNode[], version: string, wanted: string) =>
+  planUpgrade({ nodes, version }, wanted).map(({ nodes }) => nodes.join())
+const codes = (nodes: HostNode[], version: string, wanted: string) =>
+  upgradeHostsProblems({ nodes, version }, wanted).map(({ path }) => path)
+
+test('masters are upgraded first, one at a time, while the others vote', () => {
+  const nodes = [
+    worker('d', ['1.36.3']),
+    ...['a', 'b', 'c'].map((name) => master(name, ['1.36.3', '1.36.3'])),
+  ]
+
+  const steps = planUpgrade({ nodes, version: '1.36.3' }, '1.37.3')
+
+  expect(steps.map(({ nodes, votersMeanwhile }) => [nodes.join(), votersMeanwhile])).toEqual([
+    ['a', 2],
+    ['b', 2],
+    ['c', 2],
+    ['d', undefined],
+  ])
+})
+
+test('after an interruption, only what is left is upgraded', () => {
+  const done = master('a', ['1.37.3', '1.37.3'])
+
+  expect(
+    named([done, master('b', ['1.36.3', '1.37.3']), worker('c', ['1.36.3'])], '1.37.3', '1.37.3'),
+  ).toEqual(['b', 'c'])
+  // Until kubeadm has recorded the new version, a new kubelet does not mean that its node is done.
+  expect(named([done, worker('c', ['1.37.3'])], '1.36.3', '1.37.3')).toEqual(['a', 'c'])
+  expect(named([done], '1.37.3', '1.37.3')).toEqual([])
+})
+
+test('no version is skipped, and none is taken back', () => {
+  const nodes = [master('a', ['1.36.3'])]
+
+  expect(codes(nodes, '1.36.3', '1.37.3')).toEqual([])
+  expect(codes(nodes, '1.36.3', '1.38.0')).toEqual(['cluster.spec.kubernetesVersion'])
+  expect(codes(nodes, '1.36.3', '1.35.9')).toEqual(['cluster.spec.kubernetesVersion'])
+})
+
+test('every master has to work before the first one restarts', () => {
+  const dead = master('b', ['1.36.3'], { unreachable: 'no route to host' })
+  const stopped = master('c', ['1.36.3'], { stopped: ['kube-scheduler'] })
+
+  expect(codes([master('a', ['1.36.3']), dead, stopped], '1.36.3', '1.37.3')).toEqual(['c', 'b'])
+})

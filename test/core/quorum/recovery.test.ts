@@ -1,0 +1,59 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { type Copy, decideRecovery, type Left, type Recovery } from '../../../src/core/quorum/recovery.ts'
+
+/*
+ * testdata/recovery.txt. A case is
+ *
+ *   = TITLE
+ *   voters N answering N [quorum]
+ *   genesis GENERATION [forming]                       := genesis 1
+ *   member|set-aside|backup WHERE GENERATION/ATTEMPT TERM/INDEX
+ *   stopped WHERE                                      := every member was started again
+ *   chosen WHERE                                       := the operator leaves it to Holdfast
+ *   -> DO [from WHERE][, generation N]: REASON
+ */
+const file = join(import.meta.dirname, 'testdata', 'recovery.txt')
+const cases = readFileSync(file, 'utf8').split(/^= /m).slice(1).map(parseCase)
+
+test.each(cases)('$title', ({ left, chosen, expected }) => {
+  expect(inWords(decideRecovery(left, chosen))).toBe(expected)
+  // The order in which machines answer does not matter.
+  expect(inWords(decideRecovery({ ...left, copies: left.copies.toReversed() }, chosen))).toBe(expected)
+})
+
+function inWords(recovery: Recovery<Copy>): string {
+  const from = 'from' in recovery ? ` from ${recovery.from.where}` : ''
+  const generation = 'generation' in recovery ? `, generation ${recovery.generation}` : ''
+  return `-> ${recovery.do}${from}${generation}: ${recovery.reason}`
+}
+
+function parseCase(text: string) {
+  const [title = '', ...lines] = text.trim().split('\n')
+  const copies: Copy[] = []
+  const left: Left<Copy> = {
+    etcd: 'main',
+    genesis: { generation: 1, phase: 'formed' },
+    voters: 0,
+    answering: 0,
+    quorum: false,
+    copies,
+  }
+  let chosen: string | undefined
+  for (const line of lines.slice(0, -1)) {
+    const [fact = '', one = '', two = '', three = '', four] = line.split(' ')
+    if (fact === 'voters') {
+      Object.assign(left, { voters: Number(one), answering: Number(three), quorum: four === 'quorum' })
+    } else if (fact === 'genesis')
+      left.genesis = { generation: Number(one), phase: two === 'forming' ? two : 'formed' }
+    else if (fact === 'chosen') chosen = one
+    else if (fact === 'stopped') left.stopped = [one]
+    else {
+      const [generation = 0, attempt = 0] = two.split('/').map(Number)
+      const [term = 0, index = 0] = three.split('/').map(Number)
+      copies.push({ kind: fact as Copy['kind'], where: one, generation, attempt, term, index })
+    }
+  }
+  return { title, left, chosen, expected: lines.at(-1) ?? '' }
+}

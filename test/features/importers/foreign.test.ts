@@ -1,0 +1,108 @@
+import { resolve } from 'node:path'
+import { expect, test } from 'vitest'
+import { stringify } from 'yaml'
+import { readIniInventory } from '../../../src/features/importers/ansible-ini.ts'
+import { loadDeclaration } from '../../../src/spec/load.ts'
+import { parseDocuments } from '../../../src/spec/parse.ts'
+import { readYaml } from '../../../src/spec/yaml-source.ts'
+import { mutationsOf } from '../../mutations.ts'
+import { answerOf, problemLines, transcripts } from '../../spec/transcripts.ts'
+import { silentFields } from './silent-fields.ts'
+
+const folder = new URL('./testdata', import.meta.url).pathname
+
+const inline = (value: unknown): string => stringify(value, { collectionStyle: 'flow', lineWidth: 0 })
+
+/** A case's first lines can say `#: ignore FIELD`. Its secrets are spelt `never-shown`. */
+test.each(transcripts(folder))('$name', (transcript) => {
+  const ignore = transcript.circumstances.map((line) => line.replace('ignore ', ''))
+
+  const { declaration, problems } = loadDeclaration([{ text: transcript.input, file: 'x' }], { ignore })
+
+  const fields = Object.entries(declaration?.cluster.spec ?? {}).map(
+    ([name, value]) => `${name}: ${inline(value)}`,
+  )
+  const groups = (declaration?.groups ?? []).map(
+    ({ metadata, spec }) => `group ${metadata.name}: ${inline(spec)}`,
+  )
+  const answer = `${declaration?.cluster.metadata.name ?? 'refused'}\n${[...fields, ...groups].join('')}${problemLines(problems)}`
+  expect(answer).not.toContain('never-shown')
+  expect(answer).toBe(answerOf(folder, transcript, answer))
+})
+
+const sourceOf = (name: string) => ({
+  text: transcripts(folder).find((one) => one.name === name)?.input ?? '',
+  file: 'x',
+})
+
+/** All that may go without a word, and why. */
+const mayBeSilent: [RegExp, string][] = [
+  [/\.(subnets|fileAssets)\[\d+\]\.name$/, 'a name that only serves to refer to the entry'],
+  [/\.(certManager|options\.drain)\./, 'the section is turned off'],
+  [/^kops-existing-vpc \[3\]/, "a warning names the bastion's whole group"],
+  [/^kops-secrets .*\.content$/, 'a warning says that a reference takes its place'],
+  [/^kubespray-ini-values .*\.spare\./, 'a warning names the whole host'],
+  [/^kubespray-settings .*_scheduler_extra_args\./, 'an error names the whole variable'],
+]
+
+test.each(transcripts(folder).filter(({ expected }) => !expected.startsWith('refused')))(
+  'every field of $name is translated, has a default or is named',
+  ({ name, input }) => {
+    const source = { text: input, file: 'x' }
+    const { documents } = readIniInventory(source) ?? readYaml(source)
+
+    const silent = silentFields(documents.map(({ value }) => value))
+
+    expect(
+      silent.filter((path) => !mayBeSilent.some(([pattern]) => pattern.test(`${name} ${path}`))),
+    ).toEqual([])
+  },
+)
+
+test.each([
+  'apiVersion: k0sctl.k0sproject.io/v1beta1\nkind: Cluster\nspec: {hosts: [{role: single, ssh: {address: a, keyPath: ./key}}]}',
+  '[kube_control_plane]\none ansible_private_key_file=key',
+])('the path of a key does not depend on the folder of later commands', (text) => {
+  const { declaration } = loadDeclaration([{ text, file: 'x' }])
+
+  expect(declaration?.cluster.spec.hosts?.[0]?.identityFile).toBe(resolve('key'))
+})
+
+test("a file that replaces a declaration needs not all masters, and kops' defaults do not change its ranges", () => {
+  const present = loadDeclaration([sourceOf('kubeadm')]).declaration?.cluster.spec
+
+  const { documents, problems } = parseDocuments([sourceOf('kops-missing-masters')], { present })
+
+  expect(problems).toEqual([])
+  expect(documents[0]?.spec).toMatchObject({ networking: { podCidr: '10.244.0.0/16' } })
+  expect(documents[0]?.spec).not.toHaveProperty('networking.machineCidr')
+})
+
+test.each([
+  'kops-existing-vpc',
+  'kubeadm-settings',
+  'kind-patches',
+  'k0sctl-settings',
+  'kubespray-ini-values',
+])('damaged copies of %s are declared, or refused with a reason', (name) => {
+  for (const damaged of mutationsOf(Buffer.from(sourceOf(name).text), 40)) {
+    const { declaration, problems } = loadDeclaration([{ text: damaged.toString(), file: 'x' }])
+
+    expect(declaration ?? problems.find(({ severity }) => severity === 'error')).toBeDefined()
+  }
+})
+
+test.each(['[]', '""', '{}'])('an unused group of an inventory may have `hosts: %s`', (empty) => {
+  const text = `kube_control_plane: {hosts: {a: {ansible_host: 10.0.0.1}}}\ncalico_rr: {hosts: ${empty}}\n`
+
+  expect(loadDeclaration([{ text, file: 'x' }]).declaration?.cluster.spec.hosts).toHaveLength(1)
+})
+
+test('an empty mapping in place of a list can be ignored', () => {
+  const text =
+    'apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\napiServer: {extraVolumes: {}}\n'
+
+  const { declaration } = loadDeclaration([{ text, file: 'x' }], { ignore: ['apiServer.extraVolumes'] })
+
+  expect(declaration).toBeDefined()
+})

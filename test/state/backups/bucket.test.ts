@@ -1,0 +1,114 @@
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { type AwsClient, awsClient } from '../../../src/base/aws/client.ts'
+import { elementsAt, parseXml, textAt } from '../../../src/base/aws/xml.ts'
+import { backupBucket } from '../../../src/state/backups/bucket.ts'
+import { expiredBackups } from '../../../src/state/backups/retention.ts'
+import { scratch } from '../../assets/scratch.ts'
+import { type Moto, startMoto, whyNoMoto } from '../../aws-emulator/moto.ts'
+import { backupConformance, type OpenedBackups, sent } from '../../conformance/backups.ts'
+import { partsConformance } from '../../conformance/large-backups.ts'
+import { sampleBackup } from './sample.ts'
+
+test('a server that answers a list with something else does not seem to have no backups', async () => {
+  const server = createServer((_, response) => response.end('<html>Sign in</html>')).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const credentials = async () => ({ accessKeyId: 'test', secretAccessKey: 'test' })
+  const store = backupBucket({ bucket: 'state', prefix: 'p', endpoint, credentials }, await scratch())
+
+  const listed = store.list('try').finally(() => server.close())
+
+  await expect(listed).rejects.toMatchObject({ code: 'backups-unavailable' })
+})
+
+const why = whyNoMoto()
+
+describe.skipIf(why)(`backups in a bucket${why ? ` (${why})` : ''}`, () => {
+  let moto: Moto
+  let client: AwsClient
+  let opened = 0
+  const credentials = async () => ({ accessKeyId: 'test', secretAccessKey: 'test' })
+  // On a busy host moto takes seconds for an answer.
+  const patience = { timeoutMs: 60_000, patienceMs: 60_000 }
+  const options = () => ({ endpoint: moto.endpoint, credentials, ...patience })
+
+  beforeAll(async () => {
+    moto = await startMoto()
+    client = awsClient({ region: 'us-east-1', ...options() })
+    expect((await client({ service: 's3', method: 'PUT', path: '/state' })).status).toBe(200)
+  })
+  afterAll(() => moto?.stop())
+
+  async function open(): Promise<OpenedBackups> {
+    const prefix = `test-${++opened}`
+    const folder = `${prefix}/.holdfast/backups/`
+    return {
+      store: backupBucket({ bucket: 'state', prefix, ...options() }, await scratch()),
+      async files() {
+        const query = { 'list-type': '2', prefix: folder }
+        const { text } = await client({ service: 's3', method: 'GET', path: '/state', query })
+        return elementsAt(parseXml(text), 'ListBucketResult/Contents').map((one) => textAt(one, 'Key'))
+      },
+      async damage(name, body = 'rotten') {
+        await client({ service: 's3', method: 'PUT', path: `/state/${folder}${name}`, body })
+      },
+    }
+  }
+
+  backupConformance('bucket', open)
+  for (const isAws of [true, false])
+    partsConformance(() => ({ bucket: 'state', prefix: `parts-${isAws}`, ...options() }), isAws)
+
+  test('what a machine sent of a backup before it died is removed after a day', async () => {
+    const { store, damage, files } = await open()
+    const { backup, file } = await sent('2026-12-17T18:00:00Z', 'whole')
+    await store.add(backup, file)
+    await damage(`try/${backup.uuid}/main-20261217t190000z.db`)
+
+    await store.prune('try')
+    expect(await files()).toHaveLength(3)
+    const now = vi.spyOn(Date, 'now').mockReturnValue(Date.now() + 25 * 3_600_000)
+    await store.prune('try').finally(() => now.mockRestore())
+
+    expect(await files()).toHaveLength(2)
+    await store.verify(backup)
+  })
+
+  test('backups that piled up are removed a part at a time, and a list of the recent ones reads few records', async () => {
+    const { store, files } = await open()
+    const record = sampleBackup(new Date())
+    const manual = await sent(new Date(Date.now() - 30 * 3_600_000 - 60_000).toISOString(), 'manual')
+    await store.add({ ...manual.backup, uuid: record.uuid, manual: true }, manual.file)
+    await moto.ask('backups', {
+      bucket: 'state',
+      folder: `test-${opened}/.holdfast/backups/try/`,
+      days: 1.5,
+      record,
+    })
+    const records = async () => (await files()).filter((name) => name.endsWith('.json')).length
+    const since = new Date(Date.now() - 20 * 60_000)
+
+    expect(await store.list('try', undefined, { uuid: record.uuid, since })).toHaveLength(2)
+    expect(await store.list('try', undefined, { uuid: record.uuid })).toHaveLength(200)
+    const all = await store.list('try')
+    await store.prune('try')
+    expect(await records()).toBe(all.length - 200)
+    await store.prune('try')
+
+    const expired = expiredBackups(all, Date.now())
+    expect(await store.list('try')).toEqual(all.filter((one) => !expired.includes(one)))
+  })
+
+  test('a snapshot that another program copied here has no checksum in S3, so it is read', async () => {
+    const { store } = await open()
+    const { backup, file } = await sent('2026-12-17T18:00:00Z', 'rotten')
+    await store.add(backup, file)
+    const path = `/state/test-${opened}/.holdfast/backups/try/${backup.uuid}/${backup.id}.db`
+    await client({ service: 's3', method: 'PUT', path, body: 'rotten' })
+
+    await store.verify(backup)
+  })
+})

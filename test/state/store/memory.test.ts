@@ -1,0 +1,4 @@
+import { openMemoryStore } from '../../../src/state/store/memory.ts'
+import { storeConformance } from '../../conformance/store.ts'
+
+storeConformance('memory', async () => openMemoryStore())
