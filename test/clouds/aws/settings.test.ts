@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
+import { longestPolicy } from '../../../src/clouds/aws/spec/iam.ts'
 import { statementsOf } from '../../../src/spec/aws.ts'
 import { declarationFromFlags } from '../../../src/spec/flags.ts'
 import { validateDeclaration } from '../../../src/spec/validate.ts'
-import { longestPolicy } from '../../../src/spec/validate-iam.ts'
 import { declared, plain, publicKey, resources, tagsOf, templateOf, withWorkers, zones } from './template.ts'
 
 const statement = { Effect: 'Allow', Action: 'sqs:SendMessage', Resource: '*' }

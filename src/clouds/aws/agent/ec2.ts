@@ -6,8 +6,8 @@ import { elementsAt, parseXml, textAt, type Xml } from '../../../base/aws/xml.ts
 import { HoldfastError } from '../../../base/errors.ts'
 import { until } from '../../../base/until.ts'
 import type { EtcdName, Role } from '../../../spec/types.ts'
-import { rawDiskLetters } from '../../../spec/validate-aws-groups.ts'
 import { filters, tagsOf } from '../api.ts'
+import { rawDiskLetters } from '../spec/groups.ts'
 import { isOwnedBy, type Owner, tags } from '../tags.ts'
 
 /** EC2 refused a request. `reason` is its own code, such as `VolumeInUse`. */

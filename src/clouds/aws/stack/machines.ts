@@ -22,8 +22,8 @@ import { Tags, Validations } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
 import { defaultRootVolumeGib } from '../../../spec/aws.ts'
 import { type MixedInstancesPolicy, SPOT_STRATEGIES } from '../../../spec/types.ts'
-import { rawDiskLetters } from '../../../spec/validate-aws-groups.ts'
 import { architectureOf, defaultImage, type MachineImage } from '../defaults.ts'
+import { rawDiskLetters } from '../spec/groups.ts'
 import { terminationHook } from '../tags.ts'
 
 /** If its agent does not answer, a machine is terminated after this time. */

@@ -1,7 +1,7 @@
-import type { Problem } from '../base/errors.ts'
-import { blocker } from '../base/problems.ts'
-import type { Declaration } from './types.ts'
-import { type Path, pathText } from './yaml-source.ts'
+import type { Problem } from '../../../base/errors.ts'
+import { blocker } from '../../../base/problems.ts'
+import type { Declaration } from '../../../spec/types.ts'
+import { type Path, pathText } from '../../../spec/yaml-source.ts'
 
 /** CloudFormation's dynamic references, which can read secrets, and CDK's tokens for texts, lists and numbers. */
 const placeholder = /\{\{resolve:|[$#]\{Token\[|-1\.\d{10,16}e\+289/

@@ -1,7 +1,7 @@
 import { z } from 'zod'
-import { defaultRootVolumeGib } from './aws.ts'
-import { count, list, text } from './schema-fields.ts'
-import { SPOT_STRATEGIES } from './types.ts'
+import { defaultRootVolumeGib } from '../../../spec/aws.ts'
+import { count, list, text } from '../../../spec/schema-fields.ts'
+import { SPOT_STRATEGIES } from '../../../spec/types.ts'
 
 const range = 'A range such as 192.0.2.0/24.'
 const subnet = 'For example subnet-12345678.'

@@ -1,12 +1,12 @@
-import type { Problem } from '../base/errors.ts'
-import { blocker, error, warning } from '../base/problems.ts'
-import { apiRecord, hasBastion, wantedRecord } from './aws.ts'
-import { parseCidr, tryRange } from './cidr.ts'
-import { andList } from './nearest.ts'
-import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
-import { awsGroupProblems, machineTypeProblems, terminationWarnings } from './validate-aws-groups.ts'
-import { serviceAccountProblems } from './validate-service-accounts.ts'
-import { templateTextProblems } from './validate-template-texts.ts'
+import type { Problem } from '../../../base/errors.ts'
+import { blocker, error, warning } from '../../../base/problems.ts'
+import { apiRecord, hasBastion, wantedRecord } from '../../../spec/aws.ts'
+import { parseCidr, tryRange } from '../../../spec/cidr.ts'
+import { andList } from '../../../spec/nearest.ts'
+import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
+import { awsGroupProblems, machineTypeProblems, terminationWarnings } from './groups.ts'
+import { serviceAccountProblems } from './service-accounts.ts'
+import { templateTextProblems } from './template-texts.ts'
 
 /** A VPC has at most a /16. With less than a /22, the smallest subnets would be too small for AWS. */
 const networkPrefixes = [16, 22] as const

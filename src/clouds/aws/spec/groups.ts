@@ -1,8 +1,8 @@
-import type { Problem } from '../base/errors.ts'
-import { warning, withoutRepeats } from '../base/problems.ts'
-import { nearest } from './nearest.ts'
-import type { InstanceGroupSpec } from './types.ts'
-import { type Fault, longestPolicy, permissionFaults } from './validate-iam.ts'
+import type { Problem } from '../../../base/errors.ts'
+import { warning, withoutRepeats } from '../../../base/problems.ts'
+import { nearest } from '../../../spec/nearest.ts'
+import type { InstanceGroupSpec } from '../../../spec/types.ts'
+import { type Fault, longestPolicy, permissionFaults } from './iam.ts'
 
 /** `/dev/sdf` to `/dev/sdp`, the names that AWS recommends for disks of data. */
 export const rawDiskLetters = 'fghijklmnop'

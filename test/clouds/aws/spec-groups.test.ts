@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { declarationFromFlags } from '../../src/spec/flags.ts'
-import { validateDeclaration } from '../../src/spec/validate.ts'
+import { declarationFromFlags } from '../../../src/spec/flags.ts'
+import { validateDeclaration } from '../../../src/spec/validate.ts'
 
 const spot = { mixedInstancesPolicy: { onDemandAboveBase: 0 } }
 const oneZone = { zones: ['us-east-1a'] }

@@ -1,8 +1,8 @@
-import type { Problem } from '../base/errors.ts'
-import { compareVersions, minorOf } from './kubernetes-version.ts'
-import { discoveryOf, rolesSinceVersion } from './service-accounts.ts'
-import type { ClusterSpec, ServiceAccountSpec } from './types.ts'
-import { type Fault, longestPolicy, permissionFaults } from './validate-iam.ts'
+import type { Problem } from '../../../base/errors.ts'
+import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
+import { discoveryOf, rolesSinceVersion } from '../../../spec/service-accounts.ts'
+import type { ClusterSpec, ServiceAccountSpec } from '../../../spec/types.ts'
+import { type Fault, longestPolicy, permissionFaults } from './iam.ts'
 
 /** IAM's limit for the address of an identity provider. */
 const longestIssuer = 255

@@ -1,9 +1,14 @@
-import type { Problem } from '../base/errors.ts'
-import { awsZoneFault, regionOf } from './aws-zones.ts'
-import { andList } from './nearest.ts'
-import { isPlugin } from './networking.ts'
-import { type ClusterSpec, CORE_ADDON_NAMES, type Declaration, type InstanceGroupSpec } from './types.ts'
-import { awsFieldProblems } from './validate-aws.ts'
+import type { Problem } from '../../../base/errors.ts'
+import { awsZoneFault, regionOf } from '../../../spec/aws-zones.ts'
+import { andList } from '../../../spec/nearest.ts'
+import { isPlugin } from '../../../spec/networking.ts'
+import {
+  type ClusterSpec,
+  CORE_ADDON_NAMES,
+  type Declaration,
+  type InstanceGroupSpec,
+} from '../../../spec/types.ts'
+import { awsFieldProblems } from './fields.ts'
 
 /** Older images have no control groups version 2, which current kubelets require. */
 const oldestImageYear = 2022

@@ -1,6 +1,6 @@
-import { messageOf } from '../base/errors.ts'
-import { statementsOf } from './aws.ts'
-import type { Permissions } from './types.ts'
+import { messageOf } from '../../../base/errors.ts'
+import { statementsOf } from '../../../spec/aws.ts'
+import type { Permissions } from '../../../spec/types.ts'
 
 /** The inline policies of a role have 10,240 characters together, and Holdfast's own take the rest. */
 export const longestPolicy = { master: 1_500, node: 8_000, serviceAccount: 10_000 } as const
