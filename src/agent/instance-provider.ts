@@ -1,4 +1,5 @@
-import type { Machine, MachineSettings, UserData, Volume } from '../clouds/cloud.ts'
+import type { Machine, Volume } from '../core/inventory.ts'
+import type { MachineSettings, UserData } from '../core/user-data.ts'
 import type { EtcdName } from '../spec/types.ts'
 import type { Backup } from '../state/backups/backup.ts'
 import type { StateStore } from '../state/store/store.ts'

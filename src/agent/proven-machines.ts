@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../base/errors.ts'
-import type { Machine } from '../clouds/cloud.ts'
+import type { Machine } from '../core/inventory.ts'
 import type { Surroundings } from './instance-provider.ts'
 
 /** Two answers must be at least this far apart to prove a death. */

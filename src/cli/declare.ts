@@ -2,7 +2,7 @@ import { InvalidInputError, type Problem } from '../base/errors.ts'
 import type { TranslateOptions } from '../features/importers/fields.ts'
 import type { ClusterFlags, FlagsResult } from '../spec/flags.ts'
 import { namesOf, type Source } from '../spec/input.ts'
-import { type Declaration, runsOnThisHost } from '../spec/types.ts'
+import type { Declaration } from '../spec/types.ts'
 import type { HostRoute } from '../spec/validate-ranges.ts'
 import type { Cli } from './context.ts'
 
@@ -12,11 +12,16 @@ export interface DeclaredInput {
   problems: Problem[]
 }
 
+/** The registry loads the schemas, which `--help` and completion do without. */
+const runsHere = async (declaration: Declaration | undefined): Promise<boolean> =>
+  declaration !== undefined &&
+  (await import('../clouds/registry.ts')).runsOnThisHost(declaration.cluster.spec)
+
 /** @throws InvalidInputError with every problem in the flags */
 export async function declareFromFlags(cli: Cli, flags: ClusterFlags): Promise<DeclaredInput> {
   const { declarationFromFlags } = await import('../spec/flags.ts')
   const first = declarationFromFlags(flags)
-  if (!first.declaration || !runsOnThisHost(first.declaration.cluster.spec)) return accepted(first)
+  if (!(await runsHere(first.declaration))) return accepted(first)
   return accepted(declarationFromFlags(flags, { hostRoutes: await hostRoutes(cli) }))
 }
 
@@ -26,7 +31,7 @@ export async function declareFromFlags(cli: Cli, flags: ClusterFlags): Promise<D
  */
 export async function declareAgain(existing: Declaration, flags: ClusterFlags): Promise<DeclaredInput> {
   const { metadata, spec } = existing.cluster
-  if (!runsOnThisHost(spec)) {
+  if (!(await runsHere(existing))) {
     throw new InvalidInputError(
       `${metadata.name} is declared on the cloud ${spec.cloud}; up only works for clusters on this machine`,
       [],
@@ -43,12 +48,13 @@ export async function declareAgain(existing: Declaration, flags: ClusterFlags): 
 export async function declareFromSources(
   cli: Cli,
   sources: readonly Source[],
-  options: TranslateOptions,
+  { ignore, name }: TranslateOptions,
 ): Promise<DeclaredInput> {
   const { loadDeclaration } = await import('../spec/load.ts')
+  const { importer } = await import('../features/importers/translate.ts')
+  const options = { importer: importer({ ignore, name }) }
   const first = loadDeclaration(sources, options)
-  const local = first.declaration && runsOnThisHost(first.declaration.cluster.spec)
-  const { declaration, problems } = local
+  const { declaration, problems } = (await runsHere(first.declaration))
     ? loadDeclaration(sources, { ...options, hostRoutes: await hostRoutes(cli) })
     : first
   if (!declaration)

@@ -1,7 +1,7 @@
 import type { Problem } from '../base/errors.ts'
-import type { PlanStep } from '../clouds/cloud.ts'
 import type { OutdatedMachine } from '../core/plan/machine-settings.ts'
 import { mastersSetBy, type QuorumLine } from '../core/plan/quorum-line.ts'
+import type { PlanStep } from '../core/steps.ts'
 import type { Colours } from './colours.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { formatProblems } from './format-error.ts'
@@ -45,7 +45,7 @@ export function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, stat
     const mark = markOf(step, colours)
     const etcd = etcdAfter(step, plan.quorum?.[index])
     io.out(`  ${mark} ${colours.bold(step.where)}: ${step.reason}${colours.dim(etcd)}\n`)
-    if (step.action === 'apply-stack') for (const change of step.changes) io.out(`      ${change}\n`)
+    if ('changes' in step) for (const change of step.changes) io.out(`      ${change}\n`)
   }
   for (const line of formatProblems(plan.problems, colours)) io.out(`${line}\n`)
   if (plan.steps.length > 0) io.out(`${nextStep(plan, options, state)}\n`)

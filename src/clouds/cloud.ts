@@ -1,23 +1,22 @@
 import type { Problem } from '../base/errors.ts'
 import type { Report } from '../base/events.ts'
 import type { Host } from '../base/exec/host.ts'
+import type { EndpointTarget, Inventory } from '../core/inventory.ts'
 import type { ComponentName } from '../core/quorum/components.ts'
-import type { UserData } from '../core/user-data.ts'
-import type { Declaration, EtcdName, Role } from '../spec/types.ts'
+import type { CloudStep, PlanStep } from '../core/steps.ts'
+import type { Declaration } from '../spec/types.ts'
 import type { BackupStore } from '../state/backups/store.ts'
 import type { MachineEvents } from '../state/store/events.ts'
 import type { StateStore } from '../state/store/store.ts'
-import type { HostsAction } from './hosts-actions.ts'
 import type { FaultSupport, MachineLimits } from './machine-limits.ts'
-
-export type { MachineSettings, UserData } from '../core/user-data.ts'
+import type { CloudName } from './registry.ts'
 
 /**
  * The operator's side of a cloud. Everything is found by the cluster's name, so an interrupted command can be
  * repeated.
  */
 export interface Cloud extends Provisioner, MachineAccess, ClusterNetwork, ClusterFiles {
-  readonly kind: 'local' | 'aws' | 'hosts'
+  readonly kind: CloudName
 }
 
 /** Plans and changes what a cloud holds. */
@@ -107,174 +106,3 @@ export interface DrainSettings {
   timeoutMs?: number | undefined
   stop?: AbortSignal | undefined
 }
-
-/** One master behind the endpoint; `name` is its machine's id. */
-export interface EndpointTarget {
-  name: string
-  up: boolean
-}
-
-export interface Inventory {
-  network?: { cidr: string; gateway: string; device: string }
-  /**
-   * `certificateName`: the name in the apiservers' certificates, if it is not the address. `dnsName`: a name that is in
-   * them too, and stays when the address changes.
-   */
-  endpoint?: { address: string; port: number; certificateName?: string; dnsName?: string }
-  groups: ObservedGroup[]
-  machines: Machine[]
-  volumes: Volume[]
-  /** Load balancers that Kubernetes created for Services, where the cloud has such. */
-  services?: { id: string; service: string }[]
-  /** Data of persistent volumes that pods claimed, where there is any. */
-  claims?: StoredClaim[]
-  /** By machine: the ID of its image and of its group's, if they differ. One name can stand for both. */
-  otherImages?: Record<string, { had: string; gets: string }>
-}
-
-/** A PersistentVolumeClaim's data. */
-export interface StoredClaim {
-  id: string
-  namespace: string
-  name: string
-}
-
-export interface ObservedGroup {
-  name: string
-  role: Role
-  zones: string[]
-  size: number
-  /** The settings for its next machine, if the cloud knows them. */
-  userData?: UserData
-  /** Why it has fewer machines than it should, where the cloud knows. */
-  trouble?: string
-}
-
-export interface Machine {
-  /** Also the Kubernetes node's name. Never used twice. */
-  id: string
-  group: string
-  role: Role
-  zone: string
-  address: string
-  state: 'starting' | 'running' | 'stopped'
-  /** RFC 3339. */
-  bootedAt: string
-  /** Why it does not run, where the cloud knows. */
-  trouble?: string
-  /** The settings it was created with, if the cloud knows them. */
-  userData?: UserData
-}
-
-export interface Volume {
-  id: string
-  seat: string
-  etcd: EtcdName
-  zone: string
-  sizeGib: number
-  /** The machine that has it now. */
-  attachedTo?: string
-}
-
-interface CreateNetwork {
-  action: 'create-network'
-  cidr?: string
-  /** Ranges that the machines' network must not overlap: those of pods and Services. */
-  taken?: readonly string[]
-  egress: 'none' | 'nat'
-}
-
-/** Every step's description: what it changes, and why. */
-export interface StepWords {
-  where: string
-  reason: string
-  /** It may run at the same time as the step before it. */
-  beside?: true
-}
-
-/** One change to what the cloud holds. */
-export type CloudStep = StepWords &
-  (
-    | CreateNetwork
-    | { action: 'create-endpoint'; port: number }
-    | { action: 'create-volume'; volume: { seat: string; etcd: EtcdName; zone: string; sizeGib: number } }
-    /** Creates the group or changes its size; the cloud keeps that many machines alive. `removes`: workers that go. */
-    | { action: 'set-group'; group: ObservedGroup; userData: UserData; removes?: readonly string[] }
-    /** Stops sending requests to a master that is about to be removed. */
-    | { action: 'drain-endpoint'; machine: string }
-    /** Its group creates another one, or with `shrink` has one machine less from then on. */
-    | { action: 'terminate-machine'; machine: string; shrink?: true }
-    | { action: 'delete-group'; group: string }
-    | { action: 'delete-volume'; volume: string }
-    | { action: 'delete-claim'; claim: string }
-    /** Changes everything that is declared at once. `changes` says what, for people. */
-    | {
-        action: 'apply-stack'
-        changes: readonly string[]
-        groups: readonly ObservedGroup[]
-        /** The ID of each group's image. */
-        images?: Record<string, string>
-        /** Changes only how operators reach machines. */
-        isAccessOnly?: true
-      }
-    | { action: 'delete-stack' }
-    | { action: 'upload-programs' }
-    | { action: 'publish-keys' }
-    | { action: 'delete-load-balancer'; balancer: string }
-    | { action: 'delete-endpoint' }
-    | { action: 'delete-network' }
-    | ChangeHosts
-  )
-
-/** One step towards the declared masters of a cluster on existing hosts; see `src/core/plan/convert.ts`. */
-export interface ChangeHosts {
-  action: HostsAction
-  nodes: readonly string[]
-  /** Members of etcd that vote after this step. */
-  votersAfter: number
-  /** Members that vote while this step runs, if some restart. */
-  votersMeanwhile?: number
-}
-
-/** One step of a plan. Steps run one after the other, except those marked `beside`. */
-export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep | RecordStep | ChartStep
-/** Changes a record in the state store that machines follow. */
-type RecordStep = StepWords & { action: 'set-backup-destination' | 'store-settings' }
-
-/** Moves pods and leadership away, and terminates the machine. */
-export type NodeStep = StepWords & {
-  action: 'replace-machine'
-  machine: string
-  group: string
-  role: Role
-  /** Its successor runs already. */
-  shrink?: true
-}
-
-/** Removes the members of one seat from both etcd clusters. */
-export type EtcdStep = StepWords & {
-  action: 'remove-member'
-  seat: string
-  group: string
-  machine?: string
-  /** The step waits until etcd has this many voters and all of them answer. */
-  voters: number
-}
-
-/** Lifts a cordon that Holdfast made. */
-export type UncordonStep = StepWords & { action: 'uncordon-node'; node: string }
-
-/** Runs Helm for one release. */
-export type ChartStep = StepWords & {
-  action: 'install-chart' | 'upgrade-chart' | 'remove-chart'
-  namespace: string
-  release: string
-}
-
-export const isChartStep = (step: PlanStep): step is ChartStep => 'release' in step
-
-export const isCloudStep = (step: PlanStep): step is CloudStep =>
-  !isChartStep(step) &&
-  !['replace-machine', 'remove-member', 'uncordon-node', 'set-backup-destination', 'store-settings'].includes(
-    step.action,
-  )

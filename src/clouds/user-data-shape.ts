@@ -10,7 +10,7 @@ import {
   type Shape,
   string,
 } from '../base/shape.ts'
-import type { MachineSettings, UserData } from './cloud.ts'
+import type { MachineSettings, UserData } from '../core/user-data.ts'
 
 export const settingsShape: Shape<MachineSettings> = object<MachineSettings>({
   machineType: optional(string),

@@ -1,4 +1,4 @@
-import type { Machine } from '../clouds/cloud.ts'
+import type { Machine } from '../core/inventory.ts'
 import type { Genesis } from '../core/quorum/records.ts'
 import type { Copy, Left, Recovery } from '../core/quorum/recovery.ts'
 import type { KubeConnection } from '../kube/api/api.ts'

@@ -1,5 +1,5 @@
 import { asStep } from '../base/events.ts'
-import type { PlanStep } from '../clouds/cloud.ts'
+import type { PlanStep } from '../core/steps.ts'
 import type { Journal } from './journal.ts'
 import { type Operation, throwIfStopped } from './operation.ts'
 

@@ -1,4 +1,5 @@
-import type { Cloud, Machine } from '../clouds/cloud.ts'
+import type { Cloud } from '../clouds/cloud.ts'
+import type { Machine } from '../core/inventory.ts'
 import { clusterNotMade } from './access/credentials.ts'
 import { controlPlaneOf } from './control-plane.ts'
 import { type Operation, openDeclared } from './operation.ts'

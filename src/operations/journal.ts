@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { messageOf } from '../base/errors.ts'
 import { type Format, isTooNew, jsonFormat } from '../base/format.ts'
 import { objectWith, oneOf } from '../base/shape.ts'
-import type { PlanStep } from '../clouds/cloud.ts'
+import type { PlanStep } from '../core/steps.ts'
 import { keys } from '../state/store/keys.ts'
 import type { StateStore } from '../state/store/store.ts'
 

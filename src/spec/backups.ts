@@ -1,6 +1,7 @@
 import { parseBucketUrl } from '../base/aws/bucket.ts'
 import type { Problem } from '../base/errors.ts'
 import { error } from '../base/problems.ts'
+import type { CloudDefinition } from './cloud-definition.ts'
 import { durationMs } from './repair.ts'
 import type { ClusterSpec, Retention } from './types.ts'
 
@@ -52,8 +53,8 @@ export function endpointFault(endpoint: string): string | undefined {
 }
 
 /** Checks the field `backups`. */
-export function backupProblems({ spec }: ClusterSpec): Problem[] {
-  const { cloud, backups } = spec
+export function backupProblems({ spec }: ClusterSpec, { runsOnThisHost }: CloudDefinition): Problem[] {
+  const { backups } = spec
   if (!backups) return []
   const at = (field: string, message: string, remedy: string) =>
     error(`cluster.spec.backups${field}`, message, remedy)
@@ -69,7 +70,7 @@ export function backupProblems({ spec }: ClusterSpec): Problem[] {
     const remedy =
       'Write an absolute path, or s3://BUCKET/FOLDER with only letters, digits, "_", "." and "-".'
     problems.push(at('.destination', `${destination} is neither a folder nor a bucket`, remedy))
-  } else if (destination !== undefined && !isBucket && cloud !== 'local')
+  } else if (destination !== undefined && !isBucket && !runsOnThisHost)
     problems.push(
       at('.destination', 'these masters cannot write to a folder of your computer', 'Use a bucket.'),
     )

@@ -1,4 +1,5 @@
-import { InvalidInputError, type Problem } from '../base/errors.ts'
+import type { Problem } from '../base/errors.ts'
+import { InvalidInputError } from '../base/errors.ts'
 import { parseIpv4 } from './cidr.ts'
 import type { BalancerSpec, ClusterSpec } from './types.ts'
 
@@ -12,18 +13,12 @@ const example = {
 }
 
 /** Checks that the load balancer has what its kind needs, and nothing else. */
-export function balancerProblems({ cloud, balancer, hosts = [] }: ClusterSpec['spec']): Problem[] {
+export function balancerProblems({ balancer, hosts = [] }: ClusterSpec['spec']): Problem[] {
   if (!balancer) return []
   const { kind, address, host } = balancer
   const problem = (path: string, message: string, remedy: string): Problem[] => [
     { severity: 'error', path: `cluster.spec.balancer${path}`, message, remedy },
   ]
-  if (cloud !== 'hosts')
-    return problem(
-      '',
-      `the cloud ${cloud} has its own load balancer`,
-      'Remove it, or set the cloud to hosts.',
-    )
   const field = kind === 'nginx' ? 'host' : kind === 'per-node' ? undefined : 'address'
   const write = `Write ${example[kind]}, for example.`
   for (const other of ['address', 'host'] as const)

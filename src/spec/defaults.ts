@@ -1,5 +1,6 @@
 import { kubernetes, ports } from '../base/constants.ts'
-import { etcdDefaults } from './etcd-defaults.ts'
+import { isObject } from '../base/shape.ts'
+import { clouds, definitionOf } from '../clouds/registry.ts'
 import { withoutV } from './kubernetes-version.ts'
 import { isNetworkPreset } from './networking.ts'
 import type { ClusterInput, InstanceGroupInput } from './schema.ts'
@@ -7,7 +8,6 @@ import { CLUSTER_SETTINGS, settingsIn } from './settings/types.ts'
 import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
 import { freeRange } from './validate-ranges.ts'
 
-export const defaultZones: readonly string[] = ['a', 'b', 'c']
 /** The only zone of existing hosts. Holdfast does not know where they are. */
 export const hostsZone = 'hosts'
 
@@ -26,6 +26,14 @@ function given<T extends object>(fields: T): { [K in keyof T]: Exclude<T[K], und
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as {
     [K in keyof T]: Exclude<T[K], undefined>
   }
+}
+
+/** Those fields of a Cluster's or an InstanceGroup's `spec` that belong to a cloud, in the order of the schema. */
+export function cloudFields(key: 'fields' | 'groupFields', spec: Partial<Record<string, unknown>>): object {
+  const defined = (value: unknown): unknown =>
+    Array.isArray(value) ? value.map(defined) : isObject(value) ? given(value) : value
+  const names = Object.values(clouds).flatMap((cloud) => Object.keys(cloud[key]))
+  return given(Object.fromEntries(names.map((name) => [name, defined(spec[name])])))
 }
 
 /** Facts outside the declaration that affect its defaults. */
@@ -48,7 +56,7 @@ export function clusterWithDefaults(
   const uuid = cloud === 'aws' ? present?.aws?.uuid : undefined
   // An empty list remains, so that the next update looks for releases to remove.
   const charts = spec.charts ?? (present && hadCharts(present, spec) ? [] : undefined)
-  const etcd = etcdDefaults[cloud === 'local' ? 'local' : 'other']
+  const { etcd, zones } = definitionOf({ cloud }).defaults
   return {
     apiVersion: input.apiVersion,
     kind: 'Cluster',
@@ -58,7 +66,7 @@ export function clusterWithDefaults(
       kubernetesVersion: withoutV(
         spec.kubernetesVersion ?? present?.kubernetesVersion ?? kubernetes.defaultVersion,
       ),
-      zones: spec.zones ?? (spec.hosts ? [hostsZone] : cloud === 'local' ? [...defaultZones] : []),
+      zones: spec.zones ?? (spec.hosts ? [hostsZone] : [...zones]),
       topology: spec.topology ?? 'private',
       networking: {
         kind: 'vxlan',
@@ -81,9 +89,7 @@ export function clusterWithDefaults(
       ...(charts === undefined ? {} : { charts: charts.map((chart) => given(chart)) }),
       ...(spec.backups === undefined ? {} : { backups: given(spec.backups) }),
       ...settingsIn(spec, CLUSTER_SETTINGS),
-      ...(spec.aws === undefined && uuid === undefined ? {} : { aws: given({ uuid, ...spec.aws }) }),
-      ...(spec.hosts === undefined ? {} : { hosts: spec.hosts.map((host) => given(host)) }),
-      ...(spec.balancer === undefined ? {} : { balancer: given(spec.balancer) }),
+      ...cloudFields('fields', uuid === undefined ? spec : { ...spec, aws: { uuid, ...spec.aws } }),
     },
   }
 }

@@ -1,7 +1,7 @@
 import type { Problem } from '../base/errors.ts'
 import { warning } from '../base/problems.ts'
-import { looksLikeAws } from './aws-zones.ts'
-import { clusterWithDefaults, defaultZones } from './defaults.ts'
+import { cloudNames, clouds } from '../clouds/registry.ts'
+import { clusterWithDefaults } from './defaults.ts'
 import { type FlagReader, flagReader, type ListFlag, type NumberFlag } from './flag-values.ts'
 import { type AwsFlags, awsOf, masterFields, workerFields } from './kops-flags.ts'
 import { masterGroups, nodeGroup } from './master-groups.ts'
@@ -44,8 +44,6 @@ export interface FlagsResult extends SortedProblems {
   declaration?: Declaration
 }
 
-const masterDefaults = { local: 3, hosts: 3, aws: undefined } as const
-const workerDefault = 1
 /** Seats are letters. */
 const mostSeats = 26
 
@@ -73,25 +71,28 @@ export function declarationFromFlags(flags: ClusterFlags, circumstances: Circums
   const masterZonesGiven = reader.list(masterZonesFlag.flag, masterZonesFlag.value)
   const everyZone = [...new Set([...(zonesGiven ?? []), ...(masterZonesGiven ?? [])])]
   const cloud =
-    reader.choice('--cloud', flags.cloud, ['local', 'aws', 'hosts']) ??
-    (everyZone.some(looksLikeAws) ? 'aws' : 'local')
-  if (everyZone.length === 0 && cloud !== 'local' && reader.errors.length === 0)
+    reader.choice('--cloud', flags.cloud, cloudNames) ??
+    cloudNames.find((name) => everyZone.some((zone) => clouds[name].ownsZone?.(zone))) ??
+    'local'
+  const { defaults } = clouds[cloud]
+  if (everyZone.length === 0 && defaults.zones.length === 0 && reader.errors.length === 0)
     reader.error(
       '--zones',
       `the cloud ${cloud} needs zones`,
       'Add --zones, such as --zones us-west-2a,us-west-2b,us-west-2c.',
     )
-  const clusterZones = everyZone.length > 0 ? everyZone : [...defaultZones]
+  const clusterZones =
+    everyZone.length > 0
+      ? everyZone
+      : [...(defaults.zones.length > 0 ? defaults : clouds.local.defaults).zones]
   const nodeZones = zonesGiven ?? clusterZones
 
-  const masters = countMasters(reader, flags, cloud, nodeZones, masterZonesGiven)
+  const masters = countMasters(reader, flags, defaults.masters, nodeZones, masterZonesGiven)
   const workersFlag = reader.either([
     ['--node-count', flags.nodeCount],
     ['--workers', flags.workers],
   ])
-  const workers =
-    reader.count(workersFlag.flag, workersFlag.value) ??
-    (cloud === 'local' ? workerDefault : nodeZones.length)
+  const workers = reader.count(workersFlag.flag, workersFlag.value) ?? defaults.workers ?? nodeZones.length
 
   const networking = networkingOf(flags)
   const cluster = clusterWithDefaults(
@@ -179,7 +180,7 @@ function networkingOf(flags: ClusterFlags): { kind: NetworkingKind; problems: Pr
 function countMasters(
   reader: FlagReader,
   flags: ClusterFlags,
-  cloud: 'local' | 'aws' | 'hosts',
+  defaultCount: number,
   nodeZones: readonly string[],
   named: readonly string[] | undefined,
 ): { zones: readonly string[]; count: number; flag: string } {
@@ -202,7 +203,7 @@ function countMasters(
     }
     return { zones: named, count: asked ?? named.length, flag: asked === undefined ? '--master-zones' : flag }
   }
-  const count = asked ?? masterDefaults[cloud] ?? 1
+  const count = asked ?? defaultCount
   return { zones: nodeZones, count, flag }
 }
 

@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Problem } from '../base/errors.ts'
 import { error } from '../base/problems.ts'
-import type { TranslateOptions } from '../features/importers/fields.ts'
 import { assignSeats } from './defaults.ts'
 import { inputLimits, type Source } from './input.ts'
 import { hostGroups } from './master-groups.ts'
+import type { ParseOptions } from './parse.ts'
 import { inOrder, type ParsedFile, parseDocuments, type SpecDocument } from './parse.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 import { type Circumstances, routesOf, validateDeclaration } from './validate.ts'
@@ -50,7 +50,7 @@ export function joinDocuments(documents: readonly SpecDocument[]): {
  */
 export function loadDeclaration(
   sources: readonly Source[],
-  { hostRoutes = [], ...options }: Circumstances & TranslateOptions = {},
+  { hostRoutes = [], ...options }: Circumstances & Pick<ParseOptions, 'importer'> = {},
 ): { declaration?: Declaration; problems: Problem[] } {
   const parsed = parseDocuments(sources, { ...options, isWhole: true, taken: routesOf({ hostRoutes }) })
   if (!parsed.complete) return { problems: parsed.problems }

@@ -4,9 +4,6 @@ import type { z } from 'zod'
 import type { Problem } from '../base/errors.ts'
 import { error } from '../base/problems.ts'
 import { isObject } from '../base/shape.ts'
-import { readIniInventory } from '../features/importers/ansible-ini.ts'
-import type { TranslateOptions } from '../features/importers/fields.ts'
-import { isForeign, translate } from '../features/importers/translate.ts'
 import { clusterWithDefaults, type DefaultsContext, groupWithDefaults } from './defaults.ts'
 import type { Source } from './input.ts'
 import { nearest } from './nearest.ts'
@@ -30,14 +27,37 @@ export interface ParsedFile {
   locate(index: number, path: readonly (string | number)[]): Position
 }
 
-export interface ParseOptions extends DefaultsContext, TranslateOptions {
+/** Translates the files of other tools. */
+export interface Importer {
+  /** Undefined unless the file has a format other than YAML. */
+  read(source: Source): ReturnType<typeof readYaml> | undefined
+  isForeign(document: YamlDocument): boolean
+  /** Holdfast's own documents stay as they are. */
+  translate(documents: readonly YamlDocument[], context: ImportContext): Translation
+}
+
+export interface ImportContext extends Pick<DefaultsContext, 'present'> {
+  /** The documents are all that the cluster has. Otherwise its other groups may be stored already. */
+  isWhole?: boolean | undefined
+}
+
+/** Documents in Holdfast's format, which still have to pass its schema. */
+export interface Translation {
+  documents: YamlDocument[]
+  problems: Problem[]
+}
+
+export interface ParseOptions extends DefaultsContext, ImportContext {
+  /** Without one, only Holdfast's own documents are read. */
+  importer?: Importer | undefined
   /** Relative paths begin in the current folder, because the file is a temporary one. */
   isTemporary?: boolean | undefined
 }
 
-/** Reads Cluster and InstanceGroup documents, also those of other tools, and reports all problems at once. Never throws. */
+/** Reads Cluster and InstanceGroup documents, and reports all problems at once. Never throws. */
 export function parseDocuments(sources: readonly Source[], options: ParseOptions = {}): ParsedFile {
-  const files = sources.map((source) => readIniInventory(source) ?? readYaml(source))
+  const { importer } = options
+  const files = sources.map((source) => importer?.read(source) ?? readYaml(source))
   const broken = files.flatMap(({ problems }) => problems)
   const start = { file: sources[0]?.file ?? '', line: 1, column: 1 }
   const given = files.flatMap(({ documents }) => documents).flatMap(unwrapped)
@@ -47,7 +67,8 @@ export function parseDocuments(sources: readonly Source[], options: ParseOptions
     broken.push({ ...error('', 'the file is empty', remedy), ...start })
   }
   // A part that cannot be read would seem to be missing.
-  const translated = translate(broken.length > 0 ? given.filter((one) => !isForeign(one)) : given, options)
+  const usable = broken.length > 0 ? given.filter((one) => !importer?.isForeign(one)) : given
+  const translated = importer?.translate(usable, options) ?? { documents: usable, problems: [] }
   const read = translated.documents.map((document) => parseOne(document, options))
   const kept = read.flatMap(({ spec }, index) =>
     spec ? [{ spec, source: translated.documents[index] }] : [],

@@ -1,6 +1,6 @@
 import { z } from 'zod'
-import { awsGroupFields, awsSchema } from '../clouds/aws/spec/schema.ts'
-import { BALANCER_KINDS } from './balancer.ts'
+import type { CloudName } from '../clouds/registry.ts'
+import { cloudNames, clouds } from '../clouds/registry.ts'
 import { chartsSchema } from './charts/schema.ts'
 import { etcdDefaults, GIB } from './etcd-defaults.ts'
 import { DNS_LABEL, DNS_NAME } from './names.ts'
@@ -16,6 +16,18 @@ import { API_VERSION, type EtcdName } from './types.ts'
  * majorities), so that flags and files produce the same errors. Unknown fields are errors. `npm run schema` writes
  * docs/schema and docs/declaration.md from it.
  */
+
+type Intersection<Union> = (Union extends unknown ? (one: Union) => void : never) extends (
+  all: infer All,
+) => void
+  ? All
+  : never
+
+/** A declaration may have the fields of any cloud. Those of another cloud than its own cause a warning or an error. */
+const ofAllClouds = <Key extends 'fields' | 'groupFields'>(
+  key: Key,
+): Intersection<(typeof clouds)[CloudName][Key]> =>
+  Object.assign({}, ...Object.values(clouds).map((cloud) => cloud[key]))
 
 const countOrShare = (description: string, preset: number) => {
   const error = 'Write a number of machines, or a share of the group such as 25%.'
@@ -51,7 +63,7 @@ export const clusterSchema = z
     spec: z
       .strictObject({
         cloud: z
-          .enum(['local', 'aws', 'hosts'])
+          .enum(cloudNames)
           .meta({
             description: 'Where the machines run. With a list of `hosts`, the default is hosts.',
             default: 'local',
@@ -162,38 +174,7 @@ export const clusterSchema = z
         charts: chartsSchema.optional(),
         backups: backupsSchema.optional(),
         ...clusterSettingsFields,
-        aws: awsSchema.optional(),
-        hosts: z
-          .array(
-            z.strictObject({
-              name: text('The name of its Kubernetes node.'),
-              address: text('Its address for SSH.'),
-              role: z.enum(['master', 'node']).meta({ description: 'Change it with `holdfast convert`.' }),
-              user: text('The SSH user. Users other than root need sudo without a password.').optional(),
-              port: count('The SSH port.', { minimum: 1, maximum: 65535 }).optional(),
-              identityFile: text('The private key for SSH.').optional(),
-              jump: text('A host to connect through: [user@]host[:port].').optional(),
-            }),
-          )
-          .meta({
-            description:
-              'Only for clusters on existing hosts. List them yourself, or let `holdfast adopt` do it.',
-          })
-          .optional(),
-        balancer: z
-          .strictObject({
-            kind: z.enum(BALANCER_KINDS).meta({
-              description:
-                'per-node: one on every node; external: your own; vip: an address that the masters share; nginx: on one host.',
-            }),
-            address: text('external and vip: an IPv4 address.').optional(),
-            host: text('nginx: the name of a host that is not a master.').optional(),
-          })
-          .meta({
-            description:
-              'Only for clusters on existing hosts: the load balancer of the Kubernetes API. Default: per-node.',
-          })
-          .optional(),
+        ...ofAllClouds('fields'),
       })
       .optional(),
   })
@@ -230,7 +211,7 @@ export const instanceGroupSchema = z
       seat: text('Masters only: the seat of the machine; by default the next free letter.', {
         pattern: '^[a-z]$',
       }).optional(),
-      ...awsGroupFields,
+      ...ofAllClouds('groupFields'),
       nodeLabels: z.record(z.string(), z.string()).meta({ description: 'Labels of the nodes.' }).optional(),
       taints: z
         .array(text('For example dedicated=gpu:NoSchedule.'))

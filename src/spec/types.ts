@@ -1,3 +1,4 @@
+import type { CloudName } from '../clouds/registry.ts'
 import type { ChartSpec } from './charts/types.ts'
 import type { Arg, ClusterSettings, NodeSettings } from './settings/types.ts'
 
@@ -13,7 +14,7 @@ export interface ClusterSpec {
   kind: 'Cluster'
   metadata: { name: string }
   spec: ClusterSettings & {
-    cloud: 'local' | 'aws' | 'hosts'
+    cloud: CloudName
     kubernetesVersion: string
     /** Every zone that groups may use. */
     zones: string[]
@@ -216,9 +217,6 @@ export interface Declaration {
   /** A number for the text of each reference, by `referenceKey`. It is stored beside the documents. */
   inputVersions?: Record<string, number>
 }
-
-/** Its machines share the operator's host, so that host's routes, packages and memory matter. */
-export const runsOnThisHost = ({ cloud }: ClusterSpec['spec']): boolean => cloud === 'local'
 
 /** Undefined on clouds where it means nothing. */
 export const topologyOf = ({ cloud, topology }: ClusterSpec['spec']) =>

@@ -1,4 +1,5 @@
 import type { Problem } from '../base/errors.ts'
+import { runsOnThisHost } from '../clouds/registry.ts'
 import { loadBalancerRange, overlap, parseCidr, type Range, tryRange } from './cidr.ts'
 import type { Declaration } from './types.ts'
 
@@ -110,7 +111,7 @@ export function rangeProblems({ cluster, groups }: Declaration, hostRoutes: read
     )
 
   const own = known.find(({ field }) => field === 'machineCidr')
-  const chosen = cluster.spec.networking.machineCidr === undefined && cluster.spec.cloud === 'local'
+  const chosen = cluster.spec.networking.machineCidr === undefined && runsOnThisHost(cluster.spec)
   const prefix = own?.range.prefix ?? (chosen ? chosenPrefix : undefined)
   const most = prefix === undefined ? machines : roomFor(prefix) - addressesKept
   if (machines > most)

@@ -1,11 +1,12 @@
 import type { Problem } from '../base/errors.ts'
-import { cloudProblems } from '../clouds/aws/spec/validate.ts'
+import { warning } from '../base/problems.ts'
+import { cloudNames, definitionOf } from '../clouds/registry.ts'
 import { backupProblems } from './backups.ts'
-import { balancerProblems } from './balancer.ts'
 import { chartProblems } from './charts/validate.ts'
+import { isPlugin } from './networking.ts'
 import { repairProblems } from './repair.ts'
 import { settingsProblems } from './settings/validate.ts'
-import type { Declaration } from './types.ts'
+import type { ClusterSpec, Declaration } from './types.ts'
 import { clusterProblems } from './validate-cluster.ts'
 import { groupProblems } from './validate-groups.ts'
 import { masterProblems } from './validate-masters.ts'
@@ -29,13 +30,28 @@ export function validateDeclaration(declaration: Declaration, circumstances: Cir
     ...rangeProblems(declaration, circumstances.hostRoutes ?? []),
     ...groupProblems(declaration),
     ...repairProblems(declaration.groups),
-    ...backupProblems(declaration.cluster),
+    ...backupProblems(declaration.cluster, definitionOf(declaration.cluster.spec)),
     ...settingsProblems(declaration),
     ...chartProblems(declaration),
     ...masterProblems(declaration),
     ...cloudProblems(declaration),
-    ...balancerProblems(declaration.cluster.spec),
+    ...kubeProxyWarnings(declaration.cluster.spec),
   ]
+}
+
+/** Checks the requirements of the chosen cloud, and fields that only other clouds use. */
+const cloudProblems = (declaration: Declaration): Problem[] =>
+  cloudNames.flatMap((cloud) => {
+    const { problems, misplacedFields } = definitionOf({ cloud })
+    return (cloud === declaration.cluster.spec.cloud ? problems : misplacedFields)?.(declaration) ?? []
+  })
+
+function kubeProxyWarnings(spec: ClusterSpec['spec']): Problem[] {
+  const { kind } = spec.networking
+  const isInstalled = spec.addons.kubeProxy !== false || definitionOf(spec).controlPlane === 'kubeadm'
+  if (isInstalled || (isPlugin(kind) && kind !== 'flannel')) return []
+  const message = `the pod network ${kind} does not replace kube-proxy, so Services will not work`
+  return [warning('cluster.spec.addons.kubeProxy', message, 'Install a replacement, or remove this field.')]
 }
 
 /** Errors that are always fatal, errors that only block `update cluster --yes`, and warnings. */

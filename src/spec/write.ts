@@ -1,4 +1,5 @@
 import { Document, isMap, isScalar, Scalar, visit } from 'yaml'
+import { cloudFields } from './defaults.ts'
 import { CLUSTER_SETTINGS, NODE_SETTINGS, settingsIn } from './settings/types.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 
@@ -89,9 +90,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
       charts: spec.charts?.map(present),
       backups: spec.backups && present(spec.backups),
       ...settingsIn(spec, CLUSTER_SETTINGS),
-      aws: spec.aws && present(spec.aws),
-      hosts: spec.hosts?.map(present),
-      balancer: spec.balancer && present(spec.balancer),
+      ...cloudFields('fields', { ...spec }),
     }),
   })
 }
@@ -108,12 +107,7 @@ function orderedGroup({ apiVersion, kind, metadata, spec }: InstanceGroupSpec): 
       maxSize: spec.maxSize,
       rawDisks: spec.rawDisks,
       seat: spec.seat,
-      machineType: spec.machineType,
-      mixedInstancesPolicy: spec.mixedInstancesPolicy && present(spec.mixedInstancesPolicy),
-      image: spec.image,
-      rootVolumeSizeGib: spec.rootVolumeSizeGib,
-      iam: spec.iam && present(spec.iam),
-      securityGroups: spec.securityGroups,
+      ...cloudFields('groupFields', { ...spec }),
       nodeLabels: sorted(spec.nodeLabels),
       taints: spec.taints,
       ...settingsIn(spec, NODE_SETTINGS),

@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { chooseVolume } from '../../src/agent/etcd/volumes.ts'
-import type { Volume } from '../../src/clouds/cloud.ts'
+import type { Volume } from '../../src/core/inventory.ts'
 import type { MemberRecord } from '../../src/core/quorum/records.ts'
 
 const volume = (id: string, changes: Partial<Volume> = {}): Volume => ({

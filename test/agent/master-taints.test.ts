@@ -2,7 +2,7 @@ import { beforeEach, expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { keepMasterTaints } from '../../src/agent/duties/master-taints.ts'
 import { essence, type Node } from '../../src/agent/node/node-watch.ts'
-import type { Machine } from '../../src/clouds/cloud.ts'
+import type { Machine } from '../../src/core/inventory.ts'
 import type { KubeApi } from '../../src/kube/api/api.ts'
 import { controlPlaneTaint } from '../../src/kube/api/master-taint.ts'
 

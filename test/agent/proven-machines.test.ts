@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from 'vitest'
 import { provenMachines } from '../../src/agent/proven-machines.ts'
-import type { Machine } from '../../src/clouds/cloud.ts'
+import type { Machine } from '../../src/core/inventory.ts'
 
 let nowMs: number
 /** What the cloud answers, one after the other; the last answer stays. */

@@ -3,7 +3,7 @@ import { joinGroupOf, needingTokens } from '../../src/agent/duties/join-tokens.t
 import { approveKubeletRequests, isItself } from '../../src/agent/duties/kubelet-requests.ts'
 import type { Surroundings } from '../../src/agent/instance-provider.ts'
 import type { Node } from '../../src/agent/node/node-watch.ts'
-import type { Machine } from '../../src/clouds/cloud.ts'
+import type { Machine } from '../../src/core/inventory.ts'
 import type { KubeApi } from '../../src/kube/api/api.ts'
 import { type CertificatePair, createAuthority, issueCertificate } from '../../src/state/pki/certificates.ts'
 import { newKubeletRequest } from '../../src/state/pki/kubelet-request.ts'

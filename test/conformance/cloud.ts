@@ -1,6 +1,8 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { silent } from '../../src/base/events.ts'
-import type { Cloud, CloudStep, Inventory, Machine } from '../../src/clouds/cloud.ts'
+import type { Cloud } from '../../src/clouds/cloud.ts'
+import type { Inventory, Machine } from '../../src/core/inventory.ts'
+import type { CloudStep } from '../../src/core/steps.ts'
 
 /** One cloud under test, with nothing of cluster `conformance` in it. */
 export interface CloudUnderTest {

@@ -6,19 +6,14 @@ import assert from 'node:assert/strict'
 import { agentFiles } from '../../src/agent/tasks/protocol.ts'
 import { createCli } from '../../src/cli/context.ts'
 import { processIo } from '../../src/cli/io.ts'
-import type {
-  ClusterFiles,
-  ClusterNetwork,
-  Machine,
-  MachineAccess,
-  Provisioner,
-} from '../../src/clouds/cloud.ts'
+import type { ClusterFiles, ClusterNetwork, MachineAccess, Provisioner } from '../../src/clouds/cloud.ts'
 import type {
   ApiAccess,
   DataProtection,
   EtcdClusters,
   Upkeep,
 } from '../../src/control-plane/control-plane.ts'
+import type { Machine } from '../../src/core/inventory.ts'
 import { kubeApi } from '../../src/kube/api/api.ts'
 import { etcdClients } from '../../src/kube/etcd/view.ts'
 import { controlPlaneOf } from '../../src/operations/control-plane.ts'

@@ -1,7 +1,7 @@
 import { renameSync, rmSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { beforeAll, expect, test } from 'vitest'
-import type { Machine } from '../../src/clouds/cloud.ts'
+import type { Machine } from '../../src/core/inventory.ts'
 import type { ChangedComponent } from '../../src/operations/components/change.ts'
 import type { ComponentStatus } from '../../src/operations/components/observe.ts'
 import { targetOf } from './support/client.ts'

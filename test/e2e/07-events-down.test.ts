@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { ports } from '../../src/base/constants.ts'
-import type { Machine } from '../../src/clouds/cloud.ts'
+import type { Machine } from '../../src/core/inventory.ts'
 import { call, ensure, get, type KubeList, type Target, targetOf } from './support/client.ts'
 import { nothingLost } from './support/expectations.ts'
 import { cloud, inside, machinesOf } from './support/machines.ts'

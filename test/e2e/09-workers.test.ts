@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
 import type { WorkerJoin } from '../../src/agent/duties/join-tokens.ts'
-import type { Machine } from '../../src/clouds/cloud.ts'
+import type { Machine } from '../../src/core/inventory.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { openStore } from '../../src/state/store/open.ts'
 import type { StateStore } from '../../src/state/store/store.ts'

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import type { Machine } from '../../src/clouds/cloud.ts'
+import type { Machine } from '../../src/core/inventory.ts'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { planCluster } from '../../src/operations/cluster/plan.ts'

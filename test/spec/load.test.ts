@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { importer } from '../../src/features/importers/translate.ts'
 import { loadDeclaration } from '../../src/spec/load.ts'
 import { answerOf, problemLines, transcripts } from './transcripts.ts'
 
@@ -13,6 +14,7 @@ describe('a file is answered with all its problems', () => {
     })
 
     const { declaration, problems } = loadDeclaration([{ text: transcript.input, file: 'cluster.yaml' }], {
+      importer: importer(),
       hostRoutes,
     })
 

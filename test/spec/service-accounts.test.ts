@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Machine } from '../../src/clouds/cloud.ts'
+import type { Machine } from '../../src/core/inventory.ts'
 import { issuerProblems } from '../../src/core/plan/issuer-problems.ts'
 import { outdatedMachines, userDataFor } from '../../src/core/plan/machine-settings.ts'
 import { declarationFromFlags } from '../../src/spec/flags.ts'

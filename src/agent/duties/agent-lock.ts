@@ -1,4 +1,4 @@
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { keys } from '../../state/store/keys.ts'
 import { openLock, type StoreLock } from '../../state/store/lock.ts'
 import type { AgentContext } from '../context.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { AgentContext } from '../context.ts'
 import type { Node } from '../node/node-watch.ts'

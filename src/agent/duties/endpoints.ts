@@ -1,5 +1,5 @@
 import { ports } from '../../base/constants.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { type EtcdClient, etcdClient } from '../../kube/etcd/client.ts'
 import { readEtcdClientPki } from '../etcd/pki.ts'

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { isKubeletRequest, requestsPath as path, provesFormerKey } from '../../state/pki/kubelet-request.ts'
 import { type AgentContext, folders } from '../context.ts'

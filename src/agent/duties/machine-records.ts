@@ -1,4 +1,4 @@
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { goneMachinesKept, readMachineEvents, surplusRecords } from '../../state/store/events.ts'
 import { keys } from '../../state/store/keys.ts'
 import { type StateStore, StoreDeniedError } from '../../state/store/store.ts'

@@ -1,4 +1,4 @@
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { controlPlaneTaint, mastersKeepPodsAway } from '../../kube/api/master-taint.ts'
 import type { AgentContext } from '../context.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { AgentContext } from '../context.ts'
 import { writeHosts } from '../node/hosts-file.ts'
 import { readSeats } from './claim.ts'

@@ -1,4 +1,4 @@
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { controlPlaneTaint } from '../../kube/api/master-taint.ts'
 import type { NodeNetwork } from '../../kube/network/pod-network.ts'

@@ -59,10 +59,16 @@ async function editAndReplace(
   if (exitStatus !== 0) throw editorFailed(editor, exitStatus, text === before ? undefined : file)
   if (text === before) return cli.io.out('Nothing was changed.\n')
   const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
+  const { importer } = await import('../../features/importers/translate.ts')
   const { planCluster } = await import('../../operations/cluster/plan.ts')
   // If the text is rejected, the problems name its file.
   const plan = await cli.operate(options, async (operation) => {
-    await replaceDeclared(operation, { sources: [await readInput(cli, file)], cluster, edited: true })
+    await replaceDeclared(operation, {
+      sources: [await readInput(cli, file)],
+      cluster,
+      edited: true,
+      importer: importer(),
+    })
     return planCluster(operation, cluster)
   })
   await rm(folder, { recursive: true })

@@ -30,12 +30,12 @@ Examples:
     const options = optionsOf<CommonOptions & FileOptions>(self)
     const sources = await readSources(cli, options.filename ?? [])
     const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
+    const { importer } = await import('../../features/importers/translate.ts')
     const { planCluster } = await import('../../operations/cluster/plan.ts')
     const plan = await cli.operate(options, async (operation) => {
       const { cluster, problems } = await replaceDeclared(operation, {
         sources,
-        ignore: options.ignore,
-        name: options.name,
+        importer: importer({ ignore: options.ignore, name: options.name }),
         cluster: cli.givenName(undefined, options),
       })
       const planned = await planCluster(operation, cluster)

@@ -1,5 +1,5 @@
 import { textAt, type Xml } from '../../base/aws/xml.ts'
-import type { EndpointTarget, Inventory } from '../cloud.ts'
+import type { EndpointTarget, Inventory } from '../../core/inventory.ts'
 import { type AwsApi, AwsRefusedError, classic, numbered, tagsOf } from './api.ts'
 import { isMadeFor, isOwnedBy, type Owner, tags } from './tags.ts'
 

@@ -3,7 +3,7 @@ import { connect } from 'node:net'
 import { ports } from '../../base/constants.ts'
 import { connectProxy } from '../../base/exec/connect-proxy.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
-import type { Inventory, Machine } from '../cloud.ts'
+import type { Inventory, Machine } from '../../core/inventory.ts'
 
 /** A new connection through AWS takes a few seconds. */
 const connectTimeoutMs = 20_000

@@ -1,6 +1,7 @@
 import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
+import type { Inventory, Machine, ObservedGroup, Volume } from '../../core/inventory.ts'
+import type { UserData } from '../../core/user-data.ts'
 import type { ClusterSpec, EtcdName, Role } from '../../spec/types.ts'
-import type { Inventory, Machine, ObservedGroup, UserData, Volume } from '../cloud.ts'
 import { type AwsApi, filters, tagsOf } from './api.ts'
 import { balancersOf, endpointAmong } from './balancers.ts'
 import { launchTemplateOf, scalingGroups } from './groups.ts'

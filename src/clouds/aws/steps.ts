@@ -1,6 +1,25 @@
 import { HoldfastError } from '../../base/errors.ts'
+import type { ObservedGroup } from '../../core/inventory.ts'
+import type { CloudStep, NodeStep, PlanStep } from '../../core/steps.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
-import type { CloudStep, NodeStep, ObservedGroup, PlanStep } from '../cloud.ts'
+
+declare module '../../core/steps.ts' {
+  interface OwnSteps {
+    aws: /** Changes everything that is declared at once. `changes` says what, for people. */
+      | {
+          action: 'apply-stack'
+          changes: readonly string[]
+          groups: readonly ObservedGroup[]
+          /** The ID of each group's image. */
+          images?: Record<string, string>
+          /** Changes only how operators reach machines. */
+          isAccessOnly?: true
+        }
+      | { action: 'delete-stack' }
+      | { action: 'upload-programs' }
+      | { action: 'publish-keys' }
+  }
+}
 
 /** Letters, digits and dashes only. */
 export const stackName = (cluster: string): string => `holdfast-${cluster.replaceAll('.', '-')}`

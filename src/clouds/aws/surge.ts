@@ -1,6 +1,6 @@
 import { InvalidInputError } from '../../base/errors.ts'
+import type { PlanStep } from '../../core/steps.ts'
 import type { Declaration } from '../../spec/types.ts'
-import type { PlanStep } from '../cloud.ts'
 import type { AwsApi } from './api.ts'
 import { machineProblems } from './preflight/account.ts'
 

@@ -2,7 +2,7 @@ import type { Identity } from '../../agent/instance-provider.ts'
 import { awsEndpoint } from '../../base/aws/endpoints.ts'
 import { type Format, jsonFormat } from '../../base/format.ts'
 import { object, optional, string } from '../../base/shape.ts'
-import type { UserData } from '../cloud.ts'
+import type { UserData } from '../../core/user-data.ts'
 import { agentService, nftProgram } from '../machine-services.ts'
 import { endpointShape, settingsShape, userDataFields } from '../user-data-shape.ts'
 

@@ -1,5 +1,5 @@
 import type { Home } from '../../base/system/home.ts'
-import type { EndpointTarget } from '../cloud.ts'
+import type { EndpointTarget } from '../../core/inventory.ts'
 import { balancerState } from './network/balancer.ts'
 import { readClusterRecord } from './records/records.ts'
 

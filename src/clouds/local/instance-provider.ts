@@ -4,6 +4,7 @@ import type { Backups, Surroundings } from '../../agent/instance-provider.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { isTooNew } from '../../base/format.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
+import type { Machine, Volume } from '../../core/inventory.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import {
   type Entry,
@@ -12,7 +13,6 @@ import {
   type Stored,
   StoreUnavailableError,
 } from '../../state/store/store.ts'
-import type { Machine, Volume } from '../cloud.ts'
 import { CloudUnavailableError, call } from './api/wire.ts'
 import { identityFormat } from './records/formats.ts'
 

@@ -4,8 +4,9 @@
  */
 import type { MachineAssets } from '../../assets/machine-assets.ts'
 import type { ProcessIdentity } from '../../base/exec/process.ts'
+import type { Machine, Volume } from '../../core/inventory.ts'
+import type { UserData } from '../../core/user-data.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import type { Machine, UserData, Volume } from '../cloud.ts'
 
 /** The record of one local cluster, `HOME/local/clusters/NAME/cluster.json`. */
 export interface LocalCluster {

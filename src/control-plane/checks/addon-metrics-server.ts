@@ -1,6 +1,7 @@
-import { needsLocalImage } from '../../agent/addons/metrics-server/image.ts'
+import { runsOnThisHost } from '../../clouds/registry.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { isPlugin } from '../../spec/networking.ts'
+import type { ClusterSpec } from '../../spec/types.ts'
 import { type ApiCheck, failed, passed } from './check.ts'
 import { withoutKubeProxy } from './components.ts'
 import { type Condition, condition, isTrue } from './kube-shapes.ts'
@@ -35,3 +36,7 @@ export const metricsCheck: ApiCheck = {
     return failed(needsLocalImage(context.declaration.cluster.spec) ? `${reason}. ${imageRemedy}` : reason)
   },
 }
+
+/** Whether the cluster declares metrics-server, but its machines reach no registry to pull the image from. */
+export const needsLocalImage = (spec: ClusterSpec['spec']): boolean =>
+  spec.addons.metricsServer && runsOnThisHost(spec) && spec.egress === 'none' && !spec.registries

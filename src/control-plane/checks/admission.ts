@@ -1,6 +1,6 @@
 import { nodeLeasesPath } from '../../base/constants.ts'
 import { messageOf } from '../../base/errors.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { type Blocker, blockerIn, webhookPaths } from '../../kube/api/admission.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { exemptionName, hasExemption, type WebhookConfiguration } from '../../kube/api/exempt-joining.ts'

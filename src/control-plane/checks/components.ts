@@ -1,5 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { type Check, failed, outcome, passed } from './check.ts'

@@ -1,5 +1,6 @@
 import { ports } from '../../base/constants.ts'
-import type { Cloud, EndpointTarget, Inventory, Machine } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { EndpointTarget, Inventory, Machine } from '../../core/inventory.ts'
 import type { Genesis } from '../../core/quorum/records.ts'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'

@@ -1,5 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { EtcdHealth, Health, MachineHealth } from '../../core/plan/health.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { crashingPart, type Heartbeat, startingPart, stoppedOnPurpose } from '../../state/store/heartbeats.ts'

@@ -1,5 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { controlPlaneTaint, mastersKeepPodsAway } from '../../kube/api/master-taint.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { Role } from '../../spec/types.ts'

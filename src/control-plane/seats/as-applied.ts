@@ -1,5 +1,6 @@
 import { rethrowTooNew } from '../../base/format.ts'
-import type { Cloud, Inventory } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { Inventory } from '../../core/inventory.ts'
 import type { Operation } from '../../operations/operation.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { readSeatRecords } from '../../state/store/etcd-records.ts'

@@ -1,5 +1,6 @@
 import { renewMark } from '../../base/constants.ts'
-import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { type CertificateFile, certificatesOn } from '../../operations/certs/certificates.ts'
 import { follow } from './follow.ts'
 

@@ -1,6 +1,7 @@
 import { HoldfastError } from '../../base/errors.ts'
 import { untilClear } from '../../base/until.ts'
-import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { Operation } from '../../operations/operation.ts'
 
 const followTimeoutMs = 120_000

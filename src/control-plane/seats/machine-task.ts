@@ -3,7 +3,8 @@ import type { Tasks } from '../../agent/tasks/tasks.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { type Host, HostCommandError } from '../../base/exec/host.ts'
 import { checked, FormatTooNewError } from '../../base/format.ts'
-import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { isLegacy, replaceLegacyMachines } from '../../core/plan/legacy-machines.ts'
 
 type Target = Pick<Machine, 'id' | 'userData'>

@@ -1,6 +1,6 @@
 import type { Problem } from '../../base/errors.ts'
-import type { Inventory } from '../../clouds/cloud.ts'
 import { type Declaration, ETCD_NAMES } from '../../spec/types.ts'
+import type { Inventory } from '../inventory.ts'
 import { upgradeProblems } from './versions.ts'
 
 /**

@@ -1,6 +1,6 @@
 import type { Problem } from '../../base/errors.ts'
-import type { ChartStep } from '../../clouds/cloud.ts'
 import { releaseId } from '../../spec/charts/types.ts'
+import type { ChartStep } from '../steps.ts'
 
 /** The label of Helm's records that says a release is Holdfast's. */
 export const managedLabel = 'holdfast.dev/managed'

@@ -1,7 +1,7 @@
 import type { Problem } from '../../base/errors.ts'
-import type { ChangeHosts, StepWords } from '../../clouds/cloud.ts'
 import type { BalancerSpec } from '../../spec/types.ts'
 import { majority } from '../quorum/majority.ts'
+import type { ChangeHosts, StepDescription } from '../steps.ts'
 import { apiRoute, certificateNames, hasRoute } from './api-route.ts'
 import {
   asMaster,
@@ -14,7 +14,7 @@ import {
   taintsNewMasters,
 } from './host-node.ts'
 
-export type ConvertStep = StepWords & ChangeHosts
+export type ConvertStep = StepDescription & ChangeHosts
 
 /** The nodes that any step with one of these actions changes. */
 export const nodesIn = (steps: readonly ConvertStep[], ...actions: ConvertStep['action'][]): string[] => [

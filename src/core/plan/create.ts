@@ -1,9 +1,11 @@
-import type { CloudStep, Inventory, ObservedGroup, StepWords, UserData, Volume } from '../../clouds/cloud.ts'
 import { apiRecord } from '../../spec/aws.ts'
 import { inSeatOrder } from '../../spec/master-groups.ts'
 import { andList } from '../../spec/nearest.ts'
 import { type Declaration, ETCD_NAMES, type InstanceGroupSpec } from '../../spec/types.ts'
+import type { Inventory, ObservedGroup, Volume } from '../inventory.ts'
 import type { SeatRecord } from '../quorum/records.ts'
+import type { CloudStep, StepDescription } from '../steps.ts'
+import type { UserData } from '../user-data.ts'
 import { differences, userDataFor } from './machine-settings.ts'
 import { recordedVolumes } from './recorded-volumes.ts'
 import { compareVersions, oldestMaster } from './versions.ts'
@@ -98,7 +100,7 @@ export function volumeSteps(
 }
 
 /** Marks steps that do not depend on each other, except those that must not run together. */
-export const sideBySide = <T extends StepWords>(
+export const sideBySide = <T extends StepDescription>(
   steps: readonly T[],
   mayRunBeside: (step: T) => boolean = () => true,
 ): T[] => steps.map((step, index) => (index === 0 || !mayRunBeside(step) ? step : { ...step, beside: true }))

@@ -1,4 +1,5 @@
-import type { CloudStep, Inventory, Volume } from '../../clouds/cloud.ts'
+import type { Inventory, Volume } from '../inventory.ts'
+import type { CloudStep } from '../steps.ts'
 import { sideBySide } from './create.ts'
 
 /**

@@ -1,5 +1,5 @@
-import type { Machine } from '../../clouds/cloud.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import type { Machine } from '../inventory.ts'
 import { hasQuorum, majority } from '../quorum/majority.ts'
 
 export interface MachineHealth extends Pick<Machine, 'id' | 'group' | 'role'> {

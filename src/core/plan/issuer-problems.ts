@@ -1,7 +1,7 @@
 import type { Problem } from '../../base/errors.ts'
-import type { Inventory } from '../../clouds/cloud.ts'
 import { type TokenIssuer, tokenIssuerOf } from '../../spec/service-accounts.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
+import type { Inventory } from '../inventory.ts'
 
 const accepts = (verifier: TokenIssuer | undefined, signer: TokenIssuer | undefined): boolean =>
   !signer?.signs || verifier?.url === signer.url

@@ -1,8 +1,9 @@
-import type { Inventory, Machine, MachineSettings, UserData } from '../../clouds/cloud.ts'
 import { defaultRootVolumeGib } from '../../spec/aws.ts'
 import { tokenIssuerOf } from '../../spec/service-accounts.ts'
 import { changedSettings, fingerprintOf } from '../../spec/settings/of-group.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
+import type { Inventory, Machine } from '../inventory.ts'
+import type { MachineSettings, UserData } from '../user-data.ts'
 
 /** The settings for a group's new machines. */
 export function userDataFor(

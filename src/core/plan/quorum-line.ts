@@ -1,6 +1,7 @@
 import type { Problem } from '../../base/errors.ts'
-import type { Inventory, ObservedGroup, PlanStep, Volume } from '../../clouds/cloud.ts'
+import type { Inventory, ObservedGroup, Volume } from '../inventory.ts'
 import { majority } from '../quorum/majority.ts'
+import type { PlanStep } from '../steps.ts'
 
 /** etcd after one step of a plan, once its machines have come up; while a machine is being replaced, for that step. */
 export interface QuorumLine {
@@ -18,7 +19,7 @@ export interface QuorumLine {
 
 /** Groups of masters whose size a step sets. */
 export function mastersSetBy(step: PlanStep): readonly ObservedGroup[] {
-  const groups = step.action === 'set-group' ? [step.group] : step.action === 'apply-stack' ? step.groups : []
+  const groups = step.action === 'set-group' ? [step.group] : 'groups' in step ? step.groups : []
   return groups.filter(({ role }) => role === 'master')
 }
 

@@ -1,7 +1,7 @@
 import type { Problem } from '../../base/errors.ts'
-import type { Volume } from '../../clouds/cloud.ts'
 import { andList } from '../../spec/nearest.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import type { Volume } from '../inventory.ts'
 import type { SeatRecord } from '../quorum/records.ts'
 
 interface RecordedVolume {

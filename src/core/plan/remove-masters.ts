@@ -1,6 +1,7 @@
-import type { Inventory, PlanStep } from '../../clouds/cloud.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
+import type { Inventory } from '../inventory.ts'
 import type { SeatRecord } from '../quorum/records.ts'
+import type { PlanStep } from '../steps.ts'
 import { type ApplyFacts, sameZones, setGroup, sideBySide, volumeSteps } from './create.ts'
 import { deleteVolume } from './delete.ts'
 import { userDataFor } from './machine-settings.ts'

@@ -1,6 +1,7 @@
 import type { Problem } from '../../base/errors.ts'
-import type { Inventory, Machine, NodeStep, PlanStep } from '../../clouds/cloud.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
+import type { Inventory, Machine } from '../inventory.ts'
+import type { NodeStep, PlanStep } from '../steps.ts'
 import { brokenMachines, type Health, type MachineHealth, whyNeeded } from './health.ts'
 
 /**

@@ -1,4 +1,4 @@
-import type { Machine, ObservedGroup } from '../../clouds/cloud.ts'
+import type { Machine, ObservedGroup } from '../inventory.ts'
 
 /**
  * The machines that go when a group of workers gets smaller: first those that do not run, then the `preferred` ones in

@@ -1,6 +1,7 @@
-import type { Inventory, Machine, PlanStep, UncordonStep } from '../../clouds/cloud.ts'
 import type { Declaration } from '../../spec/types.ts'
+import type { Inventory, Machine } from '../inventory.ts'
 import type { SeatRecord } from '../quorum/records.ts'
+import type { PlanStep, UncordonStep } from '../steps.ts'
 import type { ConvertStep } from './convert.ts'
 import type { HostNode } from './host-node.ts'
 

@@ -1,6 +1,6 @@
 import type { Problem } from '../../base/errors.ts'
-import type { Inventory, Machine } from '../../clouds/cloud.ts'
 import { compareVersions, minorOf, versionNumbers } from '../../spec/kubernetes-version.ts'
+import type { Inventory, Machine } from '../inventory.ts'
 
 export { compareVersions, minorOf } from '../../spec/kubernetes-version.ts'
 

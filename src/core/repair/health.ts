@@ -1,4 +1,4 @@
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../inventory.ts'
 import { type ComponentName, controllers, stoppedBy } from '../quorum/components.ts'
 
 /** One machine, as the cloud and its node describe it. */

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { HoldfastError } from '../../base/errors.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { mayLose } from '../../core/quorum/majority.ts'
 import { type Drill, isKill, type Target } from './catalog.ts'
 import type { Observation } from './observation.ts'

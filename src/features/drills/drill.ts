@@ -1,4 +1,5 @@
-import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { KubeconfigSource } from './api-client.ts'
 import type { ApplicationReport } from './application.ts'
 import type { Drill } from './catalog.ts'

@@ -1,5 +1,5 @@
 import { asStep, type Report } from '../../base/events.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { type Drill, isKill } from './catalog.ts'
 import type { Victims } from './choose-victim.ts'
 import { nowMs } from './clock.ts'

@@ -1,4 +1,4 @@
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { EtcdClient, EtcdConnection, EtcdIdentity } from '../../kube/etcd/client.ts'
 import { type EtcdClients, etcdClients } from '../../kube/etcd/view.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'

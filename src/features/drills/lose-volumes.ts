@@ -1,7 +1,8 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { Report } from '../../base/events.ts'
 import { retry } from '../../base/until.ts'
-import type { Cloud, Volume } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { Volume } from '../../core/inventory.ts'
 
 const retryMs = 50
 

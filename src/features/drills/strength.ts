@@ -1,4 +1,4 @@
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { mayLose } from '../../core/quorum/majority.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import type { EtcdMember, EtcdStatus } from './etcd-status.ts'

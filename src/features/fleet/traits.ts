@@ -1,3 +1,4 @@
+import { runsOnThisHost } from '../../clouds/registry.ts'
 import { sharedAddress } from '../../spec/balancer.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
@@ -27,13 +28,15 @@ export const foreignTraits: FleetTraits = {
   masters: [],
 }
 
-const doors = { local: ['loopback'], hosts: ['loopback', 'address'], aws: ['dns'] } as const
-
 /** Pure. */
-export const fleetTraits = ({ cloud, egress, hosts = [], balancer }: ClusterSpec['spec']): FleetTraits => ({
-  isLocal: cloud === 'local',
-  hasEgress: cloud !== 'local' || egress === 'nat',
-  doors: doors[cloud],
-  masters: mastersAmong(hosts),
-  sharedAddress: sharedAddress(balancer, hosts),
-})
+export function fleetTraits(spec: ClusterSpec['spec']): FleetTraits {
+  const { egress, hosts = [], balancer } = spec
+  const isLocal = runsOnThisHost(spec)
+  return {
+    isLocal,
+    hasEgress: !isLocal || egress === 'nat',
+    doors: spec.cloud === 'aws' ? ['dns'] : spec.cloud === 'hosts' ? ['loopback', 'address'] : ['loopback'],
+    masters: mastersAmong(hosts),
+    sharedAddress: sharedAddress(balancer, hosts),
+  }
+}

@@ -1,27 +1,17 @@
 import type { Problem } from '../../base/errors.ts'
 import { error, warning } from '../../base/problems.ts'
 import { isObject } from '../../base/shape.ts'
+import type { ImportContext } from '../../spec/parse.ts'
 import { valueAt } from '../../spec/schema-problems.ts'
-import type { ClusterSpec } from '../../spec/types.ts'
 import type { Path, Position, YamlDocument } from '../../spec/yaml-source.ts'
 
 /** Reads the documents of other tools, and keeps track of the fields that a translation has not used. */
 
-export interface TranslateOptions {
+export interface TranslateOptions extends ImportContext {
   /** Fields without an equivalent that may be dropped. Parts of them that have one are still translated. */
   ignore?: readonly string[] | undefined
   /** Takes the place of the name in the file, except in those of kops. */
   name?: string | undefined
-  /** The documents are all that the cluster has. Otherwise its other groups may be stored already. */
-  isWhole?: boolean | undefined
-  /** The existing declaration. Its ranges count before the other tool's defaults. */
-  present?: ClusterSpec['spec'] | undefined
-}
-
-/** Documents in Holdfast's format, which still have to pass its schema. */
-export interface Translation {
-  documents: YamlDocument[]
-  problems: Problem[]
 }
 
 type Type = 'text' | 'a number' | 'true or false' | 'a list' | 'a mapping'

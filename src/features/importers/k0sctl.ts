@@ -1,5 +1,6 @@
 import type { Problem } from '../../base/errors.ts'
 import type { NetworkingKind } from '../../spec/networking.ts'
+import type { Translation } from '../../spec/parse.ts'
 import type { BalancerSpec } from '../../spec/types.ts'
 import type { YamlDocument } from '../../spec/yaml-source.ts'
 import {
@@ -15,7 +16,7 @@ import {
   words,
 } from './common.ts'
 import { contextOf } from './context.ts'
-import { type Field, readFields, type TranslateOptions, type Translation, translated } from './fields.ts'
+import { type Field, readFields, type TranslateOptions, translated } from './fields.ts'
 import { k0sSettings } from './k0sctl-settings.ts'
 import { type Rules, unusedProblems } from './rules.ts'
 

@@ -1,7 +1,8 @@
 import type { Problem } from '../../base/errors.ts'
-import { defaultZones } from '../../spec/defaults.ts'
+import { clouds } from '../../clouds/registry.ts'
 import { masterGroups } from '../../spec/master-groups.ts'
 import { reservedLabel } from '../../spec/names.ts'
+import type { Translation } from '../../spec/parse.ts'
 import { readYaml, type YamlDocument } from '../../spec/yaml-source.ts'
 import {
   choiceProblems,
@@ -13,7 +14,7 @@ import {
   versionIn,
 } from './common.ts'
 import { contextOf } from './context.ts'
-import { type Field, readFields, type TranslateOptions, type Translation, translated } from './fields.ts'
+import { type Field, readFields, type TranslateOptions, translated } from './fields.ts'
 import { gatesIn, joinedFlag } from './flags.ts'
 import { kubeadmDefaults, kubeadmGroupSettings, kubeadmSettings, withSettings } from './kubeadm-settings.ts'
 import { type Rules, unusedProblems } from './rules.ts'
@@ -101,8 +102,9 @@ export function fromKind(document: YamlDocument, options: TranslateOptions): Tra
     addons: networking.at('kubeProxyMode').value === 'none' ? { ...addons, kubeProxy: false } : addons,
   })
   const groups = [
-    ...masterGroups(name, defaultZones, nodes.length === 0 ? 1 : masters.length).map((group, at) =>
-      withSettings(group, settingsOf(masters[at], at === 0 ? 'InitConfiguration' : 'JoinConfiguration')),
+    ...masterGroups(name, clouds.local.defaults.zones, nodes.length === 0 ? 1 : masters.length).map(
+      (group, at) =>
+        withSettings(group, settingsOf(masters[at], at === 0 ? 'InitConfiguration' : 'JoinConfiguration')),
     ),
     ...workerGroups(
       name,
@@ -176,7 +178,7 @@ function workerGroups(cluster: string, workers: readonly object[]): object[] {
   return (alike.length > 0 ? alike : [[]]).map((some, at) =>
     groupDocument(cluster, at === 0 ? 'nodes' : `nodes-${at + 1}`, {
       role: 'node',
-      zones: defaultZones,
+      zones: clouds.local.defaults.zones,
       size: some.length,
       ...some[0],
     }),

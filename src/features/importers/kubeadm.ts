@@ -1,6 +1,7 @@
 import type { Problem } from '../../base/errors.ts'
-import { defaultZones } from '../../spec/defaults.ts'
+import { clouds } from '../../clouds/registry.ts'
 import { masterGroups, nodeGroup } from '../../spec/master-groups.ts'
+import type { Translation } from '../../spec/parse.ts'
 import type { YamlDocument } from '../../spec/yaml-source.ts'
 import {
   choiceProblems,
@@ -12,7 +13,7 @@ import {
   words,
 } from './common.ts'
 import { contextOf } from './context.ts'
-import { type Field, readFields, type TranslateOptions, type Translation, translated } from './fields.ts'
+import { type Field, readFields, type TranslateOptions, translated } from './fields.ts'
 import { kubeadmDefaults, kubeadmGroupSettings, kubeadmSettings, withSettings } from './kubeadm-settings.ts'
 import { type Rules, unusedProblems } from './rules.ts'
 
@@ -92,10 +93,13 @@ export function fromKubeadm(documents: readonly YamlDocument[], options: Transla
   )
   const ofMasters = roots.filter((one) => !ofWorkers.includes(one))
   const groups = [
-    ...masterGroups(name, defaultZones, 3).map((group) =>
+    ...masterGroups(name, clouds.local.defaults.zones, 3).map((group) =>
       withSettings(group, kubeadmGroupSettings(ofMasters, true, context)),
     ),
-    withSettings(nodeGroup(name, defaultZones, 1), kubeadmGroupSettings(ofWorkers, false, context)),
+    withSettings(
+      nodeGroup(name, clouds.local.defaults.zones, 1),
+      kubeadmGroupSettings(ofWorkers, false, context),
+    ),
   ]
   return {
     documents: [cluster, ...groups].map((value) => translated(document, value)),

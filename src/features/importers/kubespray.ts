@@ -2,6 +2,7 @@ import type { Problem } from '../../base/errors.ts'
 import { error, warning } from '../../base/problems.ts'
 import { isObject } from '../../base/shape.ts'
 import { andList } from '../../spec/nearest.ts'
+import type { Translation } from '../../spec/parse.ts'
 import type { Path, YamlDocument } from '../../spec/yaml-source.ts'
 import {
   groupsIn,
@@ -12,7 +13,7 @@ import {
   shapeProblems,
 } from './ansible-inventory.ts'
 import { clusterDocument, entryOf, keyPathOf, taintedMasters } from './common.ts'
-import { type TranslateOptions, type Translation, translated } from './fields.ts'
+import { type TranslateOptions, translated } from './fields.ts'
 import { kubespraySettings } from './kubespray-settings.ts'
 
 const controlPlanes = ['kube_control_plane', 'kube_master']

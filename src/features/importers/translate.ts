@@ -1,6 +1,8 @@
+import type { Importer, Translation } from '../../spec/parse.ts'
 import { valueAt } from '../../spec/schema-problems.ts'
 import type { YamlDocument } from '../../spec/yaml-source.ts'
-import type { TranslateOptions, Translation } from './fields.ts'
+import { readIniInventory } from './ansible-ini.ts'
+import type { TranslateOptions } from './fields.ts'
 import { fromK0sctl } from './k0sctl.ts'
 import { fromKind } from './kind.ts'
 import { fromKops } from './kops.ts'
@@ -34,10 +36,14 @@ const formats: readonly Format[] = [
 
 const formatOf = ({ value }: YamlDocument): Format | undefined => formats.find(({ has }) => has(value))
 
-export const isForeign = (document: YamlDocument): boolean => formatOf(document) !== undefined
+/** Reads the files of kops, kind, k0sctl, kubeadm and Kubespray. Pure. */
+export const importer = (options: Pick<TranslateOptions, 'ignore' | 'name'> = {}): Importer => ({
+  read: readIniInventory,
+  isForeign: (document) => formatOf(document) !== undefined,
+  translate: (documents, context) => translate(documents, { ...context, ...options }),
+})
 
-/** Turns the documents of other tools into Holdfast's. Its own stay as they are. Pure. */
-export const translate = (documents: readonly YamlDocument[], options: TranslateOptions): Translation =>
+const translate = (documents: readonly YamlDocument[], options: TranslateOptions): Translation =>
   joined(
     [...Map.groupBy(documents, formatOf)].map(([format, some]) =>
       format ? format.translate(some, options) : { documents: some, problems: [] },

@@ -1,6 +1,7 @@
 import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
 import { retry, untilClear } from '../../base/until.ts'
-import type { ChartStep, Cloud } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { ChartStep } from '../../core/steps.ts'
 import { type KubeApi, KubeApiError } from '../../kube/api/api.ts'
 import { releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'

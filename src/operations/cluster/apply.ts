@@ -1,5 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { isChartStep } from '../../clouds/cloud.ts'
+import { isChartStep } from '../../core/steps.ts'
 import { destinationOf } from '../../spec/backups.ts'
 import { ignoreNewer } from '../../state/backups/backup.ts'
 import { startEncrypting } from '../../state/pki/cluster-pki.ts'

@@ -1,6 +1,6 @@
 import { HoldfastError, InvalidInputError, type Problem } from '../../base/errors.ts'
 import { isTooNew } from '../../base/format.ts'
-import type { Inventory, Machine } from '../../clouds/cloud.ts'
+import type { Inventory, Machine } from '../../core/inventory.ts'
 import { outdatedMachines } from '../../core/plan/machine-settings.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { type Heartbeat, readHeartbeat, repairsIn } from '../../state/store/heartbeats.ts'

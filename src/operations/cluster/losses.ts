@@ -1,7 +1,7 @@
 import { messageOf, type Problem } from '../../base/errors.ts'
 import { rethrowTooNew } from '../../base/format.ts'
 import { warning } from '../../base/problems.ts'
-import type { Machine } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { dataLoss, describeLoss } from '../../core/plan/data-loss.ts'
 import { readNodeData } from '../../kube/api/node-data.ts'
 import { andList } from '../../spec/nearest.ts'

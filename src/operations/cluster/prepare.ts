@@ -1,8 +1,9 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { needsLocalImage } from '../../agent/addons/metrics-server/image.ts'
 import { InvalidInputError } from '../../base/errors.ts'
-import { type ClusterSpec, type Declaration, runsOnThisHost } from '../../spec/types.ts'
+import { runsOnThisHost } from '../../clouds/registry.ts'
+import { needsLocalImage } from '../../control-plane/checks/addon-metrics-server.ts'
+import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 import type { Operation } from '../operation.ts'
 
 /**

@@ -1,7 +1,6 @@
 import { HoldfastError, InvalidInputError, type Problem } from '../../base/errors.ts'
 import { fixedFieldProblems, secondNetworkProblems } from '../../core/plan/fixed-fields.ts'
 import { upgradeProblems } from '../../core/plan/versions.ts'
-import type { TranslateOptions } from '../../features/importers/fields.ts'
 import { changedUuidProblems } from '../../spec/aws.ts'
 import { kubeProxyChangeProblems } from '../../spec/charts/kube-proxy-change.ts'
 import { assignSeats } from '../../spec/defaults.ts'
@@ -9,6 +8,7 @@ import { diffDeclarations } from '../../spec/difference.ts'
 import { namesOf, type Source } from '../../spec/input.ts'
 import { located, unfitDocuments } from '../../spec/load.ts'
 import { declaredGroups, hostGroups } from '../../spec/master-groups.ts'
+import type { ParseOptions } from '../../spec/parse.ts'
 import { parseDocuments } from '../../spec/parse.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
@@ -27,7 +27,7 @@ import { journaledKinds, openJournal } from '../journal.ts'
 import { withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
 
-interface ReplaceInput extends TranslateOptions {
+interface ReplaceInput extends Pick<ParseOptions, 'importer'> {
   sources: readonly Source[]
   /** The cluster that was named on the command line. */
   cluster: string | undefined
@@ -45,10 +45,7 @@ export async function replaceDeclared(
   input: ReplaceInput,
 ): Promise<{ cluster: string; problems: Problem[] }> {
   const { sources } = input
-  const [file, options] = [
-    namesOf(sources),
-    { ignore: input.ignore, name: input.name, isTemporary: input.edited },
-  ]
+  const [file, options] = [namesOf(sources), { importer: input.importer, isTemporary: input.edited }]
   const parsed = parseDocuments(sources, options)
   throwOnErrors(parsed.problems, file)
   const cluster = clusterOf(parsed.documents, input)

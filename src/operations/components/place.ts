@@ -1,5 +1,6 @@
 import { HoldfastError } from '../../base/errors.ts'
-import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { declaredClusters, readDeclared } from '../declared.ts'
 import { machineNotFound } from '../machines/machines.ts'
 import type { Operation } from '../operation.ts'

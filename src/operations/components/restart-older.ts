@@ -1,5 +1,5 @@
-import type { Machine } from '../../clouds/cloud.ts'
 import type { Followers } from '../../control-plane/seats/follow.ts'
+import type { Machine } from '../../core/inventory.ts'
 import type { ComponentName } from '../../core/quorum/components.ts'
 import { changeInTurn } from './component.ts'
 import { lookAtComponents } from './observe.ts'

@@ -1,8 +1,9 @@
 import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
-import type { ChangeHosts, DrainSettings, StepWords } from '../../clouds/cloud.ts'
+import type { DrainSettings } from '../../clouds/cloud.ts'
 import { examineHosts } from '../../control-plane/kubeadm/checks/check-hosts.ts'
 import { type Access, openAccess } from '../../control-plane/kubeadm/connect/access.ts'
 import { hasTraces } from '../../core/plan/host-node.ts'
+import type { ChangeHosts, StepDescription } from '../../core/steps.ts'
 import { withHostMasters, withoutHost } from '../../spec/change.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { BalancerSpec, ClusterSpec, HostSpec } from '../../spec/types.ts'
@@ -90,7 +91,7 @@ export async function removeHost(
       carryOut,
       drain,
     }))
-  const step: StepWords & ChangeHosts = {
+  const step: StepDescription & ChangeHosts = {
     action: 'remove-host',
     nodes: [name],
     where: `host ${name}`,

@@ -1,5 +1,6 @@
 import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
-import type { Cloud, Machine } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { nearest } from '../../spec/nearest.ts'
 import { declaredClusters } from '../declared.ts'
 import { type Operation, openDeclared } from '../operation.ts'

@@ -1,7 +1,7 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
-import type { Machine } from '../../clouds/cloud.ts'
 import { type DataSurvey, isLost, type SurveyQuestion } from '../../control-plane/control-plane.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { fenceHub } from '../../features/fleet/operations/restored-hub.ts'
 import type { BackupSource } from '../../state/backups/store.ts'
 import type { SecretsKey } from '../../state/pki/secrets-keys.ts'

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type Format, jsonFormat } from '../../base/format.ts'
 import { mapOf, object, objectWith } from '../../base/shape.ts'
-import type { Inventory } from '../../clouds/cloud.ts'
+import type { Inventory } from '../../core/inventory.ts'
 import { type Input, inputsFormat, inputsShape, readInputs, recordKey } from '../../kube/settings/record.ts'
 import { fingerprintOf } from '../../spec/settings/of-group.ts'
 import { referenceKey, referencesIn } from '../../spec/settings/references.ts'

@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Problem } from '../../base/errors.ts'
 import { blocker } from '../../base/problems.ts'
-import type { Inventory, PlanStep } from '../../clouds/cloud.ts'
+import type { Inventory } from '../../core/inventory.ts'
+import type { PlanStep } from '../../core/steps.ts'
 import {
   type Input,
   inputsFormat,

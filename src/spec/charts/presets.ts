@@ -1,3 +1,4 @@
+import { runsOnThisHost } from '../../clouds/registry.ts'
 import { parseIpv4 } from '../cidr.ts'
 import { isNetworkPreset, type NetworkPreset } from '../networking.ts'
 import { valueAt } from '../schema-problems.ts'
@@ -95,7 +96,8 @@ const networks: Record<NetworkPreset, (facts: Facts) => PresetChart[]> = {
  * Flannel takes the interface of the default route unless it is told otherwise, and its chart cannot pass the node's
  * address. On AWS, that is the right one. A local machine may have no default route, and a host's may be public.
  */
-function flannelArgs({ cloud, hosts = [] }: Facts['spec']): { args?: string[] } {
+function flannelArgs(spec: Facts['spec']): { args?: string[] } {
+  const { hosts = [] } = spec
   const addresses = hosts
     .map(({ address }) => address)
     .filter((address) => parseIpv4(address) !== undefined && !address.startsWith('127.'))
@@ -105,7 +107,7 @@ function flannelArgs({ cloud, hosts = [] }: Facts['spec']): { args?: string[] } 
     ...addresses.map((address) => `--iface=${address}`),
     ...addresses.slice(0, 1).map((address) => `--iface-can-reach=${address}`),
   ]
-  const choice = cloud === 'local' ? ['--iface=eth0'] : onHosts
+  const choice = runsOnThisHost(spec) ? ['--iface=eth0'] : onHosts
   // A list replaces the chart's own.
   return choice.length > 0 ? { args: ['--ip-masq', '--kube-subnet-mgr', ...choice] } : {}
 }

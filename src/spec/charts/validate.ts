@@ -1,5 +1,6 @@
 import type { Problem } from '../../base/errors.ts'
 import { blocker, error, warning } from '../../base/problems.ts'
+import { definitionOf } from '../../clouds/registry.ts'
 import { labelFault } from '../names.ts'
 import { isNetworkPreset } from '../networking.ts'
 import { durationMs } from '../repair.ts'
@@ -54,7 +55,13 @@ export function chartProblems(declaration: Declaration): Problem[] {
 
 function imageProblems({ cluster: { spec } }: Declaration): Problem[] {
   const { kind } = spec.networking
-  if (!isNetworkPreset(kind) || spec.egress !== 'none' || spec.cloud === 'hosts' || spec.registries) return []
+  if (
+    !isNetworkPreset(kind) ||
+    spec.egress !== 'none' ||
+    definitionOf(spec).controlPlane === 'kubeadm' ||
+    spec.registries
+  )
+    return []
   const message = `without egress, machines cannot pull the images of ${kind}`
   return [
     warning(
@@ -132,7 +139,7 @@ function rookProblems(declaration: Declaration): Problem[] {
   if (own?.valuesFrom?.length || valueAt(own?.values, ['cephClusterSpec', 'storage'])) return []
   const workers = workersWithDisks(groups)
   const nameThem = `them in the values of the chart ${rookClusterRelease}, under cephClusterSpec.storage.`
-  if (cluster.spec.cloud !== 'aws') return [blocker(path, 'Rook has no disks', `Name ${nameThem}`)]
+  if (!definitionOf(cluster.spec).hasRawDisks) return [blocker(path, 'Rook has no disks', `Name ${nameThem}`)]
   if (groupsWithDisks(groups).length === 0)
     return [blocker(path, 'Rook has no disks', `Give a group of workers \`rawDisks\`, or name ${nameThem}`)]
   if (workers >= cephNodes) return []

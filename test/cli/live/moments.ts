@@ -1,4 +1,4 @@
-import type { Machine } from '../../../src/clouds/cloud.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import type { DrillMoment } from '../../../src/features/drills/drill.ts'
 import type { EtcdStatus } from '../../../src/features/drills/etcd-status.ts'
 import type { WriteRecord } from '../../../src/features/drills/workload.ts'

@@ -5,7 +5,7 @@ import { bucketClient } from '../../../src/base/aws/bucket.ts'
 import { awsEndpoint, signingRegion } from '../../../src/base/aws/endpoints.ts'
 import type { SshHost } from '../../../src/base/exec/ssh.ts'
 import { clusterProxy } from '../../../src/clouds/aws/cluster-proxy.ts'
-import type { Inventory } from '../../../src/clouds/cloud.ts'
+import type { Inventory } from '../../../src/core/inventory.ts'
 import { listen } from '../../aws-emulator/listen.ts'
 
 test('the first requests to a bucket in another region succeed, also if they run side by side', async () => {

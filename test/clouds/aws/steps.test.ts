@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { foldDeletion, foldSteps } from '../../../src/clouds/aws/steps.ts'
-import type { CloudStep, PlanStep, UserData } from '../../../src/clouds/cloud.ts'
+import type { CloudStep, PlanStep } from '../../../src/core/steps.ts'
+import type { UserData } from '../../../src/core/user-data.ts'
 import { declarationFromFlags } from '../../../src/spec/flags.ts'
 
 const { declaration } = declarationFromFlags({

@@ -7,7 +7,6 @@ import { hostPackages } from '../../../src/assets/host-packages.ts'
 import { kubernetes, leastGo } from '../../../src/base/constants.ts'
 import { localHost } from '../../../src/base/exec/local.ts'
 import { resolveHome } from '../../../src/base/system/home.ts'
-import type { Machine } from '../../../src/clouds/cloud.ts'
 import type { Wanted } from '../../../src/clouds/local/preflight/disk.ts'
 import {
   failedTrial,
@@ -16,6 +15,7 @@ import {
   preflight,
 } from '../../../src/clouds/local/preflight/preflight.ts'
 import { type HostFacts, preflightProblems, wantedBy } from '../../../src/clouds/local/preflight/rules.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import { compareVersions } from '../../../src/spec/kubernetes-version.ts'
 import { scratch } from '../../assets/scratch.ts'
 import { declare } from '../../operations/support.ts'

@@ -2,8 +2,8 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { HoldfastError } from '../../../src/base/errors.ts'
-import type { Machine } from '../../../src/clouds/cloud.ts'
 import { localPaths } from '../../../src/clouds/local/records/records.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import { endpoint, group, network, step, until, volume } from './bench.ts'
 import { bench, benchForEach, carryOut, machines, only, running } from './each-bench.ts'
 

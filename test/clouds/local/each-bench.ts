@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect } from 'vitest'
 import { silent } from '../../../src/base/events.ts'
-import type { Machine } from '../../../src/clouds/cloud.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import { type Bench, setUpBench, until } from './bench.ts'
 
 /** The bench of the test that runs. */

@@ -3,8 +3,8 @@ import type { Surroundings } from '../../../src/agent/instance-provider.ts'
 import { answerTask } from '../../../src/agent/tasks/tasks.ts'
 import { HoldfastError } from '../../../src/base/errors.ts'
 import { type Host, HostCommandError } from '../../../src/base/exec/host.ts'
-import type { UserData } from '../../../src/clouds/cloud.ts'
 import { runTask } from '../../../src/control-plane/seats/machine-task.ts'
+import type { UserData } from '../../../src/core/user-data.ts'
 
 type Agent = (task: string, version: string | undefined, input: string) => Promise<string>
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Inventory } from '../../../src/clouds/cloud.ts'
+import type { Inventory } from '../../../src/core/inventory.ts'
 import { applyProblems } from '../../../src/core/plan/apply-problems.ts'
 import { fixedFieldProblems } from '../../../src/core/plan/fixed-fields.ts'
 import { clusterWithDefaults } from '../../../src/spec/defaults.ts'

@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest'
-import type { Machine, PlanStep, UserData } from '../../../src/clouds/cloud.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import { legacyProblems } from '../../../src/core/plan/legacy-machines.ts'
+import type { PlanStep } from '../../../src/core/steps.ts'
+import type { UserData } from '../../../src/core/user-data.ts'
 import { declare } from '../../operations/support.ts'
 
 const declaration = declare()

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Volume } from '../../../src/clouds/cloud.ts'
+import type { Volume } from '../../../src/core/inventory.ts'
 import { planApply } from '../../../src/core/plan/create.ts'
 import { volumeProblems } from '../../../src/core/plan/recorded-volumes.ts'
 import type { MemberRecord, SeatRecord } from '../../../src/core/quorum/records.ts'

@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import type { Machine, NodeStep } from '../../../src/clouds/cloud.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import type { Health, MachineHealth } from '../../../src/core/plan/health.ts'
 import { afterLook, afterSteps, beginRoll, mayHeal, obstacles } from '../../../src/core/plan/roll.ts'
+import type { NodeStep } from '../../../src/core/steps.ts'
 
 const text = readFileSync(join(import.meta.dirname, 'roll.cases.txt'), 'utf8')
 const cases = text

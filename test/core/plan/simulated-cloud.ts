@@ -1,4 +1,5 @@
-import type { CloudStep, Inventory, ObservedGroup } from '../../../src/clouds/cloud.ts'
+import type { Inventory, ObservedGroup } from '../../../src/core/inventory.ts'
+import type { CloudStep } from '../../../src/core/steps.ts'
 
 export const nothing = (): Inventory => ({ groups: [], machines: [], volumes: [] })
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Machine } from '../../../src/clouds/cloud.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import { surplusWorkers } from '../../../src/core/plan/surplus.ts'
 
 const machine = (id: string, bootedAt: string, state: Machine['state'] = 'running'): Machine => ({

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import type { Inventory } from '../../../src/clouds/cloud.ts'
 import { newNode } from '../../../src/control-plane/kubeadm/plan.ts'
+import type { Inventory } from '../../../src/core/inventory.ts'
 import { planApply } from '../../../src/core/plan/create.ts'
 import { planSteps, type Replacements, type RunningFacts } from '../../../src/core/plan/rolling-update.ts'
 import { planUncordonHosts } from '../../../src/core/plan/take-back.ts'

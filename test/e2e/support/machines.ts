@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
-import type { Inventory, Machine } from '../../../src/clouds/cloud.ts'
 import { openLocalCloud } from '../../../src/clouds/local/cloud.ts'
 import { initPid } from '../../../src/clouds/local/machine/machine.ts'
+import type { Inventory, Machine } from '../../../src/core/inventory.ts'
 import { clusterName, home } from './place.ts'
 import { defined } from './wait.ts'
 

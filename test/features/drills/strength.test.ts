@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Machine } from '../../../src/clouds/cloud.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import { mayLoseMore, strengthConditions } from '../../../src/features/drills/strength.ts'
 
 const hostBootedAt = (second: number): Machine => ({

@@ -2,6 +2,7 @@ import { resolve } from 'node:path'
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { readIniInventory } from '../../../src/features/importers/ansible-ini.ts'
+import { importer } from '../../../src/features/importers/translate.ts'
 import { loadDeclaration } from '../../../src/spec/load.ts'
 import { parseDocuments } from '../../../src/spec/parse.ts'
 import { readYaml } from '../../../src/spec/yaml-source.ts'
@@ -17,7 +18,9 @@ const inline = (value: unknown): string => stringify(value, { collectionStyle: '
 test.each(transcripts(folder))('$name', (transcript) => {
   const ignore = transcript.circumstances.map((line) => line.replace('ignore ', ''))
 
-  const { declaration, problems } = loadDeclaration([{ text: transcript.input, file: 'x' }], { ignore })
+  const { declaration, problems } = loadDeclaration([{ text: transcript.input, file: 'x' }], {
+    importer: importer({ ignore }),
+  })
 
   const fields = Object.entries(declaration?.cluster.spec ?? {}).map(
     ([name, value]) => `${name}: ${inline(value)}`,
@@ -63,15 +66,18 @@ test.each([
   'apiVersion: k0sctl.k0sproject.io/v1beta1\nkind: Cluster\nspec: {hosts: [{role: single, ssh: {address: a, keyPath: ./key}}]}',
   '[kube_control_plane]\none ansible_private_key_file=key',
 ])('the path of a key does not depend on the folder of later commands', (text) => {
-  const { declaration } = loadDeclaration([{ text, file: 'x' }])
+  const { declaration } = loadDeclaration([{ text, file: 'x' }], { importer: importer() })
 
   expect(declaration?.cluster.spec.hosts?.[0]?.identityFile).toBe(resolve('key'))
 })
 
 test("a file that replaces a declaration needs not all masters, and kops' defaults do not change its ranges", () => {
-  const present = loadDeclaration([sourceOf('kubeadm')]).declaration?.cluster.spec
+  const present = loadDeclaration([sourceOf('kubeadm')], { importer: importer() }).declaration?.cluster.spec
 
-  const { documents, problems } = parseDocuments([sourceOf('kops-missing-masters')], { present })
+  const { documents, problems } = parseDocuments([sourceOf('kops-missing-masters')], {
+    present,
+    importer: importer(),
+  })
 
   expect(problems).toEqual([])
   expect(documents[0]?.spec).toMatchObject({ networking: { podCidr: '10.244.0.0/16' } })
@@ -86,7 +92,9 @@ test.each([
   'kubespray-ini-values',
 ])('damaged copies of %s are declared, or refused with a reason', (name) => {
   for (const damaged of mutationsOf(Buffer.from(sourceOf(name).text), 40)) {
-    const { declaration, problems } = loadDeclaration([{ text: damaged.toString(), file: 'x' }])
+    const { declaration, problems } = loadDeclaration([{ text: damaged.toString(), file: 'x' }], {
+      importer: importer(),
+    })
 
     expect(declaration ?? problems.find(({ severity }) => severity === 'error')).toBeDefined()
   }
@@ -95,14 +103,18 @@ test.each([
 test.each(['[]', '""', '{}'])('an unused group of an inventory may have `hosts: %s`', (empty) => {
   const text = `kube_control_plane: {hosts: {a: {ansible_host: 10.0.0.1}}}\ncalico_rr: {hosts: ${empty}}\n`
 
-  expect(loadDeclaration([{ text, file: 'x' }]).declaration?.cluster.spec.hosts).toHaveLength(1)
+  expect(
+    loadDeclaration([{ text, file: 'x' }], { importer: importer() }).declaration?.cluster.spec.hosts,
+  ).toHaveLength(1)
 })
 
 test('an empty mapping in place of a list can be ignored', () => {
   const text =
     'apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\napiServer: {extraVolumes: {}}\n'
 
-  const { declaration } = loadDeclaration([{ text, file: 'x' }], { ignore: ['apiServer.extraVolumes'] })
+  const { declaration } = loadDeclaration([{ text, file: 'x' }], {
+    importer: importer({ ignore: ['apiServer.extraVolumes'] }),
+  })
 
   expect(declaration).toBeDefined()
 })

@@ -1,12 +1,11 @@
 import type { Problem } from '../../../src/base/errors.ts'
-import { translate } from '../../../src/features/importers/translate.ts'
 import { type Path, pathText } from '../../../src/spec/yaml-source.ts'
 
 /** Finds the fields of other tools' documents that a translation drops without a word, by changing one at a time. */
 
 function outcomeOf(values: readonly unknown[]): { text: string; problems: Problem[] } {
   const locate = () => ({ file: 'x', line: 1, column: 1 })
-  const { documents, problems } = translate(
+  const { documents, problems } = importer().translate(
     values.map((value) => ({ value, locate })),
     { isWhole: true },
   )

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import type { Machine } from '../../../src/clouds/cloud.ts'
 import type { CheckResult } from '../../../src/control-plane/checks/result.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import { issueCertificate } from '../../../src/state/pki/certificates.ts'
 import {
   call,

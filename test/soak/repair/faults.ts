@@ -1,4 +1,4 @@
-import type { Machine } from '../../../src/clouds/cloud.ts'
+import type { Machine } from '../../../src/core/inventory.ts'
 import { inside } from '../../e2e/support/machines.ts'
 
 /** Until its next boot, the machine reaches nothing but itself and the local cloud's socket. */

@@ -1,5 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
-import { drain, endDrain } from '../../../src/control-plane/kubeadm/steps/drain.ts'
+import { endDrain } from '../../../src/control-plane/kubeadm/agent/balancer.ts'
+import { drain } from '../../../src/control-plane/kubeadm/steps/drain.ts'
 import {
   call,
   ensure,

@@ -1,8 +1,9 @@
 import { removeDeadNodes } from '../../../src/agent/duties/dead-nodes.ts'
 import { joinFormat, joinTokens, needingTokens } from '../../../src/agent/duties/join-tokens.ts'
 import { groupLabel } from '../../../src/agent/node/node-watch.ts'
-import type { CloudStep, Inventory, Machine, ObservedGroup } from '../../../src/clouds/cloud.ts'
+import type { Inventory, Machine, ObservedGroup } from '../../../src/core/inventory.ts'
 import { unusedMember } from '../../../src/core/quorum/records.ts'
+import type { CloudStep } from '../../../src/core/steps.ts'
 import { certificatesIn, issueCertificate } from '../../../src/state/pki/certificates.ts'
 import {
   type ClusterPki,

@@ -1,7 +1,7 @@
 import { networkInterfaces } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../../base/errors.ts'
-import type { Machine } from '../../../clouds/cloud.ts'
+import type { Machine } from '../../../core/inventory.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
 import { command } from '../../command.ts'
 import { isReady, type Node, watchNodes } from '../../node/node-watch.ts'

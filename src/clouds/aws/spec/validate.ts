@@ -1,44 +1,13 @@
 import type { Problem } from '../../../base/errors.ts'
 import { awsZoneFault, regionOf } from '../../../spec/aws-zones.ts'
 import { andList } from '../../../spec/nearest.ts'
-import { isPlugin } from '../../../spec/networking.ts'
-import {
-  type ClusterSpec,
-  CORE_ADDON_NAMES,
-  type Declaration,
-  type InstanceGroupSpec,
-} from '../../../spec/types.ts'
+import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
 import { awsFieldProblems } from './fields.ts'
 
 /** Older images have no control groups version 2, which current kubelets require. */
 const oldestImageYear = 2022
 
-/** Checks the requirements of the chosen cloud, and fields that only other clouds use. */
-export const cloudProblems = (declaration: Declaration): Problem[] => [
-  ...(declaration.cluster.spec.cloud === 'aws' ? awsProblems(declaration) : passedOver(declaration)),
-  ...coreAddonProblems(declaration.cluster.spec),
-]
-
-function coreAddonProblems({ cloud, addons, networking }: ClusterSpec['spec']): Problem[] {
-  if (cloud === 'hosts')
-    return CORE_ADDON_NAMES.filter((name) => addons[name] === false).map((name) => ({
-      severity: 'error',
-      path: `cluster.spec.addons.${name}`,
-      message: `${name} cannot be turned off on existing hosts, where kubeadm installs it`,
-      remedy: 'Remove this field.',
-    }))
-  if (addons.kubeProxy !== false || (isPlugin(networking.kind) && networking.kind !== 'flannel')) return []
-  return [
-    {
-      severity: 'warning',
-      path: 'cluster.spec.addons.kubeProxy',
-      message: `the pod network ${networking.kind} does not replace kube-proxy, so Services will not work`,
-      remedy: 'Install a replacement, or remove this field.',
-    },
-  ]
-}
-
-function awsProblems({ cluster, groups }: Declaration): Problem[] {
+export function awsProblems({ cluster, groups }: Declaration): Problem[] {
   const { zones, cloudLabels } = cluster.spec
   const problems: Problem[] = zones.flatMap((zone, index) => {
     const fault = awsZoneFault(zone)
@@ -155,7 +124,7 @@ const awsOnly = [
 ] as const
 
 /** Fields without effect outside AWS. A warning tells the user not to rely on them. */
-function passedOver({ cluster, groups }: Declaration): Problem[] {
+export function ignoredFieldWarnings({ cluster, groups }: Declaration): Problem[] {
   const { cloud } = cluster.spec
   const first = (has: (group: InstanceGroupSpec) => boolean): number => groups.findIndex(has)
   const fields: [string, number][] = [

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../../base/errors.ts'
+import type { Machine, Volume } from '../../../core/inventory.ts'
 import { ETCD_NAMES, type EtcdName } from '../../../spec/types.ts'
 import type { PutCondition, StateStore } from '../../../state/store/store.ts'
-import type { Machine, Volume } from '../../cloud.ts'
 import type { backupCalls, SnapshotPart } from '../daemon/backups.ts'
 import { type ApiHandler, type ApiRequest, notFound } from './server.ts'
 

@@ -1,5 +1,5 @@
 import { HoldfastError } from '../../../base/errors.ts'
-import type { CloudStep } from '../../cloud.ts'
+import type { CloudStep } from '../../../core/steps.ts'
 import type { Daemon } from '../daemon/daemon.ts'
 import type { PowerOptions } from '../daemon/power.ts'
 import type { StepContext } from '../daemon/steps.ts'

@@ -4,7 +4,7 @@ import { parseClaimFolder } from '../../../agent/addons/storage/claim-folder.ts'
 import { HoldfastError, isErrno } from '../../../base/errors.ts'
 import { localHost } from '../../../base/exec/local.ts'
 import type { Home } from '../../../base/system/home.ts'
-import type { StoredClaim } from '../../cloud.ts'
+import type { StoredClaim } from '../../../core/inventory.ts'
 import { localPaths } from '../records/records.ts'
 
 const deleteTimeoutMs = 600_000

@@ -1,4 +1,4 @@
-import type { Inventory, Machine, ObservedGroup } from '../../cloud.ts'
+import type { Inventory, Machine, ObservedGroup } from '../../../core/inventory.ts'
 import type { LocalMachine } from '../types.ts'
 import { storedClaims } from './claims.ts'
 import type { Busy, HeldCluster, Runtime } from './state.ts'

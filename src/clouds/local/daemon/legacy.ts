@@ -1,9 +1,9 @@
 /** What the local cloud does for machines with a legacy agent; see `src/core/plan/legacy-machines.ts`. */
 import { hasOnlyLegacyMasters, isLegacy } from '../../../core/plan/legacy-machines.ts'
+import type { UserData } from '../../../core/user-data.ts'
 import { parseStoredGroup } from '../../../state/store/declarations.ts'
 import { keys } from '../../../state/store/keys.ts'
 import type { StateStore } from '../../../state/store/store.ts'
-import type { UserData } from '../../cloud.ts'
 import type { LocalMachine } from '../types.ts'
 import { listedMachines } from './inventory.ts'
 import { type HeldCluster, type Runtime, updateCluster, updateMachine } from './state.ts'

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../../base/errors.ts'
+import type { Volume } from '../../../core/inventory.ts'
 import type { EtcdName } from '../../../spec/types.ts'
-import type { Volume } from '../../cloud.ts'
 import type { LocalMachine, LocalVolume } from '../types.ts'
 import {
   addVolumeRecord,

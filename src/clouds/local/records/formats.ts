@@ -14,7 +14,7 @@ import {
   string,
   withDefault,
 } from '../../../base/shape.ts'
-import type { UserData } from '../../cloud.ts'
+import type { UserData } from '../../../core/user-data.ts'
 import { endpointShape, settingsShape, userDataFields } from '../../user-data-shape.ts'
 import type { Death, LocalCluster, LocalGroup, LocalMachine, LocalVolume } from '../types.ts'
 

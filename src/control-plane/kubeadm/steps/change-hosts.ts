@@ -1,4 +1,4 @@
-import type { ChangeHosts } from '../../../clouds/cloud.ts'
+import type { ChangeHosts } from '../../../core/steps.ts'
 import { checkBalancers } from '../checks/check-balancer.ts'
 import { foundCluster, installPrograms, joinHosts } from './create-cluster.ts'
 import { uncordonHosts } from './drain.ts'

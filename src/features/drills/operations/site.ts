@@ -1,6 +1,7 @@
 import { z } from 'zod'
-import type { Cloud, Machine } from '../../../clouds/cloud.ts'
+import type { Cloud } from '../../../clouds/cloud.ts'
 import type { ControlPlane } from '../../../control-plane/control-plane.ts'
+import type { Machine } from '../../../core/inventory.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import { readLosses } from '../../../operations/cluster/losses.ts'
 import { controlPlaneOf } from '../../../operations/control-plane.ts'

@@ -1,7 +1,7 @@
 import { HoldfastError, InvalidInputError, messageOf, type Problem } from '../../../base/errors.ts'
 import { rethrowTooNew } from '../../../base/format.ts'
 import { error } from '../../../base/problems.ts'
-import type { PlanStep } from '../../../clouds/cloud.ts'
+import type { PlanStep } from '../../../core/steps.ts'
 import { planCluster } from '../../../operations/cluster/plan.ts'
 import { refuseUnsafeUpgrade } from '../../../operations/cluster/upgrade-check.ts'
 import { tryReadDeclared } from '../../../operations/declared.ts'

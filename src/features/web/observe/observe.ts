@@ -1,6 +1,7 @@
 import { nodeLeasesPath } from '../../../base/constants.ts'
-import type { Cloud, Inventory, Machine } from '../../../clouds/cloud.ts'
+import type { Cloud } from '../../../clouds/cloud.ts'
 import type { ControlPlane } from '../../../control-plane/control-plane.ts'
+import type { Inventory, Machine } from '../../../core/inventory.ts'
 import { type KubeApi, kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
 import { type EtcdClients, etcdClients } from '../../../kube/etcd/view.ts'

@@ -1,5 +1,6 @@
 import { stoppedFolder } from '../../../base/constants.ts'
-import type { Cloud, Machine } from '../../../clouds/cloud.ts'
+import type { Cloud } from '../../../clouds/cloud.ts'
+import type { Machine } from '../../../core/inventory.ts'
 import { isComponent } from '../../../core/quorum/components.ts'
 import { backupsOf } from '../../../operations/backups/store.ts'
 import { certificatesOn } from '../../../operations/certs/certificates.ts'

@@ -1,4 +1,4 @@
-import type { Machine } from '../../../clouds/cloud.ts'
+import type { Machine } from '../../../core/inventory.ts'
 import type { EtcdStatus } from '../../drills/etcd-status.ts'
 import type { Observation } from '../../drills/observation.ts'
 import { isCaughtUp, leaseStaleMs } from '../../drills/strength.ts'

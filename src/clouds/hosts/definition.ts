@@ -1,0 +1,71 @@
+import { z } from 'zod'
+import type { Problem } from '../../base/errors.ts'
+import { error } from '../../base/problems.ts'
+import { BALANCER_KINDS, balancerProblems } from '../../spec/balancer.ts'
+import type { CloudDefinition } from '../../spec/cloud-definition.ts'
+import { etcdDefaults } from '../../spec/etcd-defaults.ts'
+import { count, text } from '../../spec/schema-fields.ts'
+import { type ClusterSpec, CORE_ADDON_NAMES } from '../../spec/types.ts'
+
+const fields = {
+  hosts: z
+    .array(
+      z.strictObject({
+        name: text('The name of its Kubernetes node.'),
+        address: text('Its address for SSH.'),
+        role: z.enum(['master', 'node']).meta({ description: 'Change it with `holdfast convert`.' }),
+        user: text('The SSH user. Users other than root need sudo without a password.').optional(),
+        port: count('The SSH port.', { minimum: 1, maximum: 65535 }).optional(),
+        identityFile: text('The private key for SSH.').optional(),
+        jump: text('A host to connect through: [user@]host[:port].').optional(),
+      }),
+    )
+    .meta({
+      description: 'Only for clusters on existing hosts. List them yourself, or let `holdfast adopt` do it.',
+    })
+    .optional(),
+  balancer: z
+    .strictObject({
+      kind: z.enum(BALANCER_KINDS).meta({
+        description:
+          'per-node: one on every node; external: your own; vip: an address that the masters share; nginx: on one host.',
+      }),
+      address: text('external and vip: an IPv4 address.').optional(),
+      host: text('nginx: the name of a host that is not a master.').optional(),
+    })
+    .meta({
+      description:
+        'Only for clusters on existing hosts: the load balancer of the Kubernetes API. Default: per-node.',
+    })
+    .optional(),
+}
+
+/** Existing hosts, which Holdfast reaches over SSH. */
+export const hosts: CloudDefinition<typeof fields> = {
+  controlPlane: 'kubeadm',
+  runsOnThisHost: false,
+  hasRawDisks: false,
+  fields,
+  groupFields: {},
+  defaults: { zones: [], etcd: etcdDefaults.other, masters: 3 },
+  problems: ({ cluster: { spec } }) => [...coreAddonProblems(spec), ...balancerProblems(spec)],
+  misplacedFields: ({ cluster: { spec } }) =>
+    spec.balancer
+      ? [
+          error(
+            'cluster.spec.balancer',
+            `the cloud ${spec.cloud} has its own load balancer`,
+            'Remove it, or set the cloud to hosts.',
+          ),
+        ]
+      : [],
+}
+
+const coreAddonProblems = ({ addons }: ClusterSpec['spec']): Problem[] =>
+  CORE_ADDON_NAMES.filter((name) => addons[name] === false).map((name) =>
+    error(
+      `cluster.spec.addons.${name}`,
+      `${name} cannot be turned off on existing hosts, where kubeadm installs it`,
+      'Remove this field.',
+    ),
+  )

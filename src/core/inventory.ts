@@ -1,0 +1,72 @@
+import type { EtcdName, Role } from '../spec/types.ts'
+import type { UserData } from './user-data.ts'
+
+/** What a cloud has of one cluster. Plans compare it with the declaration. */
+
+/** One master behind the endpoint; `name` is its machine's id. */
+export interface EndpointTarget {
+  name: string
+  up: boolean
+}
+
+export interface Inventory {
+  network?: { cidr: string; gateway: string; device: string }
+  /**
+   * `certificateName`: the name in the apiservers' certificates, if it is not the address. `dnsName`: a name that is in
+   * them too, and stays when the address changes.
+   */
+  endpoint?: { address: string; port: number; certificateName?: string; dnsName?: string }
+  groups: ObservedGroup[]
+  machines: Machine[]
+  volumes: Volume[]
+  /** Load balancers that Kubernetes created for Services, where the cloud has such. */
+  services?: { id: string; service: string }[]
+  /** Data of persistent volumes that pods claimed, where there is any. */
+  claims?: StoredClaim[]
+  /** By machine: the ID of its image and of its group's, if they differ. One name can stand for both. */
+  otherImages?: Record<string, { had: string; gets: string }>
+}
+
+/** A PersistentVolumeClaim's data. */
+export interface StoredClaim {
+  id: string
+  namespace: string
+  name: string
+}
+
+export interface ObservedGroup {
+  name: string
+  role: Role
+  zones: string[]
+  size: number
+  /** The settings for its next machine, if the cloud knows them. */
+  userData?: UserData
+  /** Why it has fewer machines than it should, where the cloud knows. */
+  trouble?: string
+}
+
+export interface Machine {
+  /** Also the Kubernetes node's name. Never used twice. */
+  id: string
+  group: string
+  role: Role
+  zone: string
+  address: string
+  state: 'starting' | 'running' | 'stopped'
+  /** RFC 3339. */
+  bootedAt: string
+  /** Why it does not run, where the cloud knows. */
+  trouble?: string
+  /** The settings it was created with, if the cloud knows them. */
+  userData?: UserData
+}
+
+export interface Volume {
+  id: string
+  seat: string
+  etcd: EtcdName
+  zone: string
+  sizeGib: number
+  /** The machine that has it now. */
+  attachedTo?: string
+}

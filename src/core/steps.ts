@@ -1,0 +1,132 @@
+import type { EtcdName, Role } from '../spec/types.ts'
+import type { ObservedGroup } from './inventory.ts'
+import type { UserData } from './user-data.ts'
+
+/** The steps that plans consist of. */
+
+interface CreateNetwork {
+  action: 'create-network'
+  cidr?: string
+  /** Ranges that the machines' network must not overlap: those of pods and Services. */
+  taken?: readonly string[]
+  egress: 'none' | 'nat'
+}
+
+/** Every step's description: what it changes, and why. */
+export interface StepDescription {
+  where: string
+  reason: string
+  /** It may run at the same time as the step before it. */
+  beside?: true
+}
+
+/**
+ * A cloud adds steps of its own to this interface, in its folder. A plan shows a step's `changes`, and takes the size of
+ * etcd from its `groups`. Steps with `isAccessOnly` run before any that need the API.
+ */
+// biome-ignore lint/suspicious/noEmptyInterface: clouds extend it
+export interface OwnSteps {}
+
+/** One change to what the cloud holds. */
+export type CloudStep = StepDescription &
+  (
+    | CreateNetwork
+    | { action: 'create-endpoint'; port: number }
+    | { action: 'create-volume'; volume: { seat: string; etcd: EtcdName; zone: string; sizeGib: number } }
+    /** Creates the group or changes its size; the cloud keeps that many machines alive. `removes`: workers that go. */
+    | { action: 'set-group'; group: ObservedGroup; userData: UserData; removes?: readonly string[] }
+    /** Stops sending requests to a master that is about to be removed. */
+    | { action: 'drain-endpoint'; machine: string }
+    /** Its group creates another one, or with `shrink` has one machine less from then on. */
+    | { action: 'terminate-machine'; machine: string; shrink?: true }
+    | { action: 'delete-group'; group: string }
+    | { action: 'delete-volume'; volume: string }
+    | { action: 'delete-claim'; claim: string }
+    | { action: 'delete-load-balancer'; balancer: string }
+    | { action: 'delete-endpoint' }
+    | { action: 'delete-network' }
+    | OwnSteps[keyof OwnSteps]
+    | ChangeHosts
+  )
+
+/** One step towards the declared masters of a cluster on existing hosts; see `src/core/plan/convert.ts`. */
+export interface ChangeHosts {
+  action: HostsAction
+  nodes: readonly string[]
+  /** Members of etcd that vote after this step. */
+  votersAfter: number
+  /** Members that vote while this step runs, if some restart. */
+  votersMeanwhile?: number
+}
+
+/** One step of a plan. Steps run one after the other, except those marked `beside`. */
+export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep | RecordStep | ChartStep
+/** Changes a record in the state store that machines follow. */
+type RecordStep = StepDescription & { action: 'set-backup-destination' | 'store-settings' }
+
+/** Moves pods and leadership away, and terminates the machine. */
+export type NodeStep = StepDescription & {
+  action: 'replace-machine'
+  machine: string
+  group: string
+  role: Role
+  /** Its successor runs already. */
+  shrink?: true
+}
+
+/** Removes the members of one seat from both etcd clusters. */
+export type EtcdStep = StepDescription & {
+  action: 'remove-member'
+  seat: string
+  group: string
+  machine?: string
+  /** The step waits until etcd has this many voters and all of them answer. */
+  voters: number
+}
+
+/** Lifts a cordon that Holdfast made. */
+export type UncordonStep = StepDescription & { action: 'uncordon-node'; node: string }
+
+/** Runs Helm for one release. */
+export type ChartStep = StepDescription & {
+  action: 'install-chart' | 'upgrade-chart' | 'remove-chart'
+  namespace: string
+  release: string
+}
+
+export const isChartStep = (step: PlanStep): step is ChartStep => 'release' in step
+
+export const isCloudStep = (step: PlanStep): step is CloudStep =>
+  !isChartStep(step) &&
+  !['replace-machine', 'remove-member', 'uncordon-node', 'set-backup-destination', 'store-settings'].includes(
+    step.action,
+  )
+
+/** What a step can do on existing hosts. */
+export type HostsAction =
+  | 'install-programs'
+  | 'found-cluster'
+  | 'join-hosts'
+  | 'prepare-masters'
+  | 'certify-masters'
+  | 'name-endpoint'
+  | 'use-endpoint'
+  | 'add-members'
+  | 'start-masters'
+  | 'retire-master'
+  | 'guard-etcd'
+  | 'renew-certificates'
+  | 'upgrade-node'
+  | 'configure-host'
+  | 'record-settings'
+  | 'configure-kube-proxy'
+  | 'remove-host'
+  | 'uncordon-hosts'
+  | 'check-balancer'
+  | 'compare-members'
+  | 'copy-agent'
+  | 'start-agent'
+  | 'restore-etcd'
+  | 'restore-endpoint'
+  | 'undo-master'
+  | 'restore-hosts'
