@@ -8,7 +8,7 @@ import { ports } from '../src/base/constants.ts'
 import { silent } from '../src/base/events.ts'
 import { localHost } from '../src/base/exec/local.ts'
 import { resolveHome } from '../src/base/system/home.ts'
-import { gatewayArchive, haproxyArchive } from '../src/control-plane/kubeadm/steps/gateway-archive.ts'
+import { gatewayArchive, haproxyArchive } from '../src/clouds/gateway-archive.ts'
 import { nginxStream } from '../src/kube/balancer/nginx.ts'
 
 /** A load balancer as others configure it. It listens on loopback. */

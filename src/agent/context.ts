@@ -1,5 +1,5 @@
-import type { SettingsRecord } from '../kube/settings/record.ts'
 import type { ClusterSpec } from '../spec/types.ts'
+import type { SettingsRecord } from '../state/store/settings.ts'
 import type { Identity, Surroundings } from './instance-provider.ts'
 import type { RememberingStore } from './remembering-store.ts'
 import type { WorkloadsExtras } from './workloads/context.ts'

@@ -82,7 +82,7 @@ export function createCli(given: Io): Cli {
       cli.namedHere(argument, options) ?? (io.env['HOLDFAST_CLUSTER'] || undefined),
     async clusterName(argument, options) {
       const given = cli.givenName(argument, options)
-      const { declaredClusters, requireCluster } = await import('../operations/declared.ts')
+      const { declaredClusters, requireCluster } = await import('../state/declared.ts')
       const store = await cli.store(options)
       if (given !== undefined) {
         await requireCluster(store, given)

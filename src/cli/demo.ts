@@ -95,7 +95,7 @@ async function hasHealed(cli: Cli, name: string, options: DemoOptions, drill: Dr
  * @throws if it exists and its masters must not be killed
  */
 async function mayBeUsed(cli: Cli, name: string, options: DemoOptions): Promise<boolean> {
-  const { tryReadDeclared } = await import('../operations/declared.ts')
+  const { tryReadDeclared } = await import('../state/declared.ts')
   const isThere = (await tryReadDeclared(await cli.store(options), name)) !== undefined
   if (isThere && name !== demoName && !options.yes) {
     throw new HoldfastError(

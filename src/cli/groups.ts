@@ -32,7 +32,7 @@ export async function groupsAskedFor(
   options: CommonOptions,
 ): Promise<InstanceGroupSpec[]> {
   const [{ declaredClusters }, { listGroups }, { inSeatOrder }] = await Promise.all([
-    import('../operations/declared.ts'),
+    import('../state/declared.ts'),
     import('../operations/cluster/lists.ts'),
     import('../spec/master-groups.ts'),
   ])

@@ -1,7 +1,7 @@
 import type { Cloud } from '../clouds/cloud.ts'
 import type { Machine } from '../core/inventory.ts'
-import { clusterNotMade } from './access/credentials.ts'
-import { controlPlaneOf } from './control-plane.ts'
+import { clusterNotMade } from '../state/pki/credentials.ts'
+import { controlPlaneOf } from './open-cluster.ts'
 import { type Operation, openDeclared } from './operation.ts'
 
 /** @throws HoldfastError `cluster-not-made`, or `cloud-not-there` if kubeadm keeps its keys. */

@@ -4,11 +4,11 @@ import { HoldfastError } from '../base/errors.ts'
 import type { Report } from '../base/events.ts'
 import type { Home } from '../base/system/home.ts'
 import type { Cloud } from '../clouds/cloud.ts'
-import type { HostsCloud } from '../clouds/hosts/cloud.ts'
 import type { LocalCloud, LocalCloudOptions } from '../clouds/local/cloud.ts'
+import type { HostsCloud } from '../control-plane/kubeadm/provider.ts'
 import type { ClusterSpec } from '../spec/types.ts'
+import { type Declared, declaredClusters, readDeclared, tryReadDeclared } from '../state/declared.ts'
 import type { StateStore } from '../state/store/store.ts'
-import { type Declared, declaredClusters, readDeclared, tryReadDeclared } from './declared.ts'
 
 /** What every operation needs. */
 export interface Operation {
@@ -120,7 +120,7 @@ export function openOperation(options: OperationOptions): Operation {
     }
   })
   const software = once(async () => {
-    const { remoteSoftware } = await import('./software.ts')
+    const { remoteSoftware } = await import('../clouds/software.ts')
     return remoteSoftware({ cache: home.cache, report, stop: options.stop })
   })
   const awsCloud = once(async (): Promise<Cloud> => {
@@ -156,7 +156,7 @@ export function openOperation(options: OperationOptions): Operation {
   })
   const hostsCloud = once(async (): Promise<HostsCloud> => {
     const [{ openHostsCloud }, { bundleAgent }] = await Promise.all([
-      import('../clouds/hosts/cloud.ts'),
+      import('../control-plane/kubeadm/provider.ts'),
       import('../assets/agent-bundle.ts'),
     ])
     return openHostsCloud({

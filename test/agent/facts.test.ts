@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { asCreated, nodeFacts } from '../../src/agent/facts.ts'
 import type { Identity } from '../../src/agent/instance-provider.ts'
-import { noSettings } from '../../src/kube/settings/record.ts'
+import { noSettings } from '../../src/state/store/settings.ts'
 import { declare } from '../operations/support.ts'
 
 const identity = {

@@ -16,7 +16,7 @@ import type {
 import type { Machine } from '../../src/core/inventory.ts'
 import { kubeApi } from '../../src/kube/api/api.ts'
 import { etcdClients } from '../../src/kube/etcd/view.ts'
-import { controlPlaneOf } from '../../src/operations/control-plane.ts'
+import { controlPlaneOf } from '../../src/operations/open-cluster.ts'
 import { openDeclared } from '../../src/operations/operation.ts'
 
 const [cluster = ''] = process.argv.slice(2)

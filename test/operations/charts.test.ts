@@ -1,9 +1,9 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { readInputs } from '../../src/kube/settings/record.ts'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { changeCluster } from '../../src/operations/cluster/change.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { planCluster } from '../../src/operations/cluster/plan.ts'
+import { readInputs } from '../../src/state/store/settings.ts'
 import { declared } from './charts/support.ts'
 import { declare, givePki, type TestOperation, testOperation } from './support.ts'
 

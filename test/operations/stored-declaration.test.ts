@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { readDeclared } from '../../src/operations/declared.ts'
 import { inputLimits } from '../../src/spec/input.ts'
+import { readDeclared } from '../../src/state/declared.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { openMemoryStore } from '../../src/state/store/memory.ts'
 import { declare } from './support.ts'

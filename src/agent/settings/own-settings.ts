@@ -4,14 +4,14 @@ import { messageOf } from '../../base/errors.ts'
 import { parseKubernetesYaml, stringifyKubernetesYaml } from '../../base/kubernetes-yaml.ts'
 import { type ComponentField, componentChange } from '../../kube/settings/component.ts'
 import { machineFiles } from '../../kube/settings/machine-files.ts'
+import { changePod, flagsAndMounts, type StaticPod } from '../../kube/settings/static-pod.ts'
+import { crashingPart, startingPart } from '../../state/store/heartbeats.ts'
 import {
   noSettings,
   recordKey,
   type SettingsRecord,
   settingsRecordFormat,
-} from '../../kube/settings/record.ts'
-import { changePod, flagsAndMounts, type StaticPod } from '../../kube/settings/static-pod.ts'
-import { crashingPart, startingPart } from '../../state/store/heartbeats.ts'
+} from '../../state/store/settings.ts'
 import type { AgentContext } from '../context.ts'
 import { writeIfChanged } from '../files.ts'
 import { configureMachine } from './configure-machine.ts'

@@ -66,7 +66,7 @@ function registerList(command: Command, cli: Cli): void {
     const [{ allDrills, fleetDrillOffer, listDrills }, { declaredClusters }, { printItems }] =
       await Promise.all([
         import('../../features/drills/operations/list.ts'),
-        import('../../operations/declared.ts'),
+        import('../../state/declared.ts'),
         import('../print.ts'),
       ])
     const isForOne =

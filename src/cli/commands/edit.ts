@@ -23,7 +23,7 @@ export function registerEdit(program: Command, cli: Cli): void {
   withCommonOptions(cluster).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
-    const { readDeclared } = await import('../../operations/declared.ts')
+    const { readDeclared } = await import('../../state/declared.ts')
     const { declaration } = await readDeclared(await cli.store(options), name)
     await editAndReplace(cli, options, name, [declaration.cluster, ...declaration.groups])
   })

@@ -44,7 +44,7 @@ export function registerHost(program: Command, cli: Cli): void {
       const { filename } = options
       const [{ checkHosts }, { readDeclared }] = await Promise.all([
         import('../../operations/hosts/hosts.ts'),
-        import('../../operations/declared.ts'),
+        import('../../state/declared.ts'),
       ])
       const sources = filename && (await readSources(cli, filename))
       const given = sources && (await declareFromSources(cli, sources, { name: argument })).declaration

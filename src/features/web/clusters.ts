@@ -1,7 +1,7 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { within } from '../../base/time-limit.ts'
-import { declaredClusters } from '../../operations/declared.ts'
 import type { Operation } from '../../operations/operation.ts'
+import { declaredClusters } from '../../state/declared.ts'
 import { type CheckedAction, clusterTask } from './actions.ts'
 import { openJobs } from './jobs.ts'
 import { poll } from './observe/poll.ts'

@@ -3,10 +3,10 @@ import { compareVersions } from '../../spec/kubernetes-version.ts'
 import { isWithin } from '../../spec/settings/of-group.ts'
 import { isReference } from '../../spec/settings/references.ts'
 import type { Arg, COMPONENTS, HostPathMount, Oidc } from '../../spec/settings/types.ts'
+import { type SettingsRecord, textOf } from '../../state/store/settings.ts'
 import { auditFolder } from '../config/apiserver-files.ts'
 import { auditLogFlags } from '../config/kubeadm-config.ts'
 import type { MachineFile } from './machine-files.ts'
-import { type SettingsRecord, textOf } from './record.ts'
 
 export type ComponentField = keyof typeof COMPONENTS | 'etcd'
 

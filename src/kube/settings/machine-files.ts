@@ -1,8 +1,8 @@
 import { registriesFolder } from '../../base/constants.ts'
 import type { BootScript, HttpProxy, Login, Registry } from '../../spec/settings/types.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
+import { type SettingsRecord, textOf } from '../../state/store/settings.ts'
 import { kubeletDropIn, kubeletFolder } from './kubelet.ts'
-import { type SettingsRecord, textOf } from './record.ts'
 
 export interface MachineFile {
   path: string

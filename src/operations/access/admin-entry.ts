@@ -2,7 +2,7 @@ import type { Administrator } from '../../control-plane/control-plane.ts'
 import { type AdministratorsOf, administratorsGroup } from '../../kube/api/administrators.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { type KubeconfigInput, kubeconfigEntryName } from '../../state/pki/kubeconfig.ts'
-import { controlPlaneOf } from '../control-plane.ts'
+import { controlPlaneOf } from '../open-cluster.ts'
 import type { Operation } from '../operation.ts'
 
 /** How long an exported kubeconfig works. */

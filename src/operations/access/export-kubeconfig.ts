@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import { HoldfastError } from '../../base/errors.ts'
+import { credentialsFolder, writePrivate } from '../../state/pki/credentials.ts'
 import { type KubeconfigInput, kubeconfigEntryName, renderKubeconfig } from '../../state/pki/kubeconfig.ts'
 import {
   kubeconfigTarget,
@@ -10,7 +11,6 @@ import {
 } from '../../state/pki/kubeconfig-file.ts'
 import type { Operation } from '../operation.ts'
 import { adminEntry } from './admin-entry.ts'
-import { credentialsFolder, writePrivate } from './credentials.ts'
 import { goesToProxy, pastProxy } from './proxy.ts'
 
 /**

@@ -10,7 +10,7 @@ import { kubernetes } from '../../base/constants.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import type { Home } from '../../base/system/home.ts'
 import { versionFault } from '../../spec/kubernetes-version.ts'
-import { readDeclared } from '../declared.ts'
+import { readDeclared } from '../../state/declared.ts'
 import type { Operation } from '../operation.ts'
 
 /** Path of the bundled kubectl in the cluster's version. */

@@ -6,7 +6,7 @@ import { type Backup, byAge } from '../../state/backups/backup.ts'
 import { backupPrivateKey } from '../../state/backups/operator-key.ts'
 import { refuseNewerSeal } from '../../state/backups/seal.ts'
 import { unsealState } from '../../state/backups/state.ts'
-import { controlPlaneOf } from '../control-plane.ts'
+import { controlPlaneOf } from '../open-cluster.ts'
 import type { Operation } from '../operation.ts'
 import { backupsOf, pruneBackups, warnOfNewer } from './store.ts'
 

@@ -12,8 +12,8 @@ import {
   openDestination,
   readDestination,
 } from '../../state/backups/destination.ts'
+import { readDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
-import { readDeclared } from '../declared.ts'
 import type { Operation } from '../operation.ts'
 
 const variables = ['HOLDFAST_BACKUPS_ACCESS_KEY_ID', 'HOLDFAST_BACKUPS_SECRET_ACCESS_KEY'] as const

@@ -6,7 +6,7 @@ import type { Backup } from '../../state/backups/backup.ts'
 import { noRoom } from '../../state/backups/folder.ts'
 import { backupPrivateKey } from '../../state/backups/operator-key.ts'
 import { unsealState } from '../../state/backups/state.ts'
-import { controlPlaneOf } from '../control-plane.ts'
+import { controlPlaneOf } from '../open-cluster.ts'
 import type { Operation } from '../operation.ts'
 import type { BackupAccess } from './secrets.ts'
 

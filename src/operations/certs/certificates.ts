@@ -1,6 +1,6 @@
 import type { Cloud } from '../../clouds/cloud.ts'
 import { type CertificateInfo, certificateInfo, certificatesIn } from '../../state/pki/certificates.ts'
-import { clusterNotMade } from '../access/credentials.ts'
+import { clusterNotMade } from '../../state/pki/credentials.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 
 /** A file on a machine that contains certificates. */

@@ -1,8 +1,8 @@
 import { asStep } from '../../base/events.ts'
 import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
-import { clusterNotMade } from '../access/credentials.ts'
-import { controlPlaneOf } from '../control-plane.ts'
+import { clusterNotMade } from '../../state/pki/credentials.ts'
 import { withOperationLock } from '../lock.ts'
+import { controlPlaneOf } from '../open-cluster.ts'
 import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
 
 /** Gives the masters new certificates now, one master after the other. Kubelets renew their own. */

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
+import { credentialsFolder } from '../../state/pki/credentials.ts'
 import { renderKubeconfig } from '../../state/pki/kubeconfig.ts'
 import { adminEntry } from '../access/admin-entry.ts'
-import { credentialsFolder } from '../access/credentials.ts'
 import { pastProxy } from '../access/proxy.ts'
 import type { Operation } from '../operation.ts'
 import type { HelmPlace } from './helm.ts'

@@ -14,7 +14,7 @@ import { StoreConflictError } from '../../state/store/store.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { setDestination } from '../backups/destination.ts'
 import type { ActOnChart } from '../charts/act.ts'
-import { withEtcdMembers } from '../control-plane.ts'
+import { withEtcdMembers } from '../open-cluster.ts'
 import type { Operation } from '../operation.ts'
 import { untilSpare } from './health.ts'
 

@@ -2,8 +2,8 @@ import { asStep } from '../../base/events.ts'
 import type { Defragmented, EtcdMembers } from '../../kube/etcd/members.ts'
 import type { MemberStatus } from '../../kube/etcd/view.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import { controlPlaneOf, withEtcdMembers } from '../control-plane.ts'
 import { withOperationLock } from '../lock.ts'
+import { controlPlaneOf, withEtcdMembers } from '../open-cluster.ts'
 import type { Operation } from '../operation.ts'
 
 /** Every member of etcd, seen from this computer. */

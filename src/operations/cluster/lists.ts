@@ -3,9 +3,9 @@ import { isTooNew } from '../../base/format.ts'
 import type { Inventory, Machine } from '../../core/inventory.ts'
 import { outdatedMachines } from '../../core/plan/machine-settings.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
+import { declaredClusters, readDeclared } from '../../state/declared.ts'
 import { type Heartbeat, readHeartbeat, repairsIn } from '../../state/store/heartbeats.ts'
 import type { StateStore } from '../../state/store/store.ts'
-import { declaredClusters, readDeclared } from '../declared.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 
 /**

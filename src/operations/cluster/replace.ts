@@ -13,8 +13,6 @@ import { parseDocuments } from '../../spec/parse.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
 import { writeCluster, writeGroup } from '../../spec/write.ts'
-import { keys } from '../../state/store/keys.ts'
-import { StoreConflictError } from '../../state/store/store.ts'
 import {
   anotherName,
   type Declared,
@@ -22,7 +20,9 @@ import {
   readDeclared,
   refuseUnfinishedDeletion,
   requireCluster,
-} from '../declared.ts'
+} from '../../state/declared.ts'
+import { keys } from '../../state/store/keys.ts'
+import { StoreConflictError } from '../../state/store/store.ts'
 import { journaledKinds, openJournal } from '../journal.ts'
 import { withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'

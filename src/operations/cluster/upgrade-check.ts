@@ -1,7 +1,7 @@
 import { InvalidInputError, type Problem } from '../../base/errors.ts'
 import { compareVersions } from '../../core/plan/versions.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'
-import { controlPlaneOf } from '../control-plane.ts'
+import { controlPlaneOf } from '../open-cluster.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 
 /** An API that a client has used since an apiserver started, and the release that removes it, such as `1.38`. */

@@ -1,8 +1,8 @@
 import type { CheckResult } from '../../control-plane/checks/result.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
-import { openControlPlane } from '../control-plane.ts'
-import { readDeclared, refuseDeleted } from '../declared.ts'
+import { readDeclared, refuseDeleted } from '../../state/declared.ts'
 import { refuseNewerRecords } from '../newer-records.ts'
+import { openControlPlane } from '../open-cluster.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 
 const chartsPauseMs = 1_000

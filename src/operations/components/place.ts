@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../base/errors.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { declaredClusters, readDeclared } from '../declared.ts'
+import { declaredClusters, readDeclared } from '../../state/declared.ts'
 import { machineNotFound } from '../machines/machines.ts'
 import type { Operation } from '../operation.ts'
 

@@ -13,9 +13,9 @@ import { untilReady } from '../../control-plane/kubeadm/steps/step-context.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { HostSpec } from '../../spec/types.ts'
 import { writeCluster } from '../../spec/write.ts'
+import { readDeclared, tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { checkWritable } from '../../state/store/open.ts'
-import { readDeclared, tryReadDeclared } from '../declared.ts'
 import type { Operation } from '../operation.ts'
 
 export interface AdoptOptions {

@@ -8,7 +8,7 @@ import { sha256OfFile } from '../../base/exec/local.ts'
 import { identityOf, isRunning } from '../../base/exec/process.ts'
 import { syncPath } from '../../base/system/files.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { clusterNotMade } from '../access/credentials.ts'
+import { clusterNotMade } from '../../state/pki/credentials.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 import { exportImage, fullImageName, isArchiveFile, reasonOf } from './image-archive.ts'
 

@@ -2,7 +2,7 @@ import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { nearest } from '../../spec/nearest.ts'
-import { declaredClusters } from '../declared.ts'
+import { declaredClusters } from '../../state/declared.ts'
 import { type Operation, openDeclared } from '../operation.ts'
 
 interface FoundMachine {

@@ -16,7 +16,7 @@ import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../certs/forget-old-keys.ts'
 import { validateCluster } from '../cluster/validate.ts'
-import { controlPlaneOf } from '../control-plane.ts'
+import { controlPlaneOf } from '../open-cluster.ts'
 import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
 
 const askEveryMs = 200

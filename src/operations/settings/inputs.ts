@@ -3,7 +3,6 @@ import { readFile, stat } from 'node:fs/promises'
 import { isErrno, messageOf, type Problem } from '../../base/errors.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
 import { blocker } from '../../base/problems.ts'
-import type { Input } from '../../kube/settings/record.ts'
 import { decodeInput, inputLimits } from '../../spec/input.ts'
 import { type FoundReference, referenceKey, referencesIn } from '../../spec/settings/references.ts'
 import type { Reference } from '../../spec/settings/types.ts'
@@ -15,6 +14,7 @@ import {
 } from '../../spec/settings/validate-access.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { pathText } from '../../spec/yaml-source.ts'
+import type { Input } from '../../state/store/settings.ts'
 
 /** With paths from the root of the declaration. */
 export const referencesOf = ({ cluster, groups }: Declaration): FoundReference[] =>

@@ -3,6 +3,11 @@ import type { Problem } from '../../base/errors.ts'
 import { blocker } from '../../base/problems.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import type { PlanStep } from '../../core/steps.ts'
+import { andList } from '../../spec/nearest.ts'
+import { fingerprintOf, kubeProxySettings, settingsOfGroup } from '../../spec/settings/of-group.ts'
+import { referenceKey, referencesIn } from '../../spec/settings/references.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { keys } from '../../state/store/keys.ts'
 import {
   type Input,
   inputsFormat,
@@ -12,12 +17,7 @@ import {
   recordKey,
   settingsRecordFormat,
   versionsOf,
-} from '../../kube/settings/record.ts'
-import { andList } from '../../spec/nearest.ts'
-import { fingerprintOf, kubeProxySettings, settingsOfGroup } from '../../spec/settings/of-group.ts'
-import { referenceKey, referencesIn } from '../../spec/settings/references.ts'
-import type { Declaration } from '../../spec/types.ts'
-import { keys } from '../../state/store/keys.ts'
+} from '../../state/store/settings.ts'
 import type { StateStore } from '../../state/store/store.ts'
 import type { Operation } from '../operation.ts'
 import { askPrograms } from './ask-programs.ts'

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { openAwsCloud } from '../../../src/clouds/aws/cloud.ts'
-import { tryReadDeclared } from '../../../src/operations/declared.ts'
+import { tryReadDeclared } from '../../../src/state/declared.ts'
 import { verifyingKeys } from '../../../src/state/pki/cluster-pki.ts'
 import { openS3Store } from '../../../src/state/store/s3.ts'
 import { type Account, credentialsOf } from '../../aws-emulator/account.ts'

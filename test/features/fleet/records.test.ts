@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { sharedAddressDoor } from '../../../src/features/fleet/doors/shared-address.ts'
 import { isHubRestored } from '../../../src/features/fleet/operations/restored-hub.ts'
 import { fleetNames, readFleet, writeFleet } from '../../../src/features/fleet/records.ts'
-import { declaredClusters } from '../../../src/operations/declared.ts'
+import { declaredClusters } from '../../../src/state/declared.ts'
 import { masterImagesFormat } from '../../../src/state/store/master-images.ts'
 import { openMemoryStore } from '../../../src/state/store/memory.ts'
 

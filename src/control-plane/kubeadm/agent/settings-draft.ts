@@ -9,9 +9,9 @@ import { masterManifests } from '../../../core/plan/host-node.ts'
 import { type ComponentChange, componentFolder } from '../../../kube/settings/component.ts'
 import { declaredKubeletFlags, kubeletFolder } from '../../../kube/settings/kubelet.ts'
 import { type MachineFile, type MachineFiles, machineFiles } from '../../../kube/settings/machine-files.ts'
-import { type SettingsRecord, textOf } from '../../../kube/settings/record.ts'
 import type { Fingerprint } from '../../../spec/settings/of-group.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
+import { type SettingsRecord, textOf } from '../../../state/store/settings.ts'
 import { kubeletFlagsDropIn, withRegistriesFolder } from '../applied-settings.ts'
 import {
   changeOf,

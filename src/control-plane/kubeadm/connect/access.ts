@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { type SshHost, sshHost } from '../../../base/exec/ssh.ts'
 import type { Home } from '../../../base/system/home.ts'
-import type { SilentHosts } from '../../../clouds/hosts/silent-hosts.ts'
+import type { SilentHosts } from '../../../clouds/ssh.ts'
 import { mastersAmong } from '../../../spec/master-groups.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { lookAtCluster, type SeenCluster } from '../observe/observe.ts'

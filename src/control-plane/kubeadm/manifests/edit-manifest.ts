@@ -7,8 +7,8 @@ import {
   type ComponentField,
   componentChange,
 } from '../../../kube/settings/component.ts'
-import type { SettingsRecord } from '../../../kube/settings/record.ts'
 import { changePod, flagsAndMounts, type StaticPod } from '../../../kube/settings/static-pod.ts'
+import type { SettingsRecord } from '../../../state/store/settings.ts'
 import { editBetween, type ListKind, named, takeBack } from './edits.ts'
 import { podSettings } from './pod-settings.ts'
 import { type Component, parsePod, translateManifest } from './static-pod.ts'

@@ -2,7 +2,7 @@ import { decisiveLine } from '../../../agent/settings/log-tail.ts'
 import { messageOf } from '../../../base/errors.ts'
 import { untilClear } from '../../../base/until.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
-import { readKubeProxy } from '../../../kube/settings/record.ts'
+import { readKubeProxy } from '../../../state/store/settings.ts'
 import { settingsFailed } from '../applied-settings.ts'
 import { configMapPath } from '../observe/observe.ts'
 import {

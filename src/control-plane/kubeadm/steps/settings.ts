@@ -5,15 +5,15 @@ import { untilClear } from '../../../base/until.ts'
 import { ownApiserver } from '../../../core/plan/api-route.ts'
 import { type HostNode, isMaster, masterManifests } from '../../../core/plan/host-node.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
+import { changedSettings, fingerprintOf } from '../../../spec/settings/of-group.ts'
+import type { Role } from '../../../spec/types.ts'
 import {
   noSettings,
   readInputs,
   recordKey,
   settingsRecordFormat,
   versionsOf,
-} from '../../../kube/settings/record.ts'
-import { changedSettings, fingerprintOf } from '../../../spec/settings/of-group.ts'
-import type { Role } from '../../../spec/types.ts'
+} from '../../../state/store/settings.ts'
 import type { SettingsQuestion } from '../agent/settings-draft.ts'
 import { readFiles } from '../connect/read-files.ts'
 import { changeOf, editsFormat } from '../manifests/edit-manifest.ts'

@@ -4,10 +4,10 @@ import { error } from '../../../base/problems.ts'
 import type { PlanStep } from '../../../core/steps.ts'
 import { planCluster } from '../../../operations/cluster/plan.ts'
 import { refuseUnsafeUpgrade } from '../../../operations/cluster/upgrade-check.ts'
-import { tryReadDeclared } from '../../../operations/declared.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { withVersion } from '../../../spec/change.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
+import { tryReadDeclared } from '../../../state/declared.ts'
 
 /** What `upgrade cluster` would do to one cluster of a fleet. */
 export interface ClusterUpgrade {

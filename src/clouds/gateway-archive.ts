@@ -1,12 +1,12 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Architecture } from '../../../assets/architecture.ts'
-import { haproxyRecipe } from '../../../assets/debian/catalog.ts'
-import { programRoot, programsRecipe } from '../../../assets/debian/programs.ts'
-import { listTree } from '../../../assets/manifest.ts'
-import { type AssetContext, obtain, type Recipe } from '../../../assets/recipe.ts'
-import { fileEntry, type TarEntry, textEntry, withFolders, writeTarball } from '../../../assets/tar.ts'
-import { nginxStream } from '../../../kube/balancer/nginx.ts'
+import type { Architecture } from '../assets/architecture.ts'
+import { haproxyRecipe } from '../assets/debian/catalog.ts'
+import { programRoot, programsRecipe } from '../assets/debian/programs.ts'
+import { listTree } from '../assets/manifest.ts'
+import { type AssetContext, obtain, type Recipe } from '../assets/recipe.ts'
+import { fileEntry, type TarEntry, textEntry, withFolders, writeTarball } from '../assets/tar.ts'
+import { nginxStream } from '../kube/balancer/nginx.ts'
 
 const gatewayRecipe = (arch: Architecture): Recipe =>
   programsRecipe(

@@ -1,14 +1,14 @@
 import { HoldfastError, InvalidInputError, type Problem } from '../base/errors.ts'
 import { FormatTooNewError } from '../base/format.ts'
-import { readInputs, versionsOf } from '../kube/settings/record.ts'
 import { joinDocuments } from '../spec/load.ts'
 import { nearest } from '../spec/nearest.ts'
 import { parseDocuments } from '../spec/parse.ts'
 import { referencesIn } from '../spec/settings/references.ts'
 import type { Declaration } from '../spec/types.ts'
-import { refuseNewerDeclaration } from '../state/store/declarations.ts'
-import { isKey, keys } from '../state/store/keys.ts'
-import { type StateStore, StoreUnavailableError } from '../state/store/store.ts'
+import { refuseNewerDeclaration } from './store/declarations.ts'
+import { isKey, keys } from './store/keys.ts'
+import { readInputs, versionsOf } from './store/settings.ts'
+import { type StateStore, StoreUnavailableError } from './store/store.ts'
 
 /** A declaration in the store, with the revisions of its documents. */
 export interface Declared {

@@ -14,7 +14,7 @@ type Where = Pick<AssetOptions, 'cache' | 'report' | 'stop' | 'sites'>
 export function remoteSoftware(where: Where): Software<Architecture> {
   const context = async (): Promise<AssetContext> =>
     (await import('../assets/resolve.ts')).assetContext(where)
-  const balancers = () => import('../control-plane/kubeadm/steps/gateway-archive.ts')
+  const balancers = () => import('./gateway-archive.ts')
   const assets = remembered(async (architecture: Architecture, kubernetesVersion: string) => {
     const { resolvePortableAssets } = await import('../assets/resolve.ts')
     return resolvePortableAssets({ ...where, architecture, kubernetesVersion })
@@ -35,7 +35,7 @@ export function remoteSoftware(where: Where): Software<Architecture> {
       (await balancers()).gatewayArchive(arch, await context()),
     ),
     programs: remembered(async (arch: Architecture, kubernetesVersion: string) => {
-      const { machineArchive } = await import('../clouds/machine-archive.ts')
+      const { machineArchive } = await import('./machine-archive.ts')
       const path = await machineArchive(await assets(arch, kubernetesVersion), where.cache)
       return { path, sha256: await sha256OfFile(path) }
     }),

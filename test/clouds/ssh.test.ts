@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { HoldfastError } from '../../../src/base/errors.ts'
-import { silentHosts } from '../../../src/clouds/hosts/silent-hosts.ts'
+import { HoldfastError } from '../../src/base/errors.ts'
+import { silentHosts } from '../../src/clouds/ssh.ts'
 
 const failing = (code: 'host-unreachable' | 'host-key-changed') => async () => {
   await sleep(20)

@@ -1,7 +1,7 @@
 import type { ControlPlane } from '../control-plane/control-plane.ts'
 import { type EtcdMembers, etcdMembers } from '../kube/etcd/members.ts'
 import type { ClusterSpec, Declaration } from '../spec/types.ts'
-import { readDeclared } from './declared.ts'
+import { readDeclared } from '../state/declared.ts'
 import type { Operation } from './operation.ts'
 
 type Opener = (operation: Operation, cluster: string) => Promise<ControlPlane>

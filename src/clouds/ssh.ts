@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { HoldfastError } from '../../base/errors.ts'
-import type { Host } from '../../base/exec/host.ts'
+import { HoldfastError } from '../base/errors.ts'
+import type { Host } from '../base/exec/host.ts'
 
 interface Silence {
   error: HoldfastError

@@ -3,8 +3,8 @@ import { mapOf, number, object, objectWith, optional, type Shape, string } from 
 import { digestOf, type Fingerprint } from '../../spec/settings/of-group.ts'
 import { referenceKey } from '../../spec/settings/references.ts'
 import type { Content, GroupSettings } from '../../spec/settings/types.ts'
-import { keys } from '../../state/store/keys.ts'
-import type { StateStore } from '../../state/store/store.ts'
+import { keys } from './keys.ts'
+import type { StateStore } from './store.ts'
 
 /** Everything that a group's machines need for their settings. Only they and the masters can read it. */
 export interface SettingsRecord {

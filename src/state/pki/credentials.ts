@@ -5,15 +5,10 @@ import { type Format, jsonFormat } from '../../base/format.ts'
 import { object, string } from '../../base/shape.ts'
 import { makeFolder, readIfThere, writeDurably } from '../../base/system/files.ts'
 import type { Home } from '../../base/system/home.ts'
-import {
-  type CertificatePair,
-  certificateInfo,
-  isIssuedBy,
-  issueCertificate,
-} from '../../state/pki/certificates.ts'
-import { ensureClusterPki } from '../../state/pki/cluster-pki.ts'
+import type { Operation } from '../../operations/operation.ts'
 import { tryReadDeclared } from '../declared.ts'
-import type { Operation } from '../operation.ts'
+import { type CertificatePair, certificateInfo, isIssuedBy, issueCertificate } from './certificates.ts'
+import { ensureClusterPki } from './cluster-pki.ts'
 
 /** An operator's credentials: certificates issued by the store's authorities. */
 export interface OperatorCredentials {
@@ -57,7 +52,7 @@ async function certificatesFor(
   operation: Operation,
   cluster: string,
 ): Promise<Omit<OperatorCredentials, 'proxy'>> {
-  const { readAuthorityCertificate } = await import('../../state/pki/cluster-pki.ts')
+  const { readAuthorityCertificate } = await import('./cluster-pki.ts')
   const [caPem, etcdCaPem] = await Promise.all([
     readAuthorityCertificate(operation.store, cluster, 'ca'),
     readAuthorityCertificate(operation.store, cluster, 'etcd-ca'),

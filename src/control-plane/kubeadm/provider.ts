@@ -4,32 +4,9 @@ import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
 import type { Report } from '../../base/events.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
 import type { Home } from '../../base/system/home.ts'
-import type { ControlPlane } from '../../control-plane/control-plane.ts'
-import { readWishes } from '../../control-plane/kubeadm/agent-settings.ts'
-import { balancerProblems } from '../../control-plane/kubeadm/checks/check-balancer.ts'
-import {
-  examineNewcomers,
-  foundingProblems,
-  type HostsLook,
-  lookAtHosts,
-  takeoverProblems,
-} from '../../control-plane/kubeadm/checks/check-hosts.ts'
-import { refusals } from '../../control-plane/kubeadm/checks/refusals.ts'
-import { settingsProblems } from '../../control-plane/kubeadm/checks/settings-problems.ts'
-import { earlyKubeletProblems, unsupported } from '../../control-plane/kubeadm/checks/upgrade-problems.ts'
-import { type Access, type AccessOptions, openAccess } from '../../control-plane/kubeadm/connect/access.ts'
-import { type Agents, openAgents } from '../../control-plane/kubeadm/connect/agents.ts'
-import { withOperatorLock } from '../../control-plane/kubeadm/connect/operator-lock.ts'
-import { type Software, softwareOfHosts } from '../../control-plane/kubeadm/connect/software.ts'
-import { kubeadmControlPlane } from '../../control-plane/kubeadm/control-plane.ts'
-import { backupsOfHosts } from '../../control-plane/kubeadm/etcd/backups.ts'
-import { fetchEvents } from '../../control-plane/kubeadm/observe/events.ts'
-import { manifestsFolder } from '../../control-plane/kubeadm/paths.ts'
-import { planHosts, withAgents } from '../../control-plane/kubeadm/plan.ts'
-import { withSettings } from '../../control-plane/kubeadm/plan-settings.ts'
-import { upgradePlan } from '../../control-plane/kubeadm/plan-upgrade.ts'
-import { changeHosts } from '../../control-plane/kubeadm/steps/change-hosts.ts'
-import type { StepContext } from '../../control-plane/kubeadm/steps/step-context.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
+import { findHost } from '../../clouds/hosts/find-host.ts'
+import { silentHosts } from '../../clouds/ssh.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type ConvertStep, nodesIn } from '../../core/plan/convert.ts'
 import { planUncordonHosts } from '../../core/plan/take-back.ts'
@@ -40,9 +17,32 @@ import { hostGroups, mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, Declaration, HostSpec } from '../../spec/types.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
-import type { Cloud } from '../cloud.ts'
-import { findHost } from './find-host.ts'
-import { silentHosts } from './silent-hosts.ts'
+import type { ControlPlane } from '../control-plane.ts'
+import { readWishes } from './agent-settings.ts'
+import { balancerProblems } from './checks/check-balancer.ts'
+import {
+  examineNewcomers,
+  foundingProblems,
+  type HostsLook,
+  lookAtHosts,
+  takeoverProblems,
+} from './checks/check-hosts.ts'
+import { refusals } from './checks/refusals.ts'
+import { settingsProblems } from './checks/settings-problems.ts'
+import { earlyKubeletProblems, unsupported } from './checks/upgrade-problems.ts'
+import { type Access, type AccessOptions, openAccess } from './connect/access.ts'
+import { type Agents, openAgents } from './connect/agents.ts'
+import { withOperatorLock } from './connect/operator-lock.ts'
+import { type Software, softwareOfHosts } from './connect/software.ts'
+import { kubeadmControlPlane } from './control-plane.ts'
+import { backupsOfHosts } from './etcd/backups.ts'
+import { fetchEvents } from './observe/events.ts'
+import { manifestsFolder } from './paths.ts'
+import { planHosts, withAgents } from './plan.ts'
+import { withSettings } from './plan-settings.ts'
+import { upgradePlan } from './plan-upgrade.ts'
+import { changeHosts } from './steps/change-hosts.ts'
+import type { StepContext } from './steps/step-context.ts'
 
 export interface HostsCloudOptions extends AccessOptions {
   home: Home
