@@ -59,3 +59,9 @@ export const isErrno = (error: unknown, ...codes: string[]): boolean =>
 
 /** The message of anything that was thrown. */
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error))
+
+export const interrupted = (remedy: string): HoldfastError =>
+  new HoldfastError('interrupted', 'Stopped. Everything created so far is kept.', {
+    remedy,
+    exitCode: 130,
+  })

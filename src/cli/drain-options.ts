@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from 'commander'
-import type { DrainSettings } from '../clouds/cloud.ts'
+import type { DrainSettings } from '../core/steps.ts'
 import { durationMs } from './options.ts'
 
 /** Options of every command that may drain a node. They have kops' names. */

@@ -5,7 +5,6 @@ import { allDrills, fleetDrillOffer } from '../features/drills/operations/list.t
 import { type DrillOptions, findDrill, runDrill } from '../features/drills/operations/run.ts'
 import { gradeOf } from '../features/drills/report/facts.ts'
 import { isRefusal } from '../features/drills/schedule.ts'
-import { openDeclared } from '../operations/operation.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { drillReportLines } from './drill-report.ts'
 import { createLiveView } from './live/view.ts'

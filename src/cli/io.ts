@@ -4,7 +4,7 @@ import { isatty } from 'node:tty'
 import { HoldfastError, isErrno } from '../base/errors.ts'
 import type { ProgressEvent } from '../base/events.ts'
 import { isUnderSudo } from '../base/system/permission.ts'
-import type { Probes } from '../operations/operation.ts'
+import type { Probes } from '../clouds/cloud.ts'
 
 /**
  * The command line's access to the outside world. `processIo` is the real one. Tests pass their own, so that every

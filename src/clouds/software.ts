@@ -1,10 +1,29 @@
-import { join } from 'node:path'
+import { extname, join } from 'node:path'
 import type { Architecture } from '../assets/architecture.ts'
+import type { PortableAssets } from '../assets/machine-assets.ts'
 import { sha256OfFile } from '../assets/manifest.ts'
 import type { AssetContext } from '../assets/recipe.ts'
 import type { AssetOptions } from '../assets/resolve.ts'
 import { componentVersions, machineNode } from '../assets/versions.ts'
-import type { Software } from '../control-plane/kubeadm/connect/software.ts'
+import { interrupted } from '../base/errors.ts'
+import { once } from '../base/once.ts'
+import type { OperatorContext } from './cloud.ts'
+
+/** Files on this computer that are copied to machines. `Target` tells which processor they are for. */
+export interface Software<Target> {
+  /** A tar with HAProxy and its libraries. */
+  haproxy(target: Target): Promise<string>
+  /** The same with keepalived and nginx. */
+  gateway(target: Target): Promise<string>
+  /** An archive with Kubernetes for a bare machine. */
+  programs(target: Target, kubernetesVersion: string): Promise<{ path: string; sha256: string }>
+  /** For the agent. The file is only fetched if a machine lacks it. */
+  node(target: Target): Promise<{ sha256: string; path(): Promise<string> }>
+  /** The one of etcd 3.6. */
+  etcdutl(target: Target): Promise<string>
+  /** Folders with the programs and images of a version of Kubernetes. */
+  assets(target: Target, kubernetesVersion: string): Promise<PortableAssets>
+}
 
 const lastWithEtcd36 = '1.36.0'
 
@@ -15,11 +34,11 @@ export function remoteSoftware(where: Where): Software<Architecture> {
   const context = async (): Promise<AssetContext> =>
     (await import('../assets/resolve.ts')).assetContext(where)
   const balancers = () => import('./gateway-archive.ts')
-  const assets = remembered(async (architecture: Architecture, kubernetesVersion: string) => {
+  const assets = once(async (architecture: Architecture, kubernetesVersion: string) => {
     const { resolvePortableAssets } = await import('../assets/resolve.ts')
     return resolvePortableAssets({ ...where, architecture, kubernetesVersion })
   })
-  const node = remembered(async (arch: Architecture) => {
+  const node = once(async (arch: Architecture) => {
     const [{ obtain }, { nodeRecipe }] = await Promise.all([
       import('../assets/recipe.ts'),
       import('../assets/node.ts'),
@@ -28,19 +47,15 @@ export function remoteSoftware(where: Where): Software<Architecture> {
   })
   return {
     assets,
-    haproxy: remembered(async (arch: Architecture) =>
-      (await balancers()).haproxyArchive(arch, await context()),
-    ),
-    gateway: remembered(async (arch: Architecture) =>
-      (await balancers()).gatewayArchive(arch, await context()),
-    ),
-    programs: remembered(async (arch: Architecture, kubernetesVersion: string) => {
+    haproxy: once(async (arch: Architecture) => (await balancers()).haproxyArchive(arch, await context())),
+    gateway: once(async (arch: Architecture) => (await balancers()).gatewayArchive(arch, await context())),
+    programs: once(async (arch: Architecture, kubernetesVersion: string) => {
       const { machineArchive } = await import('./machine-archive.ts')
       const path = await machineArchive(await assets(arch, kubernetesVersion), where.cache)
       return { path, sha256: await sha256OfFile(path) }
     }),
     node: async (arch) => ({ sha256: machineNode.sha256[arch], path: () => node(arch) }),
-    etcdutl: remembered(async (arch: Architecture) => {
+    etcdutl: once(async (arch: Architecture) => {
       const [{ obtain }, { etcdRecipe }] = await Promise.all([
         import('../assets/recipe.ts'),
         import('../assets/catalog.ts'),
@@ -53,12 +68,20 @@ export function remoteSoftware(where: Where): Software<Architecture> {
   }
 }
 
-/** Several hosts ask for the same file at the same time. */
-function remembered<Key extends string[], T>(make: (...key: Key) => Promise<T>): (...key: Key) => Promise<T> {
-  const made = new Map<string, Promise<T>>()
-  return (...key) => {
-    const found = made.get(key.join(' ')) ?? make(...key)
-    made.set(key.join(' '), found)
-    return found
-  }
-}
+/**
+ * The bundle of an agent, made when it is first asked for.
+ * @param entry its entry point below `src`, without the extension, because the npm package has compiled sources
+ */
+export const agentBundle = (
+  { home, stop, probes }: OperatorContext,
+  entry: string,
+): (() => Promise<{ path: string; sha256: string }>) =>
+  once(async () => {
+    if (probes?.agent) return probes.agent()
+    const { bundleAgent } = await import('../assets/agent-bundle.ts')
+    const file = join(import.meta.dirname, '..', `${entry}${extname(import.meta.filename)}`)
+    return bundleAgent(file, home.cache).catch((error: unknown) => {
+      // A Ctrl-C in the terminal also reaches esbuild.
+      throw stop.aborted ? interrupted('Run the same command again to continue.') : error
+    })
+  })

@@ -1,6 +1,27 @@
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../base/errors.ts'
 import type { Host } from '../base/exec/host.ts'
+import type { SshHost } from '../base/exec/ssh.ts'
+import { sshHost } from '../base/exec/ssh.ts'
+import type { Home } from '../base/system/home.ts'
+import type { HostSpec } from '../spec/types.ts'
+
+export interface SshOptions {
+  home: Pick<Home, 'dir'>
+  acceptNewHostKeys?: boolean
+  /** Shared by all connections of one command. */
+  silent?: ReturnType<typeof silentHosts>
+}
+
+export function connectTo({ name, role: _, ...target }: HostSpec, options: SshOptions): SshHost {
+  const host = sshHost(name, target, {
+    folder: join(options.home.dir, 'ssh'),
+    acceptNewHostKeys: options.acceptNewHostKeys ?? false,
+  })
+  if (options.silent) host.run = options.silent(JSON.stringify(target), host.run)
+  return host
+}
 
 interface Silence {
   error: HoldfastError
@@ -10,8 +31,6 @@ interface Silence {
 
 const isUnreachable = (error: unknown): error is HoldfastError =>
   error instanceof HoldfastError && error.code === 'host-unreachable'
-
-export type SilentHosts = ReturnType<typeof silentHosts>
 
 /**
  * An operation looks at all hosts before each step, and a dead host takes up to ten seconds to fail. So once a host has

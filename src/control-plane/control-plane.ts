@@ -1,13 +1,43 @@
+import type { Host } from '../base/exec/host.ts'
+import type { Provisioner } from '../clouds/cloud.ts'
 import type { Machine } from '../core/inventory.ts'
+import type { ComponentName } from '../core/quorum/components.ts'
 import type { Genesis } from '../core/quorum/records.ts'
 import type { Copy, Left, Recovery } from '../core/quorum/recovery.ts'
 import type { KubeConnection } from '../kube/api/api.ts'
 import type { EtcdAccess, MemberStatus } from '../kube/etcd/view.ts'
-import type { EtcdName } from '../spec/types.ts'
+import type { Declaration, EtcdName } from '../spec/types.ts'
 import type { Backup } from '../state/backups/backup.ts'
+import type { BackupStore } from '../state/backups/store.ts'
 import type { CertificatePair } from '../state/pki/certificates.ts'
 import type { SecretsKey } from '../state/pki/secrets-keys.ts'
+import type { MachineEvents } from '../state/store/events.ts'
+import type { CheckContext } from './checks/context.ts'
 import type { CheckResult, Waiting } from './checks/result.ts'
+
+/** One kind of control plane on one cloud: seats, or kubeadm. */
+export interface ControlPlaneProvider extends Provisioner, MachineAgents {
+  /**
+   * Runs an action while no operator with another state store can change the cluster.
+   * @throws HoldfastError `operation-busy`
+   */
+  withOperatorLock<T>(cluster: string, action: () => Promise<T>): Promise<T>
+  /** Where the masters keep the cluster's backups. */
+  backups(cluster: string): Promise<BackupStore>
+  /** What the agents did, also on machines that are gone. */
+  events(cluster: string): Promise<MachineEvents[]>
+  open(declaration: Declaration): Promise<ControlPlane>
+}
+
+/** Reaches the agents of single machines. It needs neither the cluster nor the state store. */
+export interface MachineAgents {
+  /** The components that a master runs. */
+  readonly masterComponents: readonly ComponentName[]
+  /** Runs commands on a machine as root, once it has the agent's files in /opt/holdfast. */
+  agentHost(machineId: string): Promise<Host>
+  /** Lets a machine stop and start components as its marks say. It continues if this process ends. */
+  followMarks(machineId: string): Promise<void>
+}
 
 /**
  * One cluster's control plane, for operators. Masters either have seats, whose keys and records are in the state store,
@@ -46,6 +76,8 @@ export interface Upkeep {
     asApplied?: boolean
     waiting: Waiting | undefined
   }): Promise<CheckResult[]>
+  /** What a rolling update observes between its steps. Missing where no machine is ever replaced. The caller closes it. */
+  openCheckContext?(): Promise<CheckContext>
   /** @throws InvalidInputError if the masters cannot get this version of Kubernetes */
   checkUpgrade(version: string): Promise<void>
   /** @throws HoldfastError `cloud-not-there` if Holdfast cannot replace the cluster's keys */

@@ -130,3 +130,12 @@ export type HostsAction =
   | 'restore-endpoint'
   | 'undo-master'
   | 'restore-hosts'
+
+/** How a command drains nodes. */
+export interface DrainSettings {
+  /** Ends machines without draining them, and without waiting for Kubernetes. */
+  cloudOnly?: boolean | undefined
+  /** For each node. */
+  timeoutMs?: number | undefined
+  stop?: AbortSignal | undefined
+}

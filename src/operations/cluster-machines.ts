@@ -1,16 +1,15 @@
 import type { Cloud } from '../clouds/cloud.ts'
 import type { Machine } from '../core/inventory.ts'
-import { clusterNotMade } from '../state/pki/credentials.ts'
-import { controlPlaneOf } from './open-cluster.ts'
-import { type Operation, openDeclared } from './operation.ts'
+import { clusterNotMade } from '../state/declared.ts'
+import type { Cluster, Operation } from './operation.ts'
 
 /** @throws HoldfastError `cluster-not-made`, or `cloud-not-there` if kubeadm keeps its keys. */
 export async function clusterMachines(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
 ): Promise<{ cloud: Cloud; masters: Machine[]; workers: Machine[] }> {
-  const { cloud } = await openDeclared(operation, cluster)
-  const controlPlane = await controlPlaneOf(operation, cluster)
+  const { cloud } = cluster
+  const controlPlane = await cluster.controlPlane()
   controlPlane.checkRotation()
   const { machines } = await cloud.observe(cluster)
   if (machines.length === 0) throw clusterNotMade(cluster)

@@ -149,3 +149,9 @@ export const anotherName = (
   )
 
 export const nameStays = 'The name of a cluster cannot change. Nothing was changed.'
+
+export const clusterNotMade = (cluster: string) =>
+  new HoldfastError('cluster-not-made', `Cluster ${cluster} is declared but not created yet`, {
+    remedy: `Create it with \`holdfast update cluster ${cluster} --yes\`.`,
+    exitCode: 3,
+  })

@@ -16,8 +16,6 @@ import type {
 import type { Machine } from '../../src/core/inventory.ts'
 import { kubeApi } from '../../src/kube/api/api.ts'
 import { etcdClients } from '../../src/kube/etcd/view.ts'
-import { controlPlaneOf } from '../../src/operations/open-cluster.ts'
-import { openDeclared } from '../../src/operations/operation.ts'
 
 const [cluster = ''] = process.argv.slice(2)
 const ids = (items: readonly { id: string }[]) => items.map(({ id }) => id).sort()

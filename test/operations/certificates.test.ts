@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { parseCertificateFiles } from '../../src/operations/certs/certificates.ts'
+import { parseCertificateFiles } from '../../src/control-plane/certificate-files.ts'
 
 const pem = (text: string) => `-----BEGIN CERTIFICATE-----\n${text}\n-----END CERTIFICATE-----\n`
 

@@ -1,16 +1,19 @@
+import { machineNode } from '../../assets/versions.ts'
 import { parseBucketUrl } from '../../base/aws/bucket.ts'
 import { awsClient } from '../../base/aws/client.ts'
+import { operatorAws } from '../../base/aws/operator.ts'
 import type { Credentials } from '../../base/aws/sign.ts'
 import { HoldfastError, type Problem } from '../../base/errors.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { Inventory } from '../../core/inventory.ts'
-import { componentNames } from '../../core/quorum/components.ts'
 import { regionIn } from '../../spec/aws-zones.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { backupBucket } from '../../state/backups/bucket.ts'
 import { backupFolder } from '../../state/backups/folder.ts'
-import { readMachineEvents } from '../../state/store/events.ts'
-import type { Cloud } from '../cloud.ts'
+import { tryReadDeclared } from '../../state/declared.ts'
+import { ensureClusterPki, verifyingKeys } from '../../state/pki/cluster-pki.ts'
+import type { Cloud, InstanceGroups, OpenCloud, Provisioner } from '../cloud.ts'
+import { agentBundle, remoteSoftware } from '../software.ts'
 import { type AwsApi, awsApi, numbered } from './api.ts'
 import { deleteBalancer, drainTarget, targetsOf } from './balancers.ts'
 import { bucketFiles } from './bucket.ts'
@@ -61,8 +64,32 @@ const answerTimeoutMs = 30_000
 /** Node has 110 MB. */
 const uploadTimeoutMs = 15 * 60_000
 
+export const openCloud: OpenCloud = (context) => {
+  const { home, store, report, stop } = context
+  const { node, programs } = remoteSoftware({ cache: home.cache, report, stop })
+  const cloud = openAwsCloud({
+    serviceAccountKeys: verifyingKeys(store),
+    ...operatorAws(),
+    home,
+    storeUrl: store.location,
+    stop,
+    declared: async (cluster) => (await tryReadDeclared(store, cluster))?.declaration,
+    programs: {
+      agent: agentBundle(context, 'clouds/aws/agent/main'),
+      node: (arch) => ({ sha256: machineNode.sha256[arch], path: async () => (await node(arch)).path() }),
+      archive: (version, arch) => programs(arch, version),
+    },
+  })
+  const carryOut: Provisioner['carryOut'] = async (cluster, step, ...rest) => {
+    // Masters may create the authorities, but not overwrite what a deleted cluster with the same name left in S3.
+    if (step.action === 'apply-stack') await ensureClusterPki(store, cluster)
+    return cloud.carryOut(cluster, step, ...rest)
+  }
+  return { ...cloud, carryOut }
+}
+
 /** The operator's side of AWS. A cluster is one stack of CloudFormation, and the volumes of etcd. */
-export function openAwsCloud(options: AwsCloudOptions): Cloud {
+export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
   const { credentials, endpoint, declared, programs } = options
   const store = parseBucketUrl(options.storeUrl)
   /** Regions by machine: a machine's ID does not tell. */
@@ -113,22 +140,15 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
     : backupFolder(options.home)
 
   return {
-    kind: 'aws',
     // An EC2 Instance Connect Endpoint carries 20 connections, and slows bulk transfers down.
     limits: { transfersAtOnce: 4, returnsWithinMs: 8 * 60_000, isSlow: true },
     faults: { needsConsent: true, hasVolumes: true, storeFolder: undefined },
-    masterComponents: componentNames,
     backups: async () => backups,
-    events: readMachineEvents,
-    imagesFolder: () => undefined,
     async upload(cluster, file) {
       const { files } = await known(cluster)
       if (!(await files.has(file.sha256))) await files.upload(file)
     },
-    refreshNetwork: async () => {},
-    withOperatorLock: (_, action) => action(),
-    // Agents follow the marks by themselves.
-    followMarks: async () => {},
+    publishKeys: async (cluster) => publishKeys(await known(cluster)),
     async check(declaration) {
       const problems = store ? await deploymentProblems(deploymentOf(declaration, store)) : [noBucket]
       return [...missingPackages(), ...problems, ...foreignStack(declaration)]
@@ -196,7 +216,6 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud {
       await api.call('ec2', 'RebootInstances', numbered('InstanceId', [machineId]))
     },
     host,
-    agentHost: host,
     async terminal(machineId, command) {
       const host = await access(homeOf(machineId).region, machineId)
       // Explains a failed login, which `ssh` in the user's terminal would not do.

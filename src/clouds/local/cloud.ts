@@ -1,18 +1,25 @@
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import type { MachineAssets } from '../../assets/machine-assets.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { EndpointTarget, Inventory } from '../../core/inventory.ts'
-import { componentNames } from '../../core/quorum/components.ts'
-import { readMachineEvents } from '../../state/store/events.ts'
 import { keys } from '../../state/store/keys.ts'
 import { localHomeFormat } from '../../state/store/marks.ts'
 import type { StateStore } from '../../state/store/store.ts'
-import type { Cloud } from '../cloud.ts'
+import type {
+  ClusterFiles,
+  ClusterNetwork,
+  InstanceGroups,
+  Machines,
+  OnThisHost,
+  OpenCloud,
+  Probes,
+} from '../cloud.ts'
+import { agentBundle } from '../software.ts'
 import type { DaemonStatus, PowerRequest, StepRequest } from './api/operator.ts'
+import { localAssets } from './assets.ts'
 import { daemonClient } from './client.ts'
 import { rangeProblems } from './cloud-check.ts'
 import type { PowerOptions } from './daemon/power.ts'
@@ -26,16 +33,25 @@ export interface LocalCloudOptions {
   /** The machines ask the local cloud for the store, so it must know its location. */
   storeUrl: string
   /** The assets of a Kubernetes version. Called for each group that is set. */
-  assets: (kubernetesVersion: string) => Promise<MachineAssets>
+  assets: OnThisHost['assets']
   /** The agent's bundle. */
   agent: () => Promise<{ sha256: string }>
-  probes?: HostProbes & { hostRoutes?: () => Promise<HostRoute[]> }
+  probes?: Probes | undefined
+}
+
+declare module '../cloud.ts' {
+  interface Probes extends HostProbes {
+    hostRoutes?: () => Promise<HostRoute[]>
+  }
 }
 
 /** The contract, and what tests and drills need in addition. */
-export interface LocalCloud extends Cloud {
-  readonly kind: 'local'
-  clusters(): Promise<string[]>
+export interface LocalCloud
+  extends Machines,
+    InstanceGroups,
+    OnThisHost,
+    Omit<ClusterNetwork, 'proxy'>,
+    Pick<ClusterFiles, 'imagesFolder'> {
   power(machineId: string, action: 'kill' | 'reboot', options?: PowerOptions): Promise<void>
   /** Undoes `withholdVolumes`. */
   releaseVolumes(machineId: string): Promise<void>
@@ -45,6 +61,17 @@ export interface LocalCloud extends Cloud {
   status(): Promise<DaemonStatus | undefined>
   /** Ends that process. Machines and the load balancer keep running. */
   stopProcess(): Promise<void>
+}
+
+export const openCloud: OpenCloud = (context) => {
+  const { home, store, probes } = context
+  const agent = agentBundle(context, 'clouds/local/agent-main')
+  return {
+    ...openLocalCloud({ home, storeUrl: store.location, assets: localAssets(context, agent), agent, probes }),
+    // It asks the load balancer itself, which works while the local cloud's process is down.
+    endpointTargets: async (cluster) =>
+      (await import('./endpoint-targets.ts')).localEndpointTargets(home, cluster),
+  }
 }
 
 /** The operator's side of the local cloud. Its process is started when something needs it. */
@@ -74,20 +101,12 @@ export function openLocalCloud({
     return nspawnHost(machineId, async () => await initPid(await machine(machineId)))
   }
   return {
-    kind: 'local',
     limits: { transfersAtOnce: Number.POSITIVE_INFINITY, returnsWithinMs: 60_000, isSlow: false },
     faults: { needsConsent: false, hasVolumes: true, storeFolder: '/opt/holdfast/cloud' },
-    masterComponents: componentNames,
     plan: async (_, steps) => steps,
     planDeletion: async (_, steps) => steps,
     agentSha256: async () => (await agent()).sha256,
-    withOperatorLock: (_, action) => action(),
-    // Agents follow the marks by themselves.
-    followMarks: async () => {},
-    console: async () => undefined,
-    proxy: async () => undefined,
     backups: async () => (await import('../../state/backups/folder.ts')).backupFolder(home),
-    events: readMachineEvents,
     imagesFolder: (cluster) => join(localPaths(home).cluster(cluster), 'images'),
     async check(declaration) {
       const { metadata, spec } = declaration.cluster
@@ -109,6 +128,7 @@ export function openLocalCloud({
       return [...problems, ...rangeProblems(declaration, routes, records?.cluster.network?.device)]
     },
     observe,
+    assets,
     async clusters() {
       return (await clusterNames(home)).length === 0 ? [] : await client.ask<string[]>('GET', '/clusters')
     },
@@ -134,7 +154,6 @@ export function openLocalCloud({
       await client.ask('POST', at('clusters', cluster, 'refresh-network'), { storeUrl })
     },
     host,
-    agentHost: host,
     async terminal(machineId, command) {
       const [{ enterMachine, machinePath }, { initPid }] = await Promise.all([
         import('../../base/exec/nspawn.ts'),

@@ -2,11 +2,11 @@ import { doorAddressUnit } from '../../base/constants.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
 import { until } from '../../base/until.ts'
+import type { Software } from '../../clouds/software.ts'
 import { type Door, renderFrontDoor } from '../../kube/balancer/front-door.ts'
 import { renderKeepalived } from '../../kube/balancer/keepalived.ts'
 import { sharesNetwork } from '../../spec/cidr.ts'
 import { parsePrinted, printing } from './connect/read-files.ts'
-import type { Software } from './connect/software.ts'
 import { stateFolder } from './paths.ts'
 import {
   checkScript,

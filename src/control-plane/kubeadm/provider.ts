@@ -1,23 +1,16 @@
-import type { Architecture } from '../../assets/architecture.ts'
-import { ports } from '../../base/constants.ts'
-import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
-import type { Report } from '../../base/events.ts'
+import { HoldfastError, type Problem } from '../../base/errors.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
-import type { Home } from '../../base/system/home.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
-import { findHost } from '../../clouds/hosts/find-host.ts'
-import { silentHosts } from '../../clouds/ssh.ts'
-import type { Machine } from '../../core/inventory.ts'
+import type { Cloud, OperatorContext } from '../../clouds/cloud.ts'
+import { agentBundle, remoteSoftware } from '../../clouds/software.ts'
 import { type ConvertStep, nodesIn } from '../../core/plan/convert.ts'
 import { planUncordonHosts } from '../../core/plan/take-back.ts'
 import { versionProblems } from '../../core/plan/versions.ts'
 import { componentNames } from '../../core/quorum/components.ts'
-import { hostsZone } from '../../spec/defaults.ts'
-import { hostGroups, mastersAmong } from '../../spec/master-groups.ts'
-import type { ClusterSpec, Declaration, HostSpec } from '../../spec/types.ts'
+import { mastersAmong } from '../../spec/master-groups.ts'
+import type { ClusterSpec, Declaration } from '../../spec/types.ts'
+import { tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
-import type { StateStore } from '../../state/store/store.ts'
-import type { ControlPlane } from '../control-plane.ts'
+import type { ControlPlaneProvider } from '../control-plane.ts'
 import { readWishes } from './agent-settings.ts'
 import { balancerProblems } from './checks/check-balancer.ts'
 import {
@@ -30,53 +23,39 @@ import {
 import { refusals } from './checks/refusals.ts'
 import { settingsProblems } from './checks/settings-problems.ts'
 import { earlyKubeletProblems, unsupported } from './checks/upgrade-problems.ts'
-import { type Access, type AccessOptions, openAccess } from './connect/access.ts'
+import { type Access, openAccess } from './connect/access.ts'
 import { type Agents, openAgents } from './connect/agents.ts'
 import { withOperatorLock } from './connect/operator-lock.ts'
-import { type Software, softwareOfHosts } from './connect/software.ts'
+import { softwareOfHosts } from './connect/software.ts'
 import { kubeadmControlPlane } from './control-plane.ts'
 import { backupsOfHosts } from './etcd/backups.ts'
 import { fetchEvents } from './observe/events.ts'
-import { manifestsFolder } from './paths.ts'
 import { planHosts, withAgents } from './plan.ts'
 import { withSettings } from './plan-settings.ts'
 import { upgradePlan } from './plan-upgrade.ts'
 import { changeHosts } from './steps/change-hosts.ts'
 import type { StepContext } from './steps/step-context.ts'
 
-export interface HostsCloudOptions extends AccessOptions {
-  home: Home
-  store: StateStore
-  report: Report
-  declared(cluster: string): Promise<Declaration | undefined>
-  clusters(): Promise<string[]>
-  software: Software<Architecture>
-  /** The bundle of the hosts' agent. */
-  agent(): Promise<{ path: string; sha256: string }>
-}
-
-export interface HostsCloud extends Cloud {
+/** The contract, and what the commands for existing hosts need in addition. */
+export interface KubeadmProvider extends ControlPlaneProvider {
   readonly agents: Agents
-  controlPlane(cluster: string): Promise<ControlPlane>
   /** Connections to the hosts of a declaration. */
   access(cluster: ClusterSpec): Access
 }
 
-/** Clusters on existing hosts, where kubeadm keeps the configuration. Holdfast never deletes these machines. */
-export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
-  const options = { ...given, silent: silentHosts() }
-  const { home, store, report, declared, clusters } = options
-  const software = softwareOfHosts(options.software)
-  const agents = openAgents(software, options.agent)
+/** Control planes whose manifests and keys kubeadm keeps on the masters. Their machines are changed in place, over SSH. */
+export function kubeadmProvider(context: OperatorContext, cloud: Cloud): KubeadmProvider {
+  const { home, store, report, stop } = context
+  const declared = async (name: string): Promise<Declaration | undefined> =>
+    (await tryReadDeclared(store, name))?.declaration
+  const software = softwareOfHosts(remoteSoftware({ cache: home.cache, report, stop }))
+  const agents = openAgents(software, agentBundle(context, 'control-plane/kubeadm/agent/main'))
   const accesses = new Map<string, Access>()
   /** A plan needs the same look twice. */
   const looks = new WeakMap<ClusterSpec, Promise<HostsLook>>()
 
-  /** The clusters that this command has reached. */
-  const inUse = new Set<string>()
-
   function access({ metadata, spec }: ClusterSpec, isImpatient = false): Access {
-    inUse.add(metadata.name)
+    const options = cloud.ssh?.(metadata.name) ?? context
     const key = JSON.stringify([metadata.name, spec.hosts, isImpatient])
     const found =
       accesses.get(key) ?? openAccess(metadata.name, spec.hosts ?? [], { ...options, isImpatient })
@@ -137,22 +116,10 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
     }
   }
 
-  async function connect(machineId: string): Promise<SshHost> {
-    // The declaration of another cluster may be damaged, or of a newer release.
-    const readable = async (name: string) =>
-      (await declared(name).catch((error: unknown) => (inUse.has(name) ? Promise.reject(error) : undefined)))
-        ?.cluster ?? []
-    const all = await Promise.all((await clusters()).map(readable))
-    const { cluster, host } = findHost(all.flat(), machineId, inUse)
-    return access(cluster).hostOf(host.name, host.address)
-  }
-
   return {
-    kind: 'hosts',
     agents,
     access,
-    async controlPlane(name) {
-      const declaration = await read(name)
+    async open(declaration) {
       const { cluster } = declaration
       return kubeadmControlPlane({
         context: contextOf(cluster),
@@ -186,29 +153,7 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
         ...(await balancerProblems(access(cluster), cluster, seen)),
       ]
     },
-    async observe(name) {
-      const cluster = (await declared(name))?.cluster
-      const hosts = cluster?.spec.hosts ?? []
-      const [first] = mastersAmong(hosts)
-      return {
-        ...(first ? { endpoint: { address: first.address, port: ports.apiserver } } : {}),
-        groups: hostGroups(name, hosts).map(({ metadata, spec }) => ({ name: metadata.name, ...spec })),
-        machines: cluster ? await Promise.all(hosts.map((host) => machineOf(access(cluster), host))) : [],
-        volumes: [],
-      }
-    },
     plan: async (_, _steps, declaration) => (await planOf(declaration)).steps,
-    async planDeletion(cluster) {
-      if ((await mastersOf(cluster)).length === 0) return []
-      throw new HoldfastError(
-        'hosts-not-ours',
-        `Holdfast did not create the hosts of ${cluster} and deletes nothing there`,
-        {
-          remedy: `To forget the cluster: \`holdfast release ${cluster}\`.`,
-          exitCode: 2,
-        },
-      )
-    },
     // A new agent is a step of the plan. No host is replaced for it.
     agentSha256: async () => '',
     async carryOut(cluster, step, reportStep, drain = {}) {
@@ -218,62 +163,15 @@ export function openHostsCloud(given: HostsCloudOptions): HostsCloud {
       await changeHosts({ ...contextOf((await read(cluster)).cluster), progress, drain }, step)
     },
     withOperatorLock: async (cluster, action) => withOperatorLock(cluster, await mastersOf(cluster), action),
-    limits: { transfersAtOnce: 8, returnsWithinMs: 9 * 60_000, isSlow: true },
-    faults: { needsConsent: true, hasVolumes: false, storeFolder: undefined },
     masterComponents: componentNames.filter((name) => name !== 'etcd-events'),
-    host: connect,
     async agentHost(machineId) {
-      const host = await connect(machineId)
+      const host = await cloud.host(machineId)
       await agents.install(host)
       return host
     },
-    followMarks: async (machineId) => agents.run(await connect(machineId), 'follow-marks'),
-    terminal: async (machineId, command) => (await connect(machineId)).command(command, true),
-    console: async () => undefined,
-    async power(machineId, action) {
-      // `--force --force` skips the clean shutdown. The command must return before the connection drops.
-      const restart = `sleep 0.3; systemctl reboot ${action === 'kill' ? '--force --force' : ''}`
-      await (await connect(machineId)).run(['systemd-run', '--quiet', 'sh', '-c', restart])
-    },
-    refreshNetwork: async () => {},
-    proxy: async () => undefined,
-    endpointTargets: async () => undefined,
+    followMarks: async (machineId) => agents.run(await cloud.host(machineId), 'follow-marks'),
     backups: async (cluster) => backupsOfHosts(home, await mastersOf(cluster)),
-    events: async (copies, cluster) => fetchEvents(copies, cluster, await mastersOf(cluster)),
-    imagesFolder: () => undefined,
-  }
-}
-
-/**
- * When the first process of the machine started, in seconds; in a container, that is not when the kernel booted. Then the
- * address of its apiserver, because SSH may use an alias or another network.
- */
-const machineScript = `
-booted=$(sed -n 's/^btime //p' /proc/stat)
-set -- $(sed 's/.*) //' /proc/1/stat)
-echo $((booted + \${20} / 100))
-sed -n 's/^ *- --advertise-address=//p' ${manifestsFolder}/kube-apiserver.yaml 2>/dev/null || :`
-
-async function machineOf({ hostOf }: Access, { name, address, role }: HostSpec): Promise<Machine> {
-  const common = {
-    id: name,
-    group: role === 'master' ? `master ${name}` : 'nodes',
-    role,
-    zone: hostsZone,
-    address,
-  }
-  try {
-    const [seconds, advertised] = (await hostOf(name, address).run(['sh', '-c', machineScript])).stdout.split(
-      '\n',
-    )
-    return {
-      ...common,
-      address: advertised || address,
-      state: 'running',
-      bootedAt: new Date(Number(seconds) * 1000).toISOString(),
-    }
-  } catch (error) {
-    return { ...common, state: 'stopped', bootedAt: new Date(0).toISOString(), trouble: messageOf(error) }
+    events: async (cluster) => fetchEvents(store, cluster, await mastersOf(cluster)),
   }
 }
 

@@ -1,7 +1,6 @@
 import { rethrowTooNew } from '../../base/format.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
+import type { Cloud, OperatorContext } from '../../clouds/cloud.ts'
 import type { Inventory } from '../../core/inventory.ts'
-import type { Operation } from '../../operations/operation.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { readSeatRecords } from '../../state/store/etcd-records.ts'
 import type { Check } from '../checks/check.ts'
@@ -14,7 +13,7 @@ import { mastersReady } from '../checks/nodes.ts'
  * @returns checks that expect the groups as they are, without masters whose removal has begun
  */
 export async function checksAsApplied(
-  { store, report }: Operation,
+  { store, report }: OperatorContext,
   cloud: Cloud,
   declared: Declaration,
 ): Promise<readonly Check[]> {

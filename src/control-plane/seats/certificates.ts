@@ -1,7 +1,7 @@
 import { renewMark } from '../../base/constants.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { type CertificateFile, certificatesOn } from '../../operations/certs/certificates.ts'
+import { type CertificateFile, certificatesOn } from '../certificate-files.ts'
 import { follow } from './follow.ts'
 
 /** Asks a master's agent for new certificates, and waits for them. */

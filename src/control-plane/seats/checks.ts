@@ -1,9 +1,9 @@
 import { rethrowTooNew } from '../../base/format.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
+import type { Cloud, InstanceGroups, OperatorContext } from '../../clouds/cloud.ts'
 import { hasOnlyLegacyMasters, replaceLegacyMachines } from '../../core/plan/legacy-machines.ts'
-import { backupsOf, warnOfNewer } from '../../operations/backups/store.ts'
-import { type Operation, openDeclared } from '../../operations/operation.ts'
-import type { EtcdName } from '../../spec/types.ts'
+import type { Declaration, EtcdName } from '../../spec/types.ts'
+import { warnOfNewer, withCopies } from '../../state/backups/operator.ts'
+import type { OperatorCredentials } from '../../state/pki/credentials.ts'
 import { operatorCredentials } from '../../state/pki/credentials.ts'
 import { readGenesis } from '../../state/store/etcd-records.ts'
 import { readHeartbeat } from '../../state/store/heartbeats.ts'
@@ -23,19 +23,33 @@ import { workloadsRun } from '../checks/workloads.ts'
 import type { Upkeep } from '../control-plane.ts'
 import { checksAsApplied } from './as-applied.ts'
 
+/** A cluster whose masters have seats. */
+export interface SeatCluster extends OperatorContext {
+  cluster: string
+  declaration: Declaration
+  cloud: Cloud & InstanceGroups
+}
+
+/** The operator's certificates, and the way to the cluster where this host does not reach it itself. */
+export const credentialsOf = async (
+  at: SeatCluster,
+): Promise<OperatorCredentials & { proxy: string | undefined }> => ({
+  ...(await operatorCredentials(at, at.cluster)),
+  proxy: await at.cloud.proxy?.(at.cluster),
+})
+
 /** For clouds whose machines take minutes. They may also limit how often they are asked. */
 const slowPauseMs = 2_000
 
 /** See `Upkeep.check`. */
 export async function checkSeats(
-  operation: Operation,
-  cluster: string,
+  at: SeatCluster,
   { isThorough, asApplied, waiting }: Parameters<Upkeep['check']>[0],
 ): Promise<CheckResult[]> {
-  const { cloud, declaration } = await openDeclared(operation, cluster)
-  const basic = asApplied ? await checksAsApplied(operation, cloud, declaration) : clusterChecks
-  const withAddons = isThorough && !(await lacksAddons(operation, cloud, cluster))
-  const context = await openCheckContext(operation, cluster)
+  const { cloud, declaration } = at
+  const basic = asApplied ? await checksAsApplied(at, cloud, declaration) : clusterChecks
+  const withAddons = isThorough && !(await lacksAddons(at))
+  const context = await openCheckContext(at)
   const checks = withAddons
     ? [
         ...basic,
@@ -62,7 +76,7 @@ export async function checkSeats(
 }
 
 /** Legacy masters take no backups and install no add-ons. That is no failure of theirs, but the operator must know. */
-async function lacksAddons({ report }: Operation, cloud: Cloud, cluster: string): Promise<boolean> {
+async function lacksAddons({ report, cloud, cluster }: SeatCluster): Promise<boolean> {
   // The checks report a cloud that does not answer.
   const inventory = await cloud.observe(cluster).catch(rethrowTooNew)
   if (!inventory || !hasOnlyLegacyMasters(inventory.machines)) return false
@@ -72,13 +86,13 @@ async function lacksAddons({ report }: Operation, cloud: Cloud, cluster: string)
 }
 
 /** Looks at the cluster from this host. The caller closes it. */
-export async function openCheckContext(operation: Operation, cluster: string): Promise<CheckContext> {
-  const { cloud, declaration } = await openDeclared(operation, cluster)
-  const credentials = await operatorCredentials(operation, cluster)
-  const heartbeat = (machine: string) => readHeartbeat(operation.store, cluster, machine)
-  const genesis = (etcd: EtcdName) => readGenesis(operation.store, cluster, etcd)
-  const kept = await backupsOf(operation, cluster)
-  const warn = warnOfNewer(operation)
+export async function openCheckContext(at: SeatCluster): Promise<CheckContext> {
+  const { cloud, declaration, cluster, store } = at
+  const credentials = await credentialsOf(at)
+  const heartbeat = (machine: string) => readHeartbeat(store, cluster, machine)
+  const genesis = (etcd: EtcdName) => readGenesis(store, cluster, etcd)
+  const kept = await withCopies(at, cluster, await cloud.backups(cluster))
+  const warn = warnOfNewer(at)
   const backups = async () => {
     const uuid = (await genesis('main'))?.uuid
     return uuid === undefined ? [] : kept.list(cluster, warn, { uuid })

@@ -2,37 +2,36 @@ import { checkReleased } from '../../assets/released.ts'
 import { componentVersions } from '../../assets/versions.ts'
 import { ports } from '../../base/constants.ts'
 import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { isLegacy } from '../../core/plan/legacy-machines.ts'
 import { etcdUpgradeFault } from '../../core/plan/versions.ts'
 import { etcdMembers } from '../../kube/etcd/members.ts'
 import { type EtcdAccess, memberStatuses } from '../../kube/etcd/view.ts'
-import { type Operation, openDeclared } from '../../operations/operation.ts'
 import { versionFault } from '../../spec/kubernetes-version.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import { backupFolder } from '../../state/backups/folder.ts'
 import { announcedBackupKey } from '../../state/backups/operator-key.ts'
+import { clusterNotMade } from '../../state/declared.ts'
 import { ensureClusterPki } from '../../state/pki/cluster-pki.ts'
-import { clusterNotMade, exportedPair, operatorCredentials } from '../../state/pki/credentials.ts'
+import { exportedPair } from '../../state/pki/credentials.ts'
 import { readSecretsKeys } from '../../state/pki/secrets-keys.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { Administrator, ControlPlane } from '../control-plane.ts'
 import { renewOn } from './certificates.ts'
-import { checkSeats, openCheckContext } from './checks.ts'
+import type { SeatCluster } from './checks.ts'
+import { checkSeats, credentialsOf, openCheckContext } from './checks.ts'
 import { runTask } from './machine-task.ts'
 import { surveySeats } from './survey.ts'
 
 /** The control plane of a cluster whose masters have seats, and whose keys are in the state store. */
-export async function seatControlPlane(operation: Operation, cluster: string): Promise<ControlPlane> {
-  const { home, store, stop } = operation
-  const { cloud, declaration } = await openDeclared(operation, cluster)
+export function seatControlPlane(at: SeatCluster): ControlPlane {
+  const { home, store, stop, cloud, declaration, cluster } = at
   const masters = async (): Promise<Machine[]> =>
     (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
   const running = async (): Promise<Machine[]> => (await masters()).filter(({ state }) => state === 'running')
 
   async function accessTo(machines: readonly Machine[]): Promise<EtcdAccess> {
-    const { etcd, etcdCaPem, proxy } = await operatorCredentials(operation, cluster)
+    const { etcd, etcdCaPem, proxy } = await credentialsOf(at)
     return {
       names: ETCD_NAMES,
       identity: { ca: etcdCaPem, cert: etcd.certPem, key: etcd.keyPem, proxy },
@@ -48,10 +47,10 @@ export async function seatControlPlane(operation: Operation, cluster: string): P
   }
 
   return {
-    administrator: () => administratorOf(operation, cloud, cluster),
-    issueCertificate: (group, lastsMs, user) => exportedPair(operation, cluster, group, lastsMs, user),
+    administrator: () => administratorOf(at),
+    issueCertificate: (group, lastsMs, user) => exportedPair(at, cluster, group, lastsMs, user),
     async apiserver({ address }) {
-      const { admin, caPem, proxy } = await operatorCredentials(operation, cluster)
+      const { admin, caPem, proxy } = await credentialsOf(at)
       return {
         server: `https://${address}:${ports.apiserver}`,
         ca: caPem,
@@ -63,7 +62,7 @@ export async function seatControlPlane(operation: Operation, cluster: string): P
     etcdNames: ETCD_NAMES,
     etcdAccess: async () => accessTo(await masters()),
     async etcdStatus() {
-      const context = await openCheckContext(operation, cluster)
+      const context = await openCheckContext(at)
       const asked = ETCD_NAMES.map(async (etcd) =>
         memberStatuses(etcd, await context.etcd(etcd), declaration.cluster.spec.etcd[etcd].quotaBytes),
       )
@@ -72,9 +71,10 @@ export async function seatControlPlane(operation: Operation, cluster: string): P
     async createKeys() {
       // Machines read their authorities from the store as soon as they boot.
       await ensureClusterPki(store, cluster)
-      await createBackupKey(operation, cloud, cluster)
+      await createBackupKey(at)
     },
-    check: (options) => checkSeats(operation, cluster, options),
+    openCheckContext: () => openCheckContext(at),
+    check: (options) => checkSeats(at, options),
     async checkUpgrade(version) {
       const fault = versionFault(version)
       if (fault) throw new InvalidInputError(fault.message, [], fault.remedy)
@@ -93,14 +93,15 @@ export async function seatControlPlane(operation: Operation, cluster: string): P
       })
     },
     snapshotKeys: async () => (await readSecretsKeys(store, cluster))?.keys ?? [],
-    surveyData: (question) => surveySeats(operation, cluster, question),
+    surveyData: (question) => surveySeats(at, question),
   }
 }
 
-async function administratorOf(operation: Operation, cloud: Cloud, cluster: string): Promise<Administrator> {
+async function administratorOf(at: SeatCluster): Promise<Administrator> {
+  const { cloud, cluster } = at
   const { endpoint } = await cloud.observe(cluster)
   if (!endpoint) throw clusterNotMade(cluster)
-  const { admin, caPem, proxy } = await operatorCredentials(operation, cluster)
+  const { admin, caPem, proxy } = await credentialsOf(at)
   const { address, port, certificateName, dnsName } = endpoint
   return {
     server: `https://${address}:${port}`,
@@ -116,11 +117,7 @@ async function administratorOf(operation: Operation, cloud: Cloud, cluster: stri
  * Backups are encrypted to it. Machines that keep their backups outside this home read it from the state store, so there
  * the key of the home that came first counts.
  */
-async function createBackupKey(
-  { home, store, report }: Operation,
-  cloud: Cloud,
-  cluster: string,
-): Promise<void> {
+async function createBackupKey({ home, store, report, cloud, cluster }: SeatCluster): Promise<void> {
   const key = keys.backupKey(cluster)
   const isElsewhere = (await cloud.backups(cluster)).location !== backupFolder(home).location
   if (isElsewhere && (await store.get(key))) return

@@ -2,18 +2,9 @@ import { HoldfastError } from '../../base/errors.ts'
 import { untilClear } from '../../base/until.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
-import type { Operation } from '../../operations/operation.ts'
 
 const followTimeoutMs = 120_000
 const pollMs = 500
-
-/** The cluster whose machines are changed. */
-export interface Followers {
-  operation: Operation
-  cloud: Cloud
-  cluster: string
-  masters: readonly Machine[]
-}
 
 /**
  * Makes a machine's agent read the state store again, unless there is nothing new for it, and waits until it has done

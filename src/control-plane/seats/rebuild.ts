@@ -1,11 +1,10 @@
 import type { FoundCopy } from '../../agent/tasks/recovery.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
+import type { Cloud, OperatorContext } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { oldestFirst } from '../../core/plan/versions.ts'
 import type { SeatRecord, Stamp } from '../../core/quorum/records.ts'
-import type { Operation } from '../../operations/operation.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { changeRecord } from '../../state/store/change-record.ts'
 import { genesisFormat, seatFormat } from '../../state/store/etcd-records.ts'
@@ -31,7 +30,7 @@ const isOnVolume = (copy: DataCopy): copy is VolumeCopy => 'found' in copy
  * generation could find each other. The state store is updated last, and until then the agents change nothing.
  */
 export async function nextGeneration(
-  operation: Operation,
+  context: OperatorContext,
   left: Seats,
   etcds: readonly LostEtcd[],
   means: RebuildMeans,
@@ -39,7 +38,7 @@ export async function nextGeneration(
   const { cluster, cloud, masters } = left
   const hosts = await Promise.all(masters.map(({ id }) => cloud.host(id)))
   const step = <T>(id: string, title: string, action: () => Promise<T>): Promise<T> =>
-    asStep(operation.report, id, title, action)
+    asStep(context.report, id, title, action)
   await means.refuseLostLock()
   await step('pause', 'Pause the masters’ agents', () =>
     Promise.all(hosts.map((host) => host.run(pauseAgent))),
@@ -62,7 +61,7 @@ export async function nextGeneration(
       for (const some of [masters.filter((one) => !isRebuilt(one)), masters.filter(isRebuilt)])
         await Promise.all(some.map((one) => runTask(cloud, one, 'advance', { ...generations, seats })))
     })
-    for (const stamp of stamps) await recordGeneration(operation, cluster, stamp)
+    for (const stamp of stamps) await recordGeneration(context, cluster, stamp)
   } finally {
     await step('resume', 'Start the agents again', () => resumeAgents(left))
   }
@@ -127,7 +126,7 @@ async function prepare(
  * The seat comes first. As long as the genesis has the old generation, the seat's agent takes the store for a
  * rolled-back one and still runs the member.
  */
-async function recordGeneration({ store }: Operation, cluster: string, stamp: Stamp): Promise<void> {
+async function recordGeneration({ store }: OperatorContext, cluster: string, stamp: Stamp): Promise<void> {
   const { etcd, seat, volumeId, epoch, memberId, uuid, generation, attempt } = stamp
   await changeRecord(store, keys.seat(cluster, seat), seatFormat, (record) => ({
     ...record,

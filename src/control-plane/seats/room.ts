@@ -2,7 +2,7 @@ import { mountPoint } from '../../agent/etcd/volumes.ts'
 import { draftFolder, refuseFullVolume, type VolumeRoom } from '../../agent/tasks/recovery.ts'
 import { messageOf } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
-import type { Operation } from '../../operations/operation.ts'
+import type { OperatorContext } from '../../clouds/cloud.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { preparingMaster, type Seats } from './rebuild.ts'
 
@@ -12,7 +12,7 @@ import { preparingMaster, type Seats } from './rebuild.ts'
  * @throws HoldfastError `member-not-rebuilt`
  */
 export async function checkRoom(
-  { report }: Operation,
+  { report }: OperatorContext,
   left: Seats,
   etcd: EtcdName,
   sizeBytes: number,

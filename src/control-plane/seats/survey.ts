@@ -7,7 +7,6 @@ import type { Machine } from '../../core/inventory.ts'
 import { olderThan } from '../../core/plan/versions.ts'
 import type { Genesis } from '../../core/quorum/records.ts'
 import { decideRecovery, type Left, rankCopies } from '../../core/quorum/recovery.ts'
-import { type Operation, openDeclared } from '../../operations/operation.ts'
 import { versionFault } from '../../spec/kubernetes-version.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import type { Backup } from '../../state/backups/backup.ts'
@@ -22,6 +21,7 @@ import {
   type MasterVersion,
   type SurveyQuestion,
 } from '../control-plane.ts'
+import type { SeatCluster } from './checks.ts'
 import { openCheckContext } from './checks.ts'
 import { isAgentTooOld, runTask } from './machine-task.ts'
 import { nextGeneration, resumeAgents, type Seats, type VolumeCopy } from './rebuild.ts'
@@ -31,20 +31,16 @@ const lookEveryMs = 1_000
 type SeenSeats = Seats & { etcds: EtcdSurvey[] }
 
 /** Looks until the situation can be judged, because a starting machine may bring its data with it. */
-export async function surveySeats(
-  operation: Operation,
-  cluster: string,
-  question: SurveyQuestion,
-): Promise<DataSurvey> {
-  const { cloud } = await openDeclared(operation, cluster)
-  const context = await openCheckContext(operation, cluster)
+export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Promise<DataSurvey> {
+  const { cloud, cluster } = at
+  const context = await openCheckContext(at)
   const judge = async (
     isLast: boolean,
     progress: (detail: string) => void,
   ): Promise<SeenSeats | undefined> => {
     context.nextRound()
     try {
-      const seen = await look(operation, context, cluster, question)
+      const seen = await look(at, context, question)
       const why = await whyNotYet(context, seen)
       if (why === undefined || isLast) return seen
       progress(why)
@@ -59,7 +55,7 @@ export async function surveySeats(
   const seen = (await question
     .asStep((progress) => until((isLast) => judge(isLast, progress), patience))
     .finally(() => context.close())) as SeenSeats
-  warnOfOlder(operation, seen)
+  warnOfOlder(at, seen)
   return {
     cluster,
     masters: versionsOf(seen.masters),
@@ -68,15 +64,14 @@ export async function surveySeats(
     rivals: [],
     isPlaceholder: false,
     // It loads parts of the agent, which other commands do not need.
-    checkRoom: async (sizeBytes, etcd) =>
-      (await import('./room.ts')).checkRoom(operation, seen, etcd, sizeBytes),
+    checkRoom: async (sizeBytes, etcd) => (await import('./room.ts')).checkRoom(at, seen, etcd, sizeBytes),
     canPreviewRoom: true,
-    rebuild: (etcds, means) => nextGeneration(operation, seen, etcds, means),
+    rebuild: (etcds, means) => nextGeneration(at, seen, etcds, means),
     resume: () => resumeAgents(seen),
   }
 }
 
-function warnOfOlder({ report }: Operation, { masters, etcds }: SeenSeats): void {
+function warnOfOlder({ report }: SeatCluster, { masters, etcds }: SeenSeats): void {
   const sources = etcds.filter(isLost).map(({ decision }) => decision.from.where)
   const older = new Set(sources.flatMap((source) => olderThan(source, versionsOf(masters))))
   if (older.size === 0) return
@@ -91,16 +86,14 @@ const versionsOf = (masters: readonly Machine[]): MasterVersion[] =>
   })
 
 async function look(
-  operation: Operation,
+  { cloud, cluster, store }: SeatCluster,
   context: CheckContext,
-  cluster: string,
   { chosen, backups: backupsOf }: SurveyQuestion,
 ): Promise<SeenSeats> {
-  const cloud = await operation.cloud(context.declaration.cluster.spec.cloud)
   const { machines } = await context.inventory()
   const masters = machines.filter(({ role, state }) => role === 'master' && state === 'running')
   const found = await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))
-  const seats = await readSeatRecords(operation.store, cluster)
+  const seats = await readSeatRecords(store, cluster)
   const uuid = (await context.genesis('main'))?.uuid
   const backups = uuid === undefined ? [] : await backupsOf(uuid)
   const etcds: EtcdSurvey[] = []

@@ -5,7 +5,6 @@ import { architectureOf } from '../../clouds/aws/defaults.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { withAdminApi } from '../../operations/access/admin-entry.ts'
 import { loadImage } from '../../operations/machines/load-image.ts'
-import { openDeclared } from '../../operations/operation.ts'
 import { type Subject, testFailed, waitFor } from './subject.ts'
 
 /** The objects with which the self-test tries the add-ons for disks and load balancers. */

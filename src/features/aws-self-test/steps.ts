@@ -3,7 +3,6 @@ import { applyCluster } from '../../operations/cluster/apply.ts'
 import { createCluster } from '../../operations/cluster/create.ts'
 import { validateCluster } from '../../operations/cluster/validate.ts'
 import { shellCommand } from '../../operations/machines/machines.ts'
-import { openDeclared } from '../../operations/operation.ts'
 import { loadTestImage, tryClaim, tryService, waitForApi } from './application.ts'
 import { type Subject, testFailed, waitFor } from './subject.ts'
 

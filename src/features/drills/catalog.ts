@@ -1,4 +1,4 @@
-import type { FaultSupport } from '../../clouds/machine-limits.ts'
+import type { FaultSupport } from '../../clouds/cloud.ts'
 import type { DropPackets, MachineFault } from './faults/fault.ts'
 import type { Bounds } from './verdict.ts'
 

@@ -2,8 +2,7 @@ import type { Administrator } from '../../control-plane/control-plane.ts'
 import { type AdministratorsOf, administratorsGroup } from '../../kube/api/administrators.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { type KubeconfigInput, kubeconfigEntryName } from '../../state/pki/kubeconfig.ts'
-import { controlPlaneOf } from '../open-cluster.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 
 /** How long an exported kubeconfig works. */
 export const validForMs = 18 * 3600 * 1000
@@ -11,9 +10,9 @@ export const validForMs = 18 * 3600 * 1000
 type AdminEntry = KubeconfigInput & Administrator
 
 /** Holdfast's own way to the API. */
-export async function adminEntry(operation: Operation, cluster: string): Promise<AdminEntry> {
+export async function adminEntry(operation: Operation, cluster: Cluster): Promise<AdminEntry> {
   const name = kubeconfigEntryName(cluster)
-  const administrator = await (await controlPlaneOf(operation, cluster)).administrator()
+  const administrator = await (await cluster.controlPlane()).administrator()
   return { cluster: name, user: name, context: name, ...administrator }
 }
 
@@ -28,7 +27,7 @@ export const identityOf = ({ caPem, certPem, keyPem, certificateName }: Administ
 /** Runs an action with the cluster's API as its administrator. @throws HoldfastError `cluster-not-made`. */
 export const withAdminApi = async <T>(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   action: (api: KubeApi) => Promise<T>,
   limit: { timeoutMs?: number } = {},
 ): Promise<T> => withApi(await adminEntry(operation, cluster), action, limit)
@@ -50,12 +49,12 @@ async function withApi<T>(
 /** For people: works for a limited time, and can be revoked. */
 export async function exportedEntry(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   lastsMs = validForMs,
 ): Promise<KubeconfigInput> {
   const own = await adminEntry(operation, cluster)
   const group = await withApi(own, (api) => administratorsGroup({ api, store: operation.store, cluster }))
-  const controlPlane = await controlPlaneOf(operation, cluster)
+  const controlPlane = await cluster.controlPlane()
   const entry = { ...own, ...(await controlPlane.issueCertificate(group, lastsMs)) }
   if (own.lastingServer === undefined) return entry
   const { certificateName: _, ...withoutName } = entry
@@ -65,7 +64,7 @@ export async function exportedEntry(
 /** Runs an action on the group of exported kubeconfigs. */
 export const withAdministrators = (
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   action: (place: AdministratorsOf) => Promise<void>,
 ): Promise<void> =>
   withAdminApi(operation, cluster, (api) => action({ api, store: operation.store, cluster }))

@@ -9,8 +9,7 @@ import { dashboard } from '../../kube/monitoring/dashboard.ts'
 import { monitoringGroup } from '../../kube/monitoring/names.ts'
 import { fileNames, prometheusConfig } from '../../kube/monitoring/scrape.ts'
 import { backupIntervalMs } from '../../spec/backups.ts'
-import { openControlPlane } from '../open-cluster.ts'
-import { type Operation, openDeclared } from '../operation.ts'
+import type { Operation } from '../operation.ts'
 import { withAdminApi } from './admin-entry.ts'
 
 export interface MonitoringOptions {

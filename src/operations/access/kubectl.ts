@@ -10,12 +10,11 @@ import { kubernetes } from '../../base/constants.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import type { Home } from '../../base/system/home.ts'
 import { versionFault } from '../../spec/kubernetes-version.ts'
-import { readDeclared } from '../../state/declared.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 
 /** Path of the bundled kubectl in the cluster's version. */
-export async function kubectlBinary(operation: Operation, cluster: string): Promise<string> {
-  const { declaration } = await readDeclared(operation.store, cluster)
+export async function kubectlBinary(operation: Operation, cluster: Cluster): Promise<string> {
+  const { declaration } = cluster
   const { kubernetesVersion } = declaration.cluster.spec
   const { home, report, stop } = operation
   const context = await assetContext({ cache: home.cache, report, stop })

@@ -3,15 +3,15 @@ import { asStep } from '../../base/events.ts'
 import { isTooNew } from '../../base/format.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { type Backup, byAge } from '../../state/backups/backup.ts'
+import { warnOfNewer } from '../../state/backups/operator.ts'
 import { backupPrivateKey } from '../../state/backups/operator-key.ts'
 import { refuseNewerSeal } from '../../state/backups/seal.ts'
 import { unsealState } from '../../state/backups/state.ts'
-import { controlPlaneOf } from '../open-cluster.ts'
-import type { Operation } from '../operation.ts'
-import { backupsOf, pruneBackups, warnOfNewer } from './store.ts'
+import type { Cluster, Operation } from '../operation.ts'
+import { backupsOf, pruneBackups } from './store.ts'
 
 /** Takes a backup of both etcd clusters now. It is never removed automatically. */
-export async function backupNow(operation: Operation, cluster: string): Promise<Backup[]> {
+export async function backupNow(operation: Operation, cluster: Cluster): Promise<Backup[]> {
   const taken = await takeBackups(operation, cluster, ETCD_NAMES)
   await pruneBackups(operation, cluster)
   return taken
@@ -20,14 +20,14 @@ export async function backupNow(operation: Operation, cluster: string): Promise<
 /** Leaves out the etcd clusters that this cluster does not have. */
 export async function takeBackups(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   etcds: readonly EtcdName[],
   manual = true,
 ): Promise<Backup[]> {
-  const controlPlane = await controlPlaneOf(operation, cluster)
+  const controlPlane = await cluster.controlPlane()
   const taken: Backup[] = []
   for (const etcd of controlPlane.etcdNames.filter((name) => etcds.includes(name))) {
-    const title = `Back up etcd ${etcd} of ${cluster}`
+    const title = `Back up etcd ${etcd} of ${cluster.name}`
     taken.push(await asStep(operation.report, etcd, title, () => controlPlane.backUp(etcd, manual)))
   }
   return taken
@@ -37,11 +37,11 @@ export async function takeBackups(
  * After a restore, a rotation or a revocation. Until then the newest backup has data or keys that were given up, and
  * `restore` would take it. A failure is only a warning.
  */
-export async function backUpAfter(operation: Operation, cluster: string, warning: string): Promise<void> {
+export async function backUpAfter(operation: Operation, cluster: Cluster, warning: string): Promise<void> {
   try {
     await takeBackups(operation, cluster, ['main'], false)
   } catch (error) {
-    const message = `${warning}. Run \`holdfast etcd backup now ${cluster}\`. ${messageOf(error)}`
+    const message = `${warning}. Run \`holdfast etcd backup now ${cluster.name}\`. ${messageOf(error)}`
     operation.report({ type: 'warning', message })
   }
 }

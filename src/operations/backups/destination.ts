@@ -7,25 +7,14 @@ import { bucketOfRole, type DestinationSpec, destinationOf } from '../../spec/ba
 import type { ClusterSpec } from '../../spec/types.ts'
 import {
   type Destination,
-  type DestinationStore,
   destinationFormat,
   openDestination,
   readDestination,
 } from '../../state/backups/destination.ts'
+import { accessKeyVariables, givenKey } from '../../state/backups/operator.ts'
 import { readDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { Operation } from '../operation.ts'
-
-const variables = ['HOLDFAST_BACKUPS_ACCESS_KEY_ID', 'HOLDFAST_BACKUPS_SECRET_ACCESS_KEY'] as const
-
-function givenKey(): Destination['accessKey'] {
-  const [accessKeyId, secretAccessKey] = variables.map((name) => process.env[name]?.trim())
-  return accessKeyId && secretAccessKey ? { accessKeyId, secretAccessKey } : undefined
-}
-
-/** A key in the environment comes first: the recorded one may have been revoked. */
-export const openAsOperator = ({ home }: Operation, destination: Destination): DestinationStore =>
-  openDestination({ ...destination, accessKey: givenKey() ?? destination.accessKey }, operatorAws(), home.dir)
 
 const needsKey = ({ spec }: ClusterSpec, { url }: DestinationSpec): boolean =>
   url.startsWith('s3:') && !bucketOfRole(spec)
@@ -52,7 +41,7 @@ export async function planDestination(
   const reason = next
     ? `backups are copied to ${next.url}`
     : `backups are no longer copied to ${recorded?.url}`
-  const remedy = `Set ${variables.join(' and ')} for this command. The state store keeps them.`
+  const remedy = `Set ${accessKeyVariables.join(' and ')} for this command. The state store keeps them.`
   const lacksKey = next && needsKey(cluster, next) && !next.accessKey
   return {
     steps: [{ action: 'set-backup-destination', where: 'destination of backups', reason }],

@@ -1,12 +1,12 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { controlPlaneOf } from '../../features/importers/components.ts'
 import { decryptFile, derivedKey } from '../../state/backups/age.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import { noRoom } from '../../state/backups/folder.ts'
 import { backupPrivateKey } from '../../state/backups/operator-key.ts'
 import { unsealState } from '../../state/backups/state.ts'
-import { controlPlaneOf } from '../open-cluster.ts'
 import type { Operation } from '../operation.ts'
 import type { BackupAccess } from './secrets.ts'
 

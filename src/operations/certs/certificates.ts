@@ -1,56 +1,7 @@
-import type { Cloud } from '../../clouds/cloud.ts'
-import { type CertificateInfo, certificateInfo, certificatesIn } from '../../state/pki/certificates.ts'
-import { clusterNotMade } from '../../state/pki/credentials.ts'
-import { type Operation, openDeclared } from '../operation.ts'
-
-/** A file on a machine that contains certificates. */
-export interface CertificateFile {
-  machine: string
-  path: string
-  /** When the file was written, in milliseconds. */
-  changedMs: number
-  /** In their order in the file. Never a key. */
-  certificates: string[]
-}
-
-/** Only certificates leave the machine. Kubeconfigs contain them in Base64. */
-const listScript = `
-for file in /etc/kubernetes/pki/*.crt /etc/kubernetes/pki/etcd/*.crt /etc/kubernetes/*.conf /var/lib/kubelet/pki/kubelet.crt \\
-  /var/lib/kubelet/pki/kubelet-client-current.pem /var/lib/kubelet/pki/kubelet-server-current.pem
-do
-  [ -f "$file" ] || continue
-  echo "file $(stat -Lc %.Y "$file") $file"
-  sed -n '/^-----BEGIN CERTIFICATE-----/,/^-----END CERTIFICATE-----/p; s/^ *client-certificate-data: */data /p' "$file"
-done`
-
-/** Asks the machine itself, so it works while the API is down. @throws HostCommandError */
-export async function certificatesOn(cloud: Cloud, machine: string): Promise<CertificateFile[]> {
-  const host = await cloud.host(machine)
-  const { stdout } = await host.run(['sh', '-c', listScript])
-  return parseCertificateFiles(machine, stdout)
-}
-
-/** Pure. */
-export function parseCertificateFiles(machine: string, text: string): CertificateFile[] {
-  return text
-    .split(/^file /m)
-    .slice(1)
-    .map((part) => {
-      const [head = '', ...lines] = part.split('\n')
-      const [seconds, ...path] = head.split(' ')
-      const pem = lines
-        .map((line) =>
-          line.startsWith('data ') ? Buffer.from(line.slice(5), 'base64').toString() : `${line}\n`,
-        )
-        .join('')
-      return {
-        machine,
-        path: path.join(' '),
-        changedMs: Number(seconds) * 1000,
-        certificates: certificatesIn(pem),
-      }
-    })
-}
+import { certificatesOn } from '../../control-plane/certificate-files.ts'
+import { clusterNotMade } from '../../state/declared.ts'
+import { type CertificateInfo, certificateInfo } from '../../state/pki/certificates.ts'
+import type { Cluster, Operation } from '../operation.ts'
 
 export interface ListedCertificate extends Pick<CertificateInfo, 'issuer' | 'isCa'> {
   machine: string
@@ -61,8 +12,8 @@ export interface ListedCertificate extends Pick<CertificateInfo, 'issuer' | 'isC
 }
 
 /** The certificates on a cluster's machines; the first to expire comes first. */
-export async function listCertificates(operation: Operation, cluster: string): Promise<ListedCertificate[]> {
-  const { cloud } = await openDeclared(operation, cluster)
+export async function listCertificates(operation: Operation, cluster: Cluster): Promise<ListedCertificate[]> {
+  const { cloud } = cluster
   const { machines } = await cloud.observe(cluster)
   if (machines.length === 0) throw clusterNotMade(cluster)
   const files = (await Promise.all(machines.map(({ id }) => certificatesOn(cloud, id)))).flat()

@@ -1,5 +1,6 @@
 import { asStep } from '../../base/events.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
+import { type CertificateFile, certificatesOn } from '../../control-plane/certificate-files.ts'
 import { type Followers, follow } from '../../control-plane/seats/follow.ts'
 import { isAgentTooOld, meetAgent, runTask } from '../../control-plane/seats/machine-task.ts'
 import type { Machine } from '../../core/inventory.ts'
@@ -22,8 +23,8 @@ import { untilComplete } from '../cluster/validate.ts'
 import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/restart-older.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
+import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
-import { type CertificateFile, certificatesOn } from './certificates.ts'
 import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
 
 /** What each stage does, for people. */
@@ -42,7 +43,7 @@ const restarted: readonly ComponentName[] = [
 ]
 
 /** The stages that are still to come. @throws HoldfastError `cluster-not-made`, `cloud-not-there`. */
-export async function stagesLeft(operation: Operation, cluster: string): Promise<RotationStage[]> {
+export async function stagesLeft(operation: Operation, cluster: Cluster): Promise<RotationStage[]> {
   await clusterMachines(operation, cluster)
   const stage = (await readRotation(operation.store, cluster))?.stage ?? 'done'
   const all: RotationStage[] = ['trust', 'sign', 'retire']
@@ -53,7 +54,7 @@ export async function stagesLeft(operation: Operation, cluster: string): Promise
  * Replaces the cluster's certificate authorities and every certificate while the cluster runs. If it is interrupted, it
  * continues with the stage that the state store names.
  */
-export async function rotateAuthorities(operation: Operation, cluster: string): Promise<void> {
+export async function rotateAuthorities(operation: Operation, cluster: Cluster): Promise<void> {
   await withOperationLock(operation, cluster, async (lock) => {
     const { store } = operation
     const { cloud, masters, workers } = await clusterMachines(operation, cluster)
@@ -99,7 +100,7 @@ async function warnOfOldAgents(
     })
 }
 
-async function carryOut(operation: Operation, cluster: string, stage: RotationStage): Promise<void> {
+async function carryOut(operation: Operation, cluster: Cluster, stage: RotationStage): Promise<void> {
   const { store, report } = operation
   const pki = await ensureClusterPki(store, cluster)
   await publish(store, cluster, pki)
@@ -138,7 +139,7 @@ async function carryOut(operation: Operation, cluster: string, stage: RotationSt
 }
 
 /** Workers and operators read these. */
-async function publish(store: StateStore, cluster: string, pki: ClusterPki): Promise<void> {
+async function publish(store: StateStore, cluster: Cluster, pki: ClusterPki): Promise<void> {
   const authorities = { ca: pki.ca, 'front-proxy-ca': pki.frontProxyCa, 'etcd-ca': pki.etcdCa }
   for (const [name, { trustedPem }] of Object.entries(authorities)) {
     const key = keys.publicAuthority(cluster, name as AuthorityName)

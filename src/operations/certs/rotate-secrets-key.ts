@@ -6,7 +6,6 @@ import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { isKubeReason, type KubeApi, type KubeObject } from '../../kube/api/api.ts'
 import { apiserverFolder, renderApiserverFiles } from '../../kube/config/apiserver-files.ts'
-import { readDeclared } from '../../state/declared.ts'
 import { ensureSecretsKeys } from '../../state/pki/cluster-pki.ts'
 import { nextSecretsKeys, type SecretsKeys, secretsKeysFormat } from '../../state/pki/secrets-keys.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -16,6 +15,7 @@ import { untilComplete } from '../cluster/validate.ts'
 import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/restart-older.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
+import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 
 const pageSize = 500
@@ -26,13 +26,13 @@ const file = `${apiserverFolder}/encryption.json`
  * it continues with the stage that the state store names.
  * @returns how many Secrets were written.
  */
-export async function rotateSecretsKey(operation: Operation, cluster: string): Promise<number> {
+export async function rotateSecretsKey(operation: Operation, cluster: Cluster): Promise<number> {
   const written = await rotate(operation, cluster)
   await backUpAfter(operation, cluster, 'The newest backup still has the old key')
   return written
 }
 
-const rotate = (operation: Operation, cluster: string): Promise<number> =>
+const rotate = (operation: Operation, cluster: Cluster): Promise<number> =>
   withOperationLock(operation, cluster, async (lock) => {
     const { store, report } = operation
     refuseLegacyAgents((await clusterMachines(operation, cluster)).masters, 'encrypt Secrets')
@@ -66,8 +66,8 @@ const rotate = (operation: Operation, cluster: string): Promise<number> =>
   })
 
 /** Until every apiserver runs with these keys. */
-async function useKeys(operation: Operation, cluster: string, record: SecretsKeys): Promise<void> {
-  const { declaration } = await readDeclared(operation.store, cluster)
+async function useKeys(operation: Operation, cluster: Cluster, record: SecretsKeys): Promise<void> {
+  const { declaration } = cluster
   const text = renderApiserverFiles(declaration.cluster, record)['encryption.json']
   const digest = createHash('sha256').update(text).digest('hex')
   const { cloud, masters } = await clusterMachines(operation, cluster)

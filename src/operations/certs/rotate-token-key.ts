@@ -4,7 +4,6 @@ import { follow } from '../../control-plane/seats/follow.ts'
 import { meetAgent, runTask } from '../../control-plane/seats/machine-task.ts'
 import type { ComponentName } from '../../core/quorum/components.ts'
 import { discoveryOf } from '../../spec/service-accounts.ts'
-import { readDeclared } from '../../state/declared.ts'
 import { ensureClusterPki } from '../../state/pki/cluster-pki.ts'
 import { nextTokenKeys, type TokenKeys } from '../../state/pki/token-keys.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -14,6 +13,7 @@ import { untilComplete } from '../cluster/validate.ts'
 import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/restart-older.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
+import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { replaceOldTokens } from './forget-old-keys.ts'
 
@@ -24,7 +24,7 @@ const rereadSeconds = 75
  * Replaces the key that signs tokens of service accounts while the cluster runs. At the end, no token of the old key is
  * accepted. If it is interrupted, it continues with the stage that the state store names.
  */
-export async function rotateTokenKey(operation: Operation, cluster: string): Promise<void> {
+export async function rotateTokenKey(operation: Operation, cluster: Cluster): Promise<void> {
   const { store, report } = operation
   const pki = () => ensureClusterPki(store, cluster)
   await withOperationLock(operation, cluster, async (lock) => {
@@ -60,14 +60,14 @@ export async function rotateTokenKey(operation: Operation, cluster: string): Pro
 /** Until every master runs with these keys. AWS learns of them first. */
 async function useKeys(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   { publicPem }: TokenKeys,
   restarted: readonly ComponentName[],
 ): Promise<void> {
   const { store, report } = operation
   const { cloud, masters } = await clusterMachines(operation, cluster)
   await store.put(keys.publicServiceAccount(cluster), publicPem)
-  if (discoveryOf((await readDeclared(store, cluster)).declaration.cluster))
+  if (discoveryOf(cluster.declaration.cluster))
     await cloud.carryOut(
       cluster,
       { action: 'publish-keys', where: 'public keys', reason: 'they changed' },
@@ -88,7 +88,7 @@ async function useKeys(
 /** kubelet keeps a token for most of an hour, but forgets it when it restarts. Pods keep running. */
 async function renewPodTokens(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   progress: (detail: string) => void,
 ): Promise<void> {
   const { cloud, masters, workers } = await clusterMachines(operation, cluster)

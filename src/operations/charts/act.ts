@@ -6,6 +6,7 @@ import { type KubeApi, KubeApiError } from '../../kube/api/api.ts'
 import { releaseId } from '../../spec/charts/types.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
+import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { ensureRelease, ensureRemoved } from './apply.ts'
 import { HelmError } from './helm.ts'
@@ -26,7 +27,7 @@ const passing =
 
 /** Returns what carries out the steps for charts. It gets Helm now, unless the steps may turn out to do nothing. */
 export async function openCharts(
-  { operation, cloud, cluster }: { operation: Operation; cloud: Cloud; cluster: string },
+  { operation, cloud, cluster }: { operation: Operation; cloud: Cloud; cluster: Cluster },
   planned: PlannedCharts,
   { deletesData }: { deletesData?: boolean | undefined },
 ): Promise<ActOnChart> {
@@ -67,7 +68,7 @@ export async function openCharts(
       if (!(error instanceof HelmError)) throw error
       const [verb] = step.action.split('-')
       throw new HoldfastError('chart-failed', `Helm could not ${verb} ${step.where}: ${error.message}`, {
-        remedy: `Fix the cause, or take the change back with \`holdfast edit cluster ${cluster}\`. Then run \`holdfast update cluster ${cluster} --yes\`.`,
+        remedy: `Fix the cause, or take the change back with \`holdfast edit cluster ${cluster.name}\`. Then run \`holdfast update cluster ${cluster.name} --yes\`.`,
       })
     }
   }
@@ -77,7 +78,7 @@ export async function openCharts(
 async function untilApiAnswers(
   operation: Operation,
   { limits }: Cloud,
-  cluster: string,
+  cluster: Cluster,
   progress: (detail: string) => void,
 ): Promise<void> {
   const obstacle = async (): Promise<string | undefined> => {
@@ -98,7 +99,7 @@ async function untilApiAnswers(
     'chart-failed',
     `Charts cannot be changed, because the API does not answer: ${reason}`,
     {
-      remedy: `See \`holdfast validate cluster ${cluster}\`, then run the same command again.`,
+      remedy: `See \`holdfast validate cluster ${cluster.name}\`, then run the same command again.`,
       exitCode: 3,
     },
   )

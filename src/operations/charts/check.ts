@@ -3,13 +3,13 @@ import type { CheckResult } from '../../control-plane/checks/result.ts'
 import { runCheck } from '../../control-plane/checks/run.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import { chartFaults } from './objects.ts'
 
 /** Whether the declared releases are deployed, and their workloads ready. Needs no Helm. */
 export function checkCharts(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   charts: readonly Chart[],
 ): Promise<CheckResult> {
   const check: Check<undefined> = {

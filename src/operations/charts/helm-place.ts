@@ -3,12 +3,12 @@ import { credentialsFolder } from '../../state/pki/credentials.ts'
 import { renderKubeconfig } from '../../state/pki/kubeconfig.ts'
 import { adminEntry } from '../access/admin-entry.ts'
 import { pastProxy } from '../access/proxy.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import type { HelmPlace } from './helm.ts'
 import { helmBinary } from './helm-binary.ts'
 
 /** @param folder its name. The holder of the operation lock uses `helm`; a plan needs one of its own. */
-export async function helmPlace(operation: Operation, cluster: string, folder: string): Promise<HelmPlace> {
+export async function helmPlace(operation: Operation, cluster: Cluster, folder: string): Promise<HelmPlace> {
   const entry = await adminEntry(operation, cluster)
   return {
     binary: () => helmBinary(operation),

@@ -1,9 +1,10 @@
-import type { Cloud, DrainSettings } from '../../clouds/cloud.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { Health } from '../../core/plan/health.ts'
 import { whyNoDrain } from '../../core/plan/roll.ts'
 import { surplusWorkers } from '../../core/plan/surplus.ts'
 import { type SeatRecord, unusedMember } from '../../core/quorum/records.ts'
+import type { DrainSettings } from '../../core/steps.ts'
 import { isChartStep, isCloudStep, type NodeStep, type PlanStep } from '../../core/steps.ts'
 import { KubeApiError } from '../../kube/api/api.ts'
 import { uncordon } from '../../kube/drain/cordon.ts'
@@ -14,15 +15,15 @@ import { StoreConflictError } from '../../state/store/store.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { setDestination } from '../backups/destination.ts'
 import type { ActOnChart } from '../charts/act.ts'
-import { withEtcdMembers } from '../open-cluster.ts'
-import type { Operation } from '../operation.ts'
+import { withEtcdMembers } from '../etcd-members.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import { untilSpare } from './health.ts'
 
 /** What steps change. */
 export interface Subject {
   operation: Operation
   cloud: Cloud
-  cluster: string
+  cluster: Cluster
   drain?: DrainSettings | undefined
   /** The cluster's health when the step was allowed to begin. */
   seen?: () => Health | undefined
@@ -62,9 +63,9 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
       await changeSeat(at, seat, (record) => ({ ...record, leaving: true }))
       if (machine !== undefined) {
         await cloud.carryOut(cluster, { where, reason, action: 'drain-endpoint', machine }, operation.report)
-        await withEtcdMembers(at, (etcd) => etcd.moveLeaders(machine))
+        await withEtcdMembers(at.cluster, (etcd) => etcd.moveLeaders(machine))
       }
-      await withEtcdMembers(at, (etcd) => etcd.remove(seat, voters, cloud.host, progress))
+      await withEtcdMembers(at.cluster, (etcd) => etcd.remove(seat, voters, cloud.host, progress))
       return changeSeat(at, seat, (record) => ({
         ...record,
         members: { main: unusedMember(), events: unusedMember() },
@@ -104,7 +105,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
     // A drain can take minutes, and other masters may have failed meanwhile.
     await untilSpare(operation, cluster, step.machine, { timeoutMs: quorumWaitMs, progress })
     if (!isDown)
-      await withEtcdMembers(at, (etcd) => etcd.moveLeaders(step.machine)).catch((error: unknown) => {
+      await withEtcdMembers(at.cluster, (etcd) => etcd.moveLeaders(step.machine)).catch((error: unknown) => {
         // If a broken leader cannot hand over, the others elect a new one.
         if (fault === undefined) throw error
       })

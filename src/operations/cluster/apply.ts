@@ -1,5 +1,6 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { isChartStep } from '../../core/steps.ts'
+import { controlPlaneOf } from '../../features/importers/components.ts'
 import { destinationOf } from '../../spec/backups.ts'
 import { ignoreNewer } from '../../state/backups/backup.ts'
 import type { Declared } from '../../state/declared.ts'
@@ -13,7 +14,6 @@ import { carryOutSteps } from '../carry-out.ts'
 import { refuseLosses } from '../charts/refuse-losses.ts'
 import { openJournal } from '../journal.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
-import { controlPlaneOf } from '../open-cluster.ts'
 import type { Operation } from '../operation.ts'
 import { pruneSettings } from '../settings/proven.ts'
 import { actOn } from './act.ts'
@@ -105,7 +105,7 @@ async function carryOut(
   const cloud = await operation.cloud(declared.declaration.cluster.spec.cloud)
   await (await controlPlaneOf(operation, cluster)).createKeys()
   await pruneBackups(operation, cluster)
-  await cloud.refreshNetwork(cluster)
+  await cloud.refreshNetwork?.(cluster)
   if (plan.steps.length === 0) return false
   await fetchAssets(operation, declared.declaration.cluster)
   const hasCharts = plan.steps.some(isChartStep)

@@ -2,20 +2,20 @@ import { asStep } from '../../base/events.ts'
 import type { Defragmented, EtcdMembers } from '../../kube/etcd/members.ts'
 import type { MemberStatus } from '../../kube/etcd/view.ts'
 import type { EtcdName } from '../../spec/types.ts'
+import { withEtcdMembers } from '../etcd-members.ts'
 import { withOperationLock } from '../lock.ts'
-import { controlPlaneOf, withEtcdMembers } from '../open-cluster.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 
 /** Every member of etcd, seen from this computer. */
-export const etcdStatus = async (operation: Operation, cluster: string): Promise<MemberStatus[]> =>
-  (await controlPlaneOf(operation, cluster)).etcdStatus()
+export const etcdStatus = async (operation: Operation, cluster: Cluster): Promise<MemberStatus[]> =>
+  (await cluster.controlPlane()).etcdStatus()
 
 /** Defragments every member, one after the other. */
-export const defragment = (operation: Operation, cluster: string): Promise<Defragmented[]> =>
+export const defragment = (operation: Operation, cluster: Cluster): Promise<Defragmented[]> =>
   withMembers(operation, cluster, async (members, names) => {
     const done: Defragmented[] = []
     for (const etcd of names) {
-      const title = `Defragment etcd ${etcd} of ${cluster}`
+      const title = `Defragment etcd ${etcd} of ${cluster.name}`
       done.push(
         ...(await asStep(operation.report, etcd, title, (progress) => members.defragment(etcd, progress))),
       )
@@ -26,7 +26,7 @@ export const defragment = (operation: Operation, cluster: string): Promise<Defra
 /** Makes the master in this seat the leader of these etcd clusters. Returns those that have their data. */
 export const moveLeader = (
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   seat: string,
   etcds: readonly EtcdName[],
 ): Promise<readonly EtcdName[]> =>
@@ -40,10 +40,10 @@ export const moveLeader = (
 /** No other operation stops a member meanwhile. */
 const withMembers = <T>(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   action: (members: EtcdMembers, names: readonly EtcdName[]) => Promise<T>,
 ): Promise<T> =>
   withOperationLock(operation, cluster, async () => {
-    const { etcdNames } = await controlPlaneOf(operation, cluster)
-    return withEtcdMembers({ operation, cluster }, (members) => action(members, etcdNames))
+    const { etcdNames } = await cluster.controlPlane()
+    return withEtcdMembers(cluster, (members) => action(members, etcdNames))
   })

@@ -12,7 +12,8 @@ import { type Health, whyNeeded } from '../../core/plan/health.ts'
 import { afterLook, afterSteps, mayHeal, type Obstacle, obstacles, type Roll } from '../../core/plan/roll.ts'
 import type { PlanStep } from '../../core/steps.ts'
 import { refuseDeleted } from '../../state/declared.ts'
-import { withEtcdMembers } from '../open-cluster.ts'
+import { withEtcdMembers } from '../etcd-members.ts'
+import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { tryControllers } from './try-controllers.ts'
 
@@ -24,7 +25,7 @@ const healWithinMs = 60_000
 
 async function withContext<T>(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   action: (context: CheckContext) => Promise<T>,
 ): Promise<T> {
   const context = await openCheckContext(operation, cluster)
@@ -41,7 +42,7 @@ async function withContext<T>(
  */
 export const untilSpare = (
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   machine: string,
   { timeoutMs, progress }: { timeoutMs: number; progress: (detail: string) => void },
 ): Promise<void> =>
@@ -58,7 +59,7 @@ export const untilSpare = (
     )
     if (reason === undefined) return
     throw new HoldfastError('cluster-incomplete', `${machine} is not replaced: ${reason}`, {
-      remedy: `See \`holdfast etcd status ${cluster}\`, then run the same command again.`,
+      remedy: `See \`holdfast etcd status ${cluster.name}\`, then run the same command again.`,
       exitCode: 3,
     })
   })
@@ -66,7 +67,7 @@ export const untilSpare = (
 /** What a plan needs from the running cluster. A cluster that does not answer can still be planned. */
 export const lookInside = async (
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   { withHealth }: { withHealth: boolean },
 ): Promise<{ cordoned: string[]; health?: Health }> =>
   (await withContext(operation, cluster, async (context) => ({
@@ -74,9 +75,9 @@ export const lookInside = async (
     cordoned: await cordonedNodes(context).catch(() => []),
   })).catch(rethrowTooNew)) ?? { cordoned: [] }
 
-const cannotStart = (cluster: string, { title, reason }: Obstacle): HoldfastError =>
+const cannotStart = (cluster: Cluster, { title, reason }: Obstacle): HoldfastError =>
   new HoldfastError('cluster-incomplete', `${title}, so nothing more is changed: ${reason}`, {
-    remedy: `If a new setting or version is the cause, take it back with \`holdfast edit cluster ${cluster}\`. Then run \`holdfast rolling-update cluster ${cluster} --yes\`: it replaces this machine first.`,
+    remedy: `If a new setting or version is the cause, take it back with \`holdfast edit cluster ${cluster.name}\`. Then run \`holdfast rolling-update cluster ${cluster.name} --yes\`: it replaces this machine first.`,
     exitCode: 3,
   })
 
@@ -91,7 +92,7 @@ export interface Gate {
   seen(): Health | undefined
 }
 
-export function openGate(at: { operation: Operation; cloud: Cloud; cluster: string }, begun: Roll): Gate {
+export function openGate(at: { operation: Operation; cloud: Cloud; cluster: Cluster }, begun: Roll): Gate {
   const { operation, cloud, cluster } = at
   let roll = begun
   let seen: Health | undefined
@@ -104,7 +105,7 @@ export function openGate(at: { operation: Operation; cloud: Cloud; cluster: stri
     // Agents cannot be relied on for this, because no new master becomes a node during the alarm. If it fails, the
     // alarm is still there at the next look.
     if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))
-      await withEtcdMembers(at, (etcd) => etcd.disarmIfRoomy()).catch(() => {})
+      await withEtcdMembers(at.cluster, (etcd) => etcd.disarmIfRoomy()).catch(() => {})
     return obstacles(roll, health, next)
   }
 

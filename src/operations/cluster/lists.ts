@@ -6,7 +6,7 @@ import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { declaredClusters, readDeclared } from '../../state/declared.ts'
 import { type Heartbeat, readHeartbeat, repairsIn } from '../../state/store/heartbeats.ts'
 import type { StateStore } from '../../state/store/store.ts'
-import { type Operation, openDeclared } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 
 /**
  * All declared clusters, or the named one.
@@ -53,8 +53,8 @@ export async function listGroups(store: StateStore, cluster: string): Promise<In
 }
 
 /** What the cloud has of this cluster. */
-export async function listInventory(operation: Operation, cluster: string): Promise<Inventory> {
-  const { cloud } = await openDeclared(operation, cluster)
+export async function listInventory(operation: Operation, cluster: Cluster): Promise<Inventory> {
+  const { cloud } = cluster
   return cloud.observe(cluster)
 }
 
@@ -67,8 +67,8 @@ export interface ListedMachine extends Machine {
   repair?: string
 }
 
-export async function listMachines(operation: Operation, cluster: string): Promise<ListedMachine[]> {
-  const { declaration, cloud } = await openDeclared(operation, cluster)
+export async function listMachines(operation: Operation, cluster: Cluster): Promise<ListedMachine[]> {
+  const { declaration, cloud } = cluster
   const [inventory, agentSha256] = await Promise.all([cloud.observe(cluster), cloud.agentSha256()])
   const outdated = new Map(
     outdatedMachines(declaration, inventory, agentSha256).map((one) => [one.machine.id, one.differences]),

@@ -1,8 +1,7 @@
 import { InvalidInputError, type Problem } from '../../base/errors.ts'
 import { compareVersions } from '../../core/plan/versions.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'
-import { controlPlaneOf } from '../open-cluster.ts'
-import { type Operation, openDeclared } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 
 /** An API that a client has used since an apiserver started, and the release that removes it, such as `1.38`. */
 export interface DeprecatedApi {
@@ -34,14 +33,14 @@ const mostNames = 5
  */
 export async function refuseUnsafeUpgrade(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   version: string,
   { force }: { force: boolean },
 ): Promise<void> {
-  const controlPlane = await controlPlaneOf(operation, cluster)
+  const controlPlane = await cluster.controlPlane()
   await controlPlane.checkUpgrade(version)
   if (force) return
-  const { cloud } = await openDeclared(operation, cluster)
+  const { cloud } = cluster
   const { machines } = await cloud.observe(cluster)
   const problems = new Map<string, Problem>()
   for (const master of machines.filter(({ role, state }) => role === 'master' && state === 'running')) {
@@ -64,7 +63,7 @@ export async function refuseUnsafeUpgrade(
   }
   if (problems.size === 0) return
   throw new InvalidInputError(
-    `Clients of ${cluster} use APIs that Kubernetes ${version} does not have`,
+    `Clients of ${cluster.name} use APIs that Kubernetes ${version} does not have`,
     [...problems.values()],
     'Apiservers remember this until they restart. Use --force if the clients have been updated since.',
   )

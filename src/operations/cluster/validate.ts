@@ -1,8 +1,8 @@
 import type { CheckResult } from '../../control-plane/checks/result.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
-import { readDeclared, refuseDeleted } from '../../state/declared.ts'
+import { refuseDeleted } from '../../state/declared.ts'
 import { refuseNewerRecords } from '../newer-records.ts'
-import { openControlPlane } from '../open-cluster.ts'
+import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 
 const chartsPauseMs = 1_000
@@ -14,7 +14,7 @@ const chartsPauseMs = 1_000
  */
 export async function validateCluster(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   options: {
     waitMs: number
     mustPass?: boolean
@@ -23,7 +23,7 @@ export async function validateCluster(
     asApplied?: boolean
   },
 ): Promise<CheckResult[]> {
-  const { declaration } = await readDeclared(operation.store, cluster)
+  const { declaration } = cluster
   const controlPlane = await openControlPlane(operation, declaration)
   await refuseNewerRecords(operation.store, cluster)
   const waiting = {
@@ -60,6 +60,6 @@ export async function validateCluster(
 }
 
 /** Between the stages of a rotation. @throws HoldfastError `checks-not-passed` */
-export async function untilComplete(operation: Operation, cluster: string): Promise<void> {
+export async function untilComplete(operation: Operation, cluster: Cluster): Promise<void> {
   await validateCluster(operation, cluster, { waitMs: 5 * 60_000, mustPass: true })
 }

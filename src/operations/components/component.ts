@@ -5,8 +5,8 @@ import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type ComponentName, planChange } from '../../core/quorum/components.ts'
 import { mayStop } from '../../core/quorum/may-stop.ts'
+import { withEtcdMembers } from '../etcd-members.ts'
 import { withOperationLock } from '../lock.ts'
-import { withEtcdMembers } from '../open-cluster.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { type ChangedComponent, type ComponentAction, changeMachine } from './change.ts'
 import { componentsOf, lookAtComponents, mastersSeen } from './observe.ts'
@@ -134,7 +134,7 @@ async function untilBalanced({ cloud, cluster }: Place, changed: readonly Change
   const apiservers = changed.filter(({ component }) => component === 'kube-apiserver')
   const names = await untilClear(
     async () => {
-      const targets = (await cloud.endpointTargets(cluster)) ?? []
+      const targets = (await cloud.endpointTargets?.(cluster)) ?? []
       const down = targets.filter(({ name, up }) => !up && apiservers.some(({ machine }) => machine === name))
       return down.map(({ name }) => name).join(', ') || undefined
     },

@@ -8,8 +8,8 @@ import { sha256OfFile } from '../../base/exec/local.ts'
 import { identityOf, isRunning } from '../../base/exec/process.ts'
 import { syncPath } from '../../base/system/files.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { clusterNotMade } from '../../state/pki/credentials.ts'
-import { type Operation, openDeclared } from '../operation.ts'
+import { clusterNotMade } from '../../state/declared.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import { exportImage, fullImageName, isArchiveFile, reasonOf } from './image-archive.ts'
 
 const importTimeoutMs = 300_000
@@ -35,21 +35,21 @@ export interface ImageSource {
  */
 export async function loadImage(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   { source, path, tag, isOwn, onImported }: ImageSource,
 ): Promise<{ images: string[]; machines: number }> {
-  const { cloud } = await openDeclared(operation, cluster)
+  const { cloud } = cluster
   const { machines } = await cloud.observe(cluster)
   if (machines.length === 0) throw clusterNotMade(cluster)
   const running = machines.filter(({ state }) => state === 'running')
   if (running.length === 0) {
-    throw new HoldfastError('no-machine-runs', `No machine of ${cluster} is running`, {
-      remedy: `Check \`holdfast get machines ${cluster}\`, and run \`holdfast update cluster ${cluster} --yes\`.`,
+    throw new HoldfastError('no-machine-runs', `No machine of ${cluster.name} is running`, {
+      remedy: `Check \`holdfast get machines ${cluster.name}\`, and run \`holdfast update cluster ${cluster.name} --yes\`.`,
     })
   }
   const name = tag === undefined ? undefined : fullImageName(tag)
   const isFile = await isArchiveFile(source, path)
-  const kept = cloud.imagesFolder(cluster)
+  const kept = cloud.imagesFolder?.(cluster)
   const folder = kept ?? join(operation.home.dir, 'images')
   const draft = await newDraft(folder)
   const images = new Set<string>()
@@ -73,7 +73,7 @@ export async function loadImage(
     if (kept && importedBy.size > 0) await keep(draft, folder, [...images].sort(), name)
     if (failed?.status === 'rejected') throw failed.reason
   }
-  const step = { id: 'load', title: `Load ${basename(source)} into ${cluster}` }
+  const step = { id: 'load', title: `Load ${basename(source)} into ${cluster.name}` }
   operation.report({ type: 'step-started', ...step })
   try {
     await (isFile ? copyFile(path, draft) : exportImage(source, draft))

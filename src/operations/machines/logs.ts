@@ -43,7 +43,7 @@ export async function logsCommand(
   }
   const { cloud, machine } = await findMachine(operation, name, options.cluster)
   const failure = await whyClosed(cloud, machine.id)
-  const written = failure === undefined ? undefined : await cloud.console(machine.id)
+  const written = failure === undefined ? undefined : await cloud.console?.(machine.id)
   if (written !== undefined) {
     operation.report({ type: 'warning', message: `${failure}\nThis is its console instead:` })
     return { console: lastLines(written, tailLines) }

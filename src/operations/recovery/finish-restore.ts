@@ -16,8 +16,8 @@ import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { forgetOldAuthorities, replaceOldTokens, restartMetricsServer } from '../certs/forget-old-keys.ts'
 import { validateCluster } from '../cluster/validate.ts'
-import { controlPlaneOf } from '../open-cluster.ts'
-import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
+import type { Cluster } from '../operation.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
 
 const askEveryMs = 200
 const etcdTimeoutMs = 10_000
@@ -29,7 +29,7 @@ const webhooksWithinMs = 5 * 60_000
  */
 export async function finishRestore(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   restored: Restored,
 ): Promise<void> {
   const { report, store } = operation
@@ -67,8 +67,8 @@ export async function finishRestore(
 }
 
 /** A snapshot of a full etcd has its alarm. @throws Error if the data itself fills the quota */
-async function makeWritable(operation: Operation, cluster: string): Promise<void> {
-  const { identity, masters } = await (await controlPlaneOf(operation, cluster)).etcdAccess()
+async function makeWritable(operation: Operation, cluster: Cluster): Promise<void> {
+  const { identity, masters } = await (await cluster.controlPlane()).etcdAccess()
   const clients = etcdClients(identity, etcdTimeoutMs)
   try {
     const members = masters.map((master) => clients.of(master, 'main'))
@@ -78,9 +78,9 @@ async function makeWritable(operation: Operation, cluster: string): Promise<void
     if (reason === undefined) return
     throw new HoldfastError(
       'cluster-incomplete',
-      `The data of ${cluster} is in place, but etcd is full, and ${reason}`,
+      `The data of ${cluster.name} is in place, but etcd is full, and ${reason}`,
       {
-        remedy: `Then finish with \`holdfast recover ${cluster} --yes\`. Until then, revoked kubeconfigs may work.`,
+        remedy: `Then finish with \`holdfast recover ${cluster.name} --yes\`. Until then, revoked kubeconfigs may work.`,
         exitCode: 3,
       },
     )
@@ -91,7 +91,7 @@ async function makeWritable(operation: Operation, cluster: string): Promise<void
 
 async function keepRevoked(
   { store }: Operation,
-  cluster: string,
+  cluster: Cluster,
   api: KubeApi,
   { isCurrent }: Restored,
 ): Promise<void> {
@@ -102,8 +102,8 @@ async function keepRevoked(
     await forgetOldAuthorities(api, await ensureClusterPki(store, cluster))
 }
 
-async function admitNewMachines(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
-  const { cloud } = await openDeclared(operation, cluster)
+async function admitNewMachines(operation: Operation, cluster: Cluster, api: KubeApi): Promise<void> {
+  const { cloud } = cluster
   const unknown = new Set((await cloud.observe(cluster)).machines.map(({ id }) => id))
   await api.each('/api/v1/nodes', ({ metadata }) => unknown.delete(metadata?.name ?? ''))
   const changed = unknown.size > 0 ? await exemptJoining(api) : []
@@ -112,7 +112,7 @@ async function admitNewMachines(operation: Operation, cluster: string, api: Kube
   operation.report({ type: 'note', message })
 }
 
-async function untilWebhooksRun(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
+async function untilWebhooksRun(operation: Operation, cluster: Cluster, api: KubeApi): Promise<void> {
   if ((await unreadyWebhooks(api)).length === 0) return
   await asStep(operation.report, 'webhooks', 'Wait for the pods of webhooks', async (progress) => {
     const unready = await untilClear(
@@ -128,7 +128,7 @@ async function untilWebhooksRun(operation: Operation, cluster: string, api: Kube
 
 async function onceItAnswers(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   { sizeBytes }: Restored,
   action: (api: KubeApi) => Promise<void>,
 ): Promise<void> {
@@ -145,9 +145,9 @@ async function onceItAnswers(
     if (isFinal(error)) throw error
     throw new HoldfastError(
       'cluster-incomplete',
-      `The data of ${cluster} is in place, but its API does not work: ${messageOf(error)}`,
+      `The data of ${cluster.name} is in place, but its API does not work: ${messageOf(error)}`,
       {
-        remedy: `Check \`holdfast validate cluster ${cluster}\`. Revoked kubeconfigs may work until you run \`holdfast certs revoke-kubeconfigs ${cluster}\` again.`,
+        remedy: `Check \`holdfast validate cluster ${cluster.name}\`. Revoked kubeconfigs may work until you run \`holdfast certs revoke-kubeconfigs ${cluster.name}\` again.`,
         exitCode: 3,
       },
     )

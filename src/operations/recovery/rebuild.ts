@@ -3,6 +3,7 @@ import { asStep } from '../../base/events.ts'
 import { type DataSurvey, isLost, type SurveyQuestion } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { fenceHub } from '../../features/fleet/operations/restored-hub.ts'
+import { warnOfNewer } from '../../state/backups/operator.ts'
 import type { BackupSource } from '../../state/backups/store.ts'
 import type { SecretsKey } from '../../state/pki/secrets-keys.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -10,27 +11,26 @@ import type { HeldLock } from '../../state/store/lock.ts'
 import { type Restored, rebuiltFormat } from '../../state/store/marks.ts'
 import { adoptSecretsKeys } from '../backups/secrets.ts'
 import { withPlainSnapshot } from '../backups/snapshot.ts'
-import { backupsOf, warnOfNewer } from '../backups/store.ts'
+import { backupsOf } from '../backups/store.ts'
 import { refuseLostLock } from '../lock.ts'
-import { controlPlaneOf } from '../open-cluster.ts'
-import { type Operation, openDeclared } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import { checkRestorable } from './restorable.ts'
 import { generationsOf, readUnfinished } from './unfinished.ts'
 
 /** Finds every copy of a cluster's data. Changes none of them. */
 export async function surveyData(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   question: Pick<SurveyQuestion, 'chosen' | 'gone'> = {},
 ): Promise<DataSurvey> {
-  const controlPlane = await controlPlaneOf(operation, cluster)
+  const controlPlane = await cluster.controlPlane()
   const [kept, warn] = [await backupsOf(operation, cluster), warnOfNewer(operation)]
   const backups: SurveyQuestion['backups'] = async (uuid) =>
     (await kept.list(cluster, warn, { uuid })).filter((backup) => backup.uuid === uuid)
   return controlPlane.surveyData({
     ...question,
     backups,
-    asStep: (look) => asStep(operation.report, 'left', `Look for what is left of ${cluster}`, look),
+    asStep: (look) => asStep(operation.report, 'left', `Look for what is left of ${cluster.name}`, look),
   })
 }
 
@@ -66,7 +66,7 @@ export function refuseRivals({ cluster, rivals }: DataSurvey): void {
   if (rivals.length === 0) return
   throw new HoldfastError(
     'masters-silent',
-    `${rivals.join(', ')} cannot be reached. If they still run, they could continue ${cluster} with its old data`,
+    `${rivals.join(', ')} cannot be reached. If they still run, they could continue ${cluster.name} with its old data`,
     {
       remedy: `Start them and check SSH. If their disks are lost or erased, add \`--gone ${rivals.join(',')}\`.`,
       exitCode: 4,
@@ -112,8 +112,8 @@ export async function rebuildEtcd(
 }
 
 /** kubelet only registers its node when it starts, and the data may not contain the node. Pods keep running. */
-async function registerNodes(operation: Operation, cluster: string): Promise<void> {
-  const { cloud } = await openDeclared(operation, cluster)
+async function registerNodes(operation: Operation, cluster: Cluster): Promise<void> {
+  const { cloud } = cluster
   const { machines } = await cloud.observe(cluster)
   const restart = async ({ id }: Machine): Promise<void> => {
     try {

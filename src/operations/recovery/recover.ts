@@ -2,7 +2,7 @@ import { HoldfastError } from '../../base/errors.ts'
 import { type DataSurvey, isLost } from '../../control-plane/control-plane.ts'
 import { journalled } from '../journal.ts'
 import { withOperationLock } from '../lock.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import { finishRestore } from './finish-restore.ts'
 import { rebuildEtcd, refuseRivals, surveyData } from './rebuild.ts'
 import { forgetFailedAttempt, readUnfinished } from './unfinished.ts'
@@ -15,7 +15,7 @@ import { forgetFailedAttempt, readUnfinished } from './unfinished.ts'
  */
 export async function recoverCluster(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   options: {
     from: string | undefined
     gone?: readonly string[] | undefined

@@ -3,7 +3,7 @@ import { copyOfBackup, type DataSurvey } from '../../control-plane/control-plane
 import { rankCopies } from '../../core/quorum/recovery.ts'
 import { recordBoundGroup } from '../../kube/api/administrators.ts'
 import type { Backup, OnNewer } from '../../state/backups/backup.ts'
-import { clusterNotMade } from '../../state/pki/credentials.ts'
+import { clusterNotMade } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { undoFormat } from '../../state/store/marks.ts'
 import { withAdministrators } from '../access/admin-entry.ts'
@@ -11,7 +11,7 @@ import { takeBackups } from '../backups/backups.ts'
 import { backupsOf } from '../backups/store.ts'
 import { journalled } from '../journal.ts'
 import { withOperationLock } from '../lock.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import { finishRestore } from './finish-restore.ts'
 import { rebuildEtcd, refuseRivals, surveyData } from './rebuild.ts'
 import { checkRestorable, refuseNewerEtcd } from './restorable.ts'
@@ -43,7 +43,7 @@ export interface RestorePlan {
  */
 export async function planRestore(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   id: string,
   { gone, keyFile }: RestoreBackupOptions = {},
 ): Promise<RestorePlan> {
@@ -54,8 +54,8 @@ export async function planRestore(
   const listed = await store.list(cluster, refuseIfMeant, { id })
   const backup = listed.find((one) => one.id === id)
   if (!backup) {
-    throw new HoldfastError('backup-not-found', `There is no backup ${id} of ${cluster}`, {
-      remedy: `\`holdfast etcd backups ${cluster}\` lists them.`,
+    throw new HoldfastError('backup-not-found', `There is no backup ${id} of ${cluster.name}`, {
+      remedy: `\`holdfast etcd backups ${cluster.name}\` lists them.`,
       exitCode: 2,
     })
   }
@@ -95,7 +95,7 @@ export function rebuildFrom(left: DataSurvey, backup: Backup, afterGeneration = 
  */
 export async function restoreBackup(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   id: string,
   options: RestoreBackupOptions = {},
 ): Promise<string | undefined> {

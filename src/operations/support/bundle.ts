@@ -23,7 +23,8 @@ import { validateCluster } from '../cluster/validate.ts'
 import { listEvents } from '../events/events.ts'
 import { pods, units } from '../machines/log-sources.ts'
 import { journalCommand, podLogScript } from '../machines/logs.ts'
-import { type Operation, openDeclared, throwIfStopped } from '../operation.ts'
+import type { Cluster } from '../operation.ts'
+import { type Operation, throwIfStopped } from '../operation.ts'
 import { redactor, withoutFreeTexts } from './redact.ts'
 
 export interface SupportBundle {
@@ -43,10 +44,10 @@ const machinesAtOnce = 4
  */
 export async function writeSupportBundle(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   { file, lines }: { file: string; lines: number },
 ): Promise<SupportBundle> {
-  const { cloud, declaration } = await openDeclared(operation, cluster)
+  const { cloud, declaration } = cluster
   const redact = redactor(await knownSecrets(operation, cluster))
   makeRoomFor(file)
   const entries: TarEntry[] = []
@@ -70,7 +71,7 @@ export async function writeSupportBundle(
     'declaration.json': async () => withoutFreeTexts(declaration),
     ...stateSources({ ...operation, report: silent }, cluster),
   })
-  await asStep(operation.report, 'state', `Collect the state of ${cluster}`, () =>
+  await asStep(operation.report, 'state', `Collect the state of ${cluster.name}`, () =>
     Promise.all(sources.map(([path, read]) => collect(path, read))),
   )
   const machines = await cloud.observe(cluster).then(
@@ -89,7 +90,8 @@ export async function writeSupportBundle(
         () => true,
         (error: unknown) => void missing.push(redact(`${folder}: ${messageOf(error)}`)),
       )
-      if (!isThere) return collect(`${folder}/boot.log`, async () => (await cloud.console(machine.id)) ?? '')
+      if (!isThere)
+        return collect(`${folder}/boot.log`, async () => (await cloud.console?.(machine.id)) ?? '')
       for (const [name, words] of Object.entries(logCommands(cloud, machine, lines)))
         await collect(`${folder}/${name}`, () => run(words))
       return undefined
@@ -117,7 +119,7 @@ function makeRoomFor(file: string): void {
 }
 
 /** Without them, no bundle is written. */
-async function knownSecrets({ store }: Operation, cluster: string): Promise<string[]> {
+async function knownSecrets({ store }: Operation, cluster: Cluster): Promise<string[]> {
   const [inputs, destination] = await Promise.all([
     readInputs(store, cluster),
     readDestination(store, cluster),
@@ -127,7 +129,7 @@ async function knownSecrets({ store }: Operation, cluster: string): Promise<stri
   )
 }
 
-function stateSources(operation: Operation, cluster: string): Record<string, () => Promise<unknown>> {
+function stateSources(operation: Operation, cluster: Cluster): Record<string, () => Promise<unknown>> {
   type Found = KubeObject & Record<string, unknown>
   const list = (path: string, fields: readonly string[]) => () =>
     withAdminApi(operation, cluster, async (api) =>

@@ -1,14 +1,14 @@
 import { rm, rmdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { HoldfastError, isErrno } from '../../base/errors.ts'
+import { isErrno } from '../../base/errors.ts'
 import { type Format, jsonFormat } from '../../base/format.ts'
 import { object, string } from '../../base/shape.ts'
 import { makeFolder, readIfThere, writeDurably } from '../../base/system/files.ts'
 import type { Home } from '../../base/system/home.ts'
-import type { Operation } from '../../operations/operation.ts'
-import { tryReadDeclared } from '../declared.ts'
+import { clusterNotMade } from '../declared.ts'
+import type { StateStore } from '../store/store.ts'
 import { type CertificatePair, certificateInfo, isIssuedBy, issueCertificate } from './certificates.ts'
-import { ensureClusterPki } from './cluster-pki.ts'
+import { ensureClusterPki, readAuthorityCertificate } from './cluster-pki.ts'
 
 /** An operator's credentials: certificates issued by the store's authorities. */
 export interface OperatorCredentials {
@@ -18,8 +18,11 @@ export interface OperatorCredentials {
   /** Client of both etcd clusters. */
   etcd: CertificatePair
   etcdCaPem: string
-  /** Leads to the cluster, where this host does not reach it itself. */
-  proxy?: string | undefined
+}
+
+interface Operator {
+  home: Home
+  store: StateStore
 }
 
 const pair = object<CertificatePair>({ certPem: string, keyPem: string })
@@ -27,7 +30,7 @@ const pair = object<CertificatePair>({ certPem: string, keyPem: string })
 const pairFormat: Format<CertificatePair> = jsonFormat(pair)
 
 const credentialsFormat = jsonFormat(
-  object<Omit<OperatorCredentials, 'proxy'>>({ admin: pair, caPem: string, etcd: pair, etcdCaPem: string }),
+  object<OperatorCredentials>({ admin: pair, caPem: string, etcd: pair, etcdCaPem: string }),
 )
 
 const dayMs = 24 * 3600 * 1000
@@ -39,29 +42,18 @@ const renewBeforeMs = 30 * dayMs
  * @throws HoldfastError `cluster-not-made` if there are no authorities yet.
  */
 export async function operatorCredentials(
-  operation: Operation,
+  { home, store }: Operator,
   cluster: string,
 ): Promise<OperatorCredentials> {
-  const declared = await tryReadDeclared(operation.store, cluster)
-  const cloud = declared && (await operation.cloud(declared.declaration.cluster.spec.cloud))
-  const certificates = await certificatesFor(operation, cluster)
-  return { ...certificates, proxy: await cloud?.proxy(cluster) }
-}
-
-async function certificatesFor(
-  operation: Operation,
-  cluster: string,
-): Promise<Omit<OperatorCredentials, 'proxy'>> {
-  const { readAuthorityCertificate } = await import('./cluster-pki.ts')
   const [caPem, etcdCaPem] = await Promise.all([
-    readAuthorityCertificate(operation.store, cluster, 'ca'),
-    readAuthorityCertificate(operation.store, cluster, 'etcd-ca'),
+    readAuthorityCertificate(store, cluster, 'ca'),
+    readAuthorityCertificate(store, cluster, 'etcd-ca'),
   ])
   if (!caPem || !etcdCaPem) throw clusterNotMade(cluster)
-  const file = join(credentialsFolder(operation.home, cluster), 'operator.json')
+  const file = join(credentialsFolder(home, cluster), 'operator.json')
   const kept = await readKept(file, credentialsFormat)
   if (kept && kept.caPem === caPem && kept.etcdCaPem === etcdCaPem && isFresh(kept)) return kept
-  const pki = await ensureClusterPki(operation.store, cluster)
+  const pki = await ensureClusterPki(store, cluster)
   const made = {
     admin: await issueCertificate(pki.ca, {
       commonName: 'kubernetes-admin',
@@ -78,7 +70,7 @@ async function certificatesFor(
 
 /** The last one again while more than half of its time is left, so that a repeated command changes no file. */
 export async function exportedPair(
-  { home, store }: Operation,
+  { home, store }: Operator,
   cluster: string,
   group: string,
   lastsMs: number,
@@ -121,12 +113,6 @@ export async function writePrivate(file: string, text: string): Promise<void> {
   makeFolder(dirname(file))
   await writeDurably(file, text)
 }
-
-export const clusterNotMade = (cluster: string) =>
-  new HoldfastError('cluster-not-made', `Cluster ${cluster} is declared but not created yet`, {
-    remedy: `Create it with \`holdfast update cluster ${cluster} --yes\`.`,
-    exitCode: 3,
-  })
 
 const isFresh = (kept: OperatorCredentials): boolean =>
   [kept.admin, kept.etcd].every(

@@ -1,7 +1,6 @@
-import { join } from 'node:path'
-import { type SshHost, sshHost } from '../../../base/exec/ssh.ts'
-import type { Home } from '../../../base/system/home.ts'
-import type { SilentHosts } from '../../../clouds/ssh.ts'
+import type { SshHost } from '../../../base/exec/ssh.ts'
+import type { SshOptions } from '../../../clouds/ssh.ts'
+import { connectTo } from '../../../clouds/ssh.ts'
 import { mastersAmong } from '../../../spec/master-groups.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { lookAtCluster, type SeenCluster } from '../observe/observe.ts'
@@ -18,25 +17,12 @@ export interface Access extends Clients {
   look(): Promise<SeenCluster>
 }
 
-export interface AccessOptions {
-  home: Pick<Home, 'dir'>
-  acceptNewHostKeys?: boolean
-  /** Shared by all connections of one command. */
-  silent?: SilentHosts
+export interface AccessOptions extends SshOptions {
   /** For checks: what does not answer soon counts as down. */
   isImpatient?: boolean
 }
 
 const timeoutsMs = { patient: 10_000, impatient: 3_000 }
-
-export function connectTo({ name, role: _, ...target }: HostSpec, options: AccessOptions): SshHost {
-  const host = sshHost(name, target, {
-    folder: join(options.home.dir, 'ssh'),
-    acceptNewHostKeys: options.acceptNewHostKeys ?? false,
-  })
-  if (options.silent) host.run = options.silent(JSON.stringify(target), host.run)
-  return host
-}
 
 export function openAccess(cluster: string, hosts: readonly HostSpec[], options: AccessOptions): Access {
   const { isImpatient = false } = options

@@ -1,10 +1,10 @@
 import { agentFiles, ask, longestTaskMs } from '../../../agent/tasks/protocol.ts'
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import type { Host } from '../../../base/exec/host.ts'
+import type { Software } from '../../../clouds/software.ts'
 import type { HostTasks } from '../agent/tasks.ts'
 import { installedFile } from '../paths.ts'
 import { readFiles } from './read-files.ts'
-import type { Software } from './software.ts'
 
 /** Puts this release's agent on hosts, and runs its tasks there. */
 export interface Agents {

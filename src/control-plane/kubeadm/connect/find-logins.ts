@@ -1,10 +1,11 @@
 import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { localHost } from '../../../base/exec/local.ts'
+import { connectTo } from '../../../clouds/ssh.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { readHostFacts } from '../observe/host-facts.ts'
 import { addressOfType, type NodeObject, nameOf, whyNotReady } from '../observe/nodes.ts'
-import { type AccessOptions, connectTo, type SshSettings } from './access.ts'
+import type { AccessOptions, SshSettings } from './access.ts'
 
 type Login = Omit<HostSpec, 'name' | 'role'>
 

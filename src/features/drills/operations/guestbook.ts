@@ -10,7 +10,8 @@ import { hasOnlyLegacyMasters } from '../../../core/plan/legacy-machines.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../../kube/api/api.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import { loadImage } from '../../../operations/machines/load-image.ts'
-import { type Operation, openDeclared, throwIfStopped } from '../../../operations/operation.ts'
+import type { Cluster } from '../../../operations/operation.ts'
+import { type Operation, throwIfStopped } from '../../../operations/operation.ts'
 import { askApplication } from '../application.ts'
 
 const manifestFile = new URL('../../../../assets/guestbook.yaml', import.meta.url)
@@ -32,7 +33,7 @@ const pauseMs = 250
  * @returns its URL; undefined, with a warning, if this cluster cannot run it
  * @throws HoldfastError `demo-application-not-ready`
  */
-export async function startGuestbook(operation: Operation, cluster: string): Promise<string | undefined> {
+export async function startGuestbook(operation: Operation, cluster: Cluster): Promise<string | undefined> {
   const { report, stop, home } = operation
   const lacking = await whatIsLacking(operation, cluster)
   if (lacking) {
@@ -66,14 +67,14 @@ export async function startGuestbook(operation: Operation, cluster: string): Pro
   }).finally(() => api.close())
 }
 
-async function whatIsLacking(operation: Operation, cluster: string): Promise<string | undefined> {
-  const { cloud, declaration } = await openDeclared(operation, cluster)
+async function whatIsLacking(operation: Operation, cluster: Cluster): Promise<string | undefined> {
+  const { cloud, declaration } = cluster
   const { storage, loadBalancer, kubeProxy }: Record<string, boolean | undefined> =
     declaration.cluster.spec.addons
   const off = Object.entries({ storage, loadBalancer, kubeProxy }).find(([, isOn]) => isOn === false)
-  if (off) return `spec.addons.${off[0]} of ${cluster} is false`
+  if (off) return `spec.addons.${off[0]} of ${cluster.name} is false`
   const { machines } = await cloud.observe(cluster)
-  return hasOnlyLegacyMasters(machines) ? `the masters of ${cluster} run a legacy agent` : undefined
+  return hasOnlyLegacyMasters(machines) ? `the masters of ${cluster.name} run a legacy agent` : undefined
 }
 
 async function install(api: KubeApi): Promise<void> {
@@ -102,12 +103,12 @@ async function urlOnceReady(api: KubeApi): Promise<string> {
   return url
 }
 
-const notReady = (cluster: string, cause: unknown): HoldfastError =>
+const notReady = (cluster: Cluster, cause: unknown): HoldfastError =>
   new HoldfastError(
     'demo-application-not-ready',
-    `The demo's application did not start in ${cluster} within ${startTimeoutMs / 1000} s: ${messageOf(cause)}`,
+    `The demo's application did not start in ${cluster.name} within ${startTimeoutMs / 1000} s: ${messageOf(cause)}`,
     {
-      remedy: `No master was killed. Look at \`holdfast --name ${cluster} kubectl get pods,events --namespace ${namespace}\`, and run the demo again.`,
+      remedy: `No master was killed. Look at \`holdfast --name ${cluster.name} kubectl get pods,events --namespace ${namespace}\`, and run the demo again.`,
       exitCode: 3,
       cause,
     },

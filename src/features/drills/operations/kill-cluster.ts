@@ -57,12 +57,11 @@ export async function runKillCluster(
     withOperationLock(operation, member, async () => {
       // The hosts of different clusters may have the same names, so each gets an operation of its own.
       const left = await memberUnderDrill(operation.store, name)
-      for (const cluster of new Set([left ?? member, member]))
-        await endLeftDrill(operation.another({}), cluster)
+      for (const cluster of new Set([left ?? member, member])) await endLeftDrill(operation.fork({}), cluster)
       const plan = planKill(await readFleet(operation.store, name), await look(), member, options)
       for (const { name: app, data } of plan.before.apps.filter((one) => plan.separated.includes(one.name)))
         operation.report({ type: 'warning', message: `${app} leaves ${member} for good, without ${data}` })
-      const site = await machinesOf(operation.another({}), member, options)
+      const site = await machinesOf(operation.fork({}), member, options)
       return withDrillRecord(operation, member, killCluster.name, (own) =>
         cutOffMember({ ...site, ...own, look, probe: options.probe }, plan, operation.report),
       )

@@ -4,8 +4,7 @@ import type { ControlPlane } from '../../../control-plane/control-plane.ts'
 import type { Machine } from '../../../core/inventory.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import { readLosses } from '../../../operations/cluster/losses.ts'
-import { controlPlaneOf } from '../../../operations/open-cluster.ts'
-import { type Operation, openDeclared } from '../../../operations/operation.ts'
+import type { Cluster, Operation } from '../../../operations/operation.ts'
 import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { apiClient, apiTarget, type KubeconfigSource } from '../api-client.ts'
 import type { DrillContext, DrillRequest } from '../drill.ts'
@@ -21,11 +20,11 @@ const proxied = { ratePerSecond: 5, steadyWrites: 15 }
 /** The ways into a cluster that a drill needs. */
 export async function openDrillSite(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   request?: DrillRequest,
 ): Promise<DrillContext> {
-  const { cloud, declaration } = await openDeclared(operation, cluster)
-  const controlPlane = await controlPlaneOf(operation, cluster)
+  const { cloud, declaration } = cluster
+  const controlPlane = await cluster.controlPlane()
   const entry = await adminEntry(operation, cluster)
   const logins = (declaration.cluster.spec.hosts ?? []).map(({ address }) => address)
   const masters = { cloud, cluster, controlPlane, logins }
@@ -78,7 +77,7 @@ interface Way {
 
 interface Masters {
   cloud: Cloud
-  cluster: string
+  cluster: Cluster
   controlPlane: ControlPlane
   /** The addresses that SSH uses for existing hosts. */
   logins: readonly string[]
@@ -103,9 +102,9 @@ async function tunnelPastVictim(
   request: DrillRequest | undefined,
 ): Promise<{ tunnel: string | undefined; spared?: string }> {
   const { cloud, cluster } = masters
-  const tunnel = await cloud.proxy(cluster)
+  const tunnel = await cloud.proxy?.(cluster)
   const spared = tunnel && request && (await masterToSpare(masters, request))
-  return spared ? { tunnel: await cloud.proxy(cluster, spared.id), spared: spared.address } : { tunnel }
+  return spared ? { tunnel: await cloud.proxy?.(cluster, spared.id), spared: spared.address } : { tunnel }
 }
 
 /**

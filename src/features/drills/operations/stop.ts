@@ -1,7 +1,7 @@
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import { asStep } from '../../../base/events.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
-import { type Operation, openDeclared } from '../../../operations/operation.ts'
+import type { Operation } from '../../../operations/operation.ts'
 import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { drillFormat, type RunningDrill } from '../../../state/store/marks.ts'
@@ -81,7 +81,7 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
   if (record.drill !== killCluster.name)
     await asStep(report, 'drill-namespace', `Delete the namespace ${record.namespace}`, async () => {
       const entry = await adminEntry(operation, cluster)
-      const proxy = (await cloud.proxy(cluster)) ?? entry.proxy
+      const proxy = (await cloud.proxy?.(cluster)) ?? entry.proxy
       await deleteNamespace(await apiTarget({ content: renderKubeconfig(entry), proxy }), record.namespace)
     })
   // The next drill may have begun meanwhile.

@@ -4,8 +4,8 @@ import { type Format, jsonFormat } from '../../../base/format.ts'
 import { error, warning } from '../../../base/problems.ts'
 import { listOf, object, objectWith, optional, string } from '../../../base/shape.ts'
 import { remoteSoftware } from '../../../clouds/software.ts'
+import { connectTo } from '../../../clouds/ssh.ts'
 import { vipFault } from '../../../control-plane/kubeadm/checks/check-balancer.ts'
-import { connectTo } from '../../../control-plane/kubeadm/connect/access.ts'
 import { softwareOfHosts } from '../../../control-plane/kubeadm/connect/software.ts'
 import {
   type DoorHost,

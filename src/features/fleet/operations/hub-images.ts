@@ -9,7 +9,6 @@ import { InvalidInputError } from '../../../base/errors.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
 import type { KubeObject } from '../../../kube/api/api.ts'
 import { loadImage } from '../../../operations/machines/load-image.ts'
-import { openDeclared } from '../../../operations/operation.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { masterImagesFormat } from '../../../state/store/master-images.ts'
 import { hubPaths, marks } from '../engine-api.ts'
@@ -90,7 +89,7 @@ export async function loadImages(site: Site, fleet: Fleet): Promise<Manifest[]> 
   }
   const nodes = label ? await readyNodes(site, fleet) : []
   // Members may have hosts of the same names as the hub's.
-  const operation = label ? site.operation.another({}) : site.operation
+  const operation = label ? site.operation.fork({}) : site.operation
   const imports: string[] = []
   const onImported = (id: string): number => imports.push(id)
   for (const { dir, name } of assets)

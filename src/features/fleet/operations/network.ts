@@ -33,7 +33,7 @@ export async function openNetwork(site: Site, fleet: Fleet): Promise<void> {
   }
   await writeFleetNetwork(home, fleet.name, { ...wanted, isOpening: true })
   const cloud = await site.operation.localCloud()
-  await cloud.refreshNetwork(fleet.hub)
+  await cloud.refreshNetwork?.(fleet.hub)
   // Machines without egress have no default route. Those that boot later get these routes then.
   const { machines, endpoint } = await cloud.observe(fleet.hub)
   for (const { id } of machines.filter(({ state }) => state === 'running'))

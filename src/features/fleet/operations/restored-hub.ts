@@ -108,7 +108,7 @@ async function learnFrom(operation: Operation, cluster: string, hub: KubeApi): P
 async function dismiss(operation: Operation, fleet: Fleet, accesses: Accesses | undefined): Promise<void> {
   const { name, hub } = fleet
   await operation.store.put(keys.restoredHub(name), markFormat.write({ hub }))
-  const missed = await dismissEverywhere(operation.another({}), fleet, accesses)
+  const missed = await dismissEverywhere(operation.fork({}), fleet, accesses)
   const risk = missed.length > 0 ? ` It may keep its rights on ${andList(missed)}.` : ''
   const message = `${hub} is the hub of ${name}, and moves nothing until you run \`holdfast update fleet ${name} --yes\`.${risk}`
   operation.report({ type: 'warning', message })

@@ -36,7 +36,7 @@ export async function takeTurn(
       stop.throwIfAborted()
       report({ type: 'note', message: `${step.name}: ${step.reason}` })
       // Hosts of different clusters may have the same names.
-      await act(operation.another({}), fleet, step, options)
+      await act(operation.fork({}), fleet, step, options)
       if (step.action !== 'undrain-member') continue
       // A drain from now on is the user's.
       turn = { ...turn, isOwnDrain: false }

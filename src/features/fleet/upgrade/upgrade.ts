@@ -86,7 +86,7 @@ async function checkAll(operation: Operation, name: string, options: FleetUpgrad
   const all = [...fleet.members, fleet.hub]
   for (const cluster of all.filter((one) => !isForeign(fleet, one))) {
     const asked = { ...options, isUnfinished: cluster === unfinished?.cluster }
-    const look = () => lookAtCluster(operation.another({}), cluster, asked)
+    const look = () => lookAtCluster(operation.fork({}), cluster, asked)
     clusters.push(await asStep(report, `check-${cluster}`, `Check ${cluster}`, look))
   }
   const facts: UpgradeFacts = {

@@ -5,10 +5,10 @@ import type { Inventory, Machine } from '../../../core/inventory.ts'
 import { type KubeApi, kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
 import { type EtcdClients, etcdClients } from '../../../kube/etcd/view.ts'
-import { controlPlaneOf } from '../../../operations/open-cluster.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { askMembers } from '../../drills/etcd-status.ts'
 import { leasesIn, type Observation } from '../../drills/observation.ts'
+import { controlPlaneOf } from '../../importers/components.ts'
 import { poll } from './poll.ts'
 
 const apiTimeoutMs = 3_000
@@ -60,7 +60,7 @@ export function lastingObserver(
         })),
       )
     // A load balancer that finds no apiserver in time still uses those that are only slow.
-    const balanced = cloud.endpointTargets(cluster).then(
+    const balanced = cloud.endpointTargets?.(cluster).then(
       (targets) => (targets?.some(({ up }) => up) ? targets : whoIsReady()),
       () => undefined,
     )

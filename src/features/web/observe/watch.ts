@@ -1,7 +1,7 @@
 import { silent } from '../../../base/events.ts'
 import type { Cloud } from '../../../clouds/cloud.ts'
 import type { Inventory } from '../../../core/inventory.ts'
-import { type Operation, openDeclared } from '../../../operations/operation.ts'
+import type { Operation } from '../../../operations/operation.ts'
 import type { Observation } from '../../drills/observation.ts'
 import { drillOffers } from '../../drills/operations/list.ts'
 import { happeningsOf, type Sample, sampleOf } from '../../drills/timeline.ts'

@@ -1,0 +1,11 @@
+/** Makes each result once, also if several callers ask at the same time. A failure is remembered too. */
+export function once<Key extends string[], T>(
+  make: (...key: Key) => Promise<T>,
+): (...key: Key) => Promise<T> {
+  const made = new Map<string, Promise<T>>()
+  return (...key) => {
+    const found = made.get(key.join(' ')) ?? make(...key)
+    made.set(key.join(' '), found)
+    return found
+  }
+}

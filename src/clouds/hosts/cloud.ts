@@ -1,0 +1,93 @@
+import { ports } from '../../base/constants.ts'
+import { messageOf } from '../../base/errors.ts'
+import type { SshHost } from '../../base/exec/ssh.ts'
+import type { Machine } from '../../core/inventory.ts'
+import { hostsZone } from '../../spec/defaults.ts'
+import { hostGroups, mastersAmong } from '../../spec/master-groups.ts'
+import type { Declaration, HostSpec } from '../../spec/types.ts'
+import { declaredClusters, tryReadDeclared } from '../../state/declared.ts'
+import type { OpenCloud } from '../cloud.ts'
+import type { SshOptions } from '../ssh.ts'
+import { connectTo, silentHosts } from '../ssh.ts'
+import { findHost } from './find-host.ts'
+
+/** Existing hosts, as their declarations list them. Holdfast neither creates nor deletes these machines. */
+export const openCloud: OpenCloud = ({ home, store, acceptNewHostKeys }) => {
+  const options = { home, acceptNewHostKeys, silent: silentHosts() }
+  /** The clusters that this command has reached. */
+  const inUse = new Set<string>()
+  const declared = async (name: string): Promise<Declaration | undefined> =>
+    (await tryReadDeclared(store, name))?.declaration
+
+  function ssh(cluster: string): SshOptions {
+    inUse.add(cluster)
+    return options
+  }
+
+  async function connect(machineId: string): Promise<SshHost> {
+    // The declaration of another cluster may be damaged, or of a newer release.
+    const readable = async (name: string) =>
+      (await declared(name).catch((error: unknown) => (inUse.has(name) ? Promise.reject(error) : undefined)))
+        ?.cluster ?? []
+    const all = await Promise.all((await declaredClusters(store)).map(readable))
+    const { cluster, host } = findHost(all.flat(), machineId, inUse)
+    return connectTo(host, ssh(cluster.metadata.name))
+  }
+
+  return {
+    limits: { transfersAtOnce: 8, returnsWithinMs: 9 * 60_000, isSlow: true },
+    faults: { needsConsent: true, hasVolumes: false, storeFolder: undefined },
+    ssh,
+    async observe(name) {
+      const hosts = (await declared(name))?.cluster.spec.hosts ?? []
+      const [first] = mastersAmong(hosts)
+      return {
+        ...(first ? { endpoint: { address: first.address, port: ports.apiserver } } : {}),
+        groups: hostGroups(name, hosts).map(({ metadata, spec }) => ({ name: metadata.name, ...spec })),
+        machines: await Promise.all(hosts.map((host) => machineOf(host, ssh(name)))),
+        volumes: [],
+      }
+    },
+    host: connect,
+    terminal: async (machineId, command) => (await connect(machineId)).command(command, true),
+    async power(machineId, action) {
+      // `--force --force` skips the clean shutdown. The command must return before the connection drops.
+      const restart = `sleep 0.3; systemctl reboot ${action === 'kill' ? '--force --force' : ''}`
+      await (await connect(machineId)).run(['systemd-run', '--quiet', 'sh', '-c', restart])
+    },
+  }
+}
+
+/**
+ * When the first process of the machine started, in seconds; in a container, that is not when the kernel booted. Then the
+ * address of its apiserver, because SSH may use an alias or another network.
+ */
+const machineScript = `
+booted=$(sed -n 's/^btime //p' /proc/stat)
+set -- $(sed 's/.*) //' /proc/1/stat)
+echo $((booted + \${20} / 100))
+sed -n 's/^ *- --advertise-address=//p' /etc/kubernetes/manifests/kube-apiserver.yaml 2>/dev/null || :`
+
+async function machineOf(host: HostSpec, options: SshOptions): Promise<Machine> {
+  const { name, address, role } = host
+  const common = {
+    id: name,
+    group: role === 'master' ? `master ${name}` : 'nodes',
+    role,
+    zone: hostsZone,
+    address,
+  }
+  try {
+    const [seconds, advertised] = (
+      await connectTo(host, options).run(['sh', '-c', machineScript])
+    ).stdout.split('\n')
+    return {
+      ...common,
+      address: advertised || address,
+      state: 'running',
+      bootedAt: new Date(Number(seconds) * 1000).toISOString(),
+    }
+  } catch (error) {
+    return { ...common, state: 'stopped', bootedAt: new Date(0).toISOString(), trouble: messageOf(error) }
+  }
+}

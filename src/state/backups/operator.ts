@@ -1,0 +1,49 @@
+import { operatorAws } from '../../base/aws/operator.ts'
+import { messageOf } from '../../base/errors.ts'
+import type { Report } from '../../base/events.ts'
+import type { Home } from '../../base/system/home.ts'
+import { isKey } from '../store/keys.ts'
+import type { StateStore } from '../store/store.ts'
+import type { OnNewer } from './backup.ts'
+import type { DestinationStore } from './destination.ts'
+import { openDestination, readDestination } from './destination.ts'
+import { mirrored } from './mirrored.ts'
+import type { BackupStore } from './store.ts'
+
+/** How an operator's computer reaches backups. */
+
+export const accessKeyVariables = [
+  'HOLDFAST_BACKUPS_ACCESS_KEY_ID',
+  'HOLDFAST_BACKUPS_SECRET_ACCESS_KEY',
+] as const
+
+export function givenKey(): Destination['accessKey'] {
+  const [accessKeyId, secretAccessKey] = accessKeyVariables.map((name) => process.env[name]?.trim())
+  return accessKeyId && secretAccessKey ? { accessKeyId, secretAccessKey } : undefined
+}
+
+/** A key in the environment comes first: the recorded one may have been revoked. */
+export const openAsOperator = ({ home }: { home: Home }, destination: Destination): DestinationStore =>
+  openDestination({ ...destination, accessKey: givenKey() ?? destination.accessKey }, operatorAws(), home.dir)
+
+/** A cluster's backups, with their copies at its destination. */
+export async function withCopies(
+  { home, store, report }: { home: Home; store: StateStore; report: Report },
+  cluster: string,
+  own: BackupStore,
+): Promise<BackupStore> {
+  const destination = isKey(cluster) ? await readDestination(store, cluster) : undefined
+  return mirrored(own, destination && openAsOperator({ home }, destination), (error) =>
+    report({ type: 'warning', message: messageOf(error) }),
+  )
+}
+
+/** For lists that go on without the backups of a newer release. Names each of them once. */
+export function warnOfNewer({ report }: { report: Report }): OnNewer {
+  const named = new Set<string>()
+  return ({ id, error }) => {
+    if (!named.has(id))
+      report({ type: 'warning', message: `${error.message}. It cannot be used (${error.code}).` })
+    named.add(id)
+  }
+}
