@@ -10,6 +10,7 @@ const integration = [
   'test/state/backups/bucket.test.ts',
   'test/clouds/aws/{account,architecture,cdk,changing,cloud,lost-disks,permissions,settings,stack,template-checks,tunnel,zones}.test.ts',
   'test/clouds/local/{api,backups,client,cloud,daemon}*.test.ts',
+  'test/clouds/new-cloud.test.ts',
   'test/clouds/local-acting/*.test.ts',
   'test/features/drills/{consistency,kill-cluster}.test.ts',
   'test/features/fleet/loop.test.ts',

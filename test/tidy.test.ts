@@ -1,6 +1,7 @@
 import { readdirSync, readFileSync, realpathSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { cloudNames } from '../src/clouds/registry.ts'
 
 /** Rules for the sources that no linter checks. docs/development.md lists them. */
 const root = join(import.meta.dirname, '..')
@@ -49,22 +50,105 @@ const below = (...folders: string[]) =>
 const those = (some: readonly SourceFile[], is: (file: SourceFile) => boolean): string[] =>
   some.filter(is).map(({ path }) => path)
 
+/** From the top. */
+const layers = [
+  'library',
+  'cli',
+  'features',
+  'operations',
+  'control-plane',
+  'clouds',
+  'agent',
+  'kube',
+  'state',
+  'assets',
+  'core',
+  'spec',
+  'base',
+]
+const registry = 'src/clouds/registry.ts'
+const layerOf = (path: string): number => layers.indexOf(path.split('/')[1] ?? '')
+
+/** The imports that match, as `FROM → TO`. */
+const importsWhere = (is: (from: string, to: string) => boolean): string[] =>
+  files.flatMap(({ path, imports }) => imports.filter((to) => is(path, to)).map((to) => `${path} → ${to}`))
+
+/** The folder directly below `parent` that has this file. */
+const childOf = (parent: string, path: string): string | undefined =>
+  new RegExp(`^src/${parent}/([^/]+)/`).exec(path)?.[1]
+
+describe('layers', () => {
+  test('every file belongs to one', () => {
+    expect(those(files, ({ path }) => layerOf(path) < 0)).toEqual([])
+  })
+
+  test('a folder imports only those below it; declarations also ask the registry of clouds', () => {
+    const isAllowed = (from: string, to: string) => from.startsWith('src/spec/') && to === registry
+    expect(importsWhere((from, to) => layerOf(to) < layerOf(from) && !isAllowed(from, to))).toEqual([])
+  })
+
+  test("the registry loads only the clouds' definitions, and those only declarations", () => {
+    const mayLoad = /^src\/(spec|base|clouds\/[^/]+\/(definition\.ts|spec\/))/
+    expect([...reachedFrom([registry])].filter((path) => path !== registry && !mayLoad.test(path))).toEqual(
+      [],
+    )
+  })
+
+  test('only the registry names a cloud, apart from what exists for that cloud alone', () => {
+    const made = {
+      aws: /^src\/(features\/(aws-self-test\/|fleet\/doors\/dns)|cli\/commands\/aws)/,
+      // They ask about this computer: its routes, its machines, and a fleet's network on it.
+      local:
+        /^src\/(features\/fleet\/(doors\/loopback|operations\/network)|cli\/(declare|complete)|operations\/recovery\/restore-cluster)/,
+    }
+    const named = importsWhere((from, to) => {
+      const cloud = childOf('clouds', to)
+      return !!cloud && childOf('clouds', from) !== cloud && from !== registry && !made[cloud]?.test(from)
+    })
+    expect(named).toEqual([])
+  })
+
+  test('the two control planes and their common checks know neither of the two', () => {
+    const isOther = (from: string, to: string) =>
+      /^src\/control-plane\/(seats|kubeadm)\//.test(to) &&
+      from.startsWith('src/control-plane/') &&
+      childOf('control-plane', from) !== childOf('control-plane', to)
+    expect(importsWhere(isOther)).toEqual([])
+  })
+
+  test('no files import each other, not even types', () => {
+    // The names of the clouds are a type of the declaration.
+    const edges = files.map(({ path, imports }) => [
+      path,
+      imports.filter((to) => !(path === 'src/spec/types.ts' && to === registry)),
+    ])
+    expect(circlesIn(new Map(edges))).toEqual([])
+  })
+
+  test('features form no cycle', () => {
+    const edges = new Map<string, string[]>()
+    for (const { path, imports } of below('features')) {
+      const own = childOf('features', path)
+      const others = imports.map((to) => childOf('features', to)).filter((one) => one && one !== own)
+      edges.set(own, [...(edges.get(own) ?? []), ...others])
+    }
+    expect(circlesIn(edges)).toEqual([])
+  })
+})
+
 describe('the core is pure', () => {
-  test('quorum, plan and repair import nothing of Node and no package', () => {
-    expect(those(below('quorum', 'plan', 'repair'), ({ packages }) => packages.length > 0)).toEqual([])
+  test('it imports nothing of Node and no package', () => {
+    expect(those(below('core'), ({ packages }) => packages.length > 0)).toEqual([])
   })
 
-  test('quorum, plan and repair look at no clock and throw no dice', () => {
+  test('it uses no clock and no randomness', () => {
     const impure = /\bDate\b|\bperformance\b|Math\.random|\bcrypto\b|\bsetTimeout\b|\bprocess\b/
-    expect(those(below('quorum', 'plan', 'repair'), ({ text }) => impure.test(code(text)))).toEqual([])
+    expect(those(below('core'), ({ text }) => impure.test(code(text)))).toEqual([])
   })
 
-  test('quorum, plan and repair import only what is pure too', () => {
-    const pure =
-      /^src\/(quorum|plan|repair|spec)\/|^src\/common\/(errors|constants)\.ts$|^src\/clouds\/cloud\.ts$/
-    expect(
-      those(below('quorum', 'plan', 'repair'), ({ imports }) => imports.some((path) => !pure.test(path))),
-    ).toEqual([])
+  test('it imports only what is pure too', () => {
+    const pure = /^src\/(core|spec)\/|^src\/base\/(errors|constants)\.ts$/
+    expect(importsWhere((from, to) => from.startsWith('src/core/') && !pure.test(to))).toEqual([])
   })
 })
 
@@ -89,20 +173,10 @@ describe('who may do what', () => {
     expect(those(others, ({ text }) => prints.test(code(text)))).toEqual([])
   })
 
-  test('nothing imports the command line but itself', () => {
-    const others = files.filter(({ path }) => !path.startsWith('src/cli/'))
-    expect(those(others, ({ imports }) => imports.some((path) => path.startsWith('src/cli/')))).toEqual([])
-  })
-
-  test('only the command line imports operations', () => {
-    const others = files.filter(({ path }) => !/^src\/(cli|operations|web)\//.test(path))
-    expect(
-      those(others, ({ imports }) => imports.some((path) => path.startsWith('src/operations/'))),
-    ).toEqual([])
-  })
-
   test('only clouds and declarations ask which cloud a cluster is on', () => {
-    const others = files.filter(({ path }) => !/^src\/(clouds|spec)\//.test(path))
+    const others = files.filter(
+      ({ path }) => !/^src\/(clouds\/|spec\/|features\/(importers\/|fleet\/traits))/.test(path),
+    )
     const asks = /([=!]==|case) '(local|aws|hosts)'|cloud\.kind/
     expect(those(others, ({ text }) => asks.test(withoutComments(text)))).toEqual([])
   })
@@ -118,37 +192,15 @@ describe('who may do what', () => {
       /import \{[^}]*\b(request|get)\b[^}]*\} from 'node:https?'|\bhttps?\.(request|get)\(|(?<![\w. ]) *fetch\(/
     expect(those(files, ({ text }) => sends.test(withoutComments(text))).sort()).toEqual(allowed.sort())
   })
-
-  test('the agent knows no cloud: each has an entry point that passes its own side in', () => {
-    const allowed = /^src\/clouds\/(cloud|surroundings)\.ts$/
-    expect(
-      those(below('agent'), ({ imports }) =>
-        imports.some((path) => path.startsWith('src/clouds/') && !allowed.test(path)),
-      ),
-    ).toEqual([])
-  })
 })
 
-describe('nothing goes in circles', () => {
-  test('no files import each other, not even types', () => {
-    const imports = new Map(files.map(({ path, imports }) => [path, imports]))
-    expect(circlesIn(imports)).toEqual([])
-  })
-
-  test('no folders import each other; a folder and those in it count as one, except that clouds are separate', () => {
-    const folderOf = (path: string): string => {
-      const [, folder = '', cloud = ''] = path.split('/')
-      return folder === 'clouds' && !cloud.endsWith('.ts') ? `clouds/${cloud}` : folder
-    }
-    const imports = new Map<string, string[]>()
-    for (const { path, imports: wanted } of files) {
-      const own = folderOf(path)
-      const others = wanted.map(folderOf).filter((folder) => folder !== own)
-      imports.set(own, [...(imports.get(own) ?? []), ...others])
-    }
-    expect(circlesIn(imports)).toEqual([])
-  })
-})
+function reachedFrom(entries: readonly string[]): Set<string> {
+  const reached = new Set(entries)
+  // A Set's loop also visits what is added meanwhile.
+  for (const path of reached)
+    for (const next of files.find((file) => file.path === path)?.imports ?? []) reached.add(next)
+  return reached
+}
 
 /** What is left after removing, again and again, whatever imports nothing that is left. */
 function circlesIn(imports: ReadonlyMap<string, readonly string[]>): string[] {
@@ -187,17 +239,13 @@ describe('dead code', () => {
       ...sent,
       ...agents,
     ]
-    const reached = new Set<string>()
-    const visit = (path: string): void => {
-      if (reached.has(path)) return
-      reached.add(path)
-      for (const next of files.find((file) => file.path === path)?.imports ?? []) visit(next)
-    }
-    for (const entry of entries) visit(entry)
     // What only scripts and the bench use is used too.
-    for (const folder of ['scripts', 'bench']) {
-      for (const { imports } of filesBelow(folder)) imports.forEach(visit)
-    }
+    const others = ['scripts', 'bench'].flatMap(filesBelow).flatMap(({ imports }) => imports)
+    const reached = reachedFrom([
+      ...entries,
+      ...others,
+      ...cloudNames.map((name) => `src/clouds/${name}/cloud.ts`),
+    ])
     expect(those(files, ({ path }) => !reached.has(path))).toEqual([])
   })
 
@@ -214,10 +262,6 @@ describe('dead code', () => {
     const all = [...files, ...['test', 'scripts', 'bench'].flatMap(filesBelow)]
     const imported = new Set(all.flatMap(importedNames))
     expect(exported(/const|function|class/).filter(({ name }) => !imported.has(name))).toEqual([])
-  })
-
-  test('every file is in a folder', () => {
-    expect(those(files, ({ path }) => dirname(path) === 'src')).toEqual([])
   })
 })
 

@@ -3,11 +3,12 @@ import { dirname } from 'node:path'
 import { askForMfaCodesWith } from '../base/aws/credentials.ts'
 import { HoldfastError, InvalidInputError } from '../base/errors.ts'
 import { type Home, homeFolders, makeCache, resolveHome } from '../base/system/home.ts'
-import type { Operation } from '../operations/operation.ts'
+import type { Cluster, Operation, RestoreHooks } from '../operations/operation.ts'
 import type { StateStore } from '../state/store/store.ts'
 import { type Colours, coloursFor } from './colours.ts'
 import type { Io } from './io.ts'
 import { withCommandName } from './io.ts'
+import { needsRunningCluster } from './needs-cluster.ts'
 import { createRenderer } from './render.ts'
 
 /** Options that every command accepts. */
@@ -20,6 +21,12 @@ export interface CommonOptions {
 }
 
 export type OutputFormat = 'table' | 'json' | 'yaml'
+
+type OperateOn = <T>(
+  options: CommonOptions,
+  name: string,
+  action: (operation: Operation, cluster: Cluster) => Promise<T>,
+) => Promise<T>
 
 /** What commands work with. Everything is created on first use. */
 export interface Cli {
@@ -42,6 +49,10 @@ export interface Cli {
   clusterName(argument: string | undefined, options: CommonOptions): Promise<string>
   /** Runs an operation with progress on standard error. Ctrl-C ends it after the current step. */
   operate<T>(options: CommonOptions, action: (operation: Operation) => Promise<T>): Promise<T>
+  /** The same with a declared cluster. */
+  operateOn: OperateOn
+  /** The same for an action that needs the cluster to run. If it is not created yet, the error says what prevents that. */
+  operateOnRunning: OperateOn
 }
 
 /** kops' own variable also works. */
@@ -100,6 +111,15 @@ export function createCli(given: Io): Cli {
       )
     },
     operate: (options, action) => operate(cli, options, action),
+    operateOn: (options, name, action) =>
+      cli.operate(options, async (operation) => {
+        const { openCluster } = await import('../operations/operation.ts')
+        return action(operation, await openCluster(operation, name))
+      }),
+    operateOnRunning: (options, name, action) =>
+      cli.operateOn(options, name, (operation, cluster) =>
+        needsRunningCluster(operation, name, () => action(operation, cluster)),
+      ),
   }
   return cli
 }
@@ -139,7 +159,8 @@ async function operate<T>(cli: Cli, options: CommonOptions, action: (operation: 
         ...(io.caller ? { owner: io.caller } : {}),
       },
       acceptNewHostKeys: options.acceptNewHostKeys ?? false,
-      ...(io.probes ? { probes: io.probes } : {}),
+      probes: io.probes,
+      restoreHooks,
     })
     return await action(operation)
   } finally {
@@ -165,3 +186,11 @@ function ownedHome({ env, userHome, caller }: Io): Home {
 
 const missingFrom = (path: string): string[] =>
   existsSync(path) ? [] : [path, ...missingFrom(dirname(path))]
+
+const hubFence = async (): Promise<RestoreHooks> =>
+  (await import('../features/fleet/operations/restored-hub.ts')).hubFence
+
+const restoreHooks: RestoreHooks = {
+  beforeOlderData: async (...given) => (await hubFence()).beforeOlderData(...given),
+  afterOlderData: async (...given) => (await hubFence()).afterOlderData(...given),
+}

@@ -49,7 +49,9 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
   const upMs = elapsedMs()
   say(`\n${bold('2.')} Start an application: two replicas behind a load balancer, with data on a claim\n`)
   const { startGuestbook } = await import('../features/drills/operations/guestbook.ts')
-  const application = await cli.operate(options, (operation) => startGuestbook(operation, name))
+  const application = await cli.operateOn(options, name, (operation, cluster) =>
+    startGuestbook(operation, cluster),
+  )
   const kill = (on: 'follower' | 'leader'): Promise<DrillReport> =>
     watchDrill(cli, name, options, {
       name: 'kill-master',
@@ -83,8 +85,10 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
 async function hasHealed(cli: Cli, name: string, options: DemoOptions, drill: DrillReport): Promise<boolean> {
   if (gradeOf(drill) === 'failed') return false
   const { validateCluster } = await import('../operations/cluster/validate.ts')
-  return cli.operate(options, async (operation) => {
-    const failed = (await validateCluster(operation, name, { waitMs: healTimeoutMs })).find(({ ok }) => !ok)
+  return cli.operateOn(options, name, async (operation, cluster) => {
+    const failed = (await validateCluster(operation, cluster, { waitMs: healTimeoutMs })).find(
+      ({ ok }) => !ok,
+    )
     if (failed) operation.report({ type: 'warning', message: `${name} did not heal: ${failed.reason}` })
     return !failed
   })

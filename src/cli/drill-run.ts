@@ -111,7 +111,7 @@ export async function askUnlessLocal(
   options: CommonOptions,
   names: readonly string[],
 ): Promise<void> {
-  const { cloud } = await cli.operate(options, (operation) => openDeclared(operation, cluster))
+  const { cloud } = await cli.operateOn(options, cluster, async (_, opened) => opened)
   if (!cloud.faults.needsConsent) return
   const offers = [...allDrills(), fleetDrillOffer].filter(({ name }) => names.includes(name))
   const faults = offers.map(({ name, summary }) => `  ${name}: ${summary}\n`).join('')

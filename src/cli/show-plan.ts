@@ -45,7 +45,7 @@ export function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, stat
     const mark = markOf(step, colours)
     const etcd = etcdAfter(step, plan.quorum?.[index])
     io.out(`  ${mark} ${colours.bold(step.where)}: ${step.reason}${colours.dim(etcd)}\n`)
-    if ('changes' in step) for (const change of step.changes) io.out(`      ${change}\n`)
+    for (const change of step.changes ?? []) io.out(`      ${change}\n`)
   }
   for (const line of formatProblems(plan.problems, colours)) io.out(`${line}\n`)
   if (plan.steps.length > 0) io.out(`${nextStep(plan, options, state)}\n`)

@@ -7,6 +7,7 @@ import type { Home } from '../base/system/home.ts'
 import type { EndpointTarget, Inventory } from '../core/inventory.ts'
 import type { CloudStep, DrainSettings, PlanStep } from '../core/steps.ts'
 import type { Declaration } from '../spec/types.ts'
+import type { HostRoute } from '../spec/validate-ranges.ts'
 import type { BackupStore } from '../state/backups/store.ts'
 import type { StateStore } from '../state/store/store.ts'
 import type { SshOptions } from './ssh.ts'
@@ -26,6 +27,7 @@ export interface OperatorContext {
 /** Facts about this computer that tests can replace. A cloud may know more of them. */
 export interface Probes {
   agent?: () => Promise<{ path: string; sha256: string }>
+  hostRoutes?: () => Promise<HostRoute[]>
 }
 
 /** The `cloud.ts` of each cloud exports this as `openCloud`. */
@@ -109,7 +111,7 @@ export interface Power {
 }
 
 /** @throws HoldfastError `cloud-not-there` if the cloud has no power control */
-export async function kill(cloud: Cloud, machineId: string): Promise<void> {
+export async function powerOff(cloud: Cloud, machineId: string): Promise<void> {
   if (cloud.power) return cloud.power(machineId, 'kill')
   throw new HoldfastError('cloud-not-there', `The cloud of ${machineId} cannot switch it off`, {
     exitCode: 2,

@@ -18,12 +18,15 @@ export interface StepDescription {
   reason: string
   /** It may run at the same time as the step before it. */
   beside?: true
+  /** For a step that changes many things at once: what, for people. */
+  changes?: readonly string[]
+  /** For such a step: the groups afterwards. */
+  groups?: readonly ObservedGroup[]
+  /** It changes only how operators reach machines, so it runs before steps that need the API. */
+  isAccessOnly?: true
 }
 
-/**
- * A cloud adds steps of its own to this interface, in its folder. A plan shows a step's `changes`, and takes the size of
- * etcd from its `groups`. Steps with `isAccessOnly` run before any that need the API.
- */
+/** A cloud adds steps of its own to this interface, in its folder. */
 // biome-ignore lint/suspicious/noEmptyInterface: clouds extend it
 export interface OwnSteps {}
 

@@ -8,7 +8,8 @@ import { keys } from '../state/store/keys.ts'
 import { type HeldLock, openLock } from '../state/store/lock.ts'
 import { StoreConflictError } from '../state/store/store.ts'
 import { refuseNewerRecords } from './newer-records.ts'
-import { type Operation, throwIfStopped } from './operation.ts'
+import type { Cluster } from './operation.ts'
+import { clusterOf, type Operation, openCluster, throwIfStopped } from './operation.ts'
 
 const termMs = 30_000
 const renewMs = 10_000
@@ -33,10 +34,18 @@ export async function withOperationLock<T>(
     await refuseNewerRecords(operation.store, cluster)
     // A damaged declaration is reported by the action.
     const declared = await tryReadDeclared(operation.store, cluster).catch(rethrowTooNew)
-    const cloud = declared && (await operation.cloud(declared.declaration.cluster.spec.cloud))
-    return cloud ? cloud.withOperatorLock(cluster, () => action(lock)) : action(lock)
+    const provider = declared && (await clusterOf(operation, declared)).provider
+    return provider ? provider.withOperatorLock(cluster, () => action(lock)) : action(lock)
   })
 }
+
+/** The same for an action that needs the cluster. It is opened under the lock, because the wait for it may be long. */
+export const withLockedCluster = <T>(
+  operation: Operation,
+  name: string,
+  action: (cluster: Cluster, lock: HeldLock) => Promise<T>,
+): Promise<T> =>
+  withOperationLock(operation, name, async (lock) => action(await openCluster(operation, name), lock))
 
 /**
  * The same for a whole `up`, which mostly waits. It only excludes other `up`s of this cluster. Changes are made under

@@ -6,10 +6,8 @@ import { isNetworkPreset } from './networking.ts'
 import type { ClusterInput, InstanceGroupInput } from './schema.ts'
 import { CLUSTER_SETTINGS, settingsIn } from './settings/types.ts'
 import type { ClusterSpec, InstanceGroupSpec } from './types.ts'
+import { hostsZone } from './types.ts'
 import { freeRange } from './validate-ranges.ts'
-
-/** The only zone of existing hosts. Holdfast does not know where they are. */
-export const hostsZone = 'hosts'
 
 /** The first free one is used. */
 const podCidrs = [

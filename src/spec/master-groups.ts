@@ -1,5 +1,5 @@
-import { groupWithDefaults, hostsZone } from './defaults.ts'
-import { API_VERSION, type Declaration, type HostSpec, type InstanceGroupSpec } from './types.ts'
+import { groupWithDefaults } from './defaults.ts'
+import { API_VERSION, type Declaration, type HostSpec, hostsZone, type InstanceGroupSpec } from './types.ts'
 
 /**
  * One group of size one for each master, distributed over the zones. The first master is in the first zone and has

@@ -221,3 +221,6 @@ export interface Declaration {
 /** Undefined on clouds where it means nothing. */
 export const topologyOf = ({ cloud, topology }: ClusterSpec['spec']) =>
   cloud === 'aws' ? topology : undefined
+
+/** The only zone of existing hosts. Holdfast does not know where they are. */
+export const hostsZone = 'hosts'

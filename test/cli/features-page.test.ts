@@ -4,8 +4,8 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { HoldfastError } from '../../src/base/errors.ts'
 import { silent } from '../../src/base/events.ts'
 import { resolveHome } from '../../src/base/system/home.ts'
-import type { Cloud } from '../../src/clouds/cloud.ts'
-import { openOperation } from '../../src/operations/operation.ts'
+import type { CloudName } from '../../src/clouds/registry.ts'
+import { openCluster, openOperation } from '../../src/operations/operation.ts'
 import { withBalancer, withHostMasters, withMasters } from '../../src/spec/change.ts'
 import { clusterWithDefaults } from '../../src/spec/defaults.ts'
 import { API_VERSION, type Declaration } from '../../src/spec/types.ts'
@@ -16,7 +16,7 @@ import { declare } from '../operations/support.ts'
 import { testCli } from './support.ts'
 
 /** docs/features.md says what the code does, as far as the code can tell without machines. */
-type Kind = Cloud['kind']
+type Kind = CloudName
 const root = join(import.meta.dirname, '..', '..')
 const columns: readonly Kind[] = ['local', 'aws', 'hosts', 'hosts']
 const rows = readFileSync(join(root, 'docs', 'features.md'), 'utf8')
@@ -45,7 +45,10 @@ async function open(kind: Kind) {
   })
   const { cluster } = kind === 'hosts' ? declarationOn(kind) : declare({ cloud: kind, zones: ['eu-west-1a'] })
   await operation.store.put(keys.clusterSpec('try'), writeCluster(cluster))
-  return { cloud: await operation.cloud(kind), plane: await controlPlaneOf(operation, 'try') }
+  return {
+    cloud: await operation.cloud(kind),
+    plane: await (await openCluster(operation, 'try')).controlPlane(),
+  }
 }
 
 function sourcesOf(kind: Kind): string {
@@ -99,8 +102,7 @@ const features: Record<string, (kind: Kind) => boolean | Promise<boolean>> = {
   ),
   '`drill kill-master --lose-volumes`': hasAgent,
   'Separate etcd cluster for events': hasEvents,
-  'Later machines get loaded images too': async (kind) =>
-    (await open(kind)).cloud.imagesFolder('try') !== undefined,
+  'Later machines get loaded images too': async (kind) => (await open(kind)).cloud.imagesFolder !== undefined,
   '`certs rotate-ca`, `certs rotate-secrets-key`, `certs rotate-service-account-key`': async (kind) =>
     accepts((await open(kind)).plane.checkRotation)(kind),
   ...Object.fromEntries(

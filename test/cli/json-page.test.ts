@@ -50,7 +50,7 @@ const printed: Record<string, string> = {
   Recovery: returned('cli/commands/recover.ts', 'leftData'),
   SupportBundle: `${source('operations/support/bundle.ts')}.SupportBundle`,
   Verdict: `${source('features/drills/verdict.ts')}.Verdict`,
-  Volume: `${source('clouds/cloud.ts')}.Volume`,
+  Volume: `${source('core/inventory.ts')}.Volume`,
 }
 
 /** These commands run here for real, in this order. */

@@ -105,11 +105,10 @@ test('with the cached program alone it runs, past a proxy and with what the user
     attach: async (command: readonly string[], env?: NodeJS.ProcessEnv) => ran.push({ command, env }),
   }
   const real = createCli(io as unknown as Io)
-  const standIn = {
-    ...real,
+  const standIn = Object.assign(real, {
     clusterName: async () => 'try',
     operate: <T>(_: unknown, action: (given: typeof operation) => Promise<T>) => action(operation),
-  }
+  })
 
   await buildProgram(standIn).parseAsync(['kubectl', 'get', 'nodes'], { from: 'user' })
   setup.remove()

@@ -2,11 +2,12 @@
  * What every cloud and control plane must do for a healthy cluster with three masters. It changes nothing. It is a program,
  * because each cloud's tests have an environment of their own: `node running-cluster.ts CLUSTER`.
  */
+
 import assert from 'node:assert/strict'
 import { agentFiles } from '../../src/agent/tasks/protocol.ts'
 import { createCli } from '../../src/cli/context.ts'
 import { processIo } from '../../src/cli/io.ts'
-import type { ClusterFiles, ClusterNetwork, MachineAccess, Provisioner } from '../../src/clouds/cloud.ts'
+import type { Cloud } from '../../src/clouds/cloud.ts'
 import type {
   ApiAccess,
   DataProtection,
@@ -16,11 +17,13 @@ import type {
 import type { Machine } from '../../src/core/inventory.ts'
 import { kubeApi } from '../../src/kube/api/api.ts'
 import { etcdClients } from '../../src/kube/etcd/view.ts'
+import type { Cluster } from '../../src/operations/operation.ts'
+import { openCluster } from '../../src/operations/operation.ts'
 
 const [cluster = ''] = process.argv.slice(2)
 const ids = (items: readonly { id: string }[]) => items.map(({ id }) => id).sort()
 
-async function provisioner(cloud: Provisioner): Promise<Machine[]> {
+async function machinesOf({ cloud, provider }: Cluster): Promise<Machine[]> {
   const { machines, endpoint } = await cloud.observe(cluster)
   const masters = machines.filter(({ role }) => role === 'master')
   assert.deepEqual(
@@ -29,28 +32,28 @@ async function provisioner(cloud: Provisioner): Promise<Machine[]> {
   )
   assert.equal(new Set(machines.map(({ address }) => address)).size, machines.length)
   assert.ok(endpoint?.port)
-  assert.equal(await cloud.withOperatorLock(cluster, async () => 'result'), 'result')
+  assert.equal(await provider.withOperatorLock(cluster, async () => 'result'), 'result')
   return masters
 }
 
-async function machineAccess(cloud: MachineAccess, { id }: Machine): Promise<void> {
-  const host = await cloud.agentHost(id)
+async function machineAccess({ cloud, provider }: Cluster, { id }: Machine): Promise<void> {
+  const host = await provider.agentHost(id)
   assert.equal((await host.run(['id', '-u'])).stdout, '0\n')
   await host.run(['test', '-f', agentFiles.bundle])
   await assert.rejects(host.run(['sh', '-c', 'exit 7']), { exitStatus: 7 })
   await assert.rejects(cloud.host('i-0123456789abcdef0'), { code: /^machine-/ })
-  assert.ok(cloud.masterComponents.includes('etcd-main'))
+  assert.ok(provider.masterComponents.includes('etcd-main'))
 }
 
-async function clusterNetwork(cloud: ClusterNetwork, masters: Machine[]): Promise<void> {
-  await cloud.refreshNetwork(cluster)
-  const targets = await cloud.endpointTargets(cluster)
+async function clusterNetwork(cloud: Cloud, masters: Machine[]): Promise<void> {
+  await cloud.refreshNetwork?.(cluster)
+  const targets = await cloud.endpointTargets?.(cluster)
   if (targets) assert.deepEqual(targets.map(({ name }) => name).sort(), ids(masters))
 }
 
-async function clusterFiles(cloud: ClusterFiles): Promise<void> {
-  const backups = await cloud.backups(cluster)
-  for (const backup of (await backups.list(cluster)).slice(0, 1)) await backups.verify(backup)
+async function backups({ provider }: Cluster): Promise<void> {
+  const store = await provider.backups(cluster)
+  for (const backup of (await store.list(cluster)).slice(0, 1)) await store.verify(backup)
 }
 
 async function apiAccess(plane: ApiAccess, master: Machine): Promise<void> {
@@ -103,15 +106,13 @@ async function dataProtection(plane: DataProtection, masters: Machine[]): Promis
 }
 
 await createCli(processIo()).operate({}, async (operation) => {
-  const [{ cloud }, plane] = [
-    await openDeclared(operation, cluster),
-    await controlPlaneOf(operation, cluster),
-  ]
-  const masters = await provisioner(cloud)
+  const opened = await openCluster(operation, cluster)
+  const plane = await opened.controlPlane()
+  const masters = await machinesOf(opened)
   await upkeep(plane)
-  await machineAccess(cloud, masters[0])
-  await clusterNetwork(cloud, masters)
-  await clusterFiles(cloud)
+  await machineAccess(opened, masters[0])
+  await clusterNetwork(opened.cloud, masters)
+  await backups(opened)
   await apiAccess(plane, masters[0])
   await etcdClusters(plane, masters)
   await dataProtection(plane, masters)

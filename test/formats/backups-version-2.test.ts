@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { withPlainSnapshot } from '../../src/operations/backups/snapshot.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
+import { openCluster } from '../../src/operations/operation.ts'
 import { openLostCluster } from '../../src/operations/recovery/lost-cluster.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { declare, testOperation } from '../operations/support.ts'
@@ -19,8 +20,11 @@ test('a backup of version 2 opens with the operator’s key, and with the cluste
   const { backup, source, state } = await openLostCluster(operation, { folder, keyFile })
 
   await createCluster(operation, declare())
+  const cluster = await openCluster(operation, 'try')
   const read = (key?: string) =>
-    withPlainSnapshot(operation, backup, { source, keyFile: key }, async (file) => readFileSync(file, 'utf8'))
+    withPlainSnapshot(operation, cluster, backup, { source, keyFile: key }, async (file) =>
+      readFileSync(file, 'utf8'),
+    )
   expect(await read(keyFile)).toBe('a snapshot')
   await operation.store.put(keys.secretsKeys('try'), state['pki/private/secrets-keys.json'])
   expect(await read()).toBe('a snapshot')

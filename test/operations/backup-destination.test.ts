@@ -3,12 +3,14 @@ import { randomBytes } from 'node:crypto'
 import { globSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
+import { clouds } from '../../src/clouds/registry.ts'
 import { listBackups } from '../../src/operations/backups/backups.ts'
 import { withPlainSnapshot } from '../../src/operations/backups/snapshot.ts'
-import { backupsOf } from '../../src/operations/backups/store.ts'
+import { backupsByName } from '../../src/operations/backups/store.ts'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { planCluster } from '../../src/operations/cluster/plan.ts'
+import { openCluster } from '../../src/operations/operation.ts'
 import { backupProblems } from '../../src/spec/backups.ts'
 import type { BackupsSpec } from '../../src/spec/types.ts'
 import { writeCluster } from '../../src/spec/write.ts'
@@ -60,9 +62,15 @@ test('the plan has the destination once, and its copy takes the place of a lost 
 
   const [listed] = await listBackups(bed.operation, 'try')
   expect(listed).toEqual({ ...backup, copiedTo: folder })
-  const access = { source: await backupsOf(bed.operation, 'try') }
+  const access = { source: await backupsByName(bed.operation, 'try') }
   expect(
-    await withPlainSnapshot(bed.operation, listed, access, async (file) => readFileSync(file, 'utf8')),
+    await withPlainSnapshot(
+      bed.operation,
+      await openCluster(bed.operation, 'try'),
+      listed,
+      access,
+      async (file) => readFileSync(file, 'utf8'),
+    ),
   ).toBe('data')
 })
 
@@ -136,7 +144,7 @@ test('the retention applies in both places, and not to an earlier cluster with t
   await use({ destination: folder, retention: { hourly: 2, daily: 0, weekly: 0 } })
   for (const hours of [9, 8, 7, 6]) await take(bed.operation, hoursAgo(hours), 'new')
 
-  await (await backupsOf(bed.operation, 'try')).prune('try')
+  await (await backupsByName(bed.operation, 'try')).prune('try')
 
   const left = await own()
   expect(left.map(({ takenAt }) => Math.round((Date.now() - Date.parse(takenAt)) / 3_600_000))).toEqual([
@@ -157,7 +165,7 @@ test.each<[BackupsSpec, string, string]>([
   [{ destination: '/mnt', region: 'x' }, 'local', ''],
   [{ destination: '/mnt' }, 'hosts', '.destination'],
 ])('%j is refused on %s', (backups, cloud, field) => {
-  const problems = backupProblems({ ...cluster, spec: { ...cluster.spec, cloud: cloud as 'local', backups } })
+  const problems = backupProblems({ ...cluster, spec: { ...cluster.spec, backups } }, clouds[cloud])
 
   expect(problems.map(({ path }) => path)).toEqual([`cluster.spec.backups${field}`])
   expect(JSON.stringify(problems)).not.toContain('secret')

@@ -9,6 +9,7 @@ import { createCluster } from '../../src/operations/cluster/create.ts'
 import { listClusters, listMachines } from '../../src/operations/cluster/lists.ts'
 import { findMachine } from '../../src/operations/machines/machines.ts'
 import type { Operation } from '../../src/operations/operation.ts'
+import { openCluster } from '../../src/operations/operation.ts'
 import { openFileStore } from '../../src/state/store/file.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { declare, type TestOperation, testOperation } from './support.ts'
@@ -85,7 +86,7 @@ test('machines are listed with what they wait for, where they have said so', asy
   const waiting = { 'etcd main': 'wait: the disk is empty' }
   await operation.store.put('good/machines/master-b-1.json', JSON.stringify({ at, waiting }))
 
-  const listed = await listMachines(operation, 'good')
+  const listed = await listMachines(operation, await openCluster(operation, 'good'))
 
   expect(listed).toEqual([
     { id: 'master-a-1' },

@@ -7,6 +7,7 @@ import { localPaths } from '../../src/clouds/local/records/records.ts'
 import type { Machine } from '../../src/core/inventory.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { loadImage as load } from '../../src/operations/machines/load-image.ts'
+import { openCluster } from '../../src/operations/operation.ts'
 import { declare, type TestOperation, testOperation } from './support.ts'
 
 let setup: TestOperation
@@ -18,7 +19,9 @@ let importing: (machine: string) => string
 
 const image = 'docker.io/library/app:1'
 const loadImage = (source = archive, tag?: string) =>
-  load(setup.operation, 'try', { source, path: source, tag })
+  openCluster(setup.operation, 'try').then((cluster) =>
+    load(setup.operation, cluster, { source, path: source, tag }),
+  )
 
 beforeEach(async () => {
   setup = testOperation()

@@ -6,12 +6,12 @@ import { testOperation } from './support.ts'
 test('an agent that could not be bundled after Ctrl-C is an interruption', async () => {
   const setup = testOperation()
   writeFileSync(setup.operation.home.cache, 'no folder')
-  const open = (stop: AbortSignal) => openOperation({ ...setup.operation, stop })
+  const open = (stop: AbortSignal) => openOperation({ ...setup.operation, stop }).cloud('local')
 
-  await expect(open(AbortSignal.abort()).agent()).rejects.toMatchObject({
+  await expect((await open(AbortSignal.abort())).agentSha256()).rejects.toMatchObject({
     code: 'interrupted',
     exitCode: 130,
   })
-  await expect(open(new AbortController().signal).agent()).rejects.toThrow(/EEXIST|ENOTDIR/)
+  await expect((await open(new AbortController().signal)).agentSha256()).rejects.toThrow(/EEXIST|ENOTDIR/)
   setup.remove()
 })

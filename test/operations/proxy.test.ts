@@ -4,6 +4,7 @@ import { addContext } from '../../src/operations/access/export-kubeconfig.ts'
 import { goesToProxy, pastProxy } from '../../src/operations/access/proxy.ts'
 import { applyCluster } from '../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
+import { openCluster } from '../../src/operations/operation.ts'
 import { declare, givePki, type TestOperation, testOperation } from './support.ts'
 
 const server = 'https://10.213.4.1:6443'
@@ -54,7 +55,10 @@ describe('a kubeconfig that is exported behind a proxy', () => {
   ])('comes with what to set, where that is missing: %j', async (env, warnings) => {
     const kubeconfig = { ...setup.operation.kubeconfig, env }
 
-    await addContext({ ...setup.operation, kubeconfig }, await adminEntry(setup.operation, 'try'))
+    await addContext(
+      { ...setup.operation, kubeconfig },
+      await adminEntry(await openCluster(setup.operation, 'try')),
+    )
 
     const said = setup.events.flatMap((event) => (event.type === 'warning' ? [event.message] : []))
     expect(said).toEqual(warnings)

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { olderThan, oldestFirst } from '../../src/core/plan/versions.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
+import { openCluster } from '../../src/operations/operation.ts'
 import { checkRestorable, refuseNewerEtcd } from '../../src/operations/recovery/restorable.ts'
 import { createSealingKey } from '../../src/state/backups/age.ts'
 import type { Backup } from '../../src/state/backups/backup.ts'
@@ -59,8 +60,11 @@ test.each([{}, { secretsKeys: [former.name] }])(
     writeFileSync(saved, await backupPrivateKey(home))
     writeFileSync(other, createSealingKey())
     rmSync(join(home.dir, 'backup.key'))
-    const check = (keyFile?: string) =>
-      checkRestorable(bed.operation, backup, [], { source: filesIn(home.dir), keyFile })
+    const check = async (keyFile?: string) =>
+      checkRestorable(bed.operation, await openCluster(bed.operation, 'try'), backup, [], {
+        source: filesIn(home.dir),
+        keyFile,
+      })
 
     expect(await check()).toEqual([])
     await useKey(present)

@@ -9,9 +9,9 @@ import {
 import { decideRecovery } from '../../src/core/quorum/recovery.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import type { Operation } from '../../src/operations/operation.ts'
+import { openCluster } from '../../src/operations/operation.ts'
 import { recoverCluster, refuseIfNeedless } from '../../src/operations/recovery/recover.ts'
 import { planRestore, restoreBackup } from '../../src/operations/recovery/restore.ts'
-import { writeCluster } from '../../src/spec/write.ts'
 import type { Backup } from '../../src/state/backups/backup.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { rebuiltFormat, undoFormat } from '../../src/state/store/marks.ts'
@@ -65,14 +65,9 @@ beforeEach(async () => {
   etcd = { quorum: true, recorded: 1, copies: [copy(1)] }
   room = { isFull: false, canPreviewRoom: true }
   taken = []
-  const { cluster } = declare()
   await createCluster(bed.operation, declare())
   await givePki(bed.operation)
   backup = await take(bed.operation, new Date(), 'data')
-  // Only on existing hosts does the control plane come from the operation, where a test can replace it.
-  const hosts = [{ name: 'a', address: '127.0.0.9', port: 9, role: 'master' }]
-  const onHosts = { ...cluster, spec: { ...cluster.spec, cloud: 'hosts', hosts } } as typeof cluster
-  await bed.operation.store.put(keys.clusterSpec('try'), writeCluster(onHosts))
   const controlPlane: Partial<ControlPlane> = {
     etcdNames: ['main'],
     administrator: () => Promise.reject(new Error('no API is real here')),
@@ -80,8 +75,8 @@ beforeEach(async () => {
     surveyData: async () => survey(),
     backUp: async () => ({ ...backup, id: `taken-${taken.push('main')}` }),
   }
-  const hostsCloud = async () => ({ controlPlane: async () => controlPlane })
-  operation = { ...bed.operation, hostsCloud } as unknown as Operation
+  const provider = { ...(await bed.operation.controlPlaneProvider('local')), open: async () => controlPlane }
+  operation = { ...bed.operation, controlPlaneProvider: async () => provider }
 })
 afterEach(() => bed.remove())
 
@@ -102,7 +97,9 @@ test('without room, a restore, its plan and a recovery from a backup are refused
   const refusal = { code: 'member-not-rebuilt' }
   room.isFull = true
 
-  await expect(planRestore(operation, 'try', backup.id)).rejects.toMatchObject(refusal)
+  await expect(planRestore(operation, await openCluster(operation, 'try'), backup.id)).rejects.toMatchObject(
+    refusal,
+  )
   await expect(restore()).rejects.toMatchObject(refusal)
   etcd = { quorum: false, recorded: 1, copies: [] }
   await expect(recover()).rejects.toMatchObject(refusal)
@@ -114,7 +111,7 @@ test('without room, a restore, its plan and a recovery from a backup are refused
 test('a check for room that needs the lock is left out of the plan', async () => {
   room = { isFull: true, canPreviewRoom: false }
 
-  await planRestore(operation, 'try', backup.id)
+  await planRestore(operation, await openCluster(operation, 'try'), backup.id)
 
   await expect(restore()).rejects.toMatchObject({ code: 'member-not-rebuilt' })
   expect(taken).toEqual([])

@@ -4,21 +4,20 @@ import { join } from 'node:path'
 import type { MachineAssets } from '../../src/assets/machine-assets.ts'
 import type { ProgressEvent } from '../../src/base/events.ts'
 import { resolveHome } from '../../src/base/system/home.ts'
-import type { Cloud } from '../../src/clouds/cloud.ts'
-import type { LocalCloud } from '../../src/clouds/local/cloud.ts'
+import type { Cloud, InstanceGroups } from '../../src/clouds/cloud.ts'
+import { seatsProvider } from '../../src/control-plane/seats/provider.ts'
 import type { Inventory } from '../../src/core/inventory.ts'
-import { componentNames } from '../../src/core/quorum/components.ts'
 import type { CloudStep } from '../../src/core/steps.ts'
+import { hubFence } from '../../src/features/fleet/operations/restored-hub.ts'
 import type { Operation } from '../../src/operations/operation.ts'
 import { declarationFromFlags } from '../../src/spec/flags.ts'
 import type { Declaration } from '../../src/spec/types.ts'
 import { backupFolder } from '../../src/state/backups/folder.ts'
 import { ensureClusterPki } from '../../src/state/pki/cluster-pki.ts'
-import { readMachineEvents } from '../../src/state/store/events.ts'
 import { openMemoryStore } from '../../src/state/store/memory.ts'
 
 /** A cloud that carries out every step immediately, and can be made to fail. */
-export interface InstantCloud extends Cloud {
+export interface InstantCloud extends Cloud, InstanceGroups {
   readonly done: CloudStep[]
   /** Clusters whose network was looked after, once for each time. */
   readonly refreshed: string[]
@@ -30,7 +29,6 @@ export interface InstantCloud extends Cloud {
 export function instantCloud(home = { dir: '/nowhere' }): InstantCloud {
   const done: CloudStep[] = []
   const cloud: InstantCloud = {
-    kind: 'local',
     done,
     refreshed: [],
     inventory: { groups: [], machines: [], volumes: [] },
@@ -52,17 +50,18 @@ export function instantCloud(home = { dir: '/nowhere' }): InstantCloud {
     plan: async (_, steps) => steps,
     planDeletion: async (_, steps) => steps,
     agentSha256: async () => 'a'.repeat(64),
-    withOperatorLock: (_, action) => action(),
     limits: { transfersAtOnce: 8, returnsWithinMs: 1_000, isSlow: false },
-    masterComponents: componentNames,
-    agentHost: (id) => cloud.host(id),
-    followMarks: async () => {},
-    console: async () => undefined,
-    proxy: async () => undefined,
-    endpointTargets: async () => undefined,
     backups: async () => backupFolder(home),
-    events: readMachineEvents,
-    imagesFolder: () => undefined,
+    assets: async (): Promise<MachineAssets> => ({
+      machineRoot: '/nowhere',
+      binDir: '/nowhere',
+      cniDir: '/nowhere',
+      containerdTemplate: '/nowhere',
+      imagesDir: '/nowhere',
+      nodeBinary: '/nowhere',
+      agentBundle: '/nowhere',
+      agentSha256: 'a'.repeat(64),
+    }),
   }
   return cloud
 }
@@ -125,18 +124,10 @@ export function testOperation(): TestOperation {
     kubeconfig: { files: [join(base, 'kubeconfig')] },
     acceptNewHostKeys: false,
     cloud: async () => cloud,
-    localCloud: async () => cloud as LocalCloud,
-    agent: async () => ({ path: '/nowhere', sha256: 'a'.repeat(64) }),
-    assets: async (): Promise<MachineAssets> => ({
-      machineRoot: '/nowhere',
-      binDir: '/nowhere',
-      cniDir: '/nowhere',
-      containerdTemplate: '/nowhere',
-      imagesDir: '/nowhere',
-      nodeBinary: '/nowhere',
-      agentBundle: '/nowhere',
-      agentSha256: 'a'.repeat(64),
-    }),
+    async controlPlaneProvider(name) {
+      return seatsProvider(this, await this.cloud(name))
+    },
+    restoreHooks: hubFence,
   })
   return {
     operation: open(),
@@ -148,6 +139,12 @@ export function testOperation(): TestOperation {
     remove: () => rmSync(base, { recursive: true, force: true }),
   }
 }
+
+/** The same operation, whose cloud gets its assets in another way. */
+export const withAssets = (operation: Operation, assets: Cloud['assets']): Operation => ({
+  ...operation,
+  cloud: async (name) => Object.assign(Object.create(await operation.cloud(name)), { assets }),
+})
 
 export function declare(flags: Parameters<typeof declarationFromFlags>[0] = {}): Declaration {
   const { declaration, errors } = declarationFromFlags({ name: 'try', cloud: 'local', ...flags })

@@ -11,12 +11,11 @@ import { kubernetes } from '../../src/base/constants.ts'
 import { addonChecks } from '../../src/control-plane/checks/addons.ts'
 import { createCluster } from '../../src/operations/cluster/create.ts'
 import { up } from '../../src/operations/cluster/up.ts'
-import type { Operation } from '../../src/operations/operation.ts'
 import { readDeclared } from '../../src/state/declared.ts'
 import { publishedFor, releaseFiles } from '../assets/releases.ts'
 import { scratch } from '../assets/scratch.ts'
 import { files, serve } from '../assets/site.ts'
-import { declare, givePki, testOperation } from './support.ts'
+import { declare, givePki, testOperation, withAssets } from './support.ts'
 
 const versions = componentVersions(kubernetes.defaultVersion)
 const published = publishedFor(versions)
@@ -54,15 +53,12 @@ async function computerWith(go: keyof typeof goScripts) {
   await fillUnreleased(home.cache)
   await givePki(setup.operation)
   let imagesDir = ''
-  const operation: Operation = {
-    ...setup.operation,
-    async assets(kubernetesVersion, machines) {
-      const env = { PATH: `${bin}:/usr/bin:/bin` }
-      const where = { cache: home.cache, report, env, sites: { kubernetes: base, github: base } }
-      ;({ imagesDir } = await resolvePortableAssets({ kubernetesVersion, ...where, ...machines }))
-      return { ...(await setup.operation.assets(kubernetesVersion)), imagesDir }
-    },
-  }
+  const operation = withAssets(setup.operation, async (kubernetesVersion, machines) => {
+    const env = { PATH: `${bin}:/usr/bin:/bin` }
+    const where = { cache: home.cache, report, env, sites: { kubernetes: base, github: base } }
+    ;({ imagesDir } = await resolvePortableAssets({ kubernetesVersion, ...where, ...machines }))
+    return { ...(await setup.cloud.assets(kubernetesVersion)), imagesDir }
+  })
   const bringUp = async (egress: string) => {
     const upping = up(operation, 'try', async (existing) => existing ?? declare({ egress }), { timeoutMs: 1 })
     await expect(upping).rejects.toMatchObject({ code: 'cluster-not-ready' })

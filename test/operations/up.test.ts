@@ -14,7 +14,7 @@ import { writeCluster } from '../../src/spec/write.ts'
 import { readDeclared } from '../../src/state/declared.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { StoreUnavailableError } from '../../src/state/store/store.ts'
-import { declare, givePki, type TestOperation, testOperation } from './support.ts'
+import { declare, givePki, type TestOperation, testOperation, withAssets } from './support.ts'
 
 let setup: TestOperation
 beforeEach(async () => {
@@ -43,15 +43,11 @@ function slowUp(flags: ClusterFlags, timeoutMs = 1) {
   const preparing = new Promise<void>((resolve) => {
     isPreparing = resolve
   })
-  const another = setup.another()
-  const operation: Operation = {
-    ...another,
-    async assets(version) {
-      isPreparing()
-      await gate
-      return another.assets(version)
-    },
-  }
+  const operation = withAssets(setup.another(), async (version) => {
+    isPreparing()
+    await gate
+    return setup.cloud.assets(version)
+  })
   const ended = up(operation, 'try', wanted(flags), { timeoutMs }).catch((error: unknown) => error)
   return { preparing, goOn, ended }
 }
@@ -59,11 +55,11 @@ function slowUp(flags: ClusterFlags, timeoutMs = 1) {
 /** An operation that notes the versions whose assets it was asked for. */
 function asking(inner: Operation) {
   const asked: string[] = []
-  const assets: Operation['assets'] = (version) => {
+  const operation = withAssets(inner, (version) => {
     asked.push(version)
-    return inner.assets(version)
-  }
-  return { operation: { ...inner, assets }, asked }
+    return setup.cloud.assets(version)
+  })
+  return { operation, asked }
 }
 
 const declared = async () => (await readDeclared(setup.operation.store, 'try')).declaration
@@ -250,7 +246,7 @@ describe('an up that fails', () => {
     const assets = () =>
       Promise.reject(new HoldfastError('asset-command-failed', 'go build failed', { remedy: 'Install Go.' }))
 
-    const error = await bringUp({ assets })
+    const error = await bringUp(withAssets(setup.operation, assets))
 
     expect(error).toMatchObject({ code: 'asset-command-failed', message: 'go build failed', exitCode: 1 })
     expect(error.remedy).toMatch(/^Install Go\. Nothing is declared yet.*Run the same command again/)
@@ -283,6 +279,6 @@ describe('an up that fails', () => {
     ['an interruption', new HoldfastError('interrupted', 'as asked', { exitCode: 130, remedy: 'Go on.' })],
     ['bad input', new InvalidInputError('no', [])],
   ])('by %s is told as it is', async (_, thrown) => {
-    expect(await bringUp({ assets: () => Promise.reject(thrown) })).toBe(thrown)
+    expect(await bringUp(withAssets(setup.operation, () => Promise.reject(thrown)))).toBe(thrown)
   })
 })

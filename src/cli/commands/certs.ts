@@ -40,7 +40,7 @@ export function registerCerts(program: Command, cli: Cli): void {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
     const { listCertificates } = await import('../../operations/certs/certificates.ts')
-    const found = await run(options, name, listCertificates)
+    const found = await cli.operateOnRunning(options, name, (_, cluster) => listCertificates(cluster))
     printItems(cli, options, found, ['machine', 'certificate', 'issuer', 'expires in'], (one) => [
       one.machine,
       one.path.replace('/etc/kubernetes/', '').replace('/var/lib/kubelet/pki/', ''),
@@ -67,7 +67,7 @@ ${examples}`,
       '../../operations/certs/rotate-authorities.ts'
     )
     if (!options.yes) {
-      const stages = await run(options, name, stagesLeft)
+      const stages = await cli.operateOnRunning(options, name, stagesLeft)
       for (const [index, stage] of stages.entries()) cli.io.out(`  ${index + 1}. ${stageWords[stage]}\n`)
       cli.io.out(`Carry out the plan with \`holdfast certs rotate-ca ${name} --yes\`.\n`)
       return
@@ -129,7 +129,7 @@ ${examples}`,
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
     const { revokeExported } = await import('../../operations/certs/revoke-kubeconfigs.ts')
-    await run(options, name, revokeExported)
+    await cli.operateOnRunning(options, name, revokeExported)
     cli.io.out(
       `The exported kubeconfigs of ${cli.colours.bold(name)} are revoked. For a new one: \`holdfast export kubeconfig ${name}\`.\n`,
     )

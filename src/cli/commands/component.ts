@@ -42,12 +42,12 @@ export function registerComponent(program: Command, cli: Cli): void {
         import('../component-row.ts'),
       ])
       const seen = await cli.operate(options, async (operation) => {
-        const { cloud, chosen } = await findPlace(
+        const { agents, chosen } = await findPlace(
           operation,
           cli.givenName(undefined, options),
           options.on ?? [],
         )
-        return lookAtComponents(cloud, chosen)
+        return lookAtComponents(agents, chosen)
       })
       const shown = seen.filter((one) => names.length === 0 || names.includes(one.component))
       if (options.output === 'json' || options.output === 'yaml') return printData(cli, shown, options.output)

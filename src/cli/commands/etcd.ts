@@ -39,9 +39,7 @@ function registerStatus(etcd: Command, cli: Cli): void {
       const options = optionsOf<CommonOptions>(self)
       const name = await cli.clusterName(argument, options)
       const { etcdStatus } = await import('../../operations/cluster/etcd.ts')
-      const members = await cli.operate(options, (operation) =>
-        needsRunningCluster(operation, name, () => etcdStatus(operation, name)),
-      )
+      const members = await cli.operateOnRunning(options, name, (_, cluster) => etcdStatus(cluster))
       if (options.output === 'json' || options.output === 'yaml') {
         printData(cli, members, options.output)
         return
@@ -75,7 +73,11 @@ function registerBackup(etcd: Command, cli: Cli): void {
       const options = optionsOf<CommonOptions>(self)
       const name = await cli.clusterName(argument, options)
       const { backupNow } = await import('../../operations/backups/backups.ts')
-      printBackups(cli, options, await cli.operate(options, (operation) => backupNow(operation, name)))
+      printBackups(
+        cli,
+        options,
+        await cli.operateOn(options, name, (operation, cluster) => backupNow(operation, cluster)),
+      )
     },
   )
 }
@@ -125,8 +127,8 @@ function registerRestore(etcd: Command, cli: Cli): void {
         if (undo) cli.io.out(`To undo it: ${undo}\n`)
         return
       }
-      const { backup, isOwn, lostWrites } = await cli.operate(options, (operation) =>
-        planRestore(operation, name, id, how),
+      const { backup, isOwn, lostWrites } = await cli.operateOn(options, name, (operation, cluster) =>
+        planRestore(operation, cluster, id, how),
       )
       const lost = lostWrites === undefined ? 'All writes' : `${lostWrites} writes`
       const age = inUnits(Date.now() - Date.parse(backup.takenAt))

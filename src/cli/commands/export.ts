@@ -1,10 +1,8 @@
 import { chownSync, existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import type { Operation } from '../../operations/operation.ts'
 import { inUnits } from '../../state/store/heartbeats.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { needsRunningCluster } from '../needs-cluster.ts'
 import { durationMs, keyOption, optionsOf, withCommonOptions } from '../options.ts'
 
 interface ExportOptions extends CommonOptions {
@@ -99,10 +97,8 @@ function registerMonitoring(parent: Command, cli: Cli): void {
     const folder = resolve(cli.io.cwd, options.folder ?? `${name}-monitoring`)
     const { exportMonitoring } = await import('../../operations/access/export-monitoring.ts')
     const isNew = !existsSync(folder)
-    const files = await cli.operate(options, (operation) =>
-      needsRunningCluster(operation, name, () =>
-        exportMonitoring(operation, name, { folder, lastsMs, runbookUrl, force, isStatic }),
-      ),
+    const files = await cli.operateOnRunning(options, name, (_, cluster) =>
+      exportMonitoring(cluster, { folder, lastsMs, runbookUrl, force, isStatic }),
     )
     const { caller } = cli.io
     if (caller)
@@ -121,17 +117,18 @@ export async function exportKubeconfig(cli: Cli, name: string, options: ExportOp
       import('../../operations/access/export-kubeconfig.ts'),
       import('../../state/pki/kubeconfig.ts'),
     ])
-  const entryOf = (operation: Operation) =>
-    needsRunningCluster(operation, name, () => exportedEntry(operation, name, options.validFor))
-  await cli.operate(options, async (opened) => {
+  await cli.operateOnRunning(options, name, async (opened, cluster) => {
     const named = options.kubeconfig && [resolve(cli.io.cwd, options.kubeconfig)]
     const operation = named ? { ...opened, kubeconfig: { ...opened.kubeconfig, files: named } } : opened
     if (options.print) {
-      cli.data(renderKubeconfig(await entryOf(operation)))
+      cli.data(renderKubeconfig(await exportedEntry(operation, cluster, options.validFor)))
       return
     }
     await checkKubeconfig(operation)
-    const { context, file } = await addContext(operation, await entryOf(operation))
+    const { context, file } = await addContext(
+      operation,
+      await exportedEntry(operation, cluster, options.validFor),
+    )
     const hours = inUnits(options.validFor ?? validForMs)
     const say = (options.output ?? 'table') === 'table' ? cli.io.out : cli.io.err
     say(`Context ${cli.colours.bold(context)} is in ${file}. It works for ${hours}.\n`)

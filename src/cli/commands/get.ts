@@ -82,13 +82,15 @@ async function show(
   if (kind === 'clusters') return showClusters(cli, cli.namedHere(argument, options), options)
   const name = await cli.clusterName(argument, options)
   if (kind === 'machines') {
-    const machines = await cli.operate(options, (operation) => lists.listMachines(operation, name))
+    const machines = await cli.operateOn(options, name, (operation, cluster) =>
+      lists.listMachines(operation, cluster),
+    )
     const nowMs = Date.now()
     printItems(cli, options, machines, machineHeadings, (machine) => machineRow(machine, nowMs))
     if (options.output === 'table') cli.io.out(notesOnMachines(machines, nowMs))
     return
   }
-  const inventory = await cli.operate(options, (operation) => lists.listInventory(operation, name))
+  const inventory = await cli.operateOn(options, name, (_, cluster) => lists.listInventory(cluster))
   printItems(
     cli,
     options,

@@ -1,6 +1,5 @@
 import type { Command } from 'commander'
 import type { Cli, CommonOptions } from '../context.ts'
-import { needsRunningCluster } from '../needs-cluster.ts'
 import { optionsOf, withCommonOptions } from '../options.ts'
 
 const examples = `
@@ -42,13 +41,11 @@ async function kubectlFor(cli: Cli, options: CommonOptions) {
     import('../../operations/access/kubectl.ts'),
     import('../../operations/access/proxy.ts'),
   ])
-  return cli.operate(options, async (operation) => {
-    const { file, server, proxy } = await needsRunningCluster(operation, name, () =>
-      adminKubeconfigFile(operation, name),
-    )
+  return cli.operateOnRunning(options, name, async (operation, cluster) => {
+    const { file, server, proxy } = await adminKubeconfigFile(operation, cluster)
     return {
       env: { KUBECONFIG: file, ...(proxy ? throughProxy(proxy) : pastProxy(cli.io.env, server)) },
-      kubectl: await kubectlBinary(operation, name),
+      kubectl: await kubectlBinary(operation, cluster),
     }
   })
 }

@@ -25,8 +25,8 @@ export function registerLoad(program: Command, cli: Cli): void {
     const options = optionsOf<CommonOptions & { tag?: string }>(self)
     const name = await cli.clusterName(undefined, options)
     const { loadImage } = await import('../../operations/machines/load-image.ts')
-    const result = await cli.operate(options, (operation) =>
-      loadImage(operation, name, { source, path: resolve(cli.io.cwd, source), tag: options.tag }),
+    const result = await cli.operateOn(options, name, (operation, cluster) =>
+      loadImage(operation, cluster, { source, path: resolve(cli.io.cwd, source), tag: options.tag }),
     )
     const machines = result.machines === 1 ? '1 machine' : `${result.machines} machines`
     cli.io.out(`${result.images.join(', ')}: loaded into ${machines} of ${name}.\n`)

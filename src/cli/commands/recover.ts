@@ -2,7 +2,6 @@ import { resolve } from 'node:path'
 import type { Command } from 'commander'
 import type { DataSurvey } from '../../control-plane/control-plane.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { needsRunningCluster } from '../needs-cluster.ts'
 import { goneOption, keyOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printData, renderTable } from '../print.ts'
 
@@ -41,15 +40,15 @@ export function registerRecover(program: Command, cli: Cli): void {
       const { from, gone, yes = false, output = 'table' } = options
       const keyFile = options.key && resolve(cli.io.cwd, options.key)
       if (!yes) {
-        const left = await cli.operate(options, (operation) =>
-          needsRunningCluster(operation, name, () => surveyData(operation, name, { chosen: from, gone })),
+        const left = await cli.operateOnRunning(options, name, (operation, cluster) =>
+          surveyData(operation, cluster, { chosen: from, gone }),
         )
         if (output !== 'table') return printData(cli, leftData(left), output)
         cli.io.out(leftTable(left))
         const { checkBackups } = await import('../../operations/recovery/rebuild.ts')
-        await cli.operate(options, async (operation) => {
+        await cli.operateOn(options, name, async (operation, cluster) => {
           await refuseIfNeedless(operation, left, from)
-          await checkBackups(operation, left, { keyFile })
+          await checkBackups(operation, cluster, left, { keyFile })
         })
         cli.io.out(`\nTo recover ${name}, add --yes.\n`)
         return

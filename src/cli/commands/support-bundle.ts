@@ -36,8 +36,8 @@ export function registerSupportBundle(program: Command, cli: Cli): void {
       if (existsSync(file))
         throw new InvalidInputError(`${file} exists`, [], 'Remove it, or name another --file.')
       const { writeSupportBundle } = await import('../../operations/support/bundle.ts')
-      const written = await cli.operate(options, (operation) =>
-        writeSupportBundle(operation, name, { file, lines: options.tail }),
+      const written = await cli.operateOn(options, name, (operation, cluster) =>
+        writeSupportBundle(operation, cluster, { file, lines: options.tail }),
       )
       if (cli.io.caller) await chown(file, cli.io.caller.uid, cli.io.caller.gid)
       const { output = 'table' } = options

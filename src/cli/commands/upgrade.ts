@@ -53,7 +53,7 @@ function registerCluster(command: Command, cli: Cli): void {
       import('../../spec/change.ts'),
       import('../../operations/cluster/upgrade-check.ts'),
     ])
-    await cli.operate(options, (operation) => refuseUnsafeUpgrade(operation, name, version, { force }))
+    await cli.operateOn(options, name, (_, cluster) => refuseUnsafeUpgrade(cluster, version, { force }))
     await planOrChange(cli, options, {
       cluster: name,
       command: `upgrade cluster ${name} --kubernetes-version ${version}`,

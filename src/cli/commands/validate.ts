@@ -2,7 +2,6 @@ import type { Command } from 'commander'
 import type { CheckResult } from '../../control-plane/checks/result.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { needsRunningCluster } from '../needs-cluster.ts'
 import { durationMs, optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printData, renderTable } from '../print.ts'
 
@@ -31,10 +30,8 @@ export function registerValidate(program: Command, cli: Cli): void {
       const options = optionsOf<ValidateOptions>(self)
       const name = await cli.clusterName(argument, options)
       const { validateCluster } = await import('../../operations/cluster/validate.ts')
-      const results = await cli.operate(options, (operation) =>
-        needsRunningCluster(operation, name, () =>
-          validateCluster(operation, name, { waitMs: options.wait ?? 0, withAddons: true }),
-        ),
+      const results = await cli.operateOnRunning(options, name, (operation, cluster) =>
+        validateCluster(operation, cluster, { waitMs: options.wait ?? 0, withAddons: true }),
       )
       const ok = results.every((result) => result.ok)
       if (options.output === 'json' || options.output === 'yaml') {

@@ -12,8 +12,6 @@ declare module '../../core/steps.ts' {
           groups: readonly ObservedGroup[]
           /** The ID of each group's image. */
           images?: Record<string, string>
-          /** Changes only how operators reach machines. */
-          isAccessOnly?: true
         }
       | { action: 'delete-stack' }
       | { action: 'upload-programs' }

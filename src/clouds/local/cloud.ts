@@ -23,7 +23,6 @@ import { localAssets } from './assets.ts'
 import { daemonClient } from './client.ts'
 import { rangeProblems } from './cloud-check.ts'
 import type { PowerOptions } from './daemon/power.ts'
-import type { HostRoute } from './network/routes.ts'
 import type { HostProbes } from './preflight/preflight.ts'
 import { clusterNames, localPaths, readCluster, readClusterRecord } from './records/records.ts'
 import type { LocalMachine } from './types.ts'
@@ -40,9 +39,7 @@ export interface LocalCloudOptions {
 }
 
 declare module '../cloud.ts' {
-  interface Probes extends HostProbes {
-    hostRoutes?: () => Promise<HostRoute[]>
-  }
+  interface Probes extends HostProbes {}
 }
 
 /** The contract, and what tests and drills need in addition. */

@@ -163,7 +163,7 @@ export function createCheckContext({
         return marker?.data?.['phases']?.split('/')[0]
       }),
     etcd: (name) => once(`etcd ${name}`, () => view(name)),
-    endpointTargets: () => once('targets', () => cloud.endpointTargets?.(cluster)),
+    endpointTargets: () => once('targets', async () => cloud.endpointTargets?.(cluster)),
     nextRound() {
       answers = new Map()
     },

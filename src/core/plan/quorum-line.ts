@@ -19,7 +19,7 @@ export interface QuorumLine {
 
 /** Groups of masters whose size a step sets. */
 export function mastersSetBy(step: PlanStep): readonly ObservedGroup[] {
-  const groups = step.action === 'set-group' ? [step.group] : 'groups' in step ? step.groups : []
+  const groups = step.action === 'set-group' ? [step.group] : (step.groups ?? [])
   return groups.filter(({ role }) => role === 'master')
 }
 

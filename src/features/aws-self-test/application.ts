@@ -5,6 +5,7 @@ import { architectureOf } from '../../clouds/aws/defaults.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { withAdminApi } from '../../operations/access/admin-entry.ts'
 import { loadImage } from '../../operations/machines/load-image.ts'
+import { openCluster } from '../../operations/operation.ts'
 import { type Subject, testFailed, waitFor } from './subject.ts'
 
 /** The objects with which the self-test tries the add-ons for disks and load balancers. */
@@ -76,7 +77,7 @@ export async function loadTestImage({ operation, cluster }: Subject): Promise<vo
   const { home, report, stop } = operation
   const context = await assetContext({ cache: home.cache, report, stop })
   const path = busyboxArchive((await obtain(busyboxRecipe(architectureOf()), context)).dir)
-  await loadImage(operation, cluster, { source: path, path, isOwn: true })
+  await loadImage(operation, await openCluster(operation, cluster), { source: path, path, isOwn: true })
 }
 
 export async function tryClaim(subject: Subject): Promise<void> {
@@ -96,7 +97,7 @@ export async function tryService(subject: Subject): Promise<void> {
     throw testFailed(`the Service has no load balancer${await lastWarnings(api, [service])}`)
   })
   // From the master, because a company's proxy may be in this computer's way. A machine has curl.
-  const { cloud } = await openDeclared(subject.operation, subject.cluster)
+  const { cloud } = await openCluster(subject.operation, subject.cluster)
   await waitFor(subject, async () => {
     const master = (await cloud.observe(subject.cluster)).machines.find(({ role }) => role === 'master')
     if (!master) throw testFailed('there is no master')
@@ -107,7 +108,7 @@ export async function tryService(subject: Subject): Promise<void> {
 }
 
 export const waitForApi = <T>(subject: Subject, attempt: (api: KubeApi) => Promise<T>): Promise<T> =>
-  waitFor(subject, () => withAdminApi(subject.operation, subject.cluster, attempt))
+  waitFor(subject, async () => withAdminApi(await openCluster(subject.operation, subject.cluster), attempt))
 
 /** A new cluster refuses pods until their namespace has its service account. */
 const apply = (subject: Subject, manifests: readonly Manifest[]): Promise<void> =>

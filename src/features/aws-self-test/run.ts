@@ -6,6 +6,7 @@ import { folderFault } from '../../base/system/files.ts'
 import { version } from '../../base/version.ts'
 import { missingLinkedRoles } from '../../clouds/aws/linked-roles.ts'
 import type { Operation } from '../../operations/operation.ts'
+import { openCluster } from '../../operations/operation.ts'
 import { writeSupportBundle } from '../../operations/support/bundle.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { asOnlyTest, deleteEverything, deleteTestClusters, type Leftover } from './clean-up.ts'
@@ -115,7 +116,10 @@ async function collectLogs(
 ): Promise<void> {
   const { machines } = await (await operation.cloud('aws')).observe(report.cluster)
   if (machines.length === 0) return
-  await writeSupportBundle(operation, report.cluster, { file: bundleFile, lines: logLines })
+  await writeSupportBundle(operation, await openCluster(operation, report.cluster), {
+    file: bundleFile,
+    lines: logLines,
+  })
   report.supportBundle = basename(bundleFile)
 }
 

@@ -68,7 +68,7 @@ export const operationAt = (
   { store }: Site,
   changes: Partial<Pick<Operation, 'stop' | 'report'>> = {},
 ): Operation => ({
-  ...users.another({ store, ...changes }),
+  ...users.fork({ store, ...changes }),
   kubeconfig: { files: [] },
 })
 

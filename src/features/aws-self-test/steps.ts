@@ -1,8 +1,11 @@
 import { localHost } from '../../base/exec/local.ts'
+import { powerOff } from '../../clouds/cloud.ts'
+
 import { applyCluster } from '../../operations/cluster/apply.ts'
 import { createCluster } from '../../operations/cluster/create.ts'
 import { validateCluster } from '../../operations/cluster/validate.ts'
 import { shellCommand } from '../../operations/machines/machines.ts'
+import { openCluster } from '../../operations/operation.ts'
 import { loadTestImage, tryClaim, tryService, waitForApi } from './application.ts'
 import { type Subject, testFailed, waitFor } from './subject.ts'
 
@@ -36,11 +39,15 @@ async function create({ operation, cluster, declaration }: Subject): Promise<voi
 }
 
 async function validate({ operation, cluster, waitMs }: Subject): Promise<void> {
-  await validateCluster(operation, cluster, { waitMs, mustPass: true, withAddons: true })
+  await validateCluster(operation, await openCluster(operation, cluster), {
+    waitMs,
+    mustPass: true,
+    withAddons: true,
+  })
 }
 
 async function tryShell({ operation, cluster }: Subject): Promise<void> {
-  const { cloud } = await openDeclared(operation, cluster)
+  const { cloud } = await openCluster(operation, cluster)
   const { machines } = await cloud.observe(cluster)
   if (machines.length === 0) throw testFailed('There is no machine')
   for (const { id } of machines) {
@@ -53,12 +60,12 @@ async function tryShell({ operation, cluster }: Subject): Promise<void> {
 /** Without notice, as if its hardware had failed. Ends once its group has started another one. */
 async function terminateMaster(subject: Subject): Promise<void> {
   const { operation, cluster } = subject
-  const { cloud } = await openDeclared(operation, cluster)
+  const { cloud } = await openCluster(operation, cluster)
   const masters = async () => (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
   await waitForApi(subject, (api) => api.patch(markerPath, marker, { type: 'apply' }))
   const [first] = await masters()
   if (!first) throw testFailed('There is no master')
-  await cloud.power(first.id, 'kill')
+  await powerOff(cloud, first.id)
   await waitFor(subject, async () => {
     const now = await masters()
     if (now.some(({ id }) => id === first.id)) throw testFailed(`${first.id} has not ended`)

@@ -1,4 +1,5 @@
 import { asStep, type Report } from '../../base/events.ts'
+import { powerOff } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type Drill, isKill } from './catalog.ts'
 import type { Victims } from './choose-victim.ts'
@@ -103,7 +104,7 @@ export async function waitForProbe(
 
 async function kill({ cloud, cluster }: DrillContext, { drill, victims, before }: Episode, report: Report) {
   const [{ id }] = victims.hit
-  await cloud.power(id, 'kill')
+  await powerOff(cloud, id)
   const volumes = before.inventory.volumes.filter(({ attachedTo }) => attachedTo === id)
   if (drill.fault === 'kill-with-volumes') await loseVolumes(cloud, cluster, volumes, report)
 }

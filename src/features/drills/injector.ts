@@ -4,7 +4,7 @@ import { bundleAgent } from '../../assets/agent-bundle.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { checked } from '../../base/format.ts'
 import { number, object } from '../../base/shape.ts'
-import type { MachineAccess } from '../../clouds/cloud.ts'
+import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import { nowMs } from './clock.ts'
 import { type FaultOrder, faultFiles } from './faults/fault.ts'
 
@@ -23,11 +23,11 @@ export interface Injector {
 const entry = join(import.meta.dirname, 'faults', `main${extname(import.meta.filename)}`)
 const timeoutMs = 120_000
 
-export function openInjector(cloud: Pick<MachineAccess, 'agentHost'>, cache: string): Injector {
+export function openInjector(agents: Pick<MachineAgents, 'agentHost'>, cache: string): Injector {
   let bundle: Promise<{ path: string }> | undefined
   async function ask(machine: string, task: 'start' | 'stop', order?: FaultOrder): Promise<unknown> {
     bundle ??= bundleAgent(entry, cache)
-    const host = await cloud.agentHost(machine)
+    const host = await agents.agentHost(machine)
     await host.upload((await bundle).path, faultFiles.program)
     const input = JSON.stringify(order ?? null)
     const { stdout } = await host.run([agentFiles.node, faultFiles.program, task], { input, timeoutMs })

@@ -2,6 +2,7 @@ import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { Report } from '../../base/events.ts'
 import { retry } from '../../base/until.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
+import { hasGroups } from '../../clouds/cloud.ts'
 import type { Volume } from '../../core/inventory.ts'
 
 const retryMs = 50
@@ -18,6 +19,7 @@ export async function loseVolumes(
   report: Report,
   timeoutMs = 10_000,
 ): Promise<void> {
+  if (!hasGroups(cloud)) throw new Error('only instance groups have volumes')
   await Promise.all(
     volumes.map(async (volume) => {
       const step = {

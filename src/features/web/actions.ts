@@ -5,6 +5,7 @@ import { moveLeader } from '../../operations/cluster/etcd.ts'
 import { changeComponents } from '../../operations/components/component.ts'
 import { findPlace } from '../../operations/components/place.ts'
 import type { Operation } from '../../operations/operation.ts'
+import { openCluster } from '../../operations/operation.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import { drillNames } from '../drills/catalog.ts'
 import { nowMs } from '../drills/clock.ts'
@@ -48,7 +49,9 @@ async function run(
 ): Promise<Job['state']> {
   if (action.kind === 'drill') return drill(operation, cluster, action.drill, job)
   if (action.kind === 'back-up')
-    job.lines.push(...(await backupNow(operation, cluster)).map(({ id }) => `Took ${id}.`))
+    job.lines.push(
+      ...(await backupNow(operation, await openCluster(operation, cluster))).map(({ id }) => `Took ${id}.`),
+    )
   else if (action.kind === 'move-leader') await moveLeader(operation, cluster, action.seat, ETCD_NAMES)
   else {
     const place = await findPlace(operation, cluster, [action.machine])

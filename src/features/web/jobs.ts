@@ -32,7 +32,7 @@ export function openJobs(given: Operation): Jobs {
       const job: Job = { title, state: 'running', startedMs: Date.now(), steps: [], lines: [] }
       const cancelled = new AbortController()
       const stop = AbortSignal.any([given.stop, cancelled.signal])
-      const ended = run(given.another({ stop, report: (event) => note(job, event) }), job).then(
+      const ended = run(given.fork({ stop, report: (event) => note(job, event) }), job).then(
         (state) => void Object.assign(job, { state }),
         (error: unknown) =>
           void Object.assign(job, { state: 'failed', lines: [...job.lines, ...linesOf(error)] }),

@@ -10,8 +10,8 @@ export const validForMs = 18 * 3600 * 1000
 type AdminEntry = KubeconfigInput & Administrator
 
 /** Holdfast's own way to the API. */
-export async function adminEntry(operation: Operation, cluster: Cluster): Promise<AdminEntry> {
-  const name = kubeconfigEntryName(cluster)
+export async function adminEntry(cluster: Cluster): Promise<AdminEntry> {
+  const name = kubeconfigEntryName(cluster.name)
   const administrator = await (await cluster.controlPlane()).administrator()
   return { cluster: name, user: name, context: name, ...administrator }
 }
@@ -26,11 +26,10 @@ export const identityOf = ({ caPem, certPem, keyPem, certificateName }: Administ
 
 /** Runs an action with the cluster's API as its administrator. @throws HoldfastError `cluster-not-made`. */
 export const withAdminApi = async <T>(
-  operation: Operation,
   cluster: Cluster,
   action: (api: KubeApi) => Promise<T>,
   limit: { timeoutMs?: number } = {},
-): Promise<T> => withApi(await adminEntry(operation, cluster), action, limit)
+): Promise<T> => withApi(await adminEntry(cluster), action, limit)
 
 async function withApi<T>(
   entry: AdminEntry,
@@ -52,8 +51,10 @@ export async function exportedEntry(
   cluster: Cluster,
   lastsMs = validForMs,
 ): Promise<KubeconfigInput> {
-  const own = await adminEntry(operation, cluster)
-  const group = await withApi(own, (api) => administratorsGroup({ api, store: operation.store, cluster }))
+  const own = await adminEntry(cluster)
+  const group = await withApi(own, (api) =>
+    administratorsGroup({ api, store: operation.store, cluster: cluster.name }),
+  )
   const controlPlane = await cluster.controlPlane()
   const entry = { ...own, ...(await controlPlane.issueCertificate(group, lastsMs)) }
   if (own.lastingServer === undefined) return entry
@@ -67,4 +68,4 @@ export const withAdministrators = (
   cluster: Cluster,
   action: (place: AdministratorsOf) => Promise<void>,
 ): Promise<void> =>
-  withAdminApi(operation, cluster, (api) => action({ api, store: operation.store, cluster }))
+  withAdminApi(cluster, (api) => action({ api, store: operation.store, cluster: cluster.name }))

@@ -9,7 +9,7 @@ import {
   proveKubeconfig,
   removeFromKubeconfig,
 } from '../../state/pki/kubeconfig-file.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import { adminEntry } from './admin-entry.ts'
 import { goesToProxy, pastProxy } from './proxy.ts'
 
@@ -75,10 +75,10 @@ export async function removeKubeconfig(operation: Operation, cluster: string): P
 /** A kubeconfig for Holdfast's own use, as a file in the home (0600) for the bundled kubectl, and how to reach its server. */
 export async function adminKubeconfigFile(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
 ): Promise<{ file: string; server: string; proxy: string | undefined }> {
-  const entry = await adminEntry(operation, cluster)
-  const file = join(credentialsFolder(operation.home, cluster), 'kubeconfig')
+  const entry = await adminEntry(cluster)
+  const file = join(credentialsFolder(operation.home, cluster.name), 'kubeconfig')
   await writePrivate(file, renderKubeconfig(entry))
   return { file, server: entry.server, proxy: entry.proxy }
 }

@@ -9,7 +9,7 @@ import { dashboard } from '../../kube/monitoring/dashboard.ts'
 import { monitoringGroup } from '../../kube/monitoring/names.ts'
 import { fileNames, prometheusConfig } from '../../kube/monitoring/scrape.ts'
 import { backupIntervalMs } from '../../spec/backups.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster } from '../operation.ts'
 import { withAdminApi } from './admin-entry.ts'
 
 export interface MonitoringOptions {
@@ -46,11 +46,10 @@ const yaml = (value: object): string => stringify(value, { aliasDuplicateObjects
  * @throws InvalidInputError if the folder cannot be used, or has such files already
  */
 export async function exportMonitoring(
-  operation: Operation,
-  name: string,
+  cluster: Cluster,
   { folder, lastsMs, force, isStatic, runbookUrl = ownRunbook }: MonitoringOptions,
 ): Promise<string[]> {
-  const { declaration, cloud } = await openDeclared(operation, name)
+  const { name, declaration, cloud } = cluster
   const unusable = (error: unknown): never => {
     throw new InvalidInputError(
       `${folder} cannot be used: ${folderFault(error)}`,
@@ -64,7 +63,7 @@ export async function exportMonitoring(
   const masters = isStatic
     ? (await cloud.observe(name)).machines.filter(({ role }) => role === 'master')
     : undefined
-  const controlPlane = await openControlPlane(operation, declaration)
+  const controlPlane = await cluster.controlPlane()
   const { server, lastingServer, caPem } = await controlPlane.administrator()
   const { certPem, keyPem } = await controlPlane.issueCertificate(monitoringGroup, lastsMs, 'prometheus')
   const files = {
@@ -88,7 +87,7 @@ export async function exportMonitoring(
     )
 
   if (!isStatic)
-    await withAdminApi(operation, name, async (api) => {
+    await withAdminApi(cluster, async (api) => {
       for (const [plural, right] of Object.entries(rights))
         await api.patch(
           `/apis/${rbac}/v1/${plural}/${monitoringGroup}`,

@@ -8,7 +8,7 @@ import { backupPrivateKey } from '../../state/backups/operator-key.ts'
 import { refuseNewerSeal } from '../../state/backups/seal.ts'
 import { unsealState } from '../../state/backups/state.ts'
 import type { Cluster, Operation } from '../operation.ts'
-import { backupsOf, pruneBackups } from './store.ts'
+import { backupsByName, pruneBackups } from './store.ts'
 
 /** Takes a backup of both etcd clusters now. It is never removed automatically. */
 export async function backupNow(operation: Operation, cluster: Cluster): Promise<Backup[]> {
@@ -57,7 +57,7 @@ export interface ListedBackup extends Backup {
  */
 export async function listBackups(operation: Operation, cluster: string): Promise<ListedBackup[]> {
   const { home } = operation
-  const store = await backupsOf(operation, cluster)
+  const store = await backupsByName(operation, cluster)
   const privateKey = await backupPrivateKey(home).catch(() => undefined)
   const check = async (backup: Backup): Promise<void> => {
     const sealed = await store.state(backup)

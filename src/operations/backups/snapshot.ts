@@ -1,13 +1,12 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { controlPlaneOf } from '../../features/importers/components.ts'
 import { decryptFile, derivedKey } from '../../state/backups/age.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import { noRoom } from '../../state/backups/folder.ts'
 import { backupPrivateKey } from '../../state/backups/operator-key.ts'
 import { unsealState } from '../../state/backups/state.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import type { BackupAccess } from './secrets.ts'
 
 /**
@@ -17,12 +16,13 @@ import type { BackupAccess } from './secrets.ts'
  */
 export async function snapshotKey(
   operation: Operation,
+  cluster: Cluster,
   backup: Backup,
   { source, keyFile }: BackupAccess,
 ): Promise<string | undefined> {
-  const { cluster, encrypted } = backup
+  const { encrypted } = backup
   if (!encrypted) return undefined
-  const keys = await (await controlPlaneOf(operation, cluster)).snapshotKeys()
+  const keys = await (await cluster.controlPlane()).snapshotKeys()
   const own = keys.find(({ name }) => name === encrypted.secretsKey)
   if (own) return derivedKey(own.secret)
   const key = await backupPrivateKey(operation.home, keyFile)
@@ -35,11 +35,12 @@ export async function snapshotKey(
 /** Provides the verified snapshot as etcd wrote it. The caller holds the cluster's lock. */
 export async function withPlainSnapshot<T>(
   operation: Operation,
+  cluster: Cluster,
   backup: Backup,
   access: BackupAccess,
   use: (file: string) => Promise<T>,
 ): Promise<T> {
-  const key = await snapshotKey(operation, backup, access)
+  const key = await snapshotKey(operation, cluster, backup, access)
   if (key === undefined) return access.source.withSnapshot(backup, use)
   // With a fixed name, the next attempt removes what a killed one left.
   const file = join(operation.home.dir, `restoring-${backup.cluster}.db`)

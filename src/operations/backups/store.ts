@@ -32,7 +32,7 @@ async function backupsOfDeleted(operation: Operation, name: string): Promise<Bac
 /** Masters do this too, but not those of earlier releases on AWS. */
 export async function pruneBackups(operation: Operation, cluster: Cluster): Promise<void> {
   try {
-    await (await backupsOf(operation, cluster)).prune(cluster)
+    await (await backupsOf(operation, cluster)).prune(cluster.name)
   } catch (error) {
     operation.report({ type: 'warning', message: `Old backups were not removed. ${messageOf(error)}` })
   }

@@ -1,7 +1,7 @@
 import { certificatesOn } from '../../control-plane/certificate-files.ts'
 import { clusterNotMade } from '../../state/declared.ts'
 import { type CertificateInfo, certificateInfo } from '../../state/pki/certificates.ts'
-import type { Cluster, Operation } from '../operation.ts'
+import type { Cluster } from '../operation.ts'
 
 export interface ListedCertificate extends Pick<CertificateInfo, 'issuer' | 'isCa'> {
   machine: string
@@ -12,10 +12,10 @@ export interface ListedCertificate extends Pick<CertificateInfo, 'issuer' | 'isC
 }
 
 /** The certificates on a cluster's machines; the first to expire comes first. */
-export async function listCertificates(operation: Operation, cluster: Cluster): Promise<ListedCertificate[]> {
+export async function listCertificates(cluster: Cluster): Promise<ListedCertificate[]> {
   const { cloud } = cluster
-  const { machines } = await cloud.observe(cluster)
-  if (machines.length === 0) throw clusterNotMade(cluster)
+  const { machines } = await cloud.observe(cluster.name)
+  if (machines.length === 0) throw clusterNotMade(cluster.name)
   const files = (await Promise.all(machines.map(({ id }) => certificatesOn(cloud, id)))).flat()
   return files
     .flatMap(({ machine, path, certificates: [first] }) => {

@@ -1,20 +1,19 @@
 import { asStep } from '../../base/events.ts'
 import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
 import { clusterNotMade } from '../../state/declared.ts'
-import { withOperationLock } from '../lock.ts'
-import type { Cluster } from '../operation.ts'
+import { withLockedCluster } from '../lock.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 
 /** Gives the masters new certificates now, one master after the other. Kubelets renew their own. */
-export const renewCertificates = (operation: Operation, cluster: Cluster): Promise<void> =>
-  withOperationLock(operation, cluster, async () => {
+export const renewCertificates = (operation: Operation, name: string): Promise<void> =>
+  withLockedCluster(operation, name, async (cluster) => {
     const { cloud } = cluster
-    const masters = (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
-    if (masters.length === 0) throw clusterNotMade(cluster)
+    const masters = (await cloud.observe(cluster.name)).machines.filter(({ role }) => role === 'master')
+    if (masters.length === 0) throw clusterNotMade(cluster.name)
     refuseLegacyAgents(masters, 'renew certificates on request')
     const controlPlane = await cluster.controlPlane()
     for (const master of masters) {
-      throwIfStopped(operation, cluster)
+      throwIfStopped(operation, cluster.name)
       const title = `Certificates of ${master.id}`
       await asStep(operation.report, master.id, title, (progress) =>
         controlPlane.renewCertificates(master, progress),

@@ -1,7 +1,7 @@
 import { asStep } from '../../base/events.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import { type CertificateFile, certificatesOn } from '../../control-plane/certificate-files.ts'
-import { type Followers, follow } from '../../control-plane/seats/follow.ts'
+import { follow } from '../../control-plane/seats/follow.ts'
 import { isAgentTooOld, meetAgent, runTask } from '../../control-plane/seats/machine-task.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { ComponentName } from '../../core/quorum/components.ts'
@@ -22,7 +22,7 @@ import { backUpAfter } from '../backups/backups.ts'
 import { untilComplete } from '../cluster/validate.ts'
 import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/restart-older.ts'
-import { refuseLostLock, withOperationLock } from '../lock.ts'
+import { refuseLostLock, withLockedCluster } from '../lock.ts'
 import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
@@ -44,8 +44,8 @@ const restarted: readonly ComponentName[] = [
 
 /** The stages that are still to come. @throws HoldfastError `cluster-not-made`, `cloud-not-there`. */
 export async function stagesLeft(operation: Operation, cluster: Cluster): Promise<RotationStage[]> {
-  await clusterMachines(operation, cluster)
-  const stage = (await readRotation(operation.store, cluster))?.stage ?? 'done'
+  await clusterMachines(cluster)
+  const stage = (await readRotation(operation.store, cluster.name))?.stage ?? 'done'
   const all: RotationStage[] = ['trust', 'sign', 'retire']
   return stage === 'done' ? all : all.slice(all.indexOf(stage))
 }
@@ -54,36 +54,37 @@ export async function stagesLeft(operation: Operation, cluster: Cluster): Promis
  * Replaces the cluster's certificate authorities and every certificate while the cluster runs. If it is interrupted, it
  * continues with the stage that the state store names.
  */
-export async function rotateAuthorities(operation: Operation, cluster: Cluster): Promise<void> {
-  await withOperationLock(operation, cluster, async (lock) => {
+export async function rotateAuthorities(operation: Operation, name: string): Promise<void> {
+  const rotated = await withLockedCluster(operation, name, async (cluster, lock) => {
     const { store } = operation
-    const { cloud, masters, workers } = await clusterMachines(operation, cluster)
+    const { cloud, masters, workers } = await clusterMachines(cluster)
     await Promise.all([...masters, ...workers].map((machine) => meetAgent(cloud, machine, 'renew-kubelet')))
     await warnOfOldAgents(operation, cloud, [...masters, ...workers])
-    let rotation = await readRotation(store, cluster)
+    let rotation = await readRotation(store, cluster.name)
     if (!rotation || rotation.stage === 'done') {
       await untilComplete(operation, cluster)
-      const { ca, frontProxyCa, etcdCa } = await ensureClusterPki(store, cluster)
+      const { ca, frontProxyCa, etcdCa } = await ensureClusterPki(store, cluster.name)
       rotation = await write(await newRotation({ ca, 'front-proxy-ca': frontProxyCa, 'etcd-ca': etcdCa }))
     }
     while (rotation.stage !== 'done') {
       const { stage } = rotation
       await asStep(operation.report, stage, stageWords[stage], () => carryOut(operation, cluster, stage))
-      await refuseLostLock(lock, cluster)
+      await refuseLostLock(lock, cluster.name)
       await untilComplete(operation, cluster)
       rotation = await write(nextStage(rotation))
     }
     // Otherwise the old keys would stay in their own records.
     for (const [name, record] of Object.entries(rotation.present)) {
-      await store.put(keys.privateAuthority(cluster, name as AuthorityName), record)
+      await store.put(keys.privateAuthority(cluster.name, name as AuthorityName), record)
     }
+    return cluster
 
     async function write(next: Rotation): Promise<Rotation> {
-      await store.put(keys.rotation(cluster), rotationFormat.write(next))
+      await store.put(keys.rotation(cluster.name), rotationFormat.write(next))
       return next
     }
   })
-  await backUpAfter(operation, cluster, 'The newest backup still has the old authorities')
+  await backUpAfter(operation, rotated, 'The newest backup still has the old authorities')
 }
 
 /** Agents that lack this task also leave the old authority in their kubelet's kubeconfig. */
@@ -102,17 +103,16 @@ async function warnOfOldAgents(
 
 async function carryOut(operation: Operation, cluster: Cluster, stage: RotationStage): Promise<void> {
   const { store, report } = operation
-  const pki = await ensureClusterPki(store, cluster)
-  await publish(store, cluster, pki)
-  const { cloud, masters, workers } = await clusterMachines(operation, cluster)
-  const followers: Followers = { operation, cloud, cluster, masters }
+  const pki = await ensureClusterPki(store, cluster.name)
+  await publish(store, cluster.name, pki)
+  const { cloud, masters, workers } = await clusterMachines(cluster)
   const each = async (
     machines: readonly Machine[],
     title: string,
     action: (machine: Machine, progress: (detail: string) => void) => Promise<void>,
   ): Promise<void> => {
     for (const machine of machines) {
-      throwIfStopped(operation, cluster)
+      throwIfStopped(operation, cluster.name)
       await asStep(report, `${title} ${machine.id}`, `${title} ${machine.id}`, (progress) =>
         action(machine, progress),
       )
@@ -125,7 +125,7 @@ async function carryOut(operation: Operation, cluster: Cluster, stage: RotationS
     }
     await follow(cloud, machine, async () => (await look()).missing, progress)
     if (machine.role === 'master' && stage !== 'sign') {
-      await restartOlder(followers, machine, restarted, (await look()).changedMs)
+      await restartOlder({ operation, cluster, masters }, machine, restarted, (await look()).changedMs)
     }
   })
   // Only now do all masters sign with the new authority.
@@ -133,13 +133,13 @@ async function carryOut(operation: Operation, cluster: Cluster, stage: RotationS
     await each([...masters, ...workers], 'Kubelet of', async (machine) => {
       await runTask(cloud, machine, 'renew-kubelet')
     })
-    await withAdminApi(operation, cluster, restartMetricsServer)
+    await withAdminApi(cluster, restartMetricsServer)
   }
-  if (stage === 'retire') await withAdminApi(operation, cluster, (api) => forgetOldAuthorities(api, pki))
+  if (stage === 'retire') await withAdminApi(cluster, (api) => forgetOldAuthorities(api, pki))
 }
 
 /** Workers and operators read these. */
-async function publish(store: StateStore, cluster: Cluster, pki: ClusterPki): Promise<void> {
+async function publish(store: StateStore, cluster: string, pki: ClusterPki): Promise<void> {
   const authorities = { ca: pki.ca, 'front-proxy-ca': pki.frontProxyCa, 'etcd-ca': pki.etcdCa }
   for (const [name, { trustedPem }] of Object.entries(authorities)) {
     const key = keys.publicAuthority(cluster, name as AuthorityName)

@@ -14,7 +14,7 @@ import { backUpAfter } from '../backups/backups.ts'
 import { untilComplete } from '../cluster/validate.ts'
 import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/restart-older.ts'
-import { refuseLostLock, withOperationLock } from '../lock.ts'
+import { refuseLostLock, withLockedCluster } from '../lock.ts'
 import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 
@@ -26,24 +26,24 @@ const file = `${apiserverFolder}/encryption.json`
  * it continues with the stage that the state store names.
  * @returns how many Secrets were written.
  */
-export async function rotateSecretsKey(operation: Operation, cluster: Cluster): Promise<number> {
-  const written = await rotate(operation, cluster)
+export async function rotateSecretsKey(operation: Operation, name: string): Promise<number> {
+  const { cluster, written } = await rotate(operation, name)
   await backUpAfter(operation, cluster, 'The newest backup still has the old key')
   return written
 }
 
-const rotate = (operation: Operation, cluster: Cluster): Promise<number> =>
-  withOperationLock(operation, cluster, async (lock) => {
+const rotate = (operation: Operation, name: string): Promise<{ cluster: Cluster; written: number }> =>
+  withLockedCluster(operation, name, async (cluster, lock) => {
     const { store, report } = operation
-    refuseLegacyAgents((await clusterMachines(operation, cluster)).masters, 'encrypt Secrets')
+    refuseLegacyAgents((await clusterMachines(cluster)).masters, 'encrypt Secrets')
     let written = 0
     const advance = async (from: SecretsKeys): Promise<SecretsKeys> => {
-      await refuseLostLock(lock, cluster)
+      await refuseLostLock(lock, cluster.name)
       const next = nextSecretsKeys(from)
-      await store.put(keys.secretsKeys(cluster), secretsKeysFormat.write(next))
+      await store.put(keys.secretsKeys(cluster.name), secretsKeysFormat.write(next))
       return next
     }
-    let record = await ensureSecretsKeys(store, cluster)
+    let record = await ensureSecretsKeys(store, cluster.name)
     if (!record.rotation) {
       await untilComplete(operation, cluster)
       record = await advance(record)
@@ -58,11 +58,11 @@ const rotate = (operation: Operation, cluster: Cluster): Promise<number> =>
       useKeys(operation, cluster, record),
     )
     await asStep(report, 'write', 'Encrypt all Secrets with the new key', async (progress) => {
-      written = await withAdminApi(operation, cluster, (api) => writeAgain(api, progress))
+      written = await withAdminApi(cluster, (api) => writeAgain(api, progress))
     })
     // Apiservers that still know the old key do no harm. Their agents follow within minutes.
     await advance(record)
-    return written
+    return { cluster, written }
   })
 
 /** Until every apiserver runs with these keys. */
@@ -70,15 +70,15 @@ async function useKeys(operation: Operation, cluster: Cluster, record: SecretsKe
   const { declaration } = cluster
   const text = renderApiserverFiles(declaration.cluster, record)['encryption.json']
   const digest = createHash('sha256').update(text).digest('hex')
-  const { cloud, masters } = await clusterMachines(operation, cluster)
+  const { cloud, masters } = await clusterMachines(cluster)
   for (const master of masters) {
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation, cluster.name)
     await asStep(operation.report, master.id, `Keys of ${master.id}`, async (progress) => {
       const missing = async () =>
         (await lookAtKeys(cloud, master)).digest === digest ? undefined : `${file} is not written yet`
       await follow(cloud, master, missing, progress)
       const { changedMs } = await lookAtKeys(cloud, master)
-      await restartOlder({ operation, cloud, cluster, masters }, master, ['kube-apiserver'], changedMs)
+      await restartOlder({ operation, cluster, masters }, master, ['kube-apiserver'], changedMs)
     })
   }
 }

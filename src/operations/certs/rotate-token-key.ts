@@ -12,7 +12,7 @@ import { backUpAfter } from '../backups/backups.ts'
 import { untilComplete } from '../cluster/validate.ts'
 import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/restart-older.ts'
-import { refuseLostLock, withOperationLock } from '../lock.ts'
+import { refuseLostLock, withLockedCluster } from '../lock.ts'
 import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { replaceOldTokens } from './forget-old-keys.ts'
@@ -24,16 +24,16 @@ const rereadSeconds = 75
  * Replaces the key that signs tokens of service accounts while the cluster runs. At the end, no token of the old key is
  * accepted. If it is interrupted, it continues with the stage that the state store names.
  */
-export async function rotateTokenKey(operation: Operation, cluster: Cluster): Promise<void> {
+export async function rotateTokenKey(operation: Operation, name: string): Promise<void> {
   const { store, report } = operation
-  const pki = () => ensureClusterPki(store, cluster)
-  await withOperationLock(operation, cluster, async (lock) => {
-    const { cloud, masters } = await clusterMachines(operation, cluster)
+  const pki = () => ensureClusterPki(store, name)
+  const rotated = await withLockedCluster(operation, name, async (cluster, lock) => {
+    const { cloud, masters } = await clusterMachines(cluster)
     await Promise.all(masters.map((master) => meetAgent(cloud, master, 'token-keys')))
     const advance = async (): Promise<void> => {
       await untilComplete(operation, cluster)
-      await refuseLostLock(lock, cluster)
-      const key = keys.privateServiceAccount(cluster)
+      await refuseLostLock(lock, cluster.name)
+      const key = keys.privateServiceAccount(cluster.name)
       await store.put(key, await nextTokenKeys((await store.get(key))?.value ?? ''))
     }
     const stage = (id: string, title: string, restarted: readonly ComponentName[]) =>
@@ -48,13 +48,14 @@ export async function rotateTokenKey(operation: Operation, cluster: Cluster): Pr
     }
     await stage('sign', 'Sign tokens with the new key', ['kube-apiserver', 'kube-controller-manager'])
     await asStep(report, 'tokens', 'Give pods and Secrets new tokens', async (progress) => {
-      await withAdminApi(operation, cluster, async (api) => replaceOldTokens(api, await pki()))
+      await withAdminApi(cluster, async (api) => replaceOldTokens(api, await pki()))
       await renewPodTokens(operation, cluster, progress)
     })
     await advance()
     await stage('retire', 'Stop accepting tokens of the old key', ['kube-apiserver'])
+    return cluster
   })
-  await backUpAfter(operation, cluster, 'The newest backup still has the old key')
+  await backUpAfter(operation, rotated, 'The newest backup still has the old key')
 }
 
 /** Until every master runs with these keys. AWS learns of them first. */
@@ -65,22 +66,17 @@ async function useKeys(
   restarted: readonly ComponentName[],
 ): Promise<void> {
   const { store, report } = operation
-  const { cloud, masters } = await clusterMachines(operation, cluster)
-  await store.put(keys.publicServiceAccount(cluster), publicPem)
-  if (discoveryOf(cluster.declaration.cluster))
-    await cloud.carryOut(
-      cluster,
-      { action: 'publish-keys', where: 'public keys', reason: 'they changed' },
-      report,
-    )
+  const { cloud, masters } = await clusterMachines(cluster)
+  await store.put(keys.publicServiceAccount(cluster.name), publicPem)
+  if (discoveryOf(cluster.declaration.cluster)) await cloud.publishKeys?.(cluster.name)
   for (const master of masters) {
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation, cluster.name)
     await asStep(report, master.id, `Keys of ${master.id}`, async (progress) => {
       const look = () => runTask(cloud, master, 'token-keys')
       const missing = async () =>
         (await look()).publicPem === publicPem ? undefined : 'sa.pub is not written yet'
       await follow(cloud, master, missing, progress)
-      await restartOlder({ operation, cloud, cluster, masters }, master, restarted, (await look()).changedMs)
+      await restartOlder({ operation, cluster, masters }, master, restarted, (await look()).changedMs)
     })
   }
 }
@@ -91,15 +87,15 @@ async function renewPodTokens(
   cluster: Cluster,
   progress: (detail: string) => void,
 ): Promise<void> {
-  const { cloud, masters, workers } = await clusterMachines(operation, cluster)
+  const { cloud, masters, workers } = await clusterMachines(cluster)
   for (const { id } of [...masters, ...workers]) {
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation, cluster.name)
     progress(`restarting the kubelet of ${id}`)
     await (await cloud.host(id)).run(['systemctl', 'try-restart', 'kubelet'])
   }
   progress(`waiting ${rereadSeconds} s for pods to read them`)
   for (let second = 0; second < rereadSeconds; second++) {
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation, cluster.name)
     await sleep(1_000)
   }
 }

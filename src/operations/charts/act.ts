@@ -1,6 +1,5 @@
 import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
 import { retry, untilClear } from '../../base/until.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
 import type { ChartStep } from '../../core/steps.ts'
 import { type KubeApi, KubeApiError } from '../../kube/api/api.ts'
 import { releaseId } from '../../spec/charts/types.ts'
@@ -27,7 +26,8 @@ const passing =
 
 /** Returns what carries out the steps for charts. It gets Helm now, unless the steps may turn out to do nothing. */
 export async function openCharts(
-  { operation, cloud, cluster }: { operation: Operation; cloud: Cloud; cluster: Cluster },
+  operation: Operation,
+  cluster: Cluster,
   planned: PlannedCharts,
   { deletesData }: { deletesData?: boolean | undefined },
 ): Promise<ActOnChart> {
@@ -36,18 +36,18 @@ export async function openCharts(
   // The plan may not have reached the API or rendered the chart, and earlier steps change what it renders.
   const refuse = deletesData
     ? undefined
-    : (losses: Problem[]): void => refuseLosses(cluster, losses, 'That chart was not changed.')
+    : (losses: Problem[]): void => refuseLosses(cluster.name, losses, 'That chart was not changed.')
 
   async function attempt({ action, namespace, release: name }: ChartStep): Promise<void> {
     const place = await helmPlace(operation, cluster, 'helm')
     const act = async (api: KubeApi): Promise<void> => {
       if (action === 'remove-chart') return ensureRemoved(api, place, namespace, name, refuse)
-      const charts = planned.resolve((await cloud.observe(cluster)).endpoint)
+      const charts = planned.resolve((await cluster.cloud.observe(cluster.name)).endpoint)
       const position = charts.findIndex(({ chart }) => releaseId(chart) === releaseId({ namespace, name }))
       const resolved = charts[position]
       if (resolved) await ensureRelease(api, place, resolved, position, refuse)
     }
-    await withAdminApi(operation, cluster, act, { timeoutMs: requestTimeoutMs })
+    await withAdminApi(cluster, act, { timeoutMs: requestTimeoutMs })
   }
 
   return async (step, progress) => {
@@ -57,14 +57,14 @@ export async function openCharts(
       stop.aborted ||
       !(error instanceof KubeApiError || (error instanceof HelmError && passing.test(error.message)))
     const once = async (): Promise<void> => {
-      await untilApiAnswers(operation, cloud, cluster, progress)
+      await untilApiAnswers(operation, cluster, progress)
       progress('Helm is running')
       await attempt(step)
     }
     try {
       await retry(once, { timeoutMs: attempts * apiWaitMs, everyMs: 2_000 }, isFinal)
     } catch (error) {
-      throwIfStopped(operation, cluster)
+      throwIfStopped(operation, cluster.name)
       if (!(error instanceof HelmError)) throw error
       const [verb] = step.action.split('-')
       throw new HoldfastError('chart-failed', `Helm could not ${verb} ${step.where}: ${error.message}`, {
@@ -77,21 +77,20 @@ export async function openCharts(
 /** It does not wait for nodes, which may need the chart. @throws HoldfastError `chart-failed` */
 async function untilApiAnswers(
   operation: Operation,
-  { limits }: Cloud,
   cluster: Cluster,
   progress: (detail: string) => void,
 ): Promise<void> {
   const obstacle = async (): Promise<string | undefined> => {
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation, cluster.name)
     // A new apiserver answers before it has made its namespaces.
     const ask = (api: KubeApi) => api.get('/api/v1/namespaces/kube-system')
-    const reason = await withAdminApi(operation, cluster, ask).then(() => undefined, messageOf)
-    if (reason !== undefined) await refuseDeleted(operation.store, cluster)
+    const reason = await withAdminApi(cluster, ask).then(() => undefined, messageOf)
+    if (reason !== undefined) await refuseDeleted(operation.store, cluster.name)
     return reason
   }
   const reason = await untilClear(obstacle, {
     timeoutMs: apiWaitMs,
-    everyMs: limits.isSlow ? 5_000 : 500,
+    everyMs: cluster.cloud.limits.isSlow ? 5_000 : 500,
     progress: () => progress('waiting for the API'),
   })
   if (reason === undefined) return

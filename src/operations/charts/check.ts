@@ -3,21 +3,17 @@ import type { CheckResult } from '../../control-plane/checks/result.ts'
 import { runCheck } from '../../control-plane/checks/run.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
-import type { Cluster, Operation } from '../operation.ts'
+import type { Cluster } from '../operation.ts'
 import { chartFaults } from './objects.ts'
 
 /** Whether the declared releases are deployed, and their workloads ready. Needs no Helm. */
-export function checkCharts(
-  operation: Operation,
-  cluster: Cluster,
-  charts: readonly Chart[],
-): Promise<CheckResult> {
+export function checkCharts(cluster: Cluster, charts: readonly Chart[]): Promise<CheckResult> {
   const check: Check<undefined> = {
     name: 'charts',
     title: 'Charts are deployed and ready',
     run: async () =>
       outcome(
-        await withAdminApi(operation, cluster, (api) => chartFaults(api, charts)),
+        await withAdminApi(cluster, (api) => chartFaults(api, charts)),
         charts.map(releaseId).join(', '),
       ),
   }

@@ -9,10 +9,10 @@ import { helmBinary } from './helm-binary.ts'
 
 /** @param folder its name. The holder of the operation lock uses `helm`; a plan needs one of its own. */
 export async function helmPlace(operation: Operation, cluster: Cluster, folder: string): Promise<HelmPlace> {
-  const entry = await adminEntry(operation, cluster)
+  const entry = await adminEntry(cluster)
   return {
     binary: () => helmBinary(operation),
-    folder: join(credentialsFolder(operation.home, cluster), folder),
+    folder: join(credentialsFolder(operation.home, cluster.name), folder),
     // The tunnel is in the kubeconfig, so that charts are still downloaded through the user's own proxy.
     kubeconfig: renderKubeconfig({ ...entry, proxyUrl: entry.proxy }),
     env: entry.proxy ? {} : pastProxy(process.env, entry.server),

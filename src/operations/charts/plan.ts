@@ -12,6 +12,7 @@ import { referencesIn } from '../../spec/settings/references.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { readInputs } from '../../state/store/settings.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
+import type { Cluster } from '../operation.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { readReferences } from '../settings/inputs.ts'
 import { helmPlace } from './helm-place.ts'
@@ -32,11 +33,13 @@ export interface PlannedCharts extends ChartsPlan {
 
 /**
  * Compares the declared charts with the cluster's releases. Changes nothing. It needs Helm only for the upgrade of a release that has data.
+ * @param declaration what is planned, which may not be stored yet
  * @param isCreated otherwise the cluster is not asked, because it has no releases
  * @param stepsOnly does not look for losses
  */
 export async function planCharts(
   operation: Operation,
+  cluster: Cluster,
   declaration: Declaration,
   {
     endpoint,
@@ -44,7 +47,6 @@ export async function planCharts(
     stepsOnly,
   }: { endpoint: Inventory['endpoint']; isCreated: boolean; stepsOnly?: boolean | undefined },
 ): Promise<PlannedCharts> {
-  const cluster = declaration.cluster.metadata.name
   const { resolve, problems } = await readCharts(operation, declaration)
   const wanted = resolve(endpoint).map((one) => one.wanted)
   if (!isCreated) {
@@ -57,7 +59,6 @@ export async function planCharts(
     }
   }
   const plan = await withAdminApi(
-    operation,
     cluster,
     async (api) => {
       const found = planReleases(wanted, await readReleases(api))
@@ -68,7 +69,7 @@ export async function planCharts(
     { timeoutMs: answerTimeoutMs },
   ).catch((error: unknown) => {
     if (isTooNew(error)) throw error
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation, cluster.name)
     const blind = planReleases(wanted, undefined)
     const unknown = warning(
       'cluster.spec.charts',
@@ -83,7 +84,7 @@ export async function planCharts(
 /** A chart may need an earlier step to render, so a failure here does not prevent the update. The step checks again. */
 async function findLosses(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
   api: KubeApi,
   steps: readonly ChartStep[],
   charts: readonly ResolvedChart[],
@@ -97,7 +98,7 @@ async function findLosses(
       const place = await helmPlace(operation, cluster, `helm-${randomUUID()}`)
       losses.push(...(await upgradeLosses(api, place, resolved)))
     } catch (error) {
-      throwIfStopped(operation, cluster)
+      throwIfStopped(operation, cluster.name)
       unchecked.push(
         warning(
           'cluster.spec.charts',

@@ -1,4 +1,3 @@
-import type { Cloud } from '../../clouds/cloud.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { Health } from '../../core/plan/health.ts'
 import { whyNoDrain } from '../../core/plan/roll.ts'
@@ -22,7 +21,6 @@ import { untilSpare } from './health.ts'
 /** What steps change. */
 export interface Subject {
   operation: Operation
-  cloud: Cloud
   cluster: Cluster
   drain?: DrainSettings | undefined
   /** The cluster's health when the step was allowed to begin. */
@@ -43,13 +41,13 @@ const quorumWaitMs = 60_000
 
 /** Carries out one step of a plan. A step that is already true does nothing. */
 export async function actOn(at: Subject, step: PlanStep, progress: Progress = () => {}): Promise<void> {
-  const { operation, cloud, cluster } = at
+  const { operation, cluster } = at
   if (step.action === 'set-group') await removeSurplus(at, step, progress)
-  if (isCloudStep(step)) return cloud.carryOut(cluster, step, operation.report, at.drain)
+  if (isCloudStep(step)) return cluster.provider.carryOut(cluster.name, step, operation.report, at.drain)
   if (isChartStep(step)) return at.actOnChart?.(step, progress)
   switch (step.action) {
     case 'set-backup-destination':
-      return setDestination(operation, cluster)
+      return setDestination(operation, cluster.name)
     case 'store-settings':
       return at.storeSettings?.()
     case 'uncordon-node':
@@ -62,10 +60,14 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
       if (machine !== undefined) await drain(at, machine, progress)
       await changeSeat(at, seat, (record) => ({ ...record, leaving: true }))
       if (machine !== undefined) {
-        await cloud.carryOut(cluster, { where, reason, action: 'drain-endpoint', machine }, operation.report)
+        await cluster.provider.carryOut(
+          cluster.name,
+          { where, reason, action: 'drain-endpoint', machine },
+          operation.report,
+        )
         await withEtcdMembers(at.cluster, (etcd) => etcd.moveLeaders(machine))
       }
-      await withEtcdMembers(at.cluster, (etcd) => etcd.remove(seat, voters, cloud.host, progress))
+      await withEtcdMembers(at.cluster, (etcd) => etcd.remove(seat, voters, cluster.cloud.host, progress))
       return changeSeat(at, seat, (record) => ({
         ...record,
         members: { main: unusedMember(), events: unusedMember() },
@@ -76,7 +78,7 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
 
 async function uncordonNode({ operation, cluster, steps = [] }: Subject, node: string): Promise<void> {
   try {
-    await withAdminApi(operation, cluster, (api) => uncordon(api, node), { timeoutMs: drainRequestTimeoutMs })
+    await withAdminApi(cluster, (api) => uncordon(api, node), { timeoutMs: drainRequestTimeoutMs })
   } catch (error) {
     // The other steps may remove the reason: a full etcd, or a broken machine that served a webhook.
     if (steps.every(({ action }) => action === 'uncordon-node') || !(error instanceof KubeApiError))
@@ -86,9 +88,9 @@ async function uncordonNode({ operation, cluster, steps = [] }: Subject, node: s
 }
 
 async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): Promise<void> {
-  const { operation, cloud, cluster } = at
+  const { operation, cluster } = at
   const { role, group: _group, ...words } = step
-  const { machines, groups } = await cloud.observe(cluster)
+  const { machines, groups } = await cluster.cloud.observe(cluster.name)
   if (!machines.some(({ id }) => id === step.machine)) {
     // It ended by itself, and its group has replaced it instead of getting smaller.
     const group = groups.find(({ name }) => name === step.group)
@@ -111,7 +113,12 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
       })
   }
   progress('its machine shuts down')
-  return cloud.carryOut(cluster, { ...words, action: 'terminate-machine' }, operation.report, at.drain)
+  return cluster.provider.carryOut(
+    cluster.name,
+    { ...words, action: 'terminate-machine' },
+    operation.report,
+    at.drain,
+  )
 }
 
 /** A group of workers gets smaller after the pods have left the machines that go. */
@@ -120,34 +127,29 @@ async function removeSurplus(
   { group, removes }: { group: ObservedGroup; removes?: readonly string[] },
   progress: Progress,
 ): Promise<void> {
-  const { operation, cloud, cluster } = at
-  const { machines } = await cloud.observe(cluster)
+  const { operation, cluster } = at
+  const { machines } = await cluster.cloud.observe(cluster.name)
   const results = await Promise.allSettled(
     surplusWorkers(group, machines, removes).map(async ({ id }) => {
       await drain(at, id, progress)
       const words = { where: `machine ${id}`, reason: `group ${group.name} gets smaller` }
       const step = { ...words, action: 'terminate-machine', machine: id, shrink: true } as const
-      await cloud.carryOut(cluster, step, operation.report, at.drain)
+      await cluster.provider.carryOut(cluster.name, step, operation.report, at.drain)
     }),
   )
   for (const result of results) if (result.status === 'rejected') throw result.reason
 }
 
 async function drain(at: Subject, machine: string, progress: Progress): Promise<void> {
-  const { operation, cloud, cluster, drain: settings } = at
+  const { cluster, drain: settings } = at
   if (settings?.cloudOnly) return
-  const { endpoint, machines } = await cloud.observe(cluster)
+  const { endpoint, machines } = await cluster.cloud.observe(cluster.name)
   // The pods of a cluster's only machine have nowhere to go.
   if (!endpoint || machines.length < 2) return
   const isBroken = at.broken?.includes(machine) ?? false
-  await withAdminApi(
-    operation,
-    cluster,
-    (api) => drainNode(api, machine, { ...settings, isBroken, progress }),
-    {
-      timeoutMs: drainRequestTimeoutMs,
-    },
-  )
+  await withAdminApi(cluster, (api) => drainNode(api, machine, { ...settings, isBroken, progress }), {
+    timeoutMs: drainRequestTimeoutMs,
+  })
 }
 
 const attempts = 10
@@ -158,7 +160,7 @@ async function changeSeat(
   seat: string,
   change: (record: SeatRecord) => SeatRecord,
 ): Promise<void> {
-  const key = keys.seat(cluster, seat)
+  const key = keys.seat(cluster.name, seat)
   for (let attempt = 1; ; attempt++) {
     const stored = await store.get(key)
     if (!stored) return

@@ -1,6 +1,5 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { isChartStep } from '../../core/steps.ts'
-import { controlPlaneOf } from '../../features/importers/components.ts'
 import { destinationOf } from '../../spec/backups.ts'
 import { ignoreNewer } from '../../state/backups/backup.ts'
 import type { Declared } from '../../state/declared.ts'
@@ -15,6 +14,7 @@ import { refuseLosses } from '../charts/refuse-losses.ts'
 import { openJournal } from '../journal.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
+import { clusterOf } from '../operation.ts'
 import { pruneSettings } from '../settings/proven.ts'
 import { actOn } from './act.ts'
 import { throwOnProblems } from './create.ts'
@@ -79,17 +79,17 @@ export async function applyCluster(
 }
 
 /** Masters may reach a new destination in another way than the operator. A new cluster takes its first backup soon. */
-async function tryDestination(operation: Operation, { cluster, declared, steps }: Plan): Promise<void> {
+async function tryDestination(operation: Operation, { declared: cluster, steps }: Plan): Promise<void> {
   const isNew = steps.some(({ action }) => action === 'set-backup-destination')
-  if (!isNew || !destinationOf(declared.declaration.cluster.spec)) return
-  const genesis = await readGenesis(operation.store, cluster, 'main')
+  if (!isNew || !destinationOf(cluster.declaration.cluster.spec)) return
+  const genesis = await readGenesis(operation.store, cluster.name, 'main')
   if (genesis?.phase !== 'formed') return
   await backUpAfter(operation, cluster, 'The destination has no backup yet')
-  const backups = await (await backupsOf(operation, cluster)).list(cluster, ignoreNewer, {
+  const backups = await (await backupsOf(operation, cluster)).list(cluster.name, ignoreNewer, {
     uuid: genesis.uuid,
   })
   if (backups.some(({ copiedTo }) => copiedTo)) return
-  const message = `No backup has reached the destination. Masters of an earlier release copy none: replace them with \`holdfast rolling-update cluster ${cluster} --yes\`.`
+  const message = `No backup has reached the destination. Masters of an earlier release copy none: replace them with \`holdfast rolling-update cluster ${cluster.name} --yes\`.`
   operation.report({ type: 'warning', message })
 }
 
@@ -101,32 +101,29 @@ async function carryOut(
   options: ApplyOptions,
 ): Promise<boolean> {
   const { store } = operation
-  const { cluster, declared } = plan
-  const cloud = await operation.cloud(declared.declaration.cluster.spec.cloud)
-  await (await controlPlaneOf(operation, cluster)).createKeys()
+  const { declared } = plan
+  // The plan's declaration has the versions of the references that it is about to store.
+  const cluster = await clusterOf(operation, { ...declared, declaration: plan.settings.declaration })
+  const { cloud } = cluster
+  await (await cluster.controlPlane()).createKeys()
   await pruneBackups(operation, cluster)
-  await cloud.refreshNetwork?.(cluster)
+  await cloud.refreshNetwork?.(cluster.name)
   if (plan.steps.length === 0) return false
   await fetchAssets(operation, declared.declaration.cluster)
   const hasCharts = plan.steps.some(isChartStep)
   // Before the first step, so that nothing changes if there is no Helm.
   const actOnChart =
     hasCharts && plan.charts
-      ? await (await import('../charts/act.ts')).openCharts(
-          { operation, cloud, cluster },
-          plan.charts,
-          options,
-        )
+      ? await (await import('../charts/act.ts')).openCharts(operation, cluster, plan.charts, options)
       : undefined
-  const journal = await openJournal(store, cluster, 'update')
+  const journal = await openJournal(store, cluster.name, 'update')
   try {
     await journal.planned(plan.steps)
     const timeoutMs = options.completeWithinMs ?? completeWithinMs
-    const gate = openGate({ operation, cloud, cluster }, plan.roll)
+    const gate = openGate(operation, cluster, plan.roll)
     const drain = { ...options.drain, stop: operation.stop }
     const at = {
       operation,
-      cloud,
       cluster,
       drain,
       seen: gate.seen,
@@ -137,25 +134,25 @@ async function carryOut(
     }
     let begun = false
     let hasGrown = false
-    await carryOutSteps(operation, cluster, plan.steps, (step, progress) => actOn(at, step, progress), {
+    await carryOutSteps(operation, cluster.name, plan.steps, (step, progress) => actOn(at, step, progress), {
       journal,
       before: async (batch) => {
-        await refuseLostLock(lock, cluster)
+        await refuseLostLock(lock, cluster.name)
         await throwIfChanged(store, declared)
         const limitMs = begun || hasGrown ? timeoutMs : Math.min(timeoutMs, completeAtStartMs)
         hasGrown ||= batch.some((step) => step.action === 'set-group' && step.group.role === 'node')
         // Once a machine has been removed, nothing else changes until its successor works.
         begun ||= batch.some(({ action }) => action === 'replace-machine')
-        if (begun) await untilComplete(cluster, gate.pass(batch, limitMs))
+        if (begun) await untilComplete(cluster.name, gate.pass(batch, limitMs))
       },
     })
-    if (begun && !drain.cloudOnly) await untilComplete(cluster, gate.pass('end', timeoutMs))
+    if (begun && !drain.cloudOnly) await untilComplete(cluster.name, gate.pass('end', timeoutMs))
     else if (options.wait && !drain.cloudOnly)
       await untilComplete(
-        cluster,
+        cluster.name,
         validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true, withCharts: hasCharts }),
       )
-    await pruneSettings(store, plan.settings.declaration, () => cloud.observe(cluster))
+    await pruneSettings(store, plan.settings.declaration, () => cloud.observe(cluster.name))
     await journal.end()
     return drain.cloudOnly === true || (gate.seen()?.failing.length ?? 0) > 0
   } catch (error) {

@@ -1,8 +1,10 @@
 import { HoldfastError, InvalidInputError, type Problem } from '../../base/errors.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
+import { hasGroups } from '../../clouds/cloud.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { planDelete, planDeleteMachines } from '../../core/plan/delete.ts'
 import type { CloudStep, PlanStep } from '../../core/steps.ts'
+import { isCloudStep } from '../../core/steps.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import { clusterNotFound, tryReadDeclared } from '../../state/declared.ts'
 import { forgetCredentials } from '../../state/pki/credentials.ts'
@@ -10,10 +12,11 @@ import { isKey, keys } from '../../state/store/keys.ts'
 import type { HeldLock } from '../../state/store/lock.ts'
 import { deletionFormat } from '../../state/store/marks.ts'
 import { checkKubeconfig, removeKubeconfig } from '../access/export-kubeconfig.ts'
+import type { Act } from '../carry-out.ts'
 import { carryOutSteps } from '../carry-out.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
-import { actOn } from './act.ts'
+import { clusterOf } from '../operation.ts'
 import { lossWarnings } from './losses.ts'
 
 /** More rounds than any deletion needs. Machines that were just starting are found in the next round. */
@@ -46,7 +49,9 @@ export async function unkeptData(operation: Operation, cluster: string): Promise
   // Existing hosts keep their disks.
   if (!declared || declared.declaration.cluster.spec.hosts) return []
   const seen = await observeOrRefusal(await cloudOf(operation, cluster), cluster)
-  return seen instanceof HoldfastError ? [] : lossWarnings(operation, declared.declaration, seen.machines)
+  return seen instanceof HoldfastError
+    ? []
+    : lossWarnings(await clusterOf(operation, declared), seen.machines)
 }
 
 async function deletionSteps(
@@ -56,7 +61,16 @@ async function deletionSteps(
   { keepVolumes }: DeleteOptions,
 ): Promise<CloudStep[]> {
   const steps = keepVolumes ? planDeleteMachines(inventory) : planDelete(inventory)
-  return [...(await cloud.planDeletion(cluster, steps))]
+  if (hasGroups(cloud)) return [...(await cloud.planDeletion(cluster, steps))]
+  if (!inventory.machines.some(({ role }) => role === 'master')) return []
+  throw new HoldfastError(
+    'hosts-not-ours',
+    `Holdfast did not create the hosts of ${cluster} and deletes nothing there`,
+    {
+      remedy: `To forget the cluster: \`holdfast release ${cluster}\`.`,
+      exitCode: 2,
+    },
+  )
 }
 
 /**
@@ -118,12 +132,13 @@ async function removeEverything(
     if (batch.some(({ action }) => action === 'delete-volume' || action === 'delete-claim'))
       await markDeletion(operation, cluster)
   }
+  const act: Act = async (step) => {
+    if (hasGroups(cloud) && isCloudStep(step)) await cloud.carryOut(cluster, step, operation.report)
+  }
   for (let round = 1; round <= rounds; round++) {
     const steps = await deletionSteps(cloud, cluster, await cloud.observe(cluster), options)
     if (steps.length === 0) return
-    await carryOutSteps(operation, cluster, steps, (step) => actOn({ operation, cloud, cluster }, step), {
-      before,
-    })
+    await carryOutSteps(operation, cluster, steps, act, { before })
   }
   const left = await deletionSteps(cloud, cluster, await cloud.observe(cluster), options)
   if (left.length === 0) return
@@ -158,11 +173,11 @@ async function cloudOf(operation: Operation, cluster: string): Promise<Cloud> {
   const kind = await declaredKind(operation, cluster)
   if (kind !== undefined) return operation.cloud(kind)
   // Not declared (any more). Whatever an earlier deletion left is found by its name.
-  const local = await operation.localCloud()
+  const local = await operation.cloud('local')
   if (isKey(keys.clusterSpec(cluster))) {
     // An interrupted `up` may have left its lock, and an interrupted declaration its groups.
     if ((await operation.store.list(keys.cluster(cluster))).length > 0) return local
-    const known = (await local.clusters()).includes(cluster)
+    const known = (await local.clusters?.())?.includes(cluster)
     if (known && !((await observeOrRefusal(local, cluster)) instanceof HoldfastError)) return local
   }
   throw await clusterNotFound(operation.store, cluster)

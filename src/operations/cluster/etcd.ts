@@ -3,19 +3,19 @@ import type { Defragmented, EtcdMembers } from '../../kube/etcd/members.ts'
 import type { MemberStatus } from '../../kube/etcd/view.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { withEtcdMembers } from '../etcd-members.ts'
-import { withOperationLock } from '../lock.ts'
+import { withLockedCluster } from '../lock.ts'
 import type { Cluster, Operation } from '../operation.ts'
 
 /** Every member of etcd, seen from this computer. */
-export const etcdStatus = async (operation: Operation, cluster: Cluster): Promise<MemberStatus[]> =>
+export const etcdStatus = async (cluster: Cluster): Promise<MemberStatus[]> =>
   (await cluster.controlPlane()).etcdStatus()
 
 /** Defragments every member, one after the other. */
-export const defragment = (operation: Operation, cluster: Cluster): Promise<Defragmented[]> =>
-  withMembers(operation, cluster, async (members, names) => {
+export const defragment = (operation: Operation, name: string): Promise<Defragmented[]> =>
+  withMembers(operation, name, async (members, names) => {
     const done: Defragmented[] = []
     for (const etcd of names) {
-      const title = `Defragment etcd ${etcd} of ${cluster.name}`
+      const title = `Defragment etcd ${etcd} of ${name}`
       done.push(
         ...(await asStep(operation.report, etcd, title, (progress) => members.defragment(etcd, progress))),
       )
@@ -26,11 +26,11 @@ export const defragment = (operation: Operation, cluster: Cluster): Promise<Defr
 /** Makes the master in this seat the leader of these etcd clusters. Returns those that have their data. */
 export const moveLeader = (
   operation: Operation,
-  cluster: Cluster,
+  name: string,
   seat: string,
   etcds: readonly EtcdName[],
 ): Promise<readonly EtcdName[]> =>
-  withMembers(operation, cluster, async (members, names) => {
+  withMembers(operation, name, async (members, names) => {
     // Without a cluster of their own, events are in `main`.
     const moved = [...new Set(etcds.map((etcd) => (names.includes(etcd) ? etcd : 'main')))]
     for (const etcd of moved) await members.lead(etcd, seat)
@@ -40,10 +40,10 @@ export const moveLeader = (
 /** No other operation stops a member meanwhile. */
 const withMembers = <T>(
   operation: Operation,
-  cluster: Cluster,
+  name: string,
   action: (members: EtcdMembers, names: readonly EtcdName[]) => Promise<T>,
 ): Promise<T> =>
-  withOperationLock(operation, cluster, async () => {
+  withLockedCluster(operation, name, async (cluster) => {
     const { etcdNames } = await cluster.controlPlane()
     return withEtcdMembers(cluster, (members) => action(members, etcdNames))
   })

@@ -1,13 +1,11 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { rethrowTooNew } from '../../base/format.ts'
 import { untilClear } from '../../base/until.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
 import type { CheckContext } from '../../control-plane/checks/context.ts'
 import { lookAtEtcd, lookAtHealth } from '../../control-plane/checks/health.ts'
 import type { CheckResult } from '../../control-plane/checks/result.ts'
 import { waitForResults } from '../../control-plane/checks/run.ts'
 import { cordonedNodes } from '../../control-plane/checks/unfinished.ts'
-import { openCheckContext } from '../../control-plane/seats/checks.ts'
 import { type Health, whyNeeded } from '../../core/plan/health.ts'
 import { afterLook, afterSteps, mayHeal, type Obstacle, obstacles, type Roll } from '../../core/plan/roll.ts'
 import type { PlanStep } from '../../core/steps.ts'
@@ -23,12 +21,9 @@ const slowPauseMs = 2_000
 /** How long checks that failed before may take to pass once the broken machines are gone. They may have another cause. */
 const healWithinMs = 60_000
 
-async function withContext<T>(
-  operation: Operation,
-  cluster: Cluster,
-  action: (context: CheckContext) => Promise<T>,
-): Promise<T> {
-  const context = await openCheckContext(operation, cluster)
+async function withContext<T>(cluster: Cluster, action: (context: CheckContext) => Promise<T>): Promise<T> {
+  const context = await (await cluster.controlPlane()).openCheckContext?.()
+  if (!context) throw new Error(`${cluster.name} has no machines that are replaced`)
   try {
     return await action(context)
   } finally {
@@ -46,13 +41,13 @@ export const untilSpare = (
   machine: string,
   { timeoutMs, progress }: { timeoutMs: number; progress: (detail: string) => void },
 ): Promise<void> =>
-  withContext(operation, cluster, async (context) => {
+  withContext(cluster, async (context) => {
     const reason = await untilClear(
       async () => {
         context.nextRound()
         const [{ machines }, etcd] = await Promise.all([context.inventory(), lookAtEtcd(context)])
         const why = whyNeeded({ machines, etcd }, machine)
-        if (why !== undefined) throwIfStopped(operation, cluster)
+        if (why !== undefined) throwIfStopped(operation, cluster.name)
         return why
       },
       { timeoutMs, everyMs: pauseMs, progress },
@@ -66,11 +61,10 @@ export const untilSpare = (
 
 /** What a plan needs from the running cluster. A cluster that does not answer can still be planned. */
 export const lookInside = async (
-  operation: Operation,
   cluster: Cluster,
   { withHealth }: { withHealth: boolean },
 ): Promise<{ cordoned: string[]; health?: Health }> =>
-  (await withContext(operation, cluster, async (context) => ({
+  (await withContext(cluster, async (context) => ({
     ...(withHealth ? { health: await lookAtHealth(context) } : {}),
     cordoned: await cordonedNodes(context).catch(() => []),
   })).catch(rethrowTooNew)) ?? { cordoned: [] }
@@ -92,8 +86,8 @@ export interface Gate {
   seen(): Health | undefined
 }
 
-export function openGate(at: { operation: Operation; cloud: Cloud; cluster: Cluster }, begun: Roll): Gate {
-  const { operation, cloud, cluster } = at
+export function openGate(operation: Operation, cluster: Cluster, begun: Roll): Gate {
+  const { cloud } = cluster
   let roll = begun
   let seen: Health | undefined
 
@@ -105,7 +99,7 @@ export function openGate(at: { operation: Operation; cloud: Cloud; cluster: Clus
     // Agents cannot be relied on for this, because no new master becomes a node during the alarm. If it fails, the
     // alarm is still there at the next look.
     if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))
-      await withEtcdMembers(at.cluster, (etcd) => etcd.disarmIfRoomy()).catch(() => {})
+      await withEtcdMembers(cluster, (etcd) => etcd.disarmIfRoomy()).catch(() => {})
     return obstacles(roll, health, next)
   }
 
@@ -119,7 +113,7 @@ export function openGate(at: { operation: Operation; cloud: Cloud; cluster: Clus
         healedByMs ??= Math.min(performance.now() + healWithinMs, deadline - slowPauseMs)
         return performance.now() < healedByMs
       }
-      await withContext(operation, cluster, async (context) => {
+      await withContext(cluster, async (context) => {
         const results = async (): Promise<CheckResult[]> => {
           const found = await look(context, next)
           const final = found.find(({ isFinal }) => isFinal)
@@ -133,8 +127,8 @@ export function openGate(at: { operation: Operation; cloud: Cloud; cluster: Clus
           report: operation.report,
           mustPass: true,
           between: async () => {
-            throwIfStopped(operation, cluster)
-            await refuseDeleted(operation.store, cluster)
+            throwIfStopped(operation, cluster.name)
+            await refuseDeleted(operation.store, cluster.name)
           },
         })
         const taken =

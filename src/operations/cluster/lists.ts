@@ -53,9 +53,9 @@ export async function listGroups(store: StateStore, cluster: string): Promise<In
 }
 
 /** What the cloud has of this cluster. */
-export async function listInventory(operation: Operation, cluster: Cluster): Promise<Inventory> {
+export async function listInventory(cluster: Cluster): Promise<Inventory> {
   const { cloud } = cluster
-  return cloud.observe(cluster)
+  return cloud.observe(cluster.name)
 }
 
 /** A machine with its last heartbeat, if there is one. */
@@ -69,13 +69,16 @@ export interface ListedMachine extends Machine {
 
 export async function listMachines(operation: Operation, cluster: Cluster): Promise<ListedMachine[]> {
   const { declaration, cloud } = cluster
-  const [inventory, agentSha256] = await Promise.all([cloud.observe(cluster), cloud.agentSha256()])
+  const [inventory, agentSha256] = await Promise.all([
+    cloud.observe(cluster.name),
+    cluster.provider.agentSha256(),
+  ])
   const outdated = new Map(
     outdatedMachines(declaration, inventory, agentSha256).map((one) => [one.machine.id, one.differences]),
   )
   const listed: ListedMachine[] = await Promise.all(
     inventory.machines.map(async (machine) => {
-      const heartbeat = await readHeartbeat(operation.store, cluster, machine.id)
+      const heartbeat = await readHeartbeat(operation.store, cluster.name, machine.id)
       const differences = outdated.get(machine.id)
       return { ...machine, ...(heartbeat ? { heartbeat } : {}), ...(differences ? { differences } : {}) }
     }),

@@ -5,9 +5,9 @@ import type { Machine } from '../../core/inventory.ts'
 import { dataLoss, describeLoss } from '../../core/plan/data-loss.ts'
 import { readNodeData } from '../../kube/api/node-data.ts'
 import { andList } from '../../spec/nearest.ts'
-import type { Declaration } from '../../spec/types.ts'
+import type { InstanceGroupSpec } from '../../spec/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster } from '../operation.ts'
 
 const answerTimeoutMs = 10_000
 
@@ -15,13 +15,13 @@ type Doomed = Pick<Machine, 'id' | 'userData'> & { group?: string }
 
 /** By machine: what its termination would delete, in words. Machines without such data are missing. */
 export async function readLosses(
-  operation: Operation,
-  { cluster, groups }: Declaration,
+  cluster: Cluster,
   machines: readonly Doomed[],
+  groups: readonly InstanceGroupSpec[] = cluster.declaration.groups,
 ): Promise<Map<string, string>> {
   if (machines.length === 0) return new Map()
   const ids = machines.map(({ id }) => id)
-  const data = await withAdminApi(operation, cluster.metadata.name, (api) => readNodeData(api, ids), {
+  const data = await withAdminApi(cluster, (api) => readNodeData(api, ids), {
     timeoutMs: answerTimeoutMs,
   }).catch((error: unknown) => rethrowTooNew(error) ?? { unknown: messageOf(error).split('\n')[0] ?? '' })
   const losses = machines.map((machine) => {
@@ -33,11 +33,11 @@ export async function readLosses(
 
 /** Names the data that goes with these machines. The user asked for their end, so these are only warnings. */
 export async function lossWarnings(
-  operation: Operation,
-  declaration: Declaration,
+  cluster: Cluster,
   machines: readonly Doomed[],
+  groups?: readonly InstanceGroupSpec[],
 ): Promise<Problem[]> {
-  const losses = await readLosses(operation, declaration, machines)
+  const losses = await readLosses(cluster, machines, groups)
   return [...Map.groupBy(losses, ([, lost]) => lost)].map(([lost, some]) =>
     warning(
       'data',

@@ -13,11 +13,12 @@ import type { DrainSettings, PlanStep } from '../../core/steps.ts'
 import { presetCharts } from '../../spec/charts/presets.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { validateDeclaration } from '../../spec/validate.ts'
-import { type Declared, readDeclared, refuseUnfinishedDeletion } from '../../state/declared.ts'
+import { refuseUnfinishedDeletion } from '../../state/declared.ts'
 import { readSeatRecords } from '../../state/store/etcd-records.ts'
 import { planDestination } from '../backups/destination.ts'
 import type { PlannedCharts } from '../charts/plan.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
+import { openCluster } from '../operation.ts'
 import { planSettings, type SettingsPlan } from '../settings/records.ts'
 import { lookInside } from './health.ts'
 import { lossWarnings } from './losses.ts'
@@ -25,7 +26,8 @@ import { lossWarnings } from './losses.ts'
 /** The steps of a change, and problems that prevent it. */
 export interface Plan {
   cluster: string
-  declared: Declared
+  /** As it is stored, without the change that is planned. */
+  declared: Cluster
   settings: SettingsPlan
   /** Missing if the cluster has never had charts. */
   charts: PlannedCharts | undefined
@@ -75,7 +77,7 @@ export async function planCluster(
     keepsCharts,
   }: PlanOptions = {},
 ): Promise<Plan> {
-  const declared = await readDeclared(operation.store, cluster)
+  const declared = await openCluster(operation, cluster)
   await refuseUnfinishedDeletion(operation.store, cluster)
   const settings = await (keepsCharts ? planSettingsWithoutCharts : planSettings)(
     operation,
@@ -85,19 +87,19 @@ export async function planCluster(
     },
   )
   const { declaration } = settings
-  const cloud = await operation.cloud(declaration.cluster.spec.cloud)
+  const { cloud, provider } = declared
   const seats = await readSeatRecords(operation.store, cluster)
   const [inventory, found, agentSha256] = await Promise.all([
     cloud.observe(cluster),
-    stepsOnly ? [] : cloud.check(declaration),
-    cloud.agentSha256(),
+    stepsOnly ? [] : provider.check(declaration),
+    provider.agentSha256(),
   ])
   const plain = planSteps(declaration, inventory, { agentSha256, seats }, replace)
   // Only masters with agents have seats.
   const runs = seats.length > 0 && inventory.machines.some(({ role }) => role === 'master')
   const withHealth = endedBy(plain, inventory).length > 0
   const { cordoned = [], health = undefined } =
-    runs && !errorsOnly ? await lookInside(operation, cluster, { withHealth }) : {}
+    runs && !errorsOnly ? await lookInside(declared, { withHealth }) : {}
   const facts = { agentSha256, seats, cordoned, broken: brokenMachines(health) }
   const general = planSteps(declaration, inventory, facts, replace)
   const copies = keepsDestination ? undefined : await planDestination(operation, declaration.cluster)
@@ -105,27 +107,27 @@ export async function planCluster(
     replace?.force && !replace.machines
       ? (replace.groups ?? declaration.groups.map(({ metadata }) => metadata.name))
       : []
-  const ofCloud = await cloud.plan(cluster, general, declaration, renewed)
+  const ofCloud = await provider.plan(cluster, general, declaration, renewed)
   const isCreated =
     inventory.machines.length + inventory.volumes.length > 0 &&
     !ofCloud.some(({ action }) => action === 'found-cluster')
   const charts =
     keepsCharts || !needsCharts(declaration)
       ? undefined
-      : await (await import('../charts/plan.ts')).planCharts(operation, declaration, {
+      : await (await import('../charts/plan.ts')).planCharts(operation, declared, declaration, {
           endpoint: inventory.endpoint,
           isCreated,
           stepsOnly,
         })
   // Charts need a way to the API.
-  const access = ofCloud.filter((step) => 'isAccessOnly' in step)
+  const access = ofCloud.filter(({ isAccessOnly }) => isAccessOnly)
   // First, so that nothing changes if the destination does not work.
   const steps = [
     ...(copies?.steps ?? []),
     ...settings.steps,
     ...access,
     ...(charts?.first ?? []),
-    ...ofCloud.filter((step) => !('isAccessOnly' in step)),
+    ...ofCloud.filter(({ isAccessOnly }) => !isAccessOnly),
     ...(charts?.last ?? []),
   ]
   const quorum = simulateQuorum(steps, inventory)
@@ -133,9 +135,9 @@ export async function planCluster(
   const outdated = outdatedMachines(declaration, inventory, agentSha256)
   const ended = errorsOnly ? [] : endedBy(general, inventory)
   const losses = await lossWarnings(
-    operation,
-    { ...declaration, groups: [...declaration.groups, ...(former ?? declared.declaration).groups] },
+    declared,
     inventory.machines.filter(({ id }) => ended.includes(id)),
+    [...declaration.groups, ...(former ?? declared.declaration).groups],
   )
   return {
     cluster,

@@ -13,7 +13,7 @@ import type { Operation } from '../operation.ts'
 export async function checkMachine(operation: Operation, declaration: Declaration): Promise<void> {
   const { spec } = declaration.cluster
   if (!runsOnThisHost(spec)) return
-  const problems = await (await operation.cloud(spec.cloud)).check(declaration)
+  const problems = await (await operation.controlPlaneProvider(spec.cloud)).check(declaration)
   const refusal = problems.find(({ path }) => path === 'host.system' || path === 'host.user')
   if (refusal) throw new InvalidInputError(`${refusal.message}. ${refusal.remedy}`, [refusal])
   if (problems.some((problem) => problem.severity === 'error')) {
@@ -36,8 +36,9 @@ export async function fetchAssets(
   operation: Operation,
   { spec }: ClusterSpec,
 ): Promise<{ lacksMetricsServer: boolean }> {
-  if (!runsOnThisHost(spec)) return { lacksMetricsServer: false }
+  const { assets } = await operation.cloud(spec.cloud)
+  if (!assets) return { lacksMetricsServer: false }
   const needsImage = needsLocalImage(spec)
-  const { imagesDir } = await operation.assets(spec.kubernetesVersion, { canPull: !needsImage })
+  const { imagesDir } = await assets(spec.kubernetesVersion, { canPull: !needsImage })
   return { lacksMetricsServer: needsImage && !existsSync(join(imagesDir, 'metrics-server.tar')) }
 }

@@ -6,7 +6,7 @@ import { checkWritable } from '../../state/store/open.ts'
 import { exportedEntry } from '../access/admin-entry.ts'
 import { addContext, checkKubeconfig } from '../access/export-kubeconfig.ts'
 import { withOperationLock, withUpLock } from '../lock.ts'
-import { logsHint, type Operation } from '../operation.ts'
+import { logsHint, type Operation, openCluster } from '../operation.ts'
 import { applyCluster } from './apply.ts'
 import { writeFirst } from './create.ts'
 import { checkMachine, fetchAssets } from './prepare.ts'
@@ -48,12 +48,13 @@ export async function up(
       const possible = lacksMetricsServer ? withoutMetricsServer(operation, wanted) : wanted
       const declaredNow = await declare(operation, cluster, possible, wasDeclared)
       const plan = await applyCluster(operation, cluster)
-      await validateCluster(operation, cluster, {
+      const opened = await openCluster(operation, cluster)
+      await validateCluster(operation, opened, {
         waitMs: options.timeoutMs,
         mustPass: true,
         withCharts: plan.charts !== undefined,
       })
-      const { context } = await addContext(operation, await exportedEntry(operation, cluster))
+      const { context } = await addContext(operation, await exportedEntry(operation, opened))
       return { context, changed: declaredNow || plan.steps.length > 0 }
     } catch (error) {
       throw await withWhatIsKept(operation, cluster, error)

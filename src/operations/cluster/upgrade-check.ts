@@ -1,7 +1,7 @@
 import { InvalidInputError, type Problem } from '../../base/errors.ts'
 import { compareVersions } from '../../core/plan/versions.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'
-import type { Cluster, Operation } from '../operation.ts'
+import type { Cluster } from '../operation.ts'
 
 /** An API that a client has used since an apiserver started, and the release that removes it, such as `1.38`. */
 export interface DeprecatedApi {
@@ -32,7 +32,6 @@ const mostNames = 5
  * @throws InvalidInputError with each API and the objects last written through it.
  */
 export async function refuseUnsafeUpgrade(
-  operation: Operation,
   cluster: Cluster,
   version: string,
   { force }: { force: boolean },
@@ -41,7 +40,7 @@ export async function refuseUnsafeUpgrade(
   await controlPlane.checkUpgrade(version)
   if (force) return
   const { cloud } = cluster
-  const { machines } = await cloud.observe(cluster)
+  const { machines } = await cloud.observe(cluster.name)
   const problems = new Map<string, Problem>()
   for (const master of machines.filter(({ role, state }) => role === 'master' && state === 'running')) {
     const api = kubeApi(await controlPlane.apiserver(master))

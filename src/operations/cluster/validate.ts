@@ -24,15 +24,15 @@ export async function validateCluster(
   },
 ): Promise<CheckResult[]> {
   const { declaration } = cluster
-  const controlPlane = await openControlPlane(operation, declaration)
-  await refuseNewerRecords(operation.store, cluster)
+  const controlPlane = await cluster.controlPlane()
+  await refuseNewerRecords(operation.store, cluster.name)
   const waiting = {
     timeoutMs: options.waitMs,
     report: operation.report,
     mustPass: options.mustPass ?? false,
     between: async () => {
-      throwIfStopped(operation, cluster)
-      await refuseDeleted(operation.store, cluster)
+      throwIfStopped(operation, cluster.name)
+      await refuseDeleted(operation.store, cluster.name)
     },
   }
   const isOnce = options.waitMs === 0 && !options.mustPass
@@ -49,7 +49,7 @@ export async function validateCluster(
   const charts = (options.withCharts ?? options.withAddons) ? chartsOf(declaration) : []
   if (charts.length === 0) return results
   const { checkCharts } = await import('../charts/check.ts')
-  const look = async () => [await checkCharts(operation, cluster, charts)]
+  const look = async () => [await checkCharts(cluster, charts)]
   const first = await look()
   if (isOnce || first.every(({ ok }) => ok)) return [...results, ...first]
   const { waitForResults } = await import('../../control-plane/checks/run.ts')

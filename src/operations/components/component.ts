@@ -7,7 +7,7 @@ import { type ComponentName, planChange } from '../../core/quorum/components.ts'
 import { mayStop } from '../../core/quorum/may-stop.ts'
 import { withEtcdMembers } from '../etcd-members.ts'
 import { withOperationLock } from '../lock.ts'
-import { type Operation, throwIfStopped } from '../operation.ts'
+import { type Operation, openCluster, throwIfStopped } from '../operation.ts'
 import { type ChangedComponent, type ComponentAction, changeMachine } from './change.ts'
 import { componentsOf, lookAtComponents, mastersSeen } from './observe.ts'
 import type { Place } from './place.ts'
@@ -69,25 +69,27 @@ async function handOver(
 ): Promise<void> {
   if (!names.some((name) => name.startsWith('etcd-'))) return
   for (const { id } of machines) {
-    await withEtcdMembers({ operation, cluster }, (members) => members.moveLeaders(id)).catch(() => {})
+    await openCluster(operation, cluster)
+      .then((opened) => withEtcdMembers(opened, (members) => members.moveLeaders(id)))
+      .catch(() => {})
   }
 }
 
 /** Changes all of these machines at the same time. */
 async function changeRound(
   operation: Operation,
-  { cloud, cluster, masters }: Place,
+  { cloud, agents, cluster, masters }: Place,
   machines: readonly Machine[],
   action: ComponentAction,
   { names, force }: ChangeOptions,
 ): Promise<ChangedComponent[]> {
   const workers = machines.filter(({ role }) => role !== 'master')
-  const seen = await lookAtComponents(cloud, [...masters, ...workers])
+  const seen = await lookAtComponents(agents, [...masters, ...workers])
   const changes = machines.flatMap((machine) => {
     const own = seen.filter((one) => one.machine === machine.id)
     const stopped = own.filter(({ isStopped }) => isStopped).map(({ component }) => component)
     const wanted =
-      names.length > 0 ? componentsOf(cloud, machine).filter((name) => names.includes(name)) : stopped
+      names.length > 0 ? componentsOf(agents, machine).filter((name) => names.includes(name)) : stopped
     return wanted.length > 0 ? [{ machine: machine.id, own, stopped, wanted }] : []
   })
   if (action !== 'start' && !force) {
@@ -108,7 +110,10 @@ async function changeRound(
       const note = (): Promise<void> => noteStopped(operation.store, cluster, machine, after)
       return asStep(operation.report, `${action} ${machine}`, title, async () => {
         // In doubt, a component counts as stopped: from before its stop until after its start.
-        const [done] = await Promise.all([changeMachine(cloud, action, change), action === 'stop' && note()])
+        const [done] = await Promise.all([
+          changeMachine({ cloud, agents }, action, change),
+          action === 'stop' && note(),
+        ])
         if (unmark.length > 0) await note()
         return done
       })

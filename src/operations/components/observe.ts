@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import { ports, stoppedFolder } from '../../base/constants.ts'
 import { messageOf } from '../../base/errors.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
+import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type ComponentName, stoppedBy, unitNames } from '../../core/quorum/components.ts'
 import type { MasterSeen } from '../../core/quorum/may-stop.ts'
@@ -64,13 +64,13 @@ export interface ComponentStatus extends Omit<Probed, 'name' | 'stoppedAt'> {
 }
 
 export const componentsOf = (
-  { masterComponents }: Pick<Cloud, 'masterComponents'>,
+  { masterComponents }: MachineAgents,
   { role }: Pick<Machine, 'role'>,
 ): readonly ComponentName[] => (role === 'master' ? masterComponents : unitNames)
 
 /** Asks the machine itself. @throws HostCommandError */
 export async function probeMachine(
-  cloud: Cloud,
+  agents: MachineAgents,
   machine: string,
   components: readonly ComponentName[],
   until?: ProbeRequest['until'],
@@ -82,7 +82,7 @@ export async function probeMachine(
   }
   const source = await readFile(probeFile, 'utf8')
   const words = ['--no-warnings', '--input-type=module-typescript', '-', JSON.stringify(request)]
-  const host = await cloud.agentHost(machine)
+  const host = await agents.agentHost(machine)
   const { stdout } = await host.run(['/opt/holdfast/node', ...words], {
     input: source,
     timeoutMs: answerTimeoutMs + (until?.timeoutMs ?? 0),
@@ -92,14 +92,14 @@ export async function probeMachine(
 
 /** All components of these machines, asked at the same time. Those of a silent machine are `unknown`. */
 export async function lookAtComponents(
-  cloud: Cloud,
+  agents: MachineAgents,
   machines: readonly Machine[],
 ): Promise<ComponentStatus[]> {
   const seen = await Promise.all(
     machines.map(async (machine) => {
-      const components = componentsOf(cloud, machine)
+      const components = componentsOf(agents, machine)
       try {
-        return statusOf(machine.id, components, await probeMachine(cloud, machine.id, components))
+        return statusOf(machine.id, components, await probeMachine(agents, machine.id, components))
       } catch (error) {
         const why = messageOf(error)
         return components.map(

@@ -1,12 +1,15 @@
 import { HoldfastError } from '../../base/errors.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
+import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { declaredClusters, readDeclared } from '../../state/declared.ts'
+import { declaredClusters } from '../../state/declared.ts'
 import { machineNotFound } from '../machines/machines.ts'
 import type { Operation } from '../operation.ts'
+import { openCluster } from '../operation.ts'
 
 export interface Place {
   cloud: Cloud
+  agents: MachineAgents
   cluster: string
   masters: Machine[]
   /** The selected machines. */
@@ -42,25 +45,26 @@ export async function findPlace(
       exitCode: 2,
     })
   }
-  const { cloud, cluster, machines } = only
+  const { cloud, agents, cluster, machines } = only
   return {
     cloud,
+    agents,
     cluster,
     masters: machines.filter(({ role }) => role === 'master'),
     chosen: on.length === 0 ? machines : machines.filter(({ id }) => on.includes(id)),
   }
 }
 
-async function findClusters(operation: Operation): Promise<{ cluster: string; cloud: Cloud }[]> {
-  const local = await operation.localCloud()
-  const found = (await local.clusters()).map((cluster) => ({ cluster, cloud: local as Cloud }))
+async function findClusters(operation: Operation): Promise<Pick<Place, 'cluster' | 'cloud' | 'agents'>[]> {
+  const [local, agents] = [await operation.cloud('local'), await operation.controlPlaneProvider('local')]
+  const found = ((await local.clusters?.()) ?? []).map((cluster) => ({ cluster, cloud: local, agents }))
   const declared = await declaredClusters(operation.store).catch(() => [])
   for (const cluster of declared) {
     if (found.some((one) => one.cluster === cluster)) continue
     // An unreadable cluster does not affect the others.
-    const read = await readDeclared(operation.store, cluster).catch(() => undefined)
-    const cloud = read && (await operation.cloud(read.declaration.cluster.spec.cloud))
-    if (cloud && cloud !== local) found.push({ cluster, cloud })
+    const opened = await openCluster(operation, cluster).catch(() => undefined)
+    if (opened && opened.cloud !== local)
+      found.push({ cluster, cloud: opened.cloud, agents: opened.provider })
   }
   return found
 }

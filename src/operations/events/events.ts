@@ -1,7 +1,7 @@
 import { within } from '../../base/time-limit.ts'
 import { StoreUnavailableError } from '../../state/store/store.ts'
 import { readJournals } from '../journal.ts'
-import { type Operation, openDeclared } from '../operation.ts'
+import { type Operation, openCluster } from '../operation.ts'
 import type { ClusterEvent } from './cluster-event.ts'
 import { eventsOfJournal } from './operator-events.ts'
 
@@ -24,7 +24,7 @@ export async function listEvents(
     limitMs,
     Promise.all([
       readJournals(store, cluster),
-      openDeclared(operation, cluster).then(({ cloud }) => cloud.events(store, cluster)),
+      openCluster(operation, cluster).then(({ provider }) => provider.events(cluster)),
     ]),
     () => new StoreUnavailableError(store.location, `it has not answered after ${limitMs / 1000} s`),
   )

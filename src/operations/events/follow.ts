@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { StoreUnavailableError } from '../../state/store/store.ts'
-import { type Operation, openDeclared } from '../operation.ts'
+import { type Operation, openCluster } from '../operation.ts'
 import { type ClusterEvent, listEvents } from './events.ts'
 
 const everyMs = { fast: 1_000, slow: 5_000 }
@@ -14,7 +14,7 @@ export async function* followEvents(
   cluster: string,
   options: { sinceMs?: number | undefined },
 ): AsyncGenerator<ClusterEvent[]> {
-  const { cloud } = await openDeclared(operation, cluster)
+  const { cloud } = await openCluster(operation, cluster)
   const pauseMs = cloud.limits.isSlow ? everyMs.slow : everyMs.fast
   let seen = new Set<string>()
   let isAway = false

@@ -18,6 +18,7 @@ import { readDeclared, tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { checkWritable } from '../../state/store/open.ts'
 import type { Operation } from '../operation.ts'
+import { kubeadmOnHosts } from './provider.ts'
 
 export interface AdoptOptions {
   /** Default: the name that the cluster's agents know, or `kubernetes`. */
@@ -120,7 +121,7 @@ async function readMaster(
     )
   }
   await asStep(operation.report, 'renew', `Renew the certificates of ${host.name}`, async () => {
-    await (await operation.hostsCloud()).agents.run(host, 'renew-certificates')
+    await (await kubeadmOnHosts(operation)).agents.run(host, 'renew-certificates')
     await untilReady(openAccess(host.name, [entry], operation), host)
   })
   return facts
@@ -137,11 +138,11 @@ export async function releaseCluster(operation: Operation, cluster: string): Pro
       exitCode: 2,
     })
   }
-  const cloud = await operation.hostsCloud()
-  const { hostOf } = cloud.access(declaration.cluster)
+  const kubeadm = await kubeadmOnHosts(operation)
+  const { hostOf } = kubeadm.access(declaration.cluster)
   await Promise.all(
     hosts.map(({ name, address }) =>
-      releaseHost(cloud, hostOf(name, address), !isPlugin(networking.kind)).catch((error: unknown) =>
+      releaseHost(kubeadm, hostOf(name, address), !isPlugin(networking.kind)).catch((error: unknown) =>
         report({ type: 'warning', message: `${name} may still have its agent. ${messageOf(error)}` }),
       ),
     ),

@@ -25,6 +25,8 @@ import { writeDeclared } from '../cluster/replace.ts'
 import { validateCluster } from '../cluster/validate.ts'
 import { withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
+import { openCluster } from '../operation.ts'
+import { kubeadmOnHosts } from './provider.ts'
 
 /** Changes the masters or the load balancer of a cluster on hosts, after recording how to undo that. */
 export async function convertCluster(
@@ -42,7 +44,7 @@ export async function convertCluster(
       const { hosts = [], balancer } = declared.declaration.cluster.spec
       // One that stopped is continued, even with other masters.
       if (steps.length === 0 || (await readConversion(store, cluster))?.isFinished === false) return
-      const seen = await (await operation.hostsCloud())
+      const seen = await (await kubeadmOnHosts(operation))
         .access(declared.declaration.cluster)
         .look()
         .catch(() => undefined)
@@ -98,11 +100,12 @@ async function undoFirst(
   change: (declaration: Declaration) => Declaration,
   { carryOut }: ChangeOptions,
 ): Promise<ShownChange> {
-  const cloud = await operation.hostsCloud()
+  const kubeadm = await kubeadmOnHosts(operation)
   const plan = async (): Promise<ShownChange> => {
-    const wanted = change((await readDeclared(operation.store, cluster)).declaration).cluster
+    const { cloud, declaration } = await openCluster(operation, cluster)
+    const wanted = change(declaration).cluster
     const masters = mastersAmong(wanted.spec.hosts ?? []).map(({ name }) => name)
-    const access = cloud.access(wanted)
+    const access = kubeadm.access(wanted)
     const seen = await access.look()
     const { nodes } = seen
     const steps = planUndo(nodes, masters)
@@ -129,15 +132,13 @@ async function undoFirst(
     throwOnProblems(shown.problems, `The conversion of ${cluster} cannot be undone`)
     const declared = await readDeclared(operation.store, cluster)
     await writeDeclared(operation, declared, change(declared.declaration))
-    await carryOutSteps(
-      operation,
-      cluster,
-      shown.steps,
-      (step) => actOn({ operation, cloud, cluster }, step),
-      {},
-    )
+    const at = { operation, cluster: await openCluster(operation, cluster) }
+    await carryOutSteps(operation, cluster, shown.steps, (step) => actOn(at, step), {})
     return shown
   })
-  await validateCluster(operation, cluster, { waitMs: 5 * 60_000, mustPass: true })
+  await validateCluster(operation, await openCluster(operation, cluster), {
+    waitMs: 5 * 60_000,
+    mustPass: true,
+  })
   return done
 }

@@ -13,9 +13,10 @@ import { changeCluster } from '../cluster/change.ts'
 import { lossWarnings } from '../cluster/losses.ts'
 import type { Plan } from '../cluster/plan.ts'
 import { writeDeclared } from '../cluster/replace.ts'
-import { withOperationLock } from '../lock.ts'
+import { withLockedCluster } from '../lock.ts'
 import { machineNotFound } from '../machines/machines.ts'
 import type { Operation } from '../operation.ts'
+import { openCluster } from '../operation.ts'
 
 /** @throws HoldfastError `not-on-hosts`. */
 export async function checkHosts(operation: Operation, cluster: ClusterSpec): Promise<Problem[]> {
@@ -81,8 +82,7 @@ export async function removeHost(
     name,
     successor,
   )
-  const { declaration: former } = await readDeclared(operation.store, cluster)
-  const losses = await lossWarnings(operation, former, [{ id: name }])
+  const losses = await lossWarnings(await openCluster(operation, cluster), [{ id: name }])
   if (carryOut) for (const { message } of losses) operation.report({ type: 'warning', message })
   const plan =
     masters &&
@@ -98,9 +98,8 @@ export async function removeHost(
     votersAfter: masters?.length ?? mastersAmong(hosts).length,
   }
   if (carryOut)
-    await withOperationLock(operation, cluster, async () => {
-      const cloud = await operation.cloud('hosts')
-      const at = { operation, cloud, cluster, drain: { ...drain, stop: operation.stop } }
+    await withLockedCluster(operation, cluster, async (opened) => {
+      const at = { operation, cluster: opened, drain: { ...drain, stop: operation.stop } }
       await carryOutSteps(operation, cluster, [step], (one) => actOn(at, one), {})
       const declared = await readDeclared(operation.store, cluster)
       await writeDeclared(operation, declared, withoutHost(declared.declaration, name))

@@ -39,8 +39,8 @@ export async function loadImage(
   { source, path, tag, isOwn, onImported }: ImageSource,
 ): Promise<{ images: string[]; machines: number }> {
   const { cloud } = cluster
-  const { machines } = await cloud.observe(cluster)
-  if (machines.length === 0) throw clusterNotMade(cluster)
+  const { machines } = await cloud.observe(cluster.name)
+  if (machines.length === 0) throw clusterNotMade(cluster.name)
   const running = machines.filter(({ state }) => state === 'running')
   if (running.length === 0) {
     throw new HoldfastError('no-machine-runs', `No machine of ${cluster.name} is running`, {
@@ -49,7 +49,7 @@ export async function loadImage(
   }
   const name = tag === undefined ? undefined : fullImageName(tag)
   const isFile = await isArchiveFile(source, path)
-  const kept = cloud.imagesFolder?.(cluster)
+  const kept = cloud.imagesFolder?.(cluster.name)
   const folder = kept ?? join(operation.home.dir, 'images')
   const draft = await newDraft(folder)
   const images = new Set<string>()
@@ -79,7 +79,7 @@ export async function loadImage(
     await (isFile ? copyFile(path, draft) : exportImage(source, draft))
     await importIntoAll(running)
     // Machines that started in the meantime may have looked for archives too early.
-    const later = (await cloud.observe(cluster)).machines.filter(
+    const later = (await cloud.observe(cluster.name)).machines.filter(
       ({ id, state }) => state === 'running' && !importedBy.has(id),
     )
     await importIntoAll(later)

@@ -4,6 +4,7 @@ import type { Machine } from '../../core/inventory.ts'
 import { nearest } from '../../spec/nearest.ts'
 import { declaredClusters } from '../../state/declared.ts'
 import type { Operation } from '../operation.ts'
+import { openCluster } from '../operation.ts'
 
 interface FoundMachine {
   cloud: Cloud
@@ -27,7 +28,7 @@ export async function findMachine(
   const found: FoundMachine[] = []
   for (const candidate of clusters) {
     try {
-      const { cloud, declaration } = await openDeclared(operation, candidate)
+      const { cloud, declaration } = await openCluster(operation, candidate)
       // Only the names that users give to hosts can repeat.
       if (found.length > 0 && !declaration.cluster.spec.hosts?.some((host) => host.name === name)) continue
       const { machines } = await cloud.observe(candidate)

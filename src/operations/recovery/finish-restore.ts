@@ -2,7 +2,6 @@ import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import { retry, untilClear } from '../../base/until.ts'
-import { fenceRestoredHub } from '../../features/fleet/operations/restored-hub.ts'
 import { bindRecordedGroup, readAdministrators, recordBoundGroup } from '../../kube/api/administrators.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { endExemption, exemptionName, exemptJoining, unreadyWebhooks } from '../../kube/api/exempt-joining.ts'
@@ -34,14 +33,14 @@ export async function finishRestore(
 ): Promise<void> {
   const { report, store } = operation
   const orWarn = (warning: string, action: (api: KubeApi) => Promise<unknown>): Promise<unknown> =>
-    withAdminApi(operation, cluster, action).catch((error: unknown) =>
+    withAdminApi(cluster, action).catch((error: unknown) =>
       report({ type: 'warning', message: `${warning}. ${messageOf(error)}` }),
     )
   // At once, because until then the restored data decides which kubeconfigs and authorities work.
   await asStep(report, 'revoked', 'Wait for the API, and keep out what was revoked', () =>
     onceItAnswers(operation, cluster, restored, async (api) => {
-      await makeWritable(operation, cluster)
-      if (!restored.isCurrent) await fenceRestoredHub(operation, cluster, api)
+      await makeWritable(cluster)
+      if (!restored.isCurrent) await operation.restoreHooks.afterOlderData(operation, cluster, api)
       await keepRevoked(operation, cluster, api, restored)
       if (!restored.isCurrent) await admitNewMachines(operation, cluster, api)
     }),
@@ -54,20 +53,20 @@ export async function finishRestore(
     await endExemption(api)
   })
   // Keys that are not in the state store were not replaced by Holdfast.
-  if (await readAuthorityCertificate(store, cluster, 'ca'))
+  if (await readAuthorityCertificate(store, cluster.name, 'ca'))
     await orWarn('Secrets may have tokens of an old key. Remove `data.token` from them', async (api) =>
-      replaceOldTokens(api, await ensureClusterPki(store, cluster)),
+      replaceOldTokens(api, await ensureClusterPki(store, cluster.name)),
     )
   // Its pod may have started with the authority that the restored data had.
-  if (!restored.isCurrent && (await readRotation(store, cluster)))
+  if (!restored.isCurrent && (await readRotation(store, cluster.name)))
     await orWarn('Restart the Deployment metrics-server', restartMetricsServer)
   await backUpAfter(operation, cluster, 'The restored data has no backup yet')
-  await store.delete(keys.undo(cluster))
-  await store.delete(keys.rebuilt(cluster))
+  await store.delete(keys.undo(cluster.name))
+  await store.delete(keys.rebuilt(cluster.name))
 }
 
 /** A snapshot of a full etcd has its alarm. @throws Error if the data itself fills the quota */
-async function makeWritable(operation: Operation, cluster: Cluster): Promise<void> {
+async function makeWritable(cluster: Cluster): Promise<void> {
   const { identity, masters } = await (await cluster.controlPlane()).etcdAccess()
   const clients = etcdClients(identity, etcdTimeoutMs)
   try {
@@ -96,15 +95,15 @@ async function keepRevoked(
   { isCurrent }: Restored,
 ): Promise<void> {
   // A member's data may have a revocation by an earlier release, which the record lacks.
-  if (await readAdministrators(store, cluster))
-    await (isCurrent ? recordBoundGroup : bindRecordedGroup)({ api, store, cluster })
-  if (await readRotation(store, cluster))
-    await forgetOldAuthorities(api, await ensureClusterPki(store, cluster))
+  if (await readAdministrators(store, cluster.name))
+    await (isCurrent ? recordBoundGroup : bindRecordedGroup)({ api, store, cluster: cluster.name })
+  if (await readRotation(store, cluster.name))
+    await forgetOldAuthorities(api, await ensureClusterPki(store, cluster.name))
 }
 
 async function admitNewMachines(operation: Operation, cluster: Cluster, api: KubeApi): Promise<void> {
   const { cloud } = cluster
-  const unknown = new Set((await cloud.observe(cluster)).machines.map(({ id }) => id))
+  const unknown = new Set((await cloud.observe(cluster.name)).machines.map(({ id }) => id))
   await api.each('/api/v1/nodes', ({ metadata }) => unknown.delete(metadata?.name ?? ''))
   const changed = unknown.size > 0 ? await exemptJoining(api) : []
   if (changed.length === 0) return
@@ -117,7 +116,7 @@ async function untilWebhooksRun(operation: Operation, cluster: Cluster, api: Kub
   await asStep(operation.report, 'webhooks', 'Wait for the pods of webhooks', async (progress) => {
     const unready = await untilClear(
       async () => {
-        throwIfStopped(operation, cluster)
+        throwIfStopped(operation, cluster.name)
         return (await unreadyWebhooks(api)).join(', ') || undefined
       },
       { timeoutMs: webhooksWithinMs, everyMs: 1_000, progress },
@@ -133,7 +132,7 @@ async function onceItAnswers(
   action: (api: KubeApi) => Promise<void>,
 ): Promise<void> {
   const attempt = (): Promise<void> =>
-    withAdminApi(operation, cluster, async (api) => {
+    withAdminApi(cluster, async (api) => {
       await api.get('/api/v1/namespaces/kube-system')
       await action(api)
     })
@@ -141,7 +140,7 @@ async function onceItAnswers(
   const isFinal = (error: unknown): boolean =>
     operation.stop.aborted || (error instanceof HoldfastError && error.code === 'cluster-incomplete')
   await retry(attempt, patience, isFinal).catch((error: unknown) => {
-    throwIfStopped(operation, cluster)
+    throwIfStopped(operation, cluster.name)
     if (isFinal(error)) throw error
     throw new HoldfastError(
       'cluster-incomplete',

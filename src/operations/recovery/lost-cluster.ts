@@ -17,7 +17,7 @@ import { keys } from '../../state/store/keys.ts'
 import { restoringFormat } from '../../state/store/marks.ts'
 import { openMemoryStore } from '../../state/store/memory.ts'
 import type { StateStore } from '../../state/store/store.ts'
-import { backupsOf } from '../backups/store.ts'
+import { backupsByName } from '../backups/store.ts'
 import { refuseNewerRecords } from '../newer-records.ts'
 import type { Operation } from '../operation.ts'
 
@@ -176,7 +176,7 @@ async function findAll(
   }
   const bucket = bucketOf(operation, options)
   if ((bucket || folder === undefined) && cluster !== undefined) {
-    const source = bucket ?? (await backupsOf(operation, cluster))
+    const source = bucket ?? (await backupsByName(operation, cluster))
     const all = (await source.list(cluster, refuseIfMeant)).map((backup) => ({ backup, source }))
     return { location: source.location, all }
   }

@@ -2,7 +2,6 @@ import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
 import { type DataSurvey, isLost, type SurveyQuestion } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { fenceHub } from '../../features/fleet/operations/restored-hub.ts'
 import { warnOfNewer } from '../../state/backups/operator.ts'
 import type { BackupSource } from '../../state/backups/store.ts'
 import type { SecretsKey } from '../../state/pki/secrets-keys.ts'
@@ -26,7 +25,7 @@ export async function surveyData(
   const controlPlane = await cluster.controlPlane()
   const [kept, warn] = [await backupsOf(operation, cluster), warnOfNewer(operation)]
   const backups: SurveyQuestion['backups'] = async (uuid) =>
-    (await kept.list(cluster, warn, { uuid })).filter((backup) => backup.uuid === uuid)
+    (await kept.list(cluster.name, warn, { uuid })).filter((backup) => backup.uuid === uuid)
   return controlPlane.surveyData({
     ...question,
     backups,
@@ -47,15 +46,16 @@ export interface RebuildOptions {
  */
 export async function checkBackups(
   operation: Operation,
+  cluster: Cluster,
   survey: DataSurvey,
   { source, keyFile }: RebuildOptions,
 ): Promise<SecretsKey[]> {
-  const { cluster, masters, etcds } = survey
+  const { masters, etcds } = survey
   const lacking: SecretsKey[] = []
   for (const { etcd, decision } of etcds) {
     if (decision.do !== 'rebuild' || !decision.from.backup) continue
     const access = { source: source ?? (await backupsOf(operation, cluster)), keyFile }
-    lacking.push(...(await checkRestorable(operation, decision.from.backup, masters, access)))
+    lacking.push(...(await checkRestorable(operation, cluster, decision.from.backup, masters, access)))
     if (survey.canPreviewRoom) await survey.checkRoom(decision.from.backup.sizeBytes, etcd)
   }
   return lacking
@@ -66,7 +66,7 @@ export function refuseRivals({ cluster, rivals }: DataSurvey): void {
   if (rivals.length === 0) return
   throw new HoldfastError(
     'masters-silent',
-    `${rivals.join(', ')} cannot be reached. If they still run, they could continue ${cluster.name} with its old data`,
+    `${rivals.join(', ')} cannot be reached. If they still run, they could continue ${cluster} with its old data`,
     {
       remedy: `Start them and check SSH. If their disks are lost or erased, add \`--gone ${rivals.join(',')}\`.`,
       exitCode: 4,
@@ -77,6 +77,7 @@ export function refuseRivals({ cluster, rivals }: DataSurvey): void {
 /** Carries out a survey's decisions. `recover`, `etcd restore` and `restore` all come here, and then call `finishRestore`. */
 export async function rebuildEtcd(
   operation: Operation,
+  cluster: Cluster,
   survey: DataSurvey,
   lock: HeldLock,
   {
@@ -84,10 +85,9 @@ export async function rebuildEtcd(
     ...options
   }: RebuildOptions & { /** No kubelet has registered yet. */ hasNewMachines?: boolean } = {},
 ): Promise<Restored> {
-  const { cluster } = survey
   const access = { source: options.source ?? (await backupsOf(operation, cluster)), keyFile }
   refuseRivals(survey)
-  await adoptSecretsKeys(operation, cluster, await checkBackups(operation, survey, access))
+  await adoptSecretsKeys(operation, cluster.name, await checkBackups(operation, cluster, survey, access))
   const lost = survey.etcds.filter(isLost)
   const main = lost.find(({ etcd }) => etcd === 'main')
   const isOwnData = !main || (main.decision.do === 'rebuild' && main.decision.from.kind === 'member')
@@ -100,11 +100,11 @@ export async function rebuildEtcd(
     // An earlier attempt stays unfinished even if this one exchanges nothing.
     const own = generationsOf(survey)
     const generations = earlier ? earlier.generations && { ...own, ...earlier.generations } : own
-    await operation.store.put(keys.rebuilt(cluster), rebuiltFormat.write({ ...restored, generations }))
-    if (!isCurrent) await fenceHub(operation, cluster, { mayAnswer: !options.hasNewMachines })
+    await operation.store.put(keys.rebuilt(cluster.name), rebuiltFormat.write({ ...restored, generations }))
+    if (!isCurrent) await operation.restoreHooks.beforeOlderData(operation, cluster, !options.hasNewMachines)
     await survey.rebuild(lost, {
-      withSnapshot: (backup, use) => withPlainSnapshot(operation, backup, access, use),
-      refuseLostLock: () => refuseLostLock(lock, cluster),
+      withSnapshot: (backup, use) => withPlainSnapshot(operation, cluster, backup, access, use),
+      refuseLostLock: () => refuseLostLock(lock, cluster.name),
     })
   }
   if (!isCurrent && !options.hasNewMachines) await registerNodes(operation, cluster)
@@ -114,7 +114,7 @@ export async function rebuildEtcd(
 /** kubelet only registers its node when it starts, and the data may not contain the node. Pods keep running. */
 async function registerNodes(operation: Operation, cluster: Cluster): Promise<void> {
   const { cloud } = cluster
-  const { machines } = await cloud.observe(cluster)
+  const { machines } = await cloud.observe(cluster.name)
   const restart = async ({ id }: Machine): Promise<void> => {
     try {
       await (await cloud.host(id)).run(['systemctl', 'try-restart', 'kubelet'])

@@ -1,8 +1,8 @@
 import { HoldfastError } from '../../base/errors.ts'
 import { type DataSurvey, isLost } from '../../control-plane/control-plane.ts'
 import { journalled } from '../journal.ts'
-import { withOperationLock } from '../lock.ts'
-import type { Cluster, Operation } from '../operation.ts'
+import { withLockedCluster } from '../lock.ts'
+import type { Operation } from '../operation.ts'
 import { finishRestore } from './finish-restore.ts'
 import { rebuildEtcd, refuseRivals, surveyData } from './rebuild.ts'
 import { forgetFailedAttempt, readUnfinished } from './unfinished.ts'
@@ -15,7 +15,7 @@ import { forgetFailedAttempt, readUnfinished } from './unfinished.ts'
  */
 export async function recoverCluster(
   operation: Operation,
-  cluster: Cluster,
+  name: string,
   options: {
     from: string | undefined
     gone?: readonly string[] | undefined
@@ -23,14 +23,15 @@ export async function recoverCluster(
     show: (left: DataSurvey) => void
   },
 ): Promise<void> {
-  const restored = await withOperationLock(operation, cluster, async (lock) => {
+  const { cluster, restored } = await withLockedCluster(operation, name, async (cluster, lock) => {
     const left = await surveyData(operation, cluster, { chosen: options.from, gone: options.gone })
     options.show(left)
     // A restore that was killed early changed nothing, but left the agents paused.
     if (!left.etcds.some(isLost)) await left.resume()
     await forgetFailedAttempt(operation, left)
     await refuseIfNeedless(operation, left, options.from)
-    return journalled(operation.store, cluster, 'recover', () => rebuildEtcd(operation, left, lock, options))
+    const rebuild = () => rebuildEtcd(operation, cluster, left, lock, options)
+    return { cluster, restored: await journalled(operation.store, name, 'recover', rebuild) }
   })
   await finishRestore(operation, cluster, restored)
 }

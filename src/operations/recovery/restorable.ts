@@ -7,7 +7,7 @@ import { refuseNewerSeal } from '../../state/backups/seal.ts'
 import type { SecretsKey } from '../../state/pki/secrets-keys.ts'
 import { type BackupAccess, lackingSecretsKeys } from '../backups/secrets.ts'
 import { snapshotKey } from '../backups/snapshot.ts'
-import type { Operation } from '../operation.ts'
+import type { Cluster, Operation } from '../operation.ts'
 
 const etcdOf = (kubernetesVersion: string): string => minorOf(componentVersions(kubernetesVersion).etcd)
 
@@ -44,6 +44,7 @@ export function refuseNewerEtcd(backup: Backup, masters: readonly MasterVersion[
  */
 export async function checkRestorable(
   operation: Operation,
+  cluster: Cluster,
   backup: Backup,
   masters: readonly MasterVersion[],
   access: BackupAccess,
@@ -52,6 +53,6 @@ export async function checkRestorable(
   refuseNewerEtcd(backup, masters)
   await access.source.verify(backup)
   const lacking = await lackingSecretsKeys(operation, backup, access)
-  await snapshotKey(operation, backup, access)
+  await snapshotKey(operation, cluster, backup, access)
   return lacking
 }

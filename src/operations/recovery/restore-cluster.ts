@@ -15,7 +15,7 @@ import { exportedEntry } from '../access/admin-entry.ts'
 import { addContext, checkKubeconfig } from '../access/export-kubeconfig.ts'
 import { applyCluster } from '../cluster/apply.ts'
 import { checkMachine, fetchAssets } from '../cluster/prepare.ts'
-import { withOperationLock } from '../lock.ts'
+import { withLockedCluster, withOperationLock } from '../lock.ts'
 import { type Operation, throwIfStopped } from '../operation.ts'
 import { withProvenSettings } from '../settings/proven.ts'
 import { finishRestore } from './finish-restore.ts'
@@ -48,20 +48,25 @@ export async function restoreCluster(operation: Operation, lost: LostCluster): P
   })
   await backupPublicKey(operation.home, lost.privateKey)
   await applyCluster(operation, cluster, { keepsDestination: true, keepsCharts: true })
-  await withOperationLock(operation, cluster, async (lock) => {
-    const left = await surveyData(operation, cluster)
+  const created = await withLockedCluster(operation, cluster, async (opened, lock) => {
+    const left = await surveyData(operation, opened)
     const main = left.etcds.find(({ etcd }) => etcd === 'main')
-    if (main?.decision.do === 'nothing' && !left.isPlaceholder) return
+    if (main?.decision.do === 'nothing' && !left.isPlaceholder) return opened
     const hasData = main?.copies.some(({ kind }) => kind !== 'backup') === true
     // An earlier attempt has put the data in place.
     const isThere = hasData && !left.isPlaceholder
     const wanted = isThere ? { ...left, etcds: [main] } : rebuildFrom(left, backup, lost.newestGeneration)
-    await rebuildEtcd(operation, wanted, lock, { source, keyFile: lost.keyFile, hasNewMachines: !hasData })
+    await rebuildEtcd(operation, opened, wanted, lock, {
+      source,
+      keyFile: lost.keyFile,
+      hasNewMachines: !hasData,
+    })
+    return opened
   })
-  await finishRestore(operation, cluster, { isCurrent: false, sizeBytes: backup.sizeBytes })
+  await finishRestore(operation, created, { isCurrent: false, sizeBytes: backup.sizeBytes })
   await store.delete(keys.masterFiles(cluster))
   await store.delete(keys.restoring(cluster))
-  return addContext(operation, await exportedEntry(operation, cluster))
+  return addContext(operation, await exportedEntry(operation, created))
 }
 
 /** If the declared patch cannot be downloaded, the one that this release can build takes its place. */

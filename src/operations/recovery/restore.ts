@@ -2,6 +2,7 @@ import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { copyOfBackup, type DataSurvey } from '../../control-plane/control-plane.ts'
 import { rankCopies } from '../../core/quorum/recovery.ts'
 import { recordBoundGroup } from '../../kube/api/administrators.ts'
+import type { EtcdName } from '../../spec/types.ts'
 import type { Backup, OnNewer } from '../../state/backups/backup.ts'
 import { clusterNotMade } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -10,7 +11,7 @@ import { withAdministrators } from '../access/admin-entry.ts'
 import { takeBackups } from '../backups/backups.ts'
 import { backupsOf } from '../backups/store.ts'
 import { journalled } from '../journal.ts'
-import { withOperationLock } from '../lock.ts'
+import { withLockedCluster } from '../lock.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { finishRestore } from './finish-restore.ts'
 import { rebuildEtcd, refuseRivals, surveyData } from './rebuild.ts'
@@ -51,7 +52,7 @@ export async function planRestore(
   const refuseIfMeant: OnNewer = (newer) => {
     if (newer.id === id) throw newer.error
   }
-  const listed = await store.list(cluster, refuseIfMeant, { id })
+  const listed = await store.list(cluster.name, refuseIfMeant, { id })
   const backup = listed.find((one) => one.id === id)
   if (!backup) {
     throw new HoldfastError('backup-not-found', `There is no backup ${id} of ${cluster.name}`, {
@@ -59,7 +60,7 @@ export async function planRestore(
       exitCode: 2,
     })
   }
-  await checkRestorable(operation, backup, [], { source: store, keyFile })
+  await checkRestorable(operation, cluster, backup, [], { source: store, keyFile })
   const left = await surveyData(operation, cluster, { gone })
   refuseNewerEtcd(backup, left.masters)
   if (left.canPreviewRoom) await left.checkRoom(backup.sizeBytes, backup.etcd)
@@ -95,25 +96,25 @@ export function rebuildFrom(left: DataSurvey, backup: Backup, afterGeneration = 
  */
 export async function restoreBackup(
   operation: Operation,
-  cluster: Cluster,
+  name: string,
   id: string,
   options: RestoreBackupOptions = {},
 ): Promise<string | undefined> {
   const { store } = operation
-  const { before, restored } = await withOperationLock(operation, cluster, async (lock) => {
+  const { cluster, before, restored } = await withLockedCluster(operation, name, async (cluster, lock) => {
     const plan = await planRestore(operation, cluster, id, options)
     refuseRivals(plan.left)
     // The rebuild checks this too, but only after the backup is taken and the restore is recorded as begun.
     if (!plan.left.canPreviewRoom) await plan.left.checkRoom(plan.backup.sizeBytes, plan.backup.etcd)
     await forgetFailedAttempt(operation, plan.found)
-    const taken = await rememberPresent(operation, plan, options)
-    const result = await journalled(store, cluster, 'restore', () =>
-      rebuildEtcd(operation, plan.left, lock, options),
+    const taken = await rememberPresent(operation, cluster, plan, options)
+    const result = await journalled(store, cluster.name, 'restore', () =>
+      rebuildEtcd(operation, cluster, plan.left, lock, options),
     )
-    return { before: taken, restored: result }
+    return { cluster, before: taken, restored: result }
   })
   await finishRestore(operation, cluster, restored)
-  return before && restoreCommand(cluster, before)
+  return before && restoreCommand(cluster.name, before)
 }
 
 const restoreCommand = (cluster: string, id: string): string =>
@@ -126,6 +127,7 @@ const restoreCommand = (cluster: string, id: string): string =>
  */
 async function rememberPresent(
   operation: Operation,
+  cluster: Cluster,
   { backup, left }: RestorePlan,
   options: RestoreBackupOptions,
 ): Promise<string | undefined> {
@@ -136,9 +138,12 @@ async function rememberPresent(
   const hasQuorum = left.etcds.every(({ quorum }) => quorum)
   if (!hasQuorum)
     report({ type: 'note', message: `etcd ${backup.etcd} has no quorum, so it is not backed up first.` })
-  const taken = hasQuorum && options.backUpFirst !== false ? await backUpFirst(operation, backup) : undefined
+  const taken =
+    hasQuorum && options.backUpFirst !== false
+      ? await backUpFirst(operation, cluster, backup.etcd)
+      : undefined
   // The API may be the reason for this restore. The record then has the last revocation.
-  if (hasQuorum && !begun) await withAdministrators(operation, left.cluster, recordBoundGroup).catch(() => {})
+  if (hasQuorum && !begun) await withAdministrators(operation, cluster, recordBoundGroup).catch(() => {})
   if (begun?.backup === backup.id) return begun.before
   await store.put(
     key,
@@ -148,7 +153,7 @@ async function rememberPresent(
 }
 
 /** It names the command at once, because the restore may fail or be killed. */
-async function backUpFirst(operation: Operation, { cluster, etcd }: Backup): Promise<string> {
+async function backUpFirst(operation: Operation, cluster: Cluster, etcd: EtcdName): Promise<string> {
   const [taken] = await takeBackups(operation, cluster, [etcd]).catch((error: unknown) => {
     throw new HoldfastError(
       'backup-not-taken',
@@ -160,6 +165,9 @@ async function backUpFirst(operation: Operation, { cluster, etcd }: Backup): Pro
     )
   })
   const { id } = taken as Backup
-  operation.report({ type: 'note', message: `To return to the present data: ${restoreCommand(cluster, id)}` })
+  operation.report({
+    type: 'note',
+    message: `To return to the present data: ${restoreCommand(cluster.name, id)}`,
+  })
   return id
 }

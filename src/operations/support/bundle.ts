@@ -8,7 +8,7 @@ import { asStep, silent } from '../../base/events.ts'
 import { folderFault } from '../../base/system/files.ts'
 import { within } from '../../base/time-limit.ts'
 import { version } from '../../base/version.ts'
-import type { Cloud } from '../../clouds/cloud.ts'
+import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { ignoreNewer } from '../../state/backups/backup.ts'
@@ -74,13 +74,13 @@ export async function writeSupportBundle(
   await asStep(operation.report, 'state', `Collect the state of ${cluster.name}`, () =>
     Promise.all(sources.map(([path, read]) => collect(path, read))),
   )
-  const machines = await cloud.observe(cluster).then(
+  const machines = await cloud.observe(cluster.name).then(
     ({ machines: found }) => found,
     () => [],
   )
   await asStep(operation.report, 'logs', `Collect the logs of ${machines.length} machines`, (progress) =>
     inBatches(machines, machinesAtOnce, async (machine) => {
-      throwIfStopped(operation, cluster)
+      throwIfStopped(operation, cluster.name)
       progress(machine.id)
       // A tar header has room for 100 bytes.
       const folder = `machines/${machine.id.slice(0, 60)}`
@@ -92,7 +92,7 @@ export async function writeSupportBundle(
       )
       if (!isThere)
         return collect(`${folder}/boot.log`, async () => (await cloud.console?.(machine.id)) ?? '')
-      for (const [name, words] of Object.entries(logCommands(cloud, machine, lines)))
+      for (const [name, words] of Object.entries(logCommands(cluster.provider, machine, lines)))
         await collect(`${folder}/${name}`, () => run(words))
       return undefined
     }),
@@ -121,8 +121,8 @@ function makeRoomFor(file: string): void {
 /** Without them, no bundle is written. */
 async function knownSecrets({ store }: Operation, cluster: Cluster): Promise<string[]> {
   const [inputs, destination] = await Promise.all([
-    readInputs(store, cluster),
-    readDestination(store, cluster),
+    readInputs(store, cluster.name),
+    readDestination(store, cluster.name),
   ])
   return [...Object.values(inputs).map(({ text }) => text), destination?.accessKey?.secretAccessKey].filter(
     (text) => text !== undefined,
@@ -132,7 +132,7 @@ async function knownSecrets({ store }: Operation, cluster: Cluster): Promise<str
 function stateSources(operation: Operation, cluster: Cluster): Record<string, () => Promise<unknown>> {
   type Found = KubeObject & Record<string, unknown>
   const list = (path: string, fields: readonly string[]) => () =>
-    withAdminApi(operation, cluster, async (api) =>
+    withAdminApi(cluster, async (api) =>
       (await api.list<Found>(path)).items.map((item) => ({
         name: item.metadata?.name,
         ...Object.fromEntries(fields.map((field) => [field, item[field]])),
@@ -142,10 +142,10 @@ function stateSources(operation: Operation, cluster: Cluster): Record<string, ()
   return {
     'machines.json': () => listMachines(operation, cluster),
     'validate.json': () => validateCluster(operation, cluster, { waitMs: 0 }),
-    'etcd.json': () => etcdStatus(operation, cluster),
-    'events.json': () => listEvents(operation, cluster),
-    'certificates.json': () => listCertificates(operation, cluster),
-    'backups.json': async () => (await backupsOf(operation, cluster)).list(cluster, ignoreNewer),
+    'etcd.json': () => etcdStatus(cluster),
+    'events.json': () => listEvents(operation, cluster.name),
+    'certificates.json': () => listCertificates(cluster),
+    'backups.json': async () => (await backupsOf(operation, cluster)).list(cluster.name, ignoreNewer),
     'kubernetes/nodes.json': list('/api/v1/nodes', ['spec', 'status']),
     'kubernetes/system-pods.json': list('/api/v1/namespaces/kube-system/pods', ['status']),
     'kubernetes/system-events.json': list('/api/v1/namespaces/kube-system/events', ofEvents),
@@ -153,7 +153,7 @@ function stateSources(operation: Operation, cluster: Cluster): Record<string, ()
 }
 
 function logCommands(
-  { masterComponents }: Cloud,
+  { masterComponents }: MachineAgents,
   { role }: Machine,
   lines: number,
 ): Record<string, [string, ...string[]]> {

@@ -8,7 +8,7 @@ import { ec2 as agentEc2 } from '../../../src/clouds/aws/agent/ec2.ts'
 import { repairCalls } from '../../../src/clouds/aws/agent/instance-provider.ts'
 import { clusterId, ownerOf } from '../../../src/clouds/aws/tags.ts'
 import type { Cloud } from '../../../src/clouds/cloud.ts'
-import { backupsOf } from '../../../src/operations/backups/store.ts'
+import { backupsByName } from '../../../src/operations/backups/store.ts'
 import { applyCluster } from '../../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../../src/operations/cluster/create.ts'
 import { deleteCluster, planDeletion } from '../../../src/operations/cluster/delete.ts'
@@ -275,7 +275,7 @@ describe.skipIf(why)(`a cluster on AWS${why ? ` (${why})` : ''}`, () => {
       'claim default/data',
     ])
     expect(await operation.store.list('')).toEqual([])
-    expect(await (await backupsOf(operation, cluster)).list(cluster)).toEqual([backup])
+    expect(await (await backupsByName(operation, cluster)).list(cluster)).toEqual([backup])
     expect(Object.entries(await services.describe()).filter(([, text]) => text !== '')).toEqual([])
     expect(JSON.stringify(await account.call('ec2', 'DescribeVpcs'))).not.toContain(vpc)
     expect(Object.values(kopsBefore)).not.toContain('')

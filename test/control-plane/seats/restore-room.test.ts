@@ -7,6 +7,7 @@ import { agentFiles } from '../../../src/agent/tasks/protocol.ts'
 import type { Host } from '../../../src/base/exec/host.ts'
 import type { Machine } from '../../../src/core/inventory.ts'
 import { createCluster } from '../../../src/operations/cluster/create.ts'
+import { openCluster } from '../../../src/operations/operation.ts'
 import { surveyData } from '../../../src/operations/recovery/rebuild.ts'
 import { seatFormat } from '../../../src/state/store/etcd-records.ts'
 import { keys } from '../../../src/state/store/keys.ts'
@@ -55,7 +56,7 @@ async function addMaster(seat: string, kubernetesVersion = '1.36.3'): Promise<vo
 }
 
 const checkRoom = async (sizeBytes: number): Promise<void> =>
-  (await surveyData(bed.operation, 'try')).checkRoom(sizeBytes, 'main')
+  (await surveyData(bed.operation, await openCluster(bed.operation, 'try'))).checkRoom(sizeBytes, 'main')
 
 const warnings = () => bed.events.filter(({ type }) => type === 'warning')
 

@@ -210,7 +210,7 @@ describe('judge', () => {
     expect(reasons).toEqual([
       'the longest gap was 4.00 s; the limit is 3.00 s',
       '100 of 102 requests failed right after the fault; the limit is 1',
-      '1 requests failed after the failover window; the limit is 0; one 3.00 s after the fault: connect ECONNREFUSED',
+      '1 request failed after the failover window; the limit is 0; one 3.00 s after the fault: connect ECONNREFUSED',
       'full strength took 31.00 s; the limit is 30.00 s',
     ])
   })

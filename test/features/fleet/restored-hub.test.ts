@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { hubNamespace, hubPaths, marks } from '../../../src/features/fleet/engine-api.ts'
 import { copyToHub } from '../../../src/features/fleet/hub-records.ts'
 import { readAccesses, writeAccess } from '../../../src/features/fleet/member-access.ts'
-import { fenceRestoredHub, isHubRestored } from '../../../src/features/fleet/operations/restored-hub.ts'
+import { hubFence, isHubRestored } from '../../../src/features/fleet/operations/restored-hub.ts'
 import { fleetNames, readFleet, writeFleet } from '../../../src/features/fleet/records.ts'
 import { createAuthority, issueCertificate } from '../../../src/state/pki/certificates.ts'
 import { openMemoryStore } from '../../../src/state/store/memory.ts'
@@ -51,9 +51,9 @@ async function restored({ hasCopy = true } = {}) {
   const hub = apiWith(objects)
   await writeAccess(hub, 'east', { server, caPem: authority.certPem, token: 'old' })
   if (hasCopy) await copyToHub(hub, fleet)
-  const operation = { store: openMemoryStore(), report() {}, another: () => operation }
+  const operation = { store: openMemoryStore(), report() {}, fork: () => operation }
   async function fence() {
-    await fenceRestoredHub(operation, 'hub', hub)
+    await hubFence.afterOlderData(operation, { name: 'hub' }, hub)
     expect([objects.has(engine), await readAccesses(hub)]).toEqual([false, new Map()])
   }
   return { operation, store: operation.store, onMember, fence }

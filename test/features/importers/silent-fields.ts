@@ -1,4 +1,5 @@
 import type { Problem } from '../../../src/base/errors.ts'
+import { importer } from '../../../src/features/importers/translate.ts'
 import { type Path, pathText } from '../../../src/spec/yaml-source.ts'
 
 /** Finds the fields of other tools' documents that a translation drops without a word, by changing one at a time. */

@@ -13,7 +13,7 @@ import { startApi } from '../charts/support.ts'
 /* How the steps judge what they see in a real apiserver. No controller runs, and the cloud only pretends to have a master. */
 
 vi.mock('../../../src/operations/access/admin-entry.ts', () => ({
-  withAdminApi: (_: unknown, __: string, action: (api: KubeApi) => unknown) => action(bare.api),
+  withAdminApi: (_: unknown, action: (api: KubeApi) => unknown) => action(bare.api),
 }))
 vi.mock('../../../src/operations/cluster/validate.ts', () => ({ validateCluster: async () => [] }))
 

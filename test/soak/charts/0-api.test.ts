@@ -11,6 +11,7 @@ import { applyCluster } from '../../../src/operations/cluster/apply.ts'
 import { createCluster } from '../../../src/operations/cluster/create.ts'
 import { planCluster } from '../../../src/operations/cluster/plan.ts'
 import { replaceDeclared } from '../../../src/operations/cluster/replace.ts'
+import { openCluster } from '../../../src/operations/operation.ts'
 import { chartsOf } from '../../../src/spec/charts/presets.ts'
 import { readDeclared } from '../../../src/state/declared.ts'
 import { ensureClusterPki } from '../../../src/state/pki/cluster-pki.ts'
@@ -234,7 +235,10 @@ test('a release is upgraded, not installed again, after a failed rollback', asyn
 })
 
 const check = async () =>
-  checkCharts(operation, 'try', chartsOf((await readDeclared(operation.store, 'try')).declaration))
+  checkCharts(
+    await openCluster(operation, 'try'),
+    chartsOf((await readDeclared(operation.store, 'try')).declaration),
+  )
 
 test('the check waits for workloads, and a removal of claims needs consent', async () => {
   const pod = '{metadata: {labels: {a: b}}, spec: {containers: [{name: a, image: a}]}}'

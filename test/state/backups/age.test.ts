@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { withPlainSnapshot } from '../../../src/operations/backups/snapshot.ts'
 import { createCluster } from '../../../src/operations/cluster/create.ts'
+import { openCluster } from '../../../src/operations/operation.ts'
 import {
   createSealingKey,
   decryptFile,
@@ -62,10 +63,13 @@ test('the cluster opens its own snapshot without that key, and leaves no plain c
   rmSync(inHome('backup.key'))
   const source = backupFolder(bed.operation.home)
 
-  const [file, text] = await withPlainSnapshot(bed.operation, backup, { source }, async (plain) => [
-    plain,
-    readFileSync(plain, 'utf8'),
-  ])
+  const [file, text] = await withPlainSnapshot(
+    bed.operation,
+    await openCluster(bed.operation, 'try'),
+    backup,
+    { source },
+    async (plain) => [plain, readFileSync(plain, 'utf8')],
+  )
 
   expect(text).toBe('data')
   expect(() => readFileSync(file)).toThrow('ENOENT')

@@ -1,7 +1,7 @@
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { sha256OfFile } from '../../../src/base/exec/local.ts'
-import { backupsOf } from '../../../src/operations/backups/store.ts'
+import { backupsByName } from '../../../src/operations/backups/store.ts'
 import type { Operation } from '../../../src/operations/operation.ts'
 import type { Backup } from '../../../src/state/backups/backup.ts'
 import { keepBackup } from '../../../src/state/backups/keep.ts'
@@ -20,6 +20,6 @@ export async function take(
   const file = join(home.dir, 'taken.db')
   await writeFile(file, content)
   const taken = sampleBackup(at, { sizeBytes: content.length, sha256: await sha256OfFile(file), ...change })
-  const backups = await backupsOf(operation, taken.cluster)
+  const backups = await backupsByName(operation, taken.cluster)
   return keepBackup({ backups, store, publicPems: [pem] }, taken, file).finally(() => rm(file))
 }

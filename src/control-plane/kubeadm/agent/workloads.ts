@@ -15,7 +15,7 @@ import { until } from '../../../base/until.ts'
 import type { Machine } from '../../../core/inventory.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { formatIpv4, tryRange } from '../../../spec/cidr.ts'
-import { hostsZone } from '../../../spec/defaults.ts'
+import { hostsZone } from '../../../spec/types.ts'
 import { inKubernetes } from '../paths.ts'
 
 function declaredAddresses({ cluster }: WorkloadsContext): string[] {

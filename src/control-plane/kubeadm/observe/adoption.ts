@@ -2,9 +2,15 @@ import type { Problem } from '../../../base/errors.ts'
 import { error, warning } from '../../../base/problems.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
 import { tryRange } from '../../../spec/cidr.ts'
-import { clusterWithDefaults, hostsZone } from '../../../spec/defaults.ts'
+import { clusterWithDefaults } from '../../../spec/defaults.ts'
 import { compareVersions } from '../../../spec/kubernetes-version.ts'
-import { API_VERSION, type BalancerSpec, type ClusterSpec, type HostSpec } from '../../../spec/types.ts'
+import {
+  API_VERSION,
+  type BalancerSpec,
+  type ClusterSpec,
+  type HostSpec,
+  hostsZone,
+} from '../../../spec/types.ts'
 import { type AgentSettings, clusterIn } from '../settings.ts'
 import { kubesprayProblems } from './kubespray.ts'
 import type { SeenCluster } from './observe.ts'

@@ -35,7 +35,7 @@ const pauseMs = 250
  */
 export async function startGuestbook(operation: Operation, cluster: Cluster): Promise<string | undefined> {
   const { report, stop, home } = operation
-  const lacking = await whatIsLacking(operation, cluster)
+  const lacking = await whatIsLacking(cluster)
   if (lacking) {
     report({ type: 'warning', message: `The demo runs without its application, because ${lacking}.` })
     return undefined
@@ -44,7 +44,7 @@ export async function startGuestbook(operation: Operation, cluster: Cluster): Pr
   if (!image) return undefined
   const path = busyboxArchive(image.dir)
   await loadImage(operation, cluster, { source: path, path })
-  const { server, caPem, ...admin } = await adminEntry(operation, cluster)
+  const { server, caPem, ...admin } = await adminEntry(cluster)
   const api = kubeApi({ server, ca: caPem, cert: admin.certPem, key: admin.keyPem })
   return asStep(report, 'guestbook', 'Start the guestbook', async (progress) => {
     let isInstalled = false
@@ -60,20 +60,20 @@ export async function startGuestbook(operation: Operation, cluster: Cluster): Pr
     }
     return retry(start, { timeoutMs: startTimeoutMs, everyMs: pauseMs }, () => stop.aborted).catch(
       (error: unknown) => {
-        throwIfStopped(operation, cluster)
+        throwIfStopped(operation, cluster.name)
         throw notReady(cluster, error)
       },
     )
   }).finally(() => api.close())
 }
 
-async function whatIsLacking(operation: Operation, cluster: Cluster): Promise<string | undefined> {
+async function whatIsLacking(cluster: Cluster): Promise<string | undefined> {
   const { cloud, declaration } = cluster
   const { storage, loadBalancer, kubeProxy }: Record<string, boolean | undefined> =
     declaration.cluster.spec.addons
   const off = Object.entries({ storage, loadBalancer, kubeProxy }).find(([, isOn]) => isOn === false)
   if (off) return `spec.addons.${off[0]} of ${cluster.name} is false`
-  const { machines } = await cloud.observe(cluster)
+  const { machines } = await cloud.observe(cluster.name)
   return hasOnlyLegacyMasters(machines) ? `the masters of ${cluster.name} run a legacy agent` : undefined
 }
 

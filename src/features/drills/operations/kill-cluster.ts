@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto'
 import { HoldfastError } from '../../../base/errors.ts'
 import { withOperationLock } from '../../../operations/lock.ts'
 import type { Operation } from '../../../operations/operation.ts'
+import { openCluster } from '../../../operations/operation.ts'
 import { declaredClusters } from '../../../state/declared.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { drillFormat } from '../../../state/store/marks.ts'
@@ -72,7 +73,10 @@ export async function runKillCluster(
 }
 
 async function machinesOf(operation: Operation, member: string, { force }: KillClusterOptions) {
-  const { cloud, injector, nodeAddresses } = await openDrillSite(operation, member)
+  const { cloud, injector, nodeAddresses } = await openDrillSite(
+    operation,
+    await openCluster(operation, member),
+  )
   const { machines } = await cloud.observe(member)
   const running = machines.filter(({ state }) => state === 'running')
   if (running.length === 0)

@@ -1,5 +1,6 @@
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import type { Operation } from '../../../operations/operation.ts'
+import { openCluster } from '../../../operations/operation.ts'
 import { type Drill, drills, killCluster, randomDrill } from '../catalog.ts'
 import type { Choice } from '../choose-victim.ts'
 import type { DrillContext } from '../drill.ts'
@@ -34,9 +35,11 @@ export const fleetDrillOffer: DrillOffer = { ...killCluster, target: 'member', f
 
 /** Changes nothing. A few refusals, such as that of a disk which etcd shares, come only from the machine itself. */
 export async function listDrills(operation: Operation, cluster: string): Promise<DrillOffer[]> {
-  const site = await openDrillSite(operation, cluster).catch((error: unknown) => {
-    if (!(error instanceof HoldfastError) || error.code !== 'cluster-not-made') throw error
-  })
+  const site = await openCluster(operation, cluster)
+    .then((opened) => openDrillSite(operation, opened))
+    .catch((error: unknown) => {
+      if (!(error instanceof HoldfastError) || error.code !== 'cluster-not-made') throw error
+    })
   if (!site) return allDrills().map((offer) => ({ ...offer, refusal: `${cluster} is not created yet` }))
   const observation = await site.observer.observe()
   return drillOffers({ ...site, losses: await site.lossesOn?.(observation.inventory.machines) }, observation)

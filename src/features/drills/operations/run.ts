@@ -6,7 +6,7 @@ import { assetContext } from '../../../assets/resolve.ts'
 import { InvalidInputError, messageOf } from '../../../base/errors.ts'
 import type { Report } from '../../../base/events.ts'
 import { withOperationLock } from '../../../operations/lock.ts'
-import { type Operation, throwIfStopped } from '../../../operations/operation.ts'
+import { type Operation, openCluster, throwIfStopped } from '../../../operations/operation.ts'
 import { drillNames, drills, killCluster, randomDrill } from '../catalog.ts'
 import { seededRandom } from '../choose-victim.ts'
 import type { ConsistencyOptions } from '../consistency/consistency.ts'
@@ -70,7 +70,7 @@ export async function runDrill(
     random: seed === undefined ? undefined : seededRandom(seed),
     isPatient: options.isPatient,
   }
-  const site = await openDrillSite(operation, cluster, request)
+  const site = await openDrillSite(operation, await openCluster(operation, cluster), request)
   const consistency = options.isPlain ? undefined : await consistencyOf(given, cluster, site.kubeconfig.proxy)
   const { application, probe, bounds = {}, force = false } = options
   const timing = { ...site.timing, ...options.timing }

@@ -25,7 +25,7 @@ export async function openDrillSite(
 ): Promise<DrillContext> {
   const { cloud, declaration } = cluster
   const controlPlane = await cluster.controlPlane()
-  const entry = await adminEntry(operation, cluster)
+  const entry = await adminEntry(cluster)
   const logins = (declaration.cluster.spec.hosts ?? []).map(({ address }) => address)
   const masters = { cloud, cluster, controlPlane, logins }
   const { tunnel, spared } = await tunnelPastVictim(masters, request)
@@ -35,7 +35,7 @@ export async function openDrillSite(
   const { names, identity } = await controlPlane.etcdAccess()
   const observer = await createObserver({
     cloud,
-    cluster,
+    cluster: cluster.name,
     kubeconfig,
     etcds: names,
     etcdIdentity: { ...identity, proxy: tunnel ?? identity.proxy },
@@ -47,16 +47,14 @@ export async function openDrillSite(
     : {}
   return {
     cloud,
-    cluster,
+    cluster: cluster.name,
     kubeconfig,
     spared,
     observer,
     timing,
-    injector: openInjector(cloud, operation.home.cache),
+    injector: openInjector(cluster.provider, operation.home.cache),
     nodeAddresses: () => nodeAddresses(kubeconfig),
-    ...(cloud.faults.hasVolumes
-      ? { lossesOn: (machines) => readLosses(operation, declaration, machines) }
-      : {}),
+    ...(cloud.faults.hasVolumes ? { lossesOn: (machines) => readLosses(cluster, machines) } : {}),
   }
 }
 
@@ -89,7 +87,7 @@ async function masterToSpare(
   { drill, on }: DrillRequest,
 ): Promise<Machine | undefined> {
   const target = on ?? (drill === 'random' ? 'leader' : drill.target)
-  const [{ machines }, members] = await Promise.all([cloud.observe(cluster), controlPlane.etcdStatus()])
+  const [{ machines }, members] = await Promise.all([cloud.observe(cluster.name), controlPlane.etcdStatus()])
   return machines.find(({ id, zone }) => {
     const state = members.find(({ machine }) => machine === id)?.state
     return (state === 'leader' || state === 'follower') && ![state, id, zone].includes(target)
@@ -102,9 +100,11 @@ async function tunnelPastVictim(
   request: DrillRequest | undefined,
 ): Promise<{ tunnel: string | undefined; spared?: string }> {
   const { cloud, cluster } = masters
-  const tunnel = await cloud.proxy?.(cluster)
+  const tunnel = await cloud.proxy?.(cluster.name)
   const spared = tunnel && request && (await masterToSpare(masters, request))
-  return spared ? { tunnel: await cloud.proxy?.(cluster, spared.id), spared: spared.address } : { tunnel }
+  return spared
+    ? { tunnel: await cloud.proxy?.(cluster.name, spared.id), spared: spared.address }
+    : { tunnel }
 }
 
 /**
@@ -113,7 +113,7 @@ async function tunnelPastVictim(
  */
 async function pastVictim(usual: Way, masters: Masters, request: DrillRequest): Promise<Way> {
   const { cloud, cluster, controlPlane, logins } = masters
-  const { machines } = await cloud.observe(cluster)
+  const { machines } = await cloud.observe(cluster.name)
   const { hostname } = new URL(usual.server)
   const isAdvertised = machines.some(({ address }) => address === hostname)
   if (!isAdvertised && !logins.includes(hostname)) return usual

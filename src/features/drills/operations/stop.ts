@@ -2,6 +2,7 @@ import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import { asStep } from '../../../base/events.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import type { Operation } from '../../../operations/operation.ts'
+import { openCluster } from '../../../operations/operation.ts'
 import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { drillFormat, type RunningDrill } from '../../../state/store/marks.ts'
@@ -64,8 +65,9 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
   const key = keys.drill(cluster)
   const record = await markStopped(operation, key)
   if (!record) return undefined
-  const { cloud } = await openDeclared(operation, cluster)
-  const injector = openInjector(cloud, operation.home.cache)
+  const opened = await openCluster(operation, cluster)
+  const { cloud, provider } = opened
+  const injector = openInjector(provider, operation.home.cache)
   // The fault of a machine that was replaced has gone with it. A host that does not answer may still have its own.
   const { machines } = await cloud.observe(cluster)
   const hit = machines.filter(
@@ -80,7 +82,7 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
   // Its clients never use the API.
   if (record.drill !== killCluster.name)
     await asStep(report, 'drill-namespace', `Delete the namespace ${record.namespace}`, async () => {
-      const entry = await adminEntry(operation, cluster)
+      const entry = await adminEntry(opened)
       const proxy = (await cloud.proxy?.(cluster)) ?? entry.proxy
       await deleteNamespace(await apiTarget({ content: renderKubeconfig(entry), proxy }), record.namespace)
     })

@@ -9,6 +9,7 @@ import { InvalidInputError } from '../../../base/errors.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
 import type { KubeObject } from '../../../kube/api/api.ts'
 import { loadImage } from '../../../operations/machines/load-image.ts'
+import { openCluster } from '../../../operations/operation.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { masterImagesFormat } from '../../../state/store/master-images.ts'
 import { hubPaths, marks } from '../engine-api.ts'
@@ -50,7 +51,7 @@ async function recipesOf(site: Site, fleet: Fleet) {
     )
   const context = await assetContext({ cache: home.cache, report, stop })
   const [engine, node] = [engineRecipe(architecture(kind)), nodeImageRecipe(architecture(kind), context)]
-  const { cloud } = await openDeclared(site.operation, fleet.hub)
+  const { cloud } = await openCluster(site.operation, fleet.hub)
   const isKept = isLocal(site, fleet) || cloud.upload !== undefined
   return {
     context,
@@ -93,7 +94,7 @@ export async function loadImages(site: Site, fleet: Fleet): Promise<Manifest[]> 
   const imports: string[] = []
   const onImported = (id: string): number => imports.push(id)
   for (const { dir, name } of assets)
-    await loadImage(operation, fleet.hub, {
+    await loadImage(operation, await openCluster(operation, fleet.hub), {
       source: name,
       path: join(dir, 'image.tar'),
       isOwn: true,

@@ -32,7 +32,7 @@ export async function openNetwork(site: Site, fleet: Fleet): Promise<void> {
     doors: recorded?.doors ?? [],
   }
   await writeFleetNetwork(home, fleet.name, { ...wanted, isOpening: true })
-  const cloud = await site.operation.localCloud()
+  const cloud = await site.operation.cloud('local')
   await cloud.refreshNetwork?.(fleet.hub)
   // Machines without egress have no default route. Those that boot later get these routes then.
   const { machines, endpoint } = await cloud.observe(fleet.hub)
@@ -47,5 +47,5 @@ export async function closeNetwork(operation: Operation, { name }: Fleet): Promi
   const recorded = await readFleetNetwork(operation.home, name)
   if (!recorded) return
   await removeFrontDoor(operation.home, name)
-  await (await operation.localCloud()).refreshNetwork(recorded.hub)
+  await (await operation.cloud('local')).refreshNetwork?.(recorded.hub)
 }

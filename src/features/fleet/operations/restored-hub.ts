@@ -3,7 +3,7 @@ import { type Format, jsonFormat } from '../../../base/format.ts'
 import { object, string } from '../../../base/shape.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { withAdminApi } from '../../../operations/access/admin-entry.ts'
-import type { Operation } from '../../../operations/operation.ts'
+import type { Cluster, Operation, RestoreHooks } from '../../../operations/operation.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { hubNamespace, marks } from '../engine-api.ts'
@@ -37,26 +37,28 @@ export async function isHubRestored({ store }: Operation, { name, hub }: Fleet):
   return stored !== undefined && markFormat.parse(stored.value, key).hub === hub
 }
 
+export const hubFence: RestoreHooks = { beforeOlderData: fenceHub, afterOlderData: fenceRestoredHub }
+
 /**
  * Before a cluster gets older data. Does nothing for one that is no hub. It only warns, because nothing may hold up a
  * restore.
  * @param mayAnswer whether to ask the cluster itself, because a new state store may not know its fleet
  */
-export async function fenceHub(
-  operation: Operation,
-  cluster: string,
-  { mayAnswer }: { mayAnswer: boolean },
-): Promise<void> {
-  const ask = (api: KubeApi): Promise<Accesses> => learnFrom(operation, cluster, api)
+async function fenceHub(operation: Operation, cluster: Cluster, mayAnswer: boolean): Promise<void> {
+  const ask = (api: KubeApi): Promise<Accesses> => learnFrom(operation, cluster.name, api)
   const accesses = mayAnswer
-    ? await withAdminApi(operation, cluster, ask, { timeoutMs }).catch(() => undefined)
+    ? await withAdminApi(cluster, ask, { timeoutMs }).catch(() => undefined)
     : undefined
-  const fleet = await fleetOfHub(operation, cluster)
+  const fleet = await fleetOfHub(operation, cluster.name)
   if (fleet) await dismiss(operation, fleet, accesses)
 }
 
 /** As soon as the API has the older data, which alone may tell that the cluster is a hub. */
-export async function fenceRestoredHub(operation: Operation, cluster: string, api: KubeApi): Promise<void> {
+async function fenceRestoredHub(
+  operation: Operation,
+  { name: cluster }: Cluster,
+  api: KubeApi,
+): Promise<void> {
   const name = await fleetNamedBy(api)
   if (name === undefined) return
   const warn = (message: string): void => operation.report({ type: 'warning', message })

@@ -6,6 +6,7 @@ import { readinessPath } from '../../../kube/balancer/render.ts'
 import { adminEntry, identityOf } from '../../../operations/access/admin-entry.ts'
 import { withOperationLock } from '../../../operations/lock.ts'
 import type { Operation } from '../../../operations/operation.ts'
+import { openCluster } from '../../../operations/operation.ts'
 import { tryReadDeclared } from '../../../state/declared.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { foreignConnection } from '../foreign-access.ts'
@@ -55,13 +56,14 @@ async function ownConnection(
   name: string,
   traits: FleetTraits | undefined,
 ): Promise<[connection: KubeConnection, serverForHub: string]> {
-  const entry = await adminEntry(operation, name)
+  const cluster = await openCluster(operation, name)
+  const entry = await adminEntry(cluster)
   const { server, proxy } = entry
   const connection = { server, proxy, ...identityOf(entry) }
   if (!traits || traits.masters.length === 0) return [connection, server]
-  const observe = async () => (await operation.hostsCloud()).observe(name)
   const address =
-    traits.sharedAddress ?? (await observe()).machines.find(({ role }) => role === 'master')?.address
+    traits.sharedAddress ??
+    (await cluster.cloud.observe(name)).machines.find(({ role }) => role === 'master')?.address
   return [connection, `https://${address}:${new URL(server).port || 443}`]
 }
 

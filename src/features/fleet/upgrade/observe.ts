@@ -5,6 +5,7 @@ import type { PlanStep } from '../../../core/steps.ts'
 import { planCluster } from '../../../operations/cluster/plan.ts'
 import { refuseUnsafeUpgrade } from '../../../operations/cluster/upgrade-check.ts'
 import type { Operation } from '../../../operations/operation.ts'
+import { openCluster } from '../../../operations/operation.ts'
 import { withVersion } from '../../../spec/change.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { tryReadDeclared } from '../../../state/declared.ts'
@@ -39,7 +40,7 @@ export async function lookAtCluster(
     })
     const isPossible = problems.every(({ severity }) => severity !== 'error')
     if (steps.length > 0 && isPossible && !hasBegun)
-      await refuseUnsafeUpgrade(operation, cluster, version, { force })
+      await refuseUnsafeUpgrade(await openCluster(operation, cluster), version, { force })
     return { cluster, wanted, steps, problems: named(problems) }
   } catch (refusal) {
     rethrowTooNew(refusal)

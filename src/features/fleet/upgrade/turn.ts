@@ -3,6 +3,7 @@ import type { CheckResult } from '../../../control-plane/checks/result.ts'
 import { type ChangeOptions, changeCluster } from '../../../operations/cluster/change.ts'
 import { validateCluster } from '../../../operations/cluster/validate.ts'
 import type { Operation } from '../../../operations/operation.ts'
+import { openCluster } from '../../../operations/operation.ts'
 import { withVersion } from '../../../spec/change.ts'
 import { setDrained, updateFleet } from '../operations/members.ts'
 import { waitForFleet } from '../operations/status.ts'
@@ -70,7 +71,10 @@ async function act(
       // next run would drain the member again for that.
       await upgrade()
       // A change waits for nothing if an earlier run took its last step, or with `--cloudonly`.
-      return validateCluster(operation, name, { waitMs: completeWithinMs, mustPass: true })
+      return validateCluster(operation, await openCluster(operation, name), {
+        waitMs: completeWithinMs,
+        mustPass: true,
+      })
     }
     case 'wait-for-fleet':
       return untilPassing(operation, fleet, completeWithinMs, () => true)

@@ -63,7 +63,7 @@ async function isAllLocal(
 /** Keeps the status of a fleet up to date until the operation is stopped. Until the first look ends, it has the declaration. */
 export function watchFleet(given: Operation, name: string, declared: () => DeclaredFleets): FleetWatch {
   const store = storeOf(given)
-  const operation = given.another({ store, report: silent, stop: given.stop })
+  const operation = given.fork({ store, report: silent, stop: given.stop })
   const levels: FleetStatus['levels'] = []
   let isLocal = true
   const listed = (): Known<DeclaredFleet> => declared().fleets.get(name) ?? {}

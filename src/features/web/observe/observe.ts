@@ -6,9 +6,9 @@ import { type KubeApi, kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
 import { type EtcdClients, etcdClients } from '../../../kube/etcd/view.ts'
 import type { Operation } from '../../../operations/operation.ts'
+import { openCluster } from '../../../operations/operation.ts'
 import { askMembers } from '../../drills/etcd-status.ts'
 import { leasesIn, type Observation } from '../../drills/observation.ts'
-import { controlPlaneOf } from '../../importers/components.ts'
 import { poll } from './poll.ts'
 
 const apiTimeoutMs = 3_000
@@ -38,7 +38,7 @@ export function lastingObserver(
     const inventory = await inventoryOf()
     if (inventory.machines.length + inventory.groups.length === 0) return null
     if (!clients || Date.now() > renewAtMs) {
-      const controlPlane = await controlPlaneOf(operation, cluster)
+      const controlPlane = await (await openCluster(operation, cluster)).controlPlane()
       clients?.close()
       clients = openClients(controlPlane, timeoutMs)
       renewAtMs = Date.now() + renewMs.well
@@ -60,7 +60,7 @@ export function lastingObserver(
         })),
       )
     // A load balancer that finds no apiserver in time still uses those that are only slow.
-    const balanced = cloud.endpointTargets?.(cluster).then(
+    const balanced = Promise.resolve(cloud.endpointTargets?.(cluster)).then(
       (targets) => (targets?.some(({ up }) => up) ? targets : whoIsReady()),
       () => undefined,
     )

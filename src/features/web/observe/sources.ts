@@ -7,7 +7,7 @@ import { backupsOf } from '../../../operations/backups/store.ts'
 import { listMachines } from '../../../operations/cluster/lists.ts'
 import { planCluster } from '../../../operations/cluster/plan.ts'
 import { listEvents } from '../../../operations/events/events.ts'
-import type { Operation } from '../../../operations/operation.ts'
+import type { Cluster, Operation } from '../../../operations/operation.ts'
 import { ignoreNewer } from '../../../state/backups/backup.ts'
 import { certificateInfo } from '../../../state/pki/certificates.ts'
 import { readGenesis } from '../../../state/store/etcd-records.ts'
@@ -24,9 +24,9 @@ type Fact<Name extends 'backup' | 'certificates' | 'pending'> = Exclude<
 
 export async function machineDetails(
   operation: Operation,
-  cluster: string,
+  cluster: Cluster,
 ): Promise<Record<string, MachineDetails>> {
-  const { cloud } = await openDeclared(operation, cluster)
+  const { cloud } = cluster
   const entries = (await listMachines(operation, cluster)).map(async (machine) => {
     const { id, heartbeat, repair, differences = [] } = machine
     const stopped = heartbeat ? stoppedOnPurpose(heartbeat) : await marksOn(cloud, machine)
@@ -44,11 +44,11 @@ async function marksOn(cloud: Cloud, { id, state }: Machine): Promise<string[]> 
   return (await list().catch(() => '')).split('\n').filter(isComponent)
 }
 
-export async function lastBackup(operation: Operation, cluster: string): Promise<Fact<'backup'>> {
+export async function lastBackup(operation: Operation, cluster: Cluster): Promise<Fact<'backup'>> {
   // An earlier cluster may have had the same name.
-  const uuid = (await readGenesis(operation.store, cluster, 'main'))?.uuid
+  const uuid = (await readGenesis(operation.store, cluster.name, 'main'))?.uuid
   const all = await (await backupsOf(operation, cluster)).list(
-    cluster,
+    cluster.name,
     ignoreNewer,
     uuid ? { uuid } : undefined,
   )
@@ -57,9 +57,9 @@ export async function lastBackup(operation: Operation, cluster: string): Promise
 }
 
 /** The first authority and the first other certificate to expire. A master that does not answer is left out. */
-export async function firstToExpire(operation: Operation, cluster: string): Promise<Fact<'certificates'>> {
-  const { cloud } = await openDeclared(operation, cluster)
-  const masters = (await cloud.observe(cluster)).machines.filter(({ role }) => role === 'master')
+export async function firstToExpire(cluster: Cluster): Promise<Fact<'certificates'>> {
+  const { cloud } = cluster
+  const masters = (await cloud.observe(cluster.name)).machines.filter(({ role }) => role === 'master')
   const files = await Promise.all(masters.map(({ id }) => certificatesOn(cloud, id).catch(() => [])))
   const all = files.flat().flatMap(({ machine, certificates: [first] }) => {
     if (!first) return []

@@ -1,7 +1,8 @@
 import { silent } from '../../../base/events.ts'
 import type { Cloud } from '../../../clouds/cloud.ts'
 import type { Inventory } from '../../../core/inventory.ts'
-import type { Operation } from '../../../operations/operation.ts'
+import type { Cluster, Operation } from '../../../operations/operation.ts'
+import { openCluster } from '../../../operations/operation.ts'
 import type { Observation } from '../../drills/observation.ts'
 import { drillOffers } from '../../drills/operations/list.ts'
 import { happeningsOf, type Sample, sampleOf } from '../../drills/timeline.ts'
@@ -42,17 +43,18 @@ const mostEntries = 200
  * @throws HoldfastError `cluster-not-found`
  */
 export async function watchCluster(given: Operation, cluster: string): Promise<ClusterWatch> {
-  const pace = paces[(await openDeclared(given, cluster)).cloud.limits.isSlow ? 'slow' : 'fast']
+  const pace = paces[(await openCluster(given, cluster)).cloud.limits.isSlow ? 'slow' : 'fast']
   const store = lastingStore(given.store, pace.store)
-  const operation = given.another({ store, report: silent, stop: given.stop })
-  const { cloud, declaration } = await openDeclared(operation, cluster)
-  const every = <T>(ms: number, read: (operation: Operation, cluster: string) => Promise<T>): Poll<T> =>
-    poll(() => read(operation, cluster), ms, operation.stop)
+  const operation = given.fork({ store, report: silent, stop: given.stop })
+  const { cloud, provider, declaration } = await openCluster(operation, cluster)
+  const every = <T>(ms: number, read: () => Promise<T>): Poll<T> => poll(read, ms, operation.stop)
+  // The declaration may change at any time.
+  const current = (): Promise<Cluster> => openCluster(operation, cluster)
   const startSlowSources = () => ({
-    events: every(pace.events, recordedEntries),
-    backup: every(pace.backup, lastBackup),
-    certificates: every(pace.rarely, firstToExpire),
-    pending: every(pace.rarely, pendingSteps),
+    events: every(pace.events, () => recordedEntries(operation, cluster)),
+    backup: every(pace.backup, async () => lastBackup(operation, await current())),
+    certificates: every(pace.rarely, async () => firstToExpire(await current())),
+    pending: every(pace.rarely, () => pendingSteps(operation, cluster)),
   })
   let slow: ReturnType<typeof startSlowSources> | undefined
   const seen: TimelineEntry[] = []
@@ -62,10 +64,11 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
   let declared = declaration
 
   const details = every(pace.details, async () => {
-    const now = (await openDeclared(operation, cluster)).declaration
+    const opened = await current()
+    const now = opened.declaration
     if (JSON.stringify(now) !== JSON.stringify(declared)) slow?.pending.refresh()
     declared = now
-    return machineDetails(operation, cluster)
+    return machineDetails(operation, opened)
   })
   const observe = lastingObserver(operation, cloud, cluster)
   const observed = every(pace.observation, async () => {
@@ -138,7 +141,7 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
       offers: value
         ? [
             ...clusterOffers({ cluster, cloud }, value),
-            ...masterOffers(value, machines, cloud.masterComponents),
+            ...masterOffers(value, machines, provider.masterComponents),
           ]
         : [],
     }
