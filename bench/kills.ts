@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import type { DrillReport } from '../src/features/drills/index.ts'
+import type { DrillReport } from '../src/features/drills/drill.ts'
 import { type Bench, type Figure, type Measurement, median } from './measurement.ts'
 import { ensureUpTimed } from './time-up.ts'
 

@@ -1,4 +1,5 @@
 import { messageOf } from '../base/errors.ts'
+import { command } from './command.ts'
 
 /** The agent is the only process below the command line that prints. Its output goes to the journal. */
 export const print = (line: string): void => void process.stdout.write(`${line}\n`)
@@ -31,4 +32,20 @@ export function runProgram(work: (task: string | undefined) => Promise<unknown>)
     // Exit, because the heartbeat would keep the process alive, and systemd only restarts processes that ended.
     process.stderr.write(line, () => process.exit(1))
   })
+}
+
+const limitMs = 60_000
+const everyMs = 15_000
+
+/**
+ * Lets systemd restart an agent that is frozen or stuck in a loop. The agent sets the limit itself, because a unit may
+ * also start an older agent, which sends no sign of life.
+ */
+export function feedWatchdog(): void {
+  const socket = process.env['NOTIFY_SOCKET']
+  if (!socket) return
+  const words = [`WATCHDOG_USEC=${limitMs * 1000}`, 'WATCHDOG=1']
+  // If this keeps failing, a restart is the right answer too.
+  const feed = () => command('systemd-notify', words, { env: { NOTIFY_SOCKET: socket } }).catch(() => {})
+  setInterval(feed, everyMs).unref()
 }

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../base/errors.ts'
 import { seconds } from '../features/drills/clock.ts'
-import type { DrillReport } from '../features/drills/index.ts'
+import type { DrillReport } from '../features/drills/drill.ts'
 import { gradeOf, lostText } from '../features/drills/report/facts.ts'
 import type { Verdict } from '../features/drills/verdict.ts'
 import { bringUp } from './commands/up.ts'

@@ -1,4 +1,4 @@
-import type { DrillReport } from '../features/drills/index.ts'
+import type { DrillReport } from '../features/drills/drill.ts'
 import {
   type ClusterGrade,
   type Fact,

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../base/errors.ts'
 import { seconds } from '../features/drills/clock.ts'
-import type { DrillReport } from '../features/drills/index.ts'
+import type { DrillReport } from '../features/drills/drill.ts'
 import { allDrills, fleetDrillOffer } from '../features/drills/operations/list.ts'
 import { type DrillOptions, findDrill, runDrill } from '../features/drills/operations/run.ts'
 import { gradeOf } from '../features/drills/report/facts.ts'

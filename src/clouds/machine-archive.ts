@@ -5,8 +5,13 @@ import { dirname, join } from 'node:path'
 import type { RemoteAssets } from '../assets/machine-assets.ts'
 import { fileEntry, type TarEntry, textEntry, writeTarball } from '../assets/tar.ts'
 import { pinnedImage } from '../base/constants.ts'
-import { nftProgram } from './machine-services.ts'
-import { realMachineFiles } from './real-machine.ts'
+import {
+  containerdConfig,
+  containerdUnit,
+  kubeletDropIn,
+  kubeletUnit,
+  nftProgram,
+} from './machine-services.ts'
 
 type Sources = Pick<RemoteAssets, 'binDir' | 'cniDir' | 'imagesDir' | 'nftFiles'>
 
@@ -96,3 +101,38 @@ export async function machineArchive(
 
 const modeOf = (name: string): number =>
   `/${name}` === nftProgram ? 0o755 : name.includes('kubelet.service') ? 0o600 : 0o644
+
+/** kube-proxy sets limits of nf_conntrack before it writes the first rule that would load the module. */
+const bootUnit = `[Unit]
+Description=Prepare the kernel for Kubernetes
+After=systemd-modules-load.service systemd-sysctl.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/sh -c 'modprobe -a overlay br_netfilter nf_conntrack || :; sysctl --quiet --load=/etc/sysctl.d/90-holdfast.conf || :'
+`
+
+/**
+ * The system's own protections, such as `rp_filter`, stay. All containers that run as root share one user's inotify
+ * instances, and the usual 128 end with "too many open files". The watches are the most that the kernel ever chooses itself.
+ */
+const sysctls = `net.ipv4.ip_forward = 1
+net.bridge.bridge-nf-call-iptables = 1
+net.bridge.bridge-nf-call-ip6tables = 1
+fs.inotify.max_user_instances = 8192
+fs.inotify.max_user_watches = 1048576
+`
+
+/** Services and settings of a machine that boots by itself and has cgroup version 2, by their paths below `/`. */
+export const realMachineFiles: Readonly<Record<string, string>> = {
+  'etc/containerd/config.toml': containerdConfig(2),
+  'etc/crictl.yaml': 'runtime-endpoint: unix:///run/containerd/containerd.sock\n',
+  'etc/profile.d/holdfast.sh':
+    'export PATH="/opt/holdfast/bin:$PATH" KUBECONFIG=/etc/kubernetes/admin.conf\n',
+  'etc/sysctl.d/90-holdfast.conf': sysctls,
+  'etc/systemd/system/holdfast-boot.service': bootUnit,
+  'etc/systemd/system/containerd.service': containerdUnit,
+  'etc/systemd/system/kubelet.service': kubeletUnit,
+  'etc/systemd/system/kubelet.service.d/10-kubeadm.conf': kubeletDropIn,
+}

@@ -12,8 +12,8 @@ import type { BackupStore } from '../state/backups/store.ts'
 import type { CertificatePair } from '../state/pki/certificates.ts'
 import type { SecretsKey } from '../state/pki/secrets-keys.ts'
 import type { MachineEvents } from '../state/store/events.ts'
+import type { CheckResult, Waiting } from './checks/check.ts'
 import type { CheckContext } from './checks/context.ts'
-import type { CheckResult, Waiting } from './checks/result.ts'
 
 /** One kind of control plane on one cloud: seats, or kubeadm. */
 export interface ControlPlaneProvider extends Provisioner, MachineAgents {

@@ -1,15 +1,14 @@
 import { z } from 'zod'
-import type { CloudName } from '../clouds/registry.ts'
-import { cloudNames, clouds } from '../clouds/registry.ts'
+import { type CloudName, cloudNames, clouds } from '../clouds/registry.ts'
+import { defaultBackupInterval, defaultRetention } from './backups.ts'
 import { chartsSchema } from './charts/schema.ts'
 import { etcdDefaults, GIB } from './etcd-defaults.ts'
 import { DNS_LABEL, DNS_NAME } from './names.ts'
 import { NETWORKING_KINDS } from './networking.ts'
 import { defaultRepairAfter } from './repair.ts'
-import { backupsSchema } from './schema-backups.ts'
 import { count, duration, text } from './schema-fields.ts'
 import { args, clusterSettingsFields, nodeSettingsFields } from './settings/schema.ts'
-import { API_VERSION, type EtcdName } from './types.ts'
+import { API_VERSION, type EtcdName, type Retention } from './types.ts'
 
 /*
  * The file format: structure and types only. `validate.ts` checks how values fit together (ranges, zones,
@@ -52,6 +51,23 @@ const etcd = (name: EtcdName) =>
     .optional()
 
 const addon = (description: string) => z.boolean().meta({ description, default: true }).optional()
+
+const kept = (period: keyof Retention) =>
+  count(`How many ${period} backups are kept.`, { minimum: 0, default: defaultRetention[period] }).optional()
+
+const backupsSchema = z
+  .strictObject({
+    interval: duration('How often masters back up etcd: from 5m to 24h.', defaultBackupInterval),
+    retention: z
+      .strictObject({ hourly: kept('hourly'), daily: kept('daily'), weekly: kept('weekly') })
+      .optional(),
+    destination: text(
+      'Gets a copy of each backup: `s3://BUCKET/FOLDER`, or a folder on the local cloud.',
+    ).optional(),
+    endpoint: text("The bucket's server if it is not AWS, such as `https://s3.example.com`.").optional(),
+    region: text("The bucket's region, if its server needs one.", { pattern: '^[\\w-]+$' }).optional(),
+  })
+  .meta({ description: 'Automatic backups.' })
 
 export const clusterSchema = z
   .strictObject({

@@ -1,7 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
-import { agentLock } from '../../src/agent/duties/agent-lock.ts'
-import { waitForTurn } from '../../src/agent/duties/standby.ts'
+import { agentLock, waitForTurn } from '../../src/agent/duties/agent-lock.ts'
 import { restrictStore } from '../../src/state/store/access.ts'
 import { openMemoryStore } from '../../src/state/store/memory.ts'
 import type { StateStore } from '../../src/state/store/store.ts'

@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import { removeStaleTaints } from '../../src/agent/duties/stale-taints.ts'
+import { removeStaleTaints } from '../../src/agent/duties/master-taints.ts'
 import { essence, type Node } from '../../src/agent/node/node-watch.ts'
 import type { KubeApi } from '../../src/kube/api/api.ts'
 

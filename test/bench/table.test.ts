@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { figuresOf } from '../../bench/kills.ts'
 import { type Figure, holds, judgedValue, median } from '../../bench/measurement.ts'
 import { allHold, type BenchResults, broken, renderResults, withResults } from '../../bench/table.ts'
-import type { DrillReport } from '../../src/features/drills/index.ts'
+import type { DrillReport } from '../../src/features/drills/drill.ts'
 import { verdict } from '../../src/features/drills/verdict.ts'
 
 const figure = (values: number[], judged: Figure['judged'], atMost?: number): Figure => ({

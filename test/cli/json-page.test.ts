@@ -29,7 +29,7 @@ const printed: Record<string, string> = {
   Backup: `${source('operations/backups/backups.ts')}.ListedBackup`,
   Certificate: `${source('operations/certs/certificates.ts')}.ListedCertificate`,
   ChangedComponent: `${source('operations/components/change.ts')}.ChangedComponent`,
-  Check: `${source('control-plane/checks/result.ts')}.CheckResult`,
+  Check: `${source('control-plane/checks/check.ts')}.CheckResult`,
   ClusterEvent: `${source('operations/events/cluster-event.ts')}.ClusterEvent`,
   Component: `${source('operations/components/observe.ts')}.ComponentStatus`,
   Defragmented: `${source('kube/etcd/members.ts')}.Defragmented`,

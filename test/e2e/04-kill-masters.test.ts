@@ -1,5 +1,5 @@
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { DrillReport } from '../../src/features/drills/index.ts'
+import type { DrillReport } from '../../src/features/drills/drill.ts'
 import { get, nodes, type Target, targetOf } from './support/client.ts'
 import { isNearStall, watchDisk } from './support/disk.ts'
 import { inTime, nothingLost, nothingStale, slack, votersOf } from './support/expectations.ts'

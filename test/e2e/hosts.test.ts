@@ -3,7 +3,7 @@ import { beforeAll, expect, test } from 'vitest'
 import { kubernetes } from '../../src/base/constants.ts'
 import type { Problem } from '../../src/base/errors.ts'
 import { initPid, killMachine } from '../../src/clouds/local/machine/machine.ts'
-import type { DrillReport } from '../../src/features/drills/index.ts'
+import type { DrillReport } from '../../src/features/drills/drill.ts'
 import { hasHealed } from '../../src/features/drills/verdict.ts'
 import { editConfiguration, kubectl, sh, stateOf } from './support/administrator.ts'
 import {

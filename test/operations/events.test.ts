@@ -1,7 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { fetchEvents } from '../../src/control-plane/kubeadm/observe/events.ts'
-import { listEvents } from '../../src/operations/events/events.ts'
-import { followEvents } from '../../src/operations/events/follow.ts'
+import { followEvents, listEvents } from '../../src/operations/events/events.ts'
 import { openJournal } from '../../src/operations/journal.ts'
 import { writeCluster, writeGroup } from '../../src/spec/write.ts'
 import { type AgentEvent, eventsFormat } from '../../src/state/store/events.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Machine } from '../../src/core/inventory.ts'
-import { issuerProblems } from '../../src/core/plan/issuer-problems.ts'
+import { issuerProblems } from '../../src/core/plan/apply-problems.ts'
 import { outdatedMachines, userDataFor } from '../../src/core/plan/machine-settings.ts'
 import { declarationFromFlags } from '../../src/spec/flags.ts'
 import { discoveryOf, roleNameOf } from '../../src/spec/service-accounts.ts'

@@ -1,10 +1,16 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { certificateInfo, firstCertificate, isIssuedBy } from '../../state/pki/certificates.ts'
+import { parseDocument } from 'yaml'
+import {
+  certificateInfo,
+  certificatesIn,
+  firstCertificate,
+  isIssuedBy,
+} from '../../state/pki/certificates.ts'
 import type { ClusterPki } from '../../state/pki/cluster-pki.ts'
 import type { Authority } from '../../state/pki/rotation.ts'
 import { folders } from '../context.ts'
-import { readIfThere, writeIfChanged } from '../files.ts'
+import { readIfThere, writeDurably, writeIfChanged } from '../files.ts'
 import { issueApart } from './certificate-process.ts'
 
 const served = join(folders.pki, 'apiserver.crt')
@@ -54,4 +60,23 @@ export async function keepServedCertificate(): Promise<void> {
   if (!made) return
   await writeIfChanged(join(folders.pki, 'apiserver.key'), made.keyPem, 0o600)
   await writeIfChanged(served, made.certPem + bridges, 0o644)
+}
+
+/**
+ * Makes a kubeconfig accept exactly the authorities of ca.crt. kubeadm writes only the first one, but during a rotation
+ * other apiservers may have a certificate of the second.
+ * @returns whether it accepted another authority before
+ */
+export async function trustAuthorities(kubeconfig: string, folder: string = folders.pki): Promise<boolean> {
+  const [text, trusted] = await Promise.all([kubeconfig, join(folder, 'ca.crt')].map(readIfThere))
+  if (!text || !trusted) return false
+  const document = parseDocument(text)
+  const field = ['clusters', 0, 'cluster', 'certificate-authority-data']
+  const data = document.getIn(field)
+  if (typeof data !== 'string') return false
+  const [before = [], wanted = []] = [Buffer.from(data, 'base64').toString(), trusted].map(certificatesIn)
+  if (before.join() === wanted.join()) return false
+  document.setIn(field, Buffer.from(trusted).toString('base64'))
+  await writeDurably(kubeconfig, document.toString())
+  return before.some((one) => !wanted.includes(one))
 }

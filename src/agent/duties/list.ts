@@ -10,8 +10,7 @@ import { joinTokens, needingTokens } from './join-tokens.ts'
 import { keepBackups } from './keep-backups.ts'
 import { approveKubeletRequests, isItself } from './kubelet-requests.ts'
 import { forgetDeadMachines } from './machine-records.ts'
-import { keepMasterTaints } from './master-taints.ts'
-import { removeStaleTaints } from './stale-taints.ts'
+import { keepMasterTaints, removeStaleTaints } from './master-taints.ts'
 
 /** Unless other machines need them. A worker may be silent for days, and each look costs requests to the store. */
 const tokensEveryMs = 10_000

@@ -4,7 +4,8 @@ import { controlPlaneTaint, mastersKeepPodsAway } from '../../kube/api/master-ta
 import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
 import { declaredWorkers } from '../facts.ts'
-import { isReady, type Node } from '../node/node-watch.ts'
+import { isOfCondition, isReady, type Node } from '../node/node-watch.ts'
+import type { Objects } from '../object-watch.ts'
 
 /**
  * Adds or removes the masters' taint after the number of declared workers changed. The declaration is only read while
@@ -40,4 +41,34 @@ async function setTaint(api: Pick<KubeApi, 'get' | 'patch'>, name: string, wante
     metadata: { resourceVersion: metadata?.resourceVersion },
     spec: { taints: wanted ? [...others, controlPlaneTaint] : others },
   })
+}
+
+/** The controller-manager needs a moment to remove them itself. */
+const patienceMs = 4_000
+
+const isStale = (node: Node): boolean => isReady(node) && (node.spec?.taints ?? []).some(isOfCondition)
+
+/**
+ * The controller-manager tries once to remove these taints from a node that became Ready (`doNodeProcessingPassWorker`).
+ * If a webhook fails at that moment, no pod is scheduled there until the Node changes, up to five minutes later.
+ */
+export function removeStaleTaints(
+  now: () => number = () => performance.now(),
+): (api: Pick<KubeApi, 'tryGet' | 'patch'>, nodes: Objects<Node>) => Promise<void> {
+  let since = new Map<string, number>()
+  return async (api, nodes) => {
+    since = new Map(
+      [...nodes].flatMap(([name, node]) => (isStale(node) ? [[name, since.get(name) ?? now()]] : [])),
+    )
+    await forEach(since, async ([name, sinceMs]) => {
+      if (now() - sinceMs < patienceMs) return
+      const path = `/api/v1/nodes/${name}`
+      const node = await api.tryGet<Node>(path)
+      if (!node || !isStale(node)) return
+      await api.patch(path, {
+        metadata: { resourceVersion: node.metadata?.resourceVersion },
+        spec: { taints: node.spec?.taints?.filter((taint) => !isOfCondition(taint)) },
+      })
+    })
+  }
 }

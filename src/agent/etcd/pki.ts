@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf } from '../../base/errors.ts'
-import { memberHostName } from '../../kube/etcd/names.ts'
+import { memberHostName } from '../../kube/etcd/member-flags.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import {
   type CertificatePair,

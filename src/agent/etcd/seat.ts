@@ -1,7 +1,7 @@
 import { whyNothingIsWritten } from '../../core/quorum/founding.ts'
 import { etcdToken, type Genesis, type MemberRecord, type SeatRecord } from '../../core/quorum/records.ts'
 import { clusterId, memberId } from '../../kube/etcd/ids.ts'
-import { peerUrl } from '../../kube/etcd/names.ts'
+import { peerUrl } from '../../kube/etcd/member-flags.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { parseStoredGroup } from '../../state/store/declarations.ts'
 import { genesisFormat } from '../../state/store/etcd-records.ts'

@@ -1,6 +1,6 @@
 import type { ClusterView, ViewedMember } from '../../core/quorum/member.ts'
 import { type EtcdClient, type EtcdMember, type EtcdStatus, etcdClient } from '../../kube/etcd/client.ts'
-import { clientUrl } from '../../kube/etcd/names.ts'
+import { clientUrl } from '../../kube/etcd/member-flags.ts'
 import type { EtcdName } from '../../spec/types.ts'
 import { readEtcdClientPki } from './pki.ts'
 

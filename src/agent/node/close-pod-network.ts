@@ -1,12 +1,17 @@
-import { rm } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { readFile, rm, writeFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
-import { cniConfigFile } from '../../kube/network/cni.ts'
+import {
+  bridgeFilter,
+  bridgeFilterModule,
+  cniConfigFile,
+  podNetworkSettings,
+} from '../../kube/network/cni.ts'
 import { closedTable, policyTable } from '../../kube/network/policies/table.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { command } from '../command.ts'
 import type { AgentContext } from '../context.ts'
-import { prepareKernelForPods } from './kernel.ts'
 
 const retryMs = 5_000
 let hasFailed = false
@@ -43,4 +48,11 @@ export async function closePodNetwork({
     await rm(cniConfigFile, { force: true }).catch(() => {})
     void sleep(retryMs).then(() => closePodNetwork({ cluster, say }))
   }
+}
+
+/** Gives the kernel what the built-in pod network needs. A host that was set up from packages may lack it at each boot. */
+export async function prepareKernelForPods(): Promise<void> {
+  if (!existsSync(bridgeFilter)) await command('modprobe', [bridgeFilterModule])
+  for (const path of podNetworkSettings)
+    if ((await readFile(path, 'utf8')) !== '1\n') await writeFile(path, '1\n')
 }

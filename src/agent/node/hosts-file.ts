@@ -1,5 +1,5 @@
 import { open } from 'node:fs/promises'
-import { memberHostName } from '../../kube/etcd/names.ts'
+import { memberHostName } from '../../kube/etcd/member-flags.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import { readIfThere } from '../files.ts'
 

@@ -1,5 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
-import { timestamp } from '../../base/timestamp.ts'
+import { timestamp } from '../../base/time-limit.ts'
 import type { Repair, Verdict } from '../../core/repair/decide.ts'
 import { repairPart } from '../../state/store/heartbeats.ts'
 import type { AgentContext } from '../context.ts'

@@ -1,15 +1,24 @@
 import { isDeepStrictEqual } from 'node:util'
 import { messageOf } from '../../base/errors.ts'
+import { type Format, jsonFormat } from '../../base/format.ts'
+import { listOf, mapOf, number, object, oneOf, string } from '../../base/shape.ts'
 import { advanceClocks, type Clocks, restartClocks } from '../../core/repair/clocks.ts'
 import { decideRepairs, type Repair, type Verdict } from '../../core/repair/decide.ts'
 import { isBroken, type MachineSeen } from '../../core/repair/health.ts'
-import { noHistory, type RepairHistory, withoutSettled, withStep } from '../../core/repair/history.ts'
+import {
+  noHistory,
+  type RepairHistory,
+  type Replacements,
+  withoutSettled,
+  withStep,
+} from '../../core/repair/history.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
 import type { Look, Term, Work } from '../duties/duty.ts'
 import { recordEvent } from '../events/record.ts'
 import type { Node } from '../node/node-watch.ts'
 import { repairNotes } from './notes.ts'
 import { circumstancesOf, lookAtQuorum, machineSeen, whyNoApi } from './observe.ts'
-import { readRepairs, type StoredHistory, writeRepairs } from './record.ts'
 
 const lookEveryMs = 4_500
 /** Machines that start or heal are broken for a moment. Until then nothing is read and nothing is said. */
@@ -155,5 +164,39 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
       trouble = messageOf(error)
     }
     return trouble
+  }
+}
+
+const repairsFormat: Format<RepairHistory> = jsonFormat(
+  object<RepairHistory>({
+    machines: mapOf(oneOf('restarting', 'restarted', 'replacing')),
+    groups: mapOf(object<Replacements>({ rounds: number, before: listOf(string) })),
+  }),
+)
+
+interface StoredHistory {
+  history: RepairHistory
+  /** Undefined until the first repair. */
+  revision: number | undefined
+}
+
+/** A damaged record counts as empty: repairs then begin with a restart again. */
+export async function readRepairs(store: StateStore, cluster: string): Promise<StoredHistory> {
+  const key = keys.repairs(cluster)
+  const stored = await store.get(key)
+  const history = stored && repairsFormat.tryParse(stored.value, key)
+  return { history: history ?? noHistory, revision: stored?.revision }
+}
+
+/** @throws StoreConflictError if another master has written the record since `revision`. */
+async function writeRepairs(
+  store: StateStore,
+  cluster: string,
+  { history, revision }: StoredHistory,
+): Promise<StoredHistory> {
+  const condition = revision === undefined ? ({ ifAbsent: true } as const) : { ifRevision: revision }
+  return {
+    history,
+    revision: await store.put(keys.repairs(cluster), repairsFormat.write(history), condition),
   }
 }

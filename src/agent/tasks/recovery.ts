@@ -12,7 +12,7 @@ import {
   type Stamp,
 } from '../../core/quorum/records.ts'
 import { clusterId, memberId } from '../../kube/etcd/ids.ts'
-import { peerUrl } from '../../kube/etcd/names.ts'
+import { peerUrl } from '../../kube/etcd/member-flags.ts'
 import { type LogEnd, readLogEnd } from '../../kube/etcd/wal.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { stampFormat } from '../../state/store/etcd-records.ts'

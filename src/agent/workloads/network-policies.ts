@@ -14,10 +14,10 @@ import { renderSources, sourceTable } from '../../kube/network/policies/sources.
 import { openTable, policyTable, renderPolicies } from '../../kube/network/policies/table.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { policiesPart } from '../../state/store/heartbeats.ts'
+import { command } from '../command.ts'
 import { nudged } from '../controller.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
 import type { WorkloadsContext } from './context.ts'
-import { keptTable } from './kept-table.ts'
 import { type Sandbox, watchSandboxes } from './sandboxes.ts'
 
 /** Other programs may change the tables. */
@@ -125,4 +125,29 @@ function withOwnAddresses(node: string, pods: Objects<Pod>, sandboxes: readonly 
     return pod?.metadata?.uid === uid ? [{ ...pod, status: { ...pod.status, podIP: address } }] : []
   })
   return [...pods.values()].filter(({ spec }) => spec?.nodeName !== node).concat(own)
+}
+
+interface KeptTable {
+  /** Loads these rules for `nft -f`, unless they are in force. */
+  load(rules: string): Promise<void>
+  /** Notices if another program changed the table. The next `load` then writes it again. */
+  check(): Promise<void>
+}
+
+/** @param table its family and name */
+function keptTable(table: string): KeptTable {
+  let loaded: { rules: string; listed: string } | undefined
+  /** Without the elements of named sets, which can be many. Empty if there is no such table. */
+  const list = (): Promise<string> => command('nft', ['--terse', `list table ${table}`]).catch(() => '')
+  return {
+    async load(rules) {
+      if (rules === loaded?.rules) return
+      loaded = undefined
+      await command('nft', ['-f', '-'], { input: rules })
+      loaded = { rules, listed: await list() }
+    },
+    async check() {
+      if (loaded?.listed && loaded.listed !== (await list())) loaded = undefined
+    },
+  }
 }

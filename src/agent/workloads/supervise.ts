@@ -1,11 +1,13 @@
 import { rmSync } from 'node:fs'
 import { createServer, type Socket } from 'node:net'
+import { totalmem } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import { messageOf } from '../../base/errors.ts'
 import { readLines } from '../../base/system/http.ts'
 import { workloadsPart } from '../../state/store/heartbeats.ts'
+import { command } from '../command.ts'
+import { writeIfChanged } from '../files.ts'
 import type { WorkloadsContext } from './context.ts'
-import { judge, type Signs } from './health.ts'
 import {
   type Assignment,
   lineOf,
@@ -14,7 +16,6 @@ import {
   reportEveryMs,
   workloadsSocket,
 } from './protocol.ts'
-import { type ProcessControl, workloadsProcess } from './unit.ts'
 
 /** The agent's handle on the workloads process. Nothing here waits for that process or throws. */
 export interface Workloads {
@@ -32,6 +33,17 @@ export interface Supervision {
 }
 
 const lossesValidMs = 30_000
+
+/** The workloads process as a unit of systemd, which starts it again whenever it ends. */
+const workloadsProcess: ProcessControl = {
+  async start() {
+    await writeIfChanged(`${unitFolder}/${unit}`, workloadsUnit(totalmem()), 0o644)
+    await command('systemctl', ['start', '--no-block', unit])
+  },
+  async kill() {
+    await command('systemctl', ['kill', '--signal=KILL', unit])
+  },
+}
 
 const usual: Supervision = {
   control: workloadsProcess,
@@ -127,4 +139,62 @@ export function superviseWorkloads(
       else if (!isDeepStrictEqual(before, orders)) send()
     },
   }
+}
+
+const unit = 'holdfast-workloads.service'
+/** Empty after a boot, so that only the agent starts the process. systemd reads a new unit without a reload. */
+const unitFolder = '/run/systemd/system'
+
+/**
+ * How systemd runs the workloads process. Its heap may grow to a quarter of the machine's memory. When memory runs out,
+ * the kernel kills it after most pods, but before the agent and the control plane.
+ */
+const workloadsUnit = (memoryBytes: number): string => `[Unit]
+Description=Holdfast workloads: policies, Services, claims and add-ons
+StartLimitIntervalSec=0
+
+[Service]
+Environment=NODE_ENV=production MALLOC_ARENA_MAX=1 MALLOC_TRIM_THRESHOLD_=65536 UV_THREADPOOL_SIZE=2
+ExecStart=/opt/holdfast/node --optimize-for-size --max-old-space-size=${Math.max(256, Math.floor(memoryBytes / 2 ** 22))} --v8-pool-size=1 /opt/holdfast/agent.cjs workloads
+Restart=always
+RestartSec=2
+OOMScoreAdjust=100
+`
+
+interface ProcessControl {
+  /** Does nothing if it runs. */
+  start(): Promise<void>
+  kill(): Promise<void>
+}
+
+/** Judges the workloads process by its reports. Pure. Times are milliseconds on one clock. */
+
+export interface Signs {
+  /** Its last report, or the moment when the agent started it. */
+  heardMs: number
+  isConnected: boolean
+  /** When it ended, the latest last. */
+  endedMs: readonly number[]
+}
+
+interface Verdict {
+  /** For `validate`; undefined if the process works. */
+  trouble?: string
+  restart: boolean
+}
+
+/** Long enough for a busy machine to start the process, or to compute large policies. */
+const silentMs = 15_000
+const hungMs = 60_000
+/** Ends that follow each other this closely are a crash loop. */
+const loopMs = 60_000
+
+export function judge({ heardMs, isConnected, endedMs }: Signs, nowMs: number): Verdict {
+  const restart = nowMs - heardMs > hungMs
+  if (nowMs - heardMs > silentMs)
+    return { trouble: isConnected ? 'the process hangs' : 'the process is not running', restart }
+  const [last = Number.NEGATIVE_INFINITY, before = Number.NEGATIVE_INFINITY] = endedMs.toReversed()
+  if (nowMs - last < loopMs && last - before < loopMs)
+    return { trouble: 'the process keeps crashing', restart }
+  return !isConnected && last >= heardMs ? { trouble: 'the process has ended', restart } : { restart }
 }

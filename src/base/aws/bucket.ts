@@ -1,4 +1,5 @@
 import { type AwsClient, type AwsClientOptions, awsClient } from './client.ts'
+import { elementsAt, textAt, tryParseXml, type Xml } from './xml.ts'
 
 /** A folder in a bucket, and how to reach it. */
 export interface BucketOptions extends Omit<AwsClientOptions, 'region'> {
@@ -34,4 +35,25 @@ export function bucketClient({
 export function parseBucketUrl(url: string): Pick<BucketOptions, 'bucket' | 'prefix'> | undefined {
   const [, bucket, prefix = ''] = /^s3:\/\/([^/]+)\/?(.*?)\/*$/.exec(url) ?? []
   return bucket ? { bucket, prefix } : undefined
+}
+
+/** One page of S3's answer to ListObjectsV2. */
+interface ListingPage {
+  objects: Xml[]
+  /** Asks for the next page. Empty on the last one. */
+  token: string
+}
+
+export const notAListing = 'the server did not answer with a complete list of objects'
+
+/**
+ * Undefined for anything else, such as a proxy's page, so that it is never taken for an empty or shorter list. A server
+ * that only knows the first version of ListObjects says that there is more, but has no token. Pure.
+ */
+export function tryParseListing(text: string): ListingPage | undefined {
+  const result = tryParseXml(text)?.children.find(({ name }) => name === 'ListBucketResult')
+  if (!result) return undefined
+  const token = textAt(result, 'NextContinuationToken')
+  if (textAt(result, 'IsTruncated') === 'true' && token === '') return undefined
+  return { objects: elementsAt(result, 'Contents'), token }
 }

@@ -128,7 +128,7 @@ ${examples}`,
   ).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
-    const { revokeExported } = await import('../../operations/certs/revoke-kubeconfigs.ts')
+    const { revokeExported } = await import('../../operations/certs/certificates.ts')
     await cli.operateOnRunning(options, name, revokeExported)
     cli.io.out(
       `The exported kubeconfigs of ${cli.colours.bold(name)} are revoked. For a new one: \`holdfast export kubeconfig ${name}\`.\n`,
@@ -143,7 +143,7 @@ ${examples}`,
   ).action(async (argument: string | undefined, _: unknown, self: Command) => {
     const options = optionsOf<CommonOptions>(self)
     const name = await cli.clusterName(argument, options)
-    const { renewCertificates } = await import('../../operations/certs/renew-certificates.ts')
+    const { renewCertificates } = await import('../../operations/certs/certificates.ts')
     await run(options, name, renewCertificates)
     cli.io.out(`The masters of ${cli.colours.bold(name)} have new certificates.\n`)
   })

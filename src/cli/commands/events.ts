@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
 import { stringify } from 'yaml'
-import { timestamp } from '../../base/timestamp.ts'
+import { timestamp } from '../../base/time-limit.ts'
 import type { ClusterEvent } from '../../operations/events/cluster-event.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { durationMs, optionsOf, withCommonOptions, withOutput } from '../options.ts'
@@ -58,7 +58,7 @@ async function follow(
   wanted: { sinceMs: number | undefined },
   options: CommonOptions,
 ): Promise<void> {
-  const { followEvents } = await import('../../operations/events/follow.ts')
+  const { followEvents } = await import('../../operations/events/events.ts')
   const print = {
     table: (event: ClusterEvent) => cli.data(line(row(event))),
     json: (event: ClusterEvent) => cli.data(`${JSON.stringify(event)}\n`),

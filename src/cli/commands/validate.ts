@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { CheckResult } from '../../control-plane/checks/result.ts'
+import type { CheckResult } from '../../control-plane/checks/check.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { durationMs, optionsOf, withCommonOptions, withOutput } from '../options.ts'

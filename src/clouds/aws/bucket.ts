@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises'
+import { notAListing, tryParseListing } from '../../base/aws/bucket.ts'
 import { type AwsAnswer, type AwsClient, awsError, isTemporary } from '../../base/aws/client.ts'
 import { awsEndpoint } from '../../base/aws/endpoints.ts'
-import { notAListing, tryParseListing } from '../../base/aws/listing.ts'
 import type { AwsRequest } from '../../base/aws/sign.ts'
 import { textAt, tryParseXml } from '../../base/aws/xml.ts'
 import { HoldfastError, type Problem } from '../../base/errors.ts'

@@ -27,11 +27,10 @@ import {
   type ServiceAccountKeys,
   uploadStep,
 } from './deployment.ts'
-import { endInGroup, resizeGroup, untilEnded } from './group-size.ts'
+import { endInGroup, resizeGroup, untilEnded } from './groups.ts'
 import { disassociateZones } from './hosted-zone.ts'
-import { consoleOf, terminate } from './instances.ts'
+import { consoleOf, machineAccess, terminate } from './instances.ts'
 import { deleteLeftoversOfServices, untilFree } from './leftovers.ts'
-import { machineAccess } from './machine-access.ts'
 import { observeCluster } from './observe.ts'
 import { type MachinePrograms, missingUploads } from './programs.ts'
 import { sshEntrance } from './ssh-entrance.ts'

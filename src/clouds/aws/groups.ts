@@ -1,6 +1,13 @@
 import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
-import { type AwsApi, tagsOf } from './api.ts'
-import { isOwnedBy, type Owner, tags } from './tags.ts'
+import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
+import { until, untilClear } from '../../base/until.ts'
+import type { ObservedGroup } from '../../core/inventory.ts'
+import type { PlanStep } from '../../core/steps.ts'
+import type { Declaration } from '../../spec/types.ts'
+import { type AwsApi, filters, type Parameters, tagsOf } from './api.ts'
+import { despiteOutage } from './outage.ts'
+import { machineProblems } from './preflight/account.ts'
+import { isOwnedBy, type Owner, ownerOf, tags } from './tags.ts'
 
 /** The cluster's auto scaling groups, including the bastion's. */
 export async function scalingGroups(api: AwsApi, owner: Owner): Promise<Xml[]> {
@@ -18,4 +25,123 @@ export function launchTemplateOf(group: Xml): { id: string; version: string } {
     ...elementsAt(group, 'LaunchTemplate'),
   ]
   return { id: textAt(template, 'LaunchTemplateId'), version: textAt(template, 'Version') }
+}
+
+const startWithinMs = 5 * 60_000
+const endWithinMs = 10 * 60_000
+const lookEveryMs = 2_000
+
+/**
+ * Changes how many machines a group keeps, until the next deployment that changes the group. Waits until EC2 has started
+ * them.
+ */
+export async function resizeGroup(
+  api: AwsApi,
+  owner: Owner,
+  { name: group, size }: ObservedGroup,
+): Promise<void> {
+  const find = async () => {
+    const found = (await scalingGroups(api, owner)).find((one) => tagsOf(one)[tags.group] === group)
+    if (found) return found
+    throw new HoldfastError('group-not-found', `AWS has no auto scaling group for ${group}`)
+  }
+  const AutoScalingGroupName = textAt(await find(), 'AutoScalingGroupName')
+  const sizes = { MinSize: String(size), MaxSize: String(size) }
+  await api.call('autoscaling', 'UpdateAutoScalingGroup', { AutoScalingGroupName, ...sizes })
+  const running = async () =>
+    elementsAt(await despiteOutage(find), 'Instances/member').filter(
+      (one) => textAt(one, 'LifecycleState') === 'InService',
+    )
+  const patience = { timeoutMs: startWithinMs, everyMs: lookEveryMs }
+  if (await until(async () => (await running()).length >= size, patience)) return
+  throw new HoldfastError('aws-refused', `Group ${group} did not get ${size} machines in time`, {
+    remedy: `\`holdfast get machines ${owner.cluster}\` shows the reason.`,
+  })
+}
+
+/**
+ * Asks a machine's group to terminate it. The group first removes it from the load balancer and waits for its agent.
+ * Several can be terminated at once. Returns false if it is not in a group.
+ * @param shrink no successor starts, if the group has more machines than declared.
+ */
+export async function endInGroup(
+  api: AwsApi,
+  { cluster, groups }: Declaration,
+  machine: string,
+  shrink: boolean,
+): Promise<boolean> {
+  const find = async (is: (group: Xml) => boolean) => (await scalingGroups(api, ownerOf(cluster))).find(is)
+  const stateIn = (group: Xml): string | undefined => {
+    const found = elementsAt(group, 'Instances/member').find((one) => textAt(one, 'InstanceId') === machine)
+    return found && textAt(found, 'LifecycleState')
+  }
+  const group = await find((one) => stateIn(one) !== undefined)
+  if (!group) return false
+  if (stateIn(group)?.startsWith('Terminat')) return true
+  const size = groups.find(({ metadata }) => metadata.name === tagsOf(group)[tags.group])?.spec.size
+  const desired = (one: Xml): number => Number(textAt(one, 'DesiredCapacity'))
+  const shrinks = shrink && size !== undefined && desired(group) > size
+  const name = textAt(group, 'AutoScalingGroupName')
+  const change = (sizes: Parameters) =>
+    api.call('autoscaling', 'UpdateAutoScalingGroup', { AutoScalingGroupName: name, ...sizes })
+  if (shrinks) await change({ MinSize: String(size) })
+  const ended = { InstanceId: machine, ShouldDecrementDesiredCapacity: String(shrinks) }
+  await api.call('autoscaling', 'TerminateInstanceInAutoScalingGroup', ended)
+  const after = shrinks && (await find((one) => textAt(one, 'AutoScalingGroupName') === name))
+  // A lower limit would terminate machines that still have pods.
+  if (after && desired(after) === size) await change({ MaxSize: String(size) })
+  return true
+}
+
+/**
+ * A terminating master keeps working for a while. Checks would still pass, and the next master would be terminated
+ * too early.
+ */
+export async function untilEnded(
+  api: AwsApi,
+  machine: string,
+  onProgress: (detail: string) => void,
+): Promise<void> {
+  const wanted = filters({ 'instance-id': machine })
+  const reason = await untilClear(
+    async () => {
+      const [found] = await despiteOutage(
+        () => api.all('ec2', 'DescribeInstances', 'reservationSet/item/instancesSet/item', wanted),
+        { onProgress },
+      )
+      const state = found ? textAt(found, 'instanceState/name') : 'terminated'
+      return state === 'terminated' ? undefined : `it is still ${state}`
+    },
+    { timeoutMs: endWithinMs, everyMs: lookEveryMs, progress: onProgress },
+  )
+  if (reason === undefined) return
+  throw new HoldfastError('aws-refused', `${machine} did not terminate in time: ${reason}`, {
+    remedy: 'Check the activities of its auto scaling group, then run the same command again.',
+  })
+}
+
+/**
+ * A rolling update starts additional workers, one group at a time, and only after it has replaced the masters.
+ * @returns the step, which says so if the quota could not be read.
+ * @throws InvalidInputError if the account's quota has no room for them.
+ */
+export async function checkSurge(
+  api: AwsApi,
+  { cluster, groups }: Declaration,
+  step: PlanStep,
+): Promise<PlanStep> {
+  if (step.action !== 'set-group') return step
+  const { name, size } = step.group
+  const group = groups.find(({ metadata }) => metadata.name === name)
+  if (!group || size <= group.spec.size) return step
+  const grown = groups.map((one) => (one === group ? { ...one, spec: { ...one.spec, size } } : one))
+  const problems = await machineProblems(api, { cluster, groups: grown })
+  const errors = problems.filter(({ severity }) => severity === 'error')
+  if (errors.length === 0)
+    return { ...step, reason: [step.reason, ...problems.map(({ message }) => message)].join('; ') }
+  throw new InvalidInputError(
+    `Group ${name} cannot have ${size} machines while its workers are replaced`,
+    errors,
+    'Nothing was changed. To replace workers without additional ones, set rollingUpdate.maxSurge to 0 and maxUnavailable to 1.',
+  )
 }

@@ -1,4 +1,10 @@
+import { existsSync } from 'node:fs'
+import { extname, join } from 'node:path'
 import { textAt } from '../../base/aws/xml.ts'
+import { localHost } from '../../base/exec/local.ts'
+import { type SshHost, sshHost } from '../../base/exec/ssh.ts'
+import { makeFolder } from '../../base/system/files.ts'
+import type { Home } from '../../base/system/home.ts'
 import { type AwsApi, AwsRefusedError, numbered } from './api.ts'
 
 /** Ends an instance without waiting for its agent. Succeeds if it is gone already. */
@@ -17,4 +23,32 @@ export async function consoleOf(api: AwsApi, machineId: string): Promise<string>
     throw error
   })
   return Buffer.from(textAt(answer, 'output'), 'base64').toString()
+}
+
+/** TypeScript in the repository, JavaScript in the npm package. */
+const tunnel = join(import.meta.dirname, `tunnel${extname(import.meta.filename)}`)
+
+/** Reaches instances over SSH, through `tunnel.ts`. */
+export function machineAccess(home: Pick<Home, 'dir'>): (region: string, id: string) => Promise<SshHost> {
+  const folder = join(home.dir, 'ssh')
+  const key = join(folder, 'aws')
+  let made: Promise<void> | undefined
+  return async (region, id) => {
+    made ??= ensureKey(folder, key)
+    await made
+    const proxy = [process.execPath, tunnel, region, id, `${key}.pub`]
+    const target = { address: id, user: 'root', identityFile: key, proxy }
+    // AWS itself leads to the instance, and IDs are never used twice.
+    return sshHost(id, target, { folder, acceptNewHostKeys: true })
+  }
+}
+
+/** Useless by itself: each connection asks AWS to let it in for a minute. */
+async function ensureKey(folder: string, key: string): Promise<void> {
+  makeFolder(folder)
+  if (existsSync(`${key}.pub`)) return
+  const draft = `${key}.${process.pid}`
+  const words = ['-q', '-t', 'ed25519', '-N', '', '-C', 'holdfast', '-f', draft]
+  await localHost().run(['ssh-keygen', ...words])
+  await localHost().run(['sh', '-c', 'mv "$1" "$2" && mv "$1.pub" "$2.pub"', 'sh', draft, key])
 }

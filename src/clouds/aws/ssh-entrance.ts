@@ -1,5 +1,6 @@
-import { textAt } from '../../base/aws/xml.ts'
-import { type AwsApi, filters } from './api.ts'
+import { textAt, type Xml } from '../../base/aws/xml.ts'
+import { type AwsApi, filters, tagsOf } from './api.ts'
+import { isOwnedBy, tags } from './tags.ts'
 
 /** An EC2 Instance Connect Endpoint, which leads to the SSH port of every machine in its network. */
 export interface SshEntrance {
@@ -16,4 +17,22 @@ export async function sshEntrance(api: AwsApi, vpc: string): Promise<SshEntrance
   const path = 'instanceConnectEndpointSet/item'
   const [found] = await api.all('ec2', 'DescribeInstanceConnectEndpoints', path, wanted)
   return found && { id: textAt(found, 'instanceConnectEndpointId'), name: textAt(found, 'dnsName') }
+}
+
+interface Bastion {
+  id: string
+  publicAddress: string
+}
+
+/** The bastion of an instance's cluster. If there are two, the newer one replaces one whose zone has failed. */
+export async function bastionFor(api: AwsApi, instance: Xml): Promise<Bastion | undefined> {
+  const { [tags.cluster]: cluster = '', [tags.uuid]: uuid } = tagsOf(instance)
+  const wanted = filters({ 'tag:Name': `bastion.${cluster}`, 'instance-state-name': 'running' })
+  const all = await api.all('ec2', 'DescribeInstances', 'reservationSet/item/instancesSet/item', wanted)
+  const [newest] = all
+    // An instance group may be called bastion, too.
+    .filter((one) => isOwnedBy({ cluster, uuid }, tagsOf(one)) && tagsOf(one)[tags.role] === undefined)
+    .filter((one) => textAt(one, 'ipAddress') !== '')
+    .toSorted((a, b) => textAt(b, 'launchTime').localeCompare(textAt(a, 'launchTime')))
+  return newest && { id: textAt(newest, 'instanceId'), publicAddress: textAt(newest, 'ipAddress') }
 }

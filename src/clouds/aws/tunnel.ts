@@ -10,8 +10,7 @@ import { textAt, type Xml } from '../../base/aws/xml.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { sshHost } from '../../base/exec/ssh.ts'
 import { awsApi, numbered } from './api.ts'
-import { bastionFor } from './bastion.ts'
-import { sshEntrance } from './ssh-entrance.ts'
+import { bastionFor, sshEntrance } from './ssh-entrance.ts'
 
 /**
  * `ssh` runs this program to reach an instance: tunnel REGION INSTANCE PUBLIC-KEY-FILE. It gives the instance the key

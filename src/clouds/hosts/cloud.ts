@@ -1,15 +1,12 @@
 import { ports } from '../../base/constants.ts'
-import { messageOf } from '../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { hostGroups, mastersAmong } from '../../spec/master-groups.ts'
-import type { Declaration, HostSpec } from '../../spec/types.ts'
-import { hostsZone } from '../../spec/types.ts'
+import { type ClusterSpec, type Declaration, type HostSpec, hostsZone } from '../../spec/types.ts'
 import { declaredClusters, tryReadDeclared } from '../../state/declared.ts'
 import type { OpenCloud } from '../cloud.ts'
-import type { SshOptions } from '../ssh.ts'
-import { connectTo, silentHosts } from '../ssh.ts'
-import { findHost } from './find-host.ts'
+import { connectTo, type SshOptions, silentHosts } from '../ssh.ts'
 
 /** Existing hosts, as their declarations list them. Holdfast neither creates nor deletes these machines. */
 export const openCloud: OpenCloud = ({ home, store, acceptNewHostKeys }) => {
@@ -90,4 +87,28 @@ async function machineOf(host: HostSpec, options: SshOptions): Promise<Machine> 
   } catch (error) {
     return { ...common, state: 'stopped', bootedAt: new Date(0).toISOString(), trouble: messageOf(error) }
   }
+}
+
+/**
+ * Hosts of different clusters may have the same name. Pure.
+ * @param inUse the clusters that the command works on. Only these count if several have the name.
+ * @throws HoldfastError `machine-not-found`, also if the name remains ambiguous
+ */
+export function findHost(
+  clusters: readonly ClusterSpec[],
+  name: string,
+  inUse: ReadonlySet<string>,
+): { cluster: ClusterSpec; host: HostSpec } {
+  const all = clusters.flatMap((cluster) =>
+    (cluster.spec.hosts ?? []).filter((host) => host.name === name).map((host) => ({ cluster, host })),
+  )
+  const [only, other] = all.length > 1 ? all.filter(({ cluster }) => inUse.has(cluster.metadata.name)) : all
+  if (only && !other) return only
+  if (all.length === 0)
+    throw new HoldfastError('machine-not-found', `There is no machine "${name}"`, { exitCode: 2 })
+  const names = all.map(({ cluster }) => cluster.metadata.name).join(', ')
+  throw new HoldfastError('machine-not-found', `Several clusters have a host "${name}": ${names}`, {
+    remedy: 'Name one with --name or in HOLDFAST_CLUSTER.',
+    exitCode: 2,
+  })
 }

@@ -1,10 +1,11 @@
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { HoldfastError } from '../../base/errors.ts'
+import { HoldfastError, type Problem } from '../../base/errors.ts'
 import type { Host } from '../../base/exec/host.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { EndpointTarget, Inventory } from '../../core/inventory.ts'
+import type { Declaration } from '../../spec/types.ts'
 import { keys } from '../../state/store/keys.ts'
 import { localHomeFormat } from '../../state/store/marks.ts'
 import type { StateStore } from '../../state/store/store.ts'
@@ -21,8 +22,8 @@ import { agentBundle } from '../software.ts'
 import type { DaemonStatus, PowerRequest, StepRequest } from './api/operator.ts'
 import { localAssets } from './assets.ts'
 import { daemonClient } from './client.ts'
-import { rangeProblems } from './cloud-check.ts'
 import type { PowerOptions } from './daemon/power.ts'
+import { type HostRoute, overlaps } from './network/routes.ts'
 import type { HostProbes } from './preflight/preflight.ts'
 import { clusterNames, localPaths, readCluster, readClusterRecord } from './records/records.ts'
 import type { LocalMachine } from './types.ts'
@@ -257,4 +258,29 @@ async function refuseOtherHome(home: Home, cluster: string, store: StateStore): 
     `The machines of ${cluster} in ${store.location} belong to the home ${other}, and this one is ${home.dir}`,
     { remedy: `Set HOLDFAST_HOME=${other}.`, exitCode: 2 },
   )
+}
+
+/**
+ * Finds ranges of a declaration that overlap a route of this host. Pure.
+ * @param own the cluster's own bridge, whose route is ignored.
+ */
+export function rangeProblems(
+  { cluster }: Declaration,
+  routes: readonly HostRoute[],
+  own?: string,
+): Problem[] {
+  const { podCidr, serviceCidr, machineCidr } = cluster.spec.networking
+  const ranges = Object.entries({ podCidr, serviceCidr, machineCidr })
+  return ranges.flatMap(([name, cidr]): Problem[] => {
+    const route = cidr && routes.find((other) => other.device !== own && overlaps(other.cidr, cidr))
+    if (!route) return []
+    return [
+      {
+        severity: 'error',
+        path: `spec.networking.${name}`,
+        message: `${cidr} overlaps the host's route ${route.cidr} (${route.device})`,
+        remedy: 'Choose another range.',
+      },
+    ]
+  })
 }

@@ -1,8 +1,94 @@
-import type { AddonName, Declaration } from '../../spec/types.ts'
-import { loadBalancerCheck } from './addon-load-balancer.ts'
-import { metricsCheck } from './addon-metrics-server.ts'
-import { claimsCheck, storageCheck } from './addon-storage.ts'
-import type { ApiCheck } from './check.ts'
+import { isDefaultClass, storageClasses } from '../../agent/addons/default-class.ts'
+import { isOurs, type Service } from '../../agent/addons/load-balancer/addresses.ts'
+import { claimsWithoutData, dataLost, type Volume } from '../../agent/addons/storage/volumes.ts'
+import { runsOnThisHost } from '../../clouds/registry.ts'
+import type { KubeObject } from '../../kube/api/api.ts'
+import { isPlugin } from '../../spec/networking.ts'
+import type { AddonName, ClusterSpec, Declaration } from '../../spec/types.ts'
+import { type ApiCheck, failed, outcome, passed } from './check.ts'
+import { withoutKubeProxy } from './components.ts'
+import { type Condition, condition, isTrue } from './kube-shapes.ts'
+
+const loadBalancerCheck: ApiCheck = {
+  name: 'load-balancer',
+  title: 'Services of type LoadBalancer have addresses',
+  async run(context) {
+    const services = (await context.objects<Service>('/api/v1/services')).filter(isOurs)
+    const waiting = services.filter(({ status }) => !status?.loadBalancer?.ingress?.length)
+    return outcome(
+      waiting.map(({ metadata }) => `${metadata?.namespace}/${metadata?.name} has none`),
+      services.length > 0 ? `${services.length} have one` : 'there are none',
+    )
+  },
+}
+
+const storageCheck: ApiCheck = {
+  name: 'storage',
+  title: 'Storage: there is a default StorageClass',
+  async run(context) {
+    const classes = await context.objects<KubeObject>(storageClasses)
+    const names = classes.filter(isDefaultClass).map(({ metadata }) => metadata?.name)
+    if (names.length > 0) return passed(names.join(', '))
+    if (!classes.some(({ metadata }) => metadata?.name === 'standard')) return failed('there is none')
+    return { ...passed('there is none, so claims have to name their class'), note: 'warning' }
+  },
+}
+
+/** Only a warning, because the cluster works. */
+const claimsCheck: ApiCheck = {
+  name: 'claims',
+  title: 'Storage: claims have their data',
+  async run(context) {
+    const [volumes, { claims = [] }, nodes] = await Promise.all([
+      context.objects<Volume>('/api/v1/persistentvolumes'),
+      context.inventory(),
+      context.nodes(),
+    ])
+    const lost = claimsWithoutData(
+      volumes,
+      claims.map(({ id }) => id),
+      nodes,
+    )
+    if (lost.length === 0) return passed('none is lost')
+    const remedy = `Delete such a claim, or put its data back and remove the annotation ${dataLost} from its volume or node`
+    return { ...passed(`the data of ${lost.join(', ')} is gone. ${remedy}`), note: 'warning' }
+  },
+}
+
+interface ApiService extends KubeObject {
+  status?: { conditions?: Condition[] }
+}
+
+/** Add-ons are installed after `up` has returned. Until then they are not reported as missing. */
+const youngMs = 90_000
+
+const imageRemedy =
+  'Machines without egress cannot pull its image. If they lack it, use `holdfast load image`, or set `addons.metricsServer` to false'
+
+const metricsCheck: ApiCheck = {
+  name: 'metrics',
+  title: 'Metrics are served',
+  async run(context) {
+    const [services, nodes] = await Promise.all([
+      context.objects<ApiService>('/apis/apiregistration.k8s.io/v1/apiservices'),
+      context.nodes(),
+    ])
+    const service = services.find(({ metadata }) => metadata?.name === 'v1beta1.metrics.k8s.io')
+    if (isTrue(service, 'Available')) return passed('metrics.k8s.io answers')
+    const { kind } = context.declaration.cluster.spec.networking
+    if (isPlugin(kind) && !nodes.some((node) => isTrue(node, 'Ready')))
+      return passed('waiting for your pod network')
+    if (context.declaration.cluster.spec.addons.kubeProxy === false) return withoutKubeProxy
+    const oldest = Math.min(...nodes.map(({ metadata }) => Date.parse(metadata?.creationTimestamp ?? '')))
+    if (Date.now() - oldest < youngMs) return { ...passed('metrics-server is being installed'), note: 'soon' }
+    const reason = condition(service, 'Available')?.message ?? 'metrics-server is not installed yet'
+    return failed(needsLocalImage(context.declaration.cluster.spec) ? `${reason}. ${imageRemedy}` : reason)
+  },
+}
+
+/** Whether the cluster declares metrics-server, but its machines reach no registry to pull the image from. */
+export const needsLocalImage = (spec: ClusterSpec['spec']): boolean =>
+  spec.addons.metricsServer && runsOnThisHost(spec) && spec.egress === 'none' && !spec.registries
 
 const checks: Record<AddonName, ApiCheck[]> = {
   storage: [storageCheck, claimsCheck],

@@ -1,6 +1,6 @@
 import { nodeLeasesPath } from '../../base/constants.ts'
-import { inUnits } from '../../state/store/heartbeats.ts'
-import { type Check, passed } from './check.ts'
+import { inUnits, policiesPart, repairDuty, repairsIn, workloadsPart } from '../../state/store/heartbeats.ts'
+import { type Check, failed, passed } from './check.ts'
 import type { Lease } from './kube-shapes.ts'
 
 /** Agents report every 20 s, and on AWS every minute. */
@@ -25,5 +25,56 @@ export const agentsReport: Check = {
     if (silent.length === 0) return passed('no agent is overdue')
     const remedy = 'Its agent is stopped or cannot write to the state store. See `holdfast logs MACHINE`'
     return { ...passed(`${silent.join('; ')}. ${remedy}`), note: 'warning' }
+  },
+}
+
+/** The coordinating master reports machines that have been broken for 15 s. */
+export const noRepairs: Check = {
+  name: 'repairs',
+  title: 'No machine needs a repair',
+  async run(context) {
+    const { machines } = await context.inventory()
+    const masters = machines.filter(({ role }) => role === 'master')
+    const heartbeats = await Promise.all(masters.map(({ id }) => context.heartbeat(id)))
+    const repairs = repairsIn(heartbeats)
+    const notes = [
+      ...machines.flatMap(({ id }) => (repairs.has(id) ? [`${id}: ${repairs.get(id)}`] : [])),
+      ...heartbeats.flatMap((heartbeat) => {
+        const trouble = heartbeat?.waiting[repairDuty]
+        return trouble === undefined ? [] : [`${heartbeat?.machine} cannot repair machines: ${trouble}`]
+      }),
+    ]
+    if (notes.length === 0) return passed('no machine is reported as broken')
+    return { ...passed(notes.join('; ')), note: 'warning' }
+  },
+}
+
+const prefix = `${workloadsPart}: `
+
+/**
+ * Fails if a machine's workloads process is down or cannot enforce policies. Its other reasons are warnings, because one
+ * user's claim or Service can cause them. Agents that have no such process report nothing.
+ */
+export const workloadsRun: Check = {
+  name: 'workloads',
+  title: 'holdfast-workloads handles policies, Services and claims',
+  async run(context) {
+    const machines = (await context.inventory()).machines.filter(({ state }) => state === 'running')
+    const reports = await Promise.all(machines.map(({ id }) => context.heartbeat(id)))
+    const said = reports.flatMap((report) =>
+      Object.entries(report?.waiting ?? {})
+        .filter(([part]) => part === workloadsPart || part.startsWith(prefix))
+        .map(([part, why]) => ({
+          machine: report?.machine,
+          text: part === workloadsPart ? why : `${part.slice(prefix.length)}: ${why}`,
+          isFailure: part === workloadsPart || part.startsWith(`${prefix}${policiesPart}`),
+        })),
+    )
+    const failure = said.find(({ isFailure }) => isFailure)
+    const first = failure ?? said[0]
+    if (!first) return passed('no machine reports a problem')
+    const reasons = said.map(({ machine, text }) => `${machine}: ${text}`).join('; ')
+    const reason = `${reasons}. See \`holdfast logs ${first.machine} --component workloads\``
+    return failure ? failed(reason) : { ok: true, reason, note: 'warning' }
   },
 }

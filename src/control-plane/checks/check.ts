@@ -1,5 +1,5 @@
+import type { Report } from '../../base/events.ts'
 import type { CheckContext } from './context.ts'
-import type { CheckOutcome } from './result.ts'
 
 /** One condition of a working cluster, with a name. */
 export interface Check<Context = CheckContext> {
@@ -20,3 +20,28 @@ export const failed = (reason: string): CheckOutcome => ({ ok: false, reason })
 /** Passes if nothing is missing. */
 export const outcome = (missing: readonly string[], well: string): CheckOutcome =>
   missing.length > 0 ? failed(missing.join('; ')) : passed(well)
+
+export interface CheckOutcome {
+  ok: boolean
+  /** What was found if the check passes, otherwise what is missing. */
+  reason: string
+  /** The check passes with a remark. `soon` will resolve itself, and commands that wait do wait for it. */
+  note?: 'warning' | 'soon'
+}
+
+export interface CheckResult extends CheckOutcome {
+  name: string
+  title: string
+}
+
+/** How a command waits for checks. */
+export interface Waiting {
+  timeoutMs: number
+  /** Between two rounds. */
+  pauseMs?: number
+  report: Report
+  /** Throw after the time limit instead of returning the last results. */
+  mustPass: boolean
+  /** Called between rounds. It can throw to end the wait. */
+  between?: () => Promise<void>
+}

@@ -2,10 +2,10 @@ import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { isPlugin } from '../../spec/networking.ts'
-import { type Check, failed, outcome, passed } from './check.ts'
+import { whyNotStartedYet } from '../../state/store/heartbeats.ts'
+import { type Check, type CheckOutcome, failed, outcome, passed } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { condition, isTrue, type Node, type Pod } from './kube-shapes.ts'
-import type { CheckOutcome } from './result.ts'
 import { reporting, stoppedMachines, withStopped } from './stopped.ts'
 
 /** Asks the apiservers directly, because kubelet's status of a static pod is a few seconds old. */
@@ -123,4 +123,17 @@ function onEach(machines: readonly Machine[], pods: readonly Pod[]): CheckOutcom
     return [`${machine.id}: ${why}`]
   })
   return outcome(missing, `${machines.length} ready`)
+}
+
+/** Only a machine's own agent sees its controller-manager and scheduler, and why a component crashes. */
+export const componentsStarted: Check = {
+  name: 'first-start',
+  title: 'The components of new machines have started',
+  async run(context) {
+    const asked = (await context.inventory()).machines.map(async ({ id }) => {
+      const why = whyNotStartedYet(await context.heartbeat(id))
+      return why === undefined ? [] : `${id}: ${why.replaceAll('; ', ', ')}`
+    })
+    return outcome((await Promise.all(asked)).flat(), 'none is crashing')
+  },
 }

@@ -1,6 +1,7 @@
 import { hasQuorum, mayLose } from '../../core/quorum/majority.ts'
 import { clusterFaults, type EtcdView, memberFault } from '../../kube/etcd/view.ts'
-import type { EtcdName } from '../../spec/types.ts'
+import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
+import { dataPart, diskPart } from '../../state/store/heartbeats.ts'
 import { type Check, failed, outcome } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { stoppedMachines, withStopped } from './stopped.ts'
@@ -53,3 +54,37 @@ async function lostQuorum(context: CheckContext, name: EtcdName, view: EtcdView)
   const { name: cluster } = context.declaration.cluster.metadata
   return [`too few members answer for a quorum; if this lasts, run \`holdfast recover ${cluster}\``]
 }
+
+/** Passes unless a master reports a problem in this part of its heartbeat. */
+const reported = (
+  check: Pick<Check, 'name' | 'title'>,
+  partOf: (etcd: EtcdName) => string,
+  well: string,
+): Check => ({
+  ...check,
+  async run(context) {
+    const { machines } = await context.inventory()
+    const masters = machines.filter(({ role }) => role === 'master')
+    const reports = await Promise.all(masters.map(({ id }) => context.heartbeat(id)))
+    const problems = ETCD_NAMES.flatMap((etcd) =>
+      reports.flatMap((report) => {
+        const said = report?.waiting[partOf(etcd)]
+        return said === undefined ? [] : [`etcd ${etcd}: ${said}`]
+      }),
+    )
+    return outcome(problems, well)
+  },
+})
+
+/** The master with the duties compares them every half hour. */
+export const sameData = reported(
+  { name: 'etcd-data', title: 'All members of etcd have the same data' },
+  dataPart,
+  'no difference is known',
+)
+
+export const roomOnDisks = reported(
+  { name: 'etcd-disks', title: 'The disks of etcd have free space' },
+  diskPart,
+  'no disk is nearly full',
+)

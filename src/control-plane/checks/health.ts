@@ -3,10 +3,10 @@ import type { Machine } from '../../core/inventory.ts'
 import type { EtcdHealth, Health, MachineHealth } from '../../core/plan/health.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { crashingPart, type Heartbeat, startingPart, stoppedOnPurpose } from '../../state/store/heartbeats.ts'
+import type { CheckResult } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { isTrue, type Node } from './kube-shapes.ts'
 import { clusterChecks } from './list.ts'
-import type { CheckResult } from './result.ts'
 import { runChecks } from './run.ts'
 
 const longestFault = 300

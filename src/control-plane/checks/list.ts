@@ -1,7 +1,6 @@
 import type { Check } from './check.ts'
-import { apiserversReady, corednsAvailable, kubeProxyPods } from './components.ts'
+import { apiserversReady, componentsStarted, corednsAvailable, kubeProxyPods } from './components.ts'
 import { etcdVoters } from './etcd.ts'
-import { componentsStarted } from './first-start.ts'
 import { founding } from './founding.ts'
 import { balancerTargets, endpointReady, machinesRunning } from './machines.ts'
 import { kubeletsReached, mastersReady, workersReady } from './nodes.ts'

@@ -1,9 +1,8 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { asStep, type Report } from '../../base/events.ts'
 import { until, untilClear } from '../../base/until.ts'
-import type { Check } from './check.ts'
+import type { Check, CheckResult, Waiting } from './check.ts'
 import type { CheckContext } from './context.ts'
-import type { CheckResult, Waiting } from './result.ts'
 
 const pollMs = 500
 const longestReason = 160

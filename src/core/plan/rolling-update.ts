@@ -1,12 +1,11 @@
 import { inSeatOrder } from '../../spec/master-groups.ts'
 import { andList } from '../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../spec/types.ts'
-import type { Inventory, Machine } from '../inventory.ts'
+import type { Inventory, Machine, ObservedGroup } from '../inventory.ts'
 import type { NodeStep, PlanStep } from '../steps.ts'
 import { type ApplyFacts, heldVersion, planApply, setGroup } from './create.ts'
 import { outdatedMachines, userDataFor } from './machine-settings.ts'
 import { planRemovals } from './remove-masters.ts'
-import { surplusWorkers } from './surplus.ts'
 import { endedBy, halfRemoved, planUncordon } from './take-back.ts'
 
 /** Which machines to replace; all outdated ones when nothing is set. */
@@ -178,4 +177,26 @@ function rollWorkers(
   )
   if (broken === 0) return { urgent: [], rest: [...first, ...steps] }
   return { urgent: [...first, ...steps.slice(0, broken)], rest: steps.slice(broken) }
+}
+
+/**
+ * The machines that go when a group of workers gets smaller: first those that do not run, then the `preferred` ones in
+ * their order, then the newest, because the oldest have proven themselves and do the most work. Pure.
+ */
+export function surplusWorkers(
+  { name, role, size }: Pick<ObservedGroup, 'name' | 'role' | 'size'>,
+  machines: readonly Machine[],
+  preferred: readonly string[] = [],
+): Machine[] {
+  const own = machines.filter(({ group }) => group === name)
+  if (role === 'master' || own.length <= size) return []
+  const runs = ({ state }: Machine): number => Number(state === 'running')
+  const rank = ({ id }: Machine): number =>
+    preferred.includes(id) ? preferred.indexOf(id) : preferred.length
+  return own
+    .toSorted(
+      (one, other) =>
+        runs(one) - runs(other) || rank(one) - rank(other) || other.bootedAt.localeCompare(one.bootedAt),
+    )
+    .slice(0, own.length - size)
 }

@@ -6,7 +6,6 @@ import { hasQuorum } from '../quorum/majority.ts'
 import type { Clocks } from './clocks.ts'
 import { isBroken, isNodeDown, isOnPurpose, type MachineSeen, problemOf } from './health.ts'
 import { predecessorsOf, type RepairHistory, replacementsOf } from './history.ts'
-import { whyOutage } from './outages.ts'
 
 /** What the coordinating master finds out once a machine has been broken for a while. */
 export interface Circumstances {
@@ -235,4 +234,30 @@ function missingOf(seen: Situation, role: Role): number {
       return Math.max(0, had - seen.machines.filter(({ group }) => group === name).length)
     })
     .reduce((sum, count) => sum + count, 0)
+}
+
+/**
+ * Why this machine is probably down with its zone or its group. A replacement would not cure a partition or a bad
+ * rollout, and would destroy what the machine has on its disk.
+ * @param machines those that should be ready nodes
+ * @param isDown whether a worker is down, or was a moment ago
+ */
+function whyOutage(
+  machine: MachineSeen,
+  machines: readonly MachineSeen[],
+  isDown: (worker: MachineSeen) => boolean,
+): string | undefined {
+  const { zone, group, role } = machine
+  const inZone = machines.filter((one) => one.zone === zone)
+  const isOut = (one: MachineSeen): boolean => (one.role === 'master' ? isNodeDown(one) : isDown(one))
+  if (inZone.length >= 2 && inZone.every(isOut)) return `all machines of zone ${zone} are down`
+  if (role === 'master') return undefined
+  const workersOf = (place: string, some: readonly MachineSeen[]): string | undefined => {
+    const workers = some.filter((one) => one.role === 'node')
+    const down = workers.filter(isDown).length
+    const isShared = down >= 2 && 3 * down >= 2 * workers.length
+    return isShared ? `${down} of ${workers.length} workers of ${place} are down` : undefined
+  }
+  const inGroup = machines.filter((one) => one.group === group)
+  return workersOf(`zone ${zone}`, inZone) ?? workersOf(`group ${group}`, inGroup)
 }

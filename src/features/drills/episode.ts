@@ -3,15 +3,14 @@ import { powerOff } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type Drill, isKill } from './catalog.ts'
 import type { Victims } from './choose-victim.ts'
-import { nowMs } from './clock.ts'
+import { nowMs, seconds } from './clock.ts'
 import { type DrillContext, type DrillMoment, type FaultReport, timingOf } from './drill.ts'
-import { whyToStop } from './guard.ts'
 import { waitForStrength } from './heal.ts'
 import { loseVolumes } from './lose-volumes.ts'
 import type { Observation } from './observation.ts'
 import { lookOn, stopWhenAsked } from './observe.ts'
 import type { Bounds } from './verdict.ts'
-import type { Workload, Writer } from './workload.ts'
+import { acknowledged, type Workload, type WriteRecord, type Writer } from './workload.ts'
 
 /** One fault, from its injection until the cluster is at full strength again. */
 
@@ -155,4 +154,30 @@ async function hold(
 export async function all<T>(promises: readonly Promise<T>[]): Promise<T[]> {
   await Promise.allSettled(promises)
   return Promise.all(promises)
+}
+
+interface Situation {
+  nowMs: number
+  /** When the fault began. */
+  faultMs: number
+  writes: readonly WriteRecord[]
+  probe: readonly WriteRecord[] | undefined
+  /** Machines that the drill did not touch. */
+  bystanders: readonly string[]
+  observation: Observation
+}
+
+/** Why a fault has to end now, because the cluster is worse off than planned. Pure. */
+function whyToStop(now: Situation, bounds: Bounds, longestOutageMs: number): string | undefined {
+  const outage = (records: readonly WriteRecord[], limitMs = 0): string | undefined => {
+    const forMs = now.nowMs - Math.max(now.faultMs, records.findLast(acknowledged)?.endedMs ?? 0)
+    return forMs > Math.max(longestOutageMs, limitMs) ? seconds(forMs) : undefined
+  }
+  const running = now.observation.inventory.machines.filter(({ state }) => state === 'running')
+  const gone = now.bystanders.find((id) => !running.some((machine) => machine.id === id))
+  if (gone) return `${gone} went down too`
+  const ofApi = outage(now.writes, bounds.longestGapMs)
+  if (ofApi) return `no write succeeded for ${ofApi}`
+  const ofProbe = now.probe && outage(now.probe, bounds.probeGapMs)
+  return ofProbe ? `the probe failed for ${ofProbe}` : undefined
 }

@@ -1,7 +1,6 @@
 import type { IncomingMessage } from 'node:http'
-import { messageOf } from '../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { ConnectionError, consume, readLines, readText, sendRequest } from '../../base/system/http.ts'
-import { KubeApiError, kubeApiError } from './api-error.ts'
 import { type KubeCredentials, rotatingAgent } from './credentials.ts'
 
 export interface KubeConnection extends KubeCredentials {
@@ -120,4 +119,43 @@ export function openTransport(connection: KubeConnection): Transport {
     pieces: (exchange, onPiece) => stream(exchange, (response) => response.setEncoding('utf8'), onPiece),
     close: agents.close,
   }
+}
+
+/** An error response from the API server, or the reason why there is no response. */
+export class KubeApiError extends HoldfastError {
+  /** HTTP status; 0 if there was no response. */
+  readonly status: number
+  /**
+   * Kubernetes' reason (`NotFound`, `AlreadyExists`, `Conflict`, `Forbidden`, `Expired`…), `Unreachable` if the
+   * request was not sent, or `Timeout` if it is unknown whether it was carried out.
+   */
+  readonly reason: string
+
+  constructor(status: number, reason: string, message: string, cause?: unknown) {
+    super('kube-api', message, { cause })
+    this.name = 'KubeApiError'
+    this.status = status
+    this.reason = reason
+  }
+}
+
+export const isKubeReason = (error: unknown, ...reasons: string[]): boolean =>
+  error instanceof KubeApiError && reasons.includes(error.reason)
+
+/** From a Status object or any other response. */
+export function kubeApiError(status: number, text: string, where: string): KubeApiError {
+  let reason = status === 404 ? 'NotFound' : `Http${status}`
+  // A health check lists the parts that work, too.
+  const failed = text.match(/(?<=^\[-\])\S+/gm)
+  let message = (failed ? `not ready: ${failed.join(', ')}` : text).slice(0, 500)
+  try {
+    const body: unknown = JSON.parse(text)
+    if (typeof body === 'object' && body !== null) {
+      if ('reason' in body && typeof body.reason === 'string' && body.reason !== '') reason = body.reason
+      if ('message' in body && typeof body.message === 'string') message = body.message
+    }
+  } catch {
+    // A balancer's response is not a Status.
+  }
+  return new KubeApiError(status, reason, `${where}: ${message || reason} (${status})`)
 }

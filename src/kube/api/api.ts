@@ -1,10 +1,9 @@
 import { readKubeconfig } from '../../state/pki/kubeconfig.ts'
-import { KubeApiError, kubeApiError } from './api-error.ts'
-import { type KubeConnection, openTransport } from './api-transport.ts'
+import { KubeApiError, type KubeConnection, kubeApiError, openTransport } from './api-transport.ts'
 import { listReader, parseObject } from './list-reader.ts'
 
-export { isKubeReason, KubeApiError } from './api-error.ts'
 export type { KubeConnection } from './api-transport.ts'
+export { isKubeReason, KubeApiError } from './api-transport.ts'
 
 /** The fields that every Kubernetes object has. Callers add others with a type argument. */
 export interface KubeObject {

@@ -1,4 +1,4 @@
-import { timestamp } from '../../base/timestamp.ts'
+import { timestamp } from '../../base/time-limit.ts'
 import type { KubeApi } from './api.ts'
 
 export interface Warning {

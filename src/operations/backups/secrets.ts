@@ -12,8 +12,8 @@ import {
   secretsKeysFormat,
   withAdopted,
 } from '../../state/pki/secrets-keys.ts'
-import { changeRecord } from '../../state/store/change-record.ts'
 import { keys } from '../../state/store/keys.ts'
+import { changeRecord } from '../../state/store/store.ts'
 import type { Operation } from '../operation.ts'
 
 /** Where a backup is, and the file with its private key if that is not in this home. */

@@ -1,7 +1,13 @@
+import { asStep } from '../../base/events.ts'
 import { certificatesOn } from '../../control-plane/certificate-files.ts'
+import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
+import { revokeAdministrators } from '../../kube/api/administrators.ts'
 import { clusterNotMade } from '../../state/declared.ts'
 import { type CertificateInfo, certificateInfo } from '../../state/pki/certificates.ts'
-import type { Cluster } from '../operation.ts'
+import { withAdministrators } from '../access/admin-entry.ts'
+import { backUpAfter } from '../backups/backups.ts'
+import { withLockedCluster } from '../lock.ts'
+import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 
 export interface ListedCertificate extends Pick<CertificateInfo, 'issuer' | 'isCa'> {
   machine: string
@@ -24,4 +30,27 @@ export async function listCertificates(cluster: Cluster): Promise<ListedCertific
       return [{ machine, path, name, issuer, isCa, expires: notAfter.toISOString() }]
     })
     .sort((one, other) => one.expires.localeCompare(other.expires))
+}
+
+/** Gives the masters new certificates now, one master after the other. Kubelets renew their own. */
+export const renewCertificates = (operation: Operation, name: string): Promise<void> =>
+  withLockedCluster(operation, name, async (cluster) => {
+    const { cloud } = cluster
+    const masters = (await cloud.observe(cluster.name)).machines.filter(({ role }) => role === 'master')
+    if (masters.length === 0) throw clusterNotMade(cluster.name)
+    refuseLegacyAgents(masters, 'renew certificates on request')
+    const controlPlane = await cluster.controlPlane()
+    for (const master of masters) {
+      throwIfStopped(operation, cluster.name)
+      const title = `Certificates of ${master.id}`
+      await asStep(operation.report, master.id, title, (progress) =>
+        controlPlane.renewCertificates(master, progress),
+      )
+    }
+  })
+
+/** Every kubeconfig that was exported until now stops working. */
+export async function revokeExported(operation: Operation, cluster: Cluster): Promise<void> {
+  await withAdministrators(operation, cluster, revokeAdministrators)
+  await backUpAfter(operation, cluster, 'The kubeconfigs are revoked, but not in the newest backup')
 }

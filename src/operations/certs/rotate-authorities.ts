@@ -21,10 +21,9 @@ import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { untilComplete } from '../cluster/validate.ts'
 import { clusterMachines } from '../cluster-machines.ts'
-import { restartOlder } from '../components/restart-older.ts'
+import { restartOlder } from '../components/component.ts'
 import { refuseLostLock, withLockedCluster } from '../lock.ts'
-import type { Cluster } from '../operation.ts'
-import { type Operation, throwIfStopped } from '../operation.ts'
+import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
 
 /** What each stage does, for people. */

@@ -11,10 +11,9 @@ import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { untilComplete } from '../cluster/validate.ts'
 import { clusterMachines } from '../cluster-machines.ts'
-import { restartOlder } from '../components/restart-older.ts'
+import { restartOlder } from '../components/component.ts'
 import { refuseLostLock, withLockedCluster } from '../lock.ts'
-import type { Cluster } from '../operation.ts'
-import { type Operation, throwIfStopped } from '../operation.ts'
+import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { replaceOldTokens } from './forget-old-keys.ts'
 
 /** Kubernetes' client libraries read a pod's token again once a minute. */

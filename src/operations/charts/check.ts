@@ -1,5 +1,4 @@
-import { type Check, outcome } from '../../control-plane/checks/check.ts'
-import type { CheckResult } from '../../control-plane/checks/result.ts'
+import { type Check, type CheckResult, outcome } from '../../control-plane/checks/check.ts'
 import { runCheck } from '../../control-plane/checks/run.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'

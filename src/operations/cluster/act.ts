@@ -1,10 +1,15 @@
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { Health } from '../../core/plan/health.ts'
 import { whyNoDrain } from '../../core/plan/roll.ts'
-import { surplusWorkers } from '../../core/plan/surplus.ts'
+import { surplusWorkers } from '../../core/plan/rolling-update.ts'
 import { type SeatRecord, unusedMember } from '../../core/quorum/records.ts'
-import type { DrainSettings } from '../../core/steps.ts'
-import { isChartStep, isCloudStep, type NodeStep, type PlanStep } from '../../core/steps.ts'
+import {
+  type DrainSettings,
+  isChartStep,
+  isCloudStep,
+  type NodeStep,
+  type PlanStep,
+} from '../../core/steps.ts'
 import { KubeApiError } from '../../kube/api/api.ts'
 import { uncordon } from '../../kube/drain/cordon.ts'
 import { drainNode } from '../../kube/drain/drain.ts'

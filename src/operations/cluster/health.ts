@@ -1,9 +1,9 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { rethrowTooNew } from '../../base/format.ts'
 import { untilClear } from '../../base/until.ts'
+import type { CheckResult } from '../../control-plane/checks/check.ts'
 import type { CheckContext } from '../../control-plane/checks/context.ts'
 import { lookAtEtcd, lookAtHealth } from '../../control-plane/checks/health.ts'
-import type { CheckResult } from '../../control-plane/checks/result.ts'
 import { waitForResults } from '../../control-plane/checks/run.ts'
 import { cordonedNodes } from '../../control-plane/checks/unfinished.ts'
 import { type Health, whyNeeded } from '../../core/plan/health.ts'
@@ -11,8 +11,7 @@ import { afterLook, afterSteps, mayHeal, type Obstacle, obstacles, type Roll } f
 import type { PlanStep } from '../../core/steps.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import { withEtcdMembers } from '../etcd-members.ts'
-import type { Cluster } from '../operation.ts'
-import { type Operation, throwIfStopped } from '../operation.ts'
+import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { tryControllers } from './try-controllers.ts'
 
 /** Each look runs every check, while new machines need the processors. */

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { InvalidInputError } from '../../base/errors.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
-import { needsLocalImage } from '../../control-plane/checks/addon-metrics-server.ts'
+import { needsLocalImage } from '../../control-plane/checks/addons.ts'
 import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 import type { Operation } from '../operation.ts'
 

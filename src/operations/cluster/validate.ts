@@ -1,9 +1,8 @@
-import type { CheckResult } from '../../control-plane/checks/result.ts'
+import type { CheckResult } from '../../control-plane/checks/check.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import { refuseNewerRecords } from '../newer-records.ts'
-import type { Cluster } from '../operation.ts'
-import { type Operation, throwIfStopped } from '../operation.ts'
+import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 
 const chartsPauseMs = 1_000
 

@@ -3,15 +3,17 @@ import { asStep } from '../../base/events.ts'
 import { untilClear } from '../../base/until.ts'
 import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { type ComponentName, planChange } from '../../core/quorum/components.ts'
+import { type ComponentName, componentNames, planChange } from '../../core/quorum/components.ts'
 import { mayStop } from '../../core/quorum/may-stop.ts'
+import { heartbeatFormat, stoppedPart } from '../../state/store/heartbeats.ts'
+import { keys } from '../../state/store/keys.ts'
+import type { StateStore } from '../../state/store/store.ts'
 import { withEtcdMembers } from '../etcd-members.ts'
 import { withOperationLock } from '../lock.ts'
-import { type Operation, openCluster, throwIfStopped } from '../operation.ts'
+import { type Cluster, type Operation, openCluster, throwIfStopped } from '../operation.ts'
 import { type ChangedComponent, type ComponentAction, changeMachine } from './change.ts'
 import { componentsOf, lookAtComponents, mastersSeen } from './observe.ts'
 import type { Place } from './place.ts'
-import { noteStopped } from './stopped-note.ts'
 
 export interface ChangeOptions {
   /** If empty: everything that was stopped on purpose. */
@@ -149,4 +151,56 @@ async function untilBalanced({ cloud, cluster }: Place, changed: readonly Change
   throw new HoldfastError('component-not-changed', `The load balancer does not reach ${names}`, {
     remedy: `Check \`holdfast component status --on ${names}\`.`,
   })
+}
+
+/** Restarts those components of a master that started before `changedMs`. Others have read the files already. */
+export async function restartOlder(
+  { operation, cluster, masters }: { operation: Operation; cluster: Cluster; masters: readonly Machine[] },
+  master: Machine,
+  names: readonly ComponentName[],
+  changedMs: number,
+): Promise<void> {
+  const seen = await lookAtComponents(cluster.provider, [master])
+  const older = seen.filter(
+    ({ component, since }) => names.includes(component) && since && Date.parse(since) < changedMs,
+  )
+  if (older.length === 0) return
+  const place = {
+    cloud: cluster.cloud,
+    agents: cluster.provider,
+    cluster: cluster.name,
+    masters: [...masters],
+    chosen: [master],
+  }
+  // With fewer masters, nothing can restart without an interruption.
+  const force = masters.length < 3
+  await changeInTurn(operation, place, 'restart', {
+    names: older.map(({ component }) => component),
+    rolling: true,
+    force,
+  })
+}
+
+/**
+ * Writes into a machine's heartbeat what is stopped on purpose there. Its agent does that too, but it may be silent, and
+ * the machine would then be repaired. Never fails: components must also stop and start without the state store.
+ */
+export async function noteStopped(
+  store: StateStore,
+  cluster: string,
+  machine: string,
+  stopped: readonly ComponentName[],
+): Promise<void> {
+  const key = keys.machine(cluster, machine)
+  try {
+    const stored = await store.get(key)
+    if (!stored) return
+    const heartbeat = heartbeatFormat.parse(stored.value, key)
+    const { [stoppedPart]: _before, ...others } = heartbeat.waiting
+    const names = componentNames.filter((name) => stopped.includes(name)).join(', ')
+    const waiting = names === '' ? others : { ...others, [stoppedPart]: names }
+    await store.put(key, heartbeatFormat.write({ ...heartbeat, waiting }), { ifRevision: stored.revision })
+  } catch {
+    // After a conflict, the agent is alive and reports it.
+  }
 }

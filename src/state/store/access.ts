@@ -1,9 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { formed, nextAttempt } from '../../core/quorum/records.ts'
 import { ETCD_NAMES, type Role } from '../../spec/types.ts'
-import { checkCondition } from './condition.ts'
 import { genesisFormat } from './etcd-records.ts'
-import { type PutCondition, type StateStore, StoreDeniedError } from './store.ts'
+import { checkCondition, type PutCondition, type StateStore, StoreDeniedError } from './store.ts'
 
 export interface StoreIdentity {
   role: Role

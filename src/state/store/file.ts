@@ -6,10 +6,9 @@ import { HoldfastError, isErrno } from '../../base/errors.ts'
 import { folderFault, makeFolder, syncPath } from '../../base/system/files.ts'
 import { withHostLock } from '../../base/system/host-lock.ts'
 import { refusedToUser } from '../../base/system/permission.ts'
-import { checkCondition } from './condition.ts'
 import { assertKey, isKey } from './keys.ts'
 import { decodeRecord, encodeRecord } from './record.ts'
-import { type StateStore, type Stored, StoreUnavailableError } from './store.ts'
+import { checkCondition, type StateStore, type Stored, StoreUnavailableError } from './store.ts'
 
 /** System errors for a path where no folder exists, can be created or can be written. */
 const noPlace = ['ENOTDIR', 'EEXIST', 'EROFS', 'EACCES', 'EPERM', 'ENOENT']

@@ -1,6 +1,5 @@
-import { checkCondition } from './condition.ts'
 import { assertKey } from './keys.ts'
-import type { StateStore, Stored } from './store.ts'
+import { checkCondition, type StateStore, type Stored } from './store.ts'
 
 /** A store that lives as long as the process. */
 export function openMemoryStore(): StateStore {

@@ -1,14 +1,18 @@
 import { randomUUID } from 'node:crypto'
-import { type BucketOptions, bucketClient } from '../../base/aws/bucket.ts'
+import { type BucketOptions, bucketClient, notAListing, tryParseListing } from '../../base/aws/bucket.ts'
 import { type AwsAnswer, awsError } from '../../base/aws/client.ts'
-import { notAListing, tryParseListing } from '../../base/aws/listing.ts'
 import type { AwsRequest } from '../../base/aws/sign.ts'
 import { textAt } from '../../base/aws/xml.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
-import { checkCondition } from './condition.ts'
 import { assertKey, isKey } from './keys.ts'
 import { decodeRecord, encodeRecord } from './record.ts'
-import { type PutCondition, type StateStore, type Stored, StoreUnavailableError } from './store.ts'
+import {
+  checkCondition,
+  type PutCondition,
+  type StateStore,
+  type Stored,
+  StoreUnavailableError,
+} from './store.ts'
 
 /** An object as last seen. */
 interface Seen {

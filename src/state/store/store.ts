@@ -1,4 +1,5 @@
 import { HoldfastError } from '../../base/errors.ts'
+import type { Format } from '../../base/format.ts'
 
 /**
  * StateStore: everything that must last (declarations, PKI, genesis, seats, journals). Values are text.
@@ -68,5 +69,38 @@ export class StoreUnavailableError extends HoldfastError {
 export class StoreDeniedError extends HoldfastError {
   constructor(key: string, role: string) {
     super('store-denied', `A ${role} may not use ${key} in the state store`)
+  }
+}
+
+/** Changes a record that exists. */
+export async function changeRecord<T>(
+  store: StateStore,
+  key: string,
+  format: Format<T>,
+  next: (value: T) => NoInfer<T>,
+): Promise<void> {
+  const stored = await store.get(key)
+  if (!stored) throw new HoldfastError('store-corrupt', `The state store has no ${key}`)
+  await store.put(key, format.write(next(format.parse(stored.value, key))), { ifRevision: stored.revision })
+}
+
+/**
+ * The rule of compare-and-swap, shared by all stores.
+ * @param found the key's current revision; undefined if it does not exist.
+ * @throws StoreConflictError
+ */
+export function checkCondition(
+  key: string,
+  found: number | undefined,
+  condition: PutCondition | undefined,
+): void {
+  if (!condition) return
+  if ('ifAbsent' in condition) {
+    if (found !== undefined) throw new StoreConflictError(key, `${key} already exists, at revision ${found}`)
+    return
+  }
+  if (found !== condition.ifRevision) {
+    const now = found === undefined ? 'it does not exist' : `it is at revision ${found}`
+    throw new StoreConflictError(key, `${key} was expected at revision ${condition.ifRevision}, but ${now}`)
   }
 }

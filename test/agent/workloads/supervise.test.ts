@@ -5,10 +5,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import type { WorkloadsContext } from '../../../src/agent/workloads/context.ts'
-import { judge, type Signs } from '../../../src/agent/workloads/health.ts'
 import { linkToAgent } from '../../../src/agent/workloads/link.ts'
 import { lineOf, type Orders } from '../../../src/agent/workloads/protocol.ts'
-import { superviseWorkloads } from '../../../src/agent/workloads/supervise.ts'
+import { judge, type Signs, superviseWorkloads } from '../../../src/agent/workloads/supervise.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'hf-workloads-'))
 afterAll(() => rmSync(folder, { recursive: true }))

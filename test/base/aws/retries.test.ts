@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { awsClient } from '../../../src/base/aws/client.ts'
 import { awsApi } from '../../../src/clouds/aws/api.ts'
-import { untilEnded } from '../../../src/clouds/aws/group-size.ts'
+import { untilEnded } from '../../../src/clouds/aws/groups.ts'
 import { deleteStack } from '../../../src/clouds/aws/stack-api.ts'
 import { refusal, type Scripted, scriptedAws } from '../../aws-emulator/scripted.ts'
 

@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { download } from '../../../src/base/exec/download.ts'
 import { localHost } from '../../../src/base/exec/local.ts'
+import { download } from '../../../src/base/exec/remote-files.ts'
 import { scratch } from '../../assets/scratch.ts'
 
 const mib = 2 ** 20

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
-import { withBackOff } from '../../../src/clouds/aws/agent/back-off.ts'
 import { Ec2Error, type Instance } from '../../../src/clouds/aws/agent/ec2.ts'
-import { livingMachines } from '../../../src/clouds/aws/agent/instance-provider.ts'
+import { livingMachines, withBackOff } from '../../../src/clouds/aws/agent/instance-provider.ts'
 import type { Machine } from '../../../src/core/inventory.ts'
 
 /** An EC2 whose list and whose answers about one instance can differ, and a clock. */

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { findHost } from '../../../src/clouds/hosts/find-host.ts'
+import { findHost } from '../../../src/clouds/hosts/cloud.ts'
 
 const cluster = (name: string, ...hosts: string[]) => ({
   metadata: { name },

@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import { hedge } from '../../../src/control-plane/kubeadm/connect/hedge.ts'
+import { hedge } from '../../../src/control-plane/kubeadm/connect/clients.ts'
 
 const never = new Promise<string>(() => {})
 const failing = (why: string) => Promise.reject(new Error(why))

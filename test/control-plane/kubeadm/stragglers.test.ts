@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { withoutStragglers } from '../../../src/control-plane/kubeadm/observe/stragglers.ts'
+import { withoutStragglers } from '../../../src/control-plane/kubeadm/observe/observe.ts'
 
 const over = Promise.resolve()
 

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { volumeFor } from '../../../src/agent/addons/storage/volumes.ts'
 import { dataLoss, describeLoss } from '../../../src/core/plan/data-loss.ts'
 import { KubeApiError } from '../../../src/kube/api/api.ts'
-import { kubeApiError } from '../../../src/kube/api/api-error.ts'
+import { kubeApiError } from '../../../src/kube/api/api-transport.ts'
 import { readNodeData } from '../../../src/kube/api/node-data.ts'
 
 const hostname = 'kubernetes.io/hostname'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Machine } from '../../../src/core/inventory.ts'
-import { surplusWorkers } from '../../../src/core/plan/surplus.ts'
+import { surplusWorkers } from '../../../src/core/plan/rolling-update.ts'
 
 const machine = (id: string, bootedAt: string, state: Machine['state'] = 'running'): Machine => ({
   id,

@@ -8,7 +8,7 @@ import { hostHasSystemd, isRunning, killProcess, spawnDetached } from '../../../
 import { until } from '../../../src/base/until.ts'
 import { cgroupVersion, enterCgroupScript, removeGroup } from '../../../src/clouds/local/machine/cgroup.ts'
 import { initPid } from '../../../src/clouds/local/machine/machine.ts'
-import { prepareKernel } from '../../../src/clouds/local/network/kernel.ts'
+import { prepareKernel } from '../../../src/clouds/local/network/network.ts'
 import {
   checkout,
   installDebian13,

@@ -1,7 +1,7 @@
 import { basename } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { parseAllDocuments } from 'yaml'
-import { realMachineFiles } from '../../../src/clouds/real-machine.ts'
+import { realMachineFiles } from '../../../src/clouds/machine-archive.ts'
 import { renderApiserverFiles } from '../../../src/kube/config/apiserver-files.ts'
 import {
   apiserverNames,

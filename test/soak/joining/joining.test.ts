@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
-import type { CheckResult } from '../../../src/control-plane/checks/result.ts'
+import type { CheckResult } from '../../../src/control-plane/checks/check.ts'
 import type { Machine } from '../../../src/core/inventory.ts'
 import { issueCertificate } from '../../../src/state/pki/certificates.ts'
 import {

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import type { CheckResult } from '../../../src/control-plane/checks/result.ts'
+import type { CheckResult } from '../../../src/control-plane/checks/check.ts'
 import type { Machine } from '../../../src/core/inventory.ts'
 import type { ListedMachine } from '../../../src/operations/cluster/lists.ts'
 import type { InstanceGroupSpec } from '../../../src/spec/types.ts'

@@ -1,4 +1,4 @@
-import { timestamp } from '../../../base/timestamp.ts'
+import { timestamp } from '../../../base/time-limit.ts'
 import { isKubeReason, type KubeApi } from '../../../kube/api/api.ts'
 import { type Duty, forEach, runController } from '../../controller.ts'
 import { ownNetwork } from '../../node/own-network.ts'

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import type { Identity, SeatVolume, Surroundings } from '../../../agent/instance-provider.ts'
 import { bucketClient } from '../../../base/aws/bucket.ts'
 import { type AwsClient, awsClient } from '../../../base/aws/client.ts'
-import { HoldfastError } from '../../../base/errors.ts'
+import { HoldfastError, messageOf } from '../../../base/errors.ts'
 import type { Machine } from '../../../core/inventory.ts'
 import type { EtcdName } from '../../../spec/types.ts'
 import { parseStoredCluster } from '../../../state/store/declarations.ts'
@@ -12,7 +12,6 @@ import { type Owner, ownerTags, tags } from '../tags.ts'
 import { agentSettingsFormat, assetKey, kubeletFlags, settingsFile } from '../user-data.ts'
 import { attachOwn } from './attach.ts'
 import { callAutoScaling } from './auto-scaling.ts'
-import { withBackOff } from './back-off.ts'
 import { bucketBackups } from './backups.ts'
 import { type Ec2, Ec2Error, ec2 } from './ec2.ts'
 import type { Metadata } from './metadata.ts'
@@ -187,5 +186,38 @@ function perKey<T, Key extends string = string>(make: (key: Key) => T): (key: Ke
     const found = made.get(key) ?? make(key)
     made.set(key, found)
     return found
+  }
+}
+
+const growth = 1.5
+
+/**
+ * Asks less and less often while the answer stays the same, and repeats the last answer in between, failures included.
+ * AWS limits the calls of a whole account, and the agent's parts ask several times a second.
+ */
+export function withBackOff<T>(
+  ask: () => Promise<T>,
+  { firstMs, longestMs }: { firstMs: number; longestMs: number },
+  now: () => number = () => performance.now(),
+): () => Promise<T> {
+  let last: { answer: Promise<T>; untilMs: number } | undefined
+  let said: string | undefined
+  let pauseMs = firstMs
+
+  const remember = (current: NonNullable<typeof last>, text: string): void => {
+    pauseMs = text === said ? Math.min(growth * pauseMs, longestMs) : firstMs
+    said = text
+    current.untilMs = now() + pauseMs
+  }
+
+  return () => {
+    if (last && now() < last.untilMs) return last.answer
+    const current = { answer: ask(), untilMs: Number.POSITIVE_INFINITY }
+    last = current
+    current.answer.then(
+      (value) => remember(current, JSON.stringify(value) ?? ''),
+      (error: unknown) => remember(current, messageOf(error)),
+    )
+    return current.answer
   }
 }

@@ -16,10 +16,10 @@ import { Tags, Validations } from 'aws-cdk-lib/core'
 import { Construct } from 'constructs'
 import { HoldfastError } from '../../../base/errors.ts'
 import { regionIn } from '../../../spec/aws-zones.ts'
+import { formatIpv4, parseCidr } from '../../../spec/cidr.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { defaultNetwork } from '../defaults.ts'
 import type { Placement } from '../placement.ts'
-import { subnetRanges } from './subnets.ts'
 
 /** Where Kubernetes may put the load balancers of Services. */
 const onSubnets = { includeResourceTypes: ['AWS::EC2::Subnet'] }
@@ -177,4 +177,24 @@ function found<T>(subnets: ReadonlyMap<string, T>, zone: string): T {
   const subnet = subnets.get(zone)
   if (!subnet) throw new Error(`zone ${zone} has no subnet`)
   return subnet
+}
+
+/** Every letter that a zone of AWS has. */
+const letters = 'abcdef'
+/** The network is cut into eight parts: one for each zone, and the first for all public subnets. */
+const machineBits = 3
+const publicBits = 6
+
+/**
+ * The ranges of a zone's subnets. They depend on the zone's letter alone, so a cluster that grows from one zone to three
+ * keeps its subnets. Pure.
+ */
+function subnetRanges(network: string, zone: string): { machines: string; public: string } {
+  const parsed = parseCidr(network)
+  const index = letters.indexOf(zone.slice(-1))
+  if (!('range' in parsed) || index < 0) throw new Error(`no subnets for ${zone} in ${network}`)
+  const { first, prefix } = parsed.range
+  const part = (bits: number, at: number): string =>
+    `${formatIpv4(first + at * 2 ** (32 - prefix - bits))}/${prefix + bits}`
+  return { machines: part(machineBits, index + 1), public: part(publicBits, index) }
 }

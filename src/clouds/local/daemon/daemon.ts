@@ -16,8 +16,7 @@ import { backupCalls } from './backups.ts'
 import { inventoryOf, listedMachines } from './inventory.ts'
 import { recordLegacySeats, withLegacyKeys } from './legacy.ts'
 import { pass } from './pass.ts'
-import { type PowerOptions, power, rebootItself, releaseVolumes } from './power.ts'
-import { repairMachine } from './repair.ts'
+import { type PowerOptions, power, rebootItself, releaseVolumes, repairMachine } from './power.ts'
 import {
   type DaemonOptions,
   type HeldCluster,

@@ -8,7 +8,7 @@ import { nameEndpoint, pointKubeconfigs } from './endpoint.ts'
 import { forbidFounding, guardEtcd, restoreEtcdManifest } from './etcd-guard.ts'
 import { readFiles, writeFiles } from './files.ts'
 import { freezePodNetwork } from './freeze-network.ts'
-import { pullImages } from './images.ts'
+import { pullImages } from './kubeadm.ts'
 import { endApiserver, forgetMaster, prepareMaster, startMember, startPods } from './master.ts'
 import {
   checkRoom,

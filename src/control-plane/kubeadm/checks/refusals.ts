@@ -14,12 +14,13 @@ import { mastersAmong } from '../../../spec/master-groups.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Access } from '../connect/access.ts'
+import { takesFlags } from '../manifests/etcd-guard.ts'
 import { compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
 import { masterHost, modelProblems } from '../manifests/new-manifests.ts'
 import { readManifests } from '../manifests/read-manifests.ts'
 import { isManifestCopy } from '../manifests/static-pod.ts'
+import { kubesprayProblems } from '../observe/adoption.ts'
 import { addressesOf } from '../observe/host-facts.ts'
-import { kubesprayProblems } from '../observe/kubespray.ts'
 import { peerAddress, type SeenCluster } from '../observe/observe.ts'
 import { inKubernetes, normalPath } from '../paths.ts'
 import { editsFileOn } from '../plan-settings.ts'
@@ -33,7 +34,6 @@ import {
   portProblems,
   unreachedProblems,
 } from './endpoint-problems.ts'
-import { guardProblems } from './guard-problems.ts'
 import { localServiceProblems } from './local-services.ts'
 import { driftProblems, hostSpecificProblems } from './manifest-drift.ts'
 import { retirementProblems } from './retirement-problems.ts'
@@ -286,3 +286,22 @@ export const copiedManifests = ({ facts }: SeenCluster): Problem[] =>
         ),
       ),
   )
+
+/** What the restart of a master that could found an empty etcd would break. Pure. */
+const guardProblems = ({ nodes, facts }: SeenCluster, guarded: readonly string[]): Problem[] =>
+  nodes.flatMap(({ name, canFoundEtcd, manifests }) => {
+    if (!guarded.includes(name) || !canFoundEtcd) return []
+    const manifest = facts.get(name)?.pods.etcd
+    if (manifest && !takesFlags(manifest))
+      return error(
+        `nodes.${name}`,
+        `etcd on ${name} needs --initial-cluster-state=existing, but its manifest starts it through another program or with --config-file`,
+        'Let `command` begin with etcd, followed by one flag per entry, as kubeadm writes it.',
+      )
+    if (!manifests.some((one) => one.includes('kube-vip'))) return []
+    return warning(
+      `nodes.${name}`,
+      `kube-vip on ${name} gives up its address while the apiserver there restarts`,
+      'Unless another master runs kube-vip, its clients lose the API for that time. Choose a time that allows that.',
+    )
+  })

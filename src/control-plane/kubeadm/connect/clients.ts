@@ -13,7 +13,6 @@ import { type EtcdAccess, type EtcdClients, etcdClients } from '../../../kube/et
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { apiPortIn, flagIn, hostIn, type Manifests, manifestsIn, quotaIn } from '../manifests/static-pod.ts'
 import { inKubernetes, manifestPlaces } from '../paths.ts'
-import { hedge } from './hedge.ts'
 import { readFiles } from './read-files.ts'
 
 /** The clients that other clouds use, connected through SSH. Their keys come from the masters and stay in memory. */
@@ -194,4 +193,19 @@ async function relayTo(
   for (const attempt of attempts)
     attempt.then((stream) => stream !== chosen && stream.on('error', () => {}).destroy()).catch(() => {})
   return chosen
+}
+
+/**
+ * A hedged request: if `first` fails or has no answer after its head start, the others are asked too. The first answer counts.
+ * @throws the error of `first`, if none answers
+ */
+export async function hedge<T>(
+  first: Promise<T>,
+  others: () => Promise<T>[],
+  headStartMs: number,
+): Promise<T> {
+  const answered = first.then((answer) => ({ answer }))
+  const early = await Promise.race([answered, sleep(headStartMs, undefined, { ref: false })]).catch(() => {})
+  if (early) return early.answer
+  return Promise.any([first, ...others()]).catch(({ errors }: AggregateError) => Promise.reject(errors[0]))
 }

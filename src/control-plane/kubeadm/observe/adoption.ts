@@ -12,7 +12,6 @@ import {
   hostsZone,
 } from '../../../spec/types.ts'
 import { type AgentSettings, clusterIn } from '../settings.ts'
-import { kubesprayProblems } from './kubespray.ts'
 import type { SeenCluster } from './observe.ts'
 
 /** kubeadm has had its present format, v1beta4, for one release before. */
@@ -121,4 +120,23 @@ export function declarationOf(cluster: string, seen: SeenCluster, logins: readon
       ...balancerOf(nodes),
     },
   })
+}
+
+/** Kubespray writes these into /etc/kubernetes on every node. kubeadm keeps kubelet's files in /var/lib/kubelet. */
+const ownFiles = ['kubelet.env', 'kubelet-config.yaml']
+
+/** Its playbooks would undo Holdfast's changes, and its workers reach the API through a proxy on Holdfast's port. Pure. */
+export function kubesprayProblems(
+  { facts }: Pick<SeenCluster, 'facts'>,
+  severity: Problem['severity'],
+): Problem[] {
+  if (![...facts.values()].some(({ files }) => ownFiles.every((file) => files.includes(file)))) return []
+  return [
+    {
+      severity,
+      path: 'cluster',
+      message: 'Kubespray manages this cluster, so Holdfast can only validate it and take backups by hand',
+      remedy: "Change its masters, load balancers and version with Kubespray's playbooks.",
+    },
+  ]
 }

@@ -11,7 +11,7 @@ import { type EtcdView, memberFault, viewEtcd } from '../../../kube/etcd/view.ts
 import { isInRange, sharesNetwork, tryRange } from '../../../spec/cidr.ts'
 import type { Clients } from '../connect/clients.ts'
 import { canFoundCluster, forcesNewCluster } from '../manifests/etcd-guard.ts'
-import { apiPortIn, flagIn, hostIn } from '../manifests/static-pod.ts'
+import { apiPortIn, dataFolderIn, flagIn, hostIn, type Manifests } from '../manifests/static-pod.ts'
 import { inKubernetes, originalEtcdManifest } from '../paths.ts'
 import { gatewayIn } from '../steps/gateway.ts'
 import {
@@ -22,10 +22,8 @@ import {
 import { chooseEndpoint, urlOf } from './endpoint-choice.ts'
 import { addressesOf, type HostFacts, readHostFacts } from './host-facts.ts'
 import { addressIn } from './hosts-file.ts'
-import { noticeLostData } from './lost-data.ts'
 import { addressOfType, listNodes, marksOf, type NodeObject, nameOf, whyNotReady } from './nodes.ts'
 import { type RecordedSettings, recordedFormat, recordedKey } from './recorded-settings.ts'
-import { withoutStragglers } from './stragglers.ts'
 
 /** A cluster that kubeadm made, seen over SSH. */
 export interface SeenCluster extends HostsCluster {
@@ -249,3 +247,61 @@ export const balancerTargets = (config = ''): string[] => [
     [...config.matchAll(/^ {2}server \S+ ([\d.]+):\d+$/gm)].map(([, address = '']) => address).sort(),
   ),
 ]
+
+/** Prints whether etcd has a write-ahead log, and the end of its latest output. */
+const script = `
+[ -e "$1" ] || echo no-wal
+tail -n 50 "$(ls -t /var/log/pods/kube-system_etcd-*/etcd/*.log 2>/dev/null | head -n 1)" 2>/dev/null || :`
+
+/**
+ * Without data, etcd recreates its other folders and exits. Only a member whose manifest lists exactly the present members
+ * gets further: it begins an empty log, and panics at the leader's first heartbeat.
+ */
+const signsOfLoss = /^no-wal$|tocommit\(\d+\) is out of range \[lastIndex\(0\)\]/m
+
+/**
+ * If data vanishes while kubelet runs, etcd's manifest stays. Such a member counts like one whose manifest was set aside at
+ * boot, so that it can join again.
+ */
+export async function noticeLostData(node: HostNode, pods: Manifests, host: () => Host): Promise<HostNode> {
+  const isSilent = node.memberFault && node.manifests.includes('etcd') && !node.stopped?.length
+  if (!isSilent || flagIn(pods, 'etcd', 'wal-dir')) return node
+  const { stdout } = await host()
+    .run(['sh', '-c', script, 'sh', `${dataFolderIn(pods)}/member/wal`], { timeoutMs: 5_000 })
+    .catch(() => ({ stdout: '' }))
+  if (!signsOfLoss.test(stdout)) return node
+  return { ...node, manifests: node.manifests.filter((name) => name !== 'etcd') }
+}
+
+const leastGraceMs = 500
+
+/**
+ * The answers of hosts, without waiting until SSH gives up on those that are probably down. Such a host gets twice as long
+ * as the others needed. Otherwise a slow connection would make a host that only lacks its etcd look dead.
+ * @param isDown for each host, whether etcd or Kubernetes has given up on it
+ * @param patience every host has at least this long
+ */
+export function withoutStragglers<T>(
+  asked: readonly Promise<T>[],
+  isDown: Promise<readonly boolean[]>,
+  patience: Promise<unknown>,
+): Promise<(T | string)[]> {
+  const beganMs = performance.now()
+  const tookMs = asked.map((one) =>
+    one.then(
+      () => performance.now() - beganMs,
+      () => 0,
+    ),
+  )
+  const givenUp = isDown.then(async (down) => {
+    const slowestMs = Math.max(0, ...(await Promise.all(tookMs.filter((_, at) => !down[at]))))
+    const leftMs = beganMs + slowestMs + Math.max(leastGraceMs, slowestMs) - performance.now()
+    await Promise.all([patience, sleep(Math.max(0, leftMs), undefined, { ref: false })])
+    return down
+  })
+  return Promise.all(
+    asked.map((one, at) =>
+      Promise.race([one, givenUp.then<T | string>((down) => (down[at] ? 'SSH does not answer' : one))]),
+    ),
+  )
+}

@@ -5,21 +5,25 @@ import { until } from '../../../base/until.ts'
 import { imagesService } from '../../../clouds/machine-archive.ts'
 import { containerdConfig, kubeletUnit } from '../../../clouds/machine-services.ts'
 import { certificateNames } from '../../../core/plan/api-route.ts'
+import { masterManifests } from '../../../core/plan/host-node.ts'
 import { apiserverFolder, renderApiserverFiles } from '../../../kube/config/apiserver-files.ts'
 import { hardened } from '../../../kube/config/kubeadm-config.ts'
 import { reservedResources } from '../../../kube/config/machine-limits.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { createSecretsKey } from '../../../state/pki/secrets-keys.ts'
+import { keys } from '../../../state/store/keys.ts'
 import { ownAddress } from '../checks/examine.ts'
 import { driverOf, readRuntime } from '../checks/runtime.ts'
-import { apiPortIn } from '../manifests/static-pod.ts'
+import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.ts'
+import { manifestsFor } from '../manifests/new-manifests.ts'
+import { apiPortIn, versionIn } from '../manifests/static-pod.ts'
 import type { ClusterConfiguration } from '../observe/cluster-configuration.ts'
 import { endpointName, urlOf } from '../observe/endpoint-choice.ts'
+import { readHostFacts } from '../observe/host-facts.ts'
 import { hasOwnPrograms } from '../observe/installation.ts'
 import { nodePath } from '../observe/nodes.ts'
 import type { SeenCluster } from '../observe/observe.ts'
-import { foundingMark, kubeadmFile } from '../paths.ts'
-import { placeFormerMaster, readFormerMaster } from './former-master.ts'
+import { foundingMark, kubeadmFile, placeholderMark } from '../paths.ts'
 import { pullImagesOn } from './pull-images.ts'
 import { startAgents } from './start-agents.ts'
 import { hostsNamed, type StepContext, workingMaster } from './step-context.ts'
@@ -271,4 +275,28 @@ async function joinHost(
   } finally {
     await host.run(['rm', '-f', joinFile, discoveryFile])
   }
+}
+
+/** The master of a lost cluster, while `restore` creates it again. */
+async function readFormerMaster({ store, cluster }: StepContext): Promise<MasterFiles | undefined> {
+  const key = keys.masterFiles(cluster.metadata.name)
+  const stored = await store.get(key)
+  return stored && masterFilesFormat.parse(stored.value, key)
+}
+
+/** Gives the first host its keys, files and manifests. The cluster is founded without data, and gets the backup's later. */
+async function placeFormerMaster(
+  { agents, cluster }: StepContext,
+  host: Host,
+  address: string,
+  former: MasterFiles,
+): Promise<void> {
+  const { networks } = await readHostFacts(host)
+  const translated = manifestsFor(former, { name: host.name, address, networks })
+  const inVersion = (text: string): string =>
+    text.replaceAll(`:v${versionIn(former.pods)}`, `:v${cluster.spec.kubernetesVersion}`)
+  const manifests = Object.fromEntries(masterManifests.map((name) => [name, inVersion(translated[name])]))
+  await host.writeFile(placeholderMark, '')
+  await agents.run(host, 'write-files', { files: former.files })
+  await agents.run(host, 'start-pods', { manifests })
 }

@@ -1,5 +1,5 @@
 import { HoldfastError, InvalidInputError } from '../../../base/errors.ts'
-import type { CheckResult } from '../../../control-plane/checks/result.ts'
+import type { CheckResult } from '../../../control-plane/checks/check.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Fleet } from '../../fleet/records.ts'
 import { type AppStatus, faultsOf, servingOn } from '../../fleet/status.ts'

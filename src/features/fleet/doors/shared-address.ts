@@ -6,7 +6,7 @@ import { listOf, object, objectWith, optional, string } from '../../../base/shap
 import { remoteSoftware } from '../../../clouds/software.ts'
 import { connectTo } from '../../../clouds/ssh.ts'
 import { vipFault } from '../../../control-plane/kubeadm/checks/check-balancer.ts'
-import { softwareOfHosts } from '../../../control-plane/kubeadm/connect/software.ts'
+import { softwareOfHosts } from '../../../control-plane/kubeadm/connect/agents.ts'
 import {
   type DoorHost,
   doorUnits,

@@ -1,6 +1,6 @@
 import { asStep } from '../../../base/events.ts'
 import { until } from '../../../base/until.ts'
-import type { CheckResult } from '../../../control-plane/checks/result.ts'
+import type { CheckResult } from '../../../control-plane/checks/check.ts'
 import { KubeApiError } from '../../../kube/api/api.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { baseProfile, engineFailures, workloadProfile } from '../engine-api.ts'

@@ -1,4 +1,4 @@
-import type { CheckResult } from '../../../control-plane/checks/result.ts'
+import type { CheckResult } from '../../../control-plane/checks/check.ts'
 import { andList } from '../../../spec/nearest.ts'
 import { fleetProblems } from '../../fleet/plan.ts'
 import { type DeclaredFleet, isForeign } from '../../fleet/records.ts'

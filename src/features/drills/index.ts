@@ -1,1 +1,0 @@
-export type { DrillReport } from './drill.ts'
