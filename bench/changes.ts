@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { acknowledged, startWorkload, type WriteRecord } from '../src/features/drills/workload.ts'
+import { acknowledged, startLoadGenerator, type WriteRecord } from '../src/features/drills/workload.ts'
 import type { Bench, Measurement } from './measurement.ts'
 
 /** All masters replaced one after the other, while an independent client writes. */
@@ -64,7 +64,7 @@ export const components: Measurement = {
 async function whileWriting(bench: Bench, rounds: number, command: (round: number) => string[]) {
   const runs: { seconds: number; gap: number; records: WriteRecord[] }[] = []
   for (let round = 0; round < rounds; round += 1) {
-    const workload = await startWorkload({
+    const workload = await startLoadGenerator({
       kubeconfig: { path: join(bench.folder, 'kubeconfig') },
       context: `holdfast-${bench.cluster}`,
     })

@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { type Verdict, verdict } from '../src/features/drills/verdict.ts'
-import { startWorkload, type Workload } from '../src/features/drills/workload.ts'
+import { startLoadGenerator } from '../src/features/drills/workload.ts'
+import type { Workload } from '../src/kube/api/rollout.ts'
 import { pemsOf, readKubeconfig, renderKubeconfig } from '../src/state/pki/kubeconfig.ts'
 import { drill } from './kills.ts'
 import { mastersOf } from './masters.ts'
@@ -58,5 +59,5 @@ async function startClient(bench: Bench, port: number | undefined): Promise<Work
   const { ca: caPem = '', cert: certPem = '', key: keyPem = '' } = await pemsOf(entry)
   const identity = { caPem, certPem, keyPem, certificateName: 'kubernetes' }
   const content = renderKubeconfig({ cluster: 'bench', user: 'bench', context: 'bench', server, ...identity })
-  return startWorkload({ kubeconfig: { content }, ratePerSecond, timeoutMs })
+  return startLoadGenerator({ kubeconfig: { content }, ratePerSecond, timeoutMs })
 }

@@ -6,7 +6,8 @@ import { openLocalCloud } from '../src/clouds/local/cloud.ts'
 import { apiTarget } from '../src/features/drills/api-client.ts'
 import { loseVolumes } from '../src/features/drills/lose-volumes.ts'
 import { readBack } from '../src/features/drills/readback.ts'
-import { acknowledged, startWorkload, type Workload } from '../src/features/drills/workload.ts'
+import { acknowledged, startLoadGenerator } from '../src/features/drills/workload.ts'
+import type { Workload } from '../src/kube/api/rollout.ts'
 import type { MemberStatus } from '../src/kube/etcd/view.ts'
 import type { Backup } from '../src/state/backups/backup.ts'
 import type { Bench, Measurement } from './measurement.ts'
@@ -89,7 +90,7 @@ async function fill(bench: Bench): Promise<void> {
 }
 
 const write = (bench: Bench): Promise<Workload> =>
-  startWorkload({
+  startLoadGenerator({
     kubeconfig: { path: join(bench.folder, 'kubeconfig') },
     context: `holdfast-${bench.cluster}`,
   })

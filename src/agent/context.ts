@@ -1,6 +1,6 @@
 import type { ClusterSpec } from '../spec/types.ts'
 import type { SettingsRecord } from '../state/store/settings.ts'
-import type { Identity, Surroundings } from './instance-provider.ts'
+import type { Identity, InstanceProvider } from './instance-provider.ts'
 import type { RememberingStore } from './remembering-store.ts'
 import type { WorkloadsExtras } from './workloads/context.ts'
 import type { Workloads } from './workloads/supervise.ts'
@@ -16,9 +16,9 @@ export interface AgentContext {
   /** The second process, which does everything that reads users' objects. The agent itself reads none. */
   workloads: Workloads
   identity: Identity
-  surroundings: Surroundings
+  surroundings: InstanceProvider
   /** One answer of the cloud. It costs less than `surroundings.machines`, but a machine that it lacks may be alive. */
-  glance: Surroundings['machines']
+  glance: InstanceProvider['machines']
   store: RememberingStore
   /** Something happened, so `store` must not repeat old answers. `say` with a reason does this, too. */
   wake(): void

@@ -7,7 +7,7 @@ import type { StateStore } from '../state/store/store.ts'
 /**
  * The agent's side of a cloud. It is small, so that the agent does not need a cloud's whole SDK.
  */
-export interface Surroundings {
+export interface InstanceProvider {
   /** This machine's identity. It is read from the machine itself, without the network. */
   identify(): Promise<Identity>
   /**

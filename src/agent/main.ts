@@ -9,7 +9,7 @@ import { answerCertificates } from './certificates/certificate-process.ts'
 import { type AgentContext, type Extras, folders } from './context.ts'
 import { asCreated } from './facts.ts'
 import { runHeartbeat } from './heartbeat.ts'
-import type { Surroundings } from './instance-provider.ts'
+import type { InstanceProvider } from './instance-provider.ts'
 import { runMaster } from './master.ts'
 import { closePodNetwork } from './node/close-pod-network.ts'
 import { loadImages, loadMasterImages } from './node/images.ts'
@@ -27,7 +27,7 @@ const tooNewPauseMs = 5_000
 
 let seat: string | undefined
 
-async function start(open: () => Promise<Surroundings>): Promise<void> {
+async function start(open: () => Promise<InstanceProvider>): Promise<void> {
   feedWatchdog()
   const cloud = await whenUnderstood('user data', open)
   const identity = await whenUnderstood('user data', cloud.identify)
@@ -109,7 +109,7 @@ async function waitForDeclaration(
 /** Without a task, this is the agent itself. Any task but `workloads` answers one question and ends. */
 async function work(
   task: string | undefined,
-  open: () => Promise<Surroundings>,
+  open: () => Promise<InstanceProvider>,
   extras: Extras,
 ): Promise<unknown> {
   if (task === undefined) return start(open)
@@ -123,5 +123,5 @@ async function work(
 }
 
 /** Runs the agent. Each cloud has an entry point that calls this. */
-export const runAgent = (open: () => Promise<Surroundings>, extras: Extras): void =>
+export const runAgent = (open: () => Promise<InstanceProvider>, extras: Extras): void =>
   runProgram((task) => work(task, open, extras))

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../base/errors.ts'
 import type { Machine } from '../core/inventory.ts'
-import type { Surroundings } from './instance-provider.ts'
+import type { InstanceProvider } from './instance-provider.ts'
 
 /** Two answers must be at least this far apart to prove a death. */
 export const apartMs = 250
@@ -55,7 +55,7 @@ export function provenMachines(
 }
 
 /** For a machine that is missing from the list. */
-export const hasEnded = async (surroundings: Surroundings, machineId: string): Promise<boolean> =>
+export const hasEnded = async (surroundings: InstanceProvider, machineId: string): Promise<boolean> =>
   (await surroundings.hasEnded?.(machineId)) ?? true
 
 /** Machines of `before` that are missing from `now`. */

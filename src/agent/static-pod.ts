@@ -6,7 +6,7 @@ import { until } from '../base/until.ts'
 import { command } from './command.ts'
 import { folders } from './context.ts'
 
-const lookEveryMs = 300
+const pollIntervalMs = 300
 
 /** Where kubelet reads the manifest of a static pod. */
 export const manifestOf = (pod: string): string => join(folders.manifests, `${pod}.yaml`)
@@ -51,7 +51,7 @@ export async function endStaticPod(
     if (kill || restarted) await killTasks(running)
     return false
   }
-  await until(hasEnded, { timeoutMs, everyMs: lookEveryMs })
+  await until(hasEnded, { timeoutMs, everyMs: pollIntervalMs })
 }
 
 async function killTasks(ids: readonly string[]): Promise<void> {

@@ -36,7 +36,7 @@ export async function listAssets(
 ): Promise<ListedAsset[]> {
   const { cache, verify: all = false } = options
   const listed: ListedAsset[] = []
-  for (const { name, version, recipe, asset } of await lookAtAssets(options)) {
+  for (const { name, version, recipe, asset } of await observeAssets(options)) {
     listed.push({
       name,
       version,
@@ -63,7 +63,7 @@ async function lookInto(
   }
 }
 
-interface SeenAsset {
+interface ObservedAsset {
   name: string
   version: string
   /** undefined while it depends on a missing asset. */
@@ -71,14 +71,14 @@ interface SeenAsset {
   asset?: Asset
 }
 
-async function lookAtAssets({
+async function observeAssets({
   kubernetesVersion,
   architecture,
   cache,
-}: Pick<AssetOptions, 'kubernetesVersion' | 'architecture' | 'cache'>): Promise<SeenAsset[]> {
+}: Pick<AssetOptions, 'kubernetesVersion' | 'architecture' | 'cache'>): Promise<ObservedAsset[]> {
   const versions = componentVersions(kubernetesVersion, architecture)
   const isLocal = isNative(versions.architecture)
-  const seen: SeenAsset[] = []
+  const seen: ObservedAsset[] = []
   const look = async (recipe: Recipe): Promise<Asset | undefined> => {
     const id = assetId(recipe)
     const asset = await readAsset(cache, id)
@@ -117,7 +117,7 @@ async function lookAtAssets({
 export async function missingAssets(
   options: Pick<AssetOptions, 'kubernetesVersion' | 'cache'>,
 ): Promise<{ names: string[]; sites: (keyof OfficialSites)[] }> {
-  const names = (await lookAtAssets(options))
+  const names = (await observeAssets(options))
     .filter(({ name, asset }) => !asset && !['probe', 'metrics-server', 'busybox'].includes(name))
     .map(({ name }) => name)
   const sites = Object.values(leafRecipes(componentVersions(options.kubernetesVersion))).flatMap(

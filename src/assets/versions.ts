@@ -1,5 +1,5 @@
 import { HoldfastError } from '../base/errors.ts'
-import { minorOf, versionFault, withoutV } from '../spec/kubernetes-version.ts'
+import { minorOf, versionError, withoutV } from '../spec/kubernetes-version.ts'
 import { type Architecture, architecture } from './architecture.ts'
 
 /** The version of every component of a machine, without a leading `v`, and the processor that they are for. */
@@ -60,7 +60,7 @@ export function componentVersions(
 ): ComponentVersions {
   const kubernetes = withoutV(kubernetesVersion)
   const found = byMinor[minorOf(kubernetes)]
-  const fault = versionFault(kubernetesVersion)
+  const fault = versionError(kubernetesVersion)
   if (found && !fault) return { architecture: arch, kubernetes, ...found, ...common }
   throw new HoldfastError(
     'kubernetes-version-unsupported',

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
-export interface Patience {
+export interface WaitOptions {
   timeoutMs: number
   /** The pause between two looks. */
   everyMs: number
@@ -15,7 +15,7 @@ export interface Patience {
  */
 export async function until<T>(
   look: (isLast: boolean) => T | undefined | false | Promise<T | undefined | false>,
-  { timeoutMs, everyMs, wakeOn }: Patience,
+  { timeoutMs, everyMs, wakeOn }: WaitOptions,
 ): Promise<T | undefined> {
   const deadline = performance.now() + timeoutMs
   for (;;) {
@@ -34,7 +34,7 @@ export async function until<T>(
  */
 export async function retry<T>(
   attempt: () => Promise<T>,
-  patience: Patience,
+  patience: WaitOptions,
   isFinal: (error: unknown) => boolean = () => false,
 ): Promise<T> {
   const done = await until(async (isLast) => {
@@ -54,7 +54,7 @@ export async function retry<T>(
  */
 export async function untilClear(
   obstacle: () => string | undefined | Promise<string | undefined>,
-  { progress, ...patience }: Patience & { progress?: (reason: string) => void },
+  { progress, ...patience }: WaitOptions & { progress?: (reason: string) => void },
 ): Promise<string | undefined> {
   let reason: string | undefined
   await until(async () => {

@@ -52,7 +52,7 @@ export const regionOf = (zone: string): string | undefined => pattern.exec(zone)
 export const regionIn = (zones: readonly string[]): string => regionOf(zones[0] ?? '') ?? ''
 
 /** What is wrong with the name of a zone on AWS, with a remedy. */
-export function awsZoneFault(zone: string): { message: string; remedy: string } | undefined {
+export function awsZoneError(zone: string): { message: string; remedy: string } | undefined {
   const [, region = '', letter = ''] = pattern.exec(zone) ?? []
   if (region === '')
     return {

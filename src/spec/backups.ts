@@ -46,7 +46,7 @@ export function bucketOfRole({ cloud, backups }: ClusterSpec['spec']): ReturnTyp
 const bucketForm = /^s3:\/\/[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](\/[\w-][\w.-]*)*\/?$/
 
 /** @returns why a text is no address of an S3 server */
-export function endpointFault(endpoint: string): string | undefined {
+export function endpointError(endpoint: string): string | undefined {
   const url = URL.parse(endpoint)
   if (!url || !/^https?:$/.test(url.protocol)) return 'the endpoint must begin with https:// or http://'
   return url.href === `${url.origin}/` ? undefined : 'the endpoint must have no path, user or password'
@@ -74,7 +74,7 @@ export function backupProblems({ spec }: ClusterSpec, { runsOnThisHost }: CloudD
     problems.push(
       at('.destination', 'these masters cannot write to a folder of your computer', 'Use a bucket.'),
     )
-  const fault = endpoint === undefined ? undefined : endpointFault(endpoint)
+  const fault = endpoint === undefined ? undefined : endpointError(endpoint)
   if (fault) problems.push(at('.endpoint', fault, 'Write it like https://s3.example.com:9000.'))
   if (!isBucket && (endpoint ?? region) !== undefined)
     problems.push(

@@ -26,7 +26,7 @@ const newest = minorOf(kubernetes.defaultVersion)
 export const supportedRange = `any patch of ${oldest} to ${newest}`
 
 /** What is wrong with the version, with a remedy; undefined if it is supported. */
-export function versionFault(version: string): { message: string; remedy: string } | undefined {
+export function versionError(version: string): { message: string; remedy: string } | undefined {
   const wanted = withoutV(version)
   const fault = (message: string) => ({
     message,

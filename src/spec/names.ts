@@ -8,7 +8,7 @@ const dnsName = new RegExp(DNS_NAME)
 const qualified = /^[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$/
 
 /** What is wrong with a DNS-1123 label, as the end of a sentence; undefined if it is valid. */
-export function labelFault(name: string, longest = 63): string | undefined {
+export function labelError(name: string, longest = 63): string | undefined {
   if (name === '') return 'is empty'
   if (name.length > longest) return `has ${name.length} characters; at most ${longest} are allowed`
   if (dnsLabel.test(name)) return undefined
@@ -16,7 +16,7 @@ export function labelFault(name: string, longest = 63): string | undefined {
 }
 
 /** The same for a DNS name with dots, in which every part has at most 63 characters. */
-export function dnsNameFault(name: string, longest = 253): string | undefined {
+export function dnsNameError(name: string, longest = 253): string | undefined {
   if (name === '') return 'is empty'
   if (name.length > longest) return `has ${name.length} characters; at most ${longest} are allowed`
   if (!dnsName.test(name))
@@ -26,12 +26,12 @@ export function dnsNameFault(name: string, longest = 253): string | undefined {
 }
 
 /** `[prefix/]name`, as in https://kubernetes.io/docs/concepts/overview/working-with-objects/labels/ */
-export function labelKeyFault(key: string): string | undefined {
+export function labelKeyError(key: string): string | undefined {
   const parts = key.split('/')
   if (parts.length > 2) return 'has more than one "/"'
   const name = parts.at(-1) ?? ''
   const prefix = parts.length === 2 ? parts[0] : undefined
-  if (prefix !== undefined && dnsNameFault(prefix))
+  if (prefix !== undefined && dnsNameError(prefix))
     return `has the prefix "${prefix}", which is not a DNS name`
   if (name === '') return 'has no name'
   if (name.length > 63) return 'has a name of more than 63 characters'
@@ -40,7 +40,7 @@ export function labelKeyFault(key: string): string | undefined {
     : `has the name "${name}", which is not made of letters, digits, "-", "_" and "."`
 }
 
-export function labelValueFault(value: string): string | undefined {
+export function labelValueError(value: string): string | undefined {
   if (value.length > 63) return 'is longer than 63 characters'
   return value === '' || qualified.test(value)
     ? undefined

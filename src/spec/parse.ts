@@ -12,7 +12,7 @@ import { clusterSchema, instanceGroupSchema } from './schema.ts'
 import { kindOf, schemaProblems, valueAt } from './schema-problems.ts'
 import { settleSettings } from './settings/settle.ts'
 import { API_VERSION, type ClusterSpec, type InstanceGroupSpec, type Role } from './types.ts'
-import { withoutFaults } from './without-faults.ts'
+import { withoutInvalidFields } from './without-faults.ts'
 import { type Path, type Position, readYaml, type YamlDocument } from './yaml-source.ts'
 
 export type SpecDocument = ClusterSpec | InstanceGroupSpec
@@ -231,6 +231,6 @@ function read<Input>(
   if (first.success) return { spec: complete(first.data), problems }
   const all = [...problems, ...schemaProblems(first.error, schema, document)]
   // Check the remaining fields too, so that the user sees all problems at once.
-  const second = schema.safeParse(withoutFaults(document.value, first.error, schema))
+  const second = schema.safeParse(withoutInvalidFields(document.value, first.error, schema))
   return second.success ? { spec: complete(second.data), problems: all } : { problems: all }
 }

@@ -1,7 +1,7 @@
 import type { Problem } from '../base/errors.ts'
 import { parseIpv4 } from './cidr.ts'
-import { versionFault } from './kubernetes-version.ts'
-import { dnsNameFault, labelFault } from './names.ts'
+import { versionError } from './kubernetes-version.ts'
+import { dnsNameError, labelError } from './names.ts'
 import { type Declaration, ETCD_NAMES, type EtcdSpec } from './types.ts'
 
 const GIB = 2 ** 30
@@ -22,7 +22,7 @@ export function clusterProblems({ cluster }: Declaration): Problem[] {
   const { spec } = cluster
 
   const name = cluster.metadata.name
-  const fault = dnsNameFault(name, longestClusterName)
+  const fault = dnsNameError(name, longestClusterName)
   if (fault)
     error(
       'metadata.name',
@@ -31,12 +31,12 @@ export function clusterProblems({ cluster }: Declaration): Problem[] {
     )
 
   // An administrator may have installed any version on existing hosts.
-  const version = spec.hosts ? undefined : versionFault(spec.kubernetesVersion)
+  const version = spec.hosts ? undefined : versionError(spec.kubernetesVersion)
   if (version) error('spec.kubernetesVersion', version.message, version.remedy)
 
   if (spec.zones.length === 0) error('spec.zones', 'there is no zone', 'Add at least one zone.')
   for (const [index, zone] of spec.zones.entries()) {
-    const wrong = labelFault(zone, longestZone)
+    const wrong = labelError(zone, longestZone)
     if (wrong)
       error(
         `spec.zones[${index}]`,
@@ -55,11 +55,11 @@ export function clusterProblems({ cluster }: Declaration): Problem[] {
     ['spec.dnsZone', spec.dnsZone],
   ]
   for (const [path, value] of named) {
-    const wrong = value === undefined ? undefined : dnsNameFault(value)
+    const wrong = value === undefined ? undefined : dnsNameError(value)
     if (wrong) error(path, `the DNS name "${value}" ${wrong}`, 'Use a name such as example.com.')
   }
   for (const [index, extra] of spec.api.extraNames.entries())
-    if (parseIpv4(extra) === undefined && dnsNameFault(extra))
+    if (parseIpv4(extra) === undefined && dnsNameError(extra))
       error(
         `spec.api.extraNames[${index}]`,
         `"${extra}" is neither a DNS name nor an IPv4 address`,

@@ -1,5 +1,5 @@
 import type { Problem } from '../base/errors.ts'
-import { labelFault, labelKeyFault, labelValueFault, reservedLabel, TAINT_EFFECTS } from './names.ts'
+import { labelError, labelKeyError, labelValueError, reservedLabel, TAINT_EFFECTS } from './names.ts'
 import { nearest, orList } from './nearest.ts'
 import type { Declaration, InstanceGroupSpec } from './types.ts'
 
@@ -8,17 +8,17 @@ const longestGroupName = 40
 /** https://kubernetes.io/docs/setup/best-practices/cluster-large/ */
 const mostNodes = 5000
 
-type Fault = (path: string, message: string, remedy: string) => void
+type FieldError = (path: string, message: string, remedy: string) => void
 
 /** Checks names, zones, sizes, labels and taints of groups. Masters have additional rules. */
 export function groupProblems({ cluster, groups }: Declaration): Problem[] {
   const problems: Problem[] = []
   const seen = new Map<string, number>()
   for (const [index, group] of groups.entries()) {
-    const error: Fault = (path, message, remedy) =>
+    const error: FieldError = (path, message, remedy) =>
       problems.push({ severity: 'error', path: `groups[${index}].${path}`, message, remedy })
     const { name } = group.metadata
-    const fault = labelFault(name, longestGroupName)
+    const fault = labelError(name, longestGroupName)
     if (fault)
       error('metadata.name', `the group's name "${name}" ${fault}`, 'Use a name such as nodes or master-a.')
     else if (seen.has(name))
@@ -30,7 +30,7 @@ export function groupProblems({ cluster, groups }: Declaration): Problem[] {
         `group ${name} belongs to ${group.metadata.cluster}, but the cluster is ${cluster.metadata.name}`,
         `Write ${cluster.metadata.name}.`,
       )
-    zoneFaults(group, cluster.spec.zones, error)
+    zoneErrors(group, cluster.spec.zones, error)
     if (!Number.isInteger(group.spec.size) || group.spec.size < 0 || group.spec.size > mostNodes)
       error('spec.size', `group ${name} cannot have ${group.spec.size} machines`, `Use 0 to ${mostNodes}.`)
     const { maxSurge = 1, maxUnavailable = 0 } = group.spec.rollingUpdate ?? {}
@@ -40,13 +40,13 @@ export function groupProblems({ cluster, groups }: Declaration): Problem[] {
         `group ${name} lets a rolling update change no machine: maxSurge is ${maxSurge} and maxUnavailable ${maxUnavailable}`,
         'Set one of them to 1 or more.',
       )
-    labelFaults(group, error)
-    taintFaults(group, error)
+    labelErrors(group, error)
+    taintErrors(group, error)
   }
   return problems
 }
 
-function zoneFaults(group: InstanceGroupSpec, known: readonly string[], error: Fault): void {
+function zoneErrors(group: InstanceGroupSpec, known: readonly string[], error: FieldError): void {
   const { zones } = group.spec
   if (zones.length === 0)
     error('spec.zones', `group ${group.metadata.name} has no zone`, 'Add at least one zone.')
@@ -63,34 +63,34 @@ function zoneFaults(group: InstanceGroupSpec, known: readonly string[], error: F
   }
 }
 
-function labelFaults(group: InstanceGroupSpec, error: Fault): void {
+function labelErrors(group: InstanceGroupSpec, error: FieldError): void {
   for (const [key, value] of Object.entries(group.spec.nodeLabels)) {
     const path = `spec.nodeLabels["${key}"]`
-    const keyFault = labelKeyFault(key)
-    const valueFault = labelValueFault(value)
-    if (keyFault) error(path, `the label "${key}" ${keyFault}`, 'Use a label such as example.com/disk.')
+    const keyError = labelKeyError(key)
+    const valueError = labelValueError(value)
+    if (keyError) error(path, `the label "${key}" ${keyError}`, 'Use a label such as example.com/disk.')
     else if (reservedLabel(key))
       error(
         path,
         `the label ${key} may not be set by a node itself`,
         'Use a prefix of your own, or node.kubernetes.io/.',
       )
-    if (valueFault)
-      error(path, `the value "${value}" of label ${key} ${valueFault}`, 'Use a value such as ssd.')
+    if (valueError)
+      error(path, `the value "${value}" of label ${key} ${valueError}`, 'Use a value such as ssd.')
   }
 }
 
-function taintFaults(group: InstanceGroupSpec, error: Fault): void {
+function taintErrors(group: InstanceGroupSpec, error: FieldError): void {
   for (const [index, taint] of group.spec.taints.entries()) {
     const path = `spec.taints[${index}]`
     const [, key = '', , value = '', effect = ''] = /^([^=:]*)(=([^:]*))?:(.*)$/.exec(taint) ?? []
-    const fault = key === '' ? 'is not of the form key=value:Effect' : labelKeyFault(key)
+    const fault = key === '' ? 'is not of the form key=value:Effect' : labelKeyError(key)
     const meant = nearest(effect, TAINT_EFFECTS)
     if (fault) error(path, `the taint "${taint}" ${fault}`, 'Write, for example, dedicated=gpu:NoSchedule.')
-    else if (labelValueFault(value))
+    else if (labelValueError(value))
       error(
         path,
-        `the taint "${taint}" has the value "${value}", which ${labelValueFault(value)}`,
+        `the taint "${taint}" has the value "${value}", which ${labelValueError(value)}`,
         'Write, for example, dedicated=gpu:NoSchedule.',
       )
     else if (!TAINT_EFFECTS.some((known) => known === effect))

@@ -26,7 +26,7 @@ const isFoundation = (field: string, path: Path): boolean =>
  * Returns a copy of a document without its invalid fields, so that the rest can be checked too. Returns undefined if
  * too much depends on them.
  */
-export function withoutFaults(value: unknown, error: z.ZodError, schema: z.ZodType): unknown {
+export function withoutInvalidFields(value: unknown, error: z.ZodError, schema: z.ZodType): unknown {
   const copy: unknown = structuredClone(value)
   const faults = error.issues.flatMap((issue): { path: Path; field: string }[] => {
     const path = issue.path.map((part) => (typeof part === 'symbol' ? String(part) : part))

@@ -56,7 +56,7 @@ const syntaxMessages: Record<string, { message: string; remedy: string }> = {
   BAD_ALIAS: { message: 'this alias cannot be used', remedy: 'Write the value itself.' },
 }
 
-interface Fault {
+interface FieldError {
   offset: number
   path?: string
   message: string
@@ -76,16 +76,16 @@ export function readYaml({ text, file, isStored }: Source): {
   const { tokens, excess } = isStored
     ? { tokens: [...new Parser(lines.addNewLine).parse(text)], excess: undefined }
     : tokensOf(text, lines)
-  const faults: Fault[] = excess ? [excess] : []
+  const faults: FieldError[] = excess ? [excess] : []
   const documents: YamlDocument[] = []
   const resolveAliases = aliasResolver(isStored ? undefined : text)
   // The library's own search for duplicates takes quadratic time.
   for (const document of new Composer({ merge: true, uniqueKeys: false }).compose(tokens)) {
     // One syntax error often causes several messages; the first one is enough.
     const [syntax] = document.errors
-    if (syntax) faults.push(syntaxFault(syntax))
+    if (syntax) faults.push(syntaxError(syntax))
     if (syntax || (isScalar(document.contents) && document.contents.value === null)) continue
-    const joined = joinFault(document)
+    const joined = joinError(document)
     if (joined) {
       faults.push(joined)
       continue
@@ -108,20 +108,20 @@ export function readYaml({ text, file, isStored }: Source): {
     }
   }
   const pasted =
-    faults.length > 0 || !documents.every(({ value }) => isObject(value)) ? pasteFault(text) : undefined
+    faults.length > 0 || !documents.every(({ value }) => isObject(value)) ? pasteError(text) : undefined
   const problems = (pasted ? [pasted] : faults).map(
     ({ offset, path = '', ...said }): Problem => ({ severity: 'error', path, ...said, ...at(offset) }),
   )
   return { documents: pasted ? [] : documents, problems }
 }
 
-function syntaxFault({ code, message, pos: [offset] }: YAMLParseError): Fault {
+function syntaxError({ code, message, pos: [offset] }: YAMLParseError): FieldError {
   const general = { message: `invalid YAML: ${message}`, remedy: 'Check the indentation, colons and quotes.' }
   return { offset, ...(syntaxMessages[code] ?? general) }
 }
 
 /** Text that was copied from a web page or a chat causes errors that do not name their cause. */
-function pasteFault(text: string): Fault | undefined {
+function pasteError(text: string): FieldError | undefined {
   const fence = text.search(/^```/m)
   if (fence >= 0)
     return { offset: fence, message: 'this line belongs to Markdown', remedy: 'Remove the lines with ```.' }
@@ -132,7 +132,7 @@ function pasteFault(text: string): Fault | undefined {
 }
 
 /** Documents that were appended to each other repeat their fields. Removing the repeats would delete a document. */
-function joinFault({ contents }: Document.Parsed): Fault | undefined {
+function joinError({ contents }: Document.Parsed): FieldError | undefined {
   const keys = (isMap(contents) ? contents.items : []).flatMap(({ key }) => (isScalar(key) ? [key] : []))
   const repeats = [...Map.groupBy(keys, keyText).values()].flatMap((same) => same.slice(1, 2))
   if (repeats.length < 2 || !repeats.some((key) => keyText(key) === 'kind')) return undefined
@@ -144,8 +144,8 @@ function joinFault({ contents }: Document.Parsed): Fault | undefined {
 }
 
 /** Keys that JavaScript objects cannot represent are reported instead of silently dropped. */
-function checkKeys(document: Document.Parsed): Record<'unusable' | 'repeated', Fault[]> {
-  const [unusable, repeated]: [Fault[], Fault[]] = [[], []]
+function checkKeys(document: Document.Parsed): Record<'unusable' | 'repeated', FieldError[]> {
+  const [unusable, repeated]: [FieldError[], FieldError[]] = [[], []]
   const remedy = 'Use a plain word as the name.'
   visit(document, {
     Map(_key, map) {

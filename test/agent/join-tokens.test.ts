@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest'
 import { isUsable, joinTokens, type WorkerJoin } from '../../src/agent/duties/join-tokens.ts'
-import type { Identity, Surroundings } from '../../src/agent/instance-provider.ts'
+import type { Identity, InstanceProvider } from '../../src/agent/instance-provider.ts'
 import type { KubeApi, KubeObject } from '../../src/kube/api/api.ts'
 import { keys } from '../../src/state/store/keys.ts'
 import { openMemoryStore } from '../../src/state/store/memory.ts'
@@ -46,7 +46,7 @@ describe('join tokens', () => {
       delete: async (path: string) => void secrets.delete(path.split('/').at(-1) ?? ''),
     } as unknown as KubeApi
     const identity = { cluster: 'c', endpoint: { address: '10.0.0.254', port: 6443 } } as Identity
-    const surroundings = { store: () => store } as Surroundings
+    const surroundings = { store: () => store } as InstanceProvider
     const tokens = joinTokens({ identity, surroundings }, async () => 'CA')
     keep = (...joining) => tokens(api, joining)
   })

@@ -1,7 +1,7 @@
 import { beforeAll, expect, test } from 'vitest'
 import { joinGroupOf, needingTokens } from '../../src/agent/duties/join-tokens.ts'
 import { approveKubeletRequests, isItself } from '../../src/agent/duties/kubelet-requests.ts'
-import type { Surroundings } from '../../src/agent/instance-provider.ts'
+import type { InstanceProvider } from '../../src/agent/instance-provider.ts'
 import type { Node } from '../../src/agent/node/node-watch.ts'
 import type { Machine } from '../../src/core/inventory.ts'
 import type { KubeApi } from '../../src/kube/api/api.ts'
@@ -36,7 +36,7 @@ async function isApproved(
       approved = true
     },
   } as unknown as KubeApi
-  const surroundings = { keepsTokensApart } as Surroundings
+  const surroundings = { keepsTokensApart } as InstanceProvider
   await approveKubeletRequests(
     api,
     machines,

@@ -112,7 +112,7 @@ async function cluster(networking = 'vxlan') {
           const at = new Date(world.wallMs).toISOString()
           world.events = withEvent(world.events, { at, reason, message, severity: 'warning' })
         },
-        lookAtQuorum: async () => ({ voters: 3, serving: world.serving, alarm: world.alarm }),
+        observeQuorum: async () => ({ voters: 3, serving: world.serving, alarm: world.alarm }),
       },
     )
     const look = async () => ({

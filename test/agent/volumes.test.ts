@@ -1,7 +1,7 @@
 import { mkdir, readFile, stat, truncate, utimes, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
-import { lookAtDisk, setAside, stampDisk } from '../../src/agent/etcd/volumes.ts'
+import { observeDisk, setAside, stampDisk } from '../../src/agent/etcd/volumes.ts'
 import type { Stamp } from '../../src/core/quorum/records.ts'
 import { scratch } from '../assets/scratch.ts'
 
@@ -43,15 +43,15 @@ test('data that no second copy of fits is not set aside while earlier data is th
   await mkdir(snap, { recursive: true })
   await writeFile(join(snap, 'db'), '')
   await truncate(join(snap, 'db'), 8 * 1024 ** 4)
-  const alone = await lookAtDisk('main', 'vol-a', mount)
+  const alone = await observeDisk('main', 'vol-a', mount)
   await setAside('main', stamp, mount)
   await stampDisk('main', stamp, mount)
   await mkdir(snap, { recursive: true })
   await writeFile(join(snap, 'db'), 'small')
-  const small = await lookAtDisk('main', 'vol-a', mount)
+  const small = await observeDisk('main', 'vol-a', mount)
   await truncate(join(snap, 'db'), 8 * 1024 ** 4)
 
-  const crowded = await lookAtDisk('main', 'vol-a', mount)
+  const crowded = await observeDisk('main', 'vol-a', mount)
 
   for (const disk of [alone, small]) expect(disk).not.toHaveProperty('noRoom')
   expect(crowded).toMatchObject({

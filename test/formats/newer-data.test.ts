@@ -1,9 +1,9 @@
 import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { lookAtDisk } from '../../src/agent/etcd/volumes.ts'
+import { observeDisk } from '../../src/agent/etcd/volumes.ts'
 import { readUserData } from '../../src/clouds/aws/user-data.ts'
-import { localSurroundings } from '../../src/clouds/local/instance-provider.ts'
+import { localInstanceProvider } from '../../src/clouds/local/instance-provider.ts'
 import { readCluster } from '../../src/clouds/local/records/records.ts'
 import { openJournal } from '../../src/operations/journal.ts'
 import { ensureClusterPki } from '../../src/state/pki/cluster-pki.ts'
@@ -183,8 +183,8 @@ describe('records', () => {
       '"version": 2, "cluster":',
     )
 
-    await expect(lookAtDisk('main', 'v', cli.cwd)).rejects.toMatchObject(tooNew)
-    await expect(localSurroundings({ identityFile: file }).identify()).rejects.toMatchObject(tooNew)
+    await expect(observeDisk('main', 'v', cli.cwd)).rejects.toMatchObject(tooNew)
+    await expect(localInstanceProvider({ identityFile: file }).identify()).rejects.toMatchObject(tooNew)
     expect(() => readUserData(script)).toThrow(expect.objectContaining(tooNew))
     expect(() => parseStoredCluster('apiVersion: holdfast.dev/v2\n', 'it')).toThrow(
       expect.objectContaining(tooNew),

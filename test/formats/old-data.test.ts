@@ -2,10 +2,10 @@ import { copyFileSync, globSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { joinFormat } from '../../src/agent/duties/join-tokens.ts'
-import { lookAtDisk } from '../../src/agent/etcd/volumes.ts'
+import { observeDisk } from '../../src/agent/etcd/volumes.ts'
 import type { Format } from '../../src/base/format.ts'
 import { readUserData } from '../../src/clouds/aws/user-data.ts'
-import { localSurroundings } from '../../src/clouds/local/instance-provider.ts'
+import { localInstanceProvider } from '../../src/clouds/local/instance-provider.ts'
 import { readCluster } from '../../src/clouds/local/records/records.ts'
 import { differences, outdatedMachines, userDataFor } from '../../src/core/plan/machine-settings.ts'
 import { journaledKinds } from '../../src/operations/journal.ts'
@@ -115,7 +115,7 @@ describe.each(commits)('what %s stored', (commit) => {
     copyFileSync(fixturePath(commit, `master/stamp-${etcd}.json`), join(mount, 'holdfast.json'))
     const [stamp] = fixtureJson(commit, `master/stamp-${etcd}.json`)
 
-    expect(await lookAtDisk(etcd, 'v', mount)).toEqual({
+    expect(await observeDisk(etcd, 'v', mount)).toEqual({
       kind: 'stamped',
       volumeId: 'v',
       stamp,
@@ -127,7 +127,7 @@ describe.each(commits)('what %s stored', (commit) => {
   test('the master knows who it is', async () => {
     const identityFile = fixturePath(commit, 'master/identity.json')
 
-    expect(await localSurroundings({ identityFile }).identify()).toMatchObject(
+    expect(await localInstanceProvider({ identityFile }).identify()).toMatchObject(
       fixtureJson(commit, 'master/identity.json')[0],
     )
   })

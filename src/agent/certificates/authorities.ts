@@ -34,7 +34,7 @@ export async function writeAuthorities(pki: ClusterPki): Promise<void> {
 }
 
 /** The keys whose tokens this master's apiserver accepts after its next start, and since when they are there. */
-export async function lookAtTokenKeys(): Promise<{ publicPem: string; changedMs: number }> {
+export async function observeTokenKeys(): Promise<{ publicPem: string; changedMs: number }> {
   return { publicPem: await readFile(verifying, 'utf8'), changedMs: (await stat(verifying)).mtimeMs }
 }
 

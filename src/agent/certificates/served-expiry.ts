@@ -4,7 +4,7 @@ import { certificateInfo } from '../../state/pki/certificates.ts'
 import { folders } from '../context.ts'
 import { readIfThere } from '../files.ts'
 
-const lookEveryMs = 2_000
+const pollIntervalMs = 2_000
 
 /**
  * Sleeps, but wakes up if the apiserver's certificate expires meanwhile: after a jump of the clock, a long suspension or
@@ -23,5 +23,5 @@ export async function sleepUnlessExpired(
   const look = (): Promise<boolean> => isExpired().catch(() => false)
   // If renewing it has just been of no use, as with an expired CA, trying again at once would not help.
   const isHopeless = await look()
-  await until(async () => !isHopeless && look(), { timeoutMs, everyMs: lookEveryMs })
+  await until(async () => !isHopeless && look(), { timeoutMs, everyMs: pollIntervalMs })
 }

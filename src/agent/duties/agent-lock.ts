@@ -39,7 +39,7 @@ export function agentLock(
 
 const standbyMs = 15_000
 const settleMs = 5_000
-const lookEveryMs = 200
+const pollIntervalMs = 200
 
 /**
  * Returns when this master may start its controller-manager and scheduler. `isReady`: whether its own node is. Masters
@@ -54,7 +54,7 @@ export async function waitForTurn(context: AgentContext, isReady: () => boolean)
   if (first?.acquired) setTimeout(() => void first.lock.release().catch(() => {}), standbyMs)
   if (first?.acquired !== false) return
   const deadline = performance.now() + standbyMs
-  await until(isReady, { timeoutMs: standbyMs, everyMs: lookEveryMs })
+  await until(isReady, { timeoutMs: standbyMs, everyMs: pollIntervalMs })
   // Start the pods that every node needs first.
   await sleep(Math.min(settleMs, Math.max(0, deadline - performance.now())))
 }

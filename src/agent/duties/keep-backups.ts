@@ -13,9 +13,9 @@ import { longestTaskMs, parseTaskAnswer, taskNodeFlags } from '../tasks/protocol
 
 /** A starting cluster needs its CPUs for other things. */
 const firstMs = 60_000
-const lookEveryMs = 60_000
+const pollIntervalMs = 60_000
 /** Reading the declaration may cost money. */
-const looksPerRead = 5
+const pollsPerRead = 5
 const pruneEveryMs = 3_600_000
 
 /** While this master has the duties, it backs up each etcd whose newest backup is old, and removes expired ones. */
@@ -29,7 +29,7 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
   await rest(firstMs)
   while (!signal.aborted) {
     try {
-      if (looks++ % looksPerRead === 0) everyMs = await declaredIntervalMs(context)
+      if (looks++ % pollsPerRead === 0) everyMs = await declaredIntervalMs(context)
       const due = (): EtcdName[] => ETCD_NAMES.filter((etcd) => isDue(taken, etcd, Date.now(), everyMs))
       // A list may cost money, and while the known backups are recent it would change nothing.
       if (due().length > 0) taken = await backups.list(new Date(Date.now() - everyMs))
@@ -44,7 +44,7 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
     } catch (error) {
       context.say('backups', messageOf(error))
     }
-    await rest(lookEveryMs)
+    await rest(pollIntervalMs)
   }
   context.say('backups', undefined)
 }

@@ -9,22 +9,22 @@ import { hasEnded } from '../proven-machines.ts'
 import type { Recalled } from '../remembering-store.ts'
 
 /** A seat's record as last seen, and whether the store itself answered. */
-export interface SeenSeat {
+export interface ObservedSeat {
   record: SeatRecord
   revision: number
   fresh: boolean
   rolledBack: boolean
 }
 
-export async function readSeat(context: AgentContext, seat: string): Promise<SeenSeat | undefined> {
+export async function readSeat(context: AgentContext, seat: string): Promise<ObservedSeat | undefined> {
   return seen(await context.store.recall(keys.seat(context.identity.cluster, seat)))
 }
 
-const seen = ({ key, stored, fresh, rolledBack }: Recalled): SeenSeat | undefined =>
+const seen = ({ key, stored, fresh, rolledBack }: Recalled): ObservedSeat | undefined =>
   stored && { record: seatFormat.parse(stored.value, key), revision: stored.revision, fresh, rolledBack }
 
 /** Every seat that has a record. */
-export async function readSeats(context: AgentContext): Promise<SeenSeat[]> {
+export async function readSeats(context: AgentContext): Promise<ObservedSeat[]> {
   const recalled = await context.store.recallAll(keys.seats(context.identity.cluster))
   return recalled.flatMap((one) => seen(one) ?? [])
 }

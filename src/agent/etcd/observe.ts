@@ -12,7 +12,7 @@ import { runningAs } from './process.ts'
 import { declaredSeats, type EtcdSeat, founderIds } from './seat.ts'
 import { progressOf, watchStall } from './stall.ts'
 import { type EtcdWatch, watchEtcd } from './view.ts'
-import { lookAtDisk, mountVolume, stampFile } from './volumes.ts'
+import { mountVolume, observeDisk, stampFile } from './volumes.ts'
 
 /**
  * Counted from this agent's start, which is after the previous machine's death. With `tcp_retries2` at 2, a
@@ -100,7 +100,7 @@ export function observeEtcd(at: EtcdSeat): Observer {
     const disk: Disk =
       'waiting' in mount
         ? { kind: 'not-proven', reason: mount.waiting }
-        : await lookAtDisk(etcd, mount.volumeId)
+        : await observeDisk(etcd, mount.volumeId)
     const running = await runningAs(etcd)
     if (genesis && genesis.attempt !== founding.attempt) founding = { attempt: genesis.attempt, starts: 0 }
     const seats = all.map((one) => one.record)

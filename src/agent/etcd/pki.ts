@@ -32,7 +32,7 @@ export async function readEtcdClientPki(): Promise<{ ca: string; cert: string; k
 
 /** Certificates are renewed when less than this share of their life is left. */
 const renewBelow = 0.3
-const lookEveryMs = 24 * 3600 * 1000
+const pollIntervalMs = 24 * 3600 * 1000
 
 /**
  * Creates this master's etcd certificates: one for serving, one for peers, and one for the apiserver and the agent.
@@ -63,7 +63,7 @@ export async function ensureEtcdPki(
       () => context.say('etcd certificates', undefined),
       (error: unknown) => context.say('etcd certificates', `not renewed: ${messageOf(error)}`),
     )
-  }, lookEveryMs)
+  }, pollIntervalMs)
 }
 
 /** Replaces certificates that are missing, wrong or about to expire at `now` (milliseconds). */

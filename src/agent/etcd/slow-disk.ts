@@ -4,7 +4,7 @@ import { type EtcdClient, etcdClient } from '../../kube/etcd/client.ts'
 import { recordEvent } from '../events/record.ts'
 import { readEtcdClientPki } from './pki.ts'
 
-const lookEveryMs = 3_000
+const pollIntervalMs = 3_000
 /** After a move or an attempt, so that leadership never goes round in circles. */
 const restMs = 60_000
 
@@ -18,7 +18,7 @@ export async function leaveSlowDisk(ownUrl: () => string): Promise<never> {
     // A member that is down or restarts is looked after elsewhere.
     const moved = await watchWhileItLeads(ownUrl).catch(() => undefined)
     if (moved) recordEvent('EtcdDiskSlow', moved)
-    await sleep(moved ? restMs : lookEveryMs)
+    await sleep(moved ? restMs : pollIntervalMs)
   }
 }
 
@@ -26,9 +26,10 @@ export async function leaveSlowDisk(ownUrl: () => string): Promise<never> {
 async function watchWhileItLeads(ownUrl: () => string): Promise<string | undefined> {
   const tls = await readEtcdClientPki()
   const own = etcdClient({ ...tls, endpoints: [ownUrl()] })
-  const open = (url: string): EtcdClient => etcdClient({ ...tls, endpoints: [url], timeoutMs: lookEveryMs })
+  const open = (url: string): EtcdClient =>
+    etcdClient({ ...tls, endpoints: [url], timeoutMs: pollIntervalMs })
   try {
-    for (let before: Syncs | undefined; ; await sleep(lookEveryMs)) {
+    for (let before: Syncs | undefined; ; await sleep(pollIntervalMs)) {
       const { memberId, leaderId } = await own.status()
       const now = memberId === leaderId ? await syncsOf(own) : undefined
       const moved = isSlow(meanSyncMs(before, now)) && (await handOver(own, memberId, open))
@@ -49,7 +50,7 @@ async function handOver(
   const { members } = await own.memberList({ linearizable: false })
   const measure = async (client: EtcdClient): Promise<number | undefined> => {
     const before = await syncsOf(client)
-    await sleep(lookEveryMs)
+    await sleep(pollIntervalMs)
     return meanSyncMs(before, await syncsOf(client))
   }
   const others = members

@@ -12,8 +12,8 @@ import { readSeats } from './claim.ts'
 import { readEtcdClientPki } from './pki.ts'
 import { mountPoint } from './volumes.ts'
 
-const lookEveryMs = 60_000
-const lookAtDiskEveryMs = 10_000
+const pollIntervalMs = 60_000
+const diskPollIntervalMs = 10_000
 /** etcd writes its log in files of 64 MiB, and ends when there is no space for the next one. */
 const leastFree = 256 * 2 ** 20
 
@@ -39,13 +39,13 @@ export async function watchDisks({ identity, say }: AgentContext): Promise<never
       const left = `${identity.machineId} has only ${Math.round(free / 2 ** 20)} MiB left on its disk`
       say(diskPart(etcd), free < leastFree ? left : undefined)
     }
-    await sleep(lookAtDiskEveryMs)
+    await sleep(diskPollIntervalMs)
   }
 }
 
 /** While this master has the duties, it returns etcd's unused space, and frees an etcd that is full. */
 export async function keepSpace(context: AgentContext, signal: AbortSignal): Promise<void> {
-  const rest = (): Promise<void> => sleep(lookEveryMs, undefined, { signal }).catch(() => {})
+  const rest = (): Promise<void> => sleep(pollIntervalMs, undefined, { signal }).catch(() => {})
   const last: Record<EtcdName, LastAttempt> = { main: {}, events: {} }
   for (await rest(); !signal.aborted; await rest())
     for (const etcd of ETCD_NAMES)

@@ -1,7 +1,7 @@
 import { ports } from '../../base/constants.ts'
 import { readText, sendRequest } from '../../base/system/http.ts'
 import type { MemberObservation } from '../../core/quorum/member.ts'
-import { lookAtStall, type Progress, restarted, type Stall } from '../../core/quorum/stall.ts'
+import { observeStall, type Progress, restarted, type Stall } from '../../core/quorum/stall.ts'
 import type { EtcdName } from '../../spec/types.ts'
 
 const answerTimeoutMs = 1_000
@@ -25,7 +25,7 @@ export function watchStall(
   return {
     async look(seen) {
       const found = seen.healthy || !seen.quorum ? undefined : await progress()
-      const looked = lookAtStall(stall, { ...seen, progress: found, nowMs: now() })
+      const looked = observeStall(stall, { ...seen, progress: found, nowMs: now() })
       stall = looked.stall
       return looked.stalled
     },

@@ -3,7 +3,7 @@ import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { HostCommandError } from '../../base/exec/host.ts'
 import { command } from '../command.ts'
 
-const lookBytes = 1024 * 1024
+const probeBytes = 1024 * 1024
 /** Bytes at the end of a device that the file system does not use. mkfs.ext4 clears the beginning, but not these. */
 const markBytes = 64 * 1024
 const nothingFound = 2
@@ -56,7 +56,7 @@ export async function hasFileSystem({ path }: BlockDevice, proof?: Proof): Promi
 export async function beginFormatting(device: BlockDevice, volumeId: string, proof: Proof): Promise<void> {
   if (await isMarked(device, volumeId)) return
   if (proof === 'none') await assertNeverFormatted(device)
-  else await assertBlank(device, proof === 'all-zero' ? Number.POSITIVE_INFINITY : lookBytes)
+  else await assertBlank(device, proof === 'all-zero' ? Number.POSITIVE_INFINITY : probeBytes)
   await write(device, markOf(volumeId))
 }
 
@@ -118,11 +118,11 @@ async function assertNeverFormatted(device: BlockDevice): Promise<void> {
 }
 
 async function assertBlank(device: BlockDevice, bytes: number): Promise<void> {
-  const buffer = Buffer.alloc(lookBytes)
-  const zeros = Buffer.alloc(lookBytes)
+  const buffer = Buffer.alloc(probeBytes)
+  const zeros = Buffer.alloc(probeBytes)
   await withDevice(device, 'r', async (file) => {
-    for (let at = 0; at < bytes; at += lookBytes) {
-      const { bytesRead } = await file.read(buffer, 0, lookBytes, at)
+    for (let at = 0; at < bytes; at += probeBytes) {
+      const { bytesRead } = await file.read(buffer, 0, probeBytes, at)
       if (bytesRead === 0) return
       if (buffer.compare(zeros, 0, bytesRead, 0, bytesRead) !== 0) {
         throw new HoldfastError(

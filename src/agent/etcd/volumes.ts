@@ -107,7 +107,7 @@ export async function isMounted(path: string): Promise<boolean> {
 }
 
 /** What is on a mounted, proven volume. */
-export async function lookAtDisk(etcd: EtcdName, volumeId: string, mount = mountPoint(etcd)): Promise<Disk> {
+export async function observeDisk(etcd: EtcdName, volumeId: string, mount = mountPoint(etcd)): Promise<Disk> {
   const text = await readIfThere(stampFile(etcd, mount))
   if (text === undefined) {
     const strangers = (await readdir(mount)).filter((name) => !isOurs(name))

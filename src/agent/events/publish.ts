@@ -9,7 +9,7 @@ import { loadEvents, recordedEvents, saveEvents } from './record.ts'
 /** Takes all events of this machine to one place. If it throws, it is called again. */
 export type Destination = (events: readonly AgentEvent[]) => Promise<unknown>
 
-const lookEveryMs = 500
+const pollIntervalMs = 500
 const longestPauseMs = 15_000
 /** Kubernetes deletes events after an hour. */
 const kubernetesKeepsMs = 3_600_000
@@ -22,13 +22,13 @@ export async function publishEvents(destinations: readonly Destination[]): Promi
 
 async function keepCurrent(destination: Destination): Promise<never> {
   let sent: readonly AgentEvent[] | undefined
-  for (let pauseMs = lookEveryMs; ; await sleep(pauseMs)) {
+  for (let pauseMs = pollIntervalMs; ; await sleep(pauseMs)) {
     const events = recordedEvents()
     if (events === sent || events.length === 0) continue
     try {
       await destination(events)
       sent = events
-      pauseMs = lookEveryMs
+      pauseMs = pollIntervalMs
     } catch {
       // Whatever is down is reported by the parts that depend on it.
       pauseMs = Math.min(2 * pauseMs, longestPauseMs)

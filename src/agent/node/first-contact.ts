@@ -24,7 +24,7 @@ import { isReady, type Node, networkOf } from './node-watch.ts'
  */
 
 const askMs = 3_000
-const lookEveryMs = 100
+const pollIntervalMs = 100
 const askEveryMs = 1_000
 /** A webhook that is down must not keep an apiserver out. A user's own network first has to pull its images. */
 const longestWaitMs = { builtIn: 30_000, cni: 90_000 }
@@ -93,7 +93,7 @@ export async function waitForNetwork(
     askedMs = performance.now()
     return silences >= 2
   }
-  await until(isOver, { timeoutMs: limitMs, everyMs: lookEveryMs })
+  await until(isOver, { timeoutMs: limitMs, everyMs: pollIntervalMs })
 }
 
 /** kubelet must not stay with the others: during an upgrade they are older than it is. */

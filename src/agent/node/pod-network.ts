@@ -40,13 +40,13 @@ const pausePerNodeMs = 1
 
 /**
  * Keeps this machine's kernel in step with the nodes. Call `nudge` when they may have changed. The kernel is read
- * whenever something should change and every `lookEveryMs` (default 30,000), because other programs may change it
+ * whenever something should change and every `pollIntervalMs` (default 30,000), because other programs may change it
  * too. Only differences are written. The route to a deleted Node stays at least that long.
  */
 export function keepPodNetwork(
   context: Pick<AgentContext, 'identity' | 'cluster' | 'say'>,
   nodes: () => ReadonlyMap<string, Node>,
-  lookEveryMs = 30_000,
+  pollIntervalMs = 30_000,
 ): { nudge(): void } {
   const { kind: declared, podCidr } = context.cluster.spec.networking
   if (isPlugin(declared)) return { nudge: () => {} }
@@ -62,7 +62,7 @@ export function keepPodNetwork(
 
   async function sync(): Promise<void> {
     const all = [...nodes().values()].map(networkOf)
-    known = withDeparted(known, all, performance.now(), lookEveryMs)
+    known = withDeparted(known, all, performance.now(), pollIntervalMs)
     const self = all.find((node) => node.name === context.identity.machineId)
     if (!self?.podCidr) {
       context.say('pod network', 'this node has no pod range yet')
@@ -101,7 +101,7 @@ export function keepPodNetwork(
         context.say('pod network', messageOf(error))
         settled = undefined
         setTimeout(nudge, pauseMs)
-        pauseMs = Math.min(2 * pauseMs, lookEveryMs)
+        pauseMs = Math.min(2 * pauseMs, pollIntervalMs)
       })
       if (known.length < manyNodes) continue
       globalThis.gc?.()
@@ -119,7 +119,7 @@ export function keepPodNetwork(
     if (settled === undefined) return
     settled = undefined
     nudge()
-  }, lookEveryMs)
+  }, pollIntervalMs)
   return { nudge }
 }
 

@@ -11,7 +11,7 @@ import type { Objects } from '../object-watch.ts'
 import { isStopped } from '../stopped.ts'
 import type { Node } from './node-watch.ts'
 
-const lookEveryMs = 2_000
+const pollIntervalMs = 2_000
 /** A kubelet that has just started registers by itself. */
 const patienceMs = 15_000
 const retryMs = 5_000
@@ -28,7 +28,7 @@ export async function keepRegistered(
   const say = (reason: string | undefined): void => context.say('registration', reason)
   let dueMs = performance.now() + patienceMs
   for (;;) {
-    await sleep(lookEveryMs)
+    await sleep(pollIntervalMs)
     const isThere = nodes()?.has(context.identity.machineId)
     if (isThere) dueMs = 0
     if (isThere !== false || isStopped('kubelet')) say(undefined)

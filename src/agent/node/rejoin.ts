@@ -12,7 +12,7 @@ import { ownToken } from '../duties/join-tokens.ts'
 import { readIfThere, writeDurably } from '../files.ts'
 import { kubeletPem } from '../kubernetes.ts'
 
-const lookEveryMs = 20_000
+const pollIntervalMs = 20_000
 const retryMs = 2_000
 /** The file is missing for a moment while the authorities are replaced. */
 const lostMs = 60_000
@@ -31,7 +31,7 @@ export async function rejoinWhenExpired(context: AgentContext): Promise<never> {
         if (certificateInfo(firstCertificate(pem)).notAfter.getTime() < Date.now()) await rejoin(context, pem)
       } else if (performance.now() - intactMs > lostMs) await rejoin(context)
       context.say('certificate of kubelet', undefined)
-      await sleep(lookEveryMs)
+      await sleep(pollIntervalMs)
     } catch (error) {
       context.say('certificate of kubelet', `it has expired or is lost: ${messageOf(error)}`)
       await sleep(retryMs)

@@ -22,7 +22,7 @@ import type { Node } from './node-watch.ts'
 import { newNode, wouldRegister } from './registration.ts'
 
 const nodesInEtcd = '/registry/minions'
-const lookEveryMs = 1_000
+const pollIntervalMs = 1_000
 const withoutWebhooksMs = 5_000
 /** Kubernetes gets this many looks to give a Node its range and address. */
 const patience = 3
@@ -39,7 +39,7 @@ const rangeSize = 256
 export async function seedNodeIfStuck(context: AgentContext, ownNode: () => Node | undefined): Promise<void> {
   if (isPlugin(context.cluster.spec.networking.kind)) return
   let [looks, uid] = [0, ownNode()?.metadata?.uid]
-  for (; ; await sleep(lookEveryMs)) {
+  for (; ; await sleep(pollIntervalMs)) {
     const own = ownNode()
     const isIdle = hasNetwork(context, own) || isStopped('kubelet') || isStopped('kube-apiserver')
     looks = isIdle || own?.metadata?.uid !== uid ? 0 : looks + 1

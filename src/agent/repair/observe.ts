@@ -1,6 +1,6 @@
 import { type ComponentName, isComponent } from '../../core/quorum/components.ts'
 import type { Circumstances } from '../../core/repair/decide.ts'
-import { isBroken, type MachineSeen } from '../../core/repair/health.ts'
+import { isBroken, type MachineObservation } from '../../core/repair/health.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { healthExclusions } from '../../kube/config/kubeadm-config.ts'
 import { isPlugin } from '../../spec/networking.ts'
@@ -27,11 +27,11 @@ import { findObstacles } from './obstacles.ts'
 /** A command renews its lock every 10 s. One that was killed leaves it behind. */
 const abandonedMs = 45_000
 
-export function machineSeen(
+export function observedMachine(
   { cluster }: AgentContext,
   machine: LivingMachine,
   node: Node | undefined,
-): MachineSeen {
+): MachineObservation {
   const { id, group, role, zone, state, userData } = machine
   const conditions = node?.status?.conditions
   const waitsForUser = isPlugin(cluster.spec.networking.kind) && lacksNetwork(conditions)
@@ -53,14 +53,14 @@ export const whyNoApi = (api: () => Promise<KubeApi>): Promise<string | undefine
       () => 'the API does not answer',
     )
 
-export interface QuorumSeen {
+export interface QuorumObservation {
   voters: number
   /** Machines whose members answer with a quorum. */
   serving: string[]
   alarm: string | undefined
 }
 
-export async function lookAtQuorum(context: AgentContext, etcd: EtcdName): Promise<QuorumSeen> {
+export async function observeQuorum(context: AgentContext, etcd: EtcdName): Promise<QuorumObservation> {
   const holders = new Map((await readSeats(context)).map(({ record }) => [record.seat, record.machine]))
   const members = await seatClients(context.identity.cluster, etcd, [...holders.keys()])
   try {
@@ -90,8 +90,8 @@ export async function lookAtQuorum(context: AgentContext, etcd: EtcdName): Promi
 export function circumstancesOf(
   { context, api }: Pick<Term, 'context' | 'api'>,
   now: () => number,
-  quorumSeen: typeof lookAtQuorum,
-): (machines: readonly MachineSeen[]) => Promise<Circumstances> {
+  observedQuorum: typeof observeQuorum,
+): (machines: readonly MachineObservation[]) => Promise<Circumstances> {
   const { store, identity, surroundings } = context
   const { cluster } = identity
   let lock = { revision: 0, sinceMs: 0 }
@@ -125,8 +125,8 @@ export function circumstancesOf(
   return async (machines) => {
     const broken = machines.filter(isBroken)
     const [main, events, noApi] = await Promise.all([
-      quorumSeen(context, 'main'),
-      quorumSeen(context, 'events'),
+      observedQuorum(context, 'main'),
+      observedQuorum(context, 'events'),
       whyNoApi(api),
     ])
     const apiTrouble = noApi ?? (main.alarm && `etcd main has raised the alarm ${main.alarm}`)

@@ -1,6 +1,6 @@
 import { nodeLeasesPath } from '../../base/constants.ts'
 import { messageOf } from '../../base/errors.ts'
-import { isNodeDown, type MachineSeen } from '../../core/repair/health.ts'
+import { isNodeDown, type MachineObservation } from '../../core/repair/health.ts'
 import { isWebhookUnreachable } from '../../kube/api/admission.ts'
 import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
 import { keys } from '../../state/store/keys.ts'
@@ -13,7 +13,7 @@ const kubeletsAtOnce = 50
 /** What keeps these machines from being ready nodes, other than themselves. `Circumstances` explains both fields. */
 export async function findObstacles(
   { context: { store, identity }, api }: Pick<Term, 'context' | 'api'>,
-  broken: readonly MachineSeen[],
+  broken: readonly MachineObservation[],
 ): Promise<{ obstacles: Map<string, string>; silent: Set<string> }> {
   const obstacles = new Map<string, string>()
   const suspects: string[] = []
@@ -36,7 +36,7 @@ export async function findObstacles(
 /** Tries the writes that make a node ready, without changing anything. Admission also judges a dry run. */
 async function whyRefused(
   client: KubeApi,
-  { id, group, node, lacksPodRange }: MachineSeen,
+  { id, group, node, lacksPodRange }: MachineObservation,
 ): Promise<string | undefined> {
   const metadata = { name: id, labels: { [groupLabel]: group } }
   try {

@@ -4,7 +4,7 @@ import { type Format, jsonFormat } from '../../base/format.ts'
 import { listOf, mapOf, number, object, oneOf, string } from '../../base/shape.ts'
 import { advanceClocks, type Clocks, restartClocks } from '../../core/repair/clocks.ts'
 import { decideRepairs, type Repair, type Verdict } from '../../core/repair/decide.ts'
-import { isBroken, type MachineSeen } from '../../core/repair/health.ts'
+import { isBroken, type MachineObservation } from '../../core/repair/health.ts'
 import {
   noHistory,
   type RepairHistory,
@@ -18,9 +18,9 @@ import type { Look, Term, Work } from '../duties/duty.ts'
 import { recordEvent } from '../events/record.ts'
 import type { Node } from '../node/node-watch.ts'
 import { repairNotes } from './notes.ts'
-import { circumstancesOf, lookAtQuorum, machineSeen, whyNoApi } from './observe.ts'
+import { circumstancesOf, observedMachine, observeQuorum, whyNoApi } from './observe.ts'
 
-const lookEveryMs = 4_500
+const pollIntervalMs = 4_500
 /** Machines that start or heal are broken for a moment. Until then nothing is read and nothing is said. */
 const quietMs = 15_000
 const cutOffMs = 30_000
@@ -29,14 +29,14 @@ const cutOffMs = 30_000
 export interface RepairSenses {
   monotonicMs(): number
   wallMs(): number
-  lookAtQuorum: typeof lookAtQuorum
+  observeQuorum: typeof observeQuorum
   record: typeof recordEvent
 }
 
 const real: RepairSenses = {
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),
-  lookAtQuorum,
+  observeQuorum,
   record: recordEvent,
 }
 
@@ -52,7 +52,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
   const { store, surroundings, identity } = context
   const self = identity.machineId
   const notes = repairNotes(context, senses)
-  const circumstances = circumstancesOf(term, senses.monotonicMs, senses.lookAtQuorum)
+  const circumstances = circumstancesOf(term, senses.monotonicMs, senses.observeQuorum)
   let clocks: Clocks = new Map()
   let stored: StoredHistory | undefined
   let last = { monotonicMs: senses.monotonicMs(), wallMs: senses.wallMs() }
@@ -65,7 +65,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
   function elapsed(): number | undefined {
     const now = { monotonicMs: senses.monotonicMs(), wallMs: senses.wallMs() }
     const [passedMs, shownMs] = [now.monotonicMs - last.monotonicMs, now.wallMs - last.wallMs]
-    if (passedMs < lookEveryMs) return undefined
+    if (passedMs < pollIntervalMs) return undefined
     last = now
     return shownMs - passedMs > quietMs ? Number.POSITIVE_INFINITY : passedMs
   }
@@ -83,10 +83,10 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     if (withoutApiMs < cutOffMs || !machines.some(({ id, role }) => role === 'master' && id !== self))
       return false
     // With a quorum it can still take backups, and another master would do no better.
-    return (await senses.lookAtQuorum(context, 'main')).serving.length === 0
+    return (await senses.observeQuorum(context, 'main')).serving.length === 0
   }
 
-  async function decide(machines: readonly MachineSeen[]): Promise<Verdict[]> {
+  async function decide(machines: readonly MachineObservation[]): Promise<Verdict[]> {
     const found = await circumstances(machines)
     stored = await readRepairs(store, identity.cluster)
     const { history } = stored
@@ -105,12 +105,14 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     const client = await api()
     for (const { machine } of due)
       nodes.set(machine.id, await client.tryGet<Node>(`/api/v1/nodes/${machine.id}`))
-    const verdicts = await decide(seen.machines.map((one) => machineSeen(context, one, nodes.get(one.id))))
+    const verdicts = await decide(
+      seen.machines.map((one) => observedMachine(context, one, nodes.get(one.id))),
+    )
     return verdicts.filter(isAction).filter(({ machine }) => due.some((one) => one.machine.id === machine.id))
   }
 
   /** The record comes first. Of two masters that both think they coordinate, only one can write it. */
-  async function act(action: Action, machines: readonly MachineSeen[]): Promise<void> {
+  async function act(action: Action, machines: readonly MachineObservation[]): Promise<void> {
     const { machine, do: repair } = action
     const history = stored?.history ?? noHistory
     await save(withStep(history, machine, repair === 'restart' ? 'restarting' : 'replacing', machines))
@@ -128,12 +130,12 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     const { nodes } = seen
     if (await isCutOff(seen, elapsedMs)) return term.stepDown()
     if (!nodes) return
-    const machines = seen.machines.map((one) => machineSeen(context, one, nodes.get(one.id)))
+    const machines = seen.machines.map((one) => observedMachine(context, one, nodes.get(one.id)))
     stored ??= await readRepairs(store, identity.cluster)
     clocks = advanceClocks(clocks, machines, stored.history, elapsedMs)
     const kept = withoutSettled(stored.history, machines, (id) => clocks.get(id)?.healthyMs ?? 0)
     if (!isDeepStrictEqual(kept, stored.history)) await save(kept)
-    const isNoticed = (one: MachineSeen): boolean =>
+    const isNoticed = (one: MachineObservation): boolean =>
       isBroken(one) && (clocks.get(one.id)?.brokenMs ?? 0) >= quietMs
     const verdicts = machines.some(isNoticed) ? await decide(machines) : []
     if (signal.aborted) return

@@ -14,7 +14,7 @@ import { digestOf } from '../../spec/settings/of-group.ts'
 import { command } from '../command.ts'
 import { folders } from '../context.ts'
 import { readIfThere } from '../files.ts'
-import { lastWordsOfUnit } from './log-tail.ts'
+import { unitLogTail } from './log-tail.ts'
 
 /** A file that was there before the settings replaced it. */
 interface Original {
@@ -140,6 +140,6 @@ async function runBootScripts(): Promise<void> {
   try {
     await command('systemctl', ['restart', bootUnit], { timeoutMs: bootScriptsTimeoutMs + 60_000 })
   } catch {
-    throw new Error(`a boot script failed: ${await lastWordsOfUnit(bootUnit)}`)
+    throw new Error(`a boot script failed: ${await unitLogTail(bootUnit)}`)
   }
 }

@@ -10,7 +10,7 @@ import { writeDurably } from '../files.ts'
 import { isHealthy } from '../node/own-health.ts'
 import { hasManifest } from '../static-pod.ts'
 import { isStopped } from '../stopped.ts'
-import { lastWordsOfPod, lastWordsOfUnit, runsOf, whyNotStarted } from './log-tail.ts'
+import { podLogTail, runsOf, unitLogTail, whyNotStarted } from './log-tail.ts'
 
 export const kubeletHealthUrl = 'http://127.0.0.1:10248/healthz'
 
@@ -29,13 +29,13 @@ const kubeletRestarts = 10
 export async function whyCrashing(component: string): Promise<string | undefined> {
   if (component === 'kubelet') {
     const restarts = await command('systemctl', ['show', '--value', '--property=NRestarts', 'kubelet'])
-    return Number(restarts) >= kubeletRestarts ? lastWordsOfUnit('kubelet.service') : undefined
+    return Number(restarts) >= kubeletRestarts ? unitLogTail('kubelet.service') : undefined
   }
   if (!hasManifest(component)) return undefined
   const runs = await runsOf(component)
   if (!runs) return whyNotStarted(component)
   return runs.restarts >= (component.startsWith('etcd') ? etcdRestarts : podRestarts)
-    ? lastWordsOfPod(runs)
+    ? podLogTail(runs)
     : undefined
 }
 

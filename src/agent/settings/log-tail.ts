@@ -53,7 +53,7 @@ export async function runsOf(pod: string): Promise<Runs | undefined> {
 export const withoutLogPrefix = (line: string): string => line.replace(/^\S+ \S+ \S ?/, '')
 
 /** The newest run may have only just begun. */
-export async function lastWordsOfPod({ folder, restarts }: Runs): Promise<string> {
+export async function podLogTail({ folder, restarts }: Runs): Promise<string> {
   const runs = await Promise.all(
     [restarts - 1, restarts].map((run) => tailOf(join(folder, `${run}.log`)).catch(() => '')),
   )
@@ -84,7 +84,7 @@ const journalOf = async (match: string, lines: number): Promise<string[]> =>
   ).split('\n')
 
 /** What the service itself wrote last, or else systemd's reason. */
-export async function lastWordsOfUnit(unit: string): Promise<string> {
+export async function unitLogTail(unit: string): Promise<string> {
   const [lines, result] = await Promise.all([
     journalOf(`--unit=${unit}`, 200),
     command('systemctl', ['show', '--value', '--property=Result', unit]),

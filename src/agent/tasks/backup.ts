@@ -16,7 +16,7 @@ import { folders } from '../context.ts'
 import { saveSnapshot } from '../etcd/snapshot.ts'
 import { seatClients } from '../etcd/space.ts'
 import { tryRestoring } from '../etcd/standalone.ts'
-import type { Surroundings } from '../instance-provider.ts'
+import type { InstanceProvider } from '../instance-provider.ts'
 import { longestTaskMs } from './protocol.ts'
 
 export interface BackupQuestion {
@@ -29,11 +29,11 @@ export interface BackupQuestion {
  * holds, and sends it to the cloud.
  * @throws HoldfastError `backup-not-taken`, `backup-damaged`
  */
-export const takeBackup = (cloud: Surroundings, question: BackupQuestion): Promise<Backup> =>
+export const takeBackup = (cloud: InstanceProvider, question: BackupQuestion): Promise<Backup> =>
   // An operator may ask for one during an automatic one, and both would use the same files.
   withHostLock(hostLockFile('backup'), { timeoutMs: longestTaskMs }, () => takeAlone(cloud, question))
 
-async function takeAlone(cloud: Surroundings, { etcd, manual }: BackupQuestion): Promise<Backup> {
+async function takeAlone(cloud: InstanceProvider, { etcd, manual }: BackupQuestion): Promise<Backup> {
   const { cluster, kubernetesVersion } = await cloud.identify()
   const store = cloud.store()
   const genesisOf = async (name: EtcdName): Promise<Genesis> => {

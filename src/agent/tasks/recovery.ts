@@ -24,15 +24,15 @@ import {
   asideFolders,
   dataDir,
   isMounted,
-  lookAtDisk,
   mountPoint,
   mountVolume,
+  observeDisk,
   setAside,
   stampDisk,
   stampFile,
 } from '../etcd/volumes.ts'
 import { readIfThere, writeDurably } from '../files.ts'
-import type { Surroundings } from '../instance-provider.ts'
+import type { InstanceProvider } from '../instance-provider.ts'
 import { endStaticPod } from '../static-pod.ts'
 import { longestTaskMs } from './protocol.ts'
 
@@ -51,9 +51,9 @@ export interface FoundCopy {
 }
 
 /** All etcd data on this machine's volumes, including that of running members, once it has stopped changing. */
-export const findCopies = (): Promise<FoundCopy[]> => exclusively(lookForCopies)
+export const findCopies = (): Promise<FoundCopy[]> => exclusively(listCopies)
 
-async function lookForCopies(): Promise<FoundCopy[]> {
+async function listCopies(): Promise<FoundCopy[]> {
   const found: FoundCopy[] = []
   for (const etcd of ETCD_NAMES) {
     const mount = mountPoint(etcd)
@@ -95,7 +95,7 @@ export interface PrepareQuestion {
  * Prepares the data of a new generation next to the volume's current data: a cluster with only this member, built
  * from a copy. Nothing uses it before `advance`.
  */
-export async function prepareGeneration(cloud: Surroundings, question: PrepareQuestion): Promise<Stamp> {
+export async function prepareGeneration(cloud: InstanceProvider, question: PrepareQuestion): Promise<Stamp> {
   const { etcd, seat, uuid, generation, from } = question
   // A cluster that is created again from a backup may count from the beginning.
   const generationsAhead = Math.max(1, generation - question.formerGeneration)
@@ -213,7 +213,7 @@ async function untilMounted(
  * @param seats by etcd: where it was prepared. An interrupted recovery may have left a draft with the same number elsewhere.
  */
 export async function advance(
-  _cloud: Surroundings,
+  _cloud: InstanceProvider,
   {
     seats,
     ...generations
@@ -226,7 +226,7 @@ export async function advance(
     for (const etcd of ETCD_NAMES) {
       const generation = generations[etcd]
       if (generation === undefined || !(await isMounted(mountPoint(etcd)))) continue
-      const disk = await lookAtDisk(etcd, `of etcd ${etcd}`)
+      const disk = await observeDisk(etcd, `of etcd ${etcd}`)
       if (disk.kind === 'stamped' && disk.stamp.generation < generation) {
         await stopEtcd(etcd)
         await setAside(etcd, disk.stamp)
@@ -244,7 +244,7 @@ export async function advance(
 
 const controllerPods = ['kube-controller-manager', 'kube-scheduler']
 
-/** A name that no member's data has, see `lookAtDisk`. */
+/** A name that no member's data has, see `observeDisk`. */
 export const draftFolder = (etcd: EtcdName): string => join(mountPoint(etcd), '.generation.new')
 
 /** A task runs to completion even if its command was killed. */

@@ -1,6 +1,6 @@
-import { lookAtTokenKeys } from '../certificates/authorities.ts'
+import { observeTokenKeys } from '../certificates/authorities.ts'
 import { renewKubelet } from '../certificates/renew-kubelet.ts'
-import type { Surroundings } from '../instance-provider.ts'
+import type { InstanceProvider } from '../instance-provider.ts'
 import { takeBackup } from './backup.ts'
 import { answer } from './protocol.ts'
 import { advance, findCopies, prepareGeneration } from './recovery.ts'
@@ -11,12 +11,12 @@ import { advance, findCopies, prepareGeneration } from './recovery.ts'
  */
 const tasks = {
   backup: takeBackup,
-  'prune-backups': async ({ backups }: Surroundings) => backups.prune?.(),
+  'prune-backups': async ({ backups }: InstanceProvider) => backups.prune?.(),
   copies: findCopies,
   prepare: prepareGeneration,
   advance,
   'renew-kubelet': renewKubelet,
-  'token-keys': lookAtTokenKeys,
+  'token-keys': observeTokenKeys,
 } as const
 
 export type Tasks = typeof tasks
@@ -26,6 +26,6 @@ export const answerTask = (
   name: string,
   version: string | undefined,
   input: string,
-  open: () => Promise<Surroundings>,
+  open: () => Promise<InstanceProvider>,
 ): Promise<string> =>
   answer(tasks, { name, version, input }, async (task, question) => task(await open(), question))

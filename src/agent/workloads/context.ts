@@ -1,6 +1,6 @@
 import type { KubeApi } from '../../kube/api/api.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
-import type { Identity, Surroundings } from '../instance-provider.ts'
+import type { Identity, InstanceProvider } from '../instance-provider.ts'
 
 /** What every part of the workloads process works with. It has no state store: the agent passes on what it needs. */
 export interface WorkloadsContext {
@@ -12,7 +12,7 @@ export interface WorkloadsContext {
    * @throws Error if the agent cannot read it, because it comes from a newer release
    */
   declared(): ClusterSpec
-  machines: Surroundings['machines']
+  machines: InstanceProvider['machines']
   /** Why each part waits, for `validate` and for `logs`: part → last reason; undefined when it is done. */
   say(part: string, reason: string | undefined): void
 }

@@ -1,5 +1,5 @@
 import { messageOf } from '../../base/errors.ts'
-import type { Surroundings } from '../instance-provider.ts'
+import type { InstanceProvider } from '../instance-provider.ts'
 import { adminConf, kubeletConf } from '../kubernetes.ts'
 import { ownApi } from '../node/own-api.ts'
 import { provenMachines } from '../proven-machines.ts'
@@ -10,7 +10,7 @@ import { enforceNetworkPolicies } from './network-policies.ts'
 import { nodeLosses } from './node-losses.ts'
 import type { Orders, Report } from './protocol.ts'
 
-type MachineList = Pick<Surroundings, 'machines'>
+type MachineList = Pick<InstanceProvider, 'machines'>
 
 interface Parts {
   follow(orders: Orders): void
@@ -85,7 +85,7 @@ export function runWorkloads(
 }
 
 /** The cloud is opened only if a part asks it. */
-function machinesOf(open: () => Promise<MachineList>): Surroundings['machines'] {
+function machinesOf(open: () => Promise<MachineList>): InstanceProvider['machines'] {
   let cloud: MachineList | undefined
   return async () => {
     cloud ??= await open()

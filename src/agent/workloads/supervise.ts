@@ -28,7 +28,7 @@ export interface Workloads {
 export interface Supervision {
   control: ProcessControl
   socketPath: string
-  lookEveryMs: number
+  pollIntervalMs: number
   now(): number
 }
 
@@ -48,14 +48,14 @@ const workloadsProcess: ProcessControl = {
 const usual: Supervision = {
   control: workloadsProcess,
   socketPath: workloadsSocket,
-  lookEveryMs: reportEveryMs,
+  pollIntervalMs: reportEveryMs,
   now: () => performance.now(),
 }
 
 /** Gives the workloads process its orders, passes its reasons on to the heartbeat, and restarts it if it hangs. */
 export function superviseWorkloads(
   { identity, cluster, say }: Pick<WorkloadsContext, 'identity' | 'cluster' | 'say'>,
-  { control, socketPath, lookEveryMs, now }: Supervision = usual,
+  { control, socketPath, pollIntervalMs, now }: Supervision = usual,
 ): Workloads {
   let orders: Orders | undefined
   let peer: Socket | undefined
@@ -126,7 +126,7 @@ export function superviseWorkloads(
       .on('error', (error) => say('socket for workloads', messageOf(error)))
       .listen(socketPath)
       .unref()
-    setInterval(look, lookEveryMs).unref()
+    setInterval(look, pollIntervalMs).unref()
     void start()
   }
 

@@ -85,7 +85,7 @@ export async function syncPath(path: string): Promise<void> {
 }
 
 /** Why a folder cannot be used, in words. */
-export function folderFault(error: unknown): string {
+export function folderError(error: unknown): string {
   if (isErrno(error, 'EACCES', 'EPERM')) return `permission denied (${messageOf(error)})`
   if (isErrno(error, 'EROFS')) return `it is on a read-only file system (${messageOf(error)})`
   if (isErrno(error, 'ENOSPC', 'EDQUOT')) return `no space is left (${messageOf(error)})`

@@ -4,7 +4,7 @@ import { homedir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { HoldfastError } from '../errors.ts'
-import { folderFault, makeFolder } from './files.ts'
+import { folderError, makeFolder } from './files.ts'
 
 /**
  * One user's folders. Everything Holdfast creates on the host is below them or has `prefix` in its name, so that
@@ -49,7 +49,7 @@ function makeUsable(what: string, path: string, variable: string): void {
   try {
     makeFolder(path)
   } catch (error) {
-    throw new HoldfastError('path-not-usable', `${what} ${path} cannot be created: ${folderFault(error)}`, {
+    throw new HoldfastError('path-not-usable', `${what} ${path} cannot be created: ${folderError(error)}`, {
       remedy: `Set ${variable} to a folder that exists or can be created.`,
       exitCode: 2,
       cause: error,

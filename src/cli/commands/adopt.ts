@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from 'commander'
-import type { SeenCluster } from '../../control-plane/kubeadm/observe/observe.ts'
+import type { ObservedCluster } from '../../control-plane/kubeadm/observe/observe.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { optionsOf, wholeNumber, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
 import { printData, renderTable } from '../print.ts'
@@ -75,7 +75,7 @@ const targetOf = (host: string): { user?: string; address: string } => {
   return user ? { user, address } : { address }
 }
 
-export const adoptedData = (cluster: string, { configuration, server, nodes }: SeenCluster) => ({
+export const adoptedData = (cluster: string, { configuration, server, nodes }: ObservedCluster) => ({
   cluster,
   kubernetesVersion: configuration.kubernetesVersion,
   server,
@@ -87,7 +87,7 @@ export const adoptedData = (cluster: string, { configuration, server, nodes }: S
   })),
 })
 
-function adoptedText(cluster: string, seen: SeenCluster, unchanged: string): string {
+function adoptedText(cluster: string, seen: ObservedCluster, unchanged: string): string {
   const { configuration, server, nodes } = seen
   const rows = nodes.map(({ name, address, member, unreachable }) => [
     name,

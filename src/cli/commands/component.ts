@@ -36,7 +36,7 @@ export function registerComponent(program: Command, cli: Cli): void {
     async (words: string[], _: unknown, self: Command) => {
       const names = known(words)
       const options = optionsOf<ComponentOptions>(self)
-      const [{ findPlace }, { lookAtComponents }, { componentHeadings, componentRows }] = await Promise.all([
+      const [{ findPlace }, { observeComponents }, { componentHeadings, componentRows }] = await Promise.all([
         import('../../operations/components/place.ts'),
         import('../../operations/components/observe.ts'),
         import('../component-row.ts'),
@@ -47,7 +47,7 @@ export function registerComponent(program: Command, cli: Cli): void {
           cli.givenName(undefined, options),
           options.on ?? [],
         )
-        return lookAtComponents(agents, chosen)
+        return observeComponents(agents, chosen)
       })
       const shown = seen.filter((one) => names.length === 0 || names.includes(one.component))
       if (options.output === 'json' || options.output === 'yaml') return printData(cli, shown, options.output)

@@ -120,7 +120,7 @@ function registerRun(command: Command, cli: Cli): void {
       const reportFolder = options.report && resolve(cli.io.cwd, options.report)
       const each = { on, seed, bounds, probe, force, forMs: options.for, reportFolder }
       const isOfFleet = names.includes(killCluster.name)
-      const fault = isOfFleet ? fleetDrillFault(names, options) : clusterDrillFault(options)
+      const fault = isOfFleet ? fleetDrillError(names, options) : clusterDrillError(options)
       if (fault) throw new InvalidInputError(fault[0], [], fault[1])
       const series = { names: all ? undefined : names, yes: options.yes ?? false, each }
       const { passed } = isOfFleet
@@ -135,16 +135,16 @@ function registerRun(command: Command, cli: Cli): void {
     })
 }
 
-type InputFault = [message: string, remedy: string] | undefined
+type InputError = [message: string, remedy: string] | undefined
 
-function fleetDrillFault(names: readonly string[], { name, slo }: RunOptions): InputFault {
+function fleetDrillError(names: readonly string[], { name, slo }: RunOptions): InputError {
   if (names.length > 1) return ['kill-cluster cannot be part of a series', 'Run it by itself.']
   if (name !== undefined)
     return ['kill-cluster hits a member of a fleet', 'Use --fleet and --on instead of --name.']
   return slo?.detectMs === undefined ? undefined : ['kill-cluster has no limit `detect`', 'Use `move-gap`.']
 }
 
-function clusterDrillFault({ fleet, slo, leaveDataBehind }: RunOptions): InputFault {
+function clusterDrillError({ fleet, slo, leaveDataBehind }: RunOptions): InputError {
   if (leaveDataBehind) return ['Only kill-cluster takes --leave-data-behind', 'Leave it out.']
   if (fleet !== undefined) return ['Only kill-cluster takes --fleet', 'Name a cluster with --name.']
   if ((slo?.moveGapMs ?? slo?.returnFailed) === undefined) return undefined

@@ -163,7 +163,7 @@ export function registerFleetVerbs(program: Command, cli: Cli): void {
       const name = options.fleet ?? (await onlyFleet(cli, options))
       showApps(
         cli,
-        (await cli.operate(options, async (operation) => (await status()).lookAtHealth(operation, name)))
+        (await cli.operate(options, async (operation) => (await status()).observeHealth(operation, name)))
           .apps,
         options,
       )

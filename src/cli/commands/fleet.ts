@@ -83,7 +83,7 @@ function registerUp(fleet: Command, cli: Cli): void {
     .action(async (name: string, _: unknown, self: Command) => {
       const options = optionsOf<Waiting & ClusterFlags & { networkCidr?: string }>(self)
       const [hub, members] = [`${name}-hub`, [`${name}-east`, `${name}-west`]]
-      const fault = (await import('../../features/fleet/plan.ts')).nameFault(`${name}-east`)
+      const fault = (await import('../../features/fleet/plan.ts')).nameError(`${name}-east`)
       if (fault)
         throw new InvalidInputError(
           `The name of the member ${name}-east ${fault}`,

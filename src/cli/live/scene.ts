@@ -1,7 +1,7 @@
 import type { DrillMoment } from '../../features/drills/drill.ts'
 import { healthyVoters, mayLoseMore } from '../../features/drills/strength.ts'
 import { type Strip, stripOf } from '../../features/drills/strip.ts'
-import type { WorkloadSnapshot } from '../../features/drills/workload.ts'
+import type { LoadSnapshot } from '../../features/drills/workload.ts'
 import type { EtcdName } from '../../spec/types.ts'
 
 /** Everything the live view shows at one moment, as plain data. */
@@ -75,7 +75,7 @@ export function sceneOf(
     if (!status) continue
     etcd[name] = { voters: status.members.filter((m) => m.voter).length, healthy: healthyVoters(status) }
   }
-  const clients = ({ records, sent, failed, longestGapMs }: WorkloadSnapshot, lost: number | undefined) => ({
+  const clients = ({ records, sent, failed, longestGapMs }: LoadSnapshot, lost: number | undefined) => ({
     strip: stripOf(records, memory.faultsMs, nowMs, cells, cellMs),
     counters: { sent, failed, longestGapMs, lost },
   })

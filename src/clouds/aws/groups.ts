@@ -29,7 +29,7 @@ export function launchTemplateOf(group: Xml): { id: string; version: string } {
 
 const startWithinMs = 5 * 60_000
 const endWithinMs = 10 * 60_000
-const lookEveryMs = 2_000
+const pollIntervalMs = 2_000
 
 /**
  * Changes how many machines a group keeps, until the next deployment that changes the group. Waits until EC2 has started
@@ -52,7 +52,7 @@ export async function resizeGroup(
     elementsAt(await despiteOutage(find), 'Instances/member').filter(
       (one) => textAt(one, 'LifecycleState') === 'InService',
     )
-  const patience = { timeoutMs: startWithinMs, everyMs: lookEveryMs }
+  const patience = { timeoutMs: startWithinMs, everyMs: pollIntervalMs }
   if (await until(async () => (await running()).length >= size, patience)) return
   throw new HoldfastError('aws-refused', `Group ${group} did not get ${size} machines in time`, {
     remedy: `\`holdfast get machines ${owner.cluster}\` shows the reason.`,
@@ -112,7 +112,7 @@ export async function untilEnded(
       const state = found ? textAt(found, 'instanceState/name') : 'terminated'
       return state === 'terminated' ? undefined : `it is still ${state}`
     },
-    { timeoutMs: endWithinMs, everyMs: lookEveryMs, progress: onProgress },
+    { timeoutMs: endWithinMs, everyMs: pollIntervalMs, progress: onProgress },
   )
   if (reason === undefined) return
   throw new HoldfastError('aws-refused', `${machine} did not terminate in time: ${reason}`, {

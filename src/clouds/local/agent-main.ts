@@ -4,11 +4,11 @@ import { metricsServer } from '../../agent/addons/metrics-server/metrics-server.
 import { runAddons } from '../../agent/addons/run.ts'
 import { storage } from '../../agent/addons/storage/storage.ts'
 import { runAgent } from '../../agent/main.ts'
-import { localSurroundings } from './instance-provider.ts'
+import { localInstanceProvider } from './instance-provider.ts'
 
 const addons = [storage, loadBalancer(), metricsServer()]
 
-runAgent(async () => localSurroundings(), {
+runAgent(async () => localInstanceProvider(), {
   runAddons: (...duty) => runAddons(addons, ...duty),
   serveNode: carryAddresses,
 })

@@ -1,6 +1,6 @@
 import { open, readFile } from 'node:fs/promises'
 import { Agent } from 'node:http'
-import type { Backups, Surroundings } from '../../agent/instance-provider.ts'
+import type { Backups, InstanceProvider } from '../../agent/instance-provider.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { isTooNew } from '../../base/format.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
@@ -16,7 +16,7 @@ import {
 import { CloudUnavailableError, call } from './api/wire.ts'
 import { identityFormat } from './records/formats.ts'
 
-export interface LocalSurroundingsOptions {
+export interface LocalInstanceProviderOptions {
   /** Default `/etc/holdfast/identity.json`. */
   identityFile?: string
   /** Default `/opt/holdfast/cloud/cloud.sock`. The socket is the machine's identity. */
@@ -30,7 +30,7 @@ export interface LocalSurroundingsOptions {
  * @throws HoldfastError `cloud-unavailable` if the local cloud's process is not running; the store then throws
  * StoreUnavailableError.
  */
-export function localSurroundings(options: LocalSurroundingsOptions = {}): Surroundings {
+export function localInstanceProvider(options: LocalInstanceProviderOptions = {}): InstanceProvider {
   const {
     identityFile = '/etc/holdfast/identity.json',
     socketPath = '/opt/holdfast/cloud/cloud.sock',

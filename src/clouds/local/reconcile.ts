@@ -9,7 +9,7 @@ import type { Death, LocalCluster, LocalGroup, LocalMachine } from './types.ts'
  */
 export interface Seen {
   cluster: LocalCluster
-  machines: readonly SeenMachine[]
+  machines: readonly ObservedMachine[]
   /** False if the record has a network and the host does not. */
   networkThere: boolean
   /** The masters it currently uses; undefined if there is no endpoint. */
@@ -24,7 +24,7 @@ export interface Target {
   address: string
 }
 
-export interface SeenMachine {
+export interface ObservedMachine {
   machine: LocalMachine
   alive: boolean
   /** An action on it is in progress. */
@@ -79,7 +79,11 @@ export function reconcile(seen: Seen): Action[] {
   return actions
 }
 
-function nextForMachine(seen: SeenMachine, group: LocalGroup | undefined, now: number): Action | undefined {
+function nextForMachine(
+  seen: ObservedMachine,
+  group: LocalGroup | undefined,
+  now: number,
+): Action | undefined {
   const { machine, alive } = seen
   if (!group)
     return { action: 'terminate-machine', machine: machine.id, reason: `group ${machine.group} is gone` }
@@ -115,7 +119,7 @@ function startMissing(group: LocalGroup, seen: Seen): Action[] {
 }
 
 /** Counts towards the group's size: it is running, starting, or will start again. */
-const isKept = ({ machine, alive, busy }: SeenMachine): boolean => {
+const isKept = ({ machine, alive, busy }: ObservedMachine): boolean => {
   if (machine.doomed) return false
   return machine.restart !== undefined || busy === 'starting' || (alive && busy === undefined)
 }
@@ -124,7 +128,7 @@ const isKept = ({ machine, alive, busy }: SeenMachine): boolean => {
  * Machines that differ from the group's current settings go first, so that a rolling update can shrink the group.
  * Then the newest, because the oldest have proven themselves and do the most work.
  */
-function surplusOf(group: LocalGroup, machines: readonly SeenMachine[]): [id: string, action: Action][] {
+function surplusOf(group: LocalGroup, machines: readonly ObservedMachine[]): [id: string, action: Action][] {
   const kept = machines.filter((seen) => seen.machine.group === group.name && isKept(seen))
   const settings = JSON.stringify(group.userData)
   const isCurrent = ({ made }: LocalMachine): number =>
@@ -148,7 +152,7 @@ function emptiestZone(zones: readonly string[], taken: readonly string[]): strin
   return [...zones].sort((one, other) => count(one) - count(other))[0]
 }
 
-function wantedTargets(machines: readonly SeenMachine[]): Target[] {
+function wantedTargets(machines: readonly ObservedMachine[]): Target[] {
   return machines
     .filter((seen) => seen.machine.role === 'master' && !seen.machine.drained && isKept(seen))
     .map(({ machine }) => ({ name: machine.id, address: machine.address }))

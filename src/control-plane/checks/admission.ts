@@ -4,11 +4,12 @@ import type { Machine } from '../../core/inventory.ts'
 import { type Blocker, blockerIn, webhookPaths } from '../../kube/api/admission.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { exemptionName, hasExemption, type WebhookConfiguration } from '../../kube/api/exempt-joining.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import { newKubeletRequest, requestsPath } from '../../state/pki/kubelet-request.ts'
 import { type Check, outcome } from './check.ts'
 import type { CheckContext } from './context.ts'
 import { leaseRequestMs, systemLeases, webhooksForLeases, withoutLeader } from './controller-leases.ts'
-import { type Condition, isTrue, type Node } from './kube-shapes.ts'
+import { type Condition, isTrue } from './kube-shapes.ts'
 import { reporting, stoppedMachines } from './stopped.ts'
 
 /** What was refused, and the apiserver's message or who is to blame. */

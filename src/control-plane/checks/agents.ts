@@ -1,7 +1,7 @@
 import { nodeLeasesPath } from '../../base/constants.ts'
+import type { Lease } from '../../kube/api/objects.ts'
 import { inUnits, policiesPart, repairDuty, repairsIn, workloadsPart } from '../../state/store/heartbeats.ts'
 import { type Check, failed, passed } from './check.ts'
-import type { Lease } from './kube-shapes.ts'
 
 /** Agents report every 20 s, and on AWS every minute. */
 const silentMs = 180_000

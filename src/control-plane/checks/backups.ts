@@ -17,7 +17,7 @@ export const recentBackups: Check = {
     const backups = all.filter((backup) => backup.uuid === uuid)
     const masters = machines.filter(({ role }) => role === 'master')
     const bootedMs = Math.min(...masters.map(({ bootedAt }) => Date.parse(bootedAt)))
-    const faults = backupFaults(context.declaration.cluster, backups, bootedMs, Date.now())
+    const faults = backupErrors(context.declaration.cluster, backups, bootedMs, Date.now())
     if (faults.length === 0)
       return outcome([], backups.length === 0 ? 'the first backup follows soon' : `${backups.length} backups`)
     const heartbeats = await Promise.all(masters.map(({ id }) => context.heartbeat(id)))
@@ -26,7 +26,7 @@ export const recentBackups: Check = {
 }
 
 /** Pure. @param bootedMs after a pause, masters need time for the next backup */
-function backupFaults(
+function backupErrors(
   { spec }: ClusterSpec,
   backups: readonly Backup[],
   bootedMs: number,

@@ -1,11 +1,12 @@
 import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
+import type { Node, Pod } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { whyNotStartedYet } from '../../state/store/heartbeats.ts'
 import { type Check, type CheckOutcome, failed, outcome, passed } from './check.ts'
 import type { CheckContext } from './context.ts'
-import { condition, isTrue, type Node, type Pod } from './kube-shapes.ts'
+import { condition, isTrue } from './kube-shapes.ts'
 import { reporting, stoppedMachines, withStopped } from './stopped.ts'
 
 /** Asks the apiservers directly, because kubelet's status of a static pod is a few seconds old. */

@@ -4,13 +4,13 @@ import type { EndpointTarget, Inventory, Machine } from '../../core/inventory.ts
 import type { Genesis } from '../../core/quorum/records.ts'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'
+import type { Deployment, Node, Pod } from '../../kube/api/objects.ts'
 import { healthExclusions } from '../../kube/config/kubeadm-config.ts'
 import { type EtcdView, etcdClients, viewEtcd } from '../../kube/etcd/view.ts'
 import type { Declaration, EtcdName } from '../../spec/types.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import type { CertificatePair } from '../../state/pki/certificates.ts'
 import type { Heartbeat } from '../../state/store/heartbeats.ts'
-import type { Deployment, Node, Pod } from './kube-shapes.ts'
 
 /** Limit for any answer. After that it counts as missing. */
 const directTimeoutMs = 2_000

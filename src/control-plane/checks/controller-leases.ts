@@ -1,8 +1,8 @@
 import { controllers } from '../../core/quorum/components.ts'
 import { webhookPaths } from '../../kube/api/admission.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
+import type { Lease } from '../../kube/api/objects.ts'
 import type { CheckContext } from './context.ts'
-import type { Lease } from './kube-shapes.ts'
 
 export const systemLeases = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases'
 

@@ -1,5 +1,5 @@
 import { hasQuorum, mayLose } from '../../core/quorum/majority.ts'
-import { clusterFaults, type EtcdView, memberFault } from '../../kube/etcd/view.ts'
+import { clusterErrors, type EtcdView, memberError } from '../../kube/etcd/view.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { dataPart, diskPart } from '../../state/store/heartbeats.ts'
 import { type Check, failed, outcome } from './check.ts'
@@ -29,9 +29,9 @@ export const etcdVoters = (name: EtcdName): Check => ({
     const voters = expected.filter((member) => !member.isLearner)
     const missing = [
       ...(await lostQuorum(context, name, view)),
-      ...expected.flatMap((member) => memberFault(member, view) ?? []),
+      ...expected.flatMap((member) => memberError(member, view) ?? []),
       ...(voters.length === wanted ? [] : [`${voters.length} of ${wanted} voters`]),
-      ...clusterFaults(view),
+      ...clusterErrors(view),
     ]
     const all = members.filter((member) => !member.isLearner).length
     const well = `${voters.length} of ${wanted} voters, ${Math.max(0, mayLose(all, voters.length))} may fail`

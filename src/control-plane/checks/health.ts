@@ -1,24 +1,25 @@
 import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { EtcdHealth, Health, MachineHealth } from '../../core/plan/health.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { crashingPart, type Heartbeat, startingPart, stoppedOnPurpose } from '../../state/store/heartbeats.ts'
 import type { CheckResult } from './check.ts'
 import type { CheckContext } from './context.ts'
-import { isTrue, type Node } from './kube-shapes.ts'
+import { isTrue } from './kube-shapes.ts'
 import { clusterChecks } from './list.ts'
 import { runChecks } from './run.ts'
 
 const longestFault = 300
 
 /** Runs the checks once, and finds out which machines their failures are about. */
-export async function lookAtHealth(context: CheckContext): Promise<Health> {
+export async function observeHealth(context: CheckContext): Promise<Health> {
   const failing = (await runChecks(clusterChecks, context)).filter(({ ok, note }) => !ok || note === 'soon')
   // The checks have asked all this, so it costs no further request.
   const [inventory, nodes, etcd] = await Promise.all([
     context.inventory(),
     context.nodes().catch(messageOf),
-    lookAtEtcd(context),
+    observeEtcd(context),
   ])
   const seen: Seen = { failing, etcd, nodes: typeof nodes === 'string' ? undefined : nodes }
   const machines = inventory.machines.map(async (machine) =>
@@ -31,7 +32,7 @@ export async function lookAtHealth(context: CheckContext): Promise<Health> {
       (counts.get(name)?.length ?? 0) < size ? [name] : [],
     ),
     etcd,
-    ...(typeof nodes === 'string' ? { apiFault: nodes } : {}),
+    ...(typeof nodes === 'string' ? { apiError: nodes } : {}),
     failing: failing.map(({ name, title, reason }) => ({ name, title, reason })),
   }
 }
@@ -42,7 +43,7 @@ interface Seen {
   nodes: readonly Node[] | undefined
 }
 
-export async function lookAtEtcd(context: CheckContext): Promise<Health['etcd']> {
+export async function observeEtcd(context: CheckContext): Promise<Health['etcd']> {
   const [main, events] = await Promise.all([etcdHealth(context, 'main'), etcdHealth(context, 'events')])
   return { main, events }
 }

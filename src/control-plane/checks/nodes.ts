@@ -1,12 +1,13 @@
 import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { controlPlaneTaint, mastersKeepPodsAway } from '../../kube/api/master-taint.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { Role } from '../../spec/types.ts'
 import { describeWaiting } from '../../state/store/heartbeats.ts'
 import { type Check, outcome } from './check.ts'
 import type { CheckContext } from './context.ts'
-import { condition, isTrue, type Node } from './kube-shapes.ts'
+import { condition, isTrue } from './kube-shapes.ts'
 import { reporting, type Stopped, stoppedMachines, withStopped } from './stopped.ts'
 
 /** The key of the masters' taint is also the name of their label. */

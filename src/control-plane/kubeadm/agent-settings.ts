@@ -8,7 +8,7 @@ import type { HostFacts } from './observe/host-facts.ts'
 import { type AgentSettings, clusterIn, hasAddons } from './settings.ts'
 
 /** What one operator has to tell the agents. */
-export interface Wishes {
+export interface DesiredAgentSettings {
   cluster: ClusterSpec
   agentSha256: string
   /** Undefined until the first change has created it. */
@@ -16,11 +16,11 @@ export interface Wishes {
   destination: string | undefined
 }
 
-export const readWishes = async (
+export const desiredAgentSettings = async (
   store: StateStore,
   cluster: ClusterSpec,
   agentSha256: string,
-): Promise<Wishes> => ({
+): Promise<DesiredAgentSettings> => ({
   cluster,
   agentSha256,
   backupKey: (await store.get(keys.backupKey(cluster.metadata.name)))?.value,
@@ -29,7 +29,7 @@ export const readWishes = async (
 
 /** Workers learn neither how to log in to hosts, nor where backups go, nor the masters' settings. Other operators' keys stay. Pure. */
 export function settingsFor(
-  { cluster, agentSha256, backupKey, destination }: Wishes,
+  { cluster, agentSha256, backupKey, destination }: DesiredAgentSettings,
   { name, internalIp, role }: { name: string; internalIp: string; role: Role },
   facts: ReadonlyMap<string, Pick<HostFacts, 'settings'>>,
 ): AgentSettings {

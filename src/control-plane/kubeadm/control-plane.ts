@@ -9,7 +9,7 @@ import { announcedBackupKey } from '../../state/backups/operator-key.ts'
 import { keys } from '../../state/store/keys.ts'
 import { waitForResults } from '../checks/run.ts'
 import type { ControlPlane } from '../control-plane.ts'
-import { readWishes, settingsFor } from './agent-settings.ts'
+import { desiredAgentSettings, settingsFor } from './agent-settings.ts'
 import { checkHosts } from './checks/checks.ts'
 import type { Access } from './connect/access.ts'
 import { administratorOf, issuePair } from './connect/kubeconfig.ts'
@@ -98,7 +98,7 @@ export function kubeadmControlPlane({
       await createKeys()
       const host = await masterForBackup()
       const facts = new Map([[host.name, await readHostFacts(host)]])
-      const wishes = await readWishes(store, cluster, await agents.sha256())
+      const wishes = await desiredAgentSettings(store, cluster, await agents.sha256())
       const settings = settingsFor(wishes, { name: host.name, internalIp: '', role: 'master' }, facts)
       await provideEtcdutl(context, host)
       return manual ? fetchNewBackup(context, home, host, settings) : agents.run(host, 'backup', { settings })

@@ -60,15 +60,15 @@ export interface DoorHost {
   keepalived: string | undefined
 }
 
-const lookScript = `${printing}
+const probeScript = `${printing}
 for path; do file "$path"; done
 text addresses "$(ip -o -4 address)"
 text listening "$(ss -Hltn | awk '{ print $4 }')"
 for unit in ${doorUnits.join(' ')}; do text $unit "$(systemctl is-active $unit)"; done`
 
-export async function lookAtDoorHost(host: Host, shared: string): Promise<DoorHost> {
+export async function observeDoorHost(host: Host, shared: string): Promise<DoorHost> {
   const { stdout } = await host.run(
-    ['sh', '-c', lookScript, 'sh', ...Object.values(files).flatMap((file) => [file, loaded(file)])],
+    ['sh', '-c', probeScript, 'sh', ...Object.values(files).flatMap((file) => [file, loaded(file)])],
     {
       timeoutMs: 15_000,
     },
@@ -136,7 +136,7 @@ export async function startDoor(
   await provideRoot(host, keepalived.folder, () => software.gateway(host), probes.gateway)
   await host.writeFile(files.haproxy, wanted.haproxy, { mode: 0o644 })
   await startService(host, haproxy)
-  const listens = async (): Promise<boolean> => !closedPort(await lookAtDoorHost(host, door.address), door)
+  const listens = async (): Promise<boolean> => !closedPort(await observeDoorHost(host, door.address), door)
   if (!(await until(listens, { timeoutMs: 10_000, everyMs: 500 })))
     throw new HoldfastError(
       'balancer-not-started',

@@ -7,7 +7,7 @@ import { andList } from '../../spec/nearest.ts'
 import { changedSettings, fingerprintOf, kubeProxySettings } from '../../spec/settings/of-group.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec, Role } from '../../spec/types.ts'
 import type { HostFacts } from './observe/host-facts.ts'
-import type { SeenCluster } from './observe/observe.ts'
+import type { ObservedCluster } from './observe/observe.ts'
 import { controlPlaneDigest, kubeProxyDigest } from './observe/recorded-settings.ts'
 import { editsFile, inheritedEditsFile, inKubernetes } from './paths.ts'
 
@@ -33,7 +33,7 @@ export const editsFileOn = (own: Pick<HostFacts, 'files'> | undefined): string |
 export function withSettings(
   { upgrade, others }: Record<'upgrade' | 'others', readonly ConvertStep[]>,
   declared: Declared,
-  seen: SeenCluster | undefined,
+  seen: ObservedCluster | undefined,
   facts: ReadonlyMap<string, HostFacts>,
 ): ConvertStep[] {
   const hosts = (declared.cluster.spec.hosts ?? []).filter(({ name }) => facts.has(name))
@@ -80,7 +80,7 @@ export function withSettings(
 
 function clusterSteps(
   declared: Declared,
-  seen: SeenCluster | undefined,
+  seen: ObservedCluster | undefined,
   votersAfter: number,
 ): Record<'kubeadm' | 'kubeProxy', ConvertStep[]> {
   const { controlPlane, kubeProxy } = seen?.recorded ?? {}
@@ -112,7 +112,7 @@ function clusterSteps(
 export function whyNotRestart(nodes: readonly HostNode[], name: string): string | undefined {
   const voters = nodes.filter(({ member }) => member === 'voter')
   const others = voters.filter((node) => node.name !== name)
-  const broken = others.filter((node) => node.unreachable ?? node.memberFault ?? !isMaster(node))
+  const broken = others.filter((node) => node.unreachable ?? node.memberError ?? !isMaster(node))
   if (others.length - broken.length >= Math.min(majority(voters.length), others.length)) return undefined
   const names = andList(broken.map((node) => node.name))
   return `etcd would have no quorum without ${name}, because it does not work on ${names}`

@@ -20,7 +20,7 @@ import type { KubeletConfig } from './manifests/kubelet-config.ts'
 import { dataFolderIn } from './manifests/static-pod.ts'
 import { nodeConfiguration } from './observe/cluster-configuration.ts'
 import { type Installation, readInstallation, readSharedKubeletConfig } from './observe/installation.ts'
-import type { SeenCluster } from './observe/observe.ts'
+import type { ObservedCluster } from './observe/observe.ts'
 import { downloadPackages } from './packages.ts'
 import { etcdImageTag, outdatedPackages, unfinishedNodes, withEtcdImage } from './steps/upgrade.ts'
 
@@ -34,10 +34,10 @@ type Hosts = Pick<Access, 'hostOf' | 'api'>
 const hostsAtOnce = 8
 
 /** A command plans several times from one look, and asking the hosts takes a while. */
-const plans = new WeakMap<SeenCluster, Map<string, Promise<UpgradePlan>>>()
+const plans = new WeakMap<ObservedCluster, Map<string, Promise<UpgradePlan>>>()
 
 /** The steps to this version, and what prevents them. On hosts, it only fills the package managers' caches. */
-export function upgradePlan(hosts: Hosts, seen: SeenCluster, version: string): Promise<UpgradePlan> {
+export function upgradePlan(hosts: Hosts, seen: ObservedCluster, version: string): Promise<UpgradePlan> {
   const known = plans.get(seen) ?? new Map<string, Promise<UpgradePlan>>()
   const plan = known.get(version) ?? examineUpgrade(hosts, seen, version)
   plans.set(seen, known.set(version, plan))
@@ -48,7 +48,7 @@ export function upgradePlan(hosts: Hosts, seen: SeenCluster, version: string): P
  * A node may stay behind the cluster's version for as long as its administrator likes. So once the cluster has the version, a
  * node that lacks the new programs is left out with a warning.
  */
-async function examineUpgrade(hosts: Hosts, seen: SeenCluster, version: string): Promise<UpgradePlan> {
+async function examineUpgrade(hosts: Hosts, seen: ObservedCluster, version: string): Promise<UpgradePlan> {
   const planned = planUpgrade(seen, version, unfinishedNodes(seen))
   if (planned.length === 0) return { steps: [], problems: skewProblems(seen) }
   const lostData = lostDataProblems(seen, version)
@@ -106,7 +106,7 @@ interface ExaminedNode {
 async function examineNode(
   host: Host,
   node: HostNode,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   { version, shared, isFirst }: { version: string; shared: KubeletConfig; isFirst: boolean },
 ): Promise<ExaminedNode> {
   const { name, versions: [from = seen.version, ...controlPlane] = [] } = node
@@ -170,7 +170,7 @@ async function lackingPrograms(host: Host, installation: Installation, version: 
 async function nextEtcd(
   host: Host,
   { name, address }: HostNode,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   version: string,
   isOwn: boolean,
 ): Promise<string | undefined> {

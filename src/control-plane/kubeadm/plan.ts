@@ -3,7 +3,7 @@ import { type ConvertStep, planConversion } from '../../core/plan/convert.ts'
 import { type HostNode, type HostsCluster, masterManifests } from '../../core/plan/host-node.ts'
 import { mastersAmong } from '../../spec/master-groups.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
-import { isSameSettings, settingsFor, type Wishes } from './agent-settings.ts'
+import { type DesiredAgentSettings, isSameSettings, settingsFor } from './agent-settings.ts'
 import { endpointName } from './observe/endpoint-choice.ts'
 import type { HostFacts } from './observe/host-facts.ts'
 
@@ -57,7 +57,7 @@ export function planHosts(
  */
 export function withAgents(
   steps: readonly ConvertStep[],
-  wishes: Wishes,
+  wishes: DesiredAgentSettings,
   seen: HostsCluster | undefined,
   facts: ReadonlyMap<string, HostFacts>,
 ): ConvertStep[] {

@@ -11,13 +11,13 @@ import type { ClusterSpec, Declaration } from '../../spec/types.ts'
 import { tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { ControlPlaneProvider } from '../control-plane.ts'
-import { readWishes } from './agent-settings.ts'
+import { desiredAgentSettings } from './agent-settings.ts'
 import { balancerProblems } from './checks/check-balancer.ts'
 import {
   examineNewcomers,
   foundingProblems,
-  type HostsLook,
-  lookAtHosts,
+  type HostsObservation,
+  observeHosts,
   takeoverProblems,
 } from './checks/check-hosts.ts'
 import { refusals } from './checks/refusals.ts'
@@ -51,7 +51,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
   const agents = openAgents(software, agentBundle(context, 'control-plane/kubeadm/agent/main'))
   const accesses = new Map<string, Access>()
   /** A plan needs the same look twice. */
-  const looks = new WeakMap<ClusterSpec, Promise<HostsLook>>()
+  const looks = new WeakMap<ClusterSpec, Promise<HostsObservation>>()
 
   function access({ metadata, spec }: ClusterSpec, isImpatient = false): Access {
     const options = cloud.ssh?.(metadata.name) ?? context
@@ -86,10 +86,10 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
 
   async function planOf(
     declaration: Declaration,
-  ): Promise<{ look: HostsLook; steps: ConvertStep[]; problems: Problem[] }> {
+  ): Promise<{ look: HostsObservation; steps: ConvertStep[]; problems: Problem[] }> {
     const { cluster } = declaration
     const { kubernetesVersion: wanted, hosts = [] } = cluster.spec
-    const looking = looks.get(cluster) ?? lookAtHosts(access(cluster), hosts)
+    const looking = looks.get(cluster) ?? observeHosts(access(cluster), hosts)
     looks.set(cluster, looking)
     const look = await looking
     const { seen, facts } = look
@@ -107,7 +107,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
     const downgrade =
       seen && upgrade.steps.length === 0 && before !== wanted ? versionProblems(wanted, [seen.version]) : []
-    const wishes = await readWishes(store, cluster, await agents.sha256())
+    const wishes = await desiredAgentSettings(store, cluster, await agents.sha256())
     return {
       look,
       steps: withAgents(steps, wishes, seen, facts),

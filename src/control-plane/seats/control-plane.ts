@@ -4,10 +4,10 @@ import { ports } from '../../base/constants.ts'
 import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { isLegacy } from '../../core/plan/legacy-machines.ts'
-import { etcdUpgradeFault } from '../../core/plan/versions.ts'
+import { etcdUpgradeError } from '../../core/plan/versions.ts'
 import { etcdMembers } from '../../kube/etcd/members.ts'
 import { type EtcdAccess, memberStatuses } from '../../kube/etcd/view.ts'
-import { versionFault } from '../../spec/kubernetes-version.ts'
+import { versionError } from '../../spec/kubernetes-version.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import { backupFolder } from '../../state/backups/folder.ts'
 import { announcedBackupKey } from '../../state/backups/operator-key.ts'
@@ -75,7 +75,7 @@ export function seatControlPlane(at: SeatCluster): ControlPlane {
     openCheckContext: () => openCheckContext(at),
     check: (options) => checkSeats(at, options),
     async checkUpgrade(version) {
-      const fault = versionFault(version)
+      const fault = versionError(version)
       if (fault) throw new InvalidInputError(fault.message, [], fault.remedy)
       await checkReleased({ kubernetesVersion: version, cache: home.cache, stop })
       const machines = await running()
@@ -127,7 +127,7 @@ async function createBackupKey({ home, store, report, cloud, cluster }: SeatClus
 async function refuseOldEtcd(access: EtcdAccess, version: string): Promise<void> {
   const etcd = etcdMembers(access)
   for (const { machine, version: runs } of await etcd.versions().finally(() => etcd.close())) {
-    const fault = etcdUpgradeFault(runs, componentVersions(version).etcd)
+    const fault = etcdUpgradeError(runs, componentVersions(version).etcd)
     if (fault)
       throw new InvalidInputError(`${machine}: ${fault}`, [], 'Upgrade to an older Kubernetes first.')
   }

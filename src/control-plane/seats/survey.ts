@@ -7,7 +7,7 @@ import type { Machine } from '../../core/inventory.ts'
 import { olderThan } from '../../core/plan/versions.ts'
 import type { Genesis } from '../../core/quorum/records.ts'
 import { decideRecovery, type Left, rankCopies } from '../../core/quorum/recovery.ts'
-import { versionFault } from '../../spec/kubernetes-version.ts'
+import { versionError } from '../../spec/kubernetes-version.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import { readSeatRecords } from '../../state/store/etcd-records.ts'
@@ -26,9 +26,9 @@ import { openCheckContext } from './checks.ts'
 import { isAgentTooOld, runTask } from './machine-task.ts'
 import { nextGeneration, resumeAgents, type Seats, type VolumeCopy } from './rebuild.ts'
 
-const lookEveryMs = 1_000
+const pollIntervalMs = 1_000
 
-type SeenSeats = Seats & { etcds: EtcdSurvey[] }
+type ObservedSeats = Seats & { etcds: EtcdSurvey[] }
 
 /** Looks until the situation can be judged, because a starting machine may bring its data with it. */
 export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Promise<DataSurvey> {
@@ -37,7 +37,7 @@ export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Pr
   const judge = async (
     isLast: boolean,
     progress: (detail: string) => void,
-  ): Promise<SeenSeats | undefined> => {
+  ): Promise<ObservedSeats | undefined> => {
     context.nextRound()
     try {
       const seen = await look(at, context, question)
@@ -51,10 +51,10 @@ export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Pr
     }
     return undefined
   }
-  const patience = { timeoutMs: cloud.limits.returnsWithinMs, everyMs: lookEveryMs }
+  const patience = { timeoutMs: cloud.limits.returnsWithinMs, everyMs: pollIntervalMs }
   const seen = (await question
     .asStep((progress) => until((isLast) => judge(isLast, progress), patience))
-    .finally(() => context.close())) as SeenSeats
+    .finally(() => context.close())) as ObservedSeats
   warnOfOlder(at, seen)
   return {
     cluster,
@@ -71,7 +71,7 @@ export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Pr
   }
 }
 
-function warnOfOlder({ report }: SeatCluster, { masters, etcds }: SeenSeats): void {
+function warnOfOlder({ report }: SeatCluster, { masters, etcds }: ObservedSeats): void {
   const sources = etcds.filter(isLost).map(({ decision }) => decision.from.where)
   const older = new Set(sources.flatMap((source) => olderThan(source, versionsOf(masters))))
   if (older.size === 0) return
@@ -82,14 +82,14 @@ function warnOfOlder({ report }: SeatCluster, { masters, etcds }: SeenSeats): vo
 const versionsOf = (masters: readonly Machine[]): MasterVersion[] =>
   masters.flatMap(({ id, userData }) => {
     const version = userData?.kubernetesVersion ?? ''
-    return versionFault(version) ? [] : { id, etcdVersion: componentVersions(version).etcd }
+    return versionError(version) ? [] : { id, etcdVersion: componentVersions(version).etcd }
   })
 
 async function look(
   { cloud, cluster, store }: SeatCluster,
   context: CheckContext,
   { chosen, backups: backupsOf }: SurveyQuestion,
-): Promise<SeenSeats> {
+): Promise<ObservedSeats> {
   const { machines } = await context.inventory()
   const masters = machines.filter(({ role, state }) => role === 'master' && state === 'running')
   const found = await Promise.all(masters.map((machine) => copiesOn(cloud, machine)))
@@ -148,7 +148,7 @@ async function copiesOn(cloud: Cloud, machine: Machine): Promise<VolumeCopy[]> {
 /** What may still change without help; undefined if nothing will, or if nothing has to be recovered. */
 async function whyNotYet(
   context: CheckContext,
-  { masters, seats, etcds }: SeenSeats,
+  { masters, seats, etcds }: ObservedSeats,
 ): Promise<string | undefined> {
   if (etcds.every(({ decision }) => decision.do === 'nothing')) return undefined
   const declared = context.declaration.groups.filter(({ spec }) => spec.role === 'master' && spec.size > 0)

@@ -46,8 +46,8 @@ export function planConversion(
     add({ action: 'retire-master', nodes: [node.name], where: `master ${node.name}`, reason })
   }
   // The rest of a dead master waits until its host is back.
-  const isDead = ({ unreachable, member, memberFault }: HostNode): boolean =>
-    !!member && !!(unreachable ?? memberFault)
+  const isDead = ({ unreachable, member, memberError }: HostNode): boolean =>
+    !!member && !!(unreachable ?? memberError)
   // etcd takes only one learner at a time.
   const first = leaving.filter((node) => isDead(node) || (node.member && node.member !== 'voter'))
   for (const node of first) retire(node)
@@ -238,7 +238,7 @@ export function conversionProblems(
     if (unreachable && wanted.includes(name))
       problems.push(error(`${name} cannot be reached: ${unreachable}`, 'Repair it or name another host.'))
   const voters = nodes.filter(({ member }) => member === 'voter')
-  const alive = voters.filter(({ unreachable, memberFault }) => !unreachable && !memberFault)
+  const alive = voters.filter(({ unreachable, memberError }) => !unreachable && !memberError)
   if (alive.length < majority(voters.length))
     problems.push(
       error(
@@ -259,12 +259,12 @@ export function conversionProblems(
 export const silentMemberProblems = (nodes: readonly HostNode[]): Problem[] =>
   nodes
     .filter(
-      ({ memberFault, unreachable, manifests }) => memberFault && !unreachable && manifests.includes('etcd'),
+      ({ memberError, unreachable, manifests }) => memberError && !unreachable && manifests.includes('etcd'),
     )
-    .map(({ name, memberFault }) => ({
+    .map(({ name, memberError }) => ({
       severity: 'error',
       path: name,
-      message: `in etcd, ${memberFault}`,
+      message: `in etcd, ${memberError}`,
       remedy: `Check \`holdfast logs ${name} --component etcd-main\`, or choose other masters.`,
     }))
 

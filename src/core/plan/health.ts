@@ -31,7 +31,7 @@ export interface Health {
   shortGroups: readonly string[]
   etcd: Record<EtcdName, EtcdHealth>
   /** Why the Kubernetes API does not answer. */
-  apiFault?: string
+  apiError?: string
   /** The checks that fail. */
   failing: readonly { name: string; title: string; reason: string }[]
 }

@@ -29,7 +29,7 @@ export interface HostNode {
   member?: 'voter' | 'learner' | 'unstarted'
   memberId?: string
   /** Why its voter does not work. */
-  memberFault?: string
+  memberError?: string
   /** Holdfast has begun to make it a master, so it may have the cluster's keys. */
   wasPromoted?: true
   /** Has the cluster's keys, and certificates and kubeconfigs of its own. */

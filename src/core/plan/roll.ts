@@ -93,7 +93,7 @@ export function afterSteps(roll: Roll, steps: readonly PlanStep[]): Roll {
 }
 
 /** A check that has passed once has to keep passing. During an alarm, apiservers crash whatever their settings. */
-export const afterLook = (roll: Roll, { failing, etcd }: Health): Roll => ({
+export const afterObservation = (roll: Roll, { failing, etcd }: Health): Roll => ({
   ...roll,
   isTrial: roll.isTrial && !etcd.main.alarm,
   checks: roll.checks.filter((name) => failing.some((check) => check.name === name)),
@@ -172,15 +172,15 @@ function whyNotVoting({ etcd }: Health, { id, role }: MachineHealth): string | u
 /** Only a broken master is replaced without the API, because it may be the reason. */
 function withoutApi(health: Health, taken: readonly MachineHealth[]): Obstacle[] {
   if (taken.some(({ role, fault }) => role === 'master' && fault !== undefined)) return []
-  if (taken.length === 0) return titled('The API answers', health.apiFault)
+  if (taken.length === 0) return titled('The API answers', health.apiError)
   const why = whyNoDrain(health)
   return titled('Pods can move', why && `${why}. Repair the masters first, or add --cloudonly`)
 }
 
 /** Why no node can be drained now. */
-export function whyNoDrain({ apiFault, etcd }: Health): string | undefined {
+export function whyNoDrain({ apiError, etcd }: Health): string | undefined {
   if (etcd.main.alarm) return `etcd main refuses writes (${etcd.main.alarm})`
-  return apiFault && `the API does not answer: ${apiFault}`
+  return apiError && `the API does not answer: ${apiError}`
 }
 
 /** Tells the reader of a plan about broken machines that it keeps, and about a master that cannot go because of them. */

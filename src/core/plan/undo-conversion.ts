@@ -2,7 +2,7 @@ import type { Problem } from '../../base/errors.ts'
 import { type ConvertStep, silentMemberProblems, stoppedProblems } from './convert.ts'
 import { type HostNode, hasTraces, isMaster } from './host-node.ts'
 
-const works = ({ unreachable, memberFault }: HostNode): boolean => !unreachable && !memberFault
+const works = ({ unreachable, memberError }: HostNode): boolean => !unreachable && !memberError
 
 /**
  * The steps that take a cluster's first conversion back, wherever it stopped. They do not complete it first, because what

@@ -57,7 +57,7 @@ export function versionProblems(wanted: string, running: readonly string[]): Pro
 const leastBefore36 = '3.5.26'
 
 /** Why members of version `from` cannot become `to`; undefined when they can. */
-export function etcdUpgradeFault(from: string, to: string): string | undefined {
+export function etcdUpgradeError(from: string, to: string): string | undefined {
   const [before, after] = [versionNumbers(from), versionNumbers(to)]
   if (after[1] > before[1] + 1) return `etcd ${from} has to become ${before[0]}.${before[1] + 1} first`
   if (after[1] < before[1]) return `etcd cannot go back from ${from} to ${to}`

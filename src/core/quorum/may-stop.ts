@@ -3,7 +3,7 @@ import { type ComponentName, stoppedBy } from './components.ts'
 import { hasQuorum, majority } from './majority.ts'
 
 /** What one master reports. On a silent master, nothing is ready. */
-export interface MasterSeen {
+export interface MasterObservation {
   machine: string
   /** Ready components. An etcd learner does not count as ready. */
   ready: readonly ComponentName[]
@@ -22,7 +22,7 @@ export type MayStop = { may: true } | { may: false; reason: string }
  * Whether the API and both etcd clusters survive if all of this stops at once. Components that are already down may
  * always be stopped.
  */
-export function mayStop(masters: readonly MasterSeen[], stops: readonly Stop[]): MayStop {
+export function mayStop(masters: readonly MasterObservation[], stops: readonly Stop[]): MayStop {
   const now = (component: ComponentName) => masters.filter(({ ready }) => ready.includes(component))
   const left = (component: ComponentName) =>
     now(component).filter(({ machine }) => !stoppedOn(machine, stops).includes(component))

@@ -116,7 +116,7 @@ function runAnyway(seen: MemberObservation, disk: StampedDisk): MemberStep {
 }
 
 /** Starts of a founder in the first attempt, about ten seconds. */
-const vainStarts = 20
+const maxFailedStarts = 20
 
 function whileForming(seen: MemberObservation, genesis: Genesis): MemberStep {
   const { disk, record, cluster } = seen
@@ -159,7 +159,7 @@ function whileForming(seen: MemberObservation, genesis: Genesis): MemberStep {
   if (seen.running === 'no') {
     // Nothing was written yet, so damaged data is no loss. Each attempt waits longer, because it leaves its data on
     // the disk.
-    if (seen.foundingStarts < vainStarts * 2 ** (genesis.attempt - 1)) {
+    if (seen.foundingStarts < maxFailedStarts * 2 ** (genesis.attempt - 1)) {
       return { do: 'found', reason: 'a founder starts its member' }
     }
     const reason = `the member of seat ${seen.seat} has exited ${seen.foundingStarts} times while founding etcd ${seen.etcd}`

@@ -16,7 +16,7 @@ export interface Stall {
   still?: { sinceMs: number; applied: number | undefined; othersThen: number }
 }
 
-export interface StallLook {
+export interface StallObservation {
   healthy: boolean
   quorum: boolean
   /** Progress of the furthest member. */
@@ -30,9 +30,9 @@ export interface StallLook {
 const far = 1_000
 
 /** Judges a member that runs as a pod. It is not stalled if it serves, is catching up, or has no one to follow. */
-export function lookAtStall(
+export function observeStall(
   { restarts, still: before }: Stall,
-  { healthy, quorum, others, progress, nowMs }: StallLook,
+  { healthy, quorum, others, progress, nowMs }: StallObservation,
 ): { stall: Stall; stalled?: NonNullable<MemberObservation['stalled']> } {
   if (healthy) return { stall: { restarts: 0 } }
   if (!quorum || progress?.busy) return { stall: { restarts } }

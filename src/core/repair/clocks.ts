@@ -1,4 +1,4 @@
-import { isBroken, type MachineSeen } from './health.ts'
+import { isBroken, type MachineObservation } from './health.ts'
 import type { RepairHistory } from './history.ts'
 
 /**
@@ -25,7 +25,7 @@ const longestPauseMs = 60_000
 /** The clocks after another look, `elapsedMs` after the last one. */
 export function advanceClocks(
   clocks: Clocks,
-  machines: readonly MachineSeen[],
+  machines: readonly MachineObservation[],
   history: RepairHistory,
   elapsedMs: number,
 ): Clocks {

@@ -4,7 +4,7 @@ import { dataLoss, describeLoss, type Loss } from '../plan/data-loss.ts'
 import type { ComponentName } from '../quorum/components.ts'
 import { hasQuorum } from '../quorum/majority.ts'
 import type { Clocks } from './clocks.ts'
-import { isBroken, isNodeDown, isOnPurpose, type MachineSeen, problemOf } from './health.ts'
+import { isBroken, isNodeDown, isOnPurpose, type MachineObservation, problemOf } from './health.ts'
 import { predecessorsOf, type RepairHistory, replacementsOf } from './history.ts'
 
 /** What the coordinating master finds out once a machine has been broken for a while. */
@@ -31,7 +31,7 @@ export interface Circumstances {
 export interface Situation extends Circumstances {
   /** The coordinating master. */
   self: string
-  machines: readonly MachineSeen[]
+  machines: readonly MachineObservation[]
   clocks: Clocks
   history: RepairHistory
   /** How long a machine of this cloud may take to start or to restart. */
@@ -40,7 +40,7 @@ export interface Situation extends Circumstances {
 
 export type Repair = 'restart' | 'replace'
 
-export type Verdict = { machine: MachineSeen; problem: string } & (
+export type Verdict = { machine: MachineObservation; problem: string } & (
   | { do: Repair }
   /** The coordinating master never repairs itself. A healthy one takes over. */
   | { do: 'hand-over' }
@@ -79,7 +79,7 @@ export function decideRepairs(seen: Situation): Verdict[] {
 
 function nextStep(
   seen: Situation,
-  machine: MachineSeen,
+  machine: MachineObservation,
 ): { do: Repair | 'hand-over' } | { do: 'wait'; next: Repair; inMs: number } {
   if (machine.id === seen.self && countedMs(seen, machine) >= handOverMs) return { do: 'hand-over' }
   const next = nextRepair(seen, machine)
@@ -88,14 +88,15 @@ function nextStep(
 }
 
 /** A step that the cloud may not have heard of is taken again. */
-function nextRepair({ history }: Situation, { id }: MachineSeen): Repair {
+function nextRepair({ history }: Situation, { id }: MachineObservation): Repair {
   const step = history.machines[id]
   return step === 'restarted' || step === 'replacing' ? 'replace' : 'restart'
 }
 
-const countedMs = ({ clocks }: Situation, { id }: MachineSeen): number => clocks.get(id)?.countedMs ?? 0
+const countedMs = ({ clocks }: Situation, { id }: MachineObservation): number =>
+  clocks.get(id)?.countedMs ?? 0
 
-function remainingMs(seen: Situation, machine: MachineSeen): number {
+function remainingMs(seen: Situation, machine: MachineObservation): number {
   const { groups, history, bootMs } = seen
   const mayBeBooting = machine.node === 'missing' || history.machines[machine.id] !== undefined
   const patienceMs = Math.max(repairAfterMs(groups.get(machine.group) ?? {}), mayBeBooting ? bootMs : 0)
@@ -104,7 +105,7 @@ function remainingMs(seen: Situation, machine: MachineSeen): number {
 }
 
 /** Reasons that may last until an operator acts. Such a machine keeps no other one waiting. */
-function whyNever(seen: Situation, machine: MachineSeen): string | undefined {
+function whyNever(seen: Situation, machine: MachineObservation): string | undefined {
   const group = seen.groups.get(machine.group)
   if (!group) return `its group ${machine.group} is not declared`
   if (group.repair?.enabled === false) return `repairs are turned off in group ${machine.group}`
@@ -123,7 +124,7 @@ function whyNever(seen: Situation, machine: MachineSeen): string | undefined {
 }
 
 /** What a replacement would lose without its group's consent. */
-function lostWith({ groups, losses }: Situation, machine: MachineSeen): Loss[] {
+function lostWith({ groups, losses }: Situation, machine: MachineObservation): Loss[] {
   const group = groups.get(machine.group)
   if (group?.repair?.replace) return []
   const inCluster = losses.get(machine.id)
@@ -134,13 +135,13 @@ function lostWith({ groups, losses }: Situation, machine: MachineSeen): Loss[] {
 }
 
 /** Such a machine keeps its place in the queue, because the answer usually comes within seconds. */
-function whyDataUnknown(seen: Situation, machine: MachineSeen): string | undefined {
+function whyDataUnknown(seen: Situation, machine: MachineObservation): string | undefined {
   const lost = nextRepair(seen, machine) === 'replace' ? lostWith(seen, machine) : []
   return lost.length > 0 ? `a replacement would delete ${describeLoss(lost)}` : undefined
 }
 
 /** Reasons to think that the machine is not the cause, or that the cluster cannot spare it. */
-function whyNotNow(seen: Situation, machine: MachineSeen): string | undefined {
+function whyNotNow(seen: Situation, machine: MachineObservation): string | undefined {
   if (machine.state !== 'running') return 'the cloud is starting or stopping it'
   const masters = ofRole(seen, 'master')
   if (machine.role === 'master' && masters.length === 1) return 'it is the only master'
@@ -157,7 +158,7 @@ function whyNotNow(seen: Situation, machine: MachineSeen): string | undefined {
   return whySharedCause(seen) ?? (needsJoin ? seen.joinTrouble : undefined)
 }
 
-const maybeServesWebhook = (seen: Situation, machine: MachineSeen): boolean =>
+const maybeServesWebhook = (seen: Situation, machine: MachineObservation): boolean =>
   seen.silent.has(machine.id) &&
   nextRepair(seen, machine) === 'restart' &&
   !areMost(seen.silent.size, ofRole(seen, machine.role).length)
@@ -165,7 +166,7 @@ const maybeServesWebhook = (seen: Situation, machine: MachineSeen): boolean =>
 /** More than two thirds, and at least two. */
 const areMost = (some: number, all: number): boolean => some >= 2 && 3 * some > 2 * all
 
-function whyNoQuorum({ etcd }: Situation, { id }: MachineSeen): string | undefined {
+function whyNoQuorum({ etcd }: Situation, { id }: MachineObservation): string | undefined {
   const weak = ETCD_NAMES.find((name) => {
     const { voters, serving } = etcd[name]
     return !hasQuorum(voters, serving.filter((other) => other !== id).length)
@@ -173,11 +174,11 @@ function whyNoQuorum({ etcd }: Situation, { id }: MachineSeen): string | undefin
   return weak && `the other masters have no quorum in etcd ${weak}`
 }
 
-const expectedNodes = ({ machines, stopped }: Situation): MachineSeen[] =>
+const expectedNodes = ({ machines, stopped }: Situation): MachineObservation[] =>
   machines.filter((one) => one.state === 'running' && !isOnPurpose(one, stopped.get(one.id) ?? []))
 
 /** Nodes that flap are seldom down in the same look. */
-const isDown = ({ clocks }: Situation, machine: MachineSeen): boolean =>
+const isDown = ({ clocks }: Situation, machine: MachineObservation): boolean =>
   isNodeDown(machine) || (clocks.get(machine.id)?.brokenMs ?? 0) > 0
 
 function whySharedCause(seen: Situation): string | undefined {
@@ -187,7 +188,7 @@ function whySharedCause(seen: Situation): string | undefined {
   return `${down} of ${workers.length} workers are down at once, so the network or the API is the likely cause`
 }
 
-const ofRole = ({ machines }: Situation, role: Role): MachineSeen[] =>
+const ofRole = ({ machines }: Situation, role: Role): MachineObservation[] =>
   machines.filter((machine) => machine.role === role)
 
 /** With one or two workers, a third would be none. */
@@ -203,13 +204,13 @@ function limitOf(seen: Situation, role: Role): number {
  */
 function beyondLimit(seen: Situation, role: Role): string[] {
   const { history } = seen
-  const rank = (machine: MachineSeen): number => {
+  const rank = (machine: MachineObservation): number => {
     const step = history.machines[machine.id]
     if (step !== undefined) return step === 'replacing' ? -1 : 0
     const isJoining = role === 'master' && machine.node === 'missing'
     return isJoining || predecessorsOf(history, machine) > 0 ? 1 : 2
   }
-  const hasPlace = (machine: MachineSeen): boolean => {
+  const hasPlace = (machine: MachineObservation): boolean => {
     // It may look healthy until the cloud gets round to it.
     if (role === 'master' && history.machines[machine.id] === 'replacing') return true
     if (!isBroken(machine) || whyNever(seen, machine) !== undefined) return false
@@ -243,16 +244,16 @@ function missingOf(seen: Situation, role: Role): number {
  * @param isDown whether a worker is down, or was a moment ago
  */
 function whyOutage(
-  machine: MachineSeen,
-  machines: readonly MachineSeen[],
-  isDown: (worker: MachineSeen) => boolean,
+  machine: MachineObservation,
+  machines: readonly MachineObservation[],
+  isDown: (worker: MachineObservation) => boolean,
 ): string | undefined {
   const { zone, group, role } = machine
   const inZone = machines.filter((one) => one.zone === zone)
-  const isOut = (one: MachineSeen): boolean => (one.role === 'master' ? isNodeDown(one) : isDown(one))
+  const isOut = (one: MachineObservation): boolean => (one.role === 'master' ? isNodeDown(one) : isDown(one))
   if (inZone.length >= 2 && inZone.every(isOut)) return `all machines of zone ${zone} are down`
   if (role === 'master') return undefined
-  const workersOf = (place: string, some: readonly MachineSeen[]): string | undefined => {
+  const workersOf = (place: string, some: readonly MachineObservation[]): string | undefined => {
     const workers = some.filter((one) => one.role === 'node')
     const down = workers.filter(isDown).length
     const isShared = down >= 2 && 3 * down >= 2 * workers.length

@@ -2,7 +2,7 @@ import type { Machine } from '../inventory.ts'
 import { type ComponentName, controllers, stoppedBy } from '../quorum/components.ts'
 
 /** One machine, as the cloud and its node describe it. */
-export interface MachineSeen extends Pick<Machine, 'id' | 'group' | 'role' | 'zone' | 'state'> {
+export interface MachineObservation extends Pick<Machine, 'id' | 'group' | 'role' | 'zone' | 'state'> {
   /** `lacks-network`: it only waits for a pod network that the user installs. */
   node: 'missing' | 'not-ready' | 'lacks-network' | 'ready'
   /** Components of a master's control plane that it reports as unhealthy. */
@@ -12,23 +12,24 @@ export interface MachineSeen extends Pick<Machine, 'id' | 'group' | 'role' | 'zo
   lacksPodRange?: boolean
 }
 
-export const isNodeDown = ({ node }: MachineSeen): boolean => node === 'missing' || node === 'not-ready'
+export const isNodeDown = ({ node }: MachineObservation): boolean =>
+  node === 'missing' || node === 'not-ready'
 
 /** What is wrong with a machine; undefined if it is healthy. */
-export function problemOf({ state, node, failing }: MachineSeen): string | undefined {
+export function problemOf({ state, node, failing }: MachineObservation): string | undefined {
   if (state !== 'running') return `it is ${state}`
   if (failing.length > 0) return `${failing.join(', ')} ${failing.length > 1 ? 'are' : 'is'} unhealthy`
   if (node === 'missing') return 'it has not become a node'
   return node === 'not-ready' ? 'its node is not Ready' : undefined
 }
 
-export const isBroken = (machine: MachineSeen): boolean => problemOf(machine) !== undefined
+export const isBroken = (machine: MachineObservation): boolean => problemOf(machine) !== undefined
 
 /**
  * Whether components that an operator stopped can be the reason for this machine's problem. Nothing on a machine needs
  * the controllers, so stopping them explains only their own absence.
  */
-export function isOnPurpose(machine: MachineSeen, stopped: readonly ComponentName[]): boolean {
+export function isOnPurpose(machine: MachineObservation, stopped: readonly ComponentName[]): boolean {
   const off = stoppedBy(new Map(stopped.map((name) => [name, 'stop'])))
   if (off.some((name) => !controllers.includes(name))) return true
   return off.length > 0 && !isNodeDown(machine) && machine.failing.every((name) => off.includes(name))

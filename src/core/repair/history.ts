@@ -1,4 +1,4 @@
-import { isBroken, type MachineSeen } from './health.ts'
+import { isBroken, type MachineObservation } from './health.ts'
 
 /**
  * `CLUSTER/repairs.json`: what was tried, so that the next coordinating master continues with the next step. It contains
@@ -30,16 +30,16 @@ export const replacementsOf = ({ groups }: RepairHistory, group: string): Replac
   Object.hasOwn(groups, group) ? groups[group] : undefined
 
 /** How many machines in a row had to be replaced before this one. */
-export function predecessorsOf(history: RepairHistory, { id, group }: MachineSeen): number {
+export function predecessorsOf(history: RepairHistory, { id, group }: MachineObservation): number {
   const replacements = replacementsOf(history, group)
   return replacements && !replacements.before.includes(id) ? replacements.rounds : 0
 }
 
 export function withStep(
   history: RepairHistory,
-  machine: MachineSeen,
+  machine: MachineObservation,
   step: RepairStep,
-  all: readonly MachineSeen[],
+  all: readonly MachineObservation[],
 ): RepairHistory {
   const { id, group } = machine
   const machines = { ...history.machines, [id]: step }
@@ -58,10 +58,10 @@ export function withStep(
 /** Forgets machines that are gone or have stayed healthy, and groups with such a successor and no broken one. */
 export function withoutSettled(
   history: RepairHistory,
-  all: readonly MachineSeen[],
+  all: readonly MachineObservation[],
   healthyMs: (machine: string) => number,
 ): RepairHistory {
-  const isProven = ({ id }: MachineSeen): boolean => healthyMs(id) >= provenMs
+  const isProven = ({ id }: MachineObservation): boolean => healthyMs(id) >= provenMs
   const machines = Object.entries(history.machines).filter(([id]) =>
     all.some((one) => one.id === id && !isProven(one)),
   )

@@ -2,7 +2,7 @@ import { basename } from 'node:path'
 import { operatorAws } from '../../base/aws/operator.ts'
 import { InvalidInputError, messageOf } from '../../base/errors.ts'
 import { asStep, type Report } from '../../base/events.ts'
-import { folderFault } from '../../base/system/files.ts'
+import { folderError } from '../../base/system/files.ts'
 import { version } from '../../base/version.ts'
 import { missingLinkedRoles } from '../../clouds/aws/linked-roles.ts'
 import type { Operation } from '../../operations/operation.ts'
@@ -39,7 +39,7 @@ export async function runSelfTest(users: Operation, test: SelfTest): Promise<Sel
   const write = reportWriter(reportFile)
   await write(report).catch((error: unknown) => {
     throw new InvalidInputError(
-      `${reportFile} cannot be written: ${folderFault(error)}`,
+      `${reportFile} cannot be written: ${folderError(error)}`,
       [],
       'Name another --file.',
     )

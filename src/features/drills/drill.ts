@@ -10,7 +10,7 @@ import type { Observation, Observer } from './observation.ts'
 import type { measureCapacity, Pace } from './pace.ts'
 import type { ProbeReport } from './probe.ts'
 import type { Bounds, Judgement, Verdict } from './verdict.ts'
-import type { WorkloadSnapshot } from './workload.ts'
+import type { LoadSnapshot } from './workload.ts'
 
 /** Which drill to run. */
 export interface DrillRequest {
@@ -111,7 +111,7 @@ export type DrillPhase = 'warming up' | 'fault active' | 'healing' | 'whole agai
 export interface DrillMoment {
   phase: DrillPhase
   observation: Observation
-  workload: WorkloadSnapshot
+  workload: LoadSnapshot
   /** `kills`: the machine's plug was pulled. */
   fault?: { machine: string; atMs: number; title: string; kills: boolean }
   /** What is missing for full strength. */
@@ -119,7 +119,7 @@ export interface DrillMoment {
   /** Known after all writes were read back. */
   lost?: number
   /** The same for the application's clients, if there are any. */
-  application?: { workload: WorkloadSnapshot; lost: number | undefined }
+  application?: { workload: LoadSnapshot; lost: number | undefined }
 }
 
 export interface FaultReport {

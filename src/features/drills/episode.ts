@@ -8,9 +8,9 @@ import { type DrillContext, type DrillMoment, type FaultReport, timingOf } from 
 import { waitForStrength } from './heal.ts'
 import { loseVolumes } from './lose-volumes.ts'
 import type { Observation } from './observation.ts'
-import { lookOn, stopWhenAsked } from './observe.ts'
+import { keepObserving, stopWhenAsked } from './observe.ts'
 import type { Bounds } from './verdict.ts'
-import { acknowledged, type Workload, type WriteRecord, type Writer } from './workload.ts'
+import { acknowledged, type LoadGenerator, type WriteRecord, type Writer } from './workload.ts'
 
 /** One fault, from its injection until the cluster is at full strength again. */
 
@@ -35,7 +35,7 @@ export interface Played
 }
 
 export interface Clients {
-  workload: Workload
+  workload: LoadGenerator
   probe: Writer | undefined
 }
 
@@ -96,7 +96,7 @@ export async function waitForProbe(
     return inARow >= steadyProbes && (records.at(-1)?.startedMs ?? 0) > sinceMs ? 'steady' : undefined
   }
   const reason = await asStep(report, 'drill-probe', 'Wait until the probe is steady', () =>
-    lookOn(context, workload, { phase: 'whole again', fault }, limitMs, ifSteady),
+    keepObserving(context, workload, { phase: 'whole again', fault }, limitMs, ifSteady),
   )
   return reason !== undefined
 }
@@ -143,7 +143,7 @@ async function hold(
       )
     }
     const leftMs = fault.atMs + order.forMs - nowMs()
-    return await lookOn(context, workload, { phase: 'fault active', fault }, leftMs, isWorse)
+    return await keepObserving(context, workload, { phase: 'fault active', fault }, leftMs, isWorse)
   } finally {
     await all(ids.map((id) => injector.stop(id)))
     await context.remember?.([])

@@ -3,7 +3,7 @@ import { nowMs, sleep } from './clock.ts'
 import { type DrillContext, type DrillMoment, type DrillReport, timingOf } from './drill.ts'
 import { look, stopWhenAsked } from './observe.ts'
 import type { StrengthCondition, StrengthExpectation } from './strength.ts'
-import type { Workload } from './workload.ts'
+import type { LoadGenerator } from './workload.ts'
 
 interface Healing {
   fault: NonNullable<DrillMoment['fault']>
@@ -18,7 +18,7 @@ interface Healing {
  */
 export async function waitForStrength(
   context: DrillContext,
-  workload: Workload,
+  workload: LoadGenerator,
   { fault, sinceMs, expected }: Healing,
   progress: (detail: string) => void,
 ): Promise<Pick<DrillReport, 'fullStrengthMs' | 'milestones' | 'missing' | 'cpuBusy'>> {

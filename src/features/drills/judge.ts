@@ -6,7 +6,7 @@ import type { DrillReport, DrillRequest, FaultReport } from './drill.ts'
 import type { Played } from './episode.ts'
 import type { Observation } from './observation.ts'
 import type { Pace } from './pace.ts'
-import { probeFaults } from './probe.ts'
+import { probeErrors } from './probe.ts'
 import { nameOf } from './schedule.ts'
 import {
   firstReaction,
@@ -19,18 +19,18 @@ import {
   withoutRepeats,
 } from './timeline.ts'
 import { judge, type Verdict, verdict } from './verdict.ts'
-import type { WorkloadResult } from './workload.ts'
+import type { LoadResult } from './workload.ts'
 
 /** Everything that a drill recorded. Times come from `nowMs`. */
 export interface Measured {
   played: readonly [Played, ...Played[]]
   pace: Pace
-  writes: WorkloadResult
+  writes: LoadResult
   verdict: Verdict
   samples: readonly Sample[]
   after: Observation
   application?: ApplicationReport
-  probe?: WorkloadResult & { url: string }
+  probe?: LoadResult & { url: string }
   consistency?: Consistency
   history?: Attempt[]
 }
@@ -64,7 +64,7 @@ export function outcomeOf(cluster: string, request: DrillRequest, measured: Meas
     ...(consistency?.checkError ? [`the history could not be checked: ${consistency.checkError}`] : []),
     ...played.flatMap((one, index) => surprisesOf(one, faults[index], measured, index)),
     ...(application ? harmTo(application.verdict) : []),
-    ...(probe ? probeFaults(probe, bounds) : []),
+    ...(probe ? probeErrors(probe, bounds) : []),
   ]
   const seat = before.inventory.volumes.find(({ attachedTo }) => attachedTo === machine.id)?.seat
   const report: DrillReport = {

@@ -3,7 +3,7 @@ import { nowMs, sleep } from './clock.ts'
 import { type DrillContext, type DrillMoment, timingOf } from './drill.ts'
 import type { Observation } from './observation.ts'
 import { type StrengthCondition, type StrengthExpectation, strengthConditions } from './strength.ts'
-import type { Workload } from './workload.ts'
+import type { LoadGenerator } from './workload.ts'
 
 export interface Look {
   observation: Observation
@@ -14,7 +14,7 @@ export interface Look {
 /** Observes the cluster once, reports the observation to the watcher and returns it. */
 export async function look(
   context: DrillContext,
-  workload: Workload,
+  workload: LoadGenerator,
   moment: Pick<DrillMoment, 'phase' | 'fault' | 'lost'>,
   expected: Omit<StrengthExpectation, 'masters'> = {},
 ): Promise<Look> {
@@ -33,7 +33,11 @@ export const wantedMasters = ({ inventory }: Observation): number =>
  * Waits until enough writes in a row have succeeded.
  * @throws HoldfastError `drill-not-steady`
  */
-export async function untilSteady(context: DrillContext, workload: Workload, writes: number): Promise<void> {
+export async function untilSteady(
+  context: DrillContext,
+  workload: LoadGenerator,
+  writes: number,
+): Promise<void> {
   const { steadyTimeoutMs, observeEveryMs } = timingOf(context)
   const deadline = nowMs() + steadyTimeoutMs
   while (nowMs() < deadline) {
@@ -50,9 +54,9 @@ export async function untilSteady(context: DrillContext, workload: Workload, wri
 }
 
 /** Keeps observing for a while. @returns the reason if `whyToEnd` gave one before that */
-export async function lookOn(
+export async function keepObserving(
   context: DrillContext,
-  workload: Workload,
+  workload: LoadGenerator,
   moment: Pick<DrillMoment, 'phase' | 'fault'>,
   durationMs: number,
   whyToEnd: (observation: Observation) => string | undefined = () => undefined,

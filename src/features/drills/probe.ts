@@ -46,7 +46,7 @@ export async function startProbe(url: URL, maxRequests: number): Promise<Writer>
 }
 
 /** One sentence for each limit that was exceeded. Pure. */
-export function probeFaults(
+export function probeErrors(
   { url, verdict }: ProbeReport,
   { probeGapMs, probeFailedOverall }: Bounds,
 ): string[] {

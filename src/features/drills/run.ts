@@ -8,14 +8,14 @@ import { type ConsistencyClients, startConsistencyClients } from './consistency/
 import { type DrillContext, type DrillMoment, type DrillRequest, timingOf } from './drill.ts'
 import { type Clients, type Episode, type Played, play, waitForProbe } from './episode.ts'
 import { type Measured, type Outcome, outcomeOf } from './judge.ts'
-import { look, lookOn, untilSteady } from './observe.ts'
+import { keepObserving, look, untilSteady } from './observe.ts'
 import { measureCapacity, paceFor } from './pace.ts'
 import { shownUrl, startProbe } from './probe.ts'
 import { deleteNamespace, type MasterReadBack, readBack } from './readback.ts'
 import { isRefusal, nextEpisode, refuseWhenWeak } from './schedule.ts'
 import { type Sample, sampleOf } from './timeline.ts'
 import { verdict } from './verdict.ts'
-import { createNamespace, newNamespace, startWorkload, type Workload } from './workload.ts'
+import { createNamespace, type LoadGenerator, newNamespace, startLoadGenerator } from './workload.ts'
 
 /** Enough for the longest drill at the usual rate. */
 const maxRequests = 40_000
@@ -56,7 +56,7 @@ export async function runDrill(given: DrillContext, request: DrillRequest, repor
     }
     const context = { ...given, watch }
     const names = { ...(name ? { context: name } : {}), namespace }
-    const workload = await startWorkload({ kubeconfig, ratePerSecond, maxRequests, ...names })
+    const workload = await startLoadGenerator({ kubeconfig, ratePerSecond, maxRequests, ...names })
     cleanUps.push(workload.stop)
     const { consistency } = context
     const slowed = consistency && { ...consistency, pauseMs: consistency.pauseMs * slowdown }
@@ -124,7 +124,7 @@ async function playAll(
     const played = await play(context, clients, await chooseEpisode(context, request, target), report)
     const { fault } = played
     const rest = Math.max(afterwardsMs, fault.kills ? fault.atMs + atLeastMs - nowMs() : 0)
-    await lookOn(context, clients.workload, { phase: 'whole again', fault }, rest)
+    await keepObserving(context, clients.workload, { phase: 'whole again', fault }, rest)
     return (await waitForProbe(context, clients, played, report)) ? played : { ...played, isProbeDown: true }
   }
   if (request.drill !== 'random') return [await one()]
@@ -139,7 +139,7 @@ async function playAll(
       async (error: unknown) => {
         if (!isRefusal(error) || (all.length === 0 && ++refusals > 10)) throw error
         report({ type: 'note', message: messageOf(error) })
-        await lookOn(context, clients.workload, { phase: 'whole again' }, afterwardsMs)
+        await keepObserving(context, clients.workload, { phase: 'whole again' }, afterwardsMs)
       },
     )
   }
@@ -148,7 +148,7 @@ async function playAll(
 
 async function examine(
   { cloud, cluster, observer }: DrillContext,
-  workload: Workload,
+  workload: LoadGenerator,
   clients: ConsistencyClients | undefined,
   target: ApiTarget,
   report: Report,

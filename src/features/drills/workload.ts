@@ -4,7 +4,7 @@ import { untilClear } from '../../base/until.ts'
 import { type ApiClient, apiClient, apiTarget, type HttpAnswer, type KubeconfigSource } from './api-client.ts'
 import { nowMs } from './clock.ts'
 
-export interface WorkloadOptions {
+export interface LoadOptions {
   kubeconfig: KubeconfigSource
   context?: string
   /** Default 20. */
@@ -28,7 +28,7 @@ export interface WriteRecord {
   error?: string
 }
 
-export interface WorkloadResult {
+export interface LoadResult {
   startedMs: number
   endedMs: number
   /** In the order in which they ended. */
@@ -36,7 +36,7 @@ export interface WorkloadResult {
 }
 
 /** Live counters. `records` is the growing list itself: read it, but do not keep it. */
-export interface WorkloadSnapshot {
+export interface LoadSnapshot {
   sent: number
   acknowledged: number
   failed: number
@@ -49,14 +49,14 @@ export interface WorkloadSnapshot {
 }
 
 export interface Writer {
-  snapshot(): WorkloadSnapshot
+  snapshot(): LoadSnapshot
   /** Stops sending requests and waits for those in flight. Can be called more than once. */
-  stop(): Promise<WorkloadResult>
+  stop(): Promise<LoadResult>
 }
 
-export interface Workload extends Writer {
+export interface LoadGenerator extends Writer {
   readonly namespace: string
-  stop(): Promise<WorkloadResult & { namespace: string }>
+  stop(): Promise<LoadResult & { namespace: string }>
 }
 
 export const drillNamespacePrefix = 'holdfast-drill-'
@@ -72,7 +72,7 @@ const setupTimeoutMs = 15_000
  *
  * @throws HoldfastError `workload-no-namespace` if the API does not accept the namespace
  */
-export async function startWorkload(options: WorkloadOptions): Promise<Workload> {
+export async function startLoadGenerator(options: LoadOptions): Promise<LoadGenerator> {
   const client = apiClient(await apiTarget(options.kubeconfig, options.context))
   const { namespace = newNamespace() } = options
   await createNamespace(client, namespace)
@@ -95,7 +95,7 @@ export function createConfigMap(
 /** Calls `send` at a fixed rate with the names PREFIX-000000, PREFIX-000001 and so on, and records the answers. */
 export function runSchedule(
   send: (name: string) => Promise<HttpAnswer>,
-  options: Pick<WorkloadOptions, 'ratePerSecond' | 'maxRequests'> & { prefix: string },
+  options: Pick<LoadOptions, 'ratePerSecond' | 'maxRequests'> & { prefix: string },
 ): Writer {
   const intervalMs = 1000 / (options.ratePerSecond ?? 20)
   const maxRequests = options.maxRequests ?? 12_000
@@ -108,7 +108,7 @@ export function runSchedule(
   let longestGapMs = 0
   let lastSuccessMs = startedMs
   let timer: NodeJS.Timeout | undefined
-  let result: Promise<WorkloadResult> | undefined
+  let result: Promise<LoadResult> | undefined
 
   const note = (record: WriteRecord): void => {
     records.push(record)
@@ -152,7 +152,7 @@ export function runSchedule(
   }
   tick()
 
-  const end = async (): Promise<WorkloadResult> => {
+  const end = async (): Promise<LoadResult> => {
     const endedMs = nowMs()
     clearTimeout(timer)
     await Promise.all(underWay)

@@ -16,7 +16,7 @@ export interface Copy {
 }
 
 /** @param version if given, a copy of another version has a fault */
-export async function lookAtCopy(
+export async function observeCopy(
   member: KubeApi,
   workloads: readonly string[],
   version?: string,

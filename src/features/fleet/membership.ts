@@ -1,7 +1,7 @@
 import { isIPv4 } from 'node:net'
 import type { Problem } from '../../base/errors.ts'
 import { error, warning } from '../../base/problems.ts'
-import { dnsNameFault } from '../../spec/names.ts'
+import { dnsNameError } from '../../spec/names.ts'
 import { doorKindOf } from './addresses.ts'
 import type { DeclaredFleet } from './records.ts'
 import type { DoorKind, FleetTraits } from './traits.ts'
@@ -61,10 +61,10 @@ function doorProblems(wanted: DeclaredFleet, former: DeclaredFleet | undefined, 
   const exposes = (fleet: DeclaredFleet): boolean => fleet.apps.some(({ exposed }) => exposed.length > 0)
   const refuse = (message: string, remedy: string): Problem[] => [error('front door', message, remedy)]
   const choices = 'Use --address for members on existing hosts, or --dns-zone for members on AWS.'
-  const zoneFault = dns && dnsNameFault(dns.zone, 100)
+  const zoneError = dns && dnsNameError(dns.zone, 100)
   if (address && dns) return refuse('it cannot be both an address and a DNS zone', choices)
   if (address && !isIPv4(address)) return refuse(`${address} is no IPv4 address`, 'Write one like 10.0.0.50.')
-  if (zoneFault) return refuse(`${JSON.stringify(dns.zone)} ${zoneFault}`, 'Write one like example.com.')
+  if (zoneError) return refuse(`${JSON.stringify(dns.zone)} ${zoneError}`, 'Write one like example.com.')
   if (former && exposes(former) && (former.address !== address || former.dns?.zone !== dns?.zone))
     return refuse('clients use the present addresses', 'First apply each application with `--expose none`.')
   if (kind === 'loopback' && !exposes(wanted)) return []

@@ -1,6 +1,6 @@
 import type { Problem } from '../../base/errors.ts'
 import { error, warning } from '../../base/problems.ts'
-import { labelFault } from '../../spec/names.ts'
+import { labelError } from '../../spec/names.ts'
 import { andList } from '../../spec/nearest.ts'
 import { appOnHub } from './hub-objects.ts'
 import { activePins } from './pins.ts'
@@ -25,7 +25,7 @@ export interface FleetStep {
   reason: string
 }
 
-export interface SeenFleet {
+export interface ObservedFleet {
   /** Why a cluster cannot be asked, by its name. */
   silent: ReadonlyMap<string, string>
   /** The hub may connect to every member. */
@@ -34,8 +34,8 @@ export interface SeenFleet {
   isEngineCurrent: boolean
   /** It has the data of a backup, so the other fields describe it as empty. */
   isHubRestored?: boolean
-  /** `accessFault` says why the hub's token does not work. */
-  registered: readonly { name: string; isDrained: boolean; accessFault: string | undefined }[]
+  /** `accessError` says why the hub's token does not work. */
+  registered: readonly { name: string; isDrained: boolean; accessError: string | undefined }[]
   /** The digest of each application on the hub. */
   apps: ReadonlyMap<string, string | undefined>
   /** Why the members do not have an application as the hub believes. */
@@ -43,11 +43,11 @@ export interface SeenFleet {
 }
 
 /** Names of the engine's objects contain two of these, and must fit into labels. */
-export const nameFault = (name: string): string | undefined => labelFault(name, 24)
+export const nameError = (name: string): string | undefined => labelError(name, 24)
 
 export function fleetProblems({ name, hub, members, drained, apps }: DeclaredFleet): Problem[] {
   const names = [name, ...members, ...apps.map((app) => app.name)].flatMap((one) => {
-    const fault = nameFault(one)
+    const fault = nameError(one)
     return fault ? error('name', `${JSON.stringify(one)} ${fault}`, 'Choose another name.') : []
   })
   const found: (Problem | false)[] = [
@@ -78,7 +78,7 @@ export function fleetProblems({ name, hub, members, drained, apps }: DeclaredFle
 
 export function planFleet(
   fleet: DeclaredFleet,
-  seen: SeenFleet,
+  seen: ObservedFleet,
 ): { steps: FleetStep[]; problems: Problem[] } {
   const { hub, members, drained } = fleet
   const steps: FleetStep[] = []
@@ -93,7 +93,7 @@ export function planFleet(
   if (!seen.isEngineCurrent) add('prepare-hub', hub, 'load the engine and its CRDs')
   const known = members.filter((name) => {
     const registered = seen.registered.find((one) => one.name === name)
-    const why = registered ? registered.accessFault : 'make the hub its administrator'
+    const why = registered ? registered.accessError : 'make the hub its administrator'
     const isRegistering = why !== undefined && !seen.silent.has(name)
     if (isRegistering) add('register-member', name, why)
     if (registered && registered.isDrained !== drained.includes(name))

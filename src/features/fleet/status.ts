@@ -23,7 +23,7 @@ export interface AppStatus {
   faults: string[]
 }
 
-export interface SeenApp {
+export interface ObservedApp {
   /** Undefined without a hub. */
   placement: Placement | undefined
   /** Of the members that answer. */
@@ -35,7 +35,7 @@ export interface SeenApp {
 export function appStatus(
   fleet: DeclaredFleet,
   app: App,
-  { placement, copies, failures }: SeenApp,
+  { placement, copies, failures }: ObservedApp,
 ): AppStatus {
   const { members, drained } = fleet
   const { selected = [], held = [] } = placement ?? {}
@@ -82,13 +82,13 @@ export function appStatus(
       ...(serving < wanted ? [`${serving} of ${wanted} copies serve`, ...unready] : []),
       ...leaving.map(({ member }) => `it is leaving ${member}`),
       ...failures,
-      ...pinFaults(fleet, app, copies),
+      ...pinErrors(fleet, app, copies),
     ],
   }
 }
 
 /** What the hub leaves to the application's owner. */
-function pinFaults({ name, drained }: DeclaredFleet, app: App, copies: SeenApp['copies']): string[] {
+function pinErrors({ name, drained }: DeclaredFleet, app: App, copies: ObservedApp['copies']): string[] {
   const pins = activePins(app, drained) ?? []
   const drain = (member: string): string => `\`holdfast fleet drain ${name} ${member} --leave-data-behind\``
   if (pins.length > (app.clusters ?? 0))
@@ -107,10 +107,10 @@ export const faultsOf = (checks: readonly CheckResult[]): string[] =>
 export interface FleetFacts {
   silent: ReadonlyMap<string, string>
   /** Why the engine or the loop does not run. */
-  hubFault: string | undefined
+  hubError: string | undefined
   registered: readonly Registered[]
   apps: readonly AppStatus[]
-  doorFaults: readonly string[]
+  doorErrors: readonly string[]
   /** Machines of the hub on which the engine could not start. */
   withoutImages?: readonly string[]
 }
@@ -131,12 +131,12 @@ export interface MemberStatus {
 
 export function memberStatuses(
   { name, members, drained }: DeclaredFleet,
-  { silent, hubFault, registered }: FleetFacts,
+  { silent, hubError, registered }: FleetFacts,
 ): MemberStatus[] {
   const faultOf = (member: string): string => {
     const known = registered.find((one) => one.name === member)
     if (silent.has(member)) return `${member} does not answer: ${silent.get(member)}`
-    if (hubFault) return ''
+    if (hubError) return ''
     if (!known) return `the hub does not know ${member}. Run \`holdfast update fleet ${name} --yes\``
     return known.state === 'down' || !known.isReached ? `the hub does not reach ${member}` : ''
   }
@@ -147,14 +147,14 @@ export function memberStatuses(
 }
 
 export function fleetChecks(fleet: DeclaredFleet, facts: FleetFacts): CheckResult[] {
-  const [{ name, hub, members, drained }, { hubFault, apps, doorFaults, withoutImages = [] }] = [fleet, facts]
+  const [{ name, hub, members, drained }, { hubError, apps, doorErrors, withoutImages = [] }] = [fleet, facts]
   const lacking = `their images are missing on ${andList(withoutImages)}. Run \`holdfast update fleet ${name} --yes\``
-  const hubFaults = [hubFault ?? [], withoutImages.length > 0 ? lacking : []].flat()
-  const memberFaults = memberStatuses(fleet, facts).flatMap(({ reason }) => reason || [])
+  const hubErrors = [hubError ?? [], withoutImages.length > 0 ? lacking : []].flat()
+  const memberErrors = memberStatuses(fleet, facts).flatMap(({ reason }) => reason || [])
   const states = members.map((member) => (drained.includes(member) ? `${member} (drained)` : member))
   return [
-    result('hub', 'The engine and the loop run', hubFaults, `on ${hub}`),
-    result('members', 'Members are up', memberFaults, states.join(', ')),
+    result('hub', 'The engine and the loop run', hubErrors, `on ${hub}`),
+    result('members', 'Members are up', memberErrors, states.join(', ')),
     ...apps.map((app) =>
       result(`app-${app.name}`, `${app.name} serves`, app.faults, `on ${andList(servingOn(app))}`),
     ),
@@ -162,7 +162,7 @@ export function fleetChecks(fleet: DeclaredFleet, facts: FleetFacts): CheckResul
     result(
       'front-door',
       'Addresses lead to every member',
-      doorFaults,
+      doorErrors,
       apps.flatMap(({ addresses }) => addresses.map(({ address }) => address)).join(', ') || 'there are none',
     ),
   ]
@@ -184,11 +184,11 @@ function pinChecks({ name, apps }: DeclaredFleet, seen: readonly AppStatus[]): C
 /** How many more members may die before an application has no place. For one that cannot move, only its copies count. */
 export function fleetMargin(
   { members, drained }: DeclaredFleet,
-  { silent, hubFault, registered, apps }: FleetFacts,
+  { silent, hubError, registered, apps }: FleetFacts,
 ): number {
   const isUp = (name: string): boolean =>
     registered.some((one) => one.name === name && one.state === 'up' && one.isReached)
   const places = members.filter((name) => !silent.has(name) && !drained.includes(name))
-  const copies = apps.filter(({ pinnedTo }) => hubFault || pinnedTo).map((app) => servingOn(app).length)
-  return Math.max(0, Math.min((hubFault ? places : places.filter(isUp)).length, ...copies) - 1)
+  const copies = apps.filter(({ pinnedTo }) => hubError || pinnedTo).map((app) => servingOn(app).length)
+  return Math.max(0, Math.min((hubError ? places : places.filter(isUp)).length, ...copies) - 1)
 }

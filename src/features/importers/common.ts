@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import { kubernetes } from '../../base/constants.ts'
 import type { Problem } from '../../base/errors.ts'
 import { tryRange } from '../../spec/cidr.ts'
-import { minorOf, versionFault } from '../../spec/kubernetes-version.ts'
+import { minorOf, versionError } from '../../spec/kubernetes-version.ts'
 import { nearest, orList } from '../../spec/nearest.ts'
 import { API_VERSION } from '../../spec/types.ts'
 import type { Field } from './fields.ts'
@@ -33,7 +33,7 @@ export function versionIn(field: Field, problems: Problem[]): string | undefined
   if (text === undefined) return undefined
   const version = /(?:^|[v:/-])(1\.\d+(?:\.\d+)?)/.exec(text)?.[1] ?? text
   const pinned = kubernetes.supportedVersions.find((one) => minorOf(one) === version)
-  const fault = versionFault(pinned ?? version)
+  const fault = versionError(pinned ?? version)
   if (!fault) return pinned ?? version
   const remedy = `A new cluster gets ${kubernetes.defaultVersion}. Check that your manifests work with it.`
   problems.push(field.problem('warning', fault.message, remedy))

@@ -6,7 +6,7 @@ import { operatorAws } from '../../base/aws/operator.ts'
 import { inBatches } from '../../base/batches.ts'
 import { HoldfastError, InvalidInputError, isErrno, messageOf } from '../../base/errors.ts'
 import { decodeInput, type Source } from '../../spec/input.ts'
-import { dnsNameFault } from '../../spec/names.ts'
+import { dnsNameError } from '../../spec/names.ts'
 import { bucketObjects } from '../../state/backups/bucket-objects.ts'
 
 /** Only reads. Names are relative to the state store. */
@@ -55,7 +55,7 @@ export async function readKopsCluster(url: string, cluster: string): Promise<Sou
     return text === undefined ? [] : [decodeInput(Buffer.from(text), `${url.replace(/\/+$/, '')}/${name}`)]
   }
   try {
-    const config = dnsNameFault(cluster) ? [] : await read(`${cluster}/config`)
+    const config = dnsNameError(cluster) ? [] : await read(`${cluster}/config`)
     if (config.length === 0)
       throw new HoldfastError('cluster-not-found', `kops has no cluster ${cluster} in ${url}`, {
         remedy: '`kops get clusters` lists them.',

@@ -4,7 +4,7 @@ import { asStep } from '../../base/events.ts'
 import { until } from '../../base/until.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { setDrained } from '../fleet/operations/members.ts'
-import { lookAtHealth } from '../fleet/operations/status.ts'
+import { observeHealth } from '../fleet/operations/status.ts'
 import type { Task } from './jobs.ts'
 import type { FleetAction } from './status/status.ts'
 
@@ -38,7 +38,7 @@ async function untilServing(
     if (operation.stop.aborted)
       throw new Error('Stopped waiting. The change is stored, and the hub carries it out.')
     // A cluster may go down during a look.
-    const [fault] = await lookAtHealth(operation, fleet).then(
+    const [fault] = await observeHealth(operation, fleet).then(
       ({ apps }) => apps.flatMap(({ name, faults }) => faults.map((one) => `${name}: ${one}`)),
       (error: unknown) => [messageOf(error)],
     )

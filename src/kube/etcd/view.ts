@@ -74,7 +74,7 @@ export async function viewEtcd<Master extends EtcdMaster>(
 }
 
 /** Why a member is no working voter; undefined if it is one. Pure. */
-export function memberFault(member: EtcdMember, { statuses }: EtcdView): string | undefined {
+export function memberError(member: EtcdMember, { statuses }: EtcdView): string | undefined {
   const name = member.name || member.id
   if (member.isLearner) return `${name} is still a learner`
   if (member.name === '') return `${name} has not started`
@@ -86,7 +86,7 @@ export function memberFault(member: EtcdMember, { statuses }: EtcdView): string 
 }
 
 /** Alarms, and a missing leader. Pure. */
-export const clusterFaults = ({ statuses }: EtcdView): string[] => [
+export const clusterErrors = ({ statuses }: EtcdView): string[] => [
   ...statuses.flatMap(({ machine, status }) =>
     (status?.errors ?? []).map((error) => `${machine.id}: ${error}`),
   ),

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { stringify } from 'yaml'
 import { InvalidInputError, isErrno } from '../../base/errors.ts'
-import { folderFault, makeFolder } from '../../base/system/files.ts'
+import { folderError, makeFolder } from '../../base/system/files.ts'
 import { alertRules } from '../../kube/monitoring/alerts.ts'
 import { dashboard } from '../../kube/monitoring/dashboard.ts'
 import { monitoringGroup } from '../../kube/monitoring/names.ts'
@@ -52,7 +52,7 @@ export async function exportMonitoring(
   const { name, declaration, cloud } = cluster
   const unusable = (error: unknown): never => {
     throw new InvalidInputError(
-      `${folder} cannot be used: ${folderFault(error)}`,
+      `${folder} cannot be used: ${folderError(error)}`,
       [],
       'Name another one with --folder.',
     )

@@ -9,7 +9,7 @@ import { componentVersions } from '../../assets/versions.ts'
 import { kubernetes } from '../../base/constants.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import type { Home } from '../../base/system/home.ts'
-import { versionFault } from '../../spec/kubernetes-version.ts'
+import { versionError } from '../../spec/kubernetes-version.ts'
 import type { Cluster, Operation } from '../operation.ts'
 
 /** Path of the bundled kubectl in the cluster's version. */
@@ -24,7 +24,7 @@ export async function kubectlBinary(operation: Operation, cluster: Cluster): Pro
 
 /** The machines' own kubectl if it is in the cache and runs here. Otherwise one for this computer. */
 async function recipeFor(version: string, cache: string): Promise<Recipe> {
-  if (isNative(architecture()) && !versionFault(version)) {
+  if (isNative(architecture()) && !versionError(version)) {
     const whole = kubernetesRecipe(componentVersions(version))
     if (await readAsset(cache, assetId(whole))) return whole
   }

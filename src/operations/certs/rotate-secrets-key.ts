@@ -74,15 +74,15 @@ async function useKeys(operation: Operation, cluster: Cluster, record: SecretsKe
     throwIfStopped(operation, cluster.name)
     await asStep(operation.report, master.id, `Keys of ${master.id}`, async (progress) => {
       const missing = async () =>
-        (await lookAtKeys(cloud, master)).digest === digest ? undefined : `${file} is not written yet`
+        (await observeKeys(cloud, master)).digest === digest ? undefined : `${file} is not written yet`
       await follow(cloud, master, missing, progress)
-      const { changedMs } = await lookAtKeys(cloud, master)
+      const { changedMs } = await observeKeys(cloud, master)
       await restartOlder({ operation, cluster, masters }, master, ['kube-apiserver'], changedMs)
     })
   }
 }
 
-async function lookAtKeys(cloud: Cloud, { id }: Machine): Promise<{ digest: string; changedMs: number }> {
+async function observeKeys(cloud: Cloud, { id }: Machine): Promise<{ digest: string; changedMs: number }> {
   const host = await cloud.host(id)
   const { stdout } = await host.run(['sh', '-c', `sha256sum <"$1" && stat -Lc %.Y "$1"`, 'sh', file])
   const [digest = '', , seconds] = stdout.split(/\s+/)

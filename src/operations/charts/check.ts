@@ -3,7 +3,7 @@ import { runCheck } from '../../control-plane/checks/run.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster } from '../operation.ts'
-import { chartFaults } from './objects.ts'
+import { chartErrors } from './objects.ts'
 
 /** Whether the declared releases are deployed, and their workloads ready. Needs no Helm. */
 export function checkCharts(cluster: Cluster, charts: readonly Chart[]): Promise<CheckResult> {
@@ -12,7 +12,7 @@ export function checkCharts(cluster: Cluster, charts: readonly Chart[]): Promise
     title: 'Charts are deployed and ready',
     run: async () =>
       outcome(
-        await withAdminApi(cluster, (api) => chartFaults(api, charts)),
+        await withAdminApi(cluster, (api) => chartErrors(api, charts)),
         charts.map(releaseId).join(', '),
       ),
   }

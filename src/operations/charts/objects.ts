@@ -1,5 +1,6 @@
-import { isTrue, type Node } from '../../control-plane/checks/kube-shapes.ts'
+import { isTrue } from '../../control-plane/checks/kube-shapes.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
 import { rookClusterRelease } from '../../spec/charts/presets.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
@@ -22,7 +23,7 @@ async function workloadsOf(api: KubeApi, kind: (typeof workloadKinds)[number]): 
 }
 
 /** What keeps the declared releases from working, one sentence each. */
-export async function chartFaults(api: KubeApi, charts: readonly Chart[]): Promise<string[]> {
+export async function chartErrors(api: KubeApi, charts: readonly Chart[]): Promise<string[]> {
   const [releases, ...workloads] = await Promise.all([
     readReleases(api),
     ...workloadKinds.map((kind) => workloadsOf(api, kind)),
@@ -38,7 +39,7 @@ export async function chartFaults(api: KubeApi, charts: readonly Chart[]): Promi
       const isCeph = chart.preset && chart.name === rookClusterRelease
       const reasons = [
         ...own.flatMap((one) => whyUnready(one) ?? []),
-        ...(isCeph ? await cephFaults(api, chart) : []),
+        ...(isCeph ? await cephErrors(api, chart) : []),
       ]
       return reasons.map((reason) => `${releaseId(chart)}: ${reason}`)
     }),
@@ -59,7 +60,7 @@ async function nodesWithoutNetwork(api: KubeApi): Promise<string[]> {
 }
 
 /** The chart has no pods. Rook's operator starts them. */
-async function cephFaults(api: KubeApi, chart: Chart): Promise<string[]> {
+async function cephErrors(api: KubeApi, chart: Chart): Promise<string[]> {
   type CephCluster = KubeObject & {
     status?: { phase?: string; message?: string; ceph?: { health?: string } }
   }

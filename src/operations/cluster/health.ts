@@ -3,11 +3,18 @@ import { rethrowTooNew } from '../../base/format.ts'
 import { untilClear } from '../../base/until.ts'
 import type { CheckResult } from '../../control-plane/checks/check.ts'
 import type { CheckContext } from '../../control-plane/checks/context.ts'
-import { lookAtEtcd, lookAtHealth } from '../../control-plane/checks/health.ts'
+import { observeEtcd, observeHealth } from '../../control-plane/checks/health.ts'
 import { waitForResults } from '../../control-plane/checks/run.ts'
 import { cordonedNodes } from '../../control-plane/checks/unfinished.ts'
 import { type Health, whyNeeded } from '../../core/plan/health.ts'
-import { afterLook, afterSteps, mayHeal, type Obstacle, obstacles, type Roll } from '../../core/plan/roll.ts'
+import {
+  afterObservation,
+  afterSteps,
+  mayHeal,
+  type Obstacle,
+  obstacles,
+  type Roll,
+} from '../../core/plan/roll.ts'
 import type { PlanStep } from '../../core/steps.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import { withEtcdMembers } from '../etcd-members.ts'
@@ -44,7 +51,7 @@ export const untilSpare = (
     const reason = await untilClear(
       async () => {
         context.nextRound()
-        const [{ machines }, etcd] = await Promise.all([context.inventory(), lookAtEtcd(context)])
+        const [{ machines }, etcd] = await Promise.all([context.inventory(), observeEtcd(context)])
         const why = whyNeeded({ machines, etcd }, machine)
         if (why !== undefined) throwIfStopped(operation, cluster.name)
         return why
@@ -59,12 +66,12 @@ export const untilSpare = (
   })
 
 /** What a plan needs from the running cluster. A cluster that does not answer can still be planned. */
-export const lookInside = async (
+export const observeInside = async (
   cluster: Cluster,
   { withHealth }: { withHealth: boolean },
 ): Promise<{ cordoned: string[]; health?: Health }> =>
   (await withContext(cluster, async (context) => ({
-    ...(withHealth ? { health: await lookAtHealth(context) } : {}),
+    ...(withHealth ? { health: await observeHealth(context) } : {}),
     cordoned: await cordonedNodes(context).catch(() => []),
   })).catch(rethrowTooNew)) ?? { cordoned: [] }
 
@@ -91,10 +98,10 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
   let seen: Health | undefined
 
   async function look(context: CheckContext, next: readonly PlanStep[] | 'end'): Promise<Obstacle[]> {
-    const health = await lookAtHealth(context).catch(messageOf)
+    const health = await observeHealth(context).catch(messageOf)
     if (typeof health === 'string') return [{ title: 'The cloud answers', reason: health }]
     seen = health
-    roll = afterLook(roll, health)
+    roll = afterObservation(roll, health)
     // Agents cannot be relied on for this, because no new master becomes a node during the alarm. If it fails, the
     // alarm is still there at the next look.
     if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))

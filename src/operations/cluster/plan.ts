@@ -18,7 +18,7 @@ import { planDestination } from '../backups/destination.ts'
 import type { PlannedCharts } from '../charts/plan.ts'
 import { type Cluster, type Operation, openCluster } from '../operation.ts'
 import { planSettings, type SettingsPlan } from '../settings/records.ts'
-import { lookInside } from './health.ts'
+import { observeInside } from './health.ts'
 import { lossWarnings } from './losses.ts'
 
 /** The steps of a change, and problems that prevent it. */
@@ -97,7 +97,7 @@ export async function planCluster(
   const runs = seats.length > 0 && inventory.machines.some(({ role }) => role === 'master')
   const withHealth = endedBy(plain, inventory).length > 0
   const { cordoned = [], health = undefined } =
-    runs && !errorsOnly ? await lookInside(declared, { withHealth }) : {}
+    runs && !errorsOnly ? await observeInside(declared, { withHealth }) : {}
   const facts = { agentSha256, seats, cordoned, broken: brokenMachines(health) }
   const general = planSteps(declaration, inventory, facts, replace)
   const copies = keepsDestination ? undefined : await planDestination(operation, declaration.cluster)

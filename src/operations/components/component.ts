@@ -12,7 +12,7 @@ import { withEtcdMembers } from '../etcd-members.ts'
 import { withOperationLock } from '../lock.ts'
 import { type Cluster, type Operation, openCluster, throwIfStopped } from '../operation.ts'
 import { type ChangedComponent, type ComponentAction, changeMachine } from './change.ts'
-import { componentsOf, lookAtComponents, mastersSeen } from './observe.ts'
+import { componentsOf, observeComponents, observedMasters } from './observe.ts'
 import type { Place } from './place.ts'
 
 export interface ChangeOptions {
@@ -43,7 +43,7 @@ export async function changeComponents(
 }
 
 /** The same for an operation that holds the lock already. */
-export async function changeInTurn(
+async function changeInTurn(
   operation: Operation,
   place: Place,
   action: ComponentAction,
@@ -86,7 +86,7 @@ async function changeRound(
   { names, force }: ChangeOptions,
 ): Promise<ChangedComponent[]> {
   const workers = machines.filter(({ role }) => role !== 'master')
-  const seen = await lookAtComponents(agents, [...masters, ...workers])
+  const seen = await observeComponents(agents, [...masters, ...workers])
   const changes = machines.flatMap((machine) => {
     const own = seen.filter((one) => one.machine === machine.id)
     const stopped = own.filter(({ isStopped }) => isStopped).map(({ component }) => component)
@@ -98,7 +98,7 @@ async function changeRound(
     const stops = changes.flatMap(({ machine, wanted }) =>
       wanted.map((component) => ({ machine, component })),
     )
-    const answer = mayStop(mastersSeen(masters, seen), stops)
+    const answer = mayStop(observedMasters(masters, seen), stops)
     if (!answer.may) throw refused(action, answer.reason, changes.length > 1)
   }
   const changed = await Promise.all(
@@ -160,7 +160,7 @@ export async function restartOlder(
   names: readonly ComponentName[],
   changedMs: number,
 ): Promise<void> {
-  const seen = await lookAtComponents(cluster.provider, [master])
+  const seen = await observeComponents(cluster.provider, [master])
   const older = seen.filter(
     ({ component, since }) => names.includes(component) && since && Date.parse(since) < changedMs,
   )

@@ -5,7 +5,7 @@ import { messageOf } from '../../base/errors.ts'
 import type { MachineAgents } from '../../control-plane/control-plane.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type ComponentName, stoppedBy, unitNames } from '../../core/quorum/components.ts'
-import type { MasterSeen } from '../../core/quorum/may-stop.ts'
+import type { MasterObservation } from '../../core/quorum/may-stop.ts'
 import { healthUrls } from '../../kube/config/health-urls.ts'
 import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
 
@@ -91,7 +91,7 @@ export async function probeMachine(
 }
 
 /** All components of these machines, asked at the same time. Those of a silent machine are `unknown`. */
-export async function lookAtComponents(
+export async function observeComponents(
   agents: MachineAgents,
   machines: readonly Machine[],
 ): Promise<ComponentStatus[]> {
@@ -140,10 +140,10 @@ function statusOf(
 }
 
 /** The input of `mayStop`. */
-export function mastersSeen(
+export function observedMasters(
   masters: readonly Machine[],
   components: readonly ComponentStatus[],
-): MasterSeen[] {
+): MasterObservation[] {
   return masters.map(({ id }) => {
     const own = components.filter(({ machine }) => machine === id)
     const members = (component: ComponentName) => own.find((one) => one.component === component)?.members ?? 0

@@ -7,7 +7,7 @@ import { findLogins } from '../../control-plane/kubeadm/connect/find-logins.ts'
 import { adoptionProblems, declarationOf, settingsIn } from '../../control-plane/kubeadm/observe/adoption.ts'
 import { type HostFacts, readHostFacts } from '../../control-plane/kubeadm/observe/host-facts.ts'
 import { listNodes, nameOf } from '../../control-plane/kubeadm/observe/nodes.ts'
-import type { SeenCluster } from '../../control-plane/kubeadm/observe/observe.ts'
+import type { ObservedCluster } from '../../control-plane/kubeadm/observe/observe.ts'
 import { clusterIn } from '../../control-plane/kubeadm/settings.ts'
 import { releaseHost } from '../../control-plane/kubeadm/steps/start-agents.ts'
 import { untilReady } from '../../control-plane/kubeadm/steps/step-context.ts'
@@ -39,7 +39,7 @@ export interface AdoptOptions {
 export async function adoptCluster(
   operation: Operation,
   options: AdoptOptions,
-): Promise<{ cluster: string; seen: SeenCluster }> {
+): Promise<{ cluster: string; seen: ObservedCluster }> {
   const { address, ssh, addresses: given = {} } = options
   const { store, report } = operation
   await checkWritable(store)

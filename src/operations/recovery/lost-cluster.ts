@@ -1,9 +1,9 @@
 import { parseBucketUrl } from '../../base/aws/bucket.ts'
 import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
-import { endpointFault } from '../../spec/backups.ts'
+import { endpointError } from '../../spec/backups.ts'
 import { withVersion } from '../../spec/change.ts'
-import { minorOf, versionFault, versionNumbers } from '../../spec/kubernetes-version.ts'
+import { minorOf, versionError, versionNumbers } from '../../spec/kubernetes-version.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { type Backup, filesOf, type NewerBackup } from '../../state/backups/backup.ts'
 import { backupFolder, filesIn, findBackups } from '../../state/backups/folder.ts'
@@ -123,9 +123,9 @@ function inVersion(declaration: Declaration, asked: string | undefined): Declara
   const wanted = asked ?? had
   const [major, minor] = versionNumbers(had)
   const fitting = [minorOf(had), `${major}.${minor + 1}`]
-  const fault = versionFault(wanted)
+  const fault = versionError(wanted)
   if (!fault && fitting.includes(minorOf(wanted))) return withVersion(declaration, wanted)
-  const offered = fitting.filter((one) => !versionFault(`${one}.0`))
+  const offered = fitting.filter((one) => !versionError(`${one}.0`))
   throw new HoldfastError(
     'kubernetes-version-unsupported',
     `The backup is from Kubernetes ${had}, and ${fault?.message ?? `${wanted} cannot read its data`}`,
@@ -154,7 +154,7 @@ function bucketOf(
   }
   if (cluster === undefined)
     throw new InvalidInputError(`${folder} may have several clusters`, [], 'Choose one with --name.')
-  const fault = endpoint === undefined ? undefined : endpointFault(endpoint)
+  const fault = endpoint === undefined ? undefined : endpointError(endpoint)
   if (fault)
     throw new InvalidInputError(
       `--endpoint is wrong: ${fault}`,

@@ -1,7 +1,7 @@
 import { componentVersions } from '../../assets/versions.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import type { MasterVersion } from '../../control-plane/control-plane.ts'
-import { compareVersions, minorOf, versionFault } from '../../spec/kubernetes-version.ts'
+import { compareVersions, minorOf, versionError } from '../../spec/kubernetes-version.ts'
 import type { Backup } from '../../state/backups/backup.ts'
 import { refuseNewerSeal } from '../../state/backups/seal.ts'
 import type { SecretsKey } from '../../state/pki/secrets-keys.ts'
@@ -15,7 +15,7 @@ const etcdOf = (kubernetesVersion: string): string => minorOf(componentVersions(
 function storageOf({ storageVersion, etcdVersion, kubernetesVersion }: Backup): string {
   if (storageVersion) return minorOf(storageVersion)
   const member = minorOf(etcdVersion)
-  if (versionFault(kubernetesVersion)) return member
+  if (versionError(kubernetesVersion)) return member
   const master = etcdOf(kubernetesVersion)
   return compareVersions(master, member) < 0 ? master : member
 }

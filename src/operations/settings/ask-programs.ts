@@ -9,7 +9,7 @@ import { localHost } from '../../base/exec/local.ts'
 import { error, warning } from '../../base/problems.ts'
 import { isObject } from '../../base/shape.ts'
 import { kubeletDropIn } from '../../kube/settings/kubelet.ts'
-import { minorOf, versionFault } from '../../spec/kubernetes-version.ts'
+import { minorOf, versionError } from '../../spec/kubernetes-version.ts'
 import { nearest } from '../../spec/nearest.ts'
 import { kubeProxySettings, mergeFields } from '../../spec/settings/of-group.ts'
 import { type Arg, COMPONENT_FIELDS, COMPONENTS } from '../../spec/settings/types.ts'
@@ -63,7 +63,7 @@ async function askVersion(
     ),
   ]
   if (process.platform !== 'linux') return unchecked("Kubernetes' programs need Linux")
-  if (versionFault(version)) return unchecked(`Holdfast has no programs of Kubernetes ${version}`)
+  if (versionError(version)) return unchecked(`Holdfast has no programs of Kubernetes ${version}`)
   const folders = await programsOf(operation, version).catch(messageOf)
   if (typeof folders === 'string') return unchecked(`Kubernetes' programs are missing: ${folders}`)
   const answers = await inBatches(questions, atOnce, async (question) => {

@@ -7,10 +7,10 @@ import { decodeInput, inputLimits } from '../../spec/input.ts'
 import { type FoundReference, referenceKey, referencesIn } from '../../spec/settings/references.ts'
 import type { Reference } from '../../spec/settings/types.ts'
 import {
-  auditPolicyFault,
+  auditPolicyError,
   auditRemedy,
   caRemedy,
-  certificatesFault,
+  certificatesError,
 } from '../../spec/settings/validate-access.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { pathText } from '../../spec/yaml-source.ts'
@@ -101,12 +101,12 @@ function faultIn(
 ): { message: string; remedy: string } | undefined {
   const said = (message: string | undefined, remedy: string) =>
     message === undefined ? undefined : { message, remedy }
-  if (path.includes('trustedCas') || path.at(-1) === 'ca') return said(certificatesFault(text), caRemedy)
+  if (path.includes('trustedCas') || path.at(-1) === 'ca') return said(certificatesError(text), caRemedy)
   if (path.at(-1) === 'password')
     return said(/^.+\r?\n?$/.test(text) ? undefined : 'it is not one line', 'Give only the password.')
   if (path.at(-1) !== 'auditPolicy') return undefined
   try {
-    return said(auditPolicyFault(parseKubernetesYaml(text)), auditRemedy)
+    return said(auditPolicyError(parseKubernetesYaml(text)), auditRemedy)
   } catch {
     return said('it is not YAML', auditRemedy)
   }

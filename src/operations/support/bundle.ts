@@ -5,7 +5,7 @@ import { type TarEntry, textEntry, withFolders, writeTarball } from '../../asset
 import { inBatches } from '../../base/batches.ts'
 import { InvalidInputError, messageOf } from '../../base/errors.ts'
 import { asStep, silent } from '../../base/events.ts'
-import { folderFault } from '../../base/system/files.ts'
+import { folderError } from '../../base/system/files.ts'
 import { within } from '../../base/time-limit.ts'
 import { version } from '../../base/version.ts'
 import type { MachineAgents } from '../../control-plane/control-plane.ts'
@@ -111,7 +111,7 @@ function makeRoomFor(file: string): void {
     accessSync(dirname(file), constants.W_OK)
   } catch (error) {
     throw new InvalidInputError(
-      `${file} cannot be written: ${folderFault(error)}`,
+      `${file} cannot be written: ${folderError(error)}`,
       [],
       'Name another --file.',
     )

@@ -1,7 +1,7 @@
 import type { Problem } from '../../base/errors.ts'
 import { blocker, error, warning } from '../../base/problems.ts'
 import { definitionOf } from '../../clouds/registry.ts'
-import { labelFault } from '../names.ts'
+import { labelError } from '../names.ts'
 import { isNetworkPreset } from '../networking.ts'
 import { durationMs } from '../repair.ts'
 import { valueAt } from '../schema-problems.ts'
@@ -21,9 +21,13 @@ import { type Chart, type ChartSpec, releaseId } from './types.ts'
 const longestName = 53
 const exactVersion = /^v?\d+\.\d+\.\d+(-[\w.-]+)?(\+[\w.-]+)?$/
 
-type Fault = [field: string, message: string, remedy: string]
+type FieldError = [field: string, message: string, remedy: string]
 
-const wholeFile: Fault = ['values', 'a reference stands for one value', 'List a values file in `valuesFrom`.']
+const wholeFile: FieldError = [
+  'values',
+  'a reference stands for one value',
+  'List a values file in `valuesFrom`.',
+]
 
 export function chartProblems(declaration: Declaration): Problem[] {
   const presets = presetCharts(declaration)
@@ -31,16 +35,18 @@ export function chartProblems(declaration: Declaration): Problem[] {
   const own = (declaration.cluster.spec.charts ?? []).flatMap((chart, index) => {
     const preset = presets.find(({ name }) => name === chart.name)
     const id = releaseId({ ...chart, namespace: preset?.namespace ?? chart.namespace ?? 'default' })
-    const twice: Fault[] = seen.has(id) ? [['name', `${id} is declared twice`, 'Rename or remove one.']] : []
+    const twice: FieldError[] = seen.has(id)
+      ? [['name', `${id} is declared twice`, 'Rename or remove one.']]
+      : []
     seen.add(id)
     const repository = chart.repository ?? (chart.folder === undefined ? preset?.repository : undefined)
     const faults = [
       ...twice,
-      ...nameFaults(chart, preset),
+      ...nameErrors(chart, preset),
       ...(repository === undefined
-        ? folderFaults(chart)
-        : repositoryFaults({ ...preset, ...chart }, repository)),
-      ...timeoutFaults(chart),
+        ? folderErrors(chart)
+        : repositoryErrors({ ...preset, ...chart }, repository)),
+      ...timeoutErrors(chart),
       ...(isReference(chart.values) ? [wholeFile] : []),
     ]
     return faults.map(([field, ...words]) => error(`cluster.spec.charts[${index}].${field}`, ...words))
@@ -72,9 +78,9 @@ function imageProblems({ cluster: { spec } }: Declaration): Problem[] {
   ]
 }
 
-function nameFaults({ name, namespace }: ChartSpec, preset: Chart | undefined): Fault[] {
-  const ofName = labelFault(name, longestName)
-  const ofNamespace = namespace === undefined ? undefined : labelFault(namespace)
+function nameErrors({ name, namespace }: ChartSpec, preset: Chart | undefined): FieldError[] {
+  const ofName = labelError(name, longestName)
+  const ofNamespace = namespace === undefined ? undefined : labelError(namespace)
   if (ofName) return [['name', `the name of a release ${ofName}`, 'Choose another name.']]
   if (ofNamespace) return [['namespace', `the namespace ${ofNamespace}`, 'Choose another name.']]
   if (preset && namespace !== undefined && namespace !== preset.namespace)
@@ -82,7 +88,7 @@ function nameFaults({ name, namespace }: ChartSpec, preset: Chart | undefined): 
   return []
 }
 
-function folderFaults(chart: ChartSpec): Fault[] {
+function folderErrors(chart: ChartSpec): FieldError[] {
   if (!chart.folder)
     return [['name', `${chart.name} has no chart`, 'Add `repository` and `version`, or `folder`.']]
   return (['chart', 'version', 'username', 'password', 'plainHttp'] as const)
@@ -90,11 +96,11 @@ function folderFaults(chart: ChartSpec): Fault[] {
     .map((field) => [field, `a chart in a folder has no ${field}`, 'Remove this field.'])
 }
 
-function repositoryFaults(spec: ChartSpec, repository: string): Fault[] {
+function repositoryErrors(spec: ChartSpec, repository: string): FieldError[] {
   const { name, chart, version, folder, username, password, plainHttp } = spec
   if (folder !== undefined) return [['folder', `${name} has both a repository and a folder`, 'Remove one.']]
   const url = /^(https?|oci):\/\/[^\s/]\S*$/.test(repository) ? URL.parse(repository) : null
-  const faults: (Fault | false)[] = [
+  const faults: (FieldError | false)[] = [
     // Neither message repeats the address, which may contain a password.
     !url && ['repository', 'the repository is not a URL', 'Write https://HOST/PATH or oci://HOST/PATH.'],
     Boolean(url?.username || url?.password) && [
@@ -124,7 +130,7 @@ function repositoryFaults(spec: ChartSpec, repository: string): Fault[] {
   return faults.filter((fault) => fault !== false)
 }
 
-function timeoutFaults({ timeout }: ChartSpec): Fault[] {
+function timeoutErrors({ timeout }: ChartSpec): FieldError[] {
   if (timeout === undefined || (durationMs(timeout) > 0 && durationMs(timeout) <= durationMs('24h')))
     return []
   return [['timeout', `the timeout cannot be ${timeout}`, 'Use 1s to 24h.']]

@@ -11,10 +11,10 @@ const at = (path: Path, message: string, remedy: string): Problem => error(pathT
 /** Checks the settings for logins, the audit log, registries, CAs and the proxy. Pure. */
 export function accessProblems(settings: ClusterSettings, root: Path): Problem[] {
   const { oidc, auditPolicy, registries = [], trustedCas = [], httpProxy } = settings
-  const policyFault = auditPolicy && !isReference(auditPolicy) ? auditPolicyFault(auditPolicy) : undefined
+  const policyError = auditPolicy && !isReference(auditPolicy) ? auditPolicyError(auditPolicy) : undefined
   return [
     ...(oidc ? oidcProblems(oidc, [...root, 'oidc']) : []),
-    ...(policyFault ? [at([...root, 'auditPolicy'], policyFault, auditRemedy)] : []),
+    ...(policyError ? [at([...root, 'auditPolicy'], policyError, auditRemedy)] : []),
     ...registries.flatMap((one, index) =>
       registryProblems(one, registries.slice(0, index), [...root, 'registries', index]),
     ),
@@ -127,11 +127,11 @@ function oidcProblems(oidc: Oidc, path: Path): Problem[] {
 export const caRemedy = 'Give the certificate of the CA in PEM, from BEGIN CERTIFICATE to END CERTIFICATE.'
 
 function caProblems(content: Content, path: Path): Problem[] {
-  const fault = typeof content === 'string' ? certificatesFault(content) : undefined
+  const fault = typeof content === 'string' ? certificatesError(content) : undefined
   return fault ? [at(path, fault, caRemedy)] : []
 }
 
-export function certificatesFault(text: string): string | undefined {
+export function certificatesError(text: string): string | undefined {
   if (text.includes('PRIVATE KEY')) return 'it has a private key'
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []
   try {
@@ -150,7 +150,7 @@ export const auditRemedy = `Write \`rules\`, each with a \`level\`: ${levels.joi
 const ruleFields =
   'level users userGroups verbs resources namespaces nonResourceURLs omitStages omitManagedFields'.split(' ')
 
-export function auditPolicyFault(policy: unknown): string | undefined {
+export function auditPolicyError(policy: unknown): string | undefined {
   if (!isObject(policy) || !Array.isArray(policy.rules) || policy.rules.length === 0)
     return 'the audit policy has no rules'
   if ((policy.kind ?? 'Policy') !== 'Policy') return 'the audit policy must be of the kind Policy'

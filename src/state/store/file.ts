@@ -3,7 +3,7 @@ import { open, opendir, readdir, readFile, rename, rmdir, unlink } from 'node:fs
 import { dirname, join, resolve } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { HoldfastError, isErrno } from '../../base/errors.ts'
-import { folderFault, makeFolder, syncPath } from '../../base/system/files.ts'
+import { folderError, makeFolder, syncPath } from '../../base/system/files.ts'
 import { withHostLock } from '../../base/system/host-lock.ts'
 import { refusedToUser } from '../../base/system/permission.ts'
 import { assertKey, isKey } from './keys.ts'
@@ -49,7 +49,7 @@ export function openFileStore(place: string): StateStore {
       const refused = refusedToUser(`The state store ${location}`, error)
       if (refused) throw refused
       const wrongPlace = !wasUsed && isErrno(error, ...noPlace)
-      throw new StoreUnavailableError(location, folderFault(error), error, wrongPlace)
+      throw new StoreUnavailableError(location, folderError(error), error, wrongPlace)
     }
   }
 

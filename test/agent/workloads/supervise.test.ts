@@ -26,7 +26,12 @@ function agent(name: string, start = async (): Promise<void> => {}) {
     start: () => start().finally(() => done.push('start')),
     kill: async () => void done.push('kill'),
   }
-  const workloads = superviseWorkloads(context, { control, socketPath, lookEveryMs: 10, now: () => clock.ms })
+  const workloads = superviseWorkloads(context, {
+    control,
+    socketPath,
+    pollIntervalMs: 10,
+    now: () => clock.ms,
+  })
   return { workloads, said, done, clock, socketPath }
 }
 

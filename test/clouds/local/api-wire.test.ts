@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { serveSocket } from '../../../src/clouds/local/api/server.ts'
 import { CloudUnavailableError, call } from '../../../src/clouds/local/api/wire.ts'
-import { localSurroundings } from '../../../src/clouds/local/instance-provider.ts'
+import { localInstanceProvider } from '../../../src/clouds/local/instance-provider.ts'
 import { StoreUnavailableError } from '../../../src/state/store/store.ts'
 
 describe('the wire', () => {
@@ -19,7 +19,7 @@ describe('the wire', () => {
     const socketPath = join(dir, 'silent.sock')
     const server = createServer(() => {})
     await new Promise<void>((resolve) => server.listen(socketPath, () => resolve()))
-    const surroundings = localSurroundings({ socketPath, answerTimeoutMs: 1_000 })
+    const surroundings = localInstanceProvider({ socketPath, answerTimeoutMs: 1_000 })
 
     await expect(surroundings.machines()).rejects.toMatchObject({
       code: 'cloud-unavailable',
@@ -58,7 +58,7 @@ describe('the wire', () => {
 
   test('an agent that keeps its connection reaches a restarted cloud right away', async () => {
     const serve = (answer: string) => serveSocket(dir, 'cloud.sock', async () => [answer])
-    const surroundings = localSurroundings({ socketPath: join(dir, 'cloud.sock') })
+    const surroundings = localInstanceProvider({ socketPath: join(dir, 'cloud.sock') })
     const first = await serve('first')
     for (let i = 0; i < 3; i++) expect(await surroundings.machines()).toEqual(['first'])
 
@@ -79,9 +79,11 @@ describe('the wire', () => {
     }
     writeFileSync(identityFile, JSON.stringify(identity))
 
-    expect(await localSurroundings({ identityFile }).identify()).toEqual(identity)
-    await expect(localSurroundings({ identityFile: join(dir, 'none') }).identify()).rejects.toMatchObject({
-      code: 'identity-missing',
-    })
+    expect(await localInstanceProvider({ identityFile }).identify()).toEqual(identity)
+    await expect(localInstanceProvider({ identityFile: join(dir, 'none') }).identify()).rejects.toMatchObject(
+      {
+        code: 'identity-missing',
+      },
+    )
   })
 })

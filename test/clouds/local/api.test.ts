@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import type { Surroundings } from '../../../src/agent/instance-provider.ts'
+import type { InstanceProvider } from '../../../src/agent/instance-provider.ts'
 import { HoldfastError } from '../../../src/base/errors.ts'
 import { silent } from '../../../src/base/events.ts'
 import { call } from '../../../src/clouds/local/api/wire.ts'
@@ -17,9 +17,9 @@ import { type Bench, endpoint, group, network, setUpBench, step, until, volume }
 
 describe('what a machine may ask through its socket', () => {
   let bench: Bench
-  let master: Surroundings
-  let other: Surroundings
-  let worker: Surroundings
+  let master: InstanceProvider
+  let other: InstanceProvider
+  let worker: InstanceProvider
   let ids: { master: string; other: string; worker: string }
   let store: StateStore
 

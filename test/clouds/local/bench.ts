@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import packageJson from '../../../package.json' with { type: 'json' }
-import type { Surroundings } from '../../../src/agent/instance-provider.ts'
+import type { InstanceProvider } from '../../../src/agent/instance-provider.ts'
 import type { MachineAssets } from '../../../src/assets/machine-assets.ts'
 import type { Home } from '../../../src/base/system/home.ts'
 import { operatorApi } from '../../../src/clouds/local/api/operator.ts'
@@ -10,7 +10,7 @@ import { serveSocket } from '../../../src/clouds/local/api/server.ts'
 import { type LocalCloud, openLocalCloud } from '../../../src/clouds/local/cloud.ts'
 import type { LocalActions } from '../../../src/clouds/local/daemon/actions.ts'
 import { createDaemon, type Daemon } from '../../../src/clouds/local/daemon/daemon.ts'
-import { localSurroundings } from '../../../src/clouds/local/instance-provider.ts'
+import { localInstanceProvider } from '../../../src/clouds/local/instance-provider.ts'
 import { localPaths, makePrivateFolder } from '../../../src/clouds/local/records/records.ts'
 import type { CloudStep } from '../../../src/core/steps.ts'
 import { openStore } from '../../../src/state/store/open.ts'
@@ -30,7 +30,7 @@ export interface Bench {
   }): Promise<Daemon>
   /** Like `kill -9`: it stops at once and cleans up nothing. */
   kill(): Promise<void>
-  surroundings(machineId: string): Surroundings
+  surroundings(machineId: string): InstanceProvider
   /** Tests can advance time, and set the host's clock forward or back. */
   clock: { now: number; setBy: number }
   close(): Promise<void>
@@ -80,7 +80,7 @@ export function setUpBench(): Bench {
     surroundings: (machineId) => {
       const cluster = world.machines.get(machineId)?.cluster ?? 'c'
       const socketPath = join(paths.machineSocketDir(cluster, machineId), paths.socketName)
-      return localSurroundings({ socketPath, connectTimeoutMs: 500, answerTimeoutMs: 2_000 })
+      return localInstanceProvider({ socketPath, connectTimeoutMs: 500, answerTimeoutMs: 2_000 })
     },
     async close() {
       await bench.kill()

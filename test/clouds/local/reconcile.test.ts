@@ -4,9 +4,9 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   type Action,
+  type ObservedMachine,
   reconcile,
   type Seen,
-  type SeenMachine,
   withDeath,
 } from '../../../src/clouds/local/reconcile.ts'
 import type { Death, LocalCluster, LocalGroup, LocalMachine } from '../../../src/clouds/local/types.ts'
@@ -81,7 +81,7 @@ describe('whatever happens', () => {
   }: typeof situation extends fc.Arbitrary<infer T> ? T : never): Seen => ({
     cluster: clusterOf([groupOf('g', role as 'master' | 'node', ['a', 'b'], size)]),
     machines: machines.map(
-      ({ alive, busy, mark, zone }, index): SeenMachine => ({
+      ({ alive, busy, mark, zone }, index): ObservedMachine => ({
         machine: {
           ...machineOf(`g-0000${index}`, zone, role as 'master' | 'node', index),
           ...(mark === 'none' ? {} : { [mark]: 'asked for' }),
@@ -141,7 +141,7 @@ describe('whatever happens', () => {
 function parseCase(text: string): Case {
   const [title = '', ...lines] = text.split('\n').map((line) => line.trim())
   const groups: LocalGroup[] = []
-  const machines: SeenMachine[] = []
+  const machines: ObservedMachine[] = []
   const expected: string[] = []
   let networkThere = true
   let balancerDied = false

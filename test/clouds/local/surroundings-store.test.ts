@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { onTestFinished } from 'vitest'
 import { machineApi } from '../../../src/clouds/local/api/api.ts'
 import { serveSocket } from '../../../src/clouds/local/api/server.ts'
-import { localSurroundings } from '../../../src/clouds/local/instance-provider.ts'
+import { localInstanceProvider } from '../../../src/clouds/local/instance-provider.ts'
 import { openMemoryStore } from '../../../src/state/store/memory.ts'
 import { scratch } from '../../assets/scratch.ts'
 import { storeConformance } from '../../conformance/store.ts'
@@ -25,5 +25,5 @@ storeConformance('through a machine’s socket', async () => {
   })
   const socket = await serveSocket(folder, 'cloud.sock', handler)
   onTestFinished(() => socket.close())
-  return localSurroundings({ socketPath: join(folder, 'cloud.sock') }).store()
+  return localInstanceProvider({ socketPath: join(folder, 'cloud.sock') }).store()
 })

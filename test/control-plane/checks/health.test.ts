@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { lookAtHealth } from '../../../src/control-plane/checks/health.ts'
+import { observeHealth } from '../../../src/control-plane/checks/health.ts'
 import { nothingUnfinished } from '../../../src/control-plane/checks/unfinished.ts'
 import { contextOf, healthy, type Seen } from './support.ts'
 
@@ -7,7 +7,7 @@ import { contextOf, healthy, type Seen } from './support.ts'
 async function brokenBy(change: (seen: Seen) => void): Promise<Record<string, boolean>> {
   const seen = healthy()
   change(seen)
-  const { machines } = await lookAtHealth(contextOf(seen))
+  const { machines } = await observeHealth(contextOf(seen))
   return Object.fromEntries(
     machines.flatMap(({ id, fault, isDown }) => (fault ? [[id, isDown === true]] : [])),
   )
@@ -39,12 +39,12 @@ test('without the API no worker counts as down, and an alarm of etcd is noticed'
   const seen = healthy()
   Object.assign(seen.main.statuses[0]?.status ?? {}, { errors: ['memberID:1 alarm:NOSPACE '] })
 
-  const health = await lookAtHealth({
+  const health = await observeHealth({
     ...contextOf(seen),
     nodes: () => Promise.reject(new Error('timed out')),
   })
 
-  expect(health).toMatchObject({ apiFault: 'timed out', etcd: { main: { voters: 3, alarm: 'NOSPACE' } } })
+  expect(health).toMatchObject({ apiError: 'timed out', etcd: { main: { voters: 3, alarm: 'NOSPACE' } } })
   expect(health.machines.filter(({ isDown }) => isDown)).toEqual([])
 })
 

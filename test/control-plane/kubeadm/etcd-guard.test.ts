@@ -102,7 +102,7 @@ describe('in a converted cluster', () => {
   })
 
   test('that restart is refused while another member is silent', () => {
-    const seen = converted(three, { a: { canFoundEtcd: true }, c: { memberFault: 'c hangs' } })
+    const seen = converted(three, { a: { canFoundEtcd: true }, c: { memberError: 'c hangs' } })
 
     expect(said(conversionProblems(seen, three))).toMatch(/^error c: /)
   })
@@ -150,7 +150,7 @@ describe('in a converted cluster', () => {
     const folder = mkdtempSync(join(tmpdir(), 'hf-lost-'))
     onTestFinished(() => rmSync(folder, { recursive: true }))
     const pods = { etcd: manifest('etcd').replaceAll('/var/lib/etcd', folder) }
-    const seen = converted(three, { a: { memberFault: 'a is silent' } })
+    const seen = converted(three, { a: { memberError: 'a is silent' } })
     const actions = async () => {
       const nodes = await Promise.all(seen.nodes.map((node) => noticeLostData(node, pods, localHost)))
       return planConversion({ ...seen, nodes }, three).map(({ action, nodes }) => `${action} ${nodes}`)
@@ -166,7 +166,7 @@ describe('in a converted cluster', () => {
     [0, false],
     [7, true],
   ])('a member that panics with %i entries keeps its place: %s', async (entries, expected) => {
-    const [node] = converted(three, { a: { memberFault: 'a is silent' } }).nodes
+    const [node] = converted(three, { a: { memberError: 'a is silent' } }).nodes
     const host = {
       run: async () => ({ stdout: `"msg":"tocommit(10) is out of range [lastIndex(${entries})]. Was` }),
     }

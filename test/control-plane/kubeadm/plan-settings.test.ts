@@ -95,7 +95,7 @@ test('a flag leaves kubeadm-config before an upgrade reads it', () => {
 })
 
 test('a master restarts only if the others have a quorum, or if there are none', () => {
-  const { nodes } = seenWith({ nodes: { b: master, c: { ...master, memberFault: 'it is silent' } } })
+  const { nodes } = seenWith({ nodes: { b: master, c: { ...master, memberError: 'it is silent' } } })
 
   expect(whyNotRestart(nodes, 'a')).toBeDefined()
   expect(whyNotRestart(nodes, 'c')).toBeUndefined()

@@ -301,7 +301,7 @@ test("a kubelet that was installed early is not restarted before its node's upgr
 })
 
 test('an upgrade does not begin while a member has lost its data, and one that has begun waits for it', async () => {
-  const lost = { ...master, manifests: ['kube-apiserver'], memberFault: 'c is silent', versions: [from] }
+  const lost = { ...master, manifests: ['kube-apiserver'], memberError: 'c is silent', versions: [from] }
   const nodes = { b: master, c: lost }
 
   expect((await planWith({ nodes })).problems).toMatch(/^error c: c lost its data.*1\.34\.3/)

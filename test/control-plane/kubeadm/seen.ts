@@ -5,7 +5,7 @@ import type { Problem } from '../../../src/base/errors.ts'
 import type { Component, Manifests } from '../../../src/control-plane/kubeadm/manifests/static-pod.ts'
 import type { ClusterConfiguration } from '../../../src/control-plane/kubeadm/observe/cluster-configuration.ts'
 import { type HostFacts, parseHostFacts } from '../../../src/control-plane/kubeadm/observe/host-facts.ts'
-import type { SeenCluster } from '../../../src/control-plane/kubeadm/observe/observe.ts'
+import type { ObservedCluster } from '../../../src/control-plane/kubeadm/observe/observe.ts'
 import { newNode } from '../../../src/control-plane/kubeadm/plan.ts'
 import { type HostNode, masterManifests } from '../../../src/core/plan/host-node.ts'
 
@@ -25,7 +25,7 @@ export const master: Partial<HostNode> = {
   isTainted: true,
 }
 
-export interface Shape extends Partial<Omit<SeenCluster, 'nodes' | 'facts'>> {
+export interface Shape extends Partial<Omit<ObservedCluster, 'nodes' | 'facts'>> {
   nodes?: Record<string, Partial<HostNode>>
   facts?: Record<string, Partial<HostFacts>>
 }
@@ -64,7 +64,7 @@ export const pristine: Manifests = Object.fromEntries(masterManifests.map((name)
 const keys = ['pki/ca.key', 'pki/etcd/ca.key', 'pki/front-proxy-ca.key', 'pki/sa.key']
 
 /** As kubeadm leaves the master `a` at 10.0.0.1 and the workers `b`, `c` and `d`, except for what the shape says. */
-export function seenWith({ nodes: changed = {}, facts = {}, ...more }: Shape = {}): SeenCluster {
+export function seenWith({ nodes: changed = {}, facts = {}, ...more }: Shape = {}): ObservedCluster {
   const nodes = [...'abcd'].map((name, at) => ({
     ...newNode({ name, address: `10.0.0.${at + 1}` }),
     ...(name === 'a' ? master : {}),

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Surroundings } from '../../../src/agent/instance-provider.ts'
+import type { InstanceProvider } from '../../../src/agent/instance-provider.ts'
 import { answerTask } from '../../../src/agent/tasks/tasks.ts'
 import { HoldfastError } from '../../../src/base/errors.ts'
 import { type Host, HostCommandError } from '../../../src/base/exec/host.ts'
@@ -40,7 +40,7 @@ const saying =
   async (task) =>
     JSON.stringify({ answer: task === 'hello' ? { versions, tasks } : [] })
 
-const noCloud = (): Promise<Surroundings> =>
+const noCloud = (): Promise<InstanceProvider> =>
   Promise.reject(new HoldfastError('cloud-unavailable', 'No cloud', { remedy: 'Wait.' }))
 
 test('today’s agent says hello without its cloud, and its errors keep code and remedy', async () => {

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import type { Machine } from '../../../src/core/inventory.ts'
 import type { Health, MachineHealth } from '../../../src/core/plan/health.ts'
-import { afterLook, afterSteps, beginRoll, mayHeal, obstacles } from '../../../src/core/plan/roll.ts'
+import { afterObservation, afterSteps, beginRoll, mayHeal, obstacles } from '../../../src/core/plan/roll.ts'
 import type { NodeStep } from '../../../src/core/steps.ts'
 
 const text = readFileSync(join(import.meta.dirname, 'roll.cases.txt'), 'utf8')
@@ -48,7 +48,7 @@ function healthOf(
     machines,
     shortGroups: ended.map((id) => placeOf(id).group),
     etcd: { main: { ...events, ...(faults.includes('alarm') ? { alarm: 'NOSPACE' } : {}) }, events },
-    ...(faults.includes('no-api') ? { apiFault: 'timed out' } : {}),
+    ...(faults.includes('no-api') ? { apiError: 'timed out' } : {}),
     failing: after(faults, 'check').map((name) => ({ name, title: name, reason: `${name} fails` })),
   }
 }
@@ -74,7 +74,7 @@ test.each(cases.map(([title = '', ...lines]) => ({ title, lines })))('$title', (
     words('ended').includes(id) ? [] : [words('replaced').includes(id) ? `${id}2` : id],
   )
   const now = healthOf(present, masters.length, faults('now'), words('ended'))
-  const roll = afterLook(afterSteps(begun, words('replaced').map(stepFor)), now)
+  const roll = afterObservation(afterSteps(begun, words('replaced').map(stepFor)), now)
   const [next = ''] = words('next')
 
   const found = obstacles(roll, now, next === 'end' ? next : [stepFor(next)])

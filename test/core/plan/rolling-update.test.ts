@@ -4,7 +4,7 @@ import { planApply } from '../../../src/core/plan/create.ts'
 import { outdatedMachines } from '../../../src/core/plan/machine-settings.ts'
 import { quorumProblems, simulateQuorum } from '../../../src/core/plan/quorum-line.ts'
 import { planSteps, type Replacements } from '../../../src/core/plan/rolling-update.ts'
-import { etcdUpgradeFault, upgradeProblems } from '../../../src/core/plan/versions.ts'
+import { etcdUpgradeError, upgradeProblems } from '../../../src/core/plan/versions.ts'
 import type { SeatRecord } from '../../../src/core/quorum/records.ts'
 import type { PlanStep } from '../../../src/core/steps.ts'
 import { withMasters, withVersion } from '../../../src/spec/change.ts'
@@ -122,7 +122,7 @@ describe('an upgrade', () => {
     ['3.5.26', '3.7.4', 'etcd 3.5.26 has to become 3.6 first'],
     ['3.7.4', '3.6.16', 'etcd cannot go back from 3.7.4 to 3.6.16'],
   ])('etcd %s becomes %s', (from, to, fault) => {
-    expect(etcdUpgradeFault(from, to)).toBe(fault)
+    expect(etcdUpgradeError(from, to)).toBe(fault)
   })
 })
 

@@ -1,7 +1,7 @@
 import { watchLearner } from '../../../src/core/quorum/adding.ts'
 import type { MemberObservation } from '../../../src/core/quorum/member.ts'
 import type { Genesis, MemberRecord } from '../../../src/core/quorum/records.ts'
-import { lookAtStall } from '../../../src/core/quorum/stall.ts'
+import { observeStall } from '../../../src/core/quorum/stall.ts'
 import { viewOf } from './etcd-model.ts'
 import { recall, type Versioned } from './recall.ts'
 import {
@@ -128,7 +128,7 @@ export const waitedForMs = ({ looks, ahead: { learner } }: MachineInWorld): numb
 function lookAtMember(world: World, it: MachineInWorld, quorum: boolean, healthy: boolean) {
   const isPod = it.manifest === 'pod' && it.disk.stamp !== undefined
   const answers = runs(it) && !it.stuck
-  const { stall, stalled } = lookAtStall(it.stall, {
+  const { stall, stalled } = observeStall(it.stall, {
     healthy: isPod && healthy,
     quorum: isPod && quorum,
     others: Math.max(0, ...running(world).map(({ log }) => log.length)),

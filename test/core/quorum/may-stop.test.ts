@@ -7,7 +7,7 @@ import {
   planChange,
   stoppedBy,
 } from '../../../src/core/quorum/components.ts'
-import { type MasterSeen, mayStop, type Stop } from '../../../src/core/quorum/may-stop.ts'
+import { type MasterObservation, mayStop, type Stop } from '../../../src/core/quorum/may-stop.ts'
 
 /** The format is described in the file. */
 const cases = readFileSync(join(import.meta.dirname, 'testdata/may-stop.txt'), 'utf8')
@@ -35,7 +35,7 @@ test.each(cases)('$title', ({ lines }) => {
     }
   }
   const count = members ?? masters.length
-  const seen = masters.map((master): MasterSeen => {
+  const seen = masters.map((master): MasterObservation => {
     const known = master.ready.length > 0 ? { main: count, events: count } : {}
     return { ...master, members: known }
   })

@@ -2,7 +2,7 @@ import type { Loss } from '../../../src/core/plan/data-loss.ts'
 import type { ComponentName } from '../../../src/core/quorum/components.ts'
 import { advanceClocks, type Clocks, restartClocks } from '../../../src/core/repair/clocks.ts'
 import { decideRepairs, type Situation, type Verdict } from '../../../src/core/repair/decide.ts'
-import type { MachineSeen } from '../../../src/core/repair/health.ts'
+import type { MachineObservation } from '../../../src/core/repair/health.ts'
 import { noHistory, withoutSettled, withStep } from '../../../src/core/repair/history.ts'
 import type { InstanceGroupSpec } from '../../../src/spec/types.ts'
 
@@ -25,20 +25,20 @@ export function play(lines: readonly string[]): string[] {
   const silent = new Set<string>()
   const holds = new Map<string, Loss[] | undefined>()
   const outside: { apiTrouble?: string | undefined; operation?: string | undefined } = {}
-  let machines: MachineSeen[] = []
+  let machines: MachineObservation[] = []
   let clocks: Clocks = new Map()
   let history = noHistory
   let unapplied = 0
   let [self, bootMs, cloudRefuses] = ['a', 60_000, false]
 
-  const add = (id: string, group: string, node: MachineSeen['node']): void => {
+  const add = (id: string, group: string, node: MachineObservation['node']): void => {
     const role = groups.get(group)?.role ?? 'node'
     machines.push({ id, group, role, zone: id, state: 'running', node, failing: [], hasRawDisks: false })
   }
 
   function etcd(name: 'main' | 'events'): Situation['etcd']['main'] {
     const voters = [...groups.values()].filter(({ role }) => role === 'master').length - unapplied
-    const serves = ({ role, node, failing }: MachineSeen): boolean =>
+    const serves = ({ role, node, failing }: MachineObservation): boolean =>
       role === 'master' && node === 'ready' && !failing.includes(`etcd-${name}`)
     return { voters, serving: machines.filter(serves).map(({ id }) => id) }
   }
@@ -73,7 +73,7 @@ export function play(lines: readonly string[]): string[] {
     return [...said, ...verdicts.flatMap(describe)]
   }
 
-  function change(machine: MachineSeen, what: string, rest: string): void {
+  function change(machine: MachineObservation, what: string, rest: string): void {
     const names = rest.split(',') as ComponentName[]
     if (what === 'fails') machine.failing = names
     else if (what === 'stops') stopped.set(machine.id, names)

@@ -12,7 +12,7 @@ import {
   violationsOf,
 } from '../../../src/features/drills/consistency/consistency.ts'
 import { checkHistory } from '../../../src/features/drills/consistency/history.ts'
-import { watchFaults } from '../../../src/features/drills/consistency/watcher.ts'
+import { watchErrors } from '../../../src/features/drills/consistency/watcher.ts'
 import { type Bug, startRegisterServer } from './register-server.ts'
 
 let checker: string
@@ -111,7 +111,7 @@ test('a watch whose version expired is blamed for earlier writes, but not for la
     endedMs: 10 * index + 5,
   }))
 
-  expect(watchFaults({ seen: [{ write: 'b', version: 2n }], expired: true }, expected).missed).toEqual(['a'])
+  expect(watchErrors({ seen: [{ write: 'b', version: 2n }], expired: true }, expected).missed).toEqual(['a'])
 })
 
 test('a checker that crashes gives the reason', async () => {

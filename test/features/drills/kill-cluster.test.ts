@@ -240,7 +240,7 @@ describe('a whole drill', () => {
       look: async () => lookOf(isMoving() ? [] : ['b'], { down: calls.includes('stop m1') ? [] : ['a'] }),
       remember: async (machines) => void calls.push(`remember ${machines}`),
       signal: stop.signal,
-      timing: { lookEveryMs: 50, returnWithinMs: 10_000, afterwardsMs: 200 },
+      timing: { pollIntervalMs: 50, returnWithinMs: 10_000, afterwardsMs: 200 },
     }
     const plan = planKill(fleet, lookOf(['a'], { address }), 'a', { forMs: 4000 })
     return { calls, run: () => cutOffMember(context, plan, () => {}) }

@@ -2,12 +2,12 @@ import { afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { apiTarget } from '../../../src/features/drills/api-client.ts'
 import { nowMs, sleep } from '../../../src/features/drills/clock.ts'
 import { deleteNamespace, readBack } from '../../../src/features/drills/readback.ts'
-import { startWorkload, type Workload } from '../../../src/features/drills/workload.ts'
+import { type LoadGenerator, startLoadGenerator } from '../../../src/features/drills/workload.ts'
 import { kubeconfigFor, type StandIn, type StandInPki, standInPki, startStandIn } from './stand-in.ts'
 
 let pki: StandInPki
 const open: { close(): Promise<void> }[] = []
-const running: Workload[] = []
+const running: LoadGenerator[] = []
 
 beforeAll(async () => {
   pki = await standInPki({ ipAddresses: ['127.0.0.1'] })
@@ -22,7 +22,7 @@ async function begin(options: { ratePerSecond?: number; timeoutMs?: number; maxR
   const server = await startStandIn(pki)
   open.push(server)
   const content = kubeconfigFor(`https://127.0.0.1:${server.port}`, pki)
-  const workload = await startWorkload({
+  const workload = await startLoadGenerator({
     kubeconfig: { content },
     ratePerSecond: 100,
     timeoutMs: 5000,

@@ -11,7 +11,7 @@ const registered = fleet.members.map((name) => ({
   state: 'up',
   isReached: true,
   isDrained: false,
-  accessFault: undefined,
+  accessError: undefined,
 }))
 const current = {
   silent: new Map(),
@@ -93,14 +93,14 @@ test('without a hub, only the copies count towards the margin', () => {
     silent: new Map(),
     registered,
     apps: [statusOf(undefined, { a: serves, b: absent })],
-    doorFaults: [],
+    doorErrors: [],
   }
 
   expect(fleetMargin(fleet, facts)).toBe(1)
   expect(
     fleetMargin(fleet, { ...facts, registered: registered.map((one) => ({ ...one, isReached: false })) }),
   ).toBe(0)
-  expect(fleetMargin(fleet, { ...facts, hubFault: 'down' })).toBe(0)
+  expect(fleetMargin(fleet, { ...facts, hubError: 'down' })).toBe(0)
   expect(fleetMargin(fleet, { ...facts, silent: new Map([['b', 'down']]) })).toBe(0)
 })
 

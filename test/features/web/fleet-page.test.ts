@@ -57,7 +57,7 @@ test.each(looks)(
       down,
       drained: ['member-7'],
       silence: markup,
-      hubFault: `${markup} ${'long'.repeat(30)}`,
+      hubError: `${markup} ${'long'.repeat(30)}`,
     })
     const { url } = await serveStandIn(viewOf(), { fleet })
     const page = await open(`${url}&fleet=shop`, { colorScheme, viewport: { width, height: 800 } })

@@ -19,7 +19,7 @@ import {
 } from './addresses.ts'
 
 /** The cloud detects a dead machine within half a second; its addresses move at most this much later. */
-const lookEveryMs = 1_000
+const pollIntervalMs = 1_000
 
 interface EndpointSlice extends KubeObject {
   endpoints?: { nodeName?: string; conditions?: { ready?: boolean } }[]
@@ -87,7 +87,7 @@ export async function carryAddresses(context: WorkloadsContext, api: () => Promi
       () => say(undefined),
       (error: unknown) => say(messageOf(error)),
     )
-    await sleep(lookEveryMs)
+    await sleep(pollIntervalMs)
   }
 }
 

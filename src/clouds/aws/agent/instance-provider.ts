@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import type { Identity, SeatVolume, Surroundings } from '../../../agent/instance-provider.ts'
+import type { Identity, InstanceProvider, SeatVolume } from '../../../agent/instance-provider.ts'
 import { bucketClient } from '../../../base/aws/bucket.ts'
 import { type AwsClient, awsClient } from '../../../base/aws/client.ts'
 import { HoldfastError, messageOf } from '../../../base/errors.ts'
@@ -32,7 +32,7 @@ const bootMs = 10 * 60_000
 const downloadTimeoutMs = 5 * 60_000
 
 /** The agent's side of AWS. It needs the instance's role and metadata service, and `settingsFile`. */
-export async function awsSurroundings(metadata: Metadata): Promise<Surroundings> {
+export async function awsInstanceProvider(metadata: Metadata): Promise<InstanceProvider> {
   const settings = agentSettingsFormat.parse(await readFile(settingsFile, 'utf8'), settingsFile)
   const { region, bucket, prefix, cluster, uuid } = settings
   const owner: Owner = { cluster, uuid }
@@ -124,7 +124,7 @@ export async function awsSurroundings(metadata: Metadata): Promise<Surroundings>
 export const repairCalls = (
   client: AwsClient,
   api: Pick<Ec2, 'reboot'>,
-): Pick<Surroundings, 'restart' | 'terminate'> => ({
+): Pick<InstanceProvider, 'restart' | 'terminate'> => ({
   restart: (machineId) => api.reboot(machineId),
   terminate: (machineId) =>
     callAutoScaling(client, 'TerminateInstanceInAutoScalingGroup', {
@@ -140,7 +140,7 @@ export function livingMachines(
   api: Pick<Ec2, 'instances'>,
   owner: Owner,
   now: () => number = () => performance.now(),
-): Required<Pick<Surroundings, 'machines' | 'hasEnded'>> {
+): Required<Pick<InstanceProvider, 'machines' | 'hasEnded'>> {
   const known = new Map<string, Machine>()
   const unknownSince = new Map<string, number>()
 

@@ -10,7 +10,7 @@ import { podIdentity } from '../addons/pod-identity.ts'
 import { storage as ebsStorage } from '../addons/storage.ts'
 import { agentSettingsFormat, settingsFile } from '../user-data.ts'
 import { ec2 } from './ec2.ts'
-import { awsSurroundings } from './instance-provider.ts'
+import { awsInstanceProvider } from './instance-provider.ts'
 import { reportLostDisks } from './lost-disks.ts'
 import { instanceMetadata } from './metadata.ts'
 import { registryCredentials } from './registry.ts'
@@ -26,7 +26,7 @@ function watchDisks(duty: Duty): void {
 const storage = { ...ebsStorage, serve: watchDisks }
 const addons = [storage, loadBalancer, metricsServer()]
 
-runAgent(() => awsSurroundings(instanceMetadata()), {
+runAgent(() => awsInstanceProvider(instanceMetadata()), {
   runAddons: (context, ...duty) => runAddons([...addons, podIdentity(context.identity)], context, ...duty),
   registryCredentials: (question) =>
     registryCredentials(question, instanceMetadata().credentials, process.env['AWS_ENDPOINT_URL']),

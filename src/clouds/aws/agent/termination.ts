@@ -6,7 +6,7 @@ import { terminationHook } from '../tags.ts'
 import { callAutoScaling } from './auto-scaling.ts'
 import type { Metadata } from './metadata.ts'
 
-const lookEveryMs = 5_000
+const pollIntervalMs = 5_000
 const spotNoticeMs = 120_000
 
 /**
@@ -24,7 +24,7 @@ export async function untilEnding(
     (await tryRead('meta-data/autoscaling/target-lifecycle-state')) === 'Terminated'
   const isSpot = (await tryRead('meta-data/instance-life-cycle')) !== 'on-demand'
   const isInterrupted = async () => isSpot && (await tryRead('meta-data/spot/instance-action')) !== undefined
-  while (!(await groupWaits()) && !(await isInterrupted())) await sleep(lookEveryMs)
+  while (!(await groupWaits()) && !(await isInterrupted())) await sleep(pollIntervalMs)
   const hook = async () => ({
     AutoScalingGroupName: await instance.group(),
     InstanceId: instance.id,
@@ -36,7 +36,7 @@ export async function untilEnding(
     },
     async proceed() {
       // After a spot interruption, the group may begin to wait later. The instance ends in any case.
-      if (!(await until(groupWaits, { timeoutMs: spotNoticeMs, everyMs: lookEveryMs }))) return
+      if (!(await until(groupWaits, { timeoutMs: spotNoticeMs, everyMs: pollIntervalMs }))) return
       await callAutoScaling(client, 'CompleteLifecycleAction', {
         ...(await hook()),
         LifecycleActionResult: 'CONTINUE',

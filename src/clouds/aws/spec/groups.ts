@@ -2,7 +2,7 @@ import type { Problem } from '../../../base/errors.ts'
 import { warning, withoutRepeats } from '../../../base/problems.ts'
 import { nearest } from '../../../spec/nearest.ts'
 import type { InstanceGroupSpec } from '../../../spec/types.ts'
-import { type Fault, longestPolicy, permissionFaults } from './iam.ts'
+import { type FieldError, longestPolicy, permissionErrors } from './iam.ts'
 
 /** `/dev/sdf` to `/dev/sdp`, the names that AWS recommends for disks of data. */
 export const rawDiskLetters = 'fghijklmnop'
@@ -13,7 +13,7 @@ const mostInstanceTypes = 40
 
 /** What AWS would refuse about a group's machines. Pure. */
 export const awsGroupProblems = (group: InstanceGroupSpec, index: number): Problem[] =>
-  [sizeFaults, diskFaults, mixFaults, iamFaults]
+  [sizeErrors, diskErrors, mixErrors, iamErrors]
     .flatMap((faultsOf) => faultsOf(group))
     .map(([field, message, remedy]) => ({
       severity: 'error',
@@ -75,7 +75,7 @@ export function terminationWarnings({ metadata, spec }: InstanceGroupSpec, index
   ].flat()
 }
 
-function sizeFaults({ metadata: { name }, spec: { size, maxSize, role } }: InstanceGroupSpec): Fault[] {
+function sizeErrors({ metadata: { name }, spec: { size, maxSize, role } }: InstanceGroupSpec): FieldError[] {
   if (maxSize === undefined) return []
   if (role === 'master') return [['maxSize', `master group ${name} cannot grow`, 'Leave it out.']]
   if (maxSize >= size) return []
@@ -84,17 +84,17 @@ function sizeFaults({ metadata: { name }, spec: { size, maxSize, role } }: Insta
   ]
 }
 
-function diskFaults({
+function diskErrors({
   metadata,
   spec: { role, rawDisks = [], rootVolumeSizeGib },
-}: InstanceGroupSpec): Fault[] {
+}: InstanceGroupSpec): FieldError[] {
   if (role === 'master' && rawDisks.length > 0)
     return [['rawDisks', `master group ${metadata.name} cannot have raw disks`, 'Give them to workers.']]
   if (rawDisks.length > rawDiskLetters.length)
     return [
       ['rawDisks', `${rawDisks.length} raw disks are too many`, `Use at most ${rawDiskLetters.length}.`],
     ]
-  const outside = (field: string, gib: number | undefined, least: number): Fault[] =>
+  const outside = (field: string, gib: number | undefined, least: number): FieldError[] =>
     gib === undefined || (gib >= least && gib <= largestDiskGib)
       ? []
       : [[field, `a disk cannot have ${gib} GiB`, `Use ${least} to ${largestDiskGib}.`]]
@@ -104,13 +104,13 @@ function diskFaults({
   ]
 }
 
-function mixFaults({ metadata, spec: { role, mixedInstancesPolicy } }: InstanceGroupSpec): Fault[] {
+function mixErrors({ metadata, spec: { role, mixedInstancesPolicy } }: InstanceGroupSpec): FieldError[] {
   if (!mixedInstancesPolicy) return []
   const field = 'mixedInstancesPolicy'
   if (role === 'master')
     return [[field, `master group ${metadata.name} cannot have spot or mixed instances`, 'Leave it out.']]
   const { instances = [], onDemandBase = 0, onDemandAboveBase = 100 } = mixedInstancesPolicy
-  const faults: Fault[] = []
+  const faults: FieldError[] = []
   if (instances.length > mostInstanceTypes || new Set(instances).size < instances.length)
     faults.push([
       `${field}.instances`,
@@ -123,8 +123,8 @@ function mixFaults({ metadata, spec: { role, mixedInstancesPolicy } }: InstanceG
   return faults
 }
 
-const iamFaults = ({ metadata, spec: { role, iam = {} } }: InstanceGroupSpec): Fault[] =>
-  permissionFaults(iam, `group ${metadata.name}`, longestPolicy[role]).map(([field, ...words]) => [
+const iamErrors = ({ metadata, spec: { role, iam = {} } }: InstanceGroupSpec): FieldError[] =>
+  permissionErrors(iam, `group ${metadata.name}`, longestPolicy[role]).map(([field, ...words]) => [
     `iam.${field}`,
     ...words,
   ])

@@ -6,15 +6,15 @@ import type { Permissions } from '../../../spec/types.ts'
 export const longestPolicy = { master: 1_500, node: 8_000, serviceAccount: 10_000 } as const
 const mostManagedPolicies = 10
 
-export type Fault = [field: string, message: string, remedy: string]
+export type FieldError = [field: string, message: string, remedy: string]
 
 /** What IAM would refuse about the permissions of a role. Pure. */
-export function permissionFaults(
+export function permissionErrors(
   { policy, managedPolicies = [] }: Permissions,
   whose: string,
   longest: number,
-): Fault[] {
-  const faults = managedPolicies.flatMap((arn, at): Fault[] =>
+): FieldError[] {
+  const faults = managedPolicies.flatMap((arn, at): FieldError[] =>
     /^arn:[a-z-]+:iam::(aws|\d{12}):policy\/[\w+=,.@/-]+$/.test(arn)
       ? []
       : [
@@ -31,12 +31,12 @@ export function permissionFaults(
       'a role cannot have so many policies',
       `Use at most ${mostManagedPolicies}.`,
     ])
-  const wrong = policy === undefined ? undefined : policyFault(policy, longest)
+  const wrong = policy === undefined ? undefined : policyError(policy, longest)
   if (wrong) faults.push(['policy', `the policy of ${whose} ${wrong[0]}`, wrong[1]])
   return faults
 }
 
-function policyFault(policy: string, longest: number): [message: string, remedy: string] | undefined {
+function policyError(policy: string, longest: number): [message: string, remedy: string] | undefined {
   const example = 'Write statements such as [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}].'
   let statements: Record<string, unknown>[]
   try {
@@ -45,7 +45,7 @@ function policyFault(policy: string, longest: number): [message: string, remedy:
     return [`is not valid JSON for IAM: ${messageOf(error)}`, example]
   }
   for (const [at, statement] of statements.entries()) {
-    const fault = statementFault(statement)
+    const fault = statementError(statement)
     if (fault) return [`is not valid: statement ${at + 1} ${fault}`, example]
   }
   const { length } = JSON.stringify(statements)
@@ -58,7 +58,7 @@ function policyFault(policy: string, longest: number): [message: string, remedy:
 
 const statementFields = ['Sid', 'Effect', 'Action', 'NotAction', 'Resource', 'NotResource', 'Condition']
 
-function statementFault(statement: Record<string, unknown>): string | undefined {
+function statementError(statement: Record<string, unknown>): string | undefined {
   const unknown = Object.keys(statement).find((name) => !statementFields.includes(name))
   if (unknown) return `has the field ${unknown}`
   if (statement.Effect !== 'Allow' && statement.Effect !== 'Deny') return 'needs the Effect Allow or Deny'

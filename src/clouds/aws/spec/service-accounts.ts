@@ -2,7 +2,7 @@ import type { Problem } from '../../../base/errors.ts'
 import { compareVersions, minorOf } from '../../../spec/kubernetes-version.ts'
 import { discoveryOf, rolesSinceVersion } from '../../../spec/service-accounts.ts'
 import type { ClusterSpec, ServiceAccountSpec } from '../../../spec/types.ts'
-import { type Fault, longestPolicy, permissionFaults } from './iam.ts'
+import { type FieldError, longestPolicy, permissionErrors } from './iam.ts'
 
 /** IAM's limit for the address of an identity provider. */
 const longestIssuer = 255
@@ -12,13 +12,13 @@ const nameForm = new RegExp(`^(?=.{1,253}$)${label}(\\.${label})*$`)
 
 /** What is wrong with the discovery store and the roles of service accounts. Pure. */
 export const serviceAccountProblems = (cluster: ClusterSpec): Problem[] =>
-  [...storeFaults(cluster), ...(cluster.spec.aws?.serviceAccounts ?? []).flatMap(accountFaults)].map(
+  [...storeErrors(cluster), ...(cluster.spec.aws?.serviceAccounts ?? []).flatMap(accountErrors)].map(
     ([field, message, remedy]) => ({ severity: 'error', path: `cluster.spec.aws.${field}`, message, remedy }),
   )
 
-function storeFaults(cluster: ClusterSpec): Fault[] {
+function storeErrors(cluster: ClusterSpec): FieldError[] {
   const { kubernetesVersion, aws: { discoveryStore, serviceAccounts = [], tokenIssuer } = {} } = cluster.spec
-  const fault = (message: string, remedy: string): Fault[] => [['discoveryStore', message, remedy]]
+  const fault = (message: string, remedy: string): FieldError[] => [['discoveryStore', message, remedy]]
   if (discoveryStore === undefined)
     return serviceAccounts.length > 0 || tokenIssuer === 'discoveryStore'
       ? fault('roles for service accounts need a discovery store', 'Name a public bucket, as s3://BUCKET.')
@@ -46,9 +46,13 @@ function storeFaults(cluster: ClusterSpec): Fault[] {
   return []
 }
 
-function accountFaults(account: ServiceAccountSpec, at: number, all: readonly ServiceAccountSpec[]): Fault[] {
+function accountErrors(
+  account: ServiceAccountSpec,
+  at: number,
+  all: readonly ServiceAccountSpec[],
+): FieldError[] {
   const { namespace, name } = account
-  const faults = permissionFaults(account, `service account ${name}`, longestPolicy.serviceAccount)
+  const faults = permissionErrors(account, `service account ${name}`, longestPolicy.serviceAccount)
   const remedy = 'Use lower-case letters, digits and dashes.'
   if (!namespaceForm.test(namespace))
     faults.push(['namespace', `"${namespace}" is not the name of a namespace`, remedy])

@@ -1,5 +1,5 @@
 import type { Problem } from '../../../base/errors.ts'
-import { awsZoneFault, regionOf } from '../../../spec/aws-zones.ts'
+import { awsZoneError, regionOf } from '../../../spec/aws-zones.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
 import { awsFieldProblems } from './fields.ts'
@@ -10,10 +10,10 @@ const oldestImageYear = 2022
 export function awsProblems({ cluster, groups }: Declaration): Problem[] {
   const { zones, cloudLabels } = cluster.spec
   const problems: Problem[] = zones.flatMap((zone, index) => {
-    const fault = awsZoneFault(zone)
+    const fault = awsZoneError(zone)
     return fault ? [{ severity: 'error', path: `cluster.spec.zones[${index}]`, ...fault }] : []
   })
-  const regions = [...new Set(zones.flatMap((zone) => (awsZoneFault(zone) ? [] : (regionOf(zone) ?? []))))]
+  const regions = [...new Set(zones.flatMap((zone) => (awsZoneError(zone) ? [] : (regionOf(zone) ?? []))))]
   if (regions.length > 1)
     problems.push({
       severity: 'error',
@@ -22,7 +22,7 @@ export function awsProblems({ cluster, groups }: Declaration): Problem[] {
       remedy: 'Use zones of one region.',
     })
   for (const [key, value] of Object.entries(cloudLabels)) {
-    const fault = tagFault(key, value)
+    const fault = tagError(key, value)
     if (fault)
       problems.push({
         severity: 'error',
@@ -40,7 +40,7 @@ export function awsProblems({ cluster, groups }: Declaration): Problem[] {
 }
 
 /** https://docs.aws.amazon.com/tag-editor/latest/userguide/best-practices-and-strats.html */
-function tagFault(key: string, value: string): string | undefined {
+function tagError(key: string, value: string): string | undefined {
   if (key === '' || key.length > 128) return 'must have 1 to 128 characters'
   if (value.length > 256) return 'has a value of more than 256 characters'
   return key.toLowerCase().startsWith('aws:') ? 'begins with aws:, which is reserved for AWS' : undefined
@@ -52,7 +52,7 @@ function imageProblems(groups: readonly InstanceGroupSpec[]): Problem[] {
     group.spec.image === undefined ? [] : [{ image: group.spec.image, path: `groups[${index}].spec.image` }],
   )
   return distinct(images.map((one) => ({ ...one, word: one.image }))).flatMap(({ image, path }) => {
-    const fault = imageFault(image)
+    const fault = imageError(image)
     const users = groups.filter((group) => group.spec.image === image).map((group) => group.metadata.name)
     if (!fault) return []
     const message = `image ${image} of ${andList(users)} ${fault}`
@@ -68,7 +68,7 @@ function imageProblems(groups: readonly InstanceGroupSpec[]): Problem[] {
   })
 }
 
-function imageFault(image: string): string | undefined {
+function imageError(image: string): string | undefined {
   const ofKops = /(?:^|\/)k8s-(\d+\.\d+)-debian-(wheezy|jessie|stretch|buster)-/.exec(image)
   const year = /(?:^|\D)(20\d\d)[-.]?\d\d[-.]?\d\d(?:\D|$)/.exec(image)?.[1]
   const dated = year ? ` of ${year}` : ''

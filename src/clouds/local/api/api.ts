@@ -20,7 +20,7 @@ export interface MachineCalls {
   backups: ReturnType<typeof backupCalls>
 }
 
-/** The API on a machine's own socket. The agent uses it through `localSurroundings`. */
+/** The API on a machine's own socket. The agent uses it through `localInstanceProvider`. */
 export function machineApi(calls: MachineCalls): ApiHandler {
   return async (request) => {
     const { method, parts, query, body } = request

@@ -63,13 +63,13 @@ export interface LocalActions {
   ensureBalancer(home: Home, cluster: LocalCluster, targets: Target[]): Promise<void>
   setTargets(home: Home, cluster: LocalCluster, targets: Target[]): Promise<void>
   /** undefined if it is not running. */
-  balancerState(home: Home, cluster: LocalCluster): Promise<BalancerSeen | undefined>
+  balancerState(home: Home, cluster: LocalCluster): Promise<BalancerObservation | undefined>
   /** Closes connections through a master whose checks fail. */
   closeDeadSessions(home: Home, cluster: LocalCluster): Promise<void>
   stopBalancer(home: Home, cluster: LocalCluster): Promise<void>
 }
 
-export interface BalancerSeen {
+export interface BalancerObservation {
   process: ProcessIdentity
   /** Names of masters that new connections may go to. */
   targets: string[]

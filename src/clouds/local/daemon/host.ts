@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { isErrno } from '../../../base/errors.ts'
 import type { ProcessIdentity } from '../../../base/exec/process.ts'
 import { bootId } from '../../../base/system/process-identity.ts'
-import { setCpuPriority } from '../machine/cgroup.ts'
+import { setCpuPriority } from '../machine/cpu-weight.ts'
 import { findMachines, joinNetwork, killMachine, removeMachine, startMachine } from '../machine/machine.ts'
 import {
   attachments,

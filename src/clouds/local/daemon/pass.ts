@@ -1,5 +1,5 @@
 import { messageOf } from '../../../base/errors.ts'
-import { type Action, reconcile, type SeenMachine } from '../reconcile.ts'
+import { type Action, type ObservedMachine, reconcile } from '../reconcile.ts'
 import type { LocalMachine } from '../types.ts'
 import { balancer, closeDeadSessions, setTargets, startBalancer } from './balancer.ts'
 import { updateCpuPriorities } from './cpu-priority.ts'
@@ -16,11 +16,11 @@ export async function pass(runtime: Runtime, held: HeldCluster, open: OpenSocket
   for (const machine of before) {
     alive.set(machine.id, { process: machine.process, alive: await runtime.actions.isAlive(machine) })
   }
-  const balancerAlive = await lookAtBalancer(runtime, held)
+  const balancerAlive = await observeBalancer(runtime, held)
   if (balancerAlive) closeDeadSessions(runtime, held)
   keepRules(runtime, held)
   updateCpuPriorities(runtime, held)
-  const seen: SeenMachine[] = []
+  const seen: ObservedMachine[] = []
   for (const machine of held.machines.values()) {
     const answer = alive.get(machine.id)
     const busy = held.busy.get(machine.id)
@@ -45,7 +45,7 @@ export async function pass(runtime: Runtime, held: HeldCluster, open: OpenSocket
 }
 
 /** undefined if there is none, or if it is being changed. */
-async function lookAtBalancer(runtime: Runtime, held: HeldCluster): Promise<boolean | undefined> {
+async function observeBalancer(runtime: Runtime, held: HeldCluster): Promise<boolean | undefined> {
   if (!held.cluster.endpoint || !held.targets || held.busy.has(balancer)) return undefined
   const process = held.balancerProcess
   const alive = process !== undefined && (await runtime.actions.isRunning(process))

@@ -2,11 +2,8 @@ import { existsSync } from 'node:fs'
 import { readdir, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isErrno } from '../../../base/errors.ts'
-import { hostHasSystemd, readIfThere, scopeCpuWeight } from '../../../base/exec/process.ts'
-import type { Home } from '../../../base/system/home.ts'
+import { readIfThere } from '../../../base/exec/process.ts'
 import { until } from '../../../base/until.ts'
-import type { LocalMachine } from '../types.ts'
-import { machineName } from './nspawn.ts'
 
 const mountpoint = '/sys/fs/cgroup'
 
@@ -123,34 +120,4 @@ async function tree(folder: string): Promise<string[]> {
   const entries = await readdir(folder, { withFileTypes: true }).catch(() => [])
   const below = entries.filter((entry) => entry.isDirectory()).map((entry) => tree(join(folder, entry.name)))
   return [folder, ...(await Promise.all(below)).flat()]
-}
-
-/** In the units of control groups of version 2. */
-const defaultWeight = 100
-/** Version 1 has this many shares by default. */
-const defaultShares = 1024
-const lowShare = 1 / 10
-
-/** A machine with a low weight still gets all processor time that the others leave. */
-export async function setCpuPriority(
-  home: Pick<Home, 'prefix'>,
-  { id }: Pick<LocalMachine, 'id'>,
-  priority: 'low' | 'normal',
-): Promise<void> {
-  const name = machineName(home, id)
-  const share = priority === 'low' ? lowShare : 1
-  await setWeight(`${home.prefix}/${name}`, defaultWeight * share)
-  if (hostHasSystemd()) await setWeight(`system.slice/${name}.scope`, scopeCpuWeight * share)
-}
-
-async function setWeight(group: string, weight: number): Promise<void> {
-  const values = { 'cpu.weight': weight, 'cpu.shares': (weight * defaultShares) / defaultWeight }
-  for (const folder of await foldersOf(group))
-    for (const [file, value] of Object.entries(values))
-      await writeFile(join(folder, file), String(Math.round(value)), { flag: 'r+' }).catch(
-        (error: unknown) => {
-          // Each hierarchy has at most one of the files, and the machine may have ended.
-          if (!isErrno(error, 'ENOENT', 'ENODEV')) throw error
-        },
-      )
 }

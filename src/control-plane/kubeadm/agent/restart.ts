@@ -3,7 +3,7 @@ import { isIPv4 } from 'node:net'
 import { command } from '../../../agent/command.ts'
 import { isHealthy } from '../../../agent/node/own-health.ts'
 import { kubeletHealthUrl, whyCrashing } from '../../../agent/settings/first-start.ts'
-import { lastWordsOfPod, lastWordsOfUnit, runsOf, whyNotStarted } from '../../../agent/settings/log-tail.ts'
+import { podLogTail, runsOf, unitLogTail, whyNotStarted } from '../../../agent/settings/log-tail.ts'
 import { messageOf } from '../../../base/errors.ts'
 import { until } from '../../../base/until.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
@@ -60,7 +60,7 @@ function ownApiserver(): string {
 }
 
 /** An apiserver may be ready and yet refuse its administrators, who could then not repair it. */
-async function apiserverFault(): Promise<string | undefined> {
+async function apiserverError(): Promise<string | undefined> {
   const file = inKubernetes('admin.conf')
   const { ca = '', cert = '', key = '' } = parseKubeconfig(await readFile(file, 'utf8'), file)
   const api = kubeApi({ server: ownApiserver(), serverName: 'kubernetes', ca, cert, key, timeoutMs: 5_000 })
@@ -82,7 +82,7 @@ async function faultOf(
 ): Promise<string | undefined> {
   if (manifest === undefined || processOf(component) === undefined) return 'it does not run'
   return component === 'kube-apiserver'
-    ? apiserverFault().catch(messageOf)
+    ? apiserverError().catch(messageOf)
     : faultAt(probeUrlIn(manifest, component))
 }
 
@@ -126,7 +126,7 @@ export async function replacePod(component: Component, manifest: string, isTrial
       if (!runs || count === 0)
         return performance.now() - beganMs > startsWithinMs ? whyNotStarted(component) : undefined
       if (count > 2) return whyCrashing(component)
-      return isLast && processOf(component) === undefined ? lastWordsOfPod(runs) : undefined
+      return isLast && processOf(component) === undefined ? podLogTail(runs) : undefined
     },
   })
 }
@@ -157,7 +157,7 @@ export async function restartKubelet(): Promise<void> {
     // While it runs again, its last words are not the reason.
     crash: async (isLast) =>
       (isLast || (await kubeletProperty('NRestarts')) > 0) && (await pid()) === undefined
-        ? lastWordsOfUnit('kubelet.service')
+        ? unitLogTail('kubelet.service')
         : undefined,
   })
 }

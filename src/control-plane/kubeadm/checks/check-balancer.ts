@@ -14,7 +14,7 @@ import type { ClusterSpec } from '../../../spec/types.ts'
 import type { Access } from '../connect/access.ts'
 import { proxyOn } from '../connect/clients.ts'
 import { addressesOf } from '../observe/host-facts.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { gatewayUnit } from '../paths.ts'
 import { connected, type StepContext } from '../steps/step-context.ts'
 
@@ -22,7 +22,7 @@ import { connected, type StepContext } from '../steps/step-context.ts'
 const patienceMs = { gateway: 15_000, external: 3_000 }
 
 /** Why this host does not reach the API at an address; undefined if it does. It is asked what the balancers ask it. */
-async function balancerFault(
+async function balancerError(
   { readyMaster }: Access,
   host: SshHost,
   address: string,
@@ -51,13 +51,17 @@ const remedyFor = (
     : `See \`journalctl -u ${gatewayUnit}\` on ${kind === 'vip' ? 'the masters' : 'its host'}, then try again.`
 
 /** Asks for the API through the shared load balancer. @throws HoldfastError `balancer-not-ready`. */
-export async function checkBalancer(context: StepContext, seen: SeenCluster, host: SshHost): Promise<void> {
+export async function checkBalancer(
+  context: StepContext,
+  seen: ObservedCluster,
+  host: SshHost,
+): Promise<void> {
   const { cluster, wanted } = context
   const { balancer } = cluster.spec
   const address = sharedAddress(balancer, seen.nodes)
   if (!balancer || !address) return
   const timeoutMs = patienceMs[balancer.kind === 'external' ? 'external' : 'gateway']
-  const fault = await balancerFault(context, host, address, seen.endpoint.port, timeoutMs)
+  const fault = await balancerError(context, host, address, seen.endpoint.port, timeoutMs)
   if (fault)
     throw new HoldfastError(
       'balancer-not-ready',
@@ -67,9 +71,9 @@ export async function checkBalancer(context: StepContext, seen: SeenCluster, hos
 }
 
 /** What is wrong with the load balancer of a working cluster, as seen from one worker and the masters. */
-export async function sharedAddressFaults(
+export async function sharedAddressErrors(
   access: Access,
-  { nodes, facts, endpoint }: SeenCluster,
+  { nodes, facts, endpoint }: ObservedCluster,
   address: string,
 ): Promise<string[]> {
   const holders = [...facts].flatMap(([name, own]) => (addressesOf(own).includes(address) ? [name] : []))
@@ -79,7 +83,7 @@ export async function sharedAddressFaults(
     ]
   const worker = nodes.find((node) => !isMaster(node) && !node.unreachable)
   if (!worker) return []
-  const fault = await balancerFault(
+  const fault = await balancerError(
     access,
     access.hostOf(worker.name, worker.address),
     address,
@@ -119,7 +123,7 @@ export async function balancerProblems(
     if (seen?.nodes.some(({ gateway }) => gateway?.address === address)) return []
     const found = mastersAmong(hosts).map((host) =>
       // One that cannot be reached is reported elsewhere.
-      vipFault(access.hostOf(host.name, host.address), address).catch(() => undefined),
+      vipError(access.hostOf(host.name, host.address), address).catch(() => undefined),
     )
     const faults = (await Promise.all(found)).flatMap((fault, index) =>
       fault ? [`${address} ${fault} ${wanted[index]}`] : [],
@@ -137,7 +141,7 @@ export async function balancerProblems(
       apiRoute(node, nodes, wanted, balancer).address === address,
   )
   const asked = switching.map(async ({ name, address: own }) => {
-    const fault = await balancerFault(access, access.hostOf(name, own), address, endpoint.port)
+    const fault = await balancerError(access, access.hostOf(name, own), address, endpoint.port)
     const message = `${address} does not lead from ${name} to the API of ${metadata.name}: ${fault}`
     return fault ? [error(message, remedyFor(balancer, seen, wanted))] : []
   })
@@ -152,7 +156,7 @@ ip neighbour show "$1" | grep -q lladdr && echo taken
 :`
 
 /** Why an address cannot be shared by this host. The host's name completes the text. */
-export async function vipFault(host: Host, address: string): Promise<string | undefined> {
+export async function vipError(host: Host, address: string): Promise<string | undefined> {
   const { stdout } = await host.run(['sh', '-c', vipScript, 'sh', address])
   const own = [...stdout.matchAll(/^own (\S+)$/gm)].map(([, range = '']) => range)
   if (own.some((range) => range.startsWith(`${address}/`))) return 'is already an address of'

@@ -11,27 +11,27 @@ import type { ClusterSpec, HostSpec } from '../../../spec/types.ts'
 import type { Access } from '../connect/access.ts'
 import { type HostFacts, readHostFacts } from '../observe/host-facts.ts'
 import { readSharedKubeletConfig } from '../observe/installation.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { connectionProblems, neededConnections, type Peer } from './connectivity.ts'
 import { examineHost, hostProblems, listensForApi, ownAddress } from './examine.ts'
 import { initPreflight } from './preflight.ts'
 import { driverIn, driverOf, readRuntime, runtimeProblems } from './runtime.ts'
 
 /** What is known about the hosts of one cluster. */
-export interface HostsLook {
+export interface HostsObservation {
   /** Undefined until the cluster has been founded. */
-  seen: SeenCluster | undefined
+  seen: ObservedCluster | undefined
   /** Of every host that answers, also if it is no node yet. */
   facts: ReadonlyMap<string, HostFacts>
   unreachable: ReadonlyMap<string, string>
 }
 
 /** A cluster exists as soon as one of its masters has an apiserver. Hosts that are not nodes yet are asked directly. */
-export async function lookAtHosts(
+export async function observeHosts(
   access: Access,
   hosts: readonly HostSpec[],
   { needsApi = true } = {},
-): Promise<HostsLook> {
+): Promise<HostsObservation> {
   let failure: unknown
   const looked = await access.look().catch((error: unknown) => {
     failure = error
@@ -64,7 +64,7 @@ export async function lookAtHosts(
 async function examine(
   access: Access,
   { spec }: ClusterSpec,
-  { seen, facts }: HostsLook,
+  { seen, facts }: HostsObservation,
   names: readonly string[],
   routed: readonly string[] = [],
 ): Promise<Problem[]> {
@@ -120,7 +120,7 @@ async function examine(
 async function installedProblems(
   access: Access,
   { hosts = [], networking, kubernetesVersion }: ClusterSpec['spec'],
-  seen: SeenCluster | undefined,
+  seen: ObservedCluster | undefined,
   peers: readonly Peer[],
 ): Promise<Problem[]> {
   const [founder] = mastersAmong(hosts)
@@ -147,7 +147,7 @@ async function installedProblems(
 export async function examineNewcomers(
   access: Access,
   cluster: ClusterSpec,
-  look: HostsLook,
+  look: HostsObservation,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {
   const names = nodesIn(steps, 'found-cluster', 'join-hosts', 'add-members', 'start-masters')
@@ -180,7 +180,7 @@ export const foundingProblems = (version: string): Problem[] =>
 /** The hosts that get their first load balancer or gateway, whose programs SELinux has no rules for. Pure. */
 export function selinuxProblems(
   { spec }: ClusterSpec,
-  facts: HostsLook['facts'],
+  facts: HostsObservation['facts'],
   names: readonly string[],
 ): Problem[] {
   // The hosts of a cluster usually have the same policy.
@@ -205,14 +205,14 @@ export function selinuxProblems(
 }
 
 /** A node of another cluster, or another node of this one. Pure. */
-export function isForeign(name: string, own: HostFacts, seen: SeenCluster | undefined): boolean {
+export function isForeign(name: string, own: HostFacts, seen: ObservedCluster | undefined): boolean {
   if (!own.files.includes('kubelet.conf') || own.files.includes('holdfast-founding')) return false
   const isOurs = [...(seen?.facts.values() ?? [])].some(({ authority }) => authority === own.authority)
   return !isOurs || (own.nodeName ?? name) !== name
 }
 
 /** Declared hosts that Holdfast must not take over. Pure. */
-export function takeoverProblems({ spec }: ClusterSpec, { seen, facts }: HostsLook): Problem[] {
+export function takeoverProblems({ spec }: ClusterSpec, { seen, facts }: HostsObservation): Problem[] {
   const foreign = [...facts].filter(([name, own]) => isForeign(name, own, seen))
   const files = [...(seen?.facts.values() ?? [])].flatMap(({ cniFiles }) => cniFiles)
   const hasAgent = [...facts.values()].some(({ settings }) => settings)
@@ -242,7 +242,7 @@ export function takeoverProblems({ spec }: ClusterSpec, { seen, facts }: HostsLo
 }
 
 /** The image of kube-proxy that bare hosts get has no iptables. Pure. */
-function kubeProxyProblems(seen: SeenCluster | undefined, bare: readonly string[]): Problem[] {
+function kubeProxyProblems(seen: ObservedCluster | undefined, bare: readonly string[]): Problem[] {
   const settings = seen?.configMaps['kube-proxy']['config.conf']
   if (settings === undefined || /^mode: *"?nftables/m.test(settings)) return []
   return bare.map((name) =>
@@ -257,7 +257,7 @@ function kubeProxyProblems(seen: SeenCluster | undefined, bare: readonly string[
 /** Everything that is wrong with the hosts of a cluster, or of one that does not exist yet. */
 export async function examineHosts(access: Access, cluster: ClusterSpec): Promise<Problem[]> {
   const names = (cluster.spec.hosts ?? []).map(({ name }) => name)
-  const look = await lookAtHosts(access, cluster.spec.hosts ?? [], { needsApi: false })
+  const look = await observeHosts(access, cluster.spec.hosts ?? [], { needsApi: false })
   const found = [
     ...[...look.unreachable].map(([path, message]): Problem => ({ severity: 'error', path, message })),
     ...selinuxProblems(cluster, look.facts, names),

@@ -4,7 +4,7 @@ import { planConversion } from '../../../core/plan/convert.ts'
 import { type HostNode, hasControlPlane, isManaged } from '../../../core/plan/host-node.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
-import { clusterFaults, memberFault } from '../../../kube/etcd/view.ts'
+import { clusterErrors, memberError } from '../../../kube/etcd/view.ts'
 import { bridgeFilterModule } from '../../../kube/network/cni.ts'
 import { backupIntervalMs } from '../../../spec/backups.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
@@ -14,9 +14,9 @@ import { addonChecks } from '../../checks/addons.ts'
 import type { CheckResult } from '../../checks/check.ts'
 import { runCheck } from '../../checks/run.ts'
 import type { Access } from '../connect/access.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { withWorkingAddons } from '../settings.ts'
-import { sharedAddressFaults } from './check-balancer.ts'
+import { sharedAddressErrors } from './check-balancer.ts'
 
 /**
  * What a working cluster on hosts needs, seen through one of its masters.
@@ -28,8 +28,8 @@ export async function checkHosts(
   isThorough: boolean,
 ): Promise<CheckResult[]> {
   const { balancer } = declaration.cluster.spec
-  const apiservers = new Map(access.masters.map((host) => [host.name, apiserverFault(access, host)]))
-  let seen: SeenCluster
+  const apiservers = new Map(access.masters.map((host) => [host.name, apiserverError(access, host)]))
+  let seen: ObservedCluster
   try {
     seen = await access.look()
   } catch (error) {
@@ -46,7 +46,7 @@ export async function checkHosts(
       return why ? [`${name}: ${why}`] : []
     })
   const serving = masters.filter(
-    (node) => !node.unreachable && !node.memberFault && !node.stopped?.length && hasControlPlane(node),
+    (node) => !node.unreachable && !node.memberError && !node.stopped?.length && hasControlPlane(node),
   )
   const unready = (await Promise.all(serving.map(({ name }) => apiservers.get(name) ?? []))).flat()
   const stopped = nodes.flatMap(({ name, stopped: names = [] }) =>
@@ -62,14 +62,14 @@ export async function checkHosts(
     ),
     // Kubernetes moves the pods of a lost worker. Nothing proves that it will come back.
     asWarning(result('workers-ready', 'Workers are ready', faults(workers), `${workers.length} workers`)),
-    result('etcd', 'Every member of etcd votes', etcdFaults(seen), voters(masters)),
+    result('etcd', 'Every member of etcd votes', etcdErrors(seen), voters(masters)),
     conversion(seen, masters, balancer),
     ...(shared
       ? [
           result(
             'balancer',
             'The load balancer leads to the API',
-            await sharedAddressFaults(access, seen, shared),
+            await sharedAddressErrors(access, seen, shared),
             shared,
           ),
         ]
@@ -88,7 +88,7 @@ export async function checkHosts(
 const answerTimeoutMs = 3_000
 
 /** Its pod's status proves nothing, because kubelet's probes pass the load balancer. */
-async function apiserverFault({ apiserverOn }: Access, host: SshHost): Promise<string[]> {
+async function apiserverError({ apiserverOn }: Access, host: SshHost): Promise<string[]> {
   try {
     const api = kubeApi(await apiserverOn(host))
     await api.rawGet(readinessPath, { timeoutMs: answerTimeoutMs }).finally(() => api.close())
@@ -110,7 +110,7 @@ function unfinished(nodes: readonly HostNode[]): CheckResult[] {
 
 /** Without the filter, pods cannot use a Service on their own node, and no NetworkPolicy holds between them. Pure. */
 export function unfilteredBridges(
-  { facts }: Pick<SeenCluster, 'facts'>,
+  { facts }: Pick<ObservedCluster, 'facts'>,
   { spec }: ClusterSpec,
 ): CheckResult[] {
   const names = [...facts].flatMap(([name, { filtersBridges }]) => (filtersBridges ? [] : name))
@@ -141,19 +141,19 @@ const expiring = (nodes: readonly HostNode[]): string[] =>
   )
 
 /** A member that an operator stopped may be silent. */
-function etcdFaults({ etcd, nodes }: SeenCluster): string[] {
+function etcdErrors({ etcd, nodes }: ObservedCluster): string[] {
   const faults = etcd.members.flatMap((member) => {
     const node = nodes.find(({ memberId }) => memberId === member.id)
     if (node?.stopped?.includes('etcd-main')) return []
     if (node && !node.unreachable && !member.isLearner && !node.manifests.includes('etcd'))
       return `${node.name} lost its data`
-    return memberFault(member, etcd) ?? []
+    return memberError(member, etcd) ?? []
   })
-  return [...faults, ...clusterFaults(etcd)]
+  return [...faults, ...clusterErrors(etcd)]
 }
 
 /** Only a warning, because the cluster works without them. */
-function agents({ nodes, facts }: SeenCluster): CheckResult[] {
+function agents({ nodes, facts }: ObservedCluster): CheckResult[] {
   if (!isManaged(nodes)) return []
   const faults = [...facts].flatMap(([name, { settings, waiting }]) => {
     if (!waiting)
@@ -166,7 +166,7 @@ function agents({ nodes, facts }: SeenCluster): CheckResult[] {
 async function addons(
   { api }: Access,
   { cluster, groups }: Declaration,
-  { facts, nodes }: SeenCluster,
+  { facts, nodes }: ObservedCluster,
 ): Promise<CheckResult[]> {
   if (![...facts.values()].some(({ settings }) => settings?.hasAddons)) return []
   const declaration = { cluster: withWorkingAddons(cluster), groups }
@@ -187,7 +187,7 @@ const voters = (masters: readonly HostNode[]): string =>
   masters.length === 1 ? '1 member, and the API stops without it' : `${masters.length} members`
 
 /** Followers take backups, so the leader's own may be old. One missed backup is tolerated. */
-function backups({ facts }: SeenCluster, { spec }: ClusterSpec): CheckResult {
+function backups({ facts }: ObservedCluster, { spec }: ClusterSpec): CheckResult {
   const title = 'etcd is backed up'
   const ages = [...facts.values()].flatMap(({ backupAgeMs }) => backupAgeMs ?? [])
   if (ages.length === 0) return result('backups', title, [], 'only by hand, until the first conversion')
@@ -207,7 +207,11 @@ function backups({ facts }: SeenCluster, { spec }: ClusterSpec): CheckResult {
 }
 
 /** A conversion that was interrupted leaves steps. A cluster that was never converted is no problem. */
-function conversion(seen: SeenCluster, masters: readonly HostNode[], balancer?: BalancerSpec): CheckResult {
+function conversion(
+  seen: ObservedCluster,
+  masters: readonly HostNode[],
+  balancer?: BalancerSpec,
+): CheckResult {
   const title = 'Masters are complete'
   const names = masters.map(({ name }) => name)
   // What a silent master has is unknown.

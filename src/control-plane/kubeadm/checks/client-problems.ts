@@ -17,7 +17,7 @@ import {
 } from '../observe/api-clients.ts'
 import { isOwnName } from '../observe/endpoint-choice.ts'
 import { addressesOf } from '../observe/host-facts.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import {
   borrowsKubeconfig,
   componentOf,
@@ -45,7 +45,7 @@ export interface ApiChange {
 
 /** What these steps of a conversion change. Pure. */
 export function changeOf(
-  { nodes, usingOldAddress }: SeenCluster,
+  { nodes, usingOldAddress }: ObservedCluster,
   wanted: readonly string[],
   balancer: BalancerSpec | undefined,
   steps: readonly ConvertStep[],
@@ -70,7 +70,7 @@ const hostsAtOnce = 8
 /** Changes nothing. */
 export async function clientProblems(
   access: Hosts,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   change: ApiChange,
 ): Promise<Problem[]> {
   const losesAny = lossesOf(seen, change).size > 0 || seen.nodes.some((node) => losesLoopback(node, change))
@@ -93,7 +93,7 @@ export async function clientProblems(
 
 async function withRunning(
   { hostOf }: Hosts,
-  { nodes, endpoint }: SeenCluster,
+  { nodes, endpoint }: ObservedCluster,
   clients: readonly ApiClient[],
 ): Promise<ApiClient[]> {
   const groups = [...Map.groupBy(clients, ({ pod }) => pod.spec?.nodeName)]
@@ -107,7 +107,7 @@ async function withRunning(
 /** Clients accept an apiserver only under the names in its certificate. */
 async function resolveNames(
   { hostOf }: Hosts,
-  { nodes }: SeenCluster,
+  { nodes }: ObservedCluster,
   { masters }: ApiChange,
   clients: readonly ApiClient[],
 ): Promise<Map<string, Resolved>> {
@@ -137,16 +137,16 @@ interface Loss {
 }
 
 /** The names and addresses that lead to the API now, but not afterwards. */
-function lossesOf({ nodes, facts, endpoint }: SeenCluster, change: ApiChange): Map<string, Loss> {
+function lossesOf({ nodes, facts, endpoint }: ObservedCluster, change: ApiChange): Map<string, Loss> {
   const losses = new Map<string, Loss>()
   const addressesOn = ({ name }: HostNode): string[] => addressesOf(facts.get(name) ?? { networks: [] })
   for (const node of nodes) {
-    const { name, address, internalIp, member, manifests, unreachable, memberFault } = node
+    const { name, address, internalIp, member, manifests, unreachable, memberError } = node
     if (change.masters.includes(name) || !(member === 'voter' || manifests.includes('kube-apiserver')))
       continue
     // Every node has loopback, and with IPVS the addresses of Services.
     const common = nodes.filter((other) => other !== node).flatMap(addressesOn)
-    const isDown = member !== 'voter' || !!(unreachable ?? memberFault)
+    const isDown = member !== 'voter' || !!(unreachable ?? memberError)
     const loss = { why: `${name} stops being a master`, isDown }
     for (const own of [name, address, internalIp, ...addressesOn(node)])
       if (!common.includes(own) && !isLoopback(own)) losses.set(own, loss)
@@ -168,7 +168,7 @@ const losesLoopback = ({ name, targets, manifests }: HostNode, { masters, balanc
 
 /** Pure. */
 function judgeClients(
-  seen: SeenCluster,
+  seen: ObservedCluster,
   change: ApiChange,
   clients: readonly ApiClient[],
   names: ReadonlyMap<string, Resolved>,

@@ -9,10 +9,10 @@ import { flagIn, hostIn } from '../manifests/static-pod.ts'
 import { usesProxy } from '../no-proxy.ts'
 import { addressesOf } from '../observe/host-facts.ts'
 import { addressIn } from '../observe/hosts-file.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { masterPort } from '../steps/balancer.ts'
 
-type Seen = Pick<SeenCluster, 'endpoint' | 'nodes' | 'facts' | 'usingOldAddress'>
+type Seen = Pick<ObservedCluster, 'endpoint' | 'nodes' | 'facts' | 'usingOldAddress'>
 
 /** A master's balancer reaches the apiserver next to it over loopback. Pure. */
 export const bindingProblems = ({ nodes, facts }: Seen): Problem[] =>

@@ -5,7 +5,7 @@ import { error } from '../../../base/problems.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
 import type { FilesOn } from '../manifests/needed-files.ts'
 import { apiPortIn, containersOf, flagsOf, isAddressFlag, parsePod } from '../manifests/static-pod.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 
 const loopbackUrl = '(localhost|127\\.0\\.0\\.1):([0-9]+)'
 
@@ -15,7 +15,7 @@ const loopbackUrl = '(localhost|127\\.0\\.0\\.1):([0-9]+)'
  * @param model with the files that its control plane reads
  */
 export async function localServiceProblems(
-  { facts }: Pick<SeenCluster, 'facts'>,
+  { facts }: Pick<ObservedCluster, 'facts'>,
   model: FilesOn & { host: Host },
   joining: readonly string[],
 ): Promise<Problem[]> {

@@ -10,7 +10,7 @@ import {
   settingsOf,
 } from '../observe/cluster-configuration.ts'
 import { addressesOf } from '../observe/host-facts.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 
 export interface ComparedMaster {
   name: string
@@ -155,7 +155,7 @@ export function hostSpecificProblems({
   configuration,
   nodes,
   facts,
-}: Pick<SeenCluster, 'configuration' | 'nodes' | 'facts'>): Problem[] {
+}: Pick<ObservedCluster, 'configuration' | 'nodes' | 'facts'>): Problem[] {
   const addresses = nodes
     .filter(isMaster)
     .flatMap(({ name, address }) => [name, address, ...addressesOf(facts.get(name) ?? { networks: [] })])

@@ -21,7 +21,7 @@ import { readManifests } from '../manifests/read-manifests.ts'
 import { isManifestCopy } from '../manifests/static-pod.ts'
 import { kubesprayProblems } from '../observe/adoption.ts'
 import { addressesOf } from '../observe/host-facts.ts'
-import { peerAddress, type SeenCluster } from '../observe/observe.ts'
+import { type ObservedCluster, peerAddress } from '../observe/observe.ts'
 import { inKubernetes, normalPath } from '../paths.ts'
 import { editsFileOn } from '../plan-settings.ts'
 import { modelAmong } from '../steps/step-context.ts'
@@ -56,7 +56,7 @@ export interface Scope {
 }
 
 /** Pure. */
-export function scopeOf({ nodes }: Pick<SeenCluster, 'nodes'>, steps: readonly ConvertStep[]): Scope {
+export function scopeOf({ nodes }: Pick<ObservedCluster, 'nodes'>, steps: readonly ConvertStep[]): Scope {
   return {
     joining: nodesIn(steps, 'prepare-masters', 'add-members', 'start-masters').filter(
       (name) => !nodes.some((node) => node.name === name && hasControlPlane(node)),
@@ -71,7 +71,7 @@ export function scopeOf({ nodes }: Pick<SeenCluster, 'nodes'>, steps: readonly C
 export async function refusals(
   access: Hosts,
   { spec }: ClusterSpec,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {
   const wanted = mastersAmong(spec.hosts ?? []).map(({ name }) => name)
@@ -118,7 +118,7 @@ export async function refusals(
 }
 
 /** What keeps etcd from taking a new member. Pure. */
-function memberProblems({ etcd, nodes, facts }: SeenCluster): Problem[] {
+function memberProblems({ etcd, nodes, facts }: ObservedCluster): Problem[] {
   return etcd.members.flatMap((member) => {
     const node = nodes.find(({ memberId }) => memberId === member.id)
     const own = node && facts.get(node.name)
@@ -149,7 +149,7 @@ function memberProblems({ etcd, nodes, facts }: SeenCluster): Problem[] {
 }
 
 /** In another folder, a master's own keys could not be told from those that new masters need. Pure. */
-function keyFolderProblems({ configuration: { certificatesDir = keyFolder } }: SeenCluster): Problem[] {
+function keyFolderProblems({ configuration: { certificatesDir = keyFolder } }: ObservedCluster): Problem[] {
   if (normalPath(certificatesDir) === keyFolder) return []
   return [
     error(
@@ -175,7 +175,7 @@ function otherStaticPods({ name, manifests }: HostNode): Problem[] {
 
 async function driftOn(
   { hostOf }: Hosts,
-  { configuration, endpoint }: SeenCluster,
+  { configuration, endpoint }: ObservedCluster,
   { name, address, internalIp }: HostNode,
   { upgraded }: Scope,
 ): Promise<Problem[]> {
@@ -201,7 +201,7 @@ async function driftOn(
 async function copyProblems(
   { hostOf }: Hosts,
   { spec }: Pick<ClusterSpec, 'spec'>,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   model: HostNode,
   scope: Scope,
 ): Promise<Problem[]> {
@@ -245,7 +245,7 @@ async function copyProblems(
 
 async function roomProblems(
   access: Hosts,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   model: HostNode,
   { joining }: Scope,
 ): Promise<Problem[]> {
@@ -256,7 +256,7 @@ async function roomProblems(
 
 async function objectProblems(
   access: Hosts,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   wanted: readonly string[],
   { joining }: Scope,
 ): Promise<Problem[]> {
@@ -274,7 +274,7 @@ async function objectProblems(
 }
 
 /** kubelet reads every file in its folder, so a copy takes over whenever the manifest is moved or replaced. Pure. */
-export const copiedManifests = ({ facts }: SeenCluster): Problem[] =>
+export const copiedManifests = ({ facts }: ObservedCluster): Problem[] =>
   [...facts].flatMap(([name, { files }]) =>
     files
       .filter((file) => file.startsWith('manifests/') && isManifestCopy(file.slice('manifests/'.length)))
@@ -288,7 +288,7 @@ export const copiedManifests = ({ facts }: SeenCluster): Problem[] =>
   )
 
 /** What the restart of a master that could found an empty etcd would break. Pure. */
-const guardProblems = ({ nodes, facts }: SeenCluster, guarded: readonly string[]): Problem[] =>
+const guardProblems = ({ nodes, facts }: ObservedCluster, guarded: readonly string[]): Problem[] =>
   nodes.flatMap(({ name, canFoundEtcd, manifests }) => {
     if (!guarded.includes(name) || !canFoundEtcd) return []
     const manifest = facts.get(name)?.pods.etcd

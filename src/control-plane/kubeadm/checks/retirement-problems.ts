@@ -6,7 +6,7 @@ import { readFiles } from '../connect/read-files.ts'
 import { deletedWithMaster } from '../manifests/needed-files.ts'
 import { containersOf, dataFolderIn, mountsOf, parsePod, type StaticPod } from '../manifests/static-pod.ts'
 import type { HostFacts } from '../observe/host-facts.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { inKubernetes, isWithin, kubernetesFolder, manifestsFolder } from '../paths.ts'
 
 /**
@@ -15,7 +15,7 @@ import { inKubernetes, isWithin, kubernetesFolder, manifestsFolder } from '../pa
  */
 export async function retirementProblems(
   hostOf: (name: string, address: string) => Host,
-  { nodes, facts }: SeenCluster,
+  { nodes, facts }: ObservedCluster,
   leaving: readonly string[],
 ): Promise<Problem[]> {
   const found = nodes.map(async ({ name, internalIp }) => {

@@ -17,7 +17,7 @@ import { type Manifests, mainContainer, parsePod } from '../manifests/static-pod
 import { editCommand } from '../observe/cluster-configuration.ts'
 import { containerdConfigFile } from '../paths.ts'
 import { groupOf, whyNotRestart } from '../plan-settings.ts'
-import type { HostsLook } from './check-hosts.ts'
+import type { HostsObservation } from './check-hosts.ts'
 
 const hostsAtOnce = 8
 
@@ -35,7 +35,7 @@ text dump "$(containerd config dump 2>/dev/null | tables)"
 export async function settingsProblems(
   { hostOf }: Pick<Access, 'hostOf'>,
   cluster: ClusterSpec,
-  { seen, facts }: HostsLook,
+  { seen, facts }: HostsObservation,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {
   const names = nodesIn(steps, 'configure-host')
@@ -67,7 +67,7 @@ export async function settingsProblems(
 }
 
 /** A change removes each manifest for a moment. A plan would take such a master for one that joins. Pure. */
-export const unfinishedProblems = (nodes: readonly HostNode[], facts: HostsLook['facts']): Problem[] =>
+export const unfinishedProblems = (nodes: readonly HostNode[], facts: HostsObservation['facts']): Problem[] =>
   nodes
     .filter(({ name, member }) => member && facts.get(name)?.isConfiguring)
     .filter(({ manifests }) => !masterManifests.every((component) => manifests.includes(component)))

@@ -1,18 +1,18 @@
 import type { Problem } from '../../../base/errors.ts'
 import { error } from '../../../base/problems.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
-import { compareVersions, etcdUpgradeFault, minorOf } from '../../../core/plan/versions.ts'
+import { compareVersions, etcdUpgradeError, minorOf } from '../../../core/plan/versions.ts'
 import type { EtcdView } from '../../../kube/etcd/view.ts'
-import { versionFault } from '../../../spec/kubernetes-version.ts'
+import { versionError } from '../../../spec/kubernetes-version.ts'
 import { editCommand } from '../observe/cluster-configuration.ts'
 import type { Installation } from '../observe/installation.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { installAdvice } from '../packages.ts'
 import { kubernetesFolder } from '../paths.ts'
 
 /** Programs that Holdfast installs exist for supported versions only. */
 export function unsupported(version: string): Problem[] {
-  const fault = versionFault(version)
+  const fault = versionError(version)
   return fault ? [{ severity: 'error', path: 'cluster.spec.kubernetesVersion', ...fault }] : []
 }
 
@@ -44,7 +44,7 @@ export function programProblems(
 /** kubeadm leaves a member alone that is newer than its own choice. Pure. */
 export function etcdProblems(name: string, { statuses }: EtcdView, next: string): Problem[] {
   const runs = statuses.find(({ machine }) => machine.id === name)?.status?.version
-  const fault = runs && compareVersions(runs, next) < 0 ? etcdUpgradeFault(runs, next) : undefined
+  const fault = runs && compareVersions(runs, next) < 0 ? etcdUpgradeError(runs, next) : undefined
   if (!fault) return []
   return [
     error(
@@ -82,7 +82,7 @@ export function earlyKubeletProblems(
     facts,
     nodes,
     usingOldAddress,
-  }: Pick<SeenCluster, 'version' | 'facts' | 'nodes' | 'usingOldAddress'>,
+  }: Pick<ObservedCluster, 'version' | 'facts' | 'nodes' | 'usingOldAddress'>,
   steps: readonly ConvertStep[],
 ): Problem[] {
   return nodes.flatMap(({ name, versions: [runs = version] = [] }) => {

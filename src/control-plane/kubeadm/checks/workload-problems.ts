@@ -4,7 +4,7 @@ import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
 import { isInRange } from '../../../spec/cidr.ts'
 import { noProxyIn, usesProxy, type Variable } from '../no-proxy.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 
 /** Objects in a cluster that depend on its present masters or endpoint. Reading them changes nothing. */
 
@@ -29,7 +29,7 @@ async function findIn<T extends KubeObject>(
 /** kubeadm gives kube-proxy the proxy variables of its own environment. */
 export function kubeProxyProblems(
   api: Reader,
-  { endpoint, usingOldAddress }: SeenCluster,
+  { endpoint, usingOldAddress }: ObservedCluster,
 ): Promise<Problem[]> {
   return findIn<Workload>(api, '/apis/apps/v1/namespaces/kube-system/daemonsets', (object) => {
     const variables = object.spec?.template.spec.containers.flatMap(({ env = [] }) => env) ?? []
@@ -52,7 +52,7 @@ interface Policy extends KubeObject {
 /** The Service `kubernetes` is about to lead to every master. */
 export function policyProblems(
   api: Reader,
-  { nodes }: SeenCluster,
+  { nodes }: ObservedCluster,
   joining: readonly HostNode[],
 ): Promise<Problem[]> {
   return findIn<Policy>(api, '/apis/networking.k8s.io/v1/networkpolicies', (policy) => {

@@ -3,7 +3,7 @@ import type { SshOptions } from '../../../clouds/ssh.ts'
 import { connectTo } from '../../../clouds/ssh.ts'
 import { mastersAmong } from '../../../spec/master-groups.ts'
 import type { HostSpec } from '../../../spec/types.ts'
-import { lookAtCluster, type SeenCluster } from '../observe/observe.ts'
+import { type ObservedCluster, observeCluster } from '../observe/observe.ts'
 import { type Clients, openClients } from './clients.ts'
 
 export type SshSettings = Pick<HostSpec, 'user' | 'port' | 'identityFile' | 'jump'>
@@ -14,7 +14,7 @@ export interface Access extends Clients {
   hostOf(name: string, address: string): SshHost
   /** The declared masters. */
   masters: readonly SshHost[]
-  look(): Promise<SeenCluster>
+  look(): Promise<ObservedCluster>
 }
 
 export interface AccessOptions extends SshOptions {
@@ -41,6 +41,6 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
     ...clients,
     hostOf,
     masters,
-    look: () => lookAtCluster({ ...clients, hostOf, cluster, isImpatient }),
+    look: () => observeCluster({ ...clients, hostOf, cluster, isImpatient }),
   }
 }

@@ -12,7 +12,7 @@ import type { DataCopy, LostEtcd, RebuildMeans } from '../../control-plane.ts'
 import type { MemberFiles } from '../agent/recovery.ts'
 import { readFiles } from '../connect/read-files.ts'
 import type { Component } from '../manifests/static-pod.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { manifestsFolder, recoverySnapshot } from '../paths.ts'
 import { changeHosts } from '../steps/change-hosts.ts'
 import { compareData } from '../steps/members.ts'
@@ -151,7 +151,7 @@ const startControlPlanes = ({ context, report }: Rebuilding, hosts: readonly Ssh
 const completeMasters = ({ context, report, survivors }: Rebuilding): Promise<void> =>
   asStep(report, 'complete', 'Compare and complete the masters', async (progress) => {
     const wanted = survivors.map(({ host }) => host.name)
-    const seen = await retry(async (): Promise<SeenCluster> => {
+    const seen = await retry(async (): Promise<ObservedCluster> => {
       const now = await context.look()
       const missing = wanted.filter((name) => !now.nodes.some((node) => node.name === name))
       if (missing.length > 0) throw new Error(`${missing.join(', ')} did not register again`)

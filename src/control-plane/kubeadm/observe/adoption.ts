@@ -12,12 +12,12 @@ import {
   hostsZone,
 } from '../../../spec/types.ts'
 import { type AgentSettings, clusterIn } from '../settings.ts'
-import type { SeenCluster } from './observe.ts'
+import type { ObservedCluster } from './observe.ts'
 
 /** kubeadm has had its present format, v1beta4, for one release before. */
 const oldestVersion = '1.32.0'
 
-export function adoptionProblems({ version, facts, nodes }: SeenCluster): Problem[] {
+export function adoptionProblems({ version, facts, nodes }: ObservedCluster): Problem[] {
   const problems: Problem[] = []
   if (compareVersions(version, oldestVersion) < 0)
     problems.push(
@@ -62,7 +62,7 @@ export function adoptionProblems({ version, facts, nodes }: SeenCluster): Proble
 }
 
 /** What workers use for the API, if it was chosen from another computer. */
-function balancerOf(nodes: SeenCluster['nodes']): { balancer?: BalancerSpec } {
+function balancerOf(nodes: ObservedCluster['nodes']): { balancer?: BalancerSpec } {
   const gateway = nodes.find((node) => node.gateway)
   const { kind, address } = gateway?.gateway ?? {}
   if (kind === 'nginx' && gateway) return { balancer: { kind, host: gateway.name } }
@@ -77,7 +77,7 @@ function balancerOf(nodes: SeenCluster['nodes']): { balancer?: BalancerSpec } {
 }
 
 /** What a master's agent was told by the operator who came before. */
-export const settingsIn = ({ facts }: SeenCluster): AgentSettings | undefined =>
+export const settingsIn = ({ facts }: ObservedCluster): AgentSettings | undefined =>
   [...facts.values()].find(({ settings }) => settings?.role === 'master')?.settings
 
 /** A dual-stack cluster has one range of each family. */
@@ -88,7 +88,11 @@ const ipv4Range = (ranges = ''): string | undefined =>
     .find(tryRange)
 
 /** The declaration of a cluster that kubeadm made, from what was seen of it. */
-export function declarationOf(cluster: string, seen: SeenCluster, logins: readonly HostSpec[]): ClusterSpec {
+export function declarationOf(
+  cluster: string,
+  seen: ObservedCluster,
+  logins: readonly HostSpec[],
+): ClusterSpec {
   const { configuration, nodes } = seen
   const { podSubnet, serviceSubnet, dnsDomain } = configuration.networking ?? {}
   const [podCidr, serviceCidr] = [ipv4Range(podSubnet), ipv4Range(serviceSubnet)]
@@ -127,7 +131,7 @@ const ownFiles = ['kubelet.env', 'kubelet-config.yaml']
 
 /** Its playbooks would undo Holdfast's changes, and its workers reach the API through a proxy on Holdfast's port. Pure. */
 export function kubesprayProblems(
-  { facts }: Pick<SeenCluster, 'facts'>,
+  { facts }: Pick<ObservedCluster, 'facts'>,
   severity: Problem['severity'],
 ): Problem[] {
   if (![...facts.values()].some(({ files }) => ownFiles.every((file) => files.includes(file)))) return []

@@ -7,7 +7,7 @@ import type { HostNode, HostsCluster } from '../../../core/plan/host-node.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { isCordonedByHoldfast } from '../../../kube/drain/cordon.ts'
 import type { EtcdMember } from '../../../kube/etcd/client.ts'
-import { type EtcdView, memberFault, viewEtcd } from '../../../kube/etcd/view.ts'
+import { type EtcdView, memberError, viewEtcd } from '../../../kube/etcd/view.ts'
 import { isInRange, sharesNetwork, tryRange } from '../../../spec/cidr.ts'
 import type { Clients } from '../connect/clients.ts'
 import { canFoundCluster, forcesNewCluster } from '../manifests/etcd-guard.ts'
@@ -26,7 +26,7 @@ import { addressOfType, listNodes, marksOf, type NodeObject, nameOf, whyNotReady
 import { type RecordedSettings, recordedFormat, recordedKey } from './recorded-settings.ts'
 
 /** A cluster that kubeadm made, seen over SSH. */
-export interface SeenCluster extends HostsCluster {
+export interface ObservedCluster extends HostsCluster {
   /** The Kubernetes version that kubeadm recorded. */
   version: string
   configuration: ClusterConfiguration
@@ -40,7 +40,7 @@ export interface SeenCluster extends HostsCluster {
   facts: ReadonlyMap<string, HostFacts>
 }
 
-export interface Lookout extends Pick<Clients, 'readApi' | 'etcd'> {
+export interface ObserveOptions extends Pick<Clients, 'readApi' | 'etcd'> {
   /** Connects to a node. Called with each node's name and InternalIP. */
   hostOf(name: string, address: string): Host
   /** Names the endpoint if the cluster has none yet. */
@@ -58,7 +58,7 @@ const readConfigMap = async (api: KubeApi, name: string): Promise<Record<string,
 const impatienceMs = 3_000
 
 /** @throws HoldfastError `cluster-not-supported`, `no-master` */
-export async function lookAtCluster(lookout: Lookout): Promise<SeenCluster> {
+export async function observeCluster(lookout: ObserveOptions): Promise<ObservedCluster> {
   const viewing = lookout.etcd().then(({ clients, masters }) => viewEtcd(clients, masters, 'main'))
   const patience = sleep(impatienceMs, undefined, { ref: false })
   viewing.catch(() => {})
@@ -105,7 +105,7 @@ const isDown = (object: NodeObject, { statuses }: EtcdView): boolean =>
   statuses.some(({ machine, status }) => !status && machine.id === nameOf(object))
 
 /** @returns the host's facts, or why there are none */
-async function askHost({ hostOf }: Lookout, object: NodeObject): Promise<HostFacts | string> {
+async function askHost({ hostOf }: ObserveOptions, object: NodeObject): Promise<HostFacts | string> {
   const name = nameOf(object)
   try {
     const facts = await readHostFacts(hostOf(name, addressOfType(object, 'InternalIP') ?? name))
@@ -125,9 +125,9 @@ interface AskedHost {
 /** Pure. */
 export function describeCluster(
   cluster: string,
-  found: Pick<SeenCluster, 'configuration' | 'configMaps' | 'etcd'>,
+  found: Pick<ObservedCluster, 'configuration' | 'configMaps' | 'etcd'>,
   hosts: readonly AskedHost[],
-): SeenCluster {
+): ObservedCluster {
   const { configuration, configMaps, etcd } = found
   const facts = new Map(
     hosts.flatMap(({ object, answer }) =>
@@ -165,7 +165,7 @@ function describeNode({ object, answer }: AskedHost, etcd: EtcdView, endpoint: s
   const own = typeof answer === 'string' ? undefined : answer
   const internalIp = addressOfType(object, 'InternalIP') ?? ''
   const member = memberOf(nameOf(object), own ? addressesOf(own) : [internalIp], etcd.members)
-  const fault = member && !member.isLearner ? memberFault(member, etcd) : undefined
+  const fault = member && !member.isLearner ? memberError(member, etcd) : undefined
   const [notReady, gateway] = [whyNotReady(object), gatewayIn(own?.gateway)]
   const endpointAddress = own && addressIn(own.hostsFile, endpoint)
   return {
@@ -193,7 +193,7 @@ function describeNode({ object, answer }: AskedHost, etcd: EtcdView, endpoint: s
       member: member.name === '' ? 'unstarted' : member.isLearner ? 'learner' : 'voter',
       memberId: member.id,
     }),
-    ...(fault && { memberFault: fault }),
+    ...(fault && { memberError: fault }),
     ...(endpointAddress && { endpointAddress }),
   }
 }
@@ -264,7 +264,7 @@ const signsOfLoss = /^no-wal$|tocommit\(\d+\) is out of range \[lastIndex\(0\)\]
  * boot, so that it can join again.
  */
 export async function noticeLostData(node: HostNode, pods: Manifests, host: () => Host): Promise<HostNode> {
-  const isSilent = node.memberFault && node.manifests.includes('etcd') && !node.stopped?.length
+  const isSilent = node.memberError && node.manifests.includes('etcd') && !node.stopped?.length
   if (!isSilent || flagIn(pods, 'etcd', 'wal-dir')) return node
   const { stdout } = await host()
     .run(['sh', '-c', script, 'sh', `${dataFolderIn(pods)}/member/wal`], { timeoutMs: 5_000 })

@@ -22,7 +22,7 @@ import { endpointName, urlOf } from '../observe/endpoint-choice.ts'
 import { readHostFacts } from '../observe/host-facts.ts'
 import { hasOwnPrograms } from '../observe/installation.ts'
 import { nodePath } from '../observe/nodes.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { foundingMark, kubeadmFile, placeholderMark } from '../paths.ts'
 import { pullImagesOn } from './pull-images.ts'
 import { startAgents } from './start-agents.ts'
@@ -230,7 +230,7 @@ export async function joinHosts(context: StepContext, names: readonly string[]):
 }
 
 /** With a user, because the apiserver may refuse anonymous requests. */
-function discoveryWith({ configMaps, endpoint }: SeenCluster, token: string): string {
+function discoveryWith({ configMaps, endpoint }: ObservedCluster, token: string): string {
   const { clusters } = parse(configMaps['cluster-info']['kubeconfig'] ?? '') as {
     clusters: { cluster: object }[]
   }
@@ -249,7 +249,7 @@ interface Join {
   name: string
   address: string
   token: string
-  seen: SeenCluster
+  seen: ObservedCluster
   /** The address of a master. */
   via: string
 }

@@ -19,7 +19,7 @@ import {
   writeClusterConfiguration,
 } from '../observe/cluster-configuration.ts'
 import { urlOf } from '../observe/endpoint-choice.ts'
-import { configMapPath, type SeenCluster } from '../observe/observe.ts'
+import { configMapPath, type ObservedCluster } from '../observe/observe.ts'
 import { startBalancer, stopBalancer } from './balancer.ts'
 import { startGateway, stopGateway } from './gateway.ts'
 import { forgetsReadiness, pointKubelet, restartKubelet } from './kubelet.ts'
@@ -33,7 +33,7 @@ export const kubeProxyOn = (node: string): string =>
 export const restartKubeProxy = (api: KubeApi, node: string): Promise<void> => api.delete(kubeProxyOn(node))
 
 /** The others follow once it runs again on the first node. */
-export async function restartKubeProxies(api: KubeApi, { nodes }: SeenCluster): Promise<void> {
+export async function restartKubeProxies(api: KubeApi, { nodes }: ObservedCluster): Promise<void> {
   type Pod = KubeObject & { status?: { phase?: string } }
   const [first, ...others] = nodes
     .filter(({ unreachable }) => !unreachable)
@@ -87,7 +87,7 @@ export async function nameEndpoints(context: StepContext, names: readonly string
 }
 
 /** A kubelet would keep its connections past a new balancer, or through one that has just ended. Pure. */
-function needsNewConnections(seen: SeenCluster, node: HostNode, route: ApiRoute): boolean {
+function needsNewConnections(seen: ObservedCluster, node: HostNode, route: ApiRoute): boolean {
   const server = seen.facts.get(node.name)?.servers['kubelet.conf']
   const isPointedNext = seen.usingOldAddress.includes(node.name) && server !== urlOf(seen.endpoint)
   const isMoved = node.endpointAddress !== undefined && node.endpointAddress !== route.address
@@ -96,7 +96,7 @@ function needsNewConnections(seen: SeenCluster, node: HostNode, route: ApiRoute)
 }
 
 /** A master that no longer hears the others would claim their address too. */
-async function stopLeavingGateways(context: StepContext, { nodes }: SeenCluster): Promise<void> {
+async function stopLeavingGateways(context: StepContext, { nodes }: ObservedCluster): Promise<void> {
   const leaving = nodes.filter(
     ({ name, gateway, unreachable }) =>
       gateway?.kind === 'vip' && !unreachable && !context.wanted.includes(name),
@@ -110,7 +110,7 @@ export const hostsFileCacheMs = 5_000
 export async function routeApi(
   context: StepContext,
   { node, host }: ConnectedNode,
-  { endpoint, nodes }: SeenCluster,
+  { endpoint, nodes }: ObservedCluster,
   { address, targets, gateway }: ApiRoute,
 ): Promise<void> {
   const { name, port } = endpoint
@@ -166,7 +166,7 @@ const mapNames = Object.keys(kubeconfigKeys) as (keyof typeof kubeconfigKeys)[]
 const serverForm = /(?<=server: )\S+/
 
 /** The server that each of kubeadm's ConfigMaps names. */
-export const serversIn = ({ configMaps }: SeenCluster): Record<string, string> =>
+export const serversIn = ({ configMaps }: ObservedCluster): Record<string, string> =>
   Object.fromEntries(
     mapNames.flatMap((name) =>
       (serverForm.exec(configMaps[name][kubeconfigKeys[name]] ?? '') ?? []).map((server) => [name, server]),
@@ -175,7 +175,7 @@ export const serversIn = ({ configMaps }: SeenCluster): Record<string, string> =
 
 export async function setServers(
   api: KubeApi,
-  { configMaps }: SeenCluster,
+  { configMaps }: ObservedCluster,
   servers: Record<string, string>,
 ): Promise<void> {
   for (const name of mapNames) {

@@ -8,7 +8,7 @@ import { manifestsFor, masterHost } from '../manifests/new-manifests.ts'
 import { containersOf, type Manifests, parsePod } from '../manifests/static-pod.ts'
 import { withMasters } from '../observe/cluster-configuration.ts'
 import { markNode, type NodeObject, nodePath, whyNotReady } from '../observe/nodes.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { inheritedEditsFile } from '../paths.ts'
 import { editsFileOn } from '../plan-settings.ts'
 import { restartKubeProxy, routeApi } from './endpoint.ts'
@@ -24,7 +24,7 @@ import {
 
 function kubeadmInput(
   { wanted, cluster }: StepContext,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   { name, address }: HostNode,
 ): KubeadmInput {
   const names = namesToCertify(seen, wanted, cluster.spec.balancer)
@@ -59,7 +59,7 @@ export async function prepareMasters(context: StepContext, names: readonly strin
  */
 export async function followModel(
   context: StepContext,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   { node, host }: ConnectedNode,
   initialCluster?: string,
 ): Promise<Required<Manifests>> {
@@ -119,7 +119,7 @@ export async function startMasters(context: StepContext, names: readonly string[
 
 async function startMaster(
   context: StepContext,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   { node, host }: ConnectedNode,
 ): Promise<void> {
   // One that only lacks its label keeps its manifests, and may be the only master.

@@ -5,7 +5,7 @@ import type { EtcdClient, EtcdMember } from '../../../kube/etcd/client.ts'
 import { compareMembers } from '../../../kube/etcd/compare.ts'
 import { endConnections } from '../../../kube/etcd/members.ts'
 import { peerUrl } from '../manifests/new-manifests.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { followModel } from './masters.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext, workingMaster } from './step-context.ts'
 
@@ -21,7 +21,7 @@ const joining = { timeoutMs: 10 * 60_000, everyMs: 200 }
 const settleMs = 6_000
 
 /** The member of a master that works, other than this node's. */
-async function otherMember(context: StepContext, seen: SeenCluster, node: HostNode): Promise<EtcdClient> {
+async function otherMember(context: StepContext, seen: ObservedCluster, node: HostNode): Promise<EtcdClient> {
   const { memberId } = workingMaster(context, seen, node.name).node
   const { clients, masters, members } = await context.etcd()
   const name = members.find(({ id }) => id === memberId)?.name
@@ -39,7 +39,7 @@ export async function addMembers(context: StepContext, names: readonly string[])
 
 async function addMember(
   context: StepContext,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   { node, host }: ConnectedNode,
   pauseMs: number,
 ): Promise<void> {
@@ -73,7 +73,7 @@ async function addMember(
 }
 
 /** If the leader left, writes would wait for an election. */
-export async function handOver(context: StepContext, seen: SeenCluster, node: HostNode): Promise<void> {
+export async function handOver(context: StepContext, seen: ObservedCluster, node: HostNode): Promise<void> {
   const own = seen.etcd.statuses.find(({ status }) => status && status.memberId === node.memberId)
   const { memberId } = workingMaster(context, seen, node.name).node
   if (!own || !memberId) return
@@ -84,14 +84,18 @@ export async function handOver(context: StepContext, seen: SeenCluster, node: Ho
   )
 }
 
-export async function removeMember(context: StepContext, seen: SeenCluster, node: HostNode): Promise<void> {
+export async function removeMember(
+  context: StepContext,
+  seen: ObservedCluster,
+  node: HostNode,
+): Promise<void> {
   const { memberId } = node
   if (!memberId) return
   const etcd = await otherMember(context, seen, node)
   const leaderId = seen.etcd.statuses.find(({ serves }) => serves)?.status?.leaderId
   const leader = seen.nodes.find((one) => one.memberId === leaderId && !one.unreachable)
   // Not every kernel can do that, and it only saves seconds.
-  if (node.memberFault && leader)
+  if (node.memberError && leader)
     await endConnections(connected(context, leader).host, 'main', node.address).catch(() => {})
   await retry(
     async () =>

@@ -1,7 +1,7 @@
 import { apiRoute } from '../../../core/plan/api-route.ts'
 import { urlOf } from '../observe/endpoint-choice.ts'
 import { markNode } from '../observe/nodes.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { stopBalancer } from './balancer.ts'
 import { restartKubeProxy, routeApi } from './endpoint.ts'
 import { pointKubelet, restartKubelet } from './kubelet.ts'
@@ -31,7 +31,7 @@ export async function retireMasters(context: StepContext, names: readonly string
 /** Ends a master's components and takes its keys away. Its kubelet must already use another master. */
 export async function leaveControlPlane(
   context: StepContext,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   { node, host }: ConnectedNode,
   { keepsData, forgetsSettings = false }: { keepsData: boolean; forgetsSettings?: boolean },
 ): Promise<void> {
@@ -50,7 +50,7 @@ export async function leaveControlPlane(
 
 async function becomeWorker(
   context: StepContext,
-  seen: SeenCluster,
+  seen: ObservedCluster,
   { node, host }: ConnectedNode,
 ): Promise<void> {
   const { member: _, gateway: _gateway, wasPromoted: _promoted, ...rest } = node

@@ -18,7 +18,7 @@ import type { SettingsQuestion } from '../agent/settings-draft.ts'
 import { readFiles } from '../connect/read-files.ts'
 import { changeOf, editsFormat } from '../manifests/edit-manifest.ts'
 import { writeClusterConfiguration } from '../observe/cluster-configuration.ts'
-import { configMapPath, type SeenCluster } from '../observe/observe.ts'
+import { configMapPath, type ObservedCluster } from '../observe/observe.ts'
 import { controlPlaneDigest, withChanges } from '../observe/recorded-settings.ts'
 import { editsFile } from '../paths.ts'
 import { groupOf, whyNoOtherApiserver, whyNotRestart } from '../plan-settings.ts'
@@ -78,7 +78,7 @@ const lastRequestsMs = 1_000
 /** A load balancer that cannot be told still notices by its own checks. */
 export async function whileDrained(
   context: StepContext,
-  { nodes }: SeenCluster,
+  { nodes }: ObservedCluster,
   master: HostNode,
   action: () => Promise<unknown>,
 ): Promise<void> {
@@ -100,8 +100,8 @@ async function askIfReady(context: StepContext, node: HostNode): Promise<void> {
 }
 
 /** Waits until this master may restart. @throws HoldfastError `cluster-incomplete` */
-export async function untilOthersWork(context: StepContext, name: string): Promise<SeenCluster> {
-  let seen: SeenCluster | undefined
+export async function untilOthersWork(context: StepContext, name: string): Promise<ObservedCluster> {
+  let seen: ObservedCluster | undefined
   const obstacle = async (): Promise<string | undefined> => {
     seen = await context.look()
     // The task of a killed command may still be restarting its control plane.

@@ -8,7 +8,7 @@ import type { Host } from '../../../base/exec/host.ts'
 import { agentService } from '../../../clouds/machine-services.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
 import { isPlugin } from '../../../spec/networking.ts'
-import { readWishes, settingsFor } from '../agent-settings.ts'
+import { desiredAgentSettings, settingsFor } from '../agent-settings.ts'
 import { readFiles } from '../connect/read-files.ts'
 import { imageIn, manifestsIn } from '../manifests/static-pod.ts'
 import {
@@ -59,7 +59,7 @@ export async function copyAgents(context: StepContext, names: readonly string[])
 export async function startAgents(context: StepContext, names: readonly string[]): Promise<void> {
   const { cluster, agents } = context
   const seen = await context.look()
-  const wishes = await readWishes(context.store, cluster, await agents.sha256())
+  const wishes = await desiredAgentSettings(context.store, cluster, await agents.sha256())
   const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
   const api = await context.api()
   for (const right of [

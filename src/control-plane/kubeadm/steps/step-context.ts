@@ -10,7 +10,7 @@ import type { ClusterSpec } from '../../../spec/types.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import type { Access } from '../connect/access.ts'
 import type { Agents } from '../connect/agents.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 
 /** What the steps work with. Each looks again and decides by what exists. */
 export interface StepContext extends Access, Software<Host> {
@@ -35,7 +35,7 @@ export const connected = ({ hostOf }: StepContext, node: HostNode): ConnectedNod
 
 export const nodesNamed = (
   context: StepContext,
-  { nodes }: SeenCluster,
+  { nodes }: ObservedCluster,
   names: readonly string[],
 ): ConnectedNode[] => nodes.filter(({ name }) => names.includes(name)).map((node) => connected(context, node))
 
@@ -55,7 +55,7 @@ export function modelAmong(
   except?: string,
 ): HostNode | undefined {
   const rank = (node: HostNode): number =>
-    [hasControlPlane(node), !node.memberFault, wanted.includes(node.name)].reduce(
+    [hasControlPlane(node), !node.memberError, wanted.includes(node.name)].reduce(
       (sum, is) => 2 * sum + Number(is),
       0,
     )
@@ -65,7 +65,11 @@ export function modelAmong(
 }
 
 /** @throws HoldfastError `no-master`. */
-export function workingMaster(context: StepContext, { nodes }: SeenCluster, except?: string): ConnectedNode {
+export function workingMaster(
+  context: StepContext,
+  { nodes }: ObservedCluster,
+  except?: string,
+): ConnectedNode {
   const node = modelAmong(nodes, context.wanted, except)
   if (node) return connected(context, node)
   throw new HoldfastError('no-master', 'No other master of this cluster can be reached', {

@@ -12,7 +12,7 @@ import {
   isForMasters,
   withEndpointFields,
 } from '../observe/cluster-configuration.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { agentUnit, guardFile, originalEtcdManifest } from '../paths.ts'
 import { stopBalancer } from './balancer.ts'
 import {
@@ -79,7 +79,7 @@ export async function readConversion(store: StateStore, cluster: string): Promis
 }
 
 /** Undefined if Holdfast has changed the cluster already. Pure. */
-export function originalOf(seen: SeenCluster): Original | undefined {
+export function originalOf(seen: ObservedCluster): Original | undefined {
   const { nodes, facts, configuration, endpoint } = seen
   if (isManaged(nodes) || isForMasters(configuration, endpoint)) return undefined
   const entries = nodes.flatMap(({ name, endpointAddress }) => {

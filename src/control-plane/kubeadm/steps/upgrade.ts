@@ -10,14 +10,14 @@ import { importImageCommand } from '../../../clouds/machine-archive.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
-import { versionFault, withoutV } from '../../../spec/kubernetes-version.ts'
+import { versionError, withoutV } from '../../../spec/kubernetes-version.ts'
 import { phasesToSkip, readAddons } from '../checks/addon-drift.ts'
 import { readFiles } from '../connect/read-files.ts'
 import { keepingPatch } from '../manifests/kubelet-config.ts'
 import type { ClusterConfiguration } from '../observe/cluster-configuration.ts'
 import { hasOwnPrograms, type Installation, ownFolder, readInstallation } from '../observe/installation.ts'
 import { type NodeObject, nodePath, whyNotReady } from '../observe/nodes.ts'
-import type { SeenCluster } from '../observe/observe.ts'
+import type { ObservedCluster } from '../observe/observe.ts'
 import { heldPackages, holdPackages, installPackages, type WantedPackages } from '../packages.ts'
 import { inKubernetes } from '../paths.ts'
 import { drain, uncordonHosts } from './drain.ts'
@@ -39,7 +39,7 @@ const patchesFolder = inKubernetes(`${workFolder}/patches`)
 const patchFile = `${patchesFolder}/kubeletconfiguration+merge.json`
 const holdsFile = inKubernetes(`${workFolder}/held-packages`)
 
-export const unfinishedNodes = ({ facts }: Pick<SeenCluster, 'facts'>): string[] =>
+export const unfinishedNodes = ({ facts }: Pick<ObservedCluster, 'facts'>): string[] =>
   [...facts].flatMap(([name, { files }]) =>
     files.some((file) => file.startsWith(`${workFolder}/`)) ? name : [],
   )
@@ -50,7 +50,7 @@ export async function upgradeNodes(context: StepContext, names: readonly string[
   for (const next of nodesNamed(context, seen, names)) await upgradeNode(context, seen, next)
 }
 
-async function upgradeNode(context: StepContext, seen: SeenCluster, one: ConnectedNode): Promise<void> {
+async function upgradeNode(context: StepContext, seen: ObservedCluster, one: ConnectedNode): Promise<void> {
   const { node, host } = one
   const version = context.cluster.spec.kubernetesVersion
   const configuration = withEtcdImage(seen, version)
@@ -92,7 +92,7 @@ async function upgradeNode(context: StepContext, seen: SeenCluster, one: Connect
 /** Gets a node's images. Changes nothing that runs. */
 async function prepareNode(
   context: StepContext,
-  { version: present }: SeenCluster,
+  { version: present }: ObservedCluster,
   { node, host }: ConnectedNode,
   configuration: ClusterConfiguration,
   hasProxy: boolean,
@@ -153,10 +153,13 @@ async function upgradePackages(
 
 /** Undefined if Holdfast has no images for this version. */
 export const etcdImageTag = (version: string): string | undefined =>
-  versionFault(version) ? undefined : `${componentVersions(version).etcd}-0`
+  versionError(version) ? undefined : `${componentVersions(version).etcd}-0`
 
 /** A cluster that names the image of etcd of its old version gets that of the new one. One that an administrator chose stays. */
-export function withEtcdImage({ configuration, version }: SeenCluster, wanted: string): ClusterConfiguration {
+export function withEtcdImage(
+  { configuration, version }: ObservedCluster,
+  wanted: string,
+): ClusterConfiguration {
   const { etcd } = configuration
   const [old, next] = [etcdImageTag(version), etcdImageTag(wanted)]
   if (!old || !next || old === next || etcd?.local?.imageTag !== old) return configuration

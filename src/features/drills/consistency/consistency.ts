@@ -4,7 +4,7 @@ import { nowMs } from '../clock.ts'
 import { acknowledged, type WriteRecord } from '../workload.ts'
 import { type Attempt, checkHistory, type Linearizable } from './history.ts'
 import { type RegisterResult, startRegisterClients } from './registers.ts'
-import { startWatcher, watchFaults } from './watcher.ts'
+import { startWatcher, watchErrors } from './watcher.ts'
 
 export interface ConsistencyOptions {
   /** The program that checks histories; undefined if there is none. */
@@ -64,7 +64,7 @@ export async function startConsistencyClients(
         .map(({ value, callMs, returnMs }) => ({ write: value, startedMs: callMs, endedMs: returnMs })),
     ]
     const watched = await Promise.all(watchers.map((one) => one.stop(expected)))
-    const faults = watched.map((one) => watchFaults(one, expected))
+    const faults = watched.map((one) => watchErrors(one, expected))
     const watches = {
       events: watched.reduce((sum, { seen }) => sum + seen.length, 0),
       missed: [...new Set(faults.flatMap(({ missed }) => missed))],

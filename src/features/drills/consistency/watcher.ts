@@ -62,7 +62,7 @@ export async function startWatcher(api: ApiClient, path: string, renewMs: number
   const running = run()
   return {
     async stop(expected) {
-      await until(() => result.expired || watchFaults(result, expected).missed.length === 0, {
+      await until(() => result.expired || watchErrors(result, expected).missed.length === 0, {
         timeoutMs: 2 * renewMs + 5000,
         everyMs: 100,
       })
@@ -84,7 +84,7 @@ export interface Expected {
  * What is wrong with a watch. One that has expired owes only the writes that came before one that it saw.
  * @param expected acknowledged writes that began after the watch. Pure.
  */
-export function watchFaults(
+export function watchErrors(
   { seen, expired }: WatchResult,
   expected: readonly Expected[],
 ): { missed: string[]; outOfOrder: string[] } {

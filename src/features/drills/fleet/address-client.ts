@@ -3,7 +3,7 @@ import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectSecurely } from 'node:tls'
 import { messageOf } from '../../../base/errors.ts'
 import { sendRequest } from '../../../base/system/http.ts'
-import { runSchedule, type WorkloadResult, type Writer } from '../workload.ts'
+import { type LoadResult, runSchedule, type Writer } from '../workload.ts'
 
 /**
  * A client of one address of a fleet. The front door accepts a connection even if no member has a copy, so only bytes
@@ -15,7 +15,7 @@ export type Protocol = 'greeting' | 'tls' | 'http'
 
 export interface AddressClient extends Pick<Writer, 'snapshot'> {
   /** `retried`: how many requests needed their second attempt. */
-  stop(): Promise<WorkloadResult & { retried: number }>
+  stop(): Promise<LoadResult & { retried: number }>
 }
 
 const ratePerSecond = 10

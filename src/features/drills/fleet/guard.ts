@@ -1,12 +1,12 @@
 import { seconds } from '../clock.ts'
 import { acknowledged, type WriteRecord } from '../workload.ts'
-import { type FleetLook, gapLimitOf, graceMs, type KillPlan } from './plan.ts'
+import { type FleetObservation, gapLimitOf, graceMs, type KillPlan } from './plan.ts'
 
 export interface FleetSituation {
   nowMs: number
   faultMs: number
   /** Since the fault began. */
-  looks: readonly FleetLook[]
+  looks: readonly FleetObservation[]
   clients: readonly { app: string; records: readonly WriteRecord[] }[]
   probe: readonly WriteRecord[] | undefined
 }
@@ -14,7 +14,7 @@ export interface FleetSituation {
 /** Why the fault has to end now, because the fleet is worse off than planned. Pure. */
 export function whyToEndEarly(plan: KillPlan, now: FleetSituation): string | undefined {
   const { member, before, bounds } = plan
-  const troubles = ({ hub, members }: FleetLook): string[] => [
+  const troubles = ({ hub, members }: FleetObservation): string[] => [
     ...(hub.fault ? [`the hub ${hub.name} stopped working`] : []),
     ...members.flatMap(({ name, state }) =>
       state === 'down' && name !== member ? `${name} went down too` : [],

@@ -1,11 +1,11 @@
 import { servingOn } from '../../fleet/status.ts'
 import { killCluster } from '../catalog.ts'
 import { seconds } from '../clock.ts'
-import { type ProbeReport, probeFaults } from '../probe.ts'
+import { type ProbeReport, probeErrors } from '../probe.ts'
 import { type Judgement, tooManyFailed, type Verdict, verdict } from '../verdict.ts'
-import { acknowledged, type WorkloadResult, type WriteRecord } from '../workload.ts'
+import { acknowledged, type LoadResult, type WriteRecord } from '../workload.ts'
 import type { Protocol } from './address-client.ts'
-import { type FleetBounds, type FleetLook, gapLimitOf, type KillPlan } from './plan.ts'
+import { type FleetBounds, type FleetObservation, gapLimitOf, type KillPlan } from './plan.ts'
 
 /** What `kill-cluster` found. Pure. */
 
@@ -59,9 +59,9 @@ export interface AddressReport {
   }
 }
 
-export type TimedLook = FleetLook & { atMs: number }
+export type TimedObservation = FleetObservation & { atMs: number }
 
-export interface ClientResult extends WorkloadResult {
+export interface ClientResult extends LoadResult {
   app: string
   address: string
   protocol: Protocol
@@ -75,10 +75,10 @@ export interface Recorded
   faultMs: number
   cutOffMs: number
   endedMs: number
-  during: readonly TimedLook[]
-  afterwards: readonly TimedLook[]
+  during: readonly TimedObservation[]
+  afterwards: readonly TimedObservation[]
   clients: readonly ClientResult[]
-  probe: (WorkloadResult & { url: string }) | undefined
+  probe: (LoadResult & { url: string }) | undefined
 }
 
 export function fleetReportOf(plan: KillPlan, recorded: Recorded): FleetDrillReport {
@@ -113,7 +113,7 @@ export function fleetReportOf(plan: KillPlan, recorded: Recorded): FleetDrillRep
     ...failures,
     ...apps.flatMap((app) => missedLimits(plan, app)),
     ...recorded.clients.flatMap((client) => lateFailures(plan, client, recorded)),
-    ...(probe ? probeFaults(probe, bounds) : []),
+    ...(probe ? probeErrors(probe, bounds) : []),
     ...(isSlow
       ? [`full strength took ${seconds(fullStrengthMs)}; the limit is ${seconds(bounds.fullStrengthMs)}`]
       : []),
@@ -142,7 +142,7 @@ const lastRequests = 5
 
 /** The fleet's checks cannot tell: they know only readiness, and those that failed before the fault are excused. */
 function notBack({ before }: KillPlan, { afterwards, clients, probe, endedMs }: Recorded): string[] {
-  const isBack = ({ records }: WorkloadResult): boolean =>
+  const isBack = ({ records }: LoadResult): boolean =>
     records
       .toSorted((one, other) => one.startedMs - other.startedMs)
       .slice(-lastRequests)
@@ -164,11 +164,11 @@ const answersWithout = ({ records }: ClientResult, { cutOffMs, endedMs }: Record
 
 function appReport(
   { member, moving, waiting, separated }: KillPlan,
-  { name, addresses, data }: FleetLook['apps'][number],
+  { name, addresses, data }: FleetObservation['apps'][number],
   recorded: Recorded,
 ): AppReport {
   const { faultMs, endedMs, during, clients } = recorded
-  const elsewhere = ({ apps }: FleetLook): string[] =>
+  const elsewhere = ({ apps }: FleetObservation): string[] =>
     apps.flatMap((app) => (app.name === name ? servingOn(app) : [])).filter((one) => one !== member)
   const own = clients.filter(({ app }) => app === name)
   const seen = during.find((look) => elsewhere(look).length > 0)

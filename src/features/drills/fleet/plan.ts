@@ -10,7 +10,7 @@ import type { Bounds } from '../verdict.ts'
 /** Whether `kill-cluster` may run, on which member, for how long and with which limits. Pure. */
 
 /** What the drill needs of a fleet's health. */
-export interface FleetLook {
+export interface FleetObservation {
   fleet: string
   margin: number
   checks: readonly CheckResult[]
@@ -34,7 +34,7 @@ export interface KillPlan {
   member: string
   forMs: number
   bounds: FleetBounds
-  before: FleetLook
+  before: FleetObservation
   /** The applications that serve only on this member. */
   moving: string[]
   /** Those that are pinned to it instead, and are down until it returns. */
@@ -60,14 +60,14 @@ const dnsMs = 120_000
 /** The fault outlasts the limit for a move, so that a slow move is measured and not cut short. */
 export const graceMs = 15_000
 
-type SeenApp = FleetLook['apps'][number]
+type ObservedApp = FleetObservation['apps'][number]
 
 /** The applications that are pinned to this member and serve on no other. */
-const waitingFor = ({ apps }: FleetLook, member: string): SeenApp[] =>
+const waitingFor = ({ apps }: FleetObservation, member: string): ObservedApp[] =>
   apps.filter((app) => app.pinnedTo?.includes(member) && servingOn(app).every((one) => one === member))
 
 /** The applications with data that the hub would start on another member, for good. */
-const separatedBy = ({ apps, members }: FleetLook, member: string): SeenApp[] =>
+const separatedBy = ({ apps, members }: FleetObservation, member: string): ObservedApp[] =>
   apps.filter(
     ({ data, pinnedTo, clusters, copies }) =>
       data &&
@@ -111,7 +111,7 @@ export function refuseTarget(
 }
 
 /** Prefers a member on which no application depends for its data. @throws HoldfastError `drill-no-victim` */
-export function chooseMember(look: FleetLook, managed: readonly string[], random: Random): string {
+export function chooseMember(look: FleetObservation, managed: readonly string[], random: Random): string {
   const { fleet, apps } = look
   const withCopy = new Set(apps.flatMap(servingOn))
   const candidates = managed.filter((name) => withCopy.has(name)).sort()
@@ -132,7 +132,7 @@ export function chooseMember(look: FleetLook, managed: readonly string[], random
 /** @throws HoldfastError `drill-refused` unless the fleet works, and can lose this member without losing data */
 export function planKill(
   fleet: Pick<Fleet, 'name' | 'downAfterMs' | 'address' | 'dns'>,
-  before: FleetLook,
+  before: FleetObservation,
   member: string,
   { forMs, force, leaveDataBehind, bounds: given }: Asked,
 ): KillPlan {
@@ -154,7 +154,7 @@ export function planKill(
     )
   if (before.members.filter(({ state }) => state === 'up').length < 2 && !force)
     throw refusal(name, killCluster, 'it cannot lose a cluster', 'Undrain or add a member')
-  const namesOf = (apps: readonly SeenApp[]): string[] => apps.map((app) => app.name)
+  const namesOf = (apps: readonly ObservedApp[]): string[] => apps.map((app) => app.name)
   if (waiting.length > 0 && !force) {
     const reason = `${andList(namesOf(waiting))} would be down, because the data is on ${member}`
     throw refusal(name, killCluster, reason, 'Name another member with --on')

@@ -10,8 +10,8 @@ import { watchCpus } from '../heal.ts'
 import type { Injector } from '../injector.ts'
 import { type FleetClients, startFleetClients } from './clients.ts'
 import { whyToEndEarly } from './guard.ts'
-import { type FleetDrillReport, fleetReportOf, type Recorded, type TimedLook } from './judge.ts'
-import type { FleetLook, KillPlan } from './plan.ts'
+import { type FleetDrillReport, fleetReportOf, type Recorded, type TimedObservation } from './judge.ts'
+import type { FleetObservation, KillPlan } from './plan.ts'
 import { type FleetTimeline, fleetTimelineOf } from './timeline.ts'
 
 export interface FleetDrillContext {
@@ -19,7 +19,7 @@ export interface FleetDrillContext {
   /** The member's machines, and all their addresses. */
   machines: string[]
   addresses: readonly string[]
-  look(): Promise<FleetLook>
+  look(): Promise<FleetObservation>
   /** Stores which machines may have a fault. */
   remember(machines: string[]): Promise<void>
   signal: AbortSignal
@@ -29,7 +29,7 @@ export interface FleetDrillContext {
 }
 
 const usualTiming = {
-  lookEveryMs: 1000,
+  pollIntervalMs: 1000,
   returnWithinMs: 5 * 60_000,
   /** The pods of a removed copy end after its workload is gone, so the clients go on for a while. */
   afterwardsMs: 5000,
@@ -115,8 +115,8 @@ function keepLooking(
   { look, timing = usualTiming }: FleetDrillContext,
   over: AbortSignal,
   progress: Progress,
-): TimedLook[] {
-  const looks: TimedLook[] = []
+): TimedObservation[] {
+  const looks: TimedObservation[] = []
   void (async () => {
     while (!over.aborted) {
       const seen = await look().catch(() => undefined)
@@ -126,7 +126,7 @@ function keepLooking(
           seen.apps.map((app) => `${app.name} on ${servingOn(app).join(', ') || 'no member'}`).join('; '),
         )
       }
-      await sleep(timing.lookEveryMs, over)
+      await sleep(timing.pollIntervalMs, over)
     }
   })()
   return looks
@@ -141,7 +141,7 @@ async function waitForReturn(
 ): Promise<Pick<Recorded, 'afterwards' | 'fullStrengthMs' | 'missing'>> {
   const { look, signal, timing = usualTiming } = context
   const excused = plan.before.checks.filter(({ ok }) => !ok).map(({ name }) => name)
-  const afterwards: TimedLook[] = []
+  const afterwards: TimedObservation[] = []
   let missing: string[] = []
   const lacking = async (): Promise<string[]> => {
     const seen = await look()
@@ -155,7 +155,7 @@ async function waitForReturn(
     missing = await lacking().catch((error: unknown) => [messageOf(error)])
     return missing[0]
   }
-  await untilClear(obstacle, { timeoutMs: waitMs, everyMs: timing.lookEveryMs, wakeOn: signal, progress })
+  await untilClear(obstacle, { timeoutMs: waitMs, everyMs: timing.pollIntervalMs, wakeOn: signal, progress })
   return missing.length > 0
     ? { afterwards, missing }
     : { afterwards, fullStrengthMs: Math.round(nowMs() - sinceMs) }

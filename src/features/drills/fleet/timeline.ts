@@ -2,7 +2,7 @@ import { andList } from '../../../spec/nearest.ts'
 import { servingOn } from '../../fleet/status.ts'
 import { type Happening, type Interval, intervalFor, intervalsOf } from '../timeline.ts'
 import type { Recorded } from './judge.ts'
-import type { FleetLook, KillPlan } from './plan.ts'
+import type { FleetObservation, KillPlan } from './plan.ts'
 
 /** All times in this file are milliseconds after the fault began. */
 export interface FleetTimeline {
@@ -17,7 +17,7 @@ export interface FleetTimeline {
 
 interface FleetSample {
   atMs: number
-  members: Record<string, FleetLook['members'][number]['state']>
+  members: Record<string, FleetObservation['members'][number]['state']>
   /** The members on which each application is ready. */
   apps: Record<string, string[]>
 }

@@ -8,7 +8,7 @@ import { keys } from '../../../state/store/keys.ts'
 import { drillFormat } from '../../../state/store/marks.ts'
 import type { StateStore } from '../../../state/store/store.ts'
 import { withFleetLock } from '../../fleet/operations/site.ts'
-import { lookAtHealth } from '../../fleet/operations/status.ts'
+import { observeHealth } from '../../fleet/operations/status.ts'
 import { isForeign, readFleet } from '../../fleet/records.ts'
 import { killCluster } from '../catalog.ts'
 import { refusal, seededRandom } from '../choose-victim.ts'
@@ -42,7 +42,7 @@ export async function chooseMemberOf(
   refuseTarget(fleet, managed, options)
   if (options.on !== undefined) return { on: options.on, seed: undefined }
   const seed = options.seed ?? randomInt(1_000_000)
-  return { on: chooseMember(await lookAtHealth(operation, name), managed, seededRandom(seed)), seed }
+  return { on: chooseMember(await observeHealth(operation, name), managed, seededRandom(seed)), seed }
 }
 
 /** Cuts a member off while clients use the fleet's applications, judges the result, and writes its report. */
@@ -52,7 +52,7 @@ export async function runKillCluster(
   options: KillClusterOptions & { on: string },
 ): Promise<FleetDrillReport> {
   const { on: member, seed } = options
-  const look = () => lookAtHealth(operation, name)
+  const look = () => observeHealth(operation, name)
   // The fleet's lock keeps drains and other drills away, and the member's makes its repairs wait.
   const { timeline, ...outcome } = await withFleetLock(operation, name, () =>
     withOperationLock(operation, member, async () => {

@@ -16,7 +16,7 @@ import { newNamespace } from '../workload.ts'
 
 /** A record in the state store says what a drill may have left. A drill whose record changes or disappears stops. */
 
-const lookEveryMs = 1000
+const pollIntervalMs = 1000
 
 /** Runs a drill. Its record stays only if a fault could not be undone. */
 export async function withDrillRecord<T>(
@@ -33,7 +33,7 @@ export async function withDrillRecord<T>(
     const stored = await store.get(key)
     if (!stored || drillFormat.parse(stored.value, key).isStopped) stopped.abort()
   }
-  const timer = setInterval(() => void look().catch(() => {}), lookEveryMs)
+  const timer = setInterval(() => void look().catch(() => {}), pollIntervalMs)
   const remember = async (machines: string[]): Promise<void> => {
     record = { ...record, machines }
     try {

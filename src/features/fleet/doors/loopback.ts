@@ -12,7 +12,7 @@ export const loopbackDoor: FrontDoor = {
   async look(site, fleet) {
     const { doors: recorded = [] } = (await readFleetNetwork(site.operation.home, fleet.name)) ?? {}
     const { doors, isComplete } = await wantedDoors(site, fleet, recorded)
-    const faults = await Promise.all(recorded.map(({ frontPort }) => portFaults(frontPort)))
+    const faults = await Promise.all(recorded.map(({ frontPort }) => portErrors(frontPort)))
     return { isComplete, isCurrent: isDeepStrictEqual(recorded, doors), faults: faults.flat() }
   },
   async set(site, fleet) {
@@ -25,7 +25,7 @@ export const loopbackDoor: FrontDoor = {
   },
 }
 
-function portFaults(port: number): Promise<string[]> {
+function portErrors(port: number): Promise<string[]> {
   const socket = connect({ host: '127.0.0.1', port, signal: AbortSignal.timeout(3_000) })
   return once(socket, 'connect')
     .then(

@@ -5,13 +5,13 @@ import { error, warning } from '../../../base/problems.ts'
 import { listOf, object, objectWith, optional, string } from '../../../base/shape.ts'
 import { remoteSoftware } from '../../../clouds/software.ts'
 import { connectTo } from '../../../clouds/ssh.ts'
-import { vipFault } from '../../../control-plane/kubeadm/checks/check-balancer.ts'
+import { vipError } from '../../../control-plane/kubeadm/checks/check-balancer.ts'
 import { softwareOfHosts } from '../../../control-plane/kubeadm/connect/agents.ts'
 import {
   type DoorHost,
   doorUnits,
   isCurrentOn,
-  lookAtDoorHost,
+  observeDoorHost,
   startDoor,
   stopDoor,
 } from '../../../control-plane/kubeadm/front-door.ts'
@@ -90,7 +90,7 @@ async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = 
   const visit = async ({ member, host, leftAt }: Omit<Keeper, 'own'>): Promise<Visited> => {
     const ssh = connectTo(host, operation)
     const seen =
-      isQuick && leftAt ? undefined : await lookAtDoorHost(ssh, fleet.address ?? '').catch(() => undefined)
+      isQuick && leftAt ? undefined : await observeDoorHost(ssh, fleet.address ?? '').catch(() => undefined)
     const own = seen ? seen.own?.address : recorded.keepers.find(isSame({ member, host }))?.own
     return { member, host, own: own ?? '', ssh, seen }
   }
@@ -120,7 +120,7 @@ export const sharedAddressDoor: FrontDoor = {
     const remedy =
       'Choose a free address in a network that the masters of several members on existing hosts share.'
     if (!first) return [error('front door', `no master that answers is in the network of ${address}`, remedy)]
-    const fault = recorded.keepers.length === 0 && (await vipFault(first.ssh, address))
+    const fault = recorded.keepers.length === 0 && (await vipError(first.ssh, address))
     if (fault) return [error('front door', `${address} ${fault} ${first.host.name}`, remedy)]
     if (usable.some(({ member }) => member !== first.member)) return []
     return [warning('front door', `${address} would be lost with ${first.member}`, remedy)]

@@ -1,6 +1,6 @@
 import { messageOf } from '../../../base/errors.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
-import { lookAtCopy } from '../copies.ts'
+import { observeCopy } from '../copies.ts'
 import { decideHold, decideReplacement, decideState, type Member, someoneAnswers } from '../decide.ts'
 import {
   hold,
@@ -72,7 +72,7 @@ export function openLoop({
   async function hasServed({ name, selected, workloads }: PlacedApp): Promise<boolean> {
     const looks = selected.map(async (member) => {
       const api = probes.get(member)?.api()
-      return api !== undefined && (await lookAtCopy(api, workloads)).fault === undefined
+      return api !== undefined && (await observeCopy(api, workloads)).fault === undefined
     })
     const isServing = (await Promise.all(looks).catch(() => [false])).every(Boolean)
     if (!isServing) servingSince.delete(name)

@@ -1,5 +1,5 @@
 import type { KubeApi } from '../../../kube/api/api.ts'
-import { lookAtCopy } from '../copies.ts'
+import { observeCopy } from '../copies.ts'
 import type { PlacedApp } from '../engine-api.ts'
 
 interface Watched {
@@ -23,7 +23,7 @@ export function watchOutages(
   async function ask(member: string, workloads: readonly string[], watched: Watched): Promise<void> {
     const api = apiOf(member)
     watched.askedAt = performance.now()
-    const copy = api && (await lookAtCopy(api, workloads).catch(() => undefined))
+    const copy = api && (await observeCopy(api, workloads).catch(() => undefined))
     const now = performance.now()
     watched.downAt = copy?.isDown ? (watched.downAt ?? now) : undefined
     const serves = copy !== undefined && copy.fault === undefined

@@ -14,7 +14,7 @@ import { type DeclaredFleet, fleetNames, readFleet, tryReadFleet, writeFleet } f
 import { actOnFleet } from './act.ts'
 import { closeFrontDoor, doorProblems } from './front-door.ts'
 import { isTaken } from './hub.ts'
-import { lookAtFleet, lookAtWhereabouts, membersWith } from './observe.ts'
+import { membersWith, observeFleet, observeWhereabouts } from './observe.ts'
 import { reach, readTraits, type Site, throwIfInterrupted, withFleetLock, withSite } from './site.ts'
 
 export interface FleetPlan {
@@ -58,9 +58,9 @@ export async function changeFleet(
     const { former, wanted: declared, warnings } = await declare()
     const before = former ?? declared
     return withSite(operation, [declared, before], async (site) => {
-      const seen = await lookAtWhereabouts(site, before, declared)
+      const seen = await observeWhereabouts(site, before, declared)
       const { fleet: wanted, problems: losses } = pinApps(before, declared, seen, asked.consent ?? {})
-      const { steps, problems } = planFleet(wanted, await lookAtFleet(site, wanted))
+      const { steps, problems } = planFleet(wanted, await observeFleet(site, wanted))
       const hasOtherDoor = former?.address !== wanted.address || former?.dns?.zone !== wanted.dns?.zone
       const exposesMore = exposedOf(wanted).some((one) => !former || !exposedOf(former).includes(one))
       problems.push(

@@ -62,7 +62,7 @@ export const isDoorCurrent = (site: Site, fleet: DeclaredFleet): Promise<boolean
       (error: unknown) => rethrowTooNew(error) ?? exposedOf(fleet).length === 0,
     )
 
-export async function doorFaults(site: Site, fleet: DeclaredFleet): Promise<string[]> {
+export async function doorErrors(site: Site, fleet: DeclaredFleet): Promise<string[]> {
   if (exposedOf(fleet).length === 0) return []
   try {
     const { isComplete, isCurrent, faults } = await frontDoorOf(fleet).look(site, fleet, true)

@@ -2,7 +2,7 @@ import { HoldfastError } from '../../../base/errors.ts'
 import { retry, untilClear } from '../../../base/until.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { applyObject, deleteObject } from '../apply-object.ts'
-import { lookAtCopy } from '../copies.ts'
+import { observeCopy } from '../copies.ts'
 import { hubNamespace, hubPaths, marks } from '../engine-api.ts'
 import { hubFoundation, hubPrograms } from '../hub-objects.ts'
 import type { Manifest } from '../manifest.ts'
@@ -21,7 +21,7 @@ export const installedDigest = async (hub: KubeApi): Promise<string | undefined>
 
 /** Undefined if both programs run. */
 export const whyNotRunning = async (hub: KubeApi): Promise<string | undefined> =>
-  (await lookAtCopy(hub, programPaths)).fault
+  (await observeCopy(hub, programPaths)).fault
 
 /** Whether the cluster has Sveltos, or a namespace of our name, that is not this fleet's. */
 export async function isTaken(hub: KubeApi, fleet: string): Promise<boolean> {

@@ -3,13 +3,13 @@ import { messageOf } from '../../../base/errors.ts'
 import { deletesClaims } from '../../../core/plan/data-loss.ts'
 import { isKubeReason, type KubeApi, kubeApi } from '../../../kube/api/api.ts'
 import { objectGetter, readOwnedClaims } from '../../../kube/api/live-objects.ts'
-import { type Copy, lookAtCopy, whyAstray } from '../copies.ts'
+import { type Copy, observeCopy, whyAstray } from '../copies.ts'
 import { type PlacedApp, placedApps, type Registered, registeredMembers } from '../engine-api.ts'
 import { hubPrograms, versionOf } from '../hub-objects.ts'
 import { isCustom, namespaceOf, workloadPaths } from '../manifest.ts'
 import { type MemberAccess, readAccesses } from '../member-access.ts'
 import type { Whereabouts } from '../pins.ts'
-import type { SeenFleet } from '../plan.ts'
+import type { ObservedFleet } from '../plan.ts'
 import type { App, DeclaredFleet, Fleet } from '../records.ts'
 import { whyPodsWait } from '../waiting-pods.ts'
 import { isDoorCurrent } from './front-door.ts'
@@ -20,7 +20,7 @@ import { isHubRestored } from './restored-hub.ts'
 import type { Reached, Site } from './site.ts'
 
 /** Empty if there is no hub, or it has no engine yet. */
-export async function lookAtHub(
+export async function observeHub(
   hub: KubeApi | undefined,
 ): Promise<{ members: Registered[]; apps: PlacedApp[] }> {
   if (!hub) return { members: [], apps: [] }
@@ -38,7 +38,7 @@ export async function copiesOf({ reached }: Site, { members }: Fleet, app: App):
   const found = members.map(async (member): Promise<[string, Copy][]> => {
     const api = reached.get(member)?.api
     if (!api) return []
-    const copy = await lookAtCopy(api, workloads, version)
+    const copy = await observeCopy(api, workloads, version)
     const cause = copy.isComplete && copy.fault && (await whyPodsWait(api, workloads))
     return [[member, cause ? { ...copy, fault: `${copy.fault}: ${cause}` } : copy]]
   })
@@ -71,7 +71,7 @@ export async function membersWith(
 ): Promise<string[]> {
   const found = members.map(async (name) => {
     const api = reached.get(name)?.api
-    return api && (await lookAtCopy(api, workloadPaths(app.objects))).exists ? [name] : []
+    return api && (await observeCopy(api, workloadPaths(app.objects))).exists ? [name] : []
   })
   return (await Promise.all(found)).flat()
 }
@@ -104,13 +104,13 @@ async function scaledOn(
 }
 
 /** Where the applications and their data are before a change from `former` to `wanted`. */
-export async function lookAtWhereabouts(
+export async function observeWhereabouts(
   site: Site,
   former: DeclaredFleet,
   wanted: DeclaredFleet,
 ): Promise<Whereabouts> {
   const members = [...new Set([...former.members, ...wanted.members])]
-  const { apps: placed } = await lookAtHub(await trustedHub(site, wanted))
+  const { apps: placed } = await observeHub(await trustedHub(site, wanted))
   const found = wanted.apps.map(async (app) => {
     const placement = placed.find(({ name }) => name === app.name)
     const old = former.apps.find(({ name }) => name === app.name) ?? app
@@ -127,17 +127,17 @@ export async function lookAtWhereabouts(
 }
 
 /** Changes nothing. */
-export async function lookAtFleet(site: Site, fleet: DeclaredFleet): Promise<SeenFleet> {
+export async function observeFleet(site: Site, fleet: DeclaredFleet): Promise<ObservedFleet> {
   const isRestored = await isHubRestored(site.operation, fleet)
   const hub = isRestored ? undefined : site.reached.get(fleet.hub)?.api
   const [{ members, apps }, accesses, isFrontDoorCurrent] = await Promise.all([
-    lookAtHub(hub),
+    observeHub(hub),
     hub && readAccesses(hub),
     isDoorCurrent(site, fleet),
   ])
   const registered = members.map(async ({ name, isDrained, isReady }) => {
     const access = isReady ? accesses?.get(name) : undefined
-    return { name, isDrained, accessFault: await accessFault(access, site.reached.get(name)) }
+    return { name, isDrained, accessError: await accessError(access, site.reached.get(name)) }
   })
   const isEngineCurrent =
     hub !== undefined &&
@@ -157,7 +157,7 @@ export async function lookAtFleet(site: Site, fleet: DeclaredFleet): Promise<See
   }
 }
 
-async function accessFault(
+async function accessError(
   access: MemberAccess | undefined,
   member: Reached | undefined,
 ): Promise<string | undefined> {

@@ -14,10 +14,10 @@ import {
   type MemberStatus,
   memberStatuses,
 } from '../status.ts'
-import { doorFaults } from './front-door.ts'
+import { doorErrors } from './front-door.ts'
 import { whyNotRunning } from './hub.ts'
 import { nodesWithoutImages } from './hub-images.ts'
-import { copiesOf, lookAtHub } from './observe.ts'
+import { copiesOf, observeHub } from './observe.ts'
 import { isHubRestored } from './restored-hub.ts'
 import { type Site, throwIfInterrupted, withSite } from './site.ts'
 
@@ -40,7 +40,7 @@ async function factsOf(site: Site, fleet: DeclaredFleet): Promise<FleetFacts> {
   const whyNoHub = isRestored
     ? `${fleet.hub} was restored. Run \`holdfast update fleet ${fleet.name} --yes\``
     : `${fleet.hub} does not answer: ${site.silent.get(fleet.hub)}`
-  const { members: registered, apps: placed } = await lookAtHub(hub)
+  const { members: registered, apps: placed } = await observeHub(hub)
   const failed = hub && registered.length > 0 ? await engineFailures(hub) : []
   const apps = fleet.apps.map(async (app) => {
     const copies = await copiesOf(site, fleet, app)
@@ -59,14 +59,14 @@ async function factsOf(site: Site, fleet: DeclaredFleet): Promise<FleetFacts> {
   return {
     apps: await Promise.all(apps),
     silent: site.silent,
-    hubFault: hub ? await whyNotRunning(hub) : whyNoHub,
+    hubError: hub ? await whyNotRunning(hub) : whyNoHub,
     withoutImages: await nodesWithoutImages(site, fleet),
     registered,
-    doorFaults: await doorFaults(site, fleet),
+    doorErrors: await doorErrors(site, fleet),
   }
 }
 
-export async function lookAtHealth(operation: Operation, name: string): Promise<FleetHealth> {
+export async function observeHealth(operation: Operation, name: string): Promise<FleetHealth> {
   const fleet = await readFleet(operation.store, name)
   const facts = await withSite(operation, [fleet], (site) => factsOf(site, fleet))
   const checks = fleetChecks(fleet, facts)
@@ -75,7 +75,7 @@ export async function lookAtHealth(operation: Operation, name: string): Promise<
     ok: checks.every(({ ok }) => ok),
     margin: fleetMargin(fleet, facts),
     checks,
-    hub: { name: fleet.hub, fault: facts.hubFault },
+    hub: { name: fleet.hub, fault: facts.hubError },
     members: memberStatuses(fleet, facts),
     apps: facts.apps,
   }
@@ -91,12 +91,12 @@ export async function waitForFleet(
   timeoutMs: number,
   matters: (check: CheckResult) => boolean = () => true,
 ): Promise<FleetHealth> {
-  if (timeoutMs === 0) return lookAtHealth(operation, name)
+  if (timeoutMs === 0) return observeHealth(operation, name)
   return asStep(operation.report, 'wait', `Wait for the fleet ${name}`, async (progress) => {
     const look = async (isLast: boolean): Promise<FleetHealth | undefined> => {
       throwIfInterrupted(operation)
       // A cluster may go down during a look.
-      const health = await lookAtHealth(operation, name).catch((error: unknown) =>
+      const health = await observeHealth(operation, name).catch((error: unknown) =>
         error instanceof KubeApiError && !isLast ? undefined : Promise.reject(error),
       )
       const failing = health?.checks.find((check) => matters(check) && !check.ok)

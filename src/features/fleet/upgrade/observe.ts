@@ -20,7 +20,7 @@ export interface ClusterUpgrade {
 }
 
 /** Changes nothing. Whatever is in the way becomes a problem, so that one run names those of all clusters. */
-export async function lookAtCluster(
+export async function observeCluster(
   operation: Operation,
   cluster: string,
   { version, force, isUnfinished }: { version: string; force: boolean; isUnfinished: boolean },

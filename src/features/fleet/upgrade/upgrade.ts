@@ -3,14 +3,14 @@ import { asStep } from '../../../base/events.ts'
 import { fetchAssets } from '../../../operations/cluster/prepare.ts'
 import { withOperationLock } from '../../../operations/lock.ts'
 import type { Operation } from '../../../operations/operation.ts'
-import { versionFault, withoutV } from '../../../spec/kubernetes-version.ts'
+import { versionError, withoutV } from '../../../spec/kubernetes-version.ts'
 import { keys } from '../../../state/store/keys.ts'
-import { lookAtWhereabouts } from '../operations/observe.ts'
+import { observeWhereabouts } from '../operations/observe.ts'
 import { withSite } from '../operations/site.ts'
-import { lookAtHealth } from '../operations/status.ts'
+import { observeHealth } from '../operations/status.ts'
 import { isForeign, readFleet } from '../records.ts'
 import { faultsOf, pinCheck } from '../status.ts'
-import { type ClusterUpgrade, lookAtCluster } from './observe.ts'
+import { type ClusterUpgrade, observeCluster } from './observe.ts'
 import {
   drainLosses,
   type PlannedTurn,
@@ -56,7 +56,7 @@ export async function upgradeFleet(
   name: string,
   given: FleetUpgradeOptions,
 ): Promise<FleetUpgrade> {
-  const fault = versionFault(given.version)
+  const fault = versionError(given.version)
   if (fault) throw new InvalidInputError(fault.message, [], fault.remedy)
   const options = { ...given, version: withoutV(given.version) }
   // A lock is a record in the store, so an unknown fleet must not get one.
@@ -86,7 +86,7 @@ async function checkAll(operation: Operation, name: string, options: FleetUpgrad
   const all = [...fleet.members, fleet.hub]
   for (const cluster of all.filter((one) => !isForeign(fleet, one))) {
     const asked = { ...options, isUnfinished: cluster === unfinished?.cluster }
-    const look = () => lookAtCluster(operation.fork({}), cluster, asked)
+    const look = () => observeCluster(operation.fork({}), cluster, asked)
     clusters.push(await asStep(report, `check-${cluster}`, `Check ${cluster}`, look))
   }
   const facts: UpgradeFacts = {
@@ -95,13 +95,13 @@ async function checkAll(operation: Operation, name: string, options: FleetUpgrad
     foreign: all.filter((one) => !clusters.some(({ cluster, wanted }) => cluster === one && wanted)),
     unfinished,
     // The first turn pins what is not pinned yet.
-    faults: faultsOf((await lookAtHealth(operation, name)).checks.filter((one) => one.name !== pinCheck)),
+    faults: faultsOf((await observeHealth(operation, name)).checks.filter((one) => one.name !== pinCheck)),
   }
   const { turns, problems } = planFleetUpgrade(fleet, facts)
   const drained = turns.flatMap(({ steps }) =>
     steps.filter(({ action }) => action === 'drain-member').map((step) => step.name),
   )
-  const seen = await withSite(operation, [fleet], (site) => lookAtWhereabouts(site, fleet, fleet))
+  const seen = await withSite(operation, [fleet], (site) => observeWhereabouts(site, fleet, fleet))
   problems.push(...drainLosses(fleet, drained, seen, options.leaveDataBehind))
   problems.push(...clusters.flatMap((one) => one.problems))
   if (problems.every(({ severity }) => severity !== 'error')) return { facts, turns, clusters, problems }

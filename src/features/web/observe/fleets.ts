@@ -3,7 +3,7 @@ import { silent } from '../../../base/events.ts'
 import { runsOnThisHost } from '../../../clouds/registry.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { declaredClusters, tryReadDeclared } from '../../../state/declared.ts'
-import { lookAtHealth } from '../../fleet/operations/status.ts'
+import { observeHealth } from '../../fleet/operations/status.ts'
 import { type DeclaredFleet, fleetNames, readFleet } from '../../fleet/records.ts'
 import { describeFleet } from '../status/fleet.ts'
 import type { FleetStatus, FleetSummary, Known } from '../status/status.ts'
@@ -82,7 +82,7 @@ export function watchFleet(given: Operation, name: string, declared: () => Decla
     try {
       const fleet = await readFleet(store, name)
       isLocal = await isAllLocal(operation, fleet)
-      const health = await lookAtHealth(operation, name)
+      const health = await observeHealth(operation, name)
       const described = describeFleet(fleet, health, declared().clusters)
       remember(described.headline.level)
       return described

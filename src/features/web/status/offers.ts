@@ -1,5 +1,5 @@
 import { type ComponentName, isComponent, stoppedBy } from '../../../core/quorum/components.ts'
-import { type MasterSeen, mayStop } from '../../../core/quorum/may-stop.ts'
+import { type MasterObservation, mayStop } from '../../../core/quorum/may-stop.ts'
 import type { Observation } from '../../drills/observation.ts'
 import { votes } from './machines.ts'
 import type { MachineStatus, Offer } from './status.ts'
@@ -18,7 +18,7 @@ export function masterOffers(
   ])
 }
 
-function seenOf({ id, members, isBalanced }: MachineStatus, { etcd }: Observation): MasterSeen {
+function seenOf({ id, members, isBalanced }: MachineStatus, { etcd }: Observation): MasterObservation {
   const ready = members.filter(({ state }) => votes(state)).map((member) => `etcd-${member.etcd}`)
   return {
     machine: id,
@@ -38,7 +38,11 @@ function leaderOffer({ id, members }: MachineStatus, { etcd: { main } }: Observa
   return { action: { kind: 'move-leader', machine: id, seat }, label: 'Make it the leader', refusal }
 }
 
-function componentOffer(master: MachineStatus, component: ComponentName, seen: readonly MasterSeen[]): Offer {
+function componentOffer(
+  master: MachineStatus,
+  component: ComponentName,
+  seen: readonly MasterObservation[],
+): Offer {
   const { id: machine, stopped, state } = master
   const isDown = state === 'down' ? 'the machine is down' : undefined
   if (stoppedBy(new Map(stopped.filter(isComponent).map((name) => [name, 'stop']))).includes(component))

@@ -19,7 +19,7 @@ export function fleetSituation({
   members = ['east', 'west', 'north'],
   down = [],
   drained = [],
-  hubFault = undefined,
+  hubError = undefined,
   pinnedTo = undefined,
   silence = 'connect ECONNREFUSED 10.213.4.1:6443',
 } = {}) {
@@ -48,12 +48,12 @@ export function fleetSituation({
     reason: faults.join('; '),
   })
   const health = {
-    margin: hubFault ? 0 : Math.max(0, states.filter(({ state }) => state === 'up').length - 1),
-    hub: { name: 'try', fault: hubFault },
+    margin: hubError ? 0 : Math.max(0, states.filter(({ state }) => state === 'up').length - 1),
+    hub: { name: 'try', fault: hubError },
     members: states,
     apps,
     checks: [
-      check('The engine and the loop run', hubFault ? [hubFault] : []),
+      check('The engine and the loop run', hubError ? [hubError] : []),
       check(
         'Members are up',
         states.flatMap(({ reason }) => reason || []),

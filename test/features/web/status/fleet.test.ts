@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest'
 import { fleetSituation } from './fleet-situation.ts'
 
-const hubFault = 'try does not answer'
+const hubError = 'try does not answer'
 
 test.each([
   [{}, 'good', 'Can lose 2 more clusters'],
   [{ drained: ['east'] }, 'good', 'Can lose 1 more cluster'],
   [{ down: ['west'] }, 'warning', 'Can lose 1 more cluster'],
   [{ drained: ['east', 'west'] }, 'warning', 'Cannot lose another cluster'],
-  [{ hubFault }, 'warning', 'Cannot lose another cluster'],
+  [{ hubError }, 'warning', 'Cannot lose another cluster'],
   [{ down: ['east'] }, 'critical', 'No copy of mail is known to serve'],
   [{ down: ['east', 'west', 'north'] }, 'critical', 'No member is up'],
 ])('the headline for %j is %s', (options, level, text) => {
@@ -22,7 +22,7 @@ test.each([
   [{ down: ['west'], drained: ['west'] }, ['drain', 'undrain', 'drain']],
   [{ pinnedTo: ['east'] }, ['refused', 'drain', 'drain']],
   [{ pinnedTo: ['east', 'west'], drained: ['north'] }, ['drain', 'drain', 'undrain']],
-  [{ hubFault, drained: ['east'] }, ['refused', 'refused', 'refused']],
+  [{ hubError, drained: ['east'] }, ['refused', 'refused', 'refused']],
 ])('the buttons for %j are %j', (options, expected) => {
   const offers = fleetSituation(options).members.map(({ offer }) => offer)
 
