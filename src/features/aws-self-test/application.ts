@@ -2,7 +2,9 @@ import { busyboxArchive, busyboxImage, busyboxRecipe } from '../../assets/busybo
 import { obtain } from '../../assets/recipe.ts'
 import { assetContext } from '../../assets/resolve.ts'
 import { architectureOf } from '../../clouds/aws/defaults.ts'
-import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import type { KubeEvent, Pod, Service } from '../../kube/api/objects.ts'
+import { isReady } from '../../kube/api/objects.ts'
 import { withAdminApi } from '../../operations/access/admin-entry.ts'
 import { loadImage } from '../../operations/machines/load-image.ts'
 import { openCluster } from '../../operations/operation.ts'
@@ -21,17 +23,6 @@ interface Manifest {
   name: string
   spec: object
 }
-interface Pod extends KubeObject {
-  status?: { conditions?: { type: string; status: string }[] }
-}
-interface Service extends KubeObject {
-  status?: { loadBalancer?: { ingress?: { hostname?: string; ip?: string }[] } }
-}
-interface KubeEvent {
-  message?: string
-  lastTimestamp?: string | null
-}
-
 const pathOf = ({ kind, name }: Omit<Manifest, 'spec'>): string =>
   `/api/v1/namespaces/${namespace}/${resources[kind]}/${name}`
 
@@ -120,8 +111,7 @@ const apply = (subject: Subject, manifests: readonly Manifest[]): Promise<void> 
   })
 
 async function requireReady(api: KubeApi, pod: Manifest, used: readonly Manifest[] = []): Promise<void> {
-  const { conditions = [] } = (await api.get<Pod>(pathOf(pod))).status ?? {}
-  if (conditions.some(({ type, status }) => type === 'Ready' && status === 'True')) return
+  if (isReady(await api.get<Pod>(pathOf(pod)))) return
   throw testFailed(`the pod ${pod.name} is not Ready${await lastWarnings(api, [...used, pod])}`)
 }
 

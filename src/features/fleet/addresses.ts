@@ -1,5 +1,5 @@
 import { isIPv4 } from 'node:net'
-import type { KubeObject } from '../../kube/api/api.ts'
+import type { Node, Service } from '../../kube/api/objects.ts'
 import type { Backend } from '../../kube/balancer/front-door.ts'
 import type { Exposed, Fleet } from './records.ts'
 import type { DoorKind } from './traits.ts'
@@ -25,15 +25,6 @@ export const addressOf = (fleet: Door, exposed: Exposed): string =>
  * Route 53 and the minute for which its answers are cached follow each other.
  */
 export const settlingMs = ({ dns }: Door): number => (dns ? 180_000 : 3_000)
-
-export interface Service {
-  spec?: { externalTrafficPolicy?: string; ports?: { port: number; protocol?: string; nodePort?: number }[] }
-  status?: { loadBalancer?: { ingress?: { ip?: string; hostname?: string }[] } }
-}
-
-export interface Node extends KubeObject {
-  status?: { addresses?: { type: string; address: string }[] }
-}
 
 /** The member's own load balancer. */
 export function balancerBackends(member: string, { status }: Service, kind: DoorKind): Backend[] {

@@ -1,17 +1,5 @@
 import type { KubeApi } from '../../kube/api/api.ts'
-
-interface Pod {
-  status?: {
-    conditions?: { type: string; status: string; message?: string }[]
-    initContainerStatuses?: ContainerStatus[]
-    containerStatuses?: ContainerStatus[]
-  }
-}
-
-interface ContainerStatus {
-  name: string
-  state?: { waiting?: { reason?: string } }
-}
+import type { Deployment, Pod } from '../../kube/api/objects.ts'
 
 const usual = ['ContainerCreating', 'PodInitializing']
 const mostPods = 20
@@ -34,18 +22,14 @@ export async function whyPodsWait(
   workloads: readonly string[],
 ): Promise<string | undefined> {
   for (const path of workloads) {
-    type Workload = {
-      metadata: { namespace: string }
-      spec: { selector: { matchLabels?: Record<string, string> } }
-    }
-    const workload = await member.tryGet<Workload>(path)
-    const labelSelector = Object.entries(workload?.spec.selector.matchLabels ?? {})
+    const workload = await member.tryGet<Deployment>(path)
+    const labelSelector = Object.entries(workload?.spec?.selector.matchLabels ?? {})
       .map((pair) => pair.join('='))
       .join()
     if (!workload || !labelSelector) continue
     const query = new URLSearchParams({ labelSelector, limit: String(mostPods) })
     const { items } = await member.list<Pod>(
-      `/api/v1/namespaces/${workload.metadata.namespace}/pods?${query}`,
+      `/api/v1/namespaces/${workload.metadata?.namespace}/pods?${query}`,
     )
     const reason = items.map(whyWaiting).find(Boolean)
     if (reason) return reason

@@ -3,7 +3,8 @@ import { type Format, jsonFormat } from '../../base/format.ts'
 import { listOf, object, string } from '../../base/shape.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
-import { isKubeReason, type KubeApi, type KubeObject } from './api.ts'
+import { isKubeReason, type KubeApi } from './api.ts'
+import type { ClusterRoleBinding } from './objects.ts'
 
 /**
  * Certificates cannot be revoked, but their group can lose its rights. The binding is in etcd, where a restore takes it
@@ -38,8 +39,7 @@ const bindingOf = (group: string) => ({
 })
 
 async function boundGroup(api: KubeApi): Promise<string | undefined> {
-  type Binding = KubeObject & { subjects?: { name: string }[] }
-  return (await api.tryGet<Binding>(`${bindings}/${bindingName}`))?.subjects?.[0]?.name
+  return (await api.tryGet<ClusterRoleBinding>(`${bindings}/${bindingName}`))?.subjects?.[0]?.name
 }
 
 export async function readAdministrators(

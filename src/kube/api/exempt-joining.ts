@@ -1,16 +1,6 @@
 import { webhookPaths } from './admission.ts'
-import type { KubeApi, KubeObject } from './api.ts'
-
-interface Webhook {
-  name: string
-  failurePolicy?: string
-  clientConfig?: { service?: { namespace: string; name: string } }
-  matchConditions?: { name: string; expression: string }[]
-}
-
-export interface WebhookConfiguration extends KubeObject {
-  webhooks?: Webhook[]
-}
+import type { KubeApi } from './api.ts'
+import type { EndpointSlice, Webhook, WebhookConfiguration } from './objects.ts'
 
 export const exemptionName = 'holdfast.dev/restore'
 
@@ -43,7 +33,6 @@ export const exemptJoining = (api: KubeApi): Promise<string[]> =>
 
 /** The Services of exempted webhooks that have no ready pod yet. Without the exemption, they might never get one. */
 export async function unreadyWebhooks(api: KubeApi): Promise<string[]> {
-  type Slice = { endpoints?: { conditions?: { ready?: boolean } }[] }
   const unready = new Set<string>()
   for (const path of webhookPaths)
     for (const { webhooks = [] } of (await api.list<WebhookConfiguration>(path)).items)
@@ -51,7 +40,9 @@ export async function unreadyWebhooks(api: KubeApi): Promise<string[]> {
         .filter(isExempting)
         .flatMap((one) => one.clientConfig?.service ?? [])) {
         const slices = `/apis/discovery.k8s.io/v1/namespaces/${namespace}/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3D${name}`
-        const endpoints = (await api.list<Slice>(slices)).items.flatMap((slice) => slice.endpoints ?? [])
+        const endpoints = (await api.list<EndpointSlice>(slices)).items.flatMap(
+          (slice) => slice.endpoints ?? [],
+        )
         if (!endpoints.some(({ conditions }) => conditions?.ready !== false))
           unready.add(`${namespace}/${name}`)
       }

@@ -2,41 +2,12 @@ import { messageOf } from '../../base/errors.ts'
 import type { NodeData, StorageDaemon, StoredPod, StoredVolume, Unknown } from '../../core/stored-data.ts'
 import { type KubeApi, KubeApiError, type KubeObject } from './api.ts'
 import { type LabelSelector, matches } from './label-selector.ts'
+import type { PersistentVolume, Pod, PodSpec } from './objects.ts'
 
 type Reader = Pick<KubeApi, 'each'>
 type Expressions = NonNullable<LabelSelector['matchExpressions']>
 
-interface NodeSelector {
-  nodeSelectorTerms?: { matchExpressions?: Expressions; matchFields?: Expressions }[]
-}
-
-interface Volume extends KubeObject {
-  spec?: {
-    local?: object
-    hostPath?: object
-    claimRef?: { namespace?: string; name?: string }
-    persistentVolumeReclaimPolicy?: string
-    nodeAffinity?: { required?: NodeSelector }
-  }
-  status?: { phase?: string }
-}
-
-interface Pod {
-  metadata: { name: string; namespace: string; ownerReferences?: { kind: string }[] }
-  spec: {
-    nodeName?: string
-    nodeSelector?: Record<string, string>
-    affinity?: { nodeAffinity?: { requiredDuringSchedulingIgnoredDuringExecution?: NodeSelector } }
-    volumes?: {
-      name: string
-      hostPath?: object
-      ephemeral?: object
-      persistentVolumeClaim?: { claimName: string }
-    }[]
-    containers: { volumeMounts?: object[] }[]
-    initContainers?: { volumeMounts?: object[] }[]
-  }
-}
+type NodeSelector = NonNullable<NonNullable<PersistentVolume['spec']>['nodeAffinity']>['required']
 
 interface Daemon extends KubeObject {
   spec?: { nodeID?: string; template?: { spec?: { nodeSelector?: Record<string, string> } } }
@@ -61,7 +32,7 @@ export async function readNodeData(api: Reader, names: readonly string[]): Promi
     const queries =
       names.length === 1 ? [...names, ''].map((name) => `?fieldSelector=spec.nodeName%3D${name}`) : ['']
     const [volumes, daemons, ...pods] = await Promise.all([
-      collect(api, '/api/v1/persistentvolumes', (volume: Volume) => volumeOf(volume, nodes)),
+      collect(api, '/api/v1/persistentvolumes', (volume: PersistentVolume) => volumeOf(volume, nodes)),
       readDaemons(api, nodes),
       ...queries.map((query) => collect(api, `/api/v1/pods${query}`, (pod: Pod) => podOf(pod, nodes))),
     ])
@@ -77,7 +48,7 @@ async function collect<T, U>(api: Reader, path: string, keep: (object: T) => U[]
   return kept
 }
 
-const termsOf = (selector: NodeSelector | undefined): Expressions[] | undefined =>
+const termsOf = (selector: NodeSelector): Expressions[] | undefined =>
   selector?.nodeSelectorTerms?.map(({ matchExpressions = [], matchFields = [] }) => [
     ...matchExpressions,
     ...matchFields,
@@ -94,7 +65,7 @@ const nodesNamed = (nodes: Nodes, values: readonly string[]): string[] =>
     values.some((one) => one === labels['metadata.name'] || one === labels[hostname]),
   )
 
-function volumeOf({ metadata, spec, status }: Volume, nodes: Nodes): StoredVolume[] {
+function volumeOf({ metadata, spec, status }: PersistentVolume, nodes: Nodes): StoredVolume[] {
   const isGivenUp = status?.phase === 'Released' && spec?.persistentVolumeReclaimPolicy !== 'Retain'
   if (!spec?.claimRef || isGivenUp) return []
   const terms = termsOf(spec.nodeAffinity?.required)
@@ -114,14 +85,14 @@ function volumeOf({ metadata, spec, status }: Volume, nodes: Nodes): StoredVolum
 }
 
 /** After an eviction, only the successor that waits for the node shows that the node has its folders. */
-function nodesOf({ nodeName, nodeSelector = {}, affinity }: Pod['spec'], nodes: Nodes): string[] {
+function nodesOf({ nodeName, nodeSelector = {}, affinity }: PodSpec, nodes: Nodes): string[] {
   if (nodeName) return nodes.has(nodeName) ? [nodeName] : []
   const terms = termsOf(affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution)
   return nodesNamed(nodes, [...Object.values(nodeSelector), ...valuesIn(terms)])
 }
 
 function podOf(
-  { metadata: { name, namespace, ownerReferences = [] }, spec }: Pod,
+  { metadata: { name, namespace, ownerReferences = [] } = {}, spec = { containers: [] } }: Pod,
   nodes: Nodes,
 ): StoredPod[] {
   const { volumes = [], containers, initContainers = [] } = spec

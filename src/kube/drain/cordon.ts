@@ -1,33 +1,28 @@
-import { isKubeReason, type KubeApi, type KubeObject } from '../api/api.ts'
+import { valueAt } from '../../spec/value-at.ts'
+import { isKubeReason, type KubeApi } from '../api/api.ts'
+import type { Node } from '../api/objects.ts'
 
 /** Marks a cordon that Holdfast made. */
 const cordonMark = 'holdfast.dev/cordoned'
 const fieldManager = 'holdfast-drain'
 const attempts = 5
 
-export interface Cordonable extends KubeObject {
-  metadata?: KubeObject['metadata'] & {
-    managedFields?: { manager?: string; fieldsV1?: { 'f:spec'?: Record<string, unknown> } }[]
-  }
-  spec?: { unschedulable?: boolean; taints?: { key: string; value?: string; effect: string }[] }
-}
-
 /**
  * `kubectl uncordon` leaves the mark behind, and the user may cordon the node again later. So the apiserver's record of
  * who set the field has to agree with the mark. Pure.
  */
-export const isCordonedByHoldfast = ({ metadata, spec }: Cordonable): boolean =>
+export const isCordonedByHoldfast = ({ metadata, spec }: Node): boolean =>
   spec?.unschedulable === true &&
   metadata?.annotations?.[cordonMark] !== undefined &&
   (metadata.managedFields ?? []).some(
-    ({ manager, fieldsV1 }) => manager === fieldManager && fieldsV1?.['f:spec']?.['f:unschedulable'],
+    ({ manager, fieldsV1 }) => manager === fieldManager && valueAt(fieldsV1, ['f:spec', 'f:unschedulable']),
   )
 
 /**
  * A node that is cordoned already stays as it is, so a user's cordon gets no mark.
  * @throws KubeApiError `Conflict` if the node has changed since it was read.
  */
-export async function cordon(api: Pick<KubeApi, 'patch'>, node: Cordonable): Promise<void> {
+export async function cordon(api: Pick<KubeApi, 'patch'>, node: Node): Promise<void> {
   if (!node.spec?.unschedulable) await setCordon(api, node, true)
 }
 
@@ -37,7 +32,7 @@ export async function cordon(api: Pick<KubeApi, 'patch'>, node: Cordonable): Pro
  */
 export async function uncordon(api: Pick<KubeApi, 'tryGet' | 'patch'>, name: string): Promise<void> {
   for (let attempt = 1; ; attempt++) {
-    const node = await api.tryGet<Cordonable>(`/api/v1/nodes/${name}`)
+    const node = await api.tryGet<Node>(`/api/v1/nodes/${name}`)
     if (!node || !isCordonedByHoldfast(node)) return
     try {
       return await setCordon(api, node, false)
@@ -47,7 +42,7 @@ export async function uncordon(api: Pick<KubeApi, 'tryGet' | 'patch'>, name: str
   }
 }
 
-async function setCordon(api: Pick<KubeApi, 'patch'>, { metadata }: Cordonable, on: boolean): Promise<void> {
+async function setCordon(api: Pick<KubeApi, 'patch'>, { metadata }: Node, on: boolean): Promise<void> {
   const change = {
     metadata: {
       resourceVersion: metadata?.resourceVersion,

@@ -1,19 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../../base/errors.ts'
-import { isKubeReason, KubeApiError, type KubeObject } from '../api/api.ts'
-import { type LabelSelector, matches } from '../api/label-selector.ts'
+import { isKubeReason, KubeApiError } from '../api/api.ts'
+import { matches } from '../api/label-selector.ts'
+import { isReady, type Node, type PodDisruptionBudget } from '../api/objects.ts'
 import { cordon } from './cordon.ts'
-import {
-  type DrainApi,
-  type DrainedNode,
-  hasLeft,
-  hasPlace,
-  isReady,
-  type LeavingPod,
-  listLeavingPods,
-  nameOf,
-  pathOf,
-} from './pods.ts'
+import { type DrainApi, hasLeft, hasPlace, type LeavingPod, listLeavingPods, nameOf, pathOf } from './pods.ts'
 import { findHolds, findServedWebhooks, type ServedWebhook, serves } from './webhooks.ts'
 
 export interface DrainOptions {
@@ -90,7 +81,7 @@ export async function drainNode(api: DrainApi, node: string, options: DrainOptio
 /** One round. Returns nothing when the drain is over. */
 async function advance(drain: Drain): Promise<Waiting | undefined> {
   const { api } = drain
-  const node = await api.tryGet<DrainedNode>(`/api/v1/nodes/${drain.node}`)
+  const node = await api.tryGet<Node>(`/api/v1/nodes/${drain.node}`)
   if (!node) return undefined
   if (isLost(drain, node)) return abandon(drain, node)
   if (!drain.pods) {
@@ -125,7 +116,7 @@ function isPatienceOver(drain: Drain): boolean {
 }
 
 /** Whether its kubelet cannot be expected to stop pods. */
-function isLost(drain: Drain, node: DrainedNode): boolean {
+function isLost(drain: Drain, node: Node): boolean {
   const nowMs = drain.nowMs()
   drain.unreadySinceMs = isReady(node) ? undefined : (drain.unreadySinceMs ?? nowMs)
   return (
@@ -138,7 +129,7 @@ function isLost(drain: Drain, node: DrainedNode): boolean {
  * Kubernetes has taken the pods of this node out of their Services, so a budget has nothing left to protect. Evictions
  * only let their successors start earlier, and nothing depends on them.
  */
-async function abandon(drain: Drain, node: DrainedNode): Promise<undefined> {
+async function abandon(drain: Drain, node: Node): Promise<undefined> {
   const ignore = (error: unknown): void => {
     if (!(error instanceof KubeApiError)) throw error
   }
@@ -217,19 +208,14 @@ const interrupted = (node: string, reason: string): HoldfastError =>
     exitCode: 130,
   })
 
-interface Budget extends KubeObject {
-  spec?: { selector?: LabelSelector }
-  status?: { currentHealthy?: number; desiredHealthy?: number }
-}
-
 /** The apiserver's refusals mention a budget in one of these two spellings. Other limits use status 429 too. */
 const isAboutBudget = (message: string): boolean => /disruption ?budget/i.test(message)
 
 /** Names the PodDisruptionBudgets that keep a pod from being evicted. */
 async function describeBudgets(api: DrainApi, pod: LeavingPod): Promise<string> {
   const [{ items }, { items: nodes }] = await Promise.all([
-    api.list<Budget>(`/apis/policy/v1/namespaces/${pod.namespace}/poddisruptionbudgets`),
-    api.list<DrainedNode>('/api/v1/nodes'),
+    api.list<PodDisruptionBudget>(`/apis/policy/v1/namespaces/${pod.namespace}/poddisruptionbudgets`),
+    api.list<Node>('/api/v1/nodes'),
   ])
   const budgets = items.filter(({ spec }) => spec?.selector && matches(spec.selector, { metadata: pod }))
   const names = budgets.map(({ metadata }) => `${pod.namespace}/${metadata?.name}`).join(', ')

@@ -1,28 +1,9 @@
-import type { KubeApi, KubeObject } from '../api/api.ts'
-import type { Cordonable } from './cordon.ts'
+import type { KubeApi } from '../api/api.ts'
+import type { Node, Pod, PodSpec } from '../api/objects.ts'
+import { isReady } from '../api/objects.ts'
 
 /** The requests that a drain makes. */
 export type DrainApi = Pick<KubeApi, 'tryGet' | 'list' | 'patch' | 'create'>
-
-export interface DrainedNode extends Cordonable {
-  status?: { conditions?: { type: string; status: string }[] }
-}
-
-interface Toleration {
-  key?: string
-  operator?: string
-  value?: string
-  effect?: string
-}
-
-interface Pod extends KubeObject {
-  metadata?: KubeObject['metadata'] & {
-    ownerReferences?: { kind: string }[]
-    deletionGracePeriodSeconds?: number
-  }
-  spec?: { terminationGracePeriodSeconds?: number; tolerations?: Toleration[] }
-  status?: { phase?: string }
-}
 
 /** What a drain keeps of a pod. The whole object can have a megabyte. */
 export interface LeavingPod {
@@ -30,7 +11,7 @@ export interface LeavingPod {
   namespace: string
   uid: string
   labels: Record<string, string>
-  tolerations: Toleration[]
+  tolerations: NonNullable<PodSpec['tolerations']>
   graceMs: number
   isTerminating: boolean
 }
@@ -82,13 +63,10 @@ const essence = ({ metadata, spec }: Pod): LeavingPod => ({
   isTerminating: metadata?.deletionTimestamp !== undefined,
 })
 
-export const isReady = ({ status }: DrainedNode): boolean =>
-  status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ?? false
-
-export const isOpen = (node: DrainedNode): boolean => !node.spec?.unschedulable && isReady(node)
+export const isOpen = (node: Node): boolean => !node.spec?.unschedulable && isReady(node)
 
 /** Whether one of these nodes is open to the pod. Only taints are compared; the scheduler may have other objections. */
-export const hasPlace = ({ tolerations }: LeavingPod, nodes: readonly DrainedNode[]): boolean =>
+export const hasPlace = ({ tolerations }: LeavingPod, nodes: readonly Node[]): boolean =>
   nodes.some(
     (node) =>
       isOpen(node) &&

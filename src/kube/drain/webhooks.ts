@@ -1,21 +1,8 @@
 import { webhookPaths } from '../api/admission.ts'
 import type { KubeObject } from '../api/api.ts'
-import { type LabelSelector, matches } from '../api/label-selector.ts'
-import { type DrainApi, type DrainedNode, hasPlace, isOpen, type LeavingPod, nameOf } from './pods.ts'
-
-interface Webhook {
-  name: string
-  failurePolicy?: string
-  clientConfig?: { service?: { namespace: string; name: string } }
-  rules?: { apiGroups?: string[]; operations?: string[]; resources?: string[] }[]
-  namespaceSelector?: LabelSelector
-  objectSelector?: LabelSelector
-  matchConditions?: unknown[]
-}
-
-interface EndpointSlice {
-  endpoints?: { nodeName?: string; targetRef?: { uid?: string }; conditions?: { ready?: boolean } }[] | null
-}
+import { matches } from '../api/label-selector.ts'
+import type { EndpointSlice, Node, Webhook, WebhookConfiguration } from '../api/objects.ts'
+import { type DrainApi, hasPlace, isOpen, type LeavingPod, nameOf } from './pods.ts'
 
 interface Server {
   uid: string
@@ -53,7 +40,7 @@ export async function findServedWebhooks(
   pods: readonly LeavingPod[],
 ): Promise<ServedWebhook[]> {
   if (pods.length === 0) return []
-  const lists = await Promise.all(webhookPaths.map((path) => api.list<{ webhooks?: Webhook[] }>(path)))
+  const lists = await Promise.all(webhookPaths.map((path) => api.list<WebhookConfiguration>(path)))
   const found: ServedWebhook[] = []
   for (const webhook of lists.flatMap(({ items }) => items.flatMap(({ webhooks = [] }) => webhooks))) {
     const { service } = webhook.clientConfig ?? {}
@@ -104,7 +91,7 @@ export async function findHolds(
   const holds = new Map<LeavingPod, Hold>()
   const served = webhooks.filter((webhook) => pods.some((pod) => serves(pod, webhook)))
   if (served.length === 0) return holds
-  const { items: nodes } = await api.list<DrainedNode>('/api/v1/nodes')
+  const { items: nodes } = await api.list<Node>('/api/v1/nodes')
   for (const webhook of served) {
     const now = await serversIn(api, webhook.slices)
     for (const pod of pods) {
@@ -123,7 +110,7 @@ function holdFor(
   pod: LeavingPod,
   { name, servers, coversNodes, coversItself }: ServedWebhook,
   now: readonly Server[],
-  nodes: readonly DrainedNode[],
+  nodes: readonly Node[],
 ): Hold | undefined {
   const ready = now.filter(({ isReady }) => isReady)
   const open = new Set(nodes.filter(isOpen).map(({ metadata }) => metadata?.name))

@@ -1,4 +1,5 @@
-import { isKubeReason, type KubeApi, type KubeObject } from '../../kube/api/api.ts'
+import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
+import type { Secret } from '../../kube/api/objects.ts'
 import type { ClusterPki } from '../../state/pki/cluster-pki.ts'
 import { keyIdIn, keyIdOf } from '../../state/pki/token-keys.ts'
 
@@ -18,7 +19,7 @@ export async function forgetOldAuthorities(api: KubeApi, { ca, frontProxyCa }: C
 export async function replaceOldTokens(api: KubeApi, { serviceAccount }: ClusterPki): Promise<void> {
   const signing = keyIdOf(serviceAccount.privatePem)
   const old: string[] = []
-  await api.each<KubeObject & { data?: { token?: string } }>(
+  await api.each<Secret>(
     '/api/v1/secrets?fieldSelector=type%3Dkubernetes.io%2Fservice-account-token',
     ({ metadata, data }) => {
       const keyId = keyIdIn(Buffer.from(data?.token ?? '', 'base64').toString())

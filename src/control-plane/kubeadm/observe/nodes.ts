@@ -2,15 +2,9 @@ import { isIPv4 } from 'node:net'
 import { retry } from '../../../base/until.ts'
 import type { HostNode } from '../../../core/plan/host-node.ts'
 import { isKubeReason, type KubeApi } from '../../../kube/api/api.ts'
-import type { Cordonable } from '../../../kube/drain/cordon.ts'
+import type { Node } from '../../../kube/api/objects.ts'
 
-export interface NodeObject extends Cordonable {
-  status?: {
-    addresses?: { type: string; address: string }[]
-    nodeInfo?: { kubeletVersion: string }
-    conditions?: { type: string; status: string; message?: string }[]
-  }
-}
+export type NodeObject = Node
 
 export const masterLabel = 'node-role.kubernetes.io/control-plane'
 const excludedLabel = 'node.kubernetes.io/exclude-from-external-load-balancers'

@@ -1,7 +1,8 @@
 import type { Problem } from '../../../base/errors.ts'
+import type { Node, Service } from '../../../kube/api/objects.ts'
 import type { Backend, Door } from '../../../kube/balancer/front-door.ts'
 import type { Operation } from '../../../operations/operation.ts'
-import { balancerBackends, doorKindOf, type Node, nodeBackends, type Service } from '../addresses.ts'
+import { balancerBackends, doorKindOf, nodeBackends } from '../addresses.ts'
 import type { Site } from '../operations/site.ts'
 import type { DeclaredFleet, Exposed } from '../records.ts'
 

@@ -7,7 +7,8 @@ import { obtain } from '../../../assets/recipe.ts'
 import { assetContext } from '../../../assets/resolve.ts'
 import { InvalidInputError } from '../../../base/errors.ts'
 import { sha256OfFile } from '../../../base/exec/local.ts'
-import type { KubeObject } from '../../../kube/api/api.ts'
+import type { Deployment, Node } from '../../../kube/api/objects.ts'
+import { isReady } from '../../../kube/api/objects.ts'
 import { loadImage } from '../../../operations/machines/load-image.ts'
 import { openCluster } from '../../../operations/operation.ts'
 import { keys } from '../../../state/store/keys.ts'
@@ -25,17 +26,11 @@ import { reach, type Site } from './site.ts'
 
 const loopEntry = join(import.meta.dirname, '..', 'loop', `main${extname(import.meta.filename)}`)
 
-type Node = KubeObject & {
-  status?: { nodeInfo?: { architecture?: string }; conditions?: { type: string; status: string }[] }
-}
-
 const isLocal = ({ traits }: Site, { hub }: Fleet): boolean => traits.get(hub)?.isLocal ?? true
 
 async function readyNodes(site: Site, { hub }: Fleet): Promise<Node[]> {
   const { items } = await reach(site, hub).api.list<Node>('/api/v1/nodes')
-  return items.filter(({ status }) =>
-    status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True'),
-  )
+  return items.filter(isReady)
 }
 
 /** @throws InvalidInputError if the hub has several kinds of processors */
@@ -130,9 +125,8 @@ export async function forgetImages(site: Site, fleet: Fleet): Promise<void> {
 export async function nodesWithoutImages(site: Site, fleet: Fleet): Promise<string[]> {
   const masters = site.traits.get(fleet.hub)?.masters.map(({ name }) => name) ?? []
   if (masters.length === 0 || !site.reached.has(fleet.hub)) return []
-  type Deployment = { spec: { template: { spec: { nodeSelector?: Record<string, string> } } } }
   const engine = await reach(site, fleet.hub).api.tryGet<Deployment>(`${hubPaths.deployments}/engine`)
-  const wanted = engine?.spec.template.spec.nodeSelector?.[marks.images]
+  const wanted = engine?.spec?.template.spec?.nodeSelector?.[marks.images]
   return (await readyNodes(site, fleet)).flatMap(({ metadata: { name = '', labels } = {} }) =>
     wanted !== undefined && masters.includes(name) && labels?.[marks.images] !== wanted ? name : [],
   )
