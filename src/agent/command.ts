@@ -1,5 +1,5 @@
-import { execFile } from 'node:child_process'
 import { HostCommandError } from '../base/exec/host.ts'
+import { runProcess } from '../base/exec/run.ts'
 
 /** On existing hosts, copies of the programs in etcd's image. */
 export const etcdToolsFolder = '/opt/holdfast/etcd'
@@ -11,35 +11,23 @@ export const toolsPath = `${etcdToolsFolder}:/opt/holdfast/bin:/usr/local/sbin:/
  * Runs a program on this machine and returns its standard output.
  * @throws HostCommandError on a non-zero exit code, or when `timeoutMs` (default 60,000) has passed.
  */
-export function command(
+export async function command(
   file: string,
   args: readonly string[],
   options: { input?: string; timeoutMs?: number; env?: Record<string, string> } = {},
 ): Promise<string> {
-  return new Promise((resolve, reject) => {
-    const child = execFile(
-      file,
-      args,
-      {
-        timeout: options.timeoutMs ?? 60_000,
-        killSignal: 'SIGKILL',
-        maxBuffer: 16 * 1024 * 1024,
-        env: { PATH: toolsPath, HOME: '/root', LANG: 'C.UTF-8', ...options.env },
-      },
-      (error, stdout, stderr) => {
-        if (!error) return resolve(stdout)
-        reject(
-          new HostCommandError({
-            host: 'this machine',
-            command: [file, ...args].join(' ').slice(0, 300),
-            exitStatus: typeof error.code === 'number' ? error.code : undefined,
-            stderr,
-            ...(error.killed ? { reason: 'it took too long' } : {}),
-          }),
-        )
-      },
-    )
-    child.stdin?.on('error', () => {})
-    child.stdin?.end(options.input ?? '')
+  const { stdout, stderr, exitCode, timedOut } = await runProcess(file, args, {
+    timeoutMs: options.timeoutMs ?? 60_000,
+    maxOutputChars: 16 * 1024 * 1024,
+    env: { PATH: toolsPath, HOME: '/root', LANG: 'C.UTF-8', ...options.env },
+    input: options.input ?? '',
+  })
+  if (exitCode === 0) return stdout
+  throw new HostCommandError({
+    host: 'this machine',
+    command: [file, ...args].join(' ').slice(0, 300),
+    exitStatus: exitCode,
+    stderr,
+    ...(timedOut ? { reason: 'it took too long' } : {}),
   })
 }

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
-import type { Result } from 'execa'
 import { HoldfastError } from '../base/errors.ts'
+import { failedToStart, runProcess } from '../base/exec/run.ts'
 import { withoutPasswords } from '../base/system/proxy.ts'
 
 export interface CommandOptions {
@@ -31,12 +31,6 @@ export interface CommandOptions {
 const outputLimitChars = 2000
 const setpriv = '/usr/bin/setpriv'
 
-/** Process groups to end when this process ends. */
-const groups = new Set<number>()
-process.on('exit', () => {
-  for (const group of groups) signalGroup(group, 'SIGKILL')
-})
-
 /**
  * Runs a program on the host and returns its standard output. It runs in its own process group, so Ctrl-C reaches
  * only this process, which decides what to do. Throws `asset-command-failed` with the end of the output, or
@@ -47,51 +41,38 @@ export async function runCommand(
   args: readonly string[],
   options: CommandOptions,
 ): Promise<string> {
-  const { execa } = await import('execa')
   options.stop?.throwIfAborted()
   const [file, ...rest] = [
     ...(options.dieWithParent ? boundToParent(options.dieWithParent) : []),
     program,
     ...args,
   ]
-  const child = execa(file ?? program, rest, {
-    ...(options.cwd ? { cwd: options.cwd } : {}),
-    ...(options.env ? { env: options.env } : {}),
-    ...(options.input === undefined ? { stdin: 'ignore' } : { input: options.input }),
-    all: true,
-    reject: false,
-    detached: true,
-    timeout: options.timeoutMs,
-    maxBuffer: 20_000_000,
-  })
-  const ended = watchGroup(child.pid, options)
-  try {
-    const { onLine } = options
-    if (onLine) {
-      for await (const line of child.iterable({ from: 'all' })) onLine(String(line))
-    }
-    return outputOf(await child, program, args, options)
-  } finally {
-    ended()
-  }
-}
+  let [all, unfinishedLine] = ['', '']
+  const result = await runProcess(file ?? program, rest, {
+    ...options,
+    env: { ...process.env, ...options.env },
+    ownGroup: true,
+    graceful: true,
+    killOnExit: !options.outlives,
+    maxOutputChars: 20_000_000,
+    onOutput(text) {
+      all += text
+      if (!options.onLine) return
+      const lines = (unfinishedLine + text).split(/\r?\n/)
+      unfinishedLine = lines.pop() ?? ''
+      for (const line of lines) options.onLine(line)
+    },
+  }).catch(failedToStart)
+  if (unfinishedLine) options.onLine?.(unfinishedLine)
+  if (result.exitCode === 0 && !result.timedOut) return result.stdout.replace(/\r?\n$/, '')
 
-function outputOf(
-  result: Result<{ all: true; reject: false }>,
-  program: string,
-  args: readonly string[],
-  options: CommandOptions,
-): string {
-  if (!result.failed) return result.stdout
-  const written = withoutPasswords(result.all ?? '')
-    .trim()
-    .slice(-outputLimitChars)
-  const missing = result.code === 'ENOENT' || result.exitCode === 127
+  const written = withoutPasswords(all).trim().slice(-outputLimitChars)
+  const missing = result.startError?.code === 'ENOENT' || result.exitCode === 127
   const ending = result.timedOut
     ? `did not finish within ${Math.round(options.timeoutMs / 1000)} s`
     : missing
       ? 'is not installed'
-      : `failed (${result.exitCode ?? result.signal ?? result.shortMessage})`
+      : `failed (${result.exitCode ?? result.signal ?? result.startError?.message ?? 'too much output'})`
   const message = `${program} ${args[0] ?? ''} ${ending}${written ? `: ${written}` : '.'}`
   const remedy = remedyFor(message, options)
   throw new HoldfastError(missing ? 'asset-command-missing' : 'asset-command-failed', message, {
@@ -104,34 +85,6 @@ function remedyFor(message: string, { remedy }: CommandOptions): string | undefi
   if (/no space left on device|disk quota exceeded/i.test(message))
     return 'A disk is full: free some space at the path above, and run the command again.'
   return typeof remedy === 'function' ? remedy(message) : remedy
-}
-
-/** Forwards `stop` to a process group, and kills whatever remains of the group at the end. */
-function watchGroup(group: number | undefined, options: CommandOptions): () => void {
-  const { stop, outlives, killAfterMs = 5_000 } = options
-  if (group === undefined) return () => {}
-  let timer: NodeJS.Timeout | undefined
-  const end = () => {
-    signalGroup(group, 'SIGTERM')
-    timer = setTimeout(() => signalGroup(group, 'SIGKILL'), killAfterMs)
-  }
-  stop?.addEventListener('abort', end)
-  if (!outlives) groups.add(group)
-  return () => {
-    stop?.removeEventListener('abort', end)
-    groups.delete(group)
-    if (!timer) return
-    clearTimeout(timer)
-    signalGroup(group, 'SIGKILL')
-  }
-}
-
-function signalGroup(group: number, signal: 'SIGTERM' | 'SIGKILL'): void {
-  try {
-    process.kill(-group, signal)
-  } catch {
-    // The whole group has ended.
-  }
 }
 
 /**

@@ -1,4 +1,3 @@
-import { spawn } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { chmod, copyFile, mkdir, readFile, rename, rm } from 'node:fs/promises'
@@ -6,9 +5,7 @@ import { dirname } from 'node:path'
 import { messageOf } from '../errors.ts'
 import { syncPath, writeDurably } from '../system/files.ts'
 import { type CommandResult, defaultTimeoutMs, type Host, HostCommandError, type RunOptions } from './host.ts'
-
-/** Output beyond this is dropped, so that an endless command cannot fill our memory. */
-const maxOutputBytes = 64 * 1024 * 1024
+import { runProcess } from './run.ts'
 
 /** This machine itself. */
 export function localHost(name = 'localhost'): Host {
@@ -66,68 +63,21 @@ export interface LocalCommand {
  * Runs `argv` in its own process group. After the time limit the whole group is killed, so that nothing started by a
  * shell remains.
  */
-export function runCommand(command: LocalCommand): Promise<CommandResult> {
+export async function runCommand(command: LocalCommand): Promise<CommandResult> {
   const { host, argv, shown, options } = command
   const [file, ...args] = argv
-  const secrets = options.secrets ?? []
-  const timeoutMs = options.timeoutMs ?? defaultTimeoutMs
-  if (!file) return Promise.reject(failed(host, shown, undefined, 'no command', secrets))
-  return new Promise((resolve, reject) => {
-    const child = spawn(file, args, {
-      detached: true,
-      env: command.exactEnv ?? { ...process.env, ...options.env },
-      stdio: [command.inputFd ?? 'pipe', 'pipe', 'pipe'],
-    })
-    const stdout = collect()
-    const stderr = collect()
-    let late = false
-    const timer = setTimeout(() => {
-      late = true
-      killGroup(child.pid)
-      // A descendant that left the group could keep the pipes open forever.
-      setTimeout(() => {
-        child.stdout?.destroy()
-        child.stderr?.destroy()
-      }, 200).unref()
-    }, timeoutMs)
-    child.stdout?.on('data', stdout.add)
-    child.stderr?.on('data', stderr.add)
-    // It is not an error if a command ignores its input. Its exit code is what counts.
-    child.stdin?.on('error', () => {})
-    child.stdin?.end(options.input ?? '')
-    child.on('error', (error) => {
-      clearTimeout(timer)
-      reject(failed(host, shown, undefined, error.message, secrets, 'could not be started'))
-    })
-    child.on('close', (code, signal) => {
-      clearTimeout(timer)
-      if (late)
-        reject(failed(host, shown, undefined, stderr.text(), secrets, `timed out after ${timeoutMs} ms`))
-      else if (code === 0) resolve({ stdout: stdout.text(), stderr: stderr.text() })
-      else reject(failed(host, shown, code ?? undefined, stderr.text(), secrets, signal ?? undefined))
-    })
+  const { secrets = [], timeoutMs = defaultTimeoutMs } = options
+  if (!file) throw failed(host, shown, undefined, 'no command', secrets)
+  const { stdout, stderr, exitCode, signal, timedOut, startError } = await runProcess(file, args, {
+    timeoutMs,
+    ownGroup: true,
+    env: command.exactEnv ?? { ...process.env, ...options.env },
+    input: command.inputFd ?? options.input ?? '',
   })
-}
-
-function collect() {
-  const chunks: Buffer[] = []
-  let size = 0
-  return {
-    add: (chunk: Buffer) => {
-      if (size < maxOutputBytes) chunks.push(chunk)
-      size += chunk.length
-    },
-    text: () => Buffer.concat(chunks).toString('utf8'),
-  }
-}
-
-function killGroup(pid: number | undefined): void {
-  if (pid === undefined) return
-  try {
-    process.kill(-pid, 'SIGKILL')
-  } catch {
-    // It has just ended by itself.
-  }
+  if (startError) throw failed(host, shown, undefined, startError.message, secrets, 'could not be started')
+  if (timedOut) throw failed(host, shown, undefined, stderr, secrets, `timed out after ${timeoutMs} ms`)
+  if (exitCode !== 0) throw failed(host, shown, exitCode, stderr, secrets, signal)
+  return { stdout, stderr }
 }
 
 function failed(
@@ -142,7 +92,7 @@ function failed(
     secrets.filter((secret) => secret !== '').reduce((rest, secret) => rest.replaceAll(secret, '***'), text)
   return new HostCommandError({
     host,
-    // A whole script would hide what it said.
+    // A whole script would bury its error output.
     command: redact(shown.map((word) => (word.includes('\n') ? '…' : word)).join(' ')),
     exitStatus,
     stderr: redact(stderr),

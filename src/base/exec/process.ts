@@ -1,4 +1,4 @@
-import { execFile, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import {
   closeSync,
   existsSync,
@@ -14,6 +14,7 @@ import { basename } from 'node:path'
 import { HoldfastError, isErrno } from '../errors.ts'
 import { bootId, startTimeOf } from '../system/process-identity.ts'
 import { until } from '../until.ts'
+import { runProcess } from './run.ts'
 
 /** Identifies a process, so that it cannot be confused with a later one that has the same PID. */
 export interface ProcessIdentity {
@@ -133,9 +134,7 @@ const stopScopeTimeoutMs = 30_000
  * scope have ended, and would refuse its name. Usually there is none to stop, so failures are ignored.
  */
 async function freshScope(name: string): Promise<string[]> {
-  await new Promise((resolve) =>
-    execFile('systemctl', ['stop', `${name}.scope`], { timeout: stopScopeTimeoutMs }, resolve),
-  )
+  await runProcess('systemctl', ['stop', `${name}.scope`], { timeoutMs: stopScopeTimeoutMs })
   const properties = scopeProperties.map((property) => `--property=${property}`)
   return ['systemd-run', '--scope', '--quiet', '--collect', `--unit=${name}`, ...properties, '--']
 }

@@ -1,7 +1,7 @@
-import { execFile, spawnSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
-import { promisify } from 'node:util'
 import { isErrno } from '../errors.ts'
+import { failedToStart, runProcess } from '../exec/run.ts'
 
 /** Linux describes processes in /proc. macOS has `ps` and `sysctl` instead. */
 const hasProc = existsSync('/proc/self/stat')
@@ -67,11 +67,11 @@ function startFromProc(pid: number): string | undefined {
 /** Seconds since 1970. A failure of `ps` does not prove that the process has ended. */
 async function startFromPs(pid: number): Promise<string | undefined> {
   if (!exists(pid)) return undefined
-  const { stdout } = await promisify(execFile)('ps', ['-o', 'stat=', '-o', 'lstart=', '-p', String(pid)], {
+  const { stdout } = await runProcess('ps', ['-o', 'stat=', '-o', 'lstart=', '-p', String(pid)], {
     // Every process must read the same time, whatever its own zone and language are.
     env: { PATH: process.env['PATH'], LC_ALL: 'C', TZ: 'UTC0' },
-    timeout: askTimeoutMs,
-  }).catch(() => ({ stdout: '' }))
+    timeoutMs: askTimeoutMs,
+  }).catch(failedToStart)
   const [, state, started] = /^(\S+) +(.+)$/.exec(stdout.trim()) ?? []
   if (state?.startsWith('Z')) return undefined
   const startedMs = Date.parse(`${started} UTC`)

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { z } from 'zod'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
+import { failedToStart, runProcess } from '../../base/exec/run.ts'
 import { parseJson } from '../../base/format.ts'
 import { parseKubernetesYaml } from '../../base/kubernetes-yaml.ts'
 import type { KubeConnection } from '../../kube/api/api.ts'
@@ -97,22 +98,26 @@ async function askPlugin(
     kind: 'ExecCredential',
     spec: { interactive: false, cluster },
   })
-  const { execa } = await import('execa')
-  const ran = await execa(command.includes('/') ? resolve(dirname(path), command) : command, args ?? [], {
-    env: {
-      ...Object.fromEntries((env ?? []).map(({ name, value }) => [name, value])),
-      KUBERNETES_EXEC_INFO: question,
+  const ran = await runProcess(
+    command.includes('/') ? resolve(dirname(path), command) : command,
+    args ?? [],
+    {
+      env: {
+        ...process.env,
+        ...Object.fromEntries((env ?? []).map(({ name, value }) => [name, value])),
+        KUBERNETES_EXEC_INFO: question,
+      },
+      timeoutMs: pluginTimeoutMs,
+      graceful: true,
+      killOnExit: true,
     },
-    stdin: 'ignore',
-    timeout: pluginTimeoutMs,
-    reject: false,
-  })
-  const answer = credentialSchema.safeParse(parseJson(ran.stdout ?? ''))
+  ).catch(failedToStart)
+  const answer = credentialSchema.safeParse(parseJson(ran.stdout))
   // Its standard output may have a secret.
-  if (ran.failed || !answer.success)
+  if (ran.exitCode !== 0 || ran.timedOut || !answer.success)
     throw unusable(
       path,
-      `${command} gave no credentials: ${ran.stderr?.trim().split('\n').at(-1) || ran.code || 'it said nothing'}`,
+      `${command} gave no credentials: ${ran.stderr.trim().split('\n').at(-1) || ran.startError?.code || 'it said nothing'}`,
     )
   const { token, clientCertificateData: cert, clientKeyData: key } = answer.data.status
   return { ...(token ? { token } : {}), ...(cert && key ? { cert, key } : {}) }

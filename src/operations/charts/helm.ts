@@ -75,7 +75,7 @@ function saidBy(error: unknown): string {
   if (!result) return messageOf(error)
   if (result['timedOut']) return 'it did not finish in time'
   const written = String(result['stderr'] ?? '').trim()
-  return /^Error: ([\s\S]*)/m.exec(written)?.[1] ?? (written || String(result['shortMessage']))
+  return /^Error: ([\s\S]*)/m.exec(written)?.[1] ?? (written || messageOf(error))
 }
 
 /** Logs in where necessary. @returns the words that name the chart */

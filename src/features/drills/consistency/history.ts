@@ -1,5 +1,5 @@
-import { execa } from 'execa'
 import { z } from 'zod'
+import { runProcess } from '../../../base/exec/run.ts'
 
 /** One request of a client for a register. Every value is written at most once. Times come from `nowMs`. */
 export interface Attempt {
@@ -53,7 +53,13 @@ const checkTimeoutMs = 120_000
 /** @param program see `linearizableRecipe` */
 export async function checkHistory(program: string, attempts: readonly Attempt[]): Promise<Linearizable> {
   const input = JSON.stringify(operationsOf(attempts))
-  const { stdout } = await execa(program, { input, timeout: checkTimeoutMs })
+  const { stdout, exitCode, signal, startError } = await runProcess(program, [], {
+    input,
+    timeoutMs: checkTimeoutMs,
+    killOnExit: true,
+  })
+  if (exitCode !== 0)
+    throw startError ?? new Error(`Command failed with ${signal ?? `exit code ${exitCode}`}: ${program}`)
   const results = Object.values(resultsSchema.parse(JSON.parse(stdout)))
   if (results.includes('Illegal')) return 'no'
   return results.length === 0 || results.includes('Unknown') ? 'unknown' : 'yes'
