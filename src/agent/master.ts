@@ -46,7 +46,7 @@ import { isReady, type Node } from './node/node-watch.ts'
 import { ownApi } from './node/own-api.ts'
 import { reportOwnHealth } from './node/own-health.ts'
 import { keepOwnNode } from './node/own-node.ts'
-import { keepRegistered } from './node/registration.ts'
+import { declaredNode, keepRegistered } from './node/registration.ts'
 import { seedNodeIfStuck } from './node/seed-node.ts'
 import { withSettings } from './settings/own-settings.ts'
 import { isMissing, isStopped, stopForGood } from './stopped.ts'
@@ -138,7 +138,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   if (early)
     void until(context, 'apiserver of kubelet', () => returnToOwnApiserver(context, ownNode), longestPauseMs)
   void seedNodeIfStuck(context, ownNode)
-  void keepRegistered(context, nodes)
+  void keepRegistered(context, declaredNode(context, nodes))
   void keepLabel(context, api, ownNode)
   void waitForTurn(context, () => isReady(ownNode()))
     .then(() => until(context, 'controllers', startControllers))

@@ -15,7 +15,7 @@ import { drainSelf } from './node/drain-self.ts'
 import { leaveInTime } from './node/leave.ts'
 import { ownApi } from './node/own-api.ts'
 import { keepOwnNode } from './node/own-node.ts'
-import { keepRegistered } from './node/registration.ts'
+import { declaredNode, keepRegistered } from './node/registration.ts'
 import { rejoinWhenExpired } from './node/rejoin.ts'
 
 const joinConfig = '/etc/holdfast/kubeadm-join.yaml'
@@ -46,7 +46,7 @@ export async function runWorker(context: AgentContext): Promise<void> {
     }
   }
   const { nodes } = keepOwnNode(context, kubeletConf)
-  void keepRegistered(context, nodes)
+  void keepRegistered(context, declaredNode(context, nodes))
   void rejoinWhenExpired(context)
 }
 

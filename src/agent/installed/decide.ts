@@ -24,6 +24,8 @@ export interface Wanted {
   isOn: boolean
   /** An earlier release set this cluster up, and left CoreDNS, kube-proxy and access rules without any mark. */
   adopts: boolean
+  /** An object that exists is left as it is. */
+  createsOnly?: boolean | undefined
 }
 
 export type ObjectStep = { do: 'nothing' | 'delete' } | { do: 'create' | 'replace'; object: Found }
@@ -31,7 +33,7 @@ export type ObjectStep = { do: 'nothing' | 'delete' } | { do: 'create' | 'replac
 export function decideObject(wanted: Wanted, found: Found | undefined): ObjectStep {
   if (!wanted.isOn) return { do: found && mayDelete(wanted, found) ? 'delete' : 'nothing' }
   if (!found) return { do: 'create', object: withMarks(wanted, JSON.parse(JSON.stringify(wanted.manifest))) }
-  if (found.metadata?.deletionTimestamp || isTakenOver(found)) return { do: 'nothing' }
+  if (wanted.createsOnly || found.metadata?.deletionTimestamp || isTakenOver(found)) return { do: 'nothing' }
   const setters = settersOf(found)
   const merged = merge({ before: manifestIn(found), wanted: wanted.manifest, found }, setters) as Found
   const object = isMarked(wanted, found) ? withMarks(wanted, merged) : merged

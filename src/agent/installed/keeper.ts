@@ -20,6 +20,8 @@ interface KeeperOptions {
   /** Reports the objects that cannot be brought in order, and why. */
   say: (reason: string | undefined) => void
   signal: AbortSignal
+  /** Brings deleted objects back, and changes no others. */
+  createsOnly?: boolean
 }
 
 const usualPace = {
@@ -55,7 +57,7 @@ interface Slot {
  * Carries out `decideObject` for each object: once, whenever its manifest changes, and whenever a watch shows that it
  * was deleted, was restored or has another owner. It watches only objects with Holdfast's label, and single objects by name.
  */
-export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPace): Keeper {
+export function startKeeper({ api, say, signal, createsOnly }: KeeperOptions, pace = usualPace): Keeper {
   setMaxListeners(0, signal)
   const slots = new Map<string, Slot>()
   const watches = new Map<string, () => Objects<Watched> | undefined>()
@@ -69,7 +71,7 @@ export function startKeeper({ api, say, signal }: KeeperOptions, pace = usualPac
       const workloads = manifests.filter(isWorkload)
       let turn = Promise.resolve()
       for (const manifest of isOn ? manifests : manifests.toReversed()) {
-        const wanted = { manifest, component: name, isOn, adopts }
+        const wanted = { manifest, component: name, isOn, adopts, createsOnly }
         const known = slots.get(pathOf(manifest))
         const slot = known ?? { wanted, workloads, isDue: false, isBusy: false, existed: false }
         const isNews = !known || textOf(known.wanted) !== textOf(wanted) || (adopts && !known.wanted.adopts)

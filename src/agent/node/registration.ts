@@ -11,41 +11,54 @@ import type { Objects } from '../object-watch.ts'
 import { isStopped } from '../stopped.ts'
 import type { Node } from './node-watch.ts'
 
-const pollIntervalMs = 2_000
 /** A kubelet that has just started registers by itself. */
-const patienceMs = 15_000
+const graceMs = 15_000
 const retryMs = 5_000
+
+export interface OwnNode {
+  pollIntervalMs: number
+  /** Undefined if that is unknown. */
+  exists(): Promise<boolean | undefined>
+  /**
+   * Whether kubelet should register it now.
+   * @throws Error with the reason why it cannot
+   */
+  prepare(): Promise<boolean>
+}
 
 /**
  * kubelet registers its Node only when it starts (`registerWithAPIServer`). If the Node is deleted, or a restored backup
- * lacks it, this restarts kubelet, which registers it with its labels and taints. If the API would refuse that, it
- * reports why instead. Never returns.
+ * lacks it, this restarts kubelet. If the API would refuse the Node, it reports why instead. Never returns.
  */
-export async function keepRegistered(
-  context: AgentContext,
-  nodes: () => Objects<Node> | undefined,
-): Promise<never> {
-  const say = (reason: string | undefined): void => context.say('registration', reason)
-  let dueMs = performance.now() + patienceMs
+export async function keepRegistered(context: Pick<AgentContext, 'say'>, node: OwnNode): Promise<never> {
+  const report = (reason: string | undefined): void => context.say('registration', reason)
+  let dueMs = performance.now() + graceMs
   for (;;) {
-    await sleep(pollIntervalMs)
-    const isThere = nodes()?.has(context.identity.machineId)
-    if (isThere) dueMs = 0
-    if (isThere !== false || isStopped('kubelet')) say(undefined)
+    await sleep(node.pollIntervalMs)
+    const exists = await node.exists()
+    if (exists) dueMs = 0
+    if (exists !== false || isStopped('kubelet')) report(undefined)
     else if (performance.now() >= dueMs) {
       try {
-        if (await wouldRegister(context, admissionTimeoutMs)) {
-          say('this machine has no Node, so kubelet was restarted to register it')
+        if (await node.prepare()) {
+          report('this machine has no Node, so kubelet was restarted to register it')
           await command('systemctl', ['try-restart', 'kubelet'])
         }
-        dueMs = performance.now() + 4 * patienceMs
+        dueMs = performance.now() + 4 * graceMs
       } catch (error) {
-        say(messageOf(error))
+        report(messageOf(error))
         dueMs = performance.now() + retryMs
       }
     }
   }
 }
+
+/** The Node of a machine whose kubelet has its labels and taints as flags. */
+export const declaredNode = (context: AgentContext, nodes: () => Objects<Node> | undefined): OwnNode => ({
+  pollIntervalMs: 2_000,
+  exists: async () => nodes()?.has(context.identity.machineId),
+  prepare: () => wouldRegister(context, admissionTimeoutMs),
+})
 
 /**
  * Registers as kubelet would, with its rights and at its apiserver, but stores nothing.

@@ -1,13 +1,15 @@
 import { nodeLeasesPath } from '../../base/constants.ts'
 import { messageOf } from '../../base/errors.ts'
+import { definitionOf } from '../../clouds/registry.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type Blocker, blockerIn, webhookPaths } from '../../kube/api/admission.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import { exemptionName, hasExemption } from '../../kube/api/exempt-joining.ts'
 import type { Node, WebhookConfiguration } from '../../kube/api/objects.ts'
 import { newKubeletRequest, requestsPath } from '../../state/pki/kubelet-request.ts'
-import { type Check, outcome } from './check.ts'
-import type { CheckContext } from './context.ts'
+import type { ApiCheck } from './check.ts'
+import { outcome } from './check.ts'
+import type { ApiContext } from './context.ts'
 import { leaseRequestMs, systemLeases, webhooksForLeases, withoutLeader } from './controller-leases.ts'
 import { type Condition, isTrue } from './kube-shapes.ts'
 import { reporting, stoppedMachines } from './stopped.ts'
@@ -47,7 +49,7 @@ const mostMachines = 3
  * Names what refuses Holdfast's writes. Agents report their own. For kubelets and controllers, it repeats their
  * requests as dry runs, and only where something is missing: a whole cluster gets no write at all.
  */
-export const nothingBlocks: Check = {
+export const nothingBlocks: ApiCheck = {
   name: 'admission',
   title: 'No webhook, policy or quota blocks Holdfast',
   async run(context) {
@@ -63,7 +65,11 @@ export const nothingBlocks: Check = {
       const reason = `machines join without the webhooks of ${exempting.join(', ')}. If no restore is running, remove their match condition ${exemptionName}`
       return { ok: true, reason, note: 'warning' }
     }
-    const external = seen.ok ? await behindExternalNames(context) : []
+    // Apiservers with seats call Services at their pods' addresses; kubeadm's do not.
+    const external =
+      seen.ok && definitionOf(context.declaration.cluster.spec).controlPlane === 'seats'
+        ? await behindExternalNames(context)
+        : []
     if (external.length === 0) return seen
     const reason = `new masters cannot call ${external.join(', ')}: a Service of type ExternalName does not work for that. Use a \`url\`, or a Service with an EndpointSlice`
     return { ok: true, reason, note: 'warning' }
@@ -71,7 +77,7 @@ export const nothingBlocks: Check = {
 }
 
 /** A restore that was killed leaves it. */
-async function withExemption(context: CheckContext): Promise<string[]> {
+async function withExemption(context: ApiContext): Promise<string[]> {
   const lists = await Promise.all(webhookPaths.map((path) => context.objects<WebhookConfiguration>(path)))
   return lists.flat().flatMap((one) => (hasExemption(one) ? [one.metadata?.name ?? ''] : []))
 }
@@ -91,7 +97,7 @@ function describe(refusals: readonly Refusal[]): string[] {
   })
 }
 
-async function ofAgents(context: CheckContext): Promise<Refusal[]> {
+async function ofAgents(context: ApiContext): Promise<Refusal[]> {
   const { machines } = await context.inventory()
   const reports = await Promise.all(machines.map(({ id }) => context.heartbeat(id)))
   return reports.flatMap((report) =>
@@ -101,7 +107,7 @@ async function ofAgents(context: CheckContext): Promise<Refusal[]> {
   )
 }
 
-async function ofKubelets(context: CheckContext): Promise<Refusal[]> {
+async function ofKubelets(context: ApiContext): Promise<Refusal[]> {
   const [{ machines }, nodes] = await Promise.all([context.inventory(), context.nodes()])
   const stopped = await stoppedMachines(context, reporting)
   const asked = machines
@@ -115,11 +121,7 @@ async function ofKubelets(context: CheckContext): Promise<Refusal[]> {
   return (await Promise.all(unwell.map(({ machine, node }) => ofKubelet(context, machine, node)))).flat()
 }
 
-async function ofKubelet(
-  context: CheckContext,
-  machine: Machine,
-  node: Node | undefined,
-): Promise<Refusal[]> {
+async function ofKubelet(context: ApiContext, machine: Machine, node: Node | undefined): Promise<Refusal[]> {
   const { id, group, zone } = machine
   const declared = context.declaration.groups.find(({ metadata }) => metadata.name === group)?.spec.nodeLabels
   const labels = node?.metadata?.labels ?? {
@@ -147,7 +149,7 @@ async function ofKubelet(
 }
 
 /** Controllers that cannot lead leave everything as it is, so nothing else looks wrong. */
-async function ofControllers(context: CheckContext): Promise<Refusal[]> {
+async function ofControllers(context: ApiContext): Promise<Refusal[]> {
   const tried = (await withoutLeader(context)).map(async (name): Promise<Refusal[]> => {
     const what = `the Lease of ${name}`
     const startedMs = performance.now()
@@ -166,7 +168,7 @@ async function ofControllers(context: CheckContext): Promise<Refusal[]> {
 }
 
 /** Webhooks and aggregated APIs that apiservers cannot call at a pod's address. */
-async function behindExternalNames(context: CheckContext): Promise<string[]> {
+async function behindExternalNames(context: ApiContext): Promise<string[]> {
   const paths = [...webhookPaths, '/apis/apiregistration.k8s.io/v1/apiservices']
   const [services, ...lists] = await Promise.all([
     context.objects<KubeObject & { spec?: { type?: string } }>('/api/v1/services'),
@@ -187,7 +189,7 @@ async function behindExternalNames(context: CheckContext): Promise<string[]> {
     .map(({ metadata }) => metadata?.name ?? '')
 }
 
-async function ofPods(context: CheckContext): Promise<Refusal[]> {
+async function ofPods(context: ApiContext): Promise<Refusal[]> {
   const lists = await Promise.all(
     ['daemonsets', 'deployments'].map((kind) =>
       context.objects<Workload>(`/apis/apps/v1/namespaces/kube-system/${kind}`),
@@ -209,7 +211,7 @@ const lacksPods = ({ spec, status }: Workload): boolean =>
   isTrue({ status: status ?? {} }, 'ReplicaFailure')
 
 /** A rule may apply only to the controller's requests, and a controller waits longer after each refusal. */
-async function ofWorkload(context: CheckContext, { metadata, spec, status }: Workload): Promise<Refusal[]> {
+async function ofWorkload(context: ApiContext, { metadata, spec, status }: Workload): Promise<Refusal[]> {
   const what = `the pods of ${metadata?.name}`
   const pod = {
     ...spec?.template,
@@ -229,9 +231,9 @@ async function ofWorkload(context: CheckContext, { metadata, spec, status }: Wor
 }
 
 async function refusal(
-  context: CheckContext,
+  context: ApiContext,
   what: string,
-  ...request: Parameters<CheckContext['dryRun']>
+  ...request: Parameters<ApiContext['dryRun']>
 ): Promise<Refusal[]> {
   const message = await context.dryRun(...request).then(() => '', messageOf)
   return blockerIn(message) ? [[what, message]] : []

@@ -1,5 +1,5 @@
 import type { Report } from '../../base/events.ts'
-import type { CheckContext } from './context.ts'
+import type { ApiContext, CheckContext } from './context.ts'
 
 /** One condition of a working cluster, with a name. */
 export interface Check<Context = CheckContext> {
@@ -11,8 +11,8 @@ export interface Check<Context = CheckContext> {
   run(context: Context): Promise<CheckOutcome>
 }
 
-/** A check that reads only the Kubernetes API and the cloud's inventory. */
-export type ApiCheck = Check<Pick<CheckContext, 'declaration' | 'inventory' | 'nodes' | 'objects'>>
+/** A check that needs no seats, so every control plane runs it. */
+export type ApiCheck = Check<ApiContext>
 
 export const passed = (reason: string): CheckOutcome => ({ ok: true, reason })
 export const failed = (reason: string): CheckOutcome => ({ ok: false, reason })

@@ -72,6 +72,18 @@ export interface CheckContext {
   close(): void
 }
 
+/** The Kubernetes API, the machines, and what their agents report. */
+export type ApiContext = Pick<
+  CheckContext,
+  'declaration' | 'inventory' | 'heartbeat' | 'nodes' | 'objects' | 'kubeletHealth' | 'dryRun'
+>
+
+export const dryRunWith =
+  (api: () => Promise<KubeApi>): CheckContext['dryRun'] =>
+  async (method, path, body) => {
+    await (await api())[method === 'POST' ? 'create' : 'patch'](`${path}?dryRun=All`, body)
+  }
+
 export function createCheckContext({
   cloud,
   declaration,
@@ -148,9 +160,7 @@ export function createCheckContext({
     nodes: () => items<Node>('/api/v1/nodes'),
     kubeletHealth: (node) =>
       once(`kubelet of ${node}`, async () => (await api()).rawGet(`/api/v1/nodes/${node}/proxy/healthz`)),
-    async dryRun(method, path, body) {
-      await (await api())[method === 'POST' ? 'create' : 'patch'](`${path}?dryRun=All`, body)
-    },
+    dryRun: dryRunWith(api),
     systemPods: () => items<Pod>('/api/v1/namespaces/kube-system/pods'),
     coredns: () =>
       once('coredns', async () =>

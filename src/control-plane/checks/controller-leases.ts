@@ -2,7 +2,7 @@ import { controllers } from '../../core/quorum/components.ts'
 import { webhookPaths } from '../../kube/api/admission.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
 import type { Lease } from '../../kube/api/objects.ts'
-import type { CheckContext } from './context.ts'
+import type { ApiContext } from './context.ts'
 
 export const systemLeases = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases'
 
@@ -16,7 +16,7 @@ interface Configuration extends KubeObject {
 }
 
 /** The controllers whose Lease is not being renewed. */
-export async function withoutLeader(context: CheckContext): Promise<string[]> {
+export async function withoutLeader(context: ApiContext): Promise<string[]> {
   const leases = await context.objects<Lease>(systemLeases)
   return controllers.filter((name) => {
     const lease = leases.find(({ metadata }) => metadata?.name === name)
@@ -25,7 +25,7 @@ export async function withoutLeader(context: CheckContext): Promise<string[]> {
 }
 
 /** The webhooks whose rules cover Leases. Their selectors may still exempt kube-system. */
-export async function webhooksForLeases(context: CheckContext): Promise<string[]> {
+export async function webhooksForLeases(context: ApiContext): Promise<string[]> {
   const lists = await Promise.all(webhookPaths.map((path) => context.objects<Configuration>(path)))
   return lists
     .flat()

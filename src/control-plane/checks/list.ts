@@ -1,11 +1,13 @@
-import type { Check } from './check.ts'
+import { nothingBlocks } from './admission.ts'
+import type { ApiCheck, Check } from './check.ts'
 import { apiserversReady, componentsStarted, corednsAvailable, kubeProxyPods } from './components.ts'
 import { etcdVoters } from './etcd.ts'
 import { founding } from './founding.ts'
 import { balancerTargets, endpointReady, machinesRunning } from './machines.ts'
 import { kubeletsReached, mastersReady, workersReady } from './nodes.ts'
+import { builtInRoles } from './roles.ts'
 
-/** All conditions of a working cluster, in the order in which they are usually met. Every command uses this list. */
+/** The conditions of a working cluster with seats, in the order in which they are usually met. */
 export const clusterChecks: readonly Check[] = [
   machinesRunning,
   founding,
@@ -21,3 +23,6 @@ export const clusterChecks: readonly Check[] = [
   kubeProxyPods,
   corednsAvailable,
 ]
+
+/** What `validate` asks of the API, with any control plane. */
+export const apiChecks: readonly ApiCheck[] = [nothingBlocks, builtInRoles]

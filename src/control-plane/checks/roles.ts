@@ -1,6 +1,7 @@
 import { installedLabel } from '../../base/constants.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
-import { type Check, failed, passed } from './check.ts'
+import type { ApiCheck } from './check.ts'
+import { failed, passed } from './check.ts'
 
 interface Binding extends KubeObject {
   roleRef?: { name?: string }
@@ -9,7 +10,7 @@ interface Binding extends KubeObject {
 const rbac = '/apis/rbac.authorization.k8s.io/v1'
 
 /** Kubernetes creates its own roles only when an apiserver starts. Components that lack theirs stay Ready. */
-export const builtInRoles: Check = {
+export const builtInRoles: ApiCheck = {
   name: 'roles',
   title: 'Kubernetes’ own roles exist',
   async run(context) {

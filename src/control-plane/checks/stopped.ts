@@ -1,7 +1,7 @@
 import { type ComponentName, isComponent, stoppedBy } from '../../core/quorum/components.ts'
 import { stoppedOnPurpose } from '../../state/store/heartbeats.ts'
 import type { CheckOutcome } from './check.ts'
-import type { CheckContext } from './context.ts'
+import type { ApiContext } from './context.ts'
 
 /** Components that kubelet needs to report. On a master it reports to the apiserver on the same machine. */
 export const reporting: readonly ComponentName[] = ['containerd', 'kubelet', 'kube-apiserver']
@@ -10,7 +10,7 @@ export const reporting: readonly ComponentName[] = ['containerd', 'kubelet', 'ku
 export type Stopped = ReadonlyMap<string, readonly ComponentName[]>
 
 export async function stoppedMachines(
-  context: CheckContext,
+  context: ApiContext,
   components: readonly ComponentName[],
 ): Promise<Stopped> {
   const { machines } = await context.inventory()

@@ -16,6 +16,7 @@ import { kubeletProblems } from './checks/kubelet-problems.ts'
 import { upgradePreflight } from './checks/preflight.ts'
 import { etcdProblems, programProblems, roomProblems, unsupported } from './checks/upgrade-problems.ts'
 import type { Access } from './connect/access.ts'
+import { readInstalled } from './installed.ts'
 import type { KubeletConfig } from './manifests/kubelet-config.ts'
 import { dataFolderIn } from './manifests/static-pod.ts'
 import { nodeConfiguration } from './observe/cluster-configuration.ts'
@@ -83,7 +84,12 @@ async function examineUpgrade(hosts: Hosts, seen: ObservedCluster, version: stri
       ...(upgraded.some(({ isOwn }) => isOwn) ? unsupported(version) : []),
       ...(shared ? [] : [noSharedConfig]),
       ...upgraded.flatMap(({ lacking, problems }) => [...lacking, ...problems]),
-      ...(hasMasters ? addonDriftProblems(await readAddons(api)) : []),
+      ...(hasMasters
+        ? addonDriftProblems(
+            await readAddons(api),
+            (await readInstalled(api)).map(({ name }) => name),
+          )
+        : []),
       ...warnings,
     ],
   }

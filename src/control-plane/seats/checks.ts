@@ -7,14 +7,12 @@ import { type OperatorCredentials, operatorCredentials } from '../../state/pki/c
 import { readGenesis } from '../../state/store/etcd-records.ts'
 import { readHeartbeat } from '../../state/store/heartbeats.ts'
 import { addonChecks } from '../checks/addons.ts'
-import { nothingBlocks } from '../checks/admission.ts'
 import { agentsReport, noRepairs, workloadsRun } from '../checks/agents.ts'
 import { recentBackups } from '../checks/backups.ts'
 import type { CheckResult } from '../checks/check.ts'
 import { type CheckContext, createCheckContext } from '../checks/context.ts'
 import { roomOnDisks, sameData } from '../checks/etcd.ts'
-import { clusterChecks } from '../checks/list.ts'
-import { builtInRoles } from '../checks/roles.ts'
+import { apiChecks, clusterChecks } from '../checks/list.ts'
 import { runChecks, waitForChecks } from '../checks/run.ts'
 import { nothingUnfinished } from '../checks/unfinished.ts'
 import type { Upkeep } from '../control-plane.ts'
@@ -56,8 +54,7 @@ export async function checkSeats(
         nothingUnfinished,
         agentsReport,
         workloadsRun,
-        nothingBlocks,
-        builtInRoles,
+        ...apiChecks,
         recentBackups,
         ...addonChecks(context.declaration),
       ]

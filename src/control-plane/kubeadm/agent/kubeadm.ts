@@ -72,3 +72,7 @@ export async function pullImages({
     if (present !== undefined) throw error
   })
 }
+
+/** kubeadm's manifests of an add-on, as YAML. Changes nothing. */
+export const printAddon = ({ addon, ...input }: KubeadmInput & { addon: string }): Promise<string> =>
+  kubeadm(['init', 'phase', 'addon', addon, '--print-manifest'], input)

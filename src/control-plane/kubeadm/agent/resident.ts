@@ -14,6 +14,7 @@ import { closePodNetwork, prepareKernelForPods } from '../../../agent/node/close
 import { ownApi } from '../../../agent/node/own-api.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
 import { routeServices } from '../../../agent/node/pod-network.ts'
+import { keepRegistered } from '../../../agent/node/registration.ts'
 import { collectGarbage, feedWatchdog, print, say, waiting } from '../../../agent/program.ts'
 import { superviseWorkloads, type Workloads } from '../../../agent/workloads/supervise.ts'
 import { messageOf } from '../../../base/errors.ts'
@@ -33,7 +34,9 @@ import { lifetimeMs, ownCertificates } from './certificates.ts'
 import { keepEndpointName } from './endpoint.ts'
 import { ownMember, ownUrl } from './etcd.ts'
 import { ownSettings } from './files.ts'
+import { installedKeeper } from './installed.ts'
 import { livenessKeeper, probeEveryMs } from './liveness.ts'
+import { hostNode } from './own-node.ts'
 import { isActive, ownManifests } from './static-pods.ts'
 
 const minuteMs = 60_000
@@ -54,6 +57,7 @@ export async function runResident(): Promise<void> {
   if (hasPodNetwork) void repeat('settings of the kernel', 5_000, prepareKernelForPods)
   if (hasPodNetwork) void routeServices(context)
   if (hasPodNetwork || settings.hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
+  void keepRegistered(context, hostNode(settings, isVoter))
   void repeat('name of the endpoint', 5_000, keepEndpointName)
   void repeat('load balancer', closeEveryMs, sessionKeeper())
   void repeat('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))
@@ -69,6 +73,11 @@ export async function runResident(): Promise<void> {
     void sleep(minuteMs).then(() => repeat('backups', minuteMs, () => backUpIfDue(cluster)))
     void sleep(minuteMs).then(() => repeat('space of etcd', minuteMs, spaceKeeper()))
     void repeat('apiserver', probeEveryMs, livenessKeeper())
+    void repeat(
+      'CoreDNS and kube-proxy',
+      10_000,
+      installedKeeper(ownApi(inKubernetes('admin.conf')), isLeader),
+    )
     if (settings.hasAddons) void repeat('add-ons', 5_000, () => coordinate(context.workloads, cluster))
   }
   await command('systemd-notify', ['--ready'], { env: { NOTIFY_SOCKET: process.env['NOTIFY_SOCKET'] ?? '' } })
@@ -131,6 +140,19 @@ async function roleInEtcd(): Promise<{ leads: boolean; urls: string[] }> {
   }
 }
 
+const isLeader = (): Promise<boolean> =>
+  roleInEtcd().then(
+    ({ leads }) => leads,
+    () => false,
+  )
+
+/** A member that was removed has stopped, and a learner refuses to list the members. */
+const isVoter = (): Promise<boolean> =>
+  roleInEtcd().then(
+    () => true,
+    () => false,
+  )
+
 /** Each follower keeps backups on its own disk. The leader has enough to do. */
 async function backUpIfDue({ metadata, spec }: ClusterSpec): Promise<'skipped' | undefined> {
   const taken = await backupsInFolder(backupsFolder).list(metadata.name, ignoreNewer)
@@ -158,6 +180,5 @@ function spaceKeeper(): () => Promise<void> {
 
 /** etcd has one leader at a time, so its master can look after the add-ons without a lock. */
 async function coordinate(workloads: Workloads, declared: ClusterSpec): Promise<void> {
-  const { leads } = await roleInEtcd().catch(() => ({ leads: false }))
-  workloads.assign({ coordinates: leads, declared })
+  workloads.assign({ coordinates: await isLeader(), declared })
 }

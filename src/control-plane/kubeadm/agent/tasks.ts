@@ -8,7 +8,7 @@ import { nameEndpoint, pointKubeconfigs } from './endpoint.ts'
 import { forbidFounding, guardEtcd, restoreEtcdManifest } from './etcd-guard.ts'
 import { readFiles, writeFiles } from './files.ts'
 import { freezePodNetwork } from './freeze-network.ts'
-import { pullImages } from './kubeadm.ts'
+import { printAddon, pullImages } from './kubeadm.ts'
 import { endApiserver, forgetMaster, prepareMaster, startMember, startPods } from './master.ts'
 import {
   checkRoom,
@@ -34,6 +34,7 @@ export const tasks = {
   'read-files': readFiles,
   'write-files': alone(writeFiles),
   'pull-images': pullImages,
+  'print-addon': printAddon,
   'name-endpoint': alone(nameEndpoint),
   'point-kubeconfigs': alone(pointKubeconfigs),
   certify: alone(certify),

@@ -21,9 +21,14 @@ export const readAddons = async (api: KubeApi): Promise<KubeadmAddons> => ({
   coredns: await api.tryGet<Workload>(paths.coredns),
 })
 
-/** The phases that would bring back what an administrator has removed, such as kube-proxy next to Cilium. Pure. */
-export const phasesToSkip = (addons: KubeadmAddons): string[] =>
-  Object.entries(addons).flatMap(([name, workload]) => (workload ? [] : `addon/${name}`))
+/**
+ * The phases that would bring back what an administrator has removed, such as kube-proxy next to Cilium. Pure.
+ * @param kept add-ons that Holdfast upgrades itself
+ */
+export const phasesToSkip = (addons: KubeadmAddons, kept: readonly string[] = []): string[] =>
+  Object.entries(addons).flatMap(([name, workload]) =>
+    workload && !kept.includes(name) ? [] : `addon/${name}`,
+  )
 
 /** The fields in a set of managed fields, down to those of a container. */
 function fieldsIn(set: unknown, path: readonly string[] = []): string[] {
@@ -43,13 +48,13 @@ const isKept = (field: string): boolean =>
   /^spec\.replicas$|\.annotations(\.kubectl\.kubernetes\.io\/restartedAt)?$/.test(field)
 
 /** What others than kubeadm have set in these workloads. Pure. */
-export function addonDriftProblems(addons: KubeadmAddons): Problem[] {
+export function addonDriftProblems(addons: KubeadmAddons, kept: readonly string[] = []): Problem[] {
   return Object.entries(addons).flatMap(([name, workload]) => {
     const fields = (workload?.metadata?.managedFields ?? [])
       .filter(({ manager }) => manager !== 'kubeadm')
       .flatMap(({ fieldsV1 }) => fieldsIn(fieldsV1))
       .filter((field) => field.startsWith('spec.') && !isKept(field))
-    if (fields.length === 0) return []
+    if (fields.length === 0 || kept.includes(name)) return []
     return warning(
       name,
       `the upgrade replaces ${name} in kube-system with kubeadm's own, which drops your changes of ${[...new Set(fields)].join(', ')}`,

@@ -1,5 +1,7 @@
 import { messageOf } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
+import { once } from '../../../base/once.ts'
+import type { Machine } from '../../../core/inventory.ts'
 import { planConversion } from '../../../core/plan/convert.ts'
 import { type HostNode, hasControlPlane, isManaged } from '../../../core/plan/host-node.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
@@ -10,8 +12,13 @@ import { backupIntervalMs } from '../../../spec/backups.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import type { BalancerSpec, ClusterSpec, Declaration } from '../../../spec/types.ts'
+import { hostsZone } from '../../../spec/types.ts'
+import { stoppedPart } from '../../../state/store/heartbeats.ts'
 import { addonChecks } from '../../checks/addons.ts'
-import type { CheckResult } from '../../checks/check.ts'
+import type { ApiCheck, CheckResult } from '../../checks/check.ts'
+import type { ApiContext } from '../../checks/context.ts'
+import { dryRunWith } from '../../checks/context.ts'
+import { apiChecks } from '../../checks/list.ts'
 import { runCheck } from '../../checks/run.ts'
 import type { Access } from '../connect/access.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
@@ -81,7 +88,7 @@ export async function checkHosts(
     isThorough ? backups(seen, declaration.cluster) : asWarning(backups(seen, declaration.cluster)),
     result('certificates', 'Certificates are valid for 30 more days', expiring(nodes), 'none expires soon'),
     ...agents(seen),
-    ...(isThorough ? await addons(access, declaration, seen) : []),
+    ...(isThorough ? await commonChecks(access, declaration, seen) : []),
   ]
 }
 
@@ -163,24 +170,52 @@ function agents({ nodes, facts }: ObservedCluster): CheckResult[] {
   return [asWarning(result('agents', 'Agents work', faults, `${facts.size} agents`))]
 }
 
-async function addons(
-  { api }: Access,
+/** The checks that every control plane runs. */
+async function commonChecks(
+  { api, readApi }: Access,
   { cluster, groups }: Declaration,
   { facts, nodes }: ObservedCluster,
 ): Promise<CheckResult[]> {
-  if (![...facts.values()].some(({ settings }) => settings?.hasAddons)) return []
-  const declaration = { cluster: withWorkingAddons(cluster), groups }
-  const objects = async <T>(path: string): Promise<T[]> =>
-    (await (await api()).list<T>(`${path}?resourceVersion=0`)).items
-  const context = {
-    declaration,
-    objects,
-    nodes: () => objects<never>('/api/v1/nodes'),
-    inventory: async () => ({ groups: [], machines: [], volumes: [] }),
+  const objects = once((path: string) =>
+    readApi(async (one) => (await one.list(`${path}?resourceVersion=0`)).items),
+  )
+  // A webhook may be the reason why a declared host has no Node.
+  const hosts = [
+    ...nodes,
+    ...(cluster.spec.hosts ?? []).filter(({ name }) => !nodes.some((node) => node.name === name)),
+  ]
+  const machines = hosts.map(
+    (host): Machine => ({
+      ...{ id: host.name, address: host.address, group: '', zone: hostsZone, bootedAt: '' },
+      role: 'member' in host && host.member ? 'master' : 'node',
+      state: 'unreachable' in host && host.unreachable ? 'stopped' : 'running',
+    }),
+  )
+  const context: ApiContext = {
+    declaration: { cluster: withWorkingAddons(cluster), groups },
+    objects: objects as ApiContext['objects'],
+    nodes: () => context.objects('/api/v1/nodes'),
+    inventory: async () => ({ groups: [], machines, volumes: [] }),
+    async heartbeat(machine) {
+      const stopped = nodes.find(({ name }) => name === machine)?.stopped?.join(', ')
+      return {
+        machine,
+        at: '',
+        waiting: { ...facts.get(machine)?.waiting, ...(stopped && { [stoppedPart]: stopped }) },
+      }
+    },
+    // kubeadm's kubelets sign their own serving certificates, so nothing can refuse those.
+    kubeletHealth: async () => 'ok',
+    dryRun: dryRunWith(api),
   }
-  const results = await Promise.all(addonChecks(declaration).map((check) => runCheck(check, context)))
+  const run = (checks: readonly ApiCheck[]) => Promise.all(checks.map((check) => runCheck(check, context)))
+  const hasAddons = [...facts.values()].some(({ settings }) => settings?.hasAddons)
+  const [ofApi, ofAddons] = await Promise.all([
+    run(apiChecks),
+    run(hasAddons ? addonChecks(context.declaration) : []),
+  ])
   // Kubernetes takes five minutes to move the pods of a lost host.
-  return nodes.some(({ unreachable }) => unreachable) ? results.map(asWarning) : results
+  return [...ofApi, ...(nodes.some(({ unreachable }) => unreachable) ? ofAddons.map(asWarning) : ofAddons)]
 }
 
 const voters = (masters: readonly HostNode[]): string =>

@@ -14,6 +14,7 @@ import { createSecretsKey } from '../../../state/pki/secrets-keys.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { ownAddress } from '../checks/examine.ts'
 import { driverOf, readRuntime } from '../checks/runtime.ts'
+import { kubeadmAddons } from '../installed.ts'
 import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.ts'
 import { manifestsFor } from '../manifests/new-manifests.ts'
 import { apiPortIn, versionIn } from '../manifests/static-pod.ts'
@@ -24,6 +25,7 @@ import { hasOwnPrograms } from '../observe/installation.ts'
 import { nodePath } from '../observe/nodes.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { foundingMark, kubeadmFile, placeholderMark } from '../paths.ts'
+import { installAddons } from './install-addons.ts'
 import { pullImagesOn } from './pull-images.ts'
 import { startAgents } from './start-agents.ts'
 import { hostsNamed, type StepContext, workingMaster } from './step-context.ts'
@@ -171,6 +173,9 @@ export async function foundCluster(context: StepContext, names: readonly string[
     ['kubeadm', 'init', `--skip-phases=${skipped}`, '--skip-token-print', `--config=${kubeadmFile}`],
     { timeoutMs: kubeadmTimeoutMs },
   )
+  // A restored cluster gets its objects from the backup.
+  const identity = { name, address, port: endpoint.port }
+  if (!former) await installAddons(context, host, { configuration, identity }, kubeadmAddons)
   await startAgents(context, names)
   await host.run(['rm', '-f', foundingMark])
 }

@@ -14,6 +14,7 @@ import {
   withProxyFields,
 } from '../observe/recorded-settings.ts'
 import { kubeProxyOn, restartKubeProxy } from './endpoint.ts'
+import { recordProxyConfig } from './install-addons.ts'
 import type { StepContext } from './step-context.ts'
 
 /** For a merge patch of kubeadm-config. */
@@ -62,6 +63,7 @@ export async function configureKubeProxy(context: StepContext): Promise<void> {
     await record(good.recorded)
     throw settingsFailed(fault, faults)
   }
+  await recordProxyConfig(api)
   const digest = kubeProxyDigest(fields)
   await record(digest ? { ...trial, digest } : undefined)
 }

@@ -13,6 +13,7 @@ import { kubeApi } from '../../../kube/api/api.ts'
 import { versionError, withoutV } from '../../../spec/kubernetes-version.ts'
 import { phasesToSkip, readAddons } from '../checks/addon-drift.ts'
 import { readFiles } from '../connect/read-files.ts'
+import { readInstalled } from '../installed.ts'
 import { keepingPatch } from '../manifests/kubelet-config.ts'
 import type { ClusterConfiguration } from '../observe/cluster-configuration.ts'
 import { hasOwnPrograms, type Installation, ownFolder, readInstallation } from '../observe/installation.ts'
@@ -22,6 +23,7 @@ import { heldPackages, holdPackages, installPackages, type WantedPackages } from
 import { inKubernetes } from '../paths.ts'
 import { drain, uncordonHosts } from './drain.ts'
 import { writeConfiguration } from './endpoint.ts'
+import { installAddons } from './install-addons.ts'
 import { keepingPodsReady } from './kubelet.ts'
 import { pullImagesOn } from './pull-images.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext, untilReady } from './step-context.ts'
@@ -56,14 +58,9 @@ async function upgradeNode(context: StepContext, seen: ObservedCluster, one: Con
   const configuration = withEtcdImage(seen, version)
   const isFirst = isMaster(node) && seen.version !== version
   const addons = await readAddons(await context.api())
+  const upgraded = { ...configuration, kubernetesVersion: `v${version}` }
   const prepare = (other: ConnectedNode): Promise<void> =>
-    prepareNode(
-      context,
-      seen,
-      other,
-      { ...configuration, kubernetesVersion: `v${version}` },
-      !!addons['kube-proxy'],
-    )
+    prepareNode(context, seen, other, upgraded, !!addons['kube-proxy'])
   // What may fail on any node comes before the first change.
   const prepared = isFirst ? seen.nodes.filter(({ unreachable }) => !unreachable) : [node]
   for (const other of prepared) await prepare(connected(context, other))
@@ -76,7 +73,8 @@ async function upgradeNode(context: StepContext, seen: ObservedCluster, one: Con
     await writeConfiguration(await context.api(), configuration)
   const verb = isFirst ? ['apply', `v${version}`, '--yes'] : ['node']
   // The plan has run the preflight.
-  const skipped = ['preflight', ...phasesToSkip(addons)]
+  const kept = (await readInstalled(await context.api())).map(({ name }) => name)
+  const skipped = ['preflight', ...phasesToSkip(addons, kept)]
   await host.run(['kubeadm', 'upgrade', ...verb, `--skip-phases=${skipped}`, `--patches=${patchesFolder}`], {
     timeoutMs: upgradeTimeoutMs,
   })
@@ -85,9 +83,20 @@ async function upgradeNode(context: StepContext, seen: ObservedCluster, one: Con
   await upgradeKubelet(context, one, installation, version)
   await untilBack(context, node.name, version)
   if (isMaster(node)) await untilSteady(context, one)
+  // Like kubeadm, after the last master: kube-proxy must not be newer than any apiserver.
+  if (kept.length > 0 && isMaster(node) && (await mastersHave(context, version))) {
+    context.progress(`upgrading ${kept.join(' and ')}`)
+    const identity = { name: node.name, address: node.address, port: context.cluster.spec.api.port }
+    await installAddons(context, host, { configuration: upgraded, identity }, kept)
+  }
   await uncordonHosts(context, [node.name])
   await host.run(['rm', '-rf', inKubernetes(workFolder)])
 }
+
+const mastersHave = async (context: StepContext, version: string): Promise<boolean> =>
+  (await context.look()).nodes
+    .filter(isMaster)
+    .every(({ versions = [''] }) => versions.every((one) => compareVersions(one, version) >= 0))
 
 /** Gets a node's images. Changes nothing that runs. */
 async function prepareNode(

@@ -1,0 +1,25 @@
+import { startKeeper } from '../../../agent/installed/keeper.ts'
+import { say } from '../../../agent/program.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import { readInstalled } from '../installed.ts'
+
+/**
+ * The leader's master brings back deleted objects of CoreDNS and kube-proxy. It changes none that exist, so it cannot
+ * undo an administrator's own `kubeadm upgrade`.
+ */
+export function installedKeeper(
+  api: () => Promise<KubeApi>,
+  isLeader: () => Promise<boolean>,
+): () => Promise<void> {
+  let running: { text: string; stop: AbortController } | undefined
+  return async () => {
+    const components = (await isLeader()) ? await readInstalled(await api()) : []
+    const text = JSON.stringify(components)
+    if (text === running?.text) return
+    running?.stop.abort()
+    running = { text, stop: new AbortController() }
+    if (components.length === 0) return
+    const report = (reason: string | undefined): void => say('installed objects', reason)
+    startKeeper({ api, say: report, signal: running.stop.signal, createsOnly: true }).keep(components)
+  }
+}
