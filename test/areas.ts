@@ -13,10 +13,10 @@ const listed: Record<string, Area> = {
   assets: { only: ['assets-bundle', 'interrupt'] },
   aws: { also: ['aws-cluster'] },
   'aws-master': { only: ['aws-master'] },
-  changes: { only: ['09-workers', '12-five-masters'], also: ['05-certificates', '10-changes'] },
+  changes: { only: ['05-certificates', '09-workers', '12-five-masters'], also: ['10-changes'] },
   commands: {
-    only: ['03-figures'],
-    also: ['02-verbs', '04-addons', '05-etcd-maintenance', '07-components', 'haproxy'],
+    only: ['03-figures', '07-components', '09-network-policies'],
+    also: ['02-verbs', '04-addons', '05-etcd-maintenance', 'haproxy'],
   },
   drills: { also: ['04-drills'] },
   etcd: { only: ['etcd-damaged-data', 'etcd-forgotten-member', 'etcd-quota'] },
@@ -27,11 +27,11 @@ const listed: Record<string, Area> = {
   'hosts-changes': { also: ['hosts'] },
   'hosts-create': { only: ['hosts-create'] },
   'hosts-faults': { only: ['hosts-faults'] },
-  package: { also: ['package'] },
+  package: { only: ['cdk-package'], also: ['package'] },
   recovery: { only: ['14-recovery-killed'], also: ['13-recover'] },
   up: { only: ['10-host-reboot', '11-up-killed'] },
   upgrade: { only: ['13-upgrade'] },
-  watching: { also: ['04-page', '04-support-bundle'] },
+  watching: { only: ['04-page'], also: ['04-support-bundle'] },
 }
 
 const paths = (names: string[] = []): string[] => names.map((name) => `test/e2e/${name}.test.ts`)

@@ -112,7 +112,7 @@ describe('the bundled kubectl and the exported kubeconfig', () => {
   })
 })
 
-describe('a running cluster is changed by its declaration', () => {
+describe.runIf(isSoak)('a running cluster is changed by its declaration', () => {
   test('edited: the plan is shown first, update carries it out', async () => {
     const editor = join(base, 'editor')
     writeFileSync(editor, '#!/bin/sh\nsed -i "s/^  size: 1$/  size: 2/" "$1"\n')

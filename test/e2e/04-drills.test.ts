@@ -36,17 +36,20 @@ async function noNamespaceIsLeft() {
   expect(kept.map(({ metadata }) => metadata.name).join()).not.toContain('holdfast-drill-')
 }
 
-test('a drill is killed: its fault ends by itself, and `drill stop` removes the rest', async () => {
-  const running = await begin('hang-apiserver', '5s')
+test.runIf(isSoak)(
+  'a drill is killed: its fault ends by itself, and `drill stop` removes the rest',
+  async () => {
+    const running = await begin('hang-apiserver', '5s')
 
-  running.child.kill('SIGKILL')
+    running.child.kill('SIGKILL')
 
-  await eventually('the fault ends', 30_000, nothingIsLeft)
-  expect(await askJson(['drill', 'stop', clusterName])).toMatchObject({ drill: 'hang-apiserver' })
-  await noNamespaceIsLeft()
-  expect(await askJson(['drill', 'stop', clusterName])).toEqual({ cluster: clusterName, machines: [] })
-  await mustBeWell()
-})
+    await eventually('the fault ends', 30_000, nothingIsLeft)
+    expect(await askJson(['drill', 'stop', clusterName])).toMatchObject({ drill: 'hang-apiserver' })
+    await noNamespaceIsLeft()
+    expect(await askJson(['drill', 'stop', clusterName])).toEqual({ cluster: clusterName, machines: [] })
+    await mustBeWell()
+  },
+)
 
 test.runIf(isSoak)('`drill stop` ends a drill that runs in another process', async () => {
   const running = await begin('partition-one-way', '10m')

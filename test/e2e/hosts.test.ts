@@ -180,7 +180,7 @@ test('agents stay small', async () => {
   }
 })
 
-test('after every host has restarted, the old kubeconfig works and kubelets report', async () => {
+soak('after every host has restarted, the old kubeconfig works and kubelets report', async () => {
   await Promise.all(bed.hosts.map((one) => restartHost(bed.home, one)))
 
   await expectReporting(old)
