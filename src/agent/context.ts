@@ -16,17 +16,17 @@ export interface AgentContext {
   /** The second process, which does everything that reads users' objects. The agent itself reads none. */
   workloads: Workloads
   identity: Identity
-  surroundings: InstanceProvider
-  /** One answer of the cloud. It costs less than `surroundings.machines`, but a machine that it lacks may be alive. */
-  glance: InstanceProvider['machines']
+  provider: InstanceProvider
+  /** One answer of the cloud. It costs less than `provider.machines`, but a machine that it lacks may be alive. */
+  listUnconfirmedMachines: InstanceProvider['machines']
   store: RememberingStore
-  /** Something happened, so `store` must not repeat old answers. `say` with a reason does this, too. */
+  /** Something happened, so `store` must not repeat old answers. `reportWaiting` with a reason does this, too. */
   wake(): void
   cluster: ClusterSpec
   /** The declared settings that this machine was created with. */
   settings: SettingsRecord
   /** Why each part waits, for the heartbeat and for `logs`: part → last reason; undefined when it is done. */
-  say(part: string, reason: string | undefined): void
+  reportWaiting(part: string, reason: string | undefined): void
 }
 
 export const folders = {

@@ -9,7 +9,7 @@ export interface Duty {
   context: WorkloadsContext
   api: () => Promise<KubeApi>
   /** Reports what each part of its work is waiting for. */
-  say: (part: string, reason: string | undefined) => void
+  reportWaiting: (part: string, reason: string | undefined) => void
   /** Aborted when the add-on is disabled or another master takes over. */
   signal: AbortSignal
 }
@@ -24,17 +24,17 @@ const againEveryMs = 300_000
  * @param essence what to keep of an object, if anything
  */
 export function runController<T extends KubeObject>(
-  { api, say, signal }: Duty,
+  { api, reportWaiting, signal }: Duty,
   resource: string,
   work: (objects: readonly T[]) => Promise<void>,
   essence: (object: T) => T | undefined = withoutHistory,
 ): void {
-  const sayWhy = (reason: string | undefined) => say(resource, reason)
+  const sayWhy = (reason: string | undefined) => reportWaiting(resource, reason)
   const onChange = nudged(() => work([...(objects()?.values() ?? [])]), sayWhy, signal)
   const objects = watchObjects<T>(api, `/api/v1/${resource}`, {
     essence,
     onChange,
-    say: (reason) => say(`watching ${resource}`, reason),
+    reportWaiting: (reason) => reportWaiting(`watching ${resource}`, reason),
     signal,
   })
   const timer = setInterval(() => objects() && onChange(), againEveryMs)
@@ -49,7 +49,7 @@ const withoutHistory = <T extends KubeObject>(object: T): T => {
 /** @returns a function that runs `work` soon, never twice at the same time, and retries until it succeeds */
 export function nudged(
   work: () => Promise<void>,
-  say: (reason: string | undefined) => void,
+  reportWaiting: (reason: string | undefined) => void,
   signal?: AbortSignal,
 ): () => void {
   let wanted = false
@@ -60,16 +60,16 @@ export function nudged(
       wanted = false
       try {
         await work()
-        say(undefined)
+        reportWaiting(undefined)
         pauseMs = retryMs
       } catch (error) {
-        say(messageOf(error))
+        reportWaiting(messageOf(error))
         wanted = true
         await sleep(pauseMs)
         pauseMs = Math.min(2 * pauseMs, longestPauseMs)
       }
     }
-    if (signal?.aborted) say(undefined)
+    if (signal?.aborted) reportWaiting(undefined)
     running = false
   }
   return () => {

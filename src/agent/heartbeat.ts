@@ -8,7 +8,7 @@ const lookMs = 1_000
 
 /** If the store is unavailable, heartbeats are skipped. That does no harm. */
 export async function runHeartbeat(
-  context: Pick<AgentContext, 'identity' | 'surroundings'>,
+  context: Pick<AgentContext, 'identity' | 'provider'>,
   waiting: () => Record<string, string>,
   seat: () => string | undefined,
 ): Promise<never> {
@@ -21,7 +21,7 @@ export async function runHeartbeat(
 
 /** Each call writes a heartbeat if its content changed or the last one is old. */
 export function heartbeats(
-  { identity, surroundings }: Pick<AgentContext, 'identity' | 'surroundings'>,
+  { identity, provider }: Pick<AgentContext, 'identity' | 'provider'>,
   waiting: () => Record<string, string>,
   seat: () => string | undefined,
   now: () => number = () => performance.now(),
@@ -30,7 +30,7 @@ export function heartbeats(
   let last: { said: string; atMs: number } | undefined
   return async () => {
     const said = JSON.stringify(waiting())
-    if (said === last?.said && now() - last.atMs <= (surroundings.restMs ?? everyMs)) return
+    if (said === last?.said && now() - last.atMs <= (provider.restMs ?? everyMs)) return
     const own = seat()
     const beat: Heartbeat = {
       machine,
@@ -38,7 +38,7 @@ export function heartbeats(
       ...(own ? { seat: own } : {}),
       waiting: waiting(),
     }
-    await surroundings.store().put(keys.machine(cluster, machine), heartbeatFormat.write(beat))
+    await provider.store().put(keys.machine(cluster, machine), heartbeatFormat.write(beat))
     last = { said, atMs: now() }
   }
 }

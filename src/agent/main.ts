@@ -14,7 +14,15 @@ import { runMaster } from './master.ts'
 import { closePodNetwork } from './node/close-pod-network.ts'
 import { loadImages, loadMasterImages } from './node/images.ts'
 import { routeServices } from './node/pod-network.ts'
-import { collectGarbage, feedWatchdog, print, printAnswer, runProgram, say, waiting } from './program.ts'
+import {
+  collectGarbage,
+  feedWatchdog,
+  print,
+  printAnswer,
+  reportWaiting,
+  runProgram,
+  waiting,
+} from './program.ts'
 import { provenMachines } from './proven-machines.ts'
 import { type RememberingStore, rememberingStore } from './remembering-store.ts'
 import { watchFirstStart } from './settings/first-start.ts'
@@ -31,41 +39,41 @@ async function start(open: () => Promise<InstanceProvider>): Promise<void> {
   feedWatchdog()
   const cloud = await whenUnderstood('user data', open)
   const identity = await whenUnderstood('user data', cloud.identify)
-  say('user data', undefined)
-  const surroundings = { ...cloud, machines: provenMachines(cloud.machines, identity.machineId) }
+  reportWaiting('user data', undefined)
+  const provider = { ...cloud, machines: provenMachines(cloud.machines, identity.machineId) }
   print(
     `agent of ${identity.machineId} (${identity.role} of ${identity.cluster}, ${identity.zone}, ${identity.address})`,
   )
-  const resting = cachingStore(surroundings.store(), surroundings.restMs ?? 0)
+  const resting = cachingStore(provider.store(), provider.restMs ?? 0)
   const store = rememberingStore(resting, folders.state)
   // Started early, so that operators see why the agent waits for its declaration.
   void runHeartbeat(
-    { identity, surroundings },
+    { identity, provider },
     () => waiting,
     () => seat,
   )
   const declared = await whenUnderstood('cluster', () =>
     waitForDeclaration(store, identity.cluster, resting.wake),
   )
-  say('cluster', undefined)
+  reportWaiting('cluster', undefined)
   const cluster = asCreated(declared, identity)
-  const tell: AgentContext['say'] = (part, reason) => {
+  const tell: AgentContext['reportWaiting'] = (part, reason) => {
     if (reason !== undefined) resting.wake()
-    say(part, reason)
+    reportWaiting(part, reason)
   }
-  const settings = await takeSettings({ identity, store, cluster, say: tell })
+  const settings = await takeSettings({ identity, store, cluster, reportWaiting: tell })
   const context: AgentContext = {
-    workloads: superviseWorkloads({ identity, cluster, say }),
+    workloads: superviseWorkloads({ identity, cluster, reportWaiting }),
     identity,
-    surroundings,
-    glance: cloud.machines,
+    provider,
+    listUnconfirmedMachines: cloud.machines,
     store,
     wake: resting.wake,
     cluster,
     settings,
-    say: tell,
+    reportWaiting: tell,
   }
-  void watchFirstStart({ identity, say })
+  void watchFirstStart({ identity, reportWaiting })
   void loadImages(context)
   void loadMasterImages(context)
   void routeServices(context)
@@ -86,7 +94,7 @@ async function whenUnderstood<T>(part: string, read: () => Promise<T>): Promise<
       return await read()
     } catch (error) {
       if (!isTooNew(error)) throw error
-      say(part, error.message)
+      reportWaiting(part, error.message)
     }
     await sleep(tooNewPauseMs)
   }
@@ -100,7 +108,7 @@ async function waitForDeclaration(
   for (;;) {
     const { key, stored } = await store.recall(keys.clusterSpec(cluster))
     if (stored) return parseStoredCluster(stored.value, key)
-    say('cluster', 'the state store does not answer, or has no such cluster')
+    reportWaiting('cluster', 'the state store does not answer, or has no such cluster')
     wake()
     await sleep(500)
   }

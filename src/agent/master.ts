@@ -67,7 +67,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   tell(seat)
   const { cluster, machineId } = context.identity
   await publishEvents([
-    toStore(() => context.surroundings.store(), cluster, machineId),
+    toStore(() => context.provider.store(), cluster, machineId),
     toKubernetes(ownApi(adminConf), machineId),
   ])
   // The apiserver completes its requests, and etcd hands its leadership to another member.
@@ -103,7 +103,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   const prepare = async () =>
     startKubelet(
       await nodeFacts(context),
-      (reason) => context.say('kubelet', reason),
+      (reason) => context.reportWaiting('kubelet', reason),
       () => borrowOtherApiservers(context),
       (field, manifest) => withSettings(context, field, manifest),
     )
@@ -125,7 +125,9 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   const apiserver = () =>
     until(context, 'control plane', async () => {
       if (isStopped('kube-apiserver')) return
-      await startApiserver(context.identity.address, votes, (reason) => context.say('control plane', reason))
+      await startApiserver(context.identity.address, votes, (reason) =>
+        context.reportWaiting('control plane', reason),
+      )
       recordEvent('ApiserverReady', `the apiserver of seat ${seat} is ready`)
     })
   if (early) await waitForNetwork(context, early.api, () => early.nodes()?.get(context.identity.machineId))
@@ -174,7 +176,7 @@ async function keepSecretsKeys(context: AgentContext): Promise<never> {
  */
 async function keepCertificates(context: AgentContext): Promise<never> {
   const part = 'kubeadm’s certificates'
-  const renew = () => renewCertificates((reason) => context.say(part, reason))
+  const renew = () => renewCertificates((reason) => context.reportWaiting(part, reason))
   for (;;) {
     await until(context, part, renew, longestPauseMs)
     await sleepUnlessExpired(certificatesEveryMs * (0.5 + Math.random()))
@@ -215,10 +217,10 @@ async function until<T>(
   for (let pauseMs = retryMs; ; pauseMs = Math.min(2 * pauseMs, longestMs)) {
     try {
       const result = await action()
-      context.say(part, undefined)
+      context.reportWaiting(part, undefined)
       return result
     } catch (error) {
-      context.say(part, messageOf(error))
+      context.reportWaiting(part, messageOf(error))
       await sleep(pauseMs)
     }
   }

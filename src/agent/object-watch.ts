@@ -12,7 +12,7 @@ interface WatchOptions<T> {
   /** Called after each list, and whenever the essence of an object has changed. */
   onChange: () => void
   /** Reports why what is known may be outdated. */
-  say: (reason: string | undefined) => void
+  reportWaiting: (reason: string | undefined) => void
   /** Ends the watch. */
   signal?: AbortSignal
 }
@@ -34,7 +34,7 @@ const gone = 410
 export function watchObjects<T extends KubeObject>(
   api: () => Promise<KubeApi>,
   path: string,
-  { essence, onChange, say, signal }: WatchOptions<T>,
+  { essence, onChange, reportWaiting, signal }: WatchOptions<T>,
 ): () => Objects<T> | undefined {
   let known: Map<string, T> | undefined
   let version: string | undefined
@@ -70,7 +70,7 @@ export function watchObjects<T extends KubeObject>(
         const client = await api()
         if (failures > 0 && version && (await isAhead(client, path, version))) version = undefined
         version ??= await list(client)
-        say(undefined)
+        reportWaiting(undefined)
         const timeoutSeconds = Math.round(watchSeconds * (1 + Math.random()))
         await client.watch<T>(path, onEvent, { resourceVersion: version, timeoutSeconds, ...ending })
         failures = 0
@@ -78,13 +78,13 @@ export function watchObjects<T extends KubeObject>(
         if (signal?.aborted) break
         failures += 1
         if (error instanceof KubeApiError && error.status === gone) version = undefined
-        else say(messageOf(error))
+        else reportWaiting(messageOf(error))
       }
       // Also after a watch that ended at once, as those of an apiserver that shuts down do.
       const pauseMs = Math.min(firstPauseMs * Math.max(1, failures), longestPauseMs)
       if (failures > 0 || performance.now() - sinceMs < pauseMs) await sleep(pauseMs)
     }
-    say(undefined)
+    reportWaiting(undefined)
   }
 
   void loop()

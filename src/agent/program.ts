@@ -10,7 +10,7 @@ export const printAnswer = (answer: string): void => void process.stdout.write(a
 /** Why each part waits. */
 export const waiting: Record<string, string> = {}
 
-export function say(part: string, reason: string | undefined): void {
+export function reportWaiting(part: string, reason: string | undefined): void {
   if (waiting[part] === reason) return
   if (reason === undefined) delete waiting[part]
   else waiting[part] = reason

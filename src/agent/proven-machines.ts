@@ -55,8 +55,8 @@ export function provenMachines(
 }
 
 /** For a machine that is missing from the list. */
-export const hasEnded = async (surroundings: InstanceProvider, machineId: string): Promise<boolean> =>
-  (await surroundings.hasEnded?.(machineId)) ?? true
+export const hasEnded = async (provider: InstanceProvider, machineId: string): Promise<boolean> =>
+  (await provider.hasEnded?.(machineId)) ?? true
 
 /** Machines of `before` that are missing from `now`. */
 const missing = (before: readonly Machine[], now: readonly Machine[]): Machine[] =>

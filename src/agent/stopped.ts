@@ -49,7 +49,7 @@ export async function keepStopped(context: AgentContext): Promise<never> {
     try {
       const marks = readMarks()
       const named = [...marks].filter(([, mark]) => mark === 'stop').map(([name]) => name)
-      context.say(stoppedPart, named.length > 0 ? named.join(', ') : undefined)
+      context.reportWaiting(stoppedPart, named.length > 0 ? named.join(', ') : undefined)
       // Only containerd can stop containers. While it is stopped, the command line does not ask for that.
       const off = marks.has('containerd') ? [] : stoppedBy(marks).filter((name) => !unitNames.includes(name))
       for (const name of ended) if (!off.includes(name)) ended.delete(name)
@@ -63,9 +63,9 @@ export async function keepStopped(context: AgentContext): Promise<never> {
       for (const [name, mark] of marks) {
         if (mark === 'restart') await rm(join(stoppedFolder, `${name}${restart}`), { force: true })
       }
-      context.say('stopping', undefined)
+      context.reportWaiting('stopping', undefined)
     } catch (error) {
-      context.say('stopping', messageOf(error))
+      context.reportWaiting('stopping', messageOf(error))
     }
     await tick()
   }

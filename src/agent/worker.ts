@@ -35,10 +35,10 @@ export async function runWorker(context: AgentContext): Promise<void> {
   for (let pauseMs = retryMs; ; ) {
     try {
       await joinCluster(context)
-      context.say('join', undefined)
+      context.reportWaiting('join', undefined)
       break
     } catch (error) {
-      context.say('join', messageOf(error))
+      context.reportWaiting('join', messageOf(error))
       // Looking for a token is cheap; running kubeadm is not.
       const looked = error instanceof HoldfastError && error.code === 'join-token-missing'
       pauseMs = looked ? retryMs : Math.min(2 * pauseMs, longestPauseMs)

@@ -24,8 +24,8 @@ const master = (machineId: string): AgentContext => {
   return {
     identity,
     store: restrictStore(store, identity),
-    surroundings: { machines },
-    glance: machines,
+    provider: { machines },
+    listUnconfirmedMachines: machines,
   } as unknown as AgentContext
 }
 const lockOf = (machineId: string) => agentLock(master(machineId), 'duties', termMs)

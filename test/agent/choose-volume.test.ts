@@ -23,14 +23,14 @@ beforeEach(() => {
 })
 
 async function choose(record: MemberRecord, mayReplace: boolean): Promise<string> {
-  const surroundings = {
+  const provider = {
     volumes: async () => (answers.length > 1 ? answers.shift() : answers[0]) ?? [],
     createVolume: async () => {
       created += 1
       return volume('new')
     },
   }
-  const context = { identity: { zone: 'a' }, surroundings } as unknown as AgentContext
+  const context = { identity: { zone: 'a' }, provider } as unknown as AgentContext
   return (await chooseVolume(context, 'a', 'main', record, mayReplace)).id
 }
 

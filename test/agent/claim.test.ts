@@ -22,10 +22,10 @@ async function machine(id: string, store: StateStore, alive: string[]): Promise<
   const listed = (): Machine[] => alive.map((one) => ({ id: one, state: 'running' }) as Machine)
   return {
     identity,
-    surroundings: { machines: async () => listed() },
+    provider: { machines: async () => listed() },
     store: rememberingStore(store, folder),
     cluster: {},
-    say: () => {},
+    reportWaiting: () => {},
   } as unknown as AgentContext
 }
 
@@ -54,9 +54,9 @@ test('one answer of the cloud that lacks the holder does not make it dead', asyn
   const heir = await machine('m2', store, [])
   const answers = [['m2'], ['m1', 'm2']]
   const list = async () => (answers.shift() ?? []).map((id) => ({ id, state: 'running' }) as Machine)
-  const surroundings = { ...heir.surroundings, machines: provenMachines(list, 'm2') }
+  const provider = { ...heir.provider, machines: provenMachines(list, 'm2') }
 
-  const outcome = await claimSeat({ ...heir, surroundings }, 'a')
+  const outcome = await claimSeat({ ...heir, provider }, 'a')
 
   expect(outcome).toMatchObject({ held: false })
 })

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { type ClusterDuty, type Round, startDuty, type Term, type Work } from '../../src/agent/duties/duty.ts'
 
-const pace = { retryMs: 1, longestPauseMs: 5, patience: 1, slowMs: 20 }
+const pace = { retryMs: 1, longestPauseMs: 5, failureThreshold: 1, slowMs: 20 }
 const round: Round = async () => ({ nodes: new Map(), machines: [] })
 let said: Map<string, string | undefined>
 let ended: AbortController
@@ -14,7 +14,7 @@ beforeEach(() => {
 afterEach(() => ended.abort())
 
 function start(...duties: ClusterDuty[]): () => void {
-  const context = { say: (part, reason) => void said.set(part, reason) } as AgentContext
+  const context = { reportWaiting: (part, reason) => void said.set(part, reason) } as AgentContext
   const term = { context, signal: ended.signal } as Term
   const started = duties.map((duty) => startDuty(duty, term, () => round, pace))
   return () => {

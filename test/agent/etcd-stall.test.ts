@@ -10,12 +10,12 @@ function member() {
     async () => progress,
     () => nowMs,
   )
-  const look = (seconds: number, seen: Partial<Parameters<typeof watch.look>[0]> = {}) => {
+  const observe = (seconds: number, seen: Partial<Parameters<typeof watch.observe>[0]> = {}) => {
     nowMs = seconds * 1000
-    return watch.look({ healthy: false, quorum: true, others: 7, ...seen })
+    return watch.observe({ healthy: false, quorum: true, others: 7, ...seen })
   }
   return {
-    look,
+    observe,
     restarted: watch.restarted,
     says(said: Progress | undefined) {
       progress = said
@@ -24,46 +24,46 @@ function member() {
 }
 
 test('a member that serves nothing and applies nothing is stalled since it was first seen so', async () => {
-  const { look } = member()
+  const { observe } = member()
 
-  expect(await look(10)).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
-  expect(await look(45)).toEqual({ ms: 35_000, restarts: 0, silent: false, follows: false })
+  expect(await observe(10)).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
+  expect(await observe(45)).toEqual({ ms: 35_000, restarts: 0, silent: false, follows: false })
 })
 
-test.each<[string, Parameters<ReturnType<typeof member>['look']>[1], Progress | undefined]>([
+test.each<[string, Parameters<ReturnType<typeof member>['observe']>[1], Progress | undefined]>([
   ['serves', { healthy: true, quorum: true }, { applied: 7, busy: false }],
   ['has nobody to follow', { healthy: false, quorum: false }, { applied: 7, busy: false }],
   ['takes over a snapshot, or defragments', undefined, { applied: 7, busy: true }],
 ])('one that %s is not stalled, and time counts from anew', async (_, seen, said) => {
-  const { look, says } = member()
-  await look(0)
+  const { observe, says } = member()
+  await observe(0)
   says(said)
 
-  expect(await look(60, seen)).toBeUndefined()
+  expect(await observe(60, seen)).toBeUndefined()
 
   says({ applied: 7, busy: false })
-  expect(await look(61)).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
+  expect(await observe(61)).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
 })
 
 test('one that says nothing loads its data, or hangs: that is told apart', async () => {
-  const { look, says } = member()
-  await look(0)
+  const { observe, says } = member()
+  await observe(0)
   says(undefined)
 
-  expect(await look(60)).toEqual({ ms: 0, restarts: 0, silent: true, follows: false })
-  expect(await look(90)).toEqual({ ms: 30_000, restarts: 0, silent: true, follows: false })
+  expect(await observe(60)).toEqual({ ms: 0, restarts: 0, silent: true, follows: false })
+  expect(await observe(90)).toEqual({ ms: 30_000, restarts: 0, silent: true, follows: false })
 
   says({ applied: 7, busy: false })
-  expect(await look(91)).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
+  expect(await observe(91)).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
 })
 
 test('one that is far behind and comes further is on its way', async () => {
-  const { look, says } = member()
-  await look(0, { others: 9_000 })
+  const { observe, says } = member()
+  await observe(0, { others: 9_000 })
   says({ applied: 4_000, busy: false })
 
-  expect(await look(60, { others: 9_000 })).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
-  expect(await look(90, { others: 9_000 })).toEqual({
+  expect(await observe(60, { others: 9_000 })).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
+  expect(await observe(90, { others: 9_000 })).toEqual({
     ms: 30_000,
     restarts: 0,
     silent: false,
@@ -72,35 +72,40 @@ test('one that is far behind and comes further is on its way', async () => {
 })
 
 test('one that takes in its own log after a restart, but is cut off, follows nobody', async () => {
-  const { look, says } = member()
-  await look(0, { others: 900 })
+  const { observe, says } = member()
+  await observe(0, { others: 900 })
   says({ applied: 700, busy: false })
 
-  expect(await look(40, { others: 950 })).toMatchObject({ ms: 40_000, follows: false })
+  expect(await observe(40, { others: 950 })).toMatchObject({ ms: 40_000, follows: false })
 })
 
 test('one that keeps up with the others, and yet serves nothing, is not', async () => {
-  const { look, says } = member()
-  await look(0)
+  const { observe, says } = member()
+  await observe(0)
   says({ applied: 8, busy: false })
-  await look(20, { others: 8 })
+  await observe(20, { others: 8 })
   says({ applied: 700, busy: false })
 
-  expect(await look(40, { others: 900 })).toEqual({ ms: 40_000, restarts: 0, silent: false, follows: true })
+  expect(await observe(40, { others: 900 })).toEqual({
+    ms: 40_000,
+    restarts: 0,
+    silent: false,
+    follows: true,
+  })
 })
 
 test('restarts count until it serves again', async () => {
-  const { look, restarted } = member()
-  await look(0)
+  const { observe, restarted } = member()
+  await observe(0)
   restarted()
-  await look(40)
+  await observe(40)
   restarted()
 
-  expect(await look(80)).toEqual({ ms: 0, restarts: 2, silent: false, follows: false })
-  expect(await look(90)).toEqual({ ms: 10_000, restarts: 2, silent: false, follows: false })
+  expect(await observe(80)).toEqual({ ms: 0, restarts: 2, silent: false, follows: false })
+  expect(await observe(90)).toEqual({ ms: 10_000, restarts: 2, silent: false, follows: false })
 
-  await look(95, { healthy: true, quorum: true })
-  expect(await look(96)).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
+  await observe(95, { healthy: true, quorum: true })
+  expect(await observe(96)).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })
 })
 
 test('progress is read from what etcd says about itself', () => {

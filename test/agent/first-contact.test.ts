@@ -11,7 +11,7 @@ const contextWith = (kind: string) =>
   ({
     cluster: { spec: { networking: { kind } } },
     identity: { address: '10.0.0.2' },
-    say: () => {},
+    reportWaiting: () => {},
   }) as unknown as AgentContext
 
 const node = (podCIDR: string, address: string, ready = 'False'): Node => ({

@@ -18,8 +18,8 @@ beforeEach(() => {
   waiting = {}
   seat = undefined
   const identity = { role: 'node', cluster: 'try', group: 'nodes', machineId: 'w-1' } as const
-  const surroundings = { store: () => restrictStore(store, identity) }
-  const context = { identity, surroundings } as unknown as AgentContext
+  const provider = { store: () => restrictStore(store, identity) }
+  const context = { identity, provider } as unknown as AgentContext
   beat = heartbeats(
     context,
     () => waiting,

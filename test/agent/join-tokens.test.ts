@@ -46,8 +46,8 @@ describe('join tokens', () => {
       delete: async (path: string) => void secrets.delete(path.split('/').at(-1) ?? ''),
     } as unknown as KubeApi
     const identity = { cluster: 'c', endpoint: { address: '10.0.0.254', port: 6443 } } as Identity
-    const surroundings = { store: () => store } as InstanceProvider
-    const tokens = joinTokens({ identity, surroundings }, async () => 'CA')
+    const provider = { store: () => store } as InstanceProvider
+    const tokens = joinTokens({ identity, provider }, async () => 'CA')
     keep = (...joining) => tokens(api, joining)
   })
 

@@ -22,7 +22,7 @@ beforeEach(async () => {
   }
   const dropRecords = forgetDeadMachines({
     identity,
-    surroundings: { machines },
+    provider: { machines },
     store: { ...mine, list },
   } as unknown as AgentContext)
   drop = async () => dropRecords(await machines())

@@ -56,7 +56,7 @@ async function watched() {
     onChange: () => {
       state.changes += 1
     },
-    say: () => {},
+    reportWaiting: () => {},
     signal: ending.signal,
   })
   await until(() => state.from).toEqual(['10'])

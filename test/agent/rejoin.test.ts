@@ -36,11 +36,11 @@ async function isApproved(
       approved = true
     },
   } as unknown as KubeApi
-  const surroundings = { keepsTokensApart } as InstanceProvider
+  const provider = { keepsTokensApart } as InstanceProvider
   await approveKubeletRequests(
     api,
     machines,
-    isItself({ surroundings }, async () => authority.certPem),
+    isItself({ provider }, async () => authority.certPem),
   )
   return approved
 }

@@ -94,9 +94,9 @@ async function cluster(networking = 'vxlan') {
       identity,
       cluster: { spec: { networking: { kind: networking } } },
       store: rememberingStore(counted, join(folder, machineId)),
-      surroundings: { restart: ask('restart'), terminate: ask('terminate'), bootMs: 60_000 },
+      provider: { restart: ask('restart'), terminate: ask('terminate'), bootMs: 60_000 },
       wake: () => {},
-      say: (part: string, reason?: string) => world.said.set(part, reason),
+      reportWaiting: (part: string, reason?: string) => world.said.set(part, reason),
     } as unknown as AgentContext
     const ended = new AbortController()
     const stepDown = (): void => {

@@ -19,7 +19,7 @@ export function watchDefaultClasses(
   {
     onChange,
     ...options
-  }: { onChange: () => void; say: (reason: string | undefined) => void; signal: AbortSignal },
+  }: { onChange: () => void; reportWaiting: (reason: string | undefined) => void; signal: AbortSignal },
 ): () => string[] | undefined {
   let names: Set<string> | undefined
   let forgetting: NodeJS.Timeout | undefined

@@ -25,11 +25,15 @@ export async function runAddons(
   const serving = new Map<string, AbortController>()
   const start = performance.now()
   const isYoung = (): boolean => performance.now() - start < comingUpMs
-  const keeper = startKeeper({ api, signal, say: (reason) => context.say('objects of add-ons', reason) })
+  const keeper = startKeeper({
+    api,
+    signal,
+    reportWaiting: (reason) => context.reportWaiting('objects of add-ons', reason),
+  })
   let keepObjects = (): void => {}
   const defaultClasses = watchDefaultClasses(api, {
     onChange: () => keepObjects(),
-    say: (reason) => context.say('default StorageClass', reason),
+    reportWaiting: (reason) => context.reportWaiting('default StorageClass', reason),
     signal,
   })
   while (!signal.aborted) {
@@ -50,15 +54,15 @@ export async function runAddons(
       }
       keepObjects()
       await forEach(due, (addon) => keepServing(addon, addon.isOn(cluster)))
-      context.say('add-ons', undefined)
+      context.reportWaiting('add-ons', undefined)
     } catch (error) {
-      context.say('add-ons', messageOf(error))
+      context.reportWaiting('add-ons', messageOf(error))
       pauseMs = retryMs
     }
     await sleep(pauseMs, undefined, { signal }).catch(() => {})
   }
   for (const controller of serving.values()) controller.abort()
-  context.say('add-ons', undefined)
+  context.reportWaiting('add-ons', undefined)
 
   async function keepServing(addon: Addon, isOn: boolean): Promise<void> {
     const { name } = addon
@@ -66,8 +70,9 @@ export async function runAddons(
       if (!addon.serve || serving.has(name)) return
       const controller = new AbortController()
       serving.set(name, controller)
-      const say: Duty['say'] = (part, reason) => context.say(`${name}: ${part}`, reason)
-      addon.serve({ context, api, say, signal: controller.signal })
+      const reportWaiting: Duty['reportWaiting'] = (part, reason) =>
+        context.reportWaiting(`${name}: ${part}`, reason)
+      addon.serve({ context, api, reportWaiting, signal: controller.signal })
     } else {
       serving.get(name)?.abort()
       serving.delete(name)

@@ -14,9 +14,9 @@ export function agentLock(
   {
     identity,
     store,
-    surroundings,
-    glance,
-  }: Pick<AgentContext, 'identity' | 'store' | 'surroundings' | 'glance'>,
+    provider,
+    listUnconfirmedMachines,
+  }: Pick<AgentContext, 'identity' | 'store' | 'provider' | 'listUnconfirmedMachines'>,
   name: string,
   termMs: number,
 ): StoreLock {
@@ -28,11 +28,11 @@ export function agentLock(
       // Left behind by the previous process of this agent: a machine runs one at a time.
       if (holder === machineId) return 'dead'
       const lists = (machines: readonly Machine[]) => machines.some(({ id }) => id === holder)
-      const isThere = await glance()
-        .then(async (seen) => lists(seen) || lists(await surroundings.machines()))
+      const isThere = await listUnconfirmedMachines()
+        .then(async (seen) => lists(seen) || lists(await provider.machines()))
         .catch(() => true)
       if (isThere) return 'unknown'
-      return (await hasEnded(surroundings, holder).catch(() => false)) ? 'dead' : 'unknown'
+      return (await hasEnded(provider, holder).catch(() => false)) ? 'dead' : 'unknown'
     },
   })
 }

@@ -6,7 +6,7 @@ import { forEach } from '../controller.ts'
 import { recordEvent } from '../events/record.ts'
 import { deadNodes } from '../node/node-watch.ts'
 import { hasEnded } from '../proven-machines.ts'
-import type { Look } from './duty.ts'
+import type { Observation } from './duty.ts'
 
 /** After this time, Kubernetes itself has released what a deleted node held. */
 const rememberMs = 10 * 60_000
@@ -17,9 +17,12 @@ const rememberMs = 10 * 60_000
  * @returns the work of one round. It throws an Error with every reason.
  */
 export function removeDeadNodes({
-  surroundings,
+  provider,
   workloads,
-}: Pick<AgentContext, 'surroundings' | 'workloads'>): (client: KubeApi, look: Look) => Promise<void> {
+}: Pick<AgentContext, 'provider' | 'workloads'>): (
+  client: KubeApi,
+  observation: Observation,
+) => Promise<void> {
   const diedMs = new Map<string, number>()
 
   async function handOver(name: string): Promise<void> {
@@ -31,7 +34,7 @@ export function removeDeadNodes({
 
   return (client, { nodes = new Map(), machines }) =>
     forEach(deadNodes(nodes, machines), async (name) => {
-      if (!(await hasEnded(surroundings, name))) return
+      if (!(await hasEnded(provider, name))) return
       const steps = [
         () => clearVolumesInUse(client, name),
         () => client.delete(`/api/v1/nodes/${name}`),

@@ -8,7 +8,7 @@ import { recordEvent } from '../events/record.ts'
 import { isReady, type Node } from '../node/node-watch.ts'
 import type { Objects } from '../object-watch.ts'
 import { agentLock } from './agent-lock.ts'
-import { type Look, type Round, startDuty } from './duty.ts'
+import { type Observation, type Round, startDuty } from './duty.ts'
 import { joiningMachines } from './join-tokens.ts'
 import { watchRequests } from './kubelet-requests.ts'
 import { duties } from './list.ts'
@@ -36,7 +36,7 @@ export async function runDuties(
   api: () => Promise<KubeApi>,
   nodes: () => Objects<Node> | undefined,
 ): Promise<never> {
-  const { restMs = 0 } = context.surroundings
+  const { restMs = 0 } = context.provider
   const lock = agentLock(context, 'duties', termMs + 3 * restMs)
   let renewedMs = 0
   let held: HeldLock | undefined
@@ -53,7 +53,7 @@ export async function runDuties(
     asked = new AbortController()
     try {
       held = await hold(held)
-      context.say('duties', undefined)
+      context.reportWaiting('duties', undefined)
       if (held) {
         term ??= beginTerm()
         term.runRound()
@@ -64,7 +64,7 @@ export async function runDuties(
         term = undefined
       }
     } catch (error) {
-      context.say('duties', messageOf(error))
+      context.reportWaiting('duties', messageOf(error))
     }
     await rest(pause)
   }
@@ -100,13 +100,13 @@ export async function runDuties(
   }
 
   function newRound(): Round {
-    let seen: Promise<Look> | undefined
-    const look = async (): Promise<Look> => {
+    let seen: Promise<Observation> | undefined
+    const observe = async (): Promise<Observation> => {
       const known = nodes()
-      return { nodes: known && new Map(known), machines: await context.surroundings.machines() }
+      return { nodes: known && new Map(known), machines: await context.provider.machines() }
     }
     return () => {
-      seen ??= look()
+      seen ??= observe()
       return seen
     }
   }
@@ -114,7 +114,7 @@ export async function runDuties(
   /** Returns early when a kubelet asks for a certificate or a machine wants to join. */
   async function rest(pauseMs: number): Promise<void> {
     const end = performance.now() + pauseMs
-    const machines = () => context.glance().catch(() => [])
+    const machines = () => context.listUnconfirmedMachines().catch(() => [])
     do {
       const pause = Math.max(0, Math.min(lookMs, end - performance.now()))
       await sleep(pause, undefined, { signal: asked.signal }).catch(() => {})

@@ -16,7 +16,7 @@ export interface Term {
   stepDown(): void
 }
 
-export interface Look {
+export interface Observation {
   /** Undefined until the API has listed them once. */
   nodes: Objects<Node> | undefined
   /** Proven, and read after `nodes`. */
@@ -24,10 +24,10 @@ export interface Look {
 }
 
 /** The duties of one round share one look, so another duty costs no request to the cloud. */
-export type Round = () => Promise<Look>
+export type Round = () => Promise<Observation>
 
 /** Does a duty's work once. A text that it returns or throws goes to the heartbeat; only throwing slows it down. */
-export type Work = (look: Round) => Promise<string | undefined> | Promise<void>
+export type Work = (observe: Round) => Promise<string | undefined> | Promise<void>
 
 /** One piece of the coordinating master's work. It never runs twice at once, and no other duty waits for it. */
 export type ClusterDuty = {
@@ -50,12 +50,12 @@ export interface DutyPace {
   retryMs: number
   longestPauseMs: number
   /** This many failures in a row are normal while a cluster starts. */
-  patience: number
+  failureThreshold: number
   /** Work that takes longer is reported. */
   slowMs: number
 }
 
-const usualPace: DutyPace = { retryMs: 500, longestPauseMs: 10_000, patience: 10, slowMs: 60_000 }
+const usualPace: DutyPace = { retryMs: 500, longestPauseMs: 10_000, failureThreshold: 10, slowMs: 60_000 }
 
 /**
  * Starts a duty for one term.
@@ -66,7 +66,7 @@ export function startDuty(
   duty: ClusterDuty,
   term: Term,
   newRound: () => Round,
-  { retryMs, longestPauseMs, patience, slowMs }: DutyPace = usualPace,
+  { retryMs, longestPauseMs, failureThreshold, slowMs }: DutyPace = usualPace,
 ): (round: Round) => void {
   const { context, signal } = term
   const isLoop = 'serve' in duty
@@ -74,23 +74,23 @@ export function startDuty(
   const everyRounds = isLoop ? Number.POSITIVE_INFINITY : (duty.everyRounds ?? 1)
   let [rounds, busy, missed] = [0, false, false]
   let said: string | undefined
-  signal.addEventListener('abort', () => context.say(duty.name, undefined), { once: true })
+  signal.addEventListener('abort', () => context.reportWaiting(duty.name, undefined), { once: true })
 
   /** Only changes: every reason makes the agent read the state store again. */
-  function say(reason: string | undefined): void {
-    if (reason !== said && !signal.aborted) context.say(duty.name, reason)
+  function reportWaiting(reason: string | undefined): void {
+    if (reason !== said && !signal.aborted) context.reportWaiting(duty.name, reason)
     said = reason
   }
 
   async function succeeds(round: Round): Promise<boolean> {
-    const sayItHangs = (): void => say(`it has not finished after ${slowMs / 1000} s`)
+    const sayItHangs = (): void => reportWaiting(`it has not finished after ${slowMs / 1000} s`)
     const slow = isLoop ? undefined : setTimeout(sayItHangs, slowMs)
     try {
-      if (isLoop) say(undefined)
-      say((await work(round)) ?? undefined)
+      if (isLoop) reportWaiting(undefined)
+      reportWaiting((await work(round)) ?? undefined)
       return true
     } catch (error) {
-      say(messageOf(error))
+      reportWaiting(messageOf(error))
       return false
     } finally {
       clearTimeout(slow)
@@ -102,7 +102,8 @@ export function startDuty(
     for (let [round, failures] = [first, 0]; !signal.aborted; round = newRound()) {
       missed = false
       failures = (await succeeds(round)) ? 0 : failures + 1
-      if (failures > 0) await sleep(Math.min(retryMs * Math.max(1, failures - patience), longestPauseMs))
+      if (failures > 0)
+        await sleep(Math.min(retryMs * Math.max(1, failures - failureThreshold), longestPauseMs))
       else if (!missed) break
     }
     busy = false

@@ -9,7 +9,7 @@ import { keys } from '../../state/store/keys.ts'
 import { type AgentContext, folders } from '../context.ts'
 import { forEach } from '../controller.ts'
 import { isSilent } from '../node/node-watch.ts'
-import type { Look } from './duty.ts'
+import type { Observation } from './duty.ts'
 
 /** `CLUSTER/join/MACHINE.json`: what one machine needs to join. Other workers cannot read it. */
 export interface WorkerJoin {
@@ -38,13 +38,15 @@ export const isUsable = (join: WorkerJoin | undefined, nowMs: number): join is W
   join !== undefined && Date.parse(join.expires) - nowMs > 60_000
 
 /** Machines of workers that are not nodes. */
-export const joiningMachines = ({ nodes, machines }: Look): string[] =>
+export const joiningMachines = ({ nodes, machines }: Observation): string[] =>
   machines.flatMap(({ id, role }) => (role === 'node' && nodes && !nodes.has(id) ? [id] : []))
 
 /** Those, and workers whose kubelets are silent: their certificates may have expired. */
-export const needingTokens = (look: Look): string[] => [
-  ...joiningMachines(look),
-  ...look.machines.flatMap(({ id, role }) => (role === 'node' && isSilent(look.nodes?.get(id)) ? [id] : [])),
+export const needingTokens = (observation: Observation): string[] => [
+  ...joiningMachines(observation),
+  ...observation.machines.flatMap(({ id, role }) =>
+    role === 'node' && isSilent(observation.nodes?.get(id)) ? [id] : [],
+  ),
 ]
 
 /** @throws HoldfastError `join-token-missing` */
@@ -65,13 +67,13 @@ export async function ownToken({ store, identity }: AgentContext): Promise<Worke
  * joins.
  */
 export function joinTokens(
-  { identity, surroundings }: Pick<AgentContext, 'identity' | 'surroundings'>,
+  { identity, provider }: Pick<AgentContext, 'identity' | 'provider'>,
   readCa = () => readFile(path.join(folders.pki, 'ca.crt'), 'utf8'),
 ): (api: Pick<KubeApi, 'list' | 'create' | 'delete'>, joining: readonly string[]) => Promise<void> {
   const { cluster, endpoint } = identity
   const server = `https://${endpoint.address}:${endpoint.port}`
   // The agent's own store would also write the tokens to this machine's disk. That is not needed.
-  const store = surroundings.store()
+  const store = provider.store()
   let tidy = false
 
   return async (api, joining) => {

@@ -20,7 +20,7 @@ const pruneEveryMs = 3_600_000
 
 /** While this master has the duties, it backs up each etcd whose newest backup is old, and removes expired ones. */
 export async function keepBackups(context: AgentContext, signal: AbortSignal): Promise<void> {
-  const { backups } = context.surroundings
+  const { backups } = context.provider
   const rest = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
   let taken: Backup[] = []
   let prunedMs = Number.NEGATIVE_INFINITY
@@ -40,13 +40,13 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
       }
       await forEach(work, (task) => task())
       // A backup whose copy failed is not repeated, so the reason stays until the next one.
-      if (work.length > 0) context.say('backups', undefined)
+      if (work.length > 0) context.reportWaiting('backups', undefined)
     } catch (error) {
-      context.say('backups', messageOf(error))
+      context.reportWaiting('backups', messageOf(error))
     }
     await rest(pollIntervalMs)
   }
-  context.say('backups', undefined)
+  context.reportWaiting('backups', undefined)
 }
 
 /** Takes a scheduled backup. @param question of the task `backup`, which differs between clouds */
@@ -60,7 +60,7 @@ export async function backUp(etcd: EtcdName, question: object): Promise<void> {
 
 /** At least those of the last two intervals. */
 export const recentBackups = async (context: AgentContext): Promise<Backup[]> =>
-  context.surroundings.backups.list(new Date(Date.now() - 2 * (await declaredIntervalMs(context))))
+  context.provider.backups.list(new Date(Date.now() - 2 * (await declaredIntervalMs(context))))
 
 /** A new interval applies to running machines. */
 async function declaredIntervalMs({ store, identity, cluster }: AgentContext): Promise<number> {

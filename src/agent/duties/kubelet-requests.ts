@@ -59,11 +59,11 @@ type Proof = (request: SigningRequest, machine: string) => Promise<boolean>
 /** Where workers can read each other's tokens, a request also needs the key of the node's former certificate. */
 export const isItself =
   (
-    { surroundings }: Pick<AgentContext, 'surroundings'>,
+    { provider }: Pick<AgentContext, 'provider'>,
     readAuthorities = () => readFile(join(folders.pki, 'ca.crt'), 'utf8'),
   ): Proof =>
   async (request, machine) =>
-    surroundings.keepsTokensApart === true || provesFormerKey(request, machine, await readAuthorities())
+    provider.keepsTokensApart === true || provesFormerKey(request, machine, await readAuthorities())
 
 /**
  * Approves certificates that kubelets may have. Other requests stay open, in case the machine is listed later or an
@@ -126,5 +126,6 @@ export function watchRequests(api: () => Promise<KubeApi>, onRequest: () => void
   const essence = (request: SigningRequest): undefined => {
     if (isOurs(request)) onRequest()
   }
-  for (const one of kubeletPaths) watchObjects(api, one, { essence, onChange: () => {}, say: () => {} })
+  for (const one of kubeletPaths)
+    watchObjects(api, one, { essence, onChange: () => {}, reportWaiting: () => {} })
 }

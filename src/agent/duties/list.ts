@@ -21,8 +21,12 @@ export const duties: readonly ClusterDuty[] = [
     name: joinDuties.certificates,
     start:
       ({ context, api }) =>
-      async (look) => {
-        const refused = await approveKubeletRequests(await api(), (await look()).machines, isItself(context))
+      async (observe) => {
+        const refused = await approveKubeletRequests(
+          await api(),
+          (await observe()).machines,
+          isItself(context),
+        )
         return refused.length > 0 ? `${notApproved}${refused.join('; ')}` : undefined
       },
   },
@@ -31,8 +35,8 @@ export const duties: readonly ClusterDuty[] = [
     start({ context, api }) {
       const keepTokens = joinTokens(context)
       let last: { machines: string; atMs: number } | undefined
-      return async (look) => {
-        const seen = await look()
+      return async (observe) => {
+        const seen = await observe()
         const machines = needingTokens(seen)
         const now = { machines: machines.sort().join(), atMs: performance.now() }
         if (!seen.nodes || (now.machines === last?.machines && now.atMs - last.atMs < tokensEveryMs)) return
@@ -45,7 +49,7 @@ export const duties: readonly ClusterDuty[] = [
     name: 'dead nodes',
     start({ context, api }) {
       const remove = removeDeadNodes(context)
-      return async (look) => remove(await api(), await look())
+      return async (observe) => remove(await api(), await observe())
     },
   },
   {
@@ -53,16 +57,16 @@ export const duties: readonly ClusterDuty[] = [
     everyRounds: 4,
     start:
       ({ api }) =>
-      async (look) =>
-        pruneEndpoints(await api(), (await look()).machines),
+      async (observe) =>
+        pruneEndpoints(await api(), (await observe()).machines),
   },
   {
     name: 'taints of masters',
     everyRounds: 4,
     start:
       ({ context, api }) =>
-      async (look) => {
-        const { nodes, machines } = await look()
+      async (observe) => {
+        const { nodes, machines } = await observe()
         if (nodes) await keepMasterTaints(context, await api(), nodes, machines)
       },
   },
@@ -70,14 +74,14 @@ export const duties: readonly ClusterDuty[] = [
     name: 'taints of ready nodes',
     start({ api }) {
       const remove = removeStaleTaints()
-      return async (look) => remove(await api(), (await look()).nodes ?? new Map())
+      return async (observe) => remove(await api(), (await observe()).nodes ?? new Map())
     },
   },
   {
     name: 'records of dead machines',
     start({ context }) {
       const forget = forgetDeadMachines(context)
-      return async (look) => forget((await look()).machines)
+      return async (observe) => forget((await observe()).machines)
     },
   },
   { name: 'add-ons', serve: ({ context, signal }) => coordinateWorkloads(context, signal) },

@@ -9,7 +9,7 @@ import type { AgentContext } from '../context.ts'
  * names are never used again. The store is only read if machines came or went since the last call.
  */
 export function forgetDeadMachines(
-  context: Pick<AgentContext, 'identity' | 'surroundings' | 'store'>,
+  context: Pick<AgentContext, 'identity' | 'provider' | 'store'>,
 ): (machines: readonly Pick<Machine, 'id'>[]) => Promise<void> {
   const { cluster } = context.identity
   let cleanedFor: string | undefined
@@ -21,7 +21,7 @@ export function forgetDeadMachines(
     if (present === cleanedFor) return
     const written = await context.store.list(keys.machines(cluster))
     // Read after the store: a machine that has written a heartbeat is listed for as long as it lives.
-    const alive = (await context.surroundings.machines()).map(({ id }) => keys.machine(cluster, id))
+    const alive = (await context.provider.machines()).map(({ id }) => keys.machine(cluster, id))
     for (const key of written) if (!alive.includes(key)) await context.store.delete(key)
     // A local cloud or a role of an earlier release denies this.
     await forgetEvents(context.store, cluster, machines).catch((error: unknown) => {

@@ -40,7 +40,11 @@ const bindingPauseMs = 100
 export const phasesDuty = (onJoinable: () => void): ClusterDuty => ({
   name: 'cluster-wide phases',
   start({ context, api, signal }) {
-    const keeper = startKeeper({ api, signal, say: (reason) => context.say('installed objects', reason) })
+    const keeper = startKeeper({
+      api,
+      signal,
+      reportWaiting: (reason) => context.reportWaiting('installed objects', reason),
+    })
     let marker: Marker | undefined
     let kept: { facts: ClusterFacts; adopts: boolean } | undefined
     let restUntilMs = 0

@@ -74,7 +74,7 @@ async function changeOwn(at: EtcdSeat, observer: Observer, step: MemberStep, see
     case 'set-aside':
       if (disk.kind !== 'stamped') return
       await stopEtcd(etcd)
-      context.say(
+      context.reportWaiting(
         `etcd ${etcd}`,
         `set aside: the old data is in ${await setAside(etcd, disk.stamp)}; remove that folder when you no longer need it`,
       )
@@ -115,11 +115,11 @@ async function changeMembership(at: EtcdSeat, observer: Observer, intended: Memb
   const { context, cluster, etcd } = at
   const taken = await at.membership.acquire()
   if (!taken.acquired) {
-    context.say(`etcd ${etcd}`, `${intended.do}: the membership lock is held by ${taken.heldBy}`)
+    context.reportWaiting(`etcd ${etcd}`, `${intended.do}: the membership lock is held by ${taken.heldBy}`)
     return
   }
   try {
-    const seen = await observer.look()
+    const seen = await observer.observe()
     if ('waiting' in seen) return
     const step = decideMember(seen.observation)
     const any = observer.clients()?.any

@@ -50,11 +50,11 @@ export async function claimSeat(
     return { held: false, reason: `seat ${seat} can only be claimed through the state store, which ${why}` }
   }
   if (found) {
-    const alive = await context.surroundings.machines()
+    const alive = await context.provider.machines()
     const holder = alive.find((machine) => machine.id === found.record.machine)
     if (holder)
       return { held: false, reason: `seat ${seat} is held by ${holder.id}, which is ${holder.state}` }
-    if (!(await hasEnded(context.surroundings, found.record.machine))) {
+    if (!(await hasEnded(context.provider, found.record.machine))) {
       const why = 'which the cloud does not list, but has not reported as terminated either'
       return { held: false, reason: `seat ${seat} is held by ${found.record.machine}, ${why}` }
     }

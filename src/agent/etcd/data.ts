@@ -28,16 +28,16 @@ async function keepComparingOne(context: AgentContext, etcd: EtcdName, signal: A
   for (await rest(pauseMs); !signal.aborted; await rest(pauseMs)) {
     try {
       const difference = await look(context, etcd)
-      context.say(dataPart(etcd), difference)
-      context.say(failurePart, undefined)
+      context.reportWaiting(dataPart(etcd), difference)
+      context.reportWaiting(failurePart, undefined)
       pauseMs = difference ? againMs : everyMs
     } catch (error) {
       // Other parts report members that do not answer, so this fails no check.
-      context.say(failurePart, messageOf(error))
+      context.reportWaiting(failurePart, messageOf(error))
       pauseMs = againMs
     }
   }
-  for (const part of [dataPart(etcd), failurePart]) context.say(part, undefined)
+  for (const part of [dataPart(etcd), failurePart]) context.reportWaiting(part, undefined)
 }
 
 async function look(context: AgentContext, etcd: EtcdName): Promise<string | undefined> {

@@ -44,25 +44,25 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
   async function turn(): Promise<boolean> {
     if (isStopped(podName(at.etcd))) {
       votes = false
-      at.context.say(part, undefined)
+      at.context.reportWaiting(part, undefined)
       return false
     }
-    const seen = await observer.look()
+    const seen = await observer.observe()
     if ('waiting' in seen) {
-      at.context.say(part, seen.waiting)
+      at.context.reportWaiting(part, seen.waiting)
       return false
     }
     const step = decideMember(seen.observation)
     if (step.do === 'add-learner' && (await lacksImage(at.image))) {
       // etcd allows only one learner, so one that cannot start would hold up the other seats.
-      at.context.say(part, `no member is added, because the image ${at.image} is missing`)
+      at.context.reportWaiting(part, `no member is added, because the image ${at.image} is missing`)
       await sleep(imagePauseMs)
       return false
     }
-    at.context.say(part, step.do === 'idle' ? undefined : `${step.do}: ${step.reason}`)
+    at.context.reportWaiting(part, step.do === 'idle' ? undefined : `${step.do}: ${step.reason}`)
     const { running, cluster } = seen.observation
     // The records of a resting store may be old, so look again before acting on them.
-    const looksAgain = wasIdle && step.do !== 'idle' && Boolean(at.context.surroundings.restMs)
+    const looksAgain = wasIdle && step.do !== 'idle' && Boolean(at.context.provider.restMs)
     wasIdle = step.do === 'idle'
     if (looksAgain) return false
     // Its successor will have another address.
@@ -91,7 +91,10 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
       try {
         calm = await turn()
       } catch (error) {
-        at.context.say(part, isExpected(error) ? messageOf(error) : `unexpected: ${messageOf(error)}`)
+        at.context.reportWaiting(
+          part,
+          isExpected(error) ? messageOf(error) : `unexpected: ${messageOf(error)}`,
+        )
         await sleep(busyPauseMs * 2)
       }
       await sleep(busyPauseMs)

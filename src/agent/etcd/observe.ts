@@ -35,7 +35,7 @@ export interface Seen {
 
 export interface Observer {
   /** Looks at the store, disk, process and members, or says why it cannot yet. */
-  look(): Promise<Seen | { waiting: string }>
+  observe(): Promise<Seen | { waiting: string }>
   /** Clients of the members seen last; undefined before there is a genesis. */
   clients(): EtcdWatch | undefined
   /** The member's process was just stopped because it was stuck. */
@@ -80,7 +80,7 @@ export function observeEtcd(at: EtcdSeat): Observer {
     return viewed
   }
 
-  async function look(): Promise<Seen | { waiting: string }> {
+  async function observe(): Promise<Seen | { waiting: string }> {
     const all = await readSeats(context)
     const own = all.find(({ record }) => record.seat === seat)
     if (!own) return { waiting: `seat ${seat} has no record` }
@@ -125,7 +125,7 @@ export function observeEtcd(at: EtcdSeat): Observer {
       : { removed: learner.removed }
     const learnerAhead = await describeLearner(seats)
     const runs = viewed !== undefined && running === 'pod' && disk.kind === 'stamped'
-    const stalled = await stall.look({
+    const stalled = await stall.observe({
       healthy: runs && isHealthy(viewed.view.members, disk.stamp.memberId),
       quorum: runs && viewed.view.quorum,
       others: viewed?.applied ?? 0,
@@ -174,7 +174,7 @@ export function observeEtcd(at: EtcdSeat): Observer {
     const { id, sinceMs, silentSinceMs = nowMs } = ahead
     const holder = seats.find((one) => one.members[etcd].memberId === id)?.machine
     // If the cloud does not answer, no machine counts as dead.
-    const alive = await context.surroundings.machines().catch(() => undefined)
+    const alive = await context.provider.machines().catch(() => undefined)
     const machineGone = alive !== undefined && !alive.some((machine) => machine.id === holder)
     return { ms: nowMs - sinceMs, silentMs: nowMs - silentSinceMs, machineGone, removed }
   }
@@ -187,7 +187,7 @@ export function observeEtcd(at: EtcdSeat): Observer {
   }
 
   return {
-    look,
+    observe,
     clients: () => watch?.etcd,
     restarted: stall.restarted,
     founded: () => void founding.starts++,

@@ -60,8 +60,8 @@ export async function ensureEtcdPki(
   await renewWhereDue(wanted, authority, await renewalTime())
   setInterval(() => {
     void renewWhereDue(wanted, authority).then(
-      () => context.say('etcd certificates', undefined),
-      (error: unknown) => context.say('etcd certificates', `not renewed: ${messageOf(error)}`),
+      () => context.reportWaiting('etcd certificates', undefined),
+      (error: unknown) => context.reportWaiting('etcd certificates', `not renewed: ${messageOf(error)}`),
     )
   }, pollIntervalMs)
 }

@@ -29,7 +29,7 @@ export async function updateHosts(context: AgentContext, machines: readonly Mach
 }
 
 export const machinesNow = (context: AgentContext): Promise<readonly Machine[]> =>
-  context.glance().catch(() => [])
+  context.listUnconfirmedMachines().catch(() => [])
 
 /**
  * Runs often while machines come and go. A leader sends a new member its data once, using the seat's name, and an
@@ -50,11 +50,11 @@ export async function keepHosts(context: AgentContext, members: readonly EtcdMem
       .join()
     const seats = await updateHosts(context, machines).then(
       (revisions) => {
-        context.say('names', undefined)
+        context.reportWaiting('names', undefined)
         return revisions
       },
       (error: unknown) => {
-        context.say('names', messageOf(error))
+        context.reportWaiting('names', messageOf(error))
         return known.seats
       },
     )

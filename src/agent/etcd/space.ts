@@ -31,13 +31,13 @@ export async function seatClients(
 }
 
 /** Reports when a disk of this master's members is nearly full, before and after that ends them. */
-export async function watchDisks({ identity, say }: AgentContext): Promise<never> {
+export async function watchDisks({ identity, reportWaiting }: AgentContext): Promise<never> {
   for (;;) {
     for (const etcd of ETCD_NAMES) {
       // Not mounted yet.
       const free = await freeBytes(mountPoint(etcd)).catch(() => leastFree)
       const left = `${identity.machineId} has only ${Math.round(free / 2 ** 20)} MiB left on its disk`
-      say(diskPart(etcd), free < leastFree ? left : undefined)
+      reportWaiting(diskPart(etcd), free < leastFree ? left : undefined)
     }
     await sleep(diskPollIntervalMs)
   }
@@ -49,7 +49,7 @@ export async function keepSpace(context: AgentContext, signal: AbortSignal): Pro
   const last: Record<EtcdName, LastAttempt> = { main: {}, events: {} }
   for (await rest(); !signal.aborted; await rest())
     for (const etcd of ETCD_NAMES)
-      context.say(`space of etcd ${etcd}`, await look(context, etcd, last[etcd]).catch(messageOf))
+      context.reportWaiting(`space of etcd ${etcd}`, await look(context, etcd, last[etcd]).catch(messageOf))
 }
 
 async function look(context: AgentContext, etcd: EtcdName, last: LastAttempt): Promise<string | undefined> {

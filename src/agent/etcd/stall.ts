@@ -11,7 +11,7 @@ export interface StallWatch {
    * Call this at each look. `others` is the progress of the furthest member. Returns undefined for a member that
    * serves, is catching up, or has no one to follow.
    */
-  look(seen: { healthy: boolean; quorum: boolean; others: number }): Promise<MemberObservation['stalled']>
+  observe(seen: { healthy: boolean; quorum: boolean; others: number }): Promise<MemberObservation['stalled']>
   /** The process was just stopped. It gets more time than before. */
   restarted(): void
 }
@@ -23,7 +23,7 @@ export function watchStall(
 ): StallWatch {
   let stall: Stall = { restarts: 0 }
   return {
-    async look(seen) {
+    async observe(seen) {
       const found = seen.healthy || !seen.quorum ? undefined : await progress()
       const looked = observeStall(stall, { ...seen, progress: found, nowMs: now() })
       stall = looked.stall

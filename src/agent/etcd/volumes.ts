@@ -33,7 +33,7 @@ export const dataDir = (
  * recorded volume. Returns the volume's ID once the mount is proven, or why it has to wait.
  */
 export async function mountVolume(
-  context: Pick<AgentContext, 'identity' | 'surroundings'>,
+  context: Pick<AgentContext, 'identity' | 'provider'>,
   seat: string,
   etcd: EtcdName,
   record: MemberRecord,
@@ -43,7 +43,7 @@ export async function mountVolume(
   if (mounted) return { volumeId: mounted }
   try {
     const volume = await chooseVolume(context, seat, etcd, record, mayReplace)
-    const device = await blockDevice((await context.surroundings.attach(volume.id)).device)
+    const device = await blockDevice((await context.provider.attach(volume.id)).device)
     // A volume that had data and now looks blank may still be valuable, unless all of it is zero.
     const proof = record.volumeId === volume.id ? 'all-zero' : volume.startsWithNoise ? 'none' : 'starts-zero'
     if (!(await hasFileSystem(device, proof))) {
@@ -67,14 +67,14 @@ export async function mountVolume(
  * holds the member. If it is back at the next boot, it is used again.
  */
 export async function chooseVolume(
-  { identity, surroundings }: Pick<AgentContext, 'identity' | 'surroundings'>,
+  { identity, provider }: Pick<AgentContext, 'identity' | 'provider'>,
   seat: string,
   etcd: EtcdName,
   record: MemberRecord,
   mayReplace: boolean,
 ): Promise<SeatVolume> {
   const look = async () =>
-    (await surroundings.volumes(seat, record.volumeId)).filter((volume) => volume.etcd === etcd)
+    (await provider.volumes(seat, record.volumeId)).filter((volume) => volume.etcd === etcd)
   const isRecorded = ({ id }: Volume): boolean => id === record.volumeId
   let all = await look()
   if (record.volumeId !== undefined && !all.some(isRecorded)) {
@@ -98,7 +98,7 @@ export async function chooseVolume(
       { remedy: 'Delete or relabel the ones you do not need.' },
     )
   }
-  return here[0] ?? surroundings.createVolume(seat, etcd)
+  return here[0] ?? provider.createVolume(seat, etcd)
 }
 
 export async function isMounted(path: string): Promise<boolean> {

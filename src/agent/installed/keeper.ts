@@ -18,7 +18,7 @@ export interface Keeper {
 interface KeeperOptions {
   api: () => Promise<KubeApi>
   /** Reports the objects that cannot be brought in order, and why. */
-  say: (reason: string | undefined) => void
+  reportWaiting: (reason: string | undefined) => void
   signal: AbortSignal
   /** Brings deleted objects back, and changes no others. */
   createsOnly?: boolean
@@ -57,14 +57,17 @@ interface Slot {
  * Carries out `decideObject` for each object: once, whenever its manifest changes, and whenever a watch shows that it
  * was deleted, was restored or has another owner. It watches only objects with Holdfast's label, and single objects by name.
  */
-export function startKeeper({ api, say, signal, createsOnly }: KeeperOptions, pace = usualPace): Keeper {
+export function startKeeper(
+  { api, reportWaiting, signal, createsOnly }: KeeperOptions,
+  pace = usualPace,
+): Keeper {
   setMaxListeners(0, signal)
   const slots = new Map<string, Slot>()
   const watches = new Map<string, () => Objects<Watched> | undefined>()
   const pause = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
   const mayWatch = pause(pace.watchAfterMs)
   let said: string | undefined
-  signal.addEventListener('abort', () => say(undefined), { once: true })
+  signal.addEventListener('abort', () => reportWaiting(undefined), { once: true })
 
   function keep(components: readonly Component[], { adopts } = { adopts: false }): void {
     for (const { name, isOn, manifests } of components) {
@@ -145,7 +148,7 @@ export function startKeeper({ api, say, signal, createsOnly }: KeeperOptions, pa
     watches.set(path, () => undefined)
     void mayWatch.then(() => {
       // A watch that fails starts again by itself, and the other duties report an API that does not answer.
-      const options = { essence, onChange: () => compare(path), say: () => {}, signal }
+      const options = { essence, onChange: () => compare(path), reportWaiting: () => {}, signal }
       watches.set(path, watchObjects<Watched>(api, path, options))
     })
   }
@@ -171,7 +174,7 @@ export function startKeeper({ api, say, signal, createsOnly }: KeeperOptions, pa
     const problems = [...slots.values()].flatMap(({ problem }) => problem ?? [])
     const more = problems.length > mostReasons ? [`and ${problems.length - mostReasons} more`] : []
     const reason = [...problems.slice(0, mostReasons), ...more].join('; ') || undefined
-    if (reason !== said && !signal.aborted) say(reason)
+    if (reason !== said && !signal.aborted) reportWaiting(reason)
     said = reason
   }
 

@@ -72,8 +72,8 @@ function metricsServer(source: MetricsSource): Server {
     const url = etcd && source.etcdUrls()[etcd]
     if (url) return text(await withEtcd(url, (client) => client.metrics()))
     if (job !== 'kube-controller-manager' && job !== 'kube-scheduler') return response.writeHead(404).end()
-    const wishes = { 'accept-encoding': request.headers['accept-encoding'] ?? 'identity' }
-    const passed = await askOnLoopback(ports[job], '/metrics', wishes, limitMs)
+    const encoding = { 'accept-encoding': request.headers['accept-encoding'] ?? 'identity' }
+    const passed = await askOnLoopback(ports[job], '/metrics', encoding, limitMs)
     const kept = Object.entries(passed.headers).filter(([name]) => /^content-(type|encoding)$/.test(name))
     return pipeline(passed, response.writeHead(passed.statusCode ?? 502, Object.fromEntries(kept)))
   }

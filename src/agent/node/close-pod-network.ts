@@ -28,8 +28,8 @@ export const mayConnectPods = (): boolean => !hasFailed
  */
 export async function closePodNetwork({
   cluster,
-  say,
-}: Pick<AgentContext, 'cluster' | 'say'>): Promise<void> {
+  reportWaiting,
+}: Pick<AgentContext, 'cluster' | 'reportWaiting'>): Promise<void> {
   if (isPlugin(cluster.spec.networking.kind)) return
   const part = 'closing the pod network'
   try {
@@ -41,12 +41,12 @@ export async function closePodNetwork({
     // Where the kernel lacks it, the workloads process says so as soon as there is a policy.
     await prepareKernelForPods().catch(() => {})
     hasFailed = false
-    say(part, undefined)
+    reportWaiting(part, undefined)
   } catch (error) {
     hasFailed = true
-    say(part, messageOf(error))
+    reportWaiting(part, messageOf(error))
     await rm(cniConfigFile, { force: true }).catch(() => {})
-    void sleep(retryMs).then(() => closePodNetwork({ cluster, say }))
+    void sleep(retryMs).then(() => closePodNetwork({ cluster, reportWaiting }))
   }
 }
 

@@ -13,7 +13,7 @@ const postponeEveryMs = 30_000
  * cluster can be deleted. Pods that a budget still holds at the end die with the machine.
  */
 export async function drainSelf(
-  { identity, say }: Pick<AgentContext, 'identity' | 'say'>,
+  { identity, reportWaiting }: Pick<AgentContext, 'identity' | 'reportWaiting'>,
   api: KubeApi,
   ending: Ending,
 ): Promise<void> {
@@ -30,11 +30,11 @@ export async function drainSelf(
   try {
     // Without Holdfast's mark, so that `update cluster` does not take it back. A webhook may refuse it, but not the evictions.
     await api.patch(path, { spec: { unschedulable: true } }).catch(() => {})
-    const progress = (detail: string): void => say('leaving', detail)
+    const progress = (detail: string): void => reportWaiting('leaving', detail)
     await drainNode(asKubelet(api), identity.machineId, { timeoutMs: longestMs, isBroken: true, progress })
   } catch (error) {
     if (!(error instanceof HoldfastError && error.code === 'drain-not-finished')) throw error
-    say('leaving', error.message)
+    reportWaiting('leaving', error.message)
   } finally {
     clearInterval(postponing)
   }

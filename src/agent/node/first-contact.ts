@@ -83,7 +83,10 @@ export async function waitForNetwork(
   let [askedMs, silences] = [performance.now(), 0]
   const isOver = async (): Promise<boolean> => {
     if (hasNetwork(context, ownNode())) return true
-    context.say('control plane', 'it starts once this node has its pod network, so that it reaches webhooks')
+    context.reportWaiting(
+      'control plane',
+      'it starts once this node has its pod network, so that it reaches webhooks',
+    )
     if (performance.now() - askedMs < askEveryMs) return false
     const asked = api().then((client) => client.rawGet(`/livez?${healthExclusions}`, { timeoutMs: askMs }))
     silences = await asked.then(

@@ -30,16 +30,16 @@ export async function loadImages(context: AgentContext): Promise<void> {
       imported.add(name)
       await writeDurably(done, JSON.stringify([...imported]))
     },
-    (reason) => context.say('images', reason),
+    (reason) => context.reportWaiting('images', reason),
   )
 }
 
 /** Imports the images that the cloud keeps for masters. No registry has them, so kubelet must never remove them. */
 export async function loadMasterImages({
   identity,
-  surroundings: { download },
+  provider: { download },
   store,
-  say,
+  reportWaiting,
 }: AgentContext): Promise<void> {
   if (!download || identity.role !== 'master') return
   const key = keys.masterImages(identity.cluster)
@@ -64,7 +64,7 @@ export async function loadMasterImages({
     }
     await writeDurably(mark, stored.value)
   }
-  await untilImported([key], importAll, (reason) => say('images of masters', reason))
+  await untilImported([key], importAll, (reason) => reportWaiting('images of masters', reason))
 }
 
 /**
@@ -74,7 +74,7 @@ export async function loadMasterImages({
 export async function untilImported(
   names: readonly string[],
   importOne: (name: string) => Promise<void>,
-  say: (reason: string | undefined) => void,
+  reportWaiting: (reason: string | undefined) => void,
   pause: (ms: number) => Promise<unknown> = sleep,
 ): Promise<void> {
   let left = names
@@ -84,7 +84,9 @@ export async function untilImported(
       await importOne(name).catch((error: unknown) => failed.set(name, messageOf(error)))
     }
     left = [...failed.keys()]
-    say(left.length > 0 ? [...failed].map(([name, why]) => `${name}: ${why}`).join('; ') : undefined)
+    reportWaiting(
+      left.length > 0 ? [...failed].map(([name, why]) => `${name}: ${why}`).join('; ') : undefined,
+    )
     if (left.length > 0) await pause(ms)
   }
 }

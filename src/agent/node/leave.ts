@@ -10,22 +10,22 @@ const retryMs = 1_000
  * longer.
  */
 export async function leaveInTime(
-  { surroundings, say }: AgentContext,
+  { provider, reportWaiting }: AgentContext,
   leave: (ending: Ending) => Promise<void>,
 ): Promise<void> {
-  const ending = await surroundings.ending?.()
+  const ending = await provider.ending?.()
   if (!ending) return
   const untilDone = async (action: () => Promise<void>): Promise<void> => {
     for (;;) {
       try {
         return await action()
       } catch (error) {
-        say('leaving', messageOf(error))
+        reportWaiting('leaving', messageOf(error))
         await sleep(retryMs)
       }
     }
   }
-  say('leaving', 'the cloud is about to terminate this machine')
+  reportWaiting('leaving', 'the cloud is about to terminate this machine')
   await untilDone(() => leave(ending))
   await untilDone(ending.proceed)
 }

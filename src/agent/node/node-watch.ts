@@ -22,12 +22,12 @@ export interface Node extends KubeObject {
 export function watchNodes(
   api: () => Promise<KubeApi>,
   onChange: () => void,
-  say: (reason: string | undefined) => void,
+  reportWaiting: (reason: string | undefined) => void,
 ): () => Objects<Node> | undefined {
   return watchObjects<Node>(api, '/api/v1/nodes', {
     essence,
     onChange,
-    say: (reason) => say(reason && `nodes: ${reason}`),
+    reportWaiting: (reason) => reportWaiting(reason && `nodes: ${reason}`),
   })
 }
 

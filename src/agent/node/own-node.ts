@@ -11,7 +11,7 @@ import { keepPodNetwork } from './pod-network.ts'
  * start the workloads process.
  */
 export function keepOwnNode(
-  context: Pick<AgentContext, 'identity' | 'cluster' | 'say' | 'workloads'>,
+  context: Pick<AgentContext, 'identity' | 'cluster' | 'reportWaiting' | 'workloads'>,
   kubeconfig: string,
 ): { api: () => Promise<KubeApi>; nodes: () => Objects<Node> | undefined } {
   const api = ownApi(kubeconfig)
@@ -25,7 +25,7 @@ export function keepOwnNode(
       if (own?.spec?.podCIDR || (own && isPlugin(context.cluster.spec.networking.kind)))
         context.workloads.assign({})
     },
-    (reason) => context.say('nodes', reason),
+    (reason) => context.reportWaiting('nodes', reason),
   )
   const known = () => nodes() ?? new Map<string, Node>()
   network.nudge = keepPodNetwork(context, known).nudge

@@ -44,7 +44,7 @@ const pausePerNodeMs = 1
  * too. Only differences are written. The route to a deleted Node stays at least that long.
  */
 export function keepPodNetwork(
-  context: Pick<AgentContext, 'identity' | 'cluster' | 'say'>,
+  context: Pick<AgentContext, 'identity' | 'cluster' | 'reportWaiting'>,
   nodes: () => ReadonlyMap<string, Node>,
   pollIntervalMs = 30_000,
 ): { nudge(): void } {
@@ -65,7 +65,7 @@ export function keepPodNetwork(
     known = withDeparted(known, all, performance.now(), pollIntervalMs)
     const self = all.find((node) => node.name === context.identity.machineId)
     if (!self?.podCidr) {
-      context.say('pod network', 'this node has no pod range yet')
+      context.reportWaiting('pod network', 'this node has no pod range yet')
       return
     }
     const next = wantedRoutes(
@@ -89,7 +89,7 @@ export function keepPodNetwork(
     if (refused) throw refused
     settled = text
     pauseMs = retryMs
-    context.say('pod network', undefined)
+    context.reportWaiting('pod network', undefined)
   }
 
   async function run(): Promise<void> {
@@ -98,7 +98,7 @@ export function keepPodNetwork(
     while (wanted) {
       wanted = false
       await sync().catch((error: unknown) => {
-        context.say('pod network', messageOf(error))
+        context.reportWaiting('pod network', messageOf(error))
         settled = undefined
         setTimeout(nudge, pauseMs)
         pauseMs = Math.min(2 * pauseMs, pollIntervalMs)
@@ -130,15 +130,15 @@ export function keepPodNetwork(
 export async function routeServices({
   cluster,
   identity,
-  say,
-}: Pick<AgentContext, 'identity' | 'cluster' | 'say'>): Promise<void> {
+  reportWaiting,
+}: Pick<AgentContext, 'identity' | 'cluster' | 'reportWaiting'>): Promise<void> {
   const add = async () => {
     const { device } = ownNetwork(identity.address)
     await command('ip', ['route', 'replace', cluster.spec.networking.serviceCidr, 'dev', device])
   }
   await add().then(
-    () => say('route to services', undefined),
-    (error: unknown) => say('route to services', messageOf(error)),
+    () => reportWaiting('route to services', undefined),
+    (error: unknown) => reportWaiting('route to services', messageOf(error)),
   )
 }
 

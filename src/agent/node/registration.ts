@@ -30,8 +30,11 @@ export interface OwnNode {
  * kubelet registers its Node only when it starts (`registerWithAPIServer`). If the Node is deleted, or a restored backup
  * lacks it, this restarts kubelet. If the API would refuse the Node, it reports why instead. Never returns.
  */
-export async function keepRegistered(context: Pick<AgentContext, 'say'>, node: OwnNode): Promise<never> {
-  const report = (reason: string | undefined): void => context.say('registration', reason)
+export async function keepRegistered(
+  context: Pick<AgentContext, 'reportWaiting'>,
+  node: OwnNode,
+): Promise<never> {
+  const report = (reason: string | undefined): void => context.reportWaiting('registration', reason)
   let dueMs = performance.now() + graceMs
   for (;;) {
     await sleep(node.pollIntervalMs)

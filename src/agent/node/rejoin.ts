@@ -30,10 +30,10 @@ export async function rejoinWhenExpired(context: AgentContext): Promise<never> {
         intactMs = performance.now()
         if (certificateInfo(firstCertificate(pem)).notAfter.getTime() < Date.now()) await rejoin(context, pem)
       } else if (performance.now() - intactMs > lostMs) await rejoin(context)
-      context.say('certificate of kubelet', undefined)
+      context.reportWaiting('certificate of kubelet', undefined)
       await sleep(pollIntervalMs)
     } catch (error) {
-      context.say('certificate of kubelet', `it has expired or is lost: ${messageOf(error)}`)
+      context.reportWaiting('certificate of kubelet', `it has expired or is lost: ${messageOf(error)}`)
       await sleep(retryMs)
     }
   }

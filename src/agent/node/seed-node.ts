@@ -46,9 +46,9 @@ export async function seedNodeIfStuck(context: AgentContext, ownNode: () => Node
     uid = own?.metadata?.uid
     try {
       if (!isIdle) await seedIfStuck(context, looks > patience)
-      context.say('own node', undefined)
+      context.reportWaiting('own node', undefined)
     } catch (error) {
-      context.say('own node', messageOf(error))
+      context.reportWaiting('own node', messageOf(error))
     }
   }
 }

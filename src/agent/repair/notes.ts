@@ -21,7 +21,7 @@ export interface RepairNotes {
 
 /** Tells operators about repairs, through the heartbeat and events. Each change costs a write, so times are fixed. */
 export function repairNotes(
-  { say }: Pick<AgentContext, 'say'>,
+  { reportWaiting }: Pick<AgentContext, 'reportWaiting'>,
   { wallMs, record }: { wallMs(): number; record: typeof recordEvent },
 ): RepairNotes {
   const said = new Map<string, { words: string; dueMs: number }>()
@@ -32,7 +32,7 @@ export function repairNotes(
     if (before?.words === words && Math.abs(before.dueMs - dueMs) < toleranceMs) return
     said.set(id, { words, dueMs })
     const when = dueMs === 0 ? '' : ` at ${timestamp(dueMs)}`
-    say(repairPart(id), `${words}${when}${refusals.get(id) ?? ''}`)
+    reportWaiting(repairPart(id), `${words}${when}${refusals.get(id) ?? ''}`)
   }
 
   return {
@@ -43,7 +43,7 @@ export function repairNotes(
         if (shown.some(({ machine }) => machine.id === id)) continue
         said.delete(id)
         refusals.delete(id)
-        say(repairPart(id), undefined)
+        reportWaiting(repairPart(id), undefined)
       }
       for (const verdict of shown) {
         const { machine, problem } = verdict

@@ -92,7 +92,7 @@ export function circumstancesOf(
   now: () => number,
   observedQuorum: typeof observeQuorum,
 ): (machines: readonly MachineObservation[]) => Promise<Circumstances> {
-  const { store, identity, surroundings } = context
+  const { store, identity, provider } = context
   const { cluster } = identity
   let lock = { revision: 0, sinceMs: 0 }
 
@@ -100,7 +100,7 @@ export function circumstancesOf(
     const held = await store.get(keys.lock(cluster, 'operation'))
     if (held && held.revision !== lock.revision) lock = { revision: held.revision, sinceMs: now() }
     // The answer itself may be as old as the store's rest.
-    if (held && now() - lock.sinceMs < abandonedMs + 2 * (surroundings.restMs ?? 0))
+    if (held && now() - lock.sinceMs < abandonedMs + 2 * (provider.restMs ?? 0))
       return 'an operator’s command is changing the cluster'
     if (await store.get(keys.deletion(cluster))) return 'the cluster is being deleted'
     if (await store.get(keys.restoring(cluster))) return '`holdfast restore` has not finished'

@@ -14,7 +14,7 @@ import {
 } from '../../core/repair/history.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
-import type { Look, Term, Work } from '../duties/duty.ts'
+import type { Observation, Term, Work } from '../duties/duty.ts'
 import { recordEvent } from '../events/record.ts'
 import type { Node } from '../node/node-watch.ts'
 import { repairNotes } from './notes.ts'
@@ -49,7 +49,7 @@ const isAction = (verdict: Verdict): verdict is Action => verdict.do === 'restar
  */
 export function repairMachines(term: Term, senses: RepairSenses = real): Work {
   const { context, api, signal } = term
-  const { store, surroundings, identity } = context
+  const { store, provider, identity } = context
   const self = identity.machineId
   const notes = repairNotes(context, senses)
   const circumstances = circumstancesOf(term, senses.monotonicMs, senses.observeQuorum)
@@ -78,7 +78,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
   }
 
   /** The state store may still answer a master that has lost its network, so it would keep the lock. */
-  async function isCutOff({ machines }: Look, elapsedMs: number): Promise<boolean> {
+  async function isCutOff({ machines }: Observation, elapsedMs: number): Promise<boolean> {
     withoutApiMs = (await whyNoApi(api)) ? withoutApiMs + Math.min(elapsedMs, quietMs) : 0
     if (withoutApiMs < cutOffMs || !machines.some(({ id, role }) => role === 'master' && id !== self))
       return false
@@ -92,14 +92,14 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     const { history } = stored
     // Another master may have taken a step meanwhile.
     clocks = advanceClocks(clocks, machines, history, 0)
-    const verdicts = decideRepairs({ ...found, self, machines, clocks, history, bootMs: surroundings.bootMs })
+    const verdicts = decideRepairs({ ...found, self, machines, clocks, history, bootMs: provider.bootMs })
     const left = verdicts.flatMap((verdict) => (verdict.do === 'leave' ? [verdict.machine.id] : []))
     clocks = restartClocks(clocks, left)
     return verdicts
   }
 
   /** Decides again from current answers: the watch may be stuck, and the store repeats old ones. */
-  async function confirmed(due: readonly Action[], seen: Look): Promise<Action[]> {
+  async function confirmed(due: readonly Action[], seen: Observation): Promise<Action[]> {
     context.wake()
     const nodes = new Map<string, Node | undefined>(seen.nodes)
     const client = await api()
@@ -118,7 +118,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     await save(withStep(history, machine, repair === 'restart' ? 'restarting' : 'replacing', machines))
     clocks = restartClocks(clocks, [machine.id])
     try {
-      await (repair === 'restart' ? surroundings.restart(machine.id) : surroundings.terminate(machine.id))
+      await (repair === 'restart' ? provider.restart(machine.id) : provider.terminate(machine.id))
     } catch (error) {
       return notes.acted(action, error)
     }
@@ -126,7 +126,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     if (repair === 'restart') await save(withStep(history, machine, 'restarted', machines))
   }
 
-  async function care(seen: Look, elapsedMs: number): Promise<void> {
+  async function care(seen: Observation, elapsedMs: number): Promise<void> {
     const { nodes } = seen
     if (await isCutOff(seen, elapsedMs)) return term.stepDown()
     if (!nodes) return

@@ -45,8 +45,8 @@ export async function whyCrashing(component: string): Promise<string | undefined
  */
 export async function watchFirstStart({
   identity,
-  say,
-}: Pick<AgentContext, 'identity' | 'say'>): Promise<void> {
+  reportWaiting,
+}: Pick<AgentContext, 'identity' | 'reportWaiting'>): Promise<void> {
   if (existsSync(hasWorked)) return
   const left = new Map(
     Object.entries({ kubelet: kubeletHealthUrl, ...(identity.role === 'master' && healthUrls) }),
@@ -62,9 +62,9 @@ export async function watchFirstStart({
       }
     }
     const isAwaited = identity.settings.fingerprint !== undefined && left.size > 0
-    say(startingPart, isAwaited ? `not healthy yet: ${[...left.keys()].join(', ')}` : undefined)
+    reportWaiting(startingPart, isAwaited ? `not healthy yet: ${[...left.keys()].join(', ')}` : undefined)
     // The first is the likely cause of the others.
-    say(crashingPart, crashes[0])
+    reportWaiting(crashingPart, crashes[0])
     if (left.size === 0) return writeDurably(hasWorked, '').catch(() => {})
     await sleep(everyMs)
   }

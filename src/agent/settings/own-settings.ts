@@ -18,15 +18,15 @@ import { configureMachine } from './configure-machine.ts'
 
 const longestPauseMs = 30_000
 /** A script may fail once because the network is not quite there. */
-const patience = 3
+const failureThreshold = 3
 
 /** Reads the settings that this machine was created with, and applies those of the machine itself. Repeats until it works. */
 export async function takeSettings({
   identity,
   store,
   cluster,
-  say,
-}: Pick<AgentContext, 'identity' | 'store' | 'cluster' | 'say'>): Promise<SettingsRecord> {
+  reportWaiting,
+}: Pick<AgentContext, 'identity' | 'store' | 'cluster' | 'reportWaiting'>): Promise<SettingsRecord> {
   const { fingerprint } = identity.settings
   if (!fingerprint) return noSettings
   const key = recordKey(identity.cluster, identity.group, fingerprint)
@@ -39,16 +39,16 @@ export async function takeSettings({
           : `the state store does not answer, or lacks ${key}`,
       )
       .catch(messageOf)
-    say(startingPart, typeof found === 'string' ? found : 'its settings are applied')
+    reportWaiting(startingPart, typeof found === 'string' ? found : 'its settings are applied')
     if (typeof found === 'string') continue
     try {
       await configureMachine(machineFiles(found, cluster.spec.networking), found.settings.sysctls)
-      say(startingPart, undefined)
-      say(crashingPart, undefined)
+      reportWaiting(startingPart, undefined)
+      reportWaiting(crashingPart, undefined)
       return found
     } catch (error) {
       failures += 1
-      say(failures < patience ? startingPart : crashingPart, messageOf(error))
+      reportWaiting(failures < failureThreshold ? startingPart : crashingPart, messageOf(error))
     }
   }
 }

@@ -101,7 +101,7 @@ export async function prepareGeneration(cloud: InstanceProvider, question: Prepa
   const generationsAhead = Math.max(1, generation - question.formerGeneration)
   return exclusively(async () => {
     const identity = await cloud.identify()
-    const volumeId = await untilMounted({ identity, surroundings: cloud }, question)
+    const volumeId = await untilMounted({ identity, provider: cloud }, question)
     const url = peerUrl(identity.cluster, etcd, seat)
     const token = etcdToken({ uuid, generation, attempt: 1 })
     const id = memberId([url], token)

@@ -14,7 +14,7 @@ export interface WorkloadsContext {
   declared(): ClusterSpec
   machines: InstanceProvider['machines']
   /** Why each part waits, for `validate` and for `logs`: part → last reason; undefined when it is done. */
-  say(part: string, reason: string | undefined): void
+  reportWaiting(part: string, reason: string | undefined): void
 }
 
 /** What a cloud adds to the workloads process. */

@@ -6,7 +6,7 @@ const attachments = '/apis/storage.k8s.io/v1/volumeattachments'
 /** @returns what to call with the nodes whose machines died lately. Each is released until its Node is gone. */
 export function releaseDeadNodes(
   api: () => Promise<KubeApi>,
-  say: (reason: string | undefined) => void,
+  reportWaiting: (reason: string | undefined) => void,
 ): (names: readonly string[]) => void {
   let dead: readonly string[] = []
   let released = new Set<string>()
@@ -21,7 +21,7 @@ export function releaseDeadNodes(
         if (remains) throw new Error(`${name} is dead, but its Node is not deleted yet`)
         released.add(name)
       }),
-    say,
+    reportWaiting,
   )
   return (names) => {
     dead = names

@@ -28,7 +28,7 @@ const pausePerWork = 5
 
 /** Enforces NetworkPolicies for the pods of this node. Pods and namespaces are watched only while there are policies. */
 export function enforceNetworkPolicies(
-  { cluster, identity, say }: Pick<WorkloadsContext, 'cluster' | 'identity' | 'say'>,
+  { cluster, identity, reportWaiting }: Pick<WorkloadsContext, 'cluster' | 'identity' | 'reportWaiting'>,
   api: () => Promise<KubeApi>,
 ): void {
   if (isPlugin(cluster.spec.networking.kind)) return
@@ -50,7 +50,7 @@ export function enforceNetworkPolicies(
     watchObjects<T>(api, path, {
       essence,
       onChange,
-      say: (reason) => say(`${policiesPart}: ${path.split('/').at(-1)}`, reason),
+      reportWaiting: (reason) => reportWaiting(`${policiesPart}: ${path.split('/').at(-1)}`, reason),
       ...(signal ? { signal } : {}),
     })
 
@@ -58,7 +58,11 @@ export function enforceNetworkPolicies(
     const ending = new AbortController()
     const { signal } = ending
     return {
-      sandboxes: watchSandboxes({ onChange, say: (why) => say(`${policiesPart}: sandboxes`, why), signal }),
+      sandboxes: watchSandboxes({
+        onChange,
+        reportWaiting: (why) => reportWaiting(`${policiesPart}: sandboxes`, why),
+        signal,
+      }),
       pods: watch<Pod>('/api/v1/pods', (pod) => (pod.spec?.nodeName ? essenceOfPod(pod) : undefined), signal),
       namespaces: watch('/api/v1/namespaces', essenceOfNamespace, signal),
       end: () => ending.abort(),
@@ -110,7 +114,7 @@ export function enforceNetworkPolicies(
     if (wanted.policies !== openTable) await writeFile(bridgeFilter, '1\n')
   }
 
-  const nudge = nudged(enforce, (reason) => say(policiesPart, reason))
+  const nudge = nudged(enforce, (reason) => reportWaiting(policiesPart, reason))
   const policies = watch('/apis/networking.k8s.io/v1/networkpolicies', essenceOfPolicy)
   setInterval(() => {
     mustCheck = true

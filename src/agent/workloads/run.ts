@@ -29,7 +29,7 @@ export function runWorkloads(
   print: (line: string) => void,
 ): void {
   let parts: Parts | undefined
-  const say = linkToAgent({
+  const reportWaiting = linkToAgent({
     print,
     onOrders(orders) {
       parts ??= startParts(orders)
@@ -47,7 +47,7 @@ export function runWorkloads(
     const context: WorkloadsContext = {
       identity,
       cluster,
-      say,
+      reportWaiting,
       machines: provenMachines(machinesOf(open), identity.machineId),
       declared() {
         if (!orders.declared) throw new Error('the agent cannot read the declaration')
@@ -56,7 +56,7 @@ export function runWorkloads(
     }
     const api = ownApi(identity.role === 'master' ? adminConf : kubeletConf)
     enforceNetworkPolicies(context, api)
-    const release = releaseDeadNodes(api, (reason) => say('pods of dead nodes', reason))
+    const release = releaseDeadNodes(api, (reason) => reportWaiting('pods of dead nodes', reason))
     const losses = nodeLosses(api)
     void extras.serveNode?.(context, api)
 
@@ -76,7 +76,7 @@ export function runWorkloads(
         if (term) return
         term = new AbortController()
         extras.runAddons(context, api, term.signal).catch((error: unknown) => {
-          say('add-ons', messageOf(error))
+          reportWaiting('add-ons', messageOf(error))
           stopCoordinating()
         })
       },

@@ -24,7 +24,7 @@ interface CniResult {
 
 interface WatchOptions {
   onChange: () => void
-  say: (reason: string | undefined) => void
+  reportWaiting: (reason: string | undefined) => void
   signal: AbortSignal
 }
 
@@ -37,7 +37,11 @@ const patientMs = 1_000
  * afterwards, and after a reboot it shows old ones that other pods may have by now.
  * @returns the sandboxes; undefined until those that exist have been read.
  */
-export function watchSandboxes({ onChange, say, signal }: WatchOptions): () => Sandbox[] | undefined {
+export function watchSandboxes({
+  onChange,
+  reportWaiting,
+  signal,
+}: WatchOptions): () => Sandbox[] | undefined {
   const known = new Map<string, Sandbox>()
   /** The latest look at each address. An earlier one that is still waiting gives up. */
   const looks = new Map<string, object>()
@@ -67,11 +71,11 @@ export function watchSandboxes({ onChange, say, signal }: WatchOptions): () => S
     watch(addressFolder, { signal }, (_, file) => file && void learn(file).catch(report))
     await Promise.all((await readdir(addressFolder)).map((address) => learn(address)))
     isRead = true
-    say(undefined)
+    reportWaiting(undefined)
     onChange()
   }
 
-  const report = (error: unknown): void => say(messageOf(error))
+  const report = (error: unknown): void => reportWaiting(messageOf(error))
   void (async () => {
     while (!isRead && !signal.aborted)
       await learnAll().catch((error: unknown) => sleep(patientMs, report(error)))

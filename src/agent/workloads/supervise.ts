@@ -54,7 +54,7 @@ const usual: Supervision = {
 
 /** Gives the workloads process its orders, passes its reasons on to the heartbeat, and restarts it if it hangs. */
 export function superviseWorkloads(
-  { identity, cluster, say }: Pick<WorkloadsContext, 'identity' | 'cluster' | 'say'>,
+  { identity, cluster, reportWaiting }: Pick<WorkloadsContext, 'identity' | 'cluster' | 'reportWaiting'>,
   { control, socketPath, pollIntervalMs, now }: Supervision = usual,
 ): Workloads {
   let orders: Orders | undefined
@@ -98,7 +98,8 @@ export function superviseWorkloads(
       ...(trouble ? [[workloadsPart, trouble] as const] : []),
       ...Object.entries(report.waiting).map(([part, why]) => [`${workloadsPart}: ${part}`, why] as const),
     ])
-    for (const part of Object.keys({ ...said, ...next })) if (said[part] !== next[part]) say(part, next[part])
+    for (const part of Object.keys({ ...said, ...next }))
+      if (said[part] !== next[part]) reportWaiting(part, next[part])
     said = next
   }
 
@@ -123,7 +124,7 @@ export function superviseWorkloads(
     signs = { ...signs, heardMs: now() }
     rmSync(socketPath, { force: true })
     createServer((socket) => void serve(socket).catch(() => socket.destroy()))
-      .on('error', (error) => say('socket for workloads', messageOf(error)))
+      .on('error', (error) => reportWaiting('socket for workloads', messageOf(error)))
       .listen(socketPath)
       .unref()
     setInterval(look, pollIntervalMs).unref()

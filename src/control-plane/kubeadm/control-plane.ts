@@ -98,8 +98,8 @@ export function kubeadmControlPlane({
       await createKeys()
       const host = await masterForBackup()
       const facts = new Map([[host.name, await readHostFacts(host)]])
-      const wishes = await desiredAgentSettings(store, cluster, await agents.sha256())
-      const settings = settingsFor(wishes, { name: host.name, internalIp: '', role: 'master' }, facts)
+      const desired = await desiredAgentSettings(store, cluster, await agents.sha256())
+      const settings = settingsFor(desired, { name: host.name, internalIp: '', role: 'master' }, facts)
       await provideEtcdutl(context, host)
       return manual ? fetchNewBackup(context, home, host, settings) : agents.run(host, 'backup', { settings })
     },

@@ -57,19 +57,19 @@ export function planHosts(
  */
 export function withAgents(
   steps: readonly ConvertStep[],
-  wishes: DesiredAgentSettings,
+  desired: DesiredAgentSettings,
   seen: HostsCluster | undefined,
   facts: ReadonlyMap<string, HostFacts>,
 ): ConvertStep[] {
-  const hosts = (wishes.cluster.spec.hosts ?? []).filter(({ name }) => facts.has(name))
+  const hosts = (desired.cluster.spec.hosts ?? []).filter(({ name }) => facts.has(name))
   const behind = hosts.filter(({ name, role }) => {
     const internalIp = seen?.nodes.find((node) => node.name === name)?.internalIp ?? ''
     const { settings, waiting } = facts.get(name) ?? {}
-    const lacksKey = role === 'master' && wishes.backupKey === undefined
+    const lacksKey = role === 'master' && desired.backupKey === undefined
     return (
       !waiting ||
       lacksKey ||
-      !isSameSettings(settingsFor(wishes, { name, internalIp, role }, facts), settings)
+      !isSameSettings(settingsFor(desired, { name, internalIp, role }, facts), settings)
     )
   })
   const lacking = hosts.filter(({ name }) => !facts.get(name)?.hasAgentFiles)

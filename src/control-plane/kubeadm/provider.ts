@@ -53,11 +53,10 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
   /** A plan needs the same look twice. */
   const looks = new WeakMap<ClusterSpec, Promise<HostsObservation>>()
 
-  function access({ metadata, spec }: ClusterSpec, isImpatient = false): Access {
+  function access({ metadata, spec }: ClusterSpec, failsFast = false): Access {
     const options = cloud.ssh?.(metadata.name) ?? context
-    const key = JSON.stringify([metadata.name, spec.hosts, isImpatient])
-    const found =
-      accesses.get(key) ?? openAccess(metadata.name, spec.hosts ?? [], { ...options, isImpatient })
+    const key = JSON.stringify([metadata.name, spec.hosts, failsFast])
+    const found = accesses.get(key) ?? openAccess(metadata.name, spec.hosts ?? [], { ...options, failsFast })
     accesses.set(key, found)
     return found
   }
@@ -107,10 +106,10 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
     const downgrade =
       seen && upgrade.steps.length === 0 && before !== wanted ? versionProblems(wanted, [seen.version]) : []
-    const wishes = await desiredAgentSettings(store, cluster, await agents.sha256())
+    const desired = await desiredAgentSettings(store, cluster, await agents.sha256())
     return {
       look,
-      steps: withAgents(steps, wishes, seen, facts),
+      steps: withAgents(steps, desired, seen, facts),
       problems: [...downgrade, ...upgrade.problems],
     }
   }

@@ -67,7 +67,7 @@ export async function adoptCluster(
     cluster,
     logins.some(({ role }) => role === 'master') ? logins : [entry, ...logins],
     operation,
-  ).look()
+  ).observe()
   const problems = adoptionProblems(seen)
   if (problems.some(({ severity }) => severity === 'error'))
     throw new InvalidInputError('Holdfast cannot manage this cluster', problems, 'Nothing was changed.')

@@ -46,7 +46,7 @@ export async function convertCluster(
       if (steps.length === 0 || (await readConversion(store, cluster))?.isFinished === false) return
       const seen = await (await kubeadmOnHosts(operation))
         .access(declared.declaration.cluster)
-        .look()
+        .observe()
         .catch(() => undefined)
       const masters = mastersAmong(hosts).map(({ name }) => name)
       await write({ masters, balancer, isFinished: false, original: seen && originalOf(seen) })
@@ -106,7 +106,7 @@ async function undoFirst(
     const wanted = change(declaration).cluster
     const masters = mastersAmong(wanted.spec.hosts ?? []).map(({ name }) => name)
     const access = kubeadm.access(wanted)
-    const seen = await access.look()
+    const seen = await access.observe()
     const { nodes } = seen
     const steps = planUndo(nodes, masters)
     return {

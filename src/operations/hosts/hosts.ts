@@ -138,8 +138,8 @@ async function silence(
   }
 }
 
-const isStillMaster = async ({ look }: Access, name: string): Promise<boolean> =>
-  (await look()).nodes.some(
+const isStillMaster = async ({ observe }: Access, name: string): Promise<boolean> =>
+  (await observe()).nodes.some(
     (node) => node.name === name && (node.unreachable ? node.member !== undefined : hasTraces(node)),
   )
 

@@ -69,7 +69,11 @@ afterEach(() => ended.abort())
 function started(ownPace = pace) {
   const memory = memoryApi()
   const said: (string | undefined)[] = []
-  const options = { api: async () => memory.api, say: (reason) => said.push(reason), signal: ended.signal }
+  const options = {
+    api: async () => memory.api,
+    reportWaiting: (reason) => said.push(reason),
+    signal: ended.signal,
+  }
   return { ...memory, said, keeper: startKeeper(options, ownPace) }
 }
 

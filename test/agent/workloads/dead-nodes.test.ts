@@ -24,7 +24,7 @@ test('the agent deletes a dead node without any list, and the workloads process 
   )
   const orders: Assignment = {}
   const workloads = { assign: (change: Assignment) => Object.assign(orders, change) }
-  const remove = removeDeadNodes({ surroundings: {}, workloads } as unknown as AgentContext)
+  const remove = removeDeadNodes({ provider: {}, workloads } as unknown as AgentContext)
   const nodes = new Map([['dead', { metadata: { labels: { 'holdfast.dev/group': 'nodes' } } }]])
 
   await remove(withoutLists as unknown as KubeApi, { nodes, machines: [] })

@@ -20,7 +20,8 @@ function agent(name: string, start = async (): Promise<void> => {}) {
   const socketPath = join(folder, name)
   const context = {
     identity: { machineId: 'here' },
-    say: (part: string, reason: string | undefined) => (reason ? said.set(part, reason) : said.delete(part)),
+    reportWaiting: (part: string, reason: string | undefined) =>
+      reason ? said.set(part, reason) : said.delete(part),
   } as unknown as WorkloadsContext
   const control = {
     start: () => start().finally(() => done.push('start')),
@@ -60,9 +61,15 @@ test('the process gets its orders, and the agent passes its reasons on within bo
   expect(done).toEqual([])
 
   workloads.assign({ deadNodes: ['gone'] })
-  const say = linkToAgent({ socketPath, everyMs: 20, print: () => {}, onSilence: () => {}, onOrders })
+  const reportWaiting = linkToAgent({
+    socketPath,
+    everyMs: 20,
+    print: () => {},
+    onSilence: () => {},
+    onOrders,
+  })
   workloads.assign({ coordinates: true })
-  say('claims', 'x'.repeat(1_000_000))
+  reportWaiting('claims', 'x'.repeat(1_000_000))
 
   await until(() => orders).toEqual({
     identity: { machineId: 'here' },
@@ -70,7 +77,7 @@ test('the process gets its orders, and the agent passes its reasons on within bo
     coordinates: true,
   })
   await until(() => said.get('workloads: claims')?.length).toBeLessThan(500)
-  say('claims', undefined)
+  reportWaiting('claims', undefined)
   await until(() => said.size).toBe(0)
   expect(done).toEqual(['start'])
 })

@@ -30,7 +30,7 @@ test('workers learn neither logins nor where backups go', () => {
 })
 
 test('a second operator adds a key for backups, and the first one has nothing to change afterwards', () => {
-  const after = (wishes, settings) => settingsFor(wishes, on('master'), new Map([['a', { settings }]]))
+  const after = (desired, settings) => settingsFor(desired, on('master'), new Map([['a', { settings }]]))
 
   const both = after(wishesOf('theirs', 'admin'), after(wishesOf('mine'), undefined))
 

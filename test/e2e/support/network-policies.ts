@@ -129,7 +129,7 @@ const reasons: string[] = []
 const context = {
   identity: { machineId: 'here' },
   cluster: { spec: { networking: { kind: 'vxlan' } } },
-  say: (_: string, reason: string | undefined) => reason && reasons.push(reason),
+  reportWaiting: (_: string, reason: string | undefined) => reason && reasons.push(reason),
 } as unknown as AgentContext
 
 /** What the CNI plugins and containerd leave on the disk for a pod. */

@@ -34,7 +34,7 @@ function runAgent(): void {
   const context = {
     identity: { machineId: 'node-1', address: '10.9.0.1' },
     cluster: { spec: { networking: { kind, podCidr: '10.244.0.0/16' } } },
-    say: (_: string, reason: string | undefined) => process.send?.(reason ?? 'done'),
+    reportWaiting: (_: string, reason: string | undefined) => process.send?.(reason ?? 'done'),
   } as unknown as AgentContext
   const { nudge } = keepPodNetwork(context, () => nodes, 200)
   process.on('message', (numbers: number[]) => {

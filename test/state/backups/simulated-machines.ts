@@ -123,7 +123,7 @@ export async function playRound(all: Machines): Promise<void> {
   const look = { nodes, machines: inventory.machines }
   const context = {
     identity: { cluster: 'try', endpoint: inventory.endpoint },
-    surroundings: { store: () => store },
+    provider: { store: () => store },
     workloads: { assign: () => {} },
   }
   await removeDeadNodes(context)(api, look)

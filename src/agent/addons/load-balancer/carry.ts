@@ -30,12 +30,12 @@ const serviceLabel = 'kubernetes.io/service-name'
 /** Keeps the addresses that this machine should carry on its device. Runs on every machine and never returns. */
 export async function carryAddresses(context: WorkloadsContext, api: () => Promise<KubeApi>): Promise<never> {
   const { identity } = context
-  const say = (reason: string | undefined) => context.say('load balancer', reason)
+  const reportWaiting = (reason: string | undefined) => context.reportWaiting('load balancer', reason)
   const watch = <T extends KubeObject>(path: string, essence: (object: T) => T | undefined) =>
     watchObjects<T>(api, path, {
       essence,
       onChange: () => {},
-      say: (reason) => context.say(`load balancer: ${path.split('?')[0]}`, reason),
+      reportWaiting: (reason) => context.reportWaiting(`load balancer: ${path.split('?')[0]}`, reason),
     })
   const services = watch(loadBalancersPath, essenceOfService)
   /** Watched only once a Service needs them. */
@@ -54,7 +54,7 @@ export async function carryAddresses(context: WorkloadsContext, api: () => Promi
       nodes ??= watchNodes(
         api,
         () => {},
-        (reason) => context.say('load balancer: nodes', reason),
+        (reason) => context.reportWaiting('load balancer: nodes', reason),
       )
       // Without the local cloud's process we cannot tell which machines are dead.
       machines = await context.machines().catch(() => machines)
@@ -84,8 +84,8 @@ export async function carryAddresses(context: WorkloadsContext, api: () => Promi
 
   for (;;) {
     await carry().then(
-      () => say(undefined),
-      (error: unknown) => say(messageOf(error)),
+      () => reportWaiting(undefined),
+      (error: unknown) => reportWaiting(messageOf(error)),
     )
     await sleep(pollIntervalMs)
   }

@@ -1,5 +1,5 @@
 import { startKeeper } from '../../../agent/installed/keeper.ts'
-import { say } from '../../../agent/program.ts'
+import { reportWaiting } from '../../../agent/program.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { readInstalled } from '../installed.ts'
 
@@ -19,7 +19,9 @@ export function installedKeeper(
     running?.stop.abort()
     running = { text, stop: new AbortController() }
     if (components.length === 0) return
-    const report = (reason: string | undefined): void => say('installed objects', reason)
-    startKeeper({ api, say: report, signal: running.stop.signal, createsOnly: true }).keep(components)
+    const report = (reason: string | undefined): void => reportWaiting('installed objects', reason)
+    startKeeper({ api, reportWaiting: report, signal: running.stop.signal, createsOnly: true }).keep(
+      components,
+    )
   }
 }

@@ -15,7 +15,7 @@ import { ownApi } from '../../../agent/node/own-api.ts'
 import { keepOwnNode } from '../../../agent/node/own-node.ts'
 import { routeServices } from '../../../agent/node/pod-network.ts'
 import { keepRegistered } from '../../../agent/node/registration.ts'
-import { collectGarbage, feedWatchdog, print, say, waiting } from '../../../agent/program.ts'
+import { collectGarbage, feedWatchdog, print, reportWaiting, waiting } from '../../../agent/program.ts'
 import { superviseWorkloads, type Workloads } from '../../../agent/workloads/supervise.ts'
 import { messageOf } from '../../../base/errors.ts'
 import { etcdClient } from '../../../kube/etcd/client.ts'
@@ -49,7 +49,12 @@ export async function runResident(): Promise<void> {
   const settings = await ownSettings()
   const cluster = withWorkingAddons(clusterIn(settings))
   const identity = identityOf(settings, cluster)
-  const context = { identity, cluster, say, workloads: superviseWorkloads({ identity, cluster, say }) }
+  const context = {
+    identity,
+    cluster,
+    reportWaiting,
+    workloads: superviseWorkloads({ identity, cluster, reportWaiting }),
+  }
   const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
   print(`agent of ${settings.node} (${settings.role} of ${identity.cluster})`)
   // Pods that ran before the agent came must not lose their network.
@@ -108,8 +113,8 @@ async function repeat(
 ): Promise<never> {
   for (;;) {
     await work().then(
-      (result) => result === 'skipped' || say(part, undefined),
-      (error: unknown) => say(part, messageOf(error)),
+      (result) => result === 'skipped' || reportWaiting(part, undefined),
+      (error: unknown) => reportWaiting(part, messageOf(error)),
     )
     await pause(everyMs)
   }

@@ -40,15 +40,15 @@ async function nodesAsMachines(): Promise<{ machines(): Promise<Machine[]> }> {
 }
 
 async function serveNode(context: WorkloadsContext, api: () => Promise<KubeApi>): Promise<void> {
-  const { say, identity, cluster } = context
+  const { reportWaiting, identity, cluster } = context
   if (cluster.spec.addons.storage)
-    keepClaimFolders({ context, api, say, signal: new AbortController().signal })
+    keepClaimFolders({ context, api, reportWaiting, signal: new AbortController().signal })
   try {
     // Lets the kernel announce an address that has moved here.
     if (cluster.spec.addons.loadBalancer)
       await writeFile(`/proc/sys/net/ipv4/conf/${ownNetwork(identity.address).device}/arp_notify`, '1')
   } catch (error) {
-    say('announcing addresses', messageOf(error))
+    reportWaiting('announcing addresses', messageOf(error))
   }
   // Also without the add-on, because it removes the addresses that it gave.
   await carryAddresses(context, api)

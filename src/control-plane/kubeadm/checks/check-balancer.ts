@@ -94,7 +94,7 @@ export async function sharedAddressErrors(
 
 /** Workers must still reach the API after the masters changed. Nothing on masters uses the load balancer. */
 export async function checkBalancers(context: StepContext): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   const workers = seen.nodes.filter((node) => !isMaster(node) && !node.unreachable)
   await Promise.all(workers.map((node) => checkBalancer(context, seen, connected(context, node).host)))
 }

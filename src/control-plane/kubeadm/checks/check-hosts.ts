@@ -33,7 +33,7 @@ export async function observeHosts(
   { needsApi = true } = {},
 ): Promise<HostsObservation> {
   let failure: unknown
-  const looked = await access.look().catch((error: unknown) => {
+  const looked = await access.observe().catch((error: unknown) => {
     failure = error
     return undefined
   })

@@ -38,7 +38,7 @@ export async function checkHosts(
   const apiservers = new Map(access.masters.map((host) => [host.name, apiserverError(access, host)]))
   let seen: ObservedCluster
   try {
-    seen = await access.look()
+    seen = await access.observe()
   } catch (error) {
     return [{ name: 'api', title: 'The API answers', ok: false, reason: messageOf(error) }]
   }

@@ -14,18 +14,18 @@ export interface Access extends Clients {
   hostOf(name: string, address: string): SshHost
   /** The declared masters. */
   masters: readonly SshHost[]
-  look(): Promise<ObservedCluster>
+  observe(): Promise<ObservedCluster>
 }
 
 export interface AccessOptions extends SshOptions {
   /** For checks: what does not answer soon counts as down. */
-  isImpatient?: boolean
+  failsFast?: boolean
 }
 
 const timeoutsMs = { patient: 10_000, impatient: 3_000 }
 
 export function openAccess(cluster: string, hosts: readonly HostSpec[], options: AccessOptions): Access {
-  const { isImpatient = false } = options
+  const { failsFast = false } = options
   const hostOf = (name: string, address: string): SshHost =>
     connectTo(
       hosts.find((host) => host.name === name) ?? { ...hosts[0], name, address, role: 'node' },
@@ -35,12 +35,12 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
   const clients = openClients({
     cluster,
     masters,
-    timeoutMs: timeoutsMs[isImpatient ? 'impatient' : 'patient'],
+    timeoutMs: timeoutsMs[failsFast ? 'impatient' : 'patient'],
   })
   return {
     ...clients,
     hostOf,
     masters,
-    look: () => observeCluster({ ...clients, hostOf, cluster, isImpatient }),
+    observe: () => observeCluster({ ...clients, hostOf, cluster, failsFast }),
   }
 }

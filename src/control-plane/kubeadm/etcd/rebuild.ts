@@ -152,7 +152,7 @@ const completeMasters = ({ context, report, survivors }: Rebuilding): Promise<vo
   asStep(report, 'complete', 'Compare and complete the masters', async (progress) => {
     const wanted = survivors.map(({ host }) => host.name)
     const seen = await retry(async (): Promise<ObservedCluster> => {
-      const now = await context.look()
+      const now = await context.observe()
       const missing = wanted.filter((name) => !now.nodes.some((node) => node.name === name))
       if (missing.length > 0) throw new Error(`${missing.join(', ')} did not register again`)
       return now

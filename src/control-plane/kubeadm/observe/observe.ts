@@ -46,7 +46,7 @@ export interface ObserveOptions extends Pick<Clients, 'readApi' | 'etcd'> {
   /** Names the endpoint if the cluster has none yet. */
   cluster: string
   /** Does not wait for SSH to give up on a host that etcd or Kubernetes has given up on. */
-  isImpatient: boolean
+  failsFast: boolean
 }
 
 export const configMapPath = (name: string): string =>
@@ -74,7 +74,7 @@ export async function observeCluster(lookout: ObserveOptions): Promise<ObservedC
   if (configuration.etcd?.external) throw externalEtcd()
   const asked = objects.map((object) => askHost(lookout, object))
   const downIn = (view: EtcdView): boolean[] => objects.map((object) => isDown(object, view))
-  const answers = await (lookout.isImpatient
+  const answers = await (lookout.failsFast
     ? withoutStragglers(asked, viewing.then(downIn), patience)
     : Promise.all(asked))
   const hosts = objects.map((object, at) => ({ object, answer: answers[at] ?? '' }))

@@ -214,7 +214,7 @@ const discoveryFile = '/etc/kubernetes/holdfast-discovery.conf'
 
 /** Makes hosts nodes of the cluster. The token is valid for this only. */
 export async function joinHosts(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   const { host: master, node } = workingMaster(context, seen)
   const { stdout } = await master.run(['kubeadm', 'token', 'create', '--ttl=15m'], { timeoutMs: 60_000 })
   const token = stdout.trim()

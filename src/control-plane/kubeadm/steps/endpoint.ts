@@ -59,7 +59,7 @@ export async function restartKubeProxies(api: KubeApi, { nodes }: ObservedCluste
  * @throws HoldfastError `balancer-not-ready`. No worker was changed then.
  */
 export async function nameEndpoints(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   const { balancer } = context.cluster.spec
   const shared = sharedAddress(balancer, seen.nodes)
   await stopLeavingGateways(context, seen)
@@ -132,7 +132,7 @@ export async function routeApi(
 
 /** Replaces the old address wherever nodes and new nodes look for the API. Clients outside may keep using it. */
 export async function useEndpoint(context: StepContext): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   const { endpoint, configuration, usingOldAddress } = seen
   const api = await context.api()
   const server = urlOf(endpoint)

@@ -8,7 +8,7 @@ import { hostsNamed, nodesNamed, type StepContext, untilReady } from './step-con
 /** Keeps members that lose their data from starting, and from founding an empty cluster. */
 export async function guardEtcd(context: StepContext, names: readonly string[]): Promise<void> {
   await Promise.all(hostsNamed(context, names).map(({ host }) => context.agents.run(host, 'guard-etcd')))
-  for (const { node } of nodesNamed(context, await context.look(), names))
+  for (const { node } of nodesNamed(context, await context.observe(), names))
     if (node.canFoundEtcd) await restartMember(context, node.name, 'forbid-founding')
 }
 

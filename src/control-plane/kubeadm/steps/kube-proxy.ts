@@ -32,7 +32,7 @@ const patience = { timeoutMs: 3 * 60_000, everyMs: 500 }
  * @throws HoldfastError `settings-failed`
  */
 export async function configureKubeProxy(context: StepContext): Promise<void> {
-  const { recorded = {}, configMaps, nodes } = await context.look()
+  const { recorded = {}, configMaps, nodes } = await context.observe()
   const api = await context.api()
   const record = (kubeProxy: RecordedSettings['kubeProxy']) =>
     api.patch(configMapPath('kubeadm-config'), { data: recordedData({ ...recorded, kubeProxy }) })

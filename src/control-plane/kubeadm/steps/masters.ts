@@ -37,7 +37,7 @@ function kubeadmInput(
 /** Gives future masters the images and the cluster's keys, and makes their own certificates and kubeconfigs. Starts nothing. */
 export async function prepareMasters(context: StepContext, names: readonly string[]): Promise<void> {
   const { agents } = context
-  const seen = await context.look()
+  const seen = await context.observe()
   const model = workingMaster(context, seen)
   const { pods } = masterHost(seen, model.node)
   const images = Object.values(pods).flatMap((text) =>
@@ -92,7 +92,7 @@ export async function followModel(
 
 /** Gives the apiservers certificates with the endpoint's name and the address of every master. */
 export async function certifyMasters(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   for (const { node, host } of nodesNamed(context, seen, names)) {
     await context.agents.run(host, 'certify', kubeadmInput(context, seen, node))
     await untilServed(context, host, seen.endpoint.name)
@@ -110,7 +110,7 @@ async function untilServed(
 
 /** One after the other, because each apiserver that starts keeps the others busy. */
 export async function startMasters(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   for (const next of nodesNamed(context, seen, names)) {
     context.progress(next.node.name)
     await startMaster(context, seen, next)

@@ -30,7 +30,7 @@ async function otherMember(context: StepContext, seen: ObservedCluster, node: Ho
 
 /** Adds one member after the other: as a learner that copies the data first, then with a vote. */
 export async function addMembers(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   const nodes = nodesNamed(context, seen, names)
   // A learner of an interrupted command comes first, because etcd takes only one at a time.
   nodes.sort((one, other) => Number(!!other.node.member) - Number(!!one.node.member))

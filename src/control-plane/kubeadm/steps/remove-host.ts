@@ -19,7 +19,7 @@ const resetTimeoutMs = 10 * 60_000
 
 /** Takes workers out of the cluster. A dead one is only forgotten; one that answers is cleaned up. */
 export async function removeHosts(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   for (const { name, host } of hostsNamed(context, names)) {
     const node = seen.nodes.find((one) => one.name === name)
     for (const last of mastersToUntaint(seen.nodes, names)) {

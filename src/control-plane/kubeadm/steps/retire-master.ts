@@ -10,7 +10,7 @@ import { type ConnectedNode, nodesNamed, type StepContext, workingMaster } from 
 
 /** Turns masters into workers while their pods keep running. Of a dead one, only the member is removed. */
 export async function retireMasters(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   const { name } = seen.endpoint
   for (const leaving of nodesNamed(context, seen, names)) {
     const { node, host } = leaving

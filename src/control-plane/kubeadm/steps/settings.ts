@@ -49,7 +49,7 @@ async function storedSettings(
 export async function configureHosts(context: StepContext, names: readonly string[]): Promise<void> {
   for (const name of names) {
     const role = context.wanted.includes(name) ? 'master' : 'node'
-    const seen = role === 'master' ? await untilOthersWork(context, name) : await context.look()
+    const seen = role === 'master' ? await untilOthersWork(context, name) : await context.observe()
     const stored = await storedSettings(context, role)
     const fields = changedSettings(seen.facts.get(name)?.fingerprint, stored.fingerprint)
     const changes = (...some: string[]): boolean => some.some((field) => fields.includes(field))
@@ -103,7 +103,7 @@ async function askIfReady(context: StepContext, node: HostNode): Promise<void> {
 export async function untilOthersWork(context: StepContext, name: string): Promise<ObservedCluster> {
   let seen: ObservedCluster | undefined
   const obstacle = async (): Promise<string | undefined> => {
-    seen = await context.look()
+    seen = await context.observe()
     // The task of a killed command may still be restarting its control plane.
     const busy = seen.nodes.find(
       (node) => node.name !== name && node.member && seen?.facts.get(node.name)?.isConfiguring,
@@ -128,7 +128,7 @@ export async function untilOthersWork(context: StepContext, name: string): Promi
 
 /** Writes the settings that the masters have into kubeadm's configuration. */
 export async function recordSettings(context: StepContext): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   const { record, fingerprint } = await storedSettings(context, 'master')
   const model = seen.nodes.find((node) => {
     const own = seen.facts.get(node.name)

@@ -58,8 +58,8 @@ export async function copyAgents(context: StepContext, names: readonly string[])
 /** Starts the resident agents, or restarts them with new settings. Pods keep running. */
 export async function startAgents(context: StepContext, names: readonly string[]): Promise<void> {
   const { cluster, agents } = context
-  const seen = await context.look()
-  const wishes = await desiredAgentSettings(context.store, cluster, await agents.sha256())
+  const seen = await context.observe()
+  const desired = await desiredAgentSettings(context.store, cluster, await agents.sha256())
   const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
   const api = await context.api()
   for (const right of [
@@ -68,7 +68,7 @@ export async function startAgents(context: StepContext, names: readonly string[]
   ])
     await api.patch(pathOf(right), right, { type: 'apply' })
   await inBatches(nodesNamed(context, seen, names), hostsAtOnce, async ({ node, host }) => {
-    const settings = settingsFor(wishes, { ...node, role: isMaster(node) ? 'master' : 'node' }, seen.facts)
+    const settings = settingsFor(desired, { ...node, role: isMaster(node) ? 'master' : 'node' }, seen.facts)
     await agents.install(host)
     if (node.endpointAddress)
       await agents.run(host, 'name-endpoint', { name: seen.endpoint.name, address: node.endpointAddress })

@@ -98,7 +98,7 @@ export function originalOf(seen: ObservedCluster): Original | undefined {
 export async function restoreEndpoint(context: StepContext, names: readonly string[]): Promise<void> {
   const original = (await readConversion(context.store, context.cluster.metadata.name))?.original
   if (!original) throw new Error('there is no record of the cluster before its conversion')
-  const seen = await context.look()
+  const seen = await context.observe()
   const api = await context.api()
   const nodes = nodesNamed(context, seen, names)
   await setServers(api, seen, original.servers)
@@ -129,7 +129,7 @@ export async function restoreEndpoint(context: StepContext, names: readonly stri
 
 /** No update follows that would give them a worker's settings, so they lose the masters' texts and files here. */
 export async function undoMasters(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   for (const one of nodesNamed(context, seen, names))
     await (one.node.unreachable
       ? removeMember(context, seen, one.node)
@@ -138,7 +138,7 @@ export async function undoMasters(context: StepContext, names: readonly string[]
 
 /** Backups that the agents took stay. */
 export async function restoreHosts(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   for (const { node, host } of nodesNamed(context, seen, names)) {
     if (node.wasPromoted) await context.agents.run(host, 'restore-certificate')
     await removeUnits(host, { stop: [agentUnit], files: [guardFile, originalEtcdManifest, eventsFile] })

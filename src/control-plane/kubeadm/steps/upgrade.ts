@@ -48,7 +48,7 @@ export const unfinishedNodes = ({ facts }: Pick<ObservedCluster, 'facts'>): stri
 
 /** kubeadm's documented way: https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-upgrade/ */
 export async function upgradeNodes(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.look()
+  const seen = await context.observe()
   for (const next of nodesNamed(context, seen, names)) await upgradeNode(context, seen, next)
 }
 
@@ -94,7 +94,7 @@ async function upgradeNode(context: StepContext, seen: ObservedCluster, one: Con
 }
 
 const mastersHave = async (context: StepContext, version: string): Promise<boolean> =>
-  (await context.look()).nodes
+  (await context.observe()).nodes
     .filter(isMaster)
     .every(({ versions = [''] }) => versions.every((one) => compareVersions(one, version) >= 0))
 
