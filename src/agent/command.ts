@@ -31,3 +31,6 @@ export async function command(
     ...(timedOut ? { reason: 'it took too long' } : {}),
   })
 }
+
+/** Runs containerd's client in kubelet's namespace. */
+export const ctr = (...args: string[]): Promise<string> => command('ctr', ['--namespace', 'k8s.io', ...args])

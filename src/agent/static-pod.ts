@@ -3,7 +3,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { HoldfastError } from '../base/errors.ts'
 import { until } from '../base/until.ts'
-import { command } from './command.ts'
+import { command, ctr } from './command.ts'
 import { folders } from './context.ts'
 
 const pollIntervalMs = 300
@@ -71,5 +71,4 @@ async function runningContainers(pod: string): Promise<string[]> {
   return containers.filter((id) => running.has(id))
 }
 
-const ctr = (...args: string[]): Promise<string> => command('ctr', ['--namespace', 'k8s.io', ...args])
 const words = (text: string): string[] => text.split('\n').filter((line) => line !== '')

@@ -10,3 +10,7 @@ export function tick(): Promise<void> {
   })
   return next
 }
+
+/** Sleeps, but returns early once `signal` is aborted. Never throws. */
+export const sleepUnlessAborted = (ms: number, signal: AbortSignal): Promise<void> =>
+  sleep(ms, undefined, { signal }).catch(() => {})

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { deadNodes, essence, type Node, networkOf } from '../../src/agent/node/node-watch.ts'
+import { deadNodes, essence, networkOf } from '../../src/agent/node/node-watch.ts'
+import type { Node } from '../../src/kube/api/objects.ts'
 
 /** As the agent keeps them. */
 const node = (name: string, labels: Record<string, string> = { 'holdfast.dev/group': 'nodes' }) =>

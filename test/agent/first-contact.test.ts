@@ -1,9 +1,9 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { hasNetwork, waitForNetwork } from '../../src/agent/node/first-contact.ts'
-import type { Node } from '../../src/agent/node/node-watch.ts'
 import { isOutside } from '../../src/agent/node/pod-network.ts'
 import { freeRange, seededNode } from '../../src/agent/node/seed-node.ts'
+import type { Node } from '../../src/kube/api/objects.ts'
 import type { MasterFacts } from '../../src/kube/config/kubeadm-config.ts'
 import { withDeparted } from '../../src/kube/network/pod-network.ts'
 

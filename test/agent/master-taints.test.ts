@@ -1,10 +1,11 @@
 import { beforeEach, expect, test } from 'vitest'
 import type { AgentContext } from '../../src/agent/context.ts'
 import { keepMasterTaints } from '../../src/agent/duties/master-taints.ts'
-import { essence, type Node } from '../../src/agent/node/node-watch.ts'
+import { essence } from '../../src/agent/node/node-watch.ts'
 import type { Machine } from '../../src/core/inventory.ts'
 import type { KubeApi } from '../../src/kube/api/api.ts'
 import { controlPlaneTaint } from '../../src/kube/api/master-taint.ts'
+import type { Node } from '../../src/kube/api/objects.ts'
 
 const other = { key: 'gpu', effect: 'NoSchedule' }
 const master = { id: 'master-a-1', role: 'master' } as const

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
-import { essence, type Node } from '../../src/agent/node/node-watch.ts'
+import { essence } from '../../src/agent/node/node-watch.ts'
 import { ownHealth } from '../../src/agent/node/own-health.ts'
 import type { KubeApi } from '../../src/kube/api/api.ts'
+import type { Node } from '../../src/kube/api/objects.ts'
 
 test('a master reports a component that stays unhealthy, and its recovery, once each', async () => {
   const own: Node = { metadata: { name: 'a' }, status: { conditions: [{ type: 'Ready', status: 'True' }] } }

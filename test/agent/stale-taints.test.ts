@@ -1,7 +1,8 @@
 import { expect, test, vi } from 'vitest'
 import { removeStaleTaints } from '../../src/agent/duties/master-taints.ts'
-import { essence, type Node } from '../../src/agent/node/node-watch.ts'
+import { essence } from '../../src/agent/node/node-watch.ts'
 import type { KubeApi } from '../../src/kube/api/api.ts'
+import type { Node } from '../../src/kube/api/objects.ts'
 
 const own = { key: 'team', effect: 'NoSchedule' }
 const tainted = (status: string): Node => ({

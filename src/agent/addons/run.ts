@@ -1,8 +1,8 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { type Duty, forEach } from '../controller.ts'
 import { startKeeper } from '../installed/keeper.ts'
+import { sleepUnlessAborted } from '../tick.ts'
 import type { WorkloadsContext } from '../workloads/context.ts'
 import type { Addon } from './addon.ts'
 import { watchDefaultClasses, yieldingDefault } from './default-class.ts'
@@ -59,7 +59,7 @@ export async function runAddons(
       context.reportWaiting('add-ons', messageOf(error))
       pauseMs = retryMs
     }
-    await sleep(pauseMs, undefined, { signal }).catch(() => {})
+    await sleepUnlessAborted(pauseMs, signal)
   }
   for (const controller of serving.values()) controller.abort()
   context.reportWaiting('add-ons', undefined)

@@ -2,12 +2,13 @@ import { createHash } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { compareVersions, minorOf } from '../../core/plan/versions.ts'
 import { fromKubeconfig, isKubeReason, type KubeApi, type KubeObject } from '../../kube/api/api.ts'
+import type { ConfigMap, Node, Secret } from '../../kube/api/objects.ts'
 import { readIfThere } from '../files.ts'
 import { adminGroup, administrators } from '../installed/access.ts'
 import { decideObject } from '../installed/decide.ts'
 import { collectionOf, configMap, pathOf } from '../installed/manifest.ts'
 import { kubeadmInit, superAdminConf } from '../kubernetes.ts'
-import { groupLabel, type Node } from '../node/node-watch.ts'
+import { groupLabel } from '../node/node-watch.ts'
 
 /** The ConfigMap `kube-system/holdfast` says what was last installed completely. Earlier releases read it, too. */
 export interface Marker {
@@ -30,7 +31,7 @@ const textOf = ({ version, revision, place }: Marker): string => [version, revis
 
 /** @throws KubeApiError `Forbidden` while admin.conf has no rights. */
 export async function readMarker(api: Pick<KubeApi, 'tryGet'>): Promise<Marker | undefined> {
-  const found = await api.tryGet<{ data?: Record<string, string> }>(pathOf(markerObject('')))
+  const found = await api.tryGet<ConfigMap>(pathOf(markerObject('')))
   const [version = '', revision, place = ''] = found?.data?.['phases']?.split('/') ?? []
   return /^\d+\.\d+\.\d+/.test(version) ? { version, revision: Number(revision) || 0, place } : undefined
 }
@@ -106,7 +107,7 @@ export async function closeWhatKubeadmOpened(api: KubeApi): Promise<void> {
   await api.delete(`${collectionOf(administrators)}/kubeadm:node-autoapprove-bootstrap`)
   const secrets = '/api/v1/namespaces/kube-system/secrets'
   const unused: string[] = []
-  await api.each<KubeObject & { data?: Record<string, string> }>(
+  await api.each<Secret>(
     `${secrets}?fieldSelector=${encodeURIComponent('type=bootstrap.kubernetes.io/token')}`,
     ({ metadata, data }) => {
       const description = Buffer.from(data?.['description'] ?? '', 'base64').toString('utf8')

@@ -1,6 +1,7 @@
 import { nodeLeasesPath } from '../../base/constants.ts'
 import { messageOf } from '../../base/errors.ts'
-import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
 import { recordEvent } from '../events/record.ts'
@@ -51,7 +52,7 @@ export function removeDeadNodes({
 /** The controller-manager waits six minutes before it detaches a volume that the node reported as in use. */
 async function clearVolumesInUse(client: KubeApi, node: string): Promise<void> {
   const path = `/api/v1/nodes/${node}`
-  const found = await client.tryGet<KubeObject & { status?: { volumesInUse?: string[] } }>(path)
+  const found = await client.tryGet<Node>(path)
   if (!found?.status?.volumesInUse?.length) return
   await client.patch(`${path}/status`, { status: { volumesInUse: null } })
 }

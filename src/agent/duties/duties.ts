@@ -1,12 +1,12 @@
 import { setMaxListeners } from 'node:events'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
+import { isReady, type Node } from '../../kube/api/objects.ts'
 import type { HeldLock } from '../../state/store/lock.ts'
 import type { AgentContext } from '../context.ts'
 import { recordEvent } from '../events/record.ts'
-import { isReady, type Node } from '../node/node-watch.ts'
 import type { Objects } from '../object-watch.ts'
+import { sleepUnlessAborted } from '../tick.ts'
 import { agentLock } from './agent-lock.ts'
 import { type Observation, type Round, startDuty } from './duty.ts'
 import { joiningMachines } from './join-tokens.ts'
@@ -117,7 +117,7 @@ export async function runDuties(
     const machines = () => context.listUnconfirmedMachines().catch(() => [])
     do {
       const pause = Math.max(0, Math.min(lookMs, end - performance.now()))
-      await sleep(pause, undefined, { signal: asked.signal }).catch(() => {})
+      await sleepUnlessAborted(pause, asked.signal)
       if (asked.signal.aborted || performance.now() >= end) return
     } while (!held || joiningMachines({ nodes: nodes(), machines: await machines() }).length === 0)
   }

@@ -2,8 +2,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import type { AgentContext } from '../context.ts'
-import type { Node } from '../node/node-watch.ts'
 import type { Objects } from '../object-watch.ts'
 
 /** The time during which this master coordinates. */

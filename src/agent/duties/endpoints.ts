@@ -1,12 +1,9 @@
 import { ports } from '../../base/constants.ts'
 import type { Machine } from '../../core/inventory.ts'
-import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
+import type { EndpointSlice } from '../../kube/api/objects.ts'
 import { type EtcdClient, etcdClient } from '../../kube/etcd/client.ts'
 import { readEtcdClientPki } from '../etcd/pki.ts'
-
-interface EndpointSlice extends KubeObject {
-  endpoints?: { addresses: string[] }[]
-}
 
 const leases = '/registry/masterleases/'
 

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import { backupIntervalMs } from '../../spec/backups.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
@@ -10,6 +9,7 @@ import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
 import { recordEvent } from '../events/record.ts'
 import { longestTaskMs, parseTaskAnswer, taskNodeFlags } from '../tasks/protocol.ts'
+import { sleepUnlessAborted } from '../tick.ts'
 
 /** A starting cluster needs its CPUs for other things. */
 const firstMs = 60_000
@@ -21,12 +21,11 @@ const pruneEveryMs = 3_600_000
 /** While this master has the duties, it backs up each etcd whose newest backup is old, and removes expired ones. */
 export async function keepBackups(context: AgentContext, signal: AbortSignal): Promise<void> {
   const { backups } = context.provider
-  const rest = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
   let taken: Backup[] = []
   let prunedMs = Number.NEGATIVE_INFINITY
   let everyMs = backupIntervalMs(context.cluster.spec)
   let looks = 0
-  await rest(firstMs)
+  await sleepUnlessAborted(firstMs, signal)
   while (!signal.aborted) {
     try {
       if (looks++ % pollsPerRead === 0) everyMs = await declaredIntervalMs(context)
@@ -44,7 +43,7 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
     } catch (error) {
       context.reportWaiting('backups', messageOf(error))
     }
-    await rest(pollIntervalMs)
+    await sleepUnlessAborted(pollIntervalMs, signal)
   }
   context.reportWaiting('backups', undefined)
 }

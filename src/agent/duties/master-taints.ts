@@ -1,10 +1,11 @@
 import type { Machine } from '../../core/inventory.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { controlPlaneTaint, mastersKeepPodsAway } from '../../kube/api/master-taint.ts'
+import { isReady, type Node } from '../../kube/api/objects.ts'
 import type { AgentContext } from '../context.ts'
 import { forEach } from '../controller.ts'
 import { declaredWorkers } from '../facts.ts'
-import { isOfCondition, isReady, type Node } from '../node/node-watch.ts'
+import { isOfCondition } from '../node/node-watch.ts'
 import type { Objects } from '../object-watch.ts'
 
 /**

@@ -1,6 +1,7 @@
-import { open, readdir, stat } from 'node:fs/promises'
+import { readdir, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { EtcdName } from '../../spec/types.ts'
+import { tailOf } from '../settings/log-tail.ts'
 
 /** What etcd 3.6 and 3.7 log when its data is damaged, usually right before it exits. */
 const signs = [
@@ -34,8 +35,6 @@ const circumstances =
 /** etcd 3.7 crashes when its write-ahead log has no valid snapshot record. */
 const crash = /nil pointer dereference(\n.*){0,8}etcdserver\.bootstrap\(/
 
-const tailBytes = 64 * 1024
-
 /**
  * Finds the line in etcd's newest log that reports damaged data; undefined if there is none. Logs older than the
  * disk's stamp belong to an earlier member.
@@ -63,7 +62,7 @@ export async function findCorruption(
     .sort((one, other) => one.time - other.time || startOf(one.path) - startOf(other.path))
     .at(-1)
   if (!newest || newest.time < (await changedAt(stampFile))) return undefined
-  const text = await tail(newest.path)
+  const text = await tailOf(newest.path)
   if (crash.test(text)) return 'etcd crashes while it reads its log'
   const line = text
     .split('\n')
@@ -79,15 +78,3 @@ export async function findCorruption(
 /** In milliseconds since 1970; 0 if the file does not exist. */
 const changedAt = async (path: string): Promise<number> =>
   (await stat(path).catch(() => undefined))?.mtimeMs ?? 0
-
-async function tail(path: string): Promise<string> {
-  const file = await open(path, 'r')
-  try {
-    const { size } = await file.stat()
-    const start = Math.max(0, size - tailBytes)
-    const { buffer, bytesRead } = await file.read(Buffer.alloc(size - start), 0, size - start, start)
-    return buffer.subarray(0, bytesRead).toString('utf8')
-  } finally {
-    await file.close()
-  }
-}

@@ -1,9 +1,9 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import { compareMembers } from '../../kube/etcd/compare.ts'
 import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { dataPart } from '../../state/store/heartbeats.ts'
 import type { AgentContext } from '../context.ts'
+import { sleepUnlessAborted } from '../tick.ts'
 import { readSeats } from './claim.ts'
 import { seatClients } from './space.ts'
 
@@ -22,10 +22,13 @@ export async function keepComparing(context: AgentContext, signal: AbortSignal):
 }
 
 async function keepComparingOne(context: AgentContext, etcd: EtcdName, signal: AbortSignal): Promise<void> {
-  const rest = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
   const failurePart = `comparing etcd ${etcd}`
   let pauseMs = firstMs
-  for (await rest(pauseMs); !signal.aborted; await rest(pauseMs)) {
+  for (
+    await sleepUnlessAborted(pauseMs, signal);
+    !signal.aborted;
+    await sleepUnlessAborted(pauseMs, signal)
+  ) {
     try {
       const difference = await look(context, etcd)
       context.reportWaiting(dataPart(etcd), difference)

@@ -8,6 +8,7 @@ import { ETCD_NAMES, type EtcdName } from '../../spec/types.ts'
 import { diskPart } from '../../state/store/heartbeats.ts'
 import type { AgentContext } from '../context.ts'
 import { recordEvent } from '../events/record.ts'
+import { sleepUnlessAborted } from '../tick.ts'
 import { readSeats } from './claim.ts'
 import { readEtcdClientPki } from './pki.ts'
 import { mountPoint } from './volumes.ts'
@@ -45,7 +46,7 @@ export async function watchDisks({ identity, reportWaiting }: AgentContext): Pro
 
 /** While this master has the duties, it returns etcd's unused space, and frees an etcd that is full. */
 export async function keepSpace(context: AgentContext, signal: AbortSignal): Promise<void> {
-  const rest = (): Promise<void> => sleep(pollIntervalMs, undefined, { signal }).catch(() => {})
+  const rest = (): Promise<void> => sleepUnlessAborted(pollIntervalMs, signal)
   const last: Record<EtcdName, LastAttempt> = { main: {}, events: {} }
   for (await rest(); !signal.aborted; await rest())
     for (const etcd of ETCD_NAMES)

@@ -4,7 +4,9 @@ import { installedLabel } from '../../base/constants.ts'
 import { messageOf } from '../../base/errors.ts'
 import { until } from '../../base/until.ts'
 import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
+import type { Deployment } from '../../kube/api/objects.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
+import { sleepUnlessAborted } from '../tick.ts'
 import { decideObject, fingerprintOf, isTakenOver, mayDelete, type Wanted } from './decide.ts'
 import { type Component, collectionOf, type Found, isWorkload, type Manifest, pathOf } from './manifest.ts'
 
@@ -64,7 +66,7 @@ export function startKeeper(
   setMaxListeners(0, signal)
   const slots = new Map<string, Slot>()
   const watches = new Map<string, () => Objects<Watched> | undefined>()
-  const pause = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
+  const pause = (ms: number): Promise<void> => sleepUnlessAborted(ms, signal)
   const mayWatch = pause(pace.watchAfterMs)
   let said: string | undefined
   signal.addEventListener('abort', () => reportWaiting(undefined), { once: true })
@@ -204,15 +206,11 @@ const essence = (found: Found): Watched => ({
 async function restartPods(client: KubeApi, { wanted, workloads }: Slot): Promise<void> {
   const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
   for (const path of workloads.map(pathOf)) {
-    const found = await client.tryGet<Workload>(path)
-    const usesIt = found?.spec?.template.spec.serviceAccountName === wanted.manifest.metadata.name
+    const found = await client.tryGet<Found & Pick<Deployment, 'spec'>>(path)
+    const usesIt = found?.spec?.template.spec?.serviceAccountName === wanted.manifest.metadata.name
     if (found && usesIt && !isTakenOver(found))
       await client.patch(path, { spec: { template: { metadata: { annotations } } } })
   }
-}
-
-interface Workload extends Found {
-  spec?: { template: { spec: { serviceAccountName?: string } } }
 }
 
 /** Pods that a user keeps need their account, their configuration and their Service. */

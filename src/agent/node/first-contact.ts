@@ -7,6 +7,7 @@ import { until } from '../../base/until.ts'
 import { controllers } from '../../core/quorum/components.ts'
 import { webhookPaths } from '../../kube/api/admission.ts'
 import { fromKubeconfig, type KubeApi } from '../../kube/api/api.ts'
+import { isReady, type Node } from '../../kube/api/objects.ts'
 import { healthExclusions } from '../../kube/config/kubeadm-config.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { command } from '../command.ts'
@@ -14,7 +15,7 @@ import type { AgentContext } from '../context.ts'
 import { writeDurably } from '../files.ts'
 import { adminConf, kubeletConf } from '../kubernetes.ts'
 import { manifestOf } from '../static-pod.ts'
-import { isReady, type Node, networkOf } from './node-watch.ts'
+import { networkOf } from './node-watch.ts'
 
 /*
  * An apiserver reaches webhooks through its machine's pod network, which needs a Node, which may need the webhooks. So

@@ -1,13 +1,7 @@
 import { type ComponentName, isComponent } from '../../core/quorum/components.ts'
+import type { Node } from '../../kube/api/objects.ts'
 
-export interface NodeCondition {
-  type: string
-  status: string
-  reason?: string
-  message?: string
-  lastTransitionTime?: string
-}
-
+type NodeCondition = NonNullable<NonNullable<Node['status']>['conditions']>[number]
 type Conditions = readonly NodeCondition[] | undefined
 
 /** A master's agent sets this condition on its node. The message lists the components. */

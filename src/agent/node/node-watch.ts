@@ -1,22 +1,14 @@
 import type { Machine } from '../../core/inventory.ts'
-import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
+import type { KubeApi } from '../../kube/api/api.ts'
 import { controlPlaneTaint } from '../../kube/api/master-taint.ts'
+import type { Node, Taint } from '../../kube/api/objects.ts'
 import type { NodeNetwork } from '../../kube/network/pod-network.ts'
 import { parseIpv4 } from '../../spec/cidr.ts'
 import { type Objects, watchObjects } from '../object-watch.ts'
-import { briefConditions, type NodeCondition } from './node-conditions.ts'
+import { briefConditions } from './node-conditions.ts'
 
 /** Label of every node that Holdfast created; its value is the instance group. */
 export const groupLabel = 'holdfast.dev/group'
-
-export interface Node extends KubeObject {
-  spec?: { podCIDR?: string; unschedulable?: boolean; taints?: { key: string; effect: string }[] }
-  status?: {
-    addresses?: { type: string; address: string }[]
-    conditions?: NodeCondition[]
-    nodeInfo?: { kubeletVersion: string }
-  }
-}
 
 /** The nodes of the cluster, by name; undefined before the first list. */
 export function watchNodes(
@@ -55,11 +47,8 @@ export const essence = ({ metadata, spec, status }: Node): Node => ({
 })
 
 /** Kubernetes sets these taints while a node is not Ready. */
-export const isOfCondition = ({ key, effect }: { key: string; effect: string }): boolean =>
+export const isOfCondition = ({ key, effect }: Taint): boolean =>
   effect === 'NoSchedule' && ['node.kubernetes.io/not-ready', 'node.kubernetes.io/unreachable'].includes(key)
-
-export const isReady = (node: Node | undefined): boolean =>
-  node?.status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ?? false
 
 /** Its kubelet has not reported for a while. */
 export const isSilent = (node: Node | undefined): boolean =>

@@ -3,9 +3,9 @@ import { Agent as SecureAgent } from 'node:https'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { readText, sendRequest } from '../../base/system/http.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import { healthUrls } from '../../kube/config/health-urls.ts'
 import { controlPlaneCondition, failingIn } from './node-conditions.ts'
-import type { Node } from './node-watch.ts'
 
 const everyMs = 10_000
 const answerTimeoutMs = 5_000

@@ -1,8 +1,9 @@
 import type { KubeApi } from '../../kube/api/api.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { AgentContext } from '../context.ts'
 import type { Objects } from '../object-watch.ts'
-import { type Node, watchNodes } from './node-watch.ts'
+import { watchNodes } from './node-watch.ts'
 import { ownApi } from './own-api.ts'
 import { keepPodNetwork } from './pod-network.ts'
 

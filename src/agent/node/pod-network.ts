@@ -3,6 +3,7 @@ import { readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import {
   addressFolder,
   cniConfigFile,
@@ -23,11 +24,11 @@ import {
 } from '../../kube/network/pod-network.ts'
 import { parseIpv4, tryRange } from '../../spec/cidr.ts'
 import { isPlugin } from '../../spec/networking.ts'
-import { command } from '../command.ts'
+import { command, ctr } from '../command.ts'
 import type { AgentContext } from '../context.ts'
 import { readIfThere, writeIfChanged } from '../files.ts'
 import { mayConnectPods } from './close-pod-network.ts'
-import { type Node, networkOf } from './node-watch.ts'
+import { networkOf } from './node-watch.ts'
 import { ownNetwork } from './own-network.ts'
 
 const retryMs = 1_000
@@ -195,12 +196,11 @@ async function leaveFormerRange(podCidr: string): Promise<void> {
   const reserved = existsSync(addressFolder) ? await readdir(addressFolder) : []
   const former = reserved.filter((address) => isOutside(address, podCidr))
   if (former.length === 0) return
-  const ctr = (...args: string[]): Promise<string> =>
-    command('ctr', ['--namespace', 'k8s.io', 'tasks', ...args])
-  const running = (await ctr('list', '--quiet')).split('\n')
+
+  const running = (await ctr('tasks', 'list', '--quiet')).split('\n')
   for (const file of former.map((address) => join(addressFolder, address))) {
     const [sandbox] = ((await readIfThere(file)) ?? '').split(/\s/)
-    if (sandbox && running.includes(sandbox)) await ctr('kill', '--signal', 'SIGKILL', sandbox)
+    if (sandbox && running.includes(sandbox)) await ctr('tasks', 'kill', '--signal', 'SIGKILL', sandbox)
     await rm(file, { force: true })
   }
 }

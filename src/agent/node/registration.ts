@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../base/errors.ts'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { fromKubeconfig, isKubeReason } from '../../kube/api/api.ts'
+import type { Node, Taint } from '../../kube/api/objects.ts'
 import type { MasterFacts } from '../../kube/config/kubeadm-config.ts'
 import { command } from '../command.ts'
 import type { AgentContext } from '../context.ts'
@@ -9,7 +10,6 @@ import { nodeFacts } from '../facts.ts'
 import { kubeletConf } from '../kubernetes.ts'
 import type { Objects } from '../object-watch.ts'
 import { isStopped } from '../stopped.ts'
-import type { Node } from './node-watch.ts'
 
 /** A kubelet that has just started registers by itself. */
 const graceMs = 15_000
@@ -98,8 +98,8 @@ export const newNode = ({ nodeName, zone, nodeLabels, taints, providerId }: Mast
   spec: { taints: taints.map(parseTaint), ...(providerId ? { providerID: providerId } : {}) },
 })
 
-function parseTaint(text: string): { key: string; effect: string } {
+function parseTaint(text: string): Taint {
   const [pair = '', effect = ''] = text.split(':')
   const [key = '', value] = pair.split('=')
-  return { key, effect, ...(value ? { value } : {}) }
+  return { key, effect: effect as Taint['effect'], ...(value ? { value } : {}) }
 }

@@ -6,6 +6,7 @@ import { messageOf } from '../../base/errors.ts'
 import { timestamp } from '../../base/time-limit.ts'
 import { blockerIn, isWebhookUnreachable } from '../../kube/api/admission.ts'
 import { isKubeReason, type KubeApi, kubeApi } from '../../kube/api/api.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import type { MasterFacts } from '../../kube/config/kubeadm-config.ts'
 import { putIfUnchanged } from '../../kube/etcd/key-values.ts'
 import { formatIpv4, tryRange } from '../../spec/cidr.ts'
@@ -18,7 +19,6 @@ import { nodeFacts } from '../facts.ts'
 import { adminConf } from '../kubernetes.ts'
 import { isStopped } from '../stopped.ts'
 import { hasNetwork, hasWebhooks } from './first-contact.ts'
-import type { Node } from './node-watch.ts'
 import { newNode, wouldRegister } from './registration.ts'
 
 const nodesInEtcd = '/registry/minions'
@@ -143,7 +143,7 @@ function unregistered(facts: MasterFacts): Node {
   // kubelet asks for its serving certificate with the addresses that it finds here.
   const addresses = [{ type: 'Hostname', address: facts.nodeName }]
   const status = { addresses, capacity: room, allocatable: room }
-  const notReady = { key: 'node.kubernetes.io/not-ready', effect: 'NoSchedule' }
+  const notReady = { key: 'node.kubernetes.io/not-ready', effect: 'NoSchedule' } as const
   return {
     metadata: { ...metadata, uid: randomUUID(), creationTimestamp },
     spec: { ...spec, taints: [...(spec?.taints ?? []), notReady] },

@@ -2,6 +2,7 @@ import { type ComponentName, isComponent } from '../../core/quorum/components.ts
 import type { Circumstances } from '../../core/repair/decide.ts'
 import { isBroken, type MachineObservation } from '../../core/repair/health.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
+import { isReady, type Node } from '../../kube/api/objects.ts'
 import { healthExclusions } from '../../kube/config/kubeadm-config.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { EtcdName } from '../../spec/types.ts'
@@ -21,7 +22,6 @@ import { readSeats } from '../etcd/claim.ts'
 import { seatClients } from '../etcd/space.ts'
 import type { LivingMachine } from '../instance-provider.ts'
 import { failingIn, lacksNetwork } from '../node/node-conditions.ts'
-import { isReady, type Node } from '../node/node-watch.ts'
 import { findObstacles } from './obstacles.ts'
 
 /** A command renews its lock every 10 s. One that was killed leaves it behind. */

@@ -12,11 +12,11 @@ import {
   withoutSettled,
   withStep,
 } from '../../core/repair/history.ts'
+import type { Node } from '../../kube/api/objects.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
 import type { Observation, Term, Work } from '../duties/duty.ts'
 import { recordEvent } from '../events/record.ts'
-import type { Node } from '../node/node-watch.ts'
 import { repairNotes } from './notes.ts'
 import { circumstancesOf, observedMachine, observeQuorum, whyNoApi } from './observe.ts'
 

@@ -60,7 +60,7 @@ export async function podLogTail({ folder, restarts }: Runs): Promise<string> {
   return decisiveLine(runs.flatMap((text) => text.split('\n').map(withoutLogPrefix)))
 }
 
-async function tailOf(path: string): Promise<string> {
+export async function tailOf(path: string): Promise<string> {
   const file = await open(path)
   try {
     const position = Math.max(0, (await file.stat()).size - tailBytes)

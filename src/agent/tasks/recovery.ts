@@ -5,6 +5,7 @@ import { freeBytes } from '../../base/system/files.ts'
 import { hostLockFile, withHostLock } from '../../base/system/host-lock.ts'
 import { timeLimitMs } from '../../base/time-limit.ts'
 import { until } from '../../base/until.ts'
+import { controllers } from '../../core/quorum/components.ts'
 import {
   etcdToken,
   type MemberRecord,
@@ -222,7 +223,7 @@ export async function advance(
   await exclusively(async () => {
     // They would keep using their caches of the old data. The agent starts them after the apiserver.
     if (generations.main !== undefined)
-      await Promise.all(controllerPods.map((pod) => endStaticPod(pod, { kill: true })))
+      await Promise.all(controllers.map((pod) => endStaticPod(pod, { kill: true })))
     for (const etcd of ETCD_NAMES) {
       const generation = generations[etcd]
       if (generation === undefined || !(await isMounted(mountPoint(etcd)))) continue
@@ -241,8 +242,6 @@ export async function advance(
     }
   })
 }
-
-const controllerPods = ['kube-controller-manager', 'kube-scheduler']
 
 /** A name that no member's data has, see `observeDisk`. */
 export const draftFolder = (etcd: EtcdName): string => join(mountPoint(etcd), '.generation.new')

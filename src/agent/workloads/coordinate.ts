@@ -1,8 +1,8 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { isTooNew } from '../../base/format.ts'
 import { parseStoredCluster } from '../../state/store/declarations.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { AgentContext } from '../context.ts'
+import { sleepUnlessAborted } from '../tick.ts'
 
 const everyMs = 10_000
 
@@ -29,6 +29,6 @@ export async function coordinateWorkloads(
       if (isTooNew(error)) [declared, text] = [undefined, undefined]
     }
     if (!signal.aborted) workloads.assign({ coordinates: true, declared })
-    await sleep(everyMs, undefined, { signal }).catch(() => {})
+    await sleepUnlessAborted(everyMs, signal)
   }
 }

@@ -1,13 +1,14 @@
 import { isDefaultClass, storageClasses } from '../../agent/addons/default-class.ts'
 import { isOurs, type Service } from '../../agent/addons/load-balancer/addresses.ts'
-import { claimsWithoutData, dataLost, type Volume } from '../../agent/addons/storage/volumes.ts'
+import { claimsWithoutData, dataLost } from '../../agent/addons/storage/volumes.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import type { KubeObject } from '../../kube/api/api.ts'
+import type { ApiService } from '../../kube/api/objects.ts'
+import { condition, isTrue, type PersistentVolume } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { AddonName, ClusterSpec, Declaration } from '../../spec/types.ts'
 import { type ApiCheck, failed, outcome, passed } from './check.ts'
 import { withoutKubeProxy } from './components.ts'
-import { type Condition, condition, isTrue } from './kube-shapes.ts'
 
 const loadBalancerCheck: ApiCheck = {
   name: 'load-balancer',
@@ -40,7 +41,7 @@ const claimsCheck: ApiCheck = {
   title: 'Storage: claims have their data',
   async run(context) {
     const [volumes, { claims = [] }, nodes] = await Promise.all([
-      context.objects<Volume>('/api/v1/persistentvolumes'),
+      context.objects<PersistentVolume>('/api/v1/persistentvolumes'),
       context.inventory(),
       context.nodes(),
     ])
@@ -53,10 +54,6 @@ const claimsCheck: ApiCheck = {
     const remedy = `Delete such a claim, or put its data back and remove the annotation ${dataLost} from its volume or node`
     return { ...passed(`the data of ${lost.join(', ')} is gone. ${remedy}`), note: 'warning' }
   },
-}
-
-interface ApiService extends KubeObject {
-  status?: { conditions?: Condition[] }
 }
 
 /** Add-ons are installed after `up` has returned. Until then they are not reported as missing. */

@@ -3,43 +3,34 @@ import { messageOf } from '../../base/errors.ts'
 import { definitionOf } from '../../clouds/registry.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type Blocker, blockerIn, webhookPaths } from '../../kube/api/admission.ts'
-import type { KubeObject } from '../../kube/api/api.ts'
 import { exemptionName, hasExemption } from '../../kube/api/exempt-joining.ts'
-import type { Node, WebhookConfiguration } from '../../kube/api/objects.ts'
+import type {
+  ApiService,
+  DaemonSet,
+  Deployment,
+  KubeEvent,
+  Node,
+  Service,
+  WebhookConfiguration,
+} from '../../kube/api/objects.ts'
+import { isTrue } from '../../kube/api/objects.ts'
 import { newKubeletRequest, requestsPath } from '../../state/pki/kubelet-request.ts'
 import type { ApiCheck } from './check.ts'
 import { outcome } from './check.ts'
 import type { ApiContext } from './context.ts'
 import { leaseRequestMs, systemLeases, webhooksForLeases, withoutLeader } from './controller-leases.ts'
-import { type Condition, isTrue } from './kube-shapes.ts'
 import { reporting, stoppedMachines } from './stopped.ts'
 
 /** What was refused, and the apiserver's message or who is to blame. */
 type Refusal = readonly [what: string, cause: string | Blocker]
 
-interface Workload extends KubeObject {
-  spec?: { replicas?: number; template?: { metadata?: object; spec?: object } }
-  status?: {
-    replicas?: number
-    desiredNumberScheduled?: number
-    currentNumberScheduled?: number
-    conditions?: Condition[]
-  }
+/** A Deployment or a DaemonSet. */
+type Workload = Deployment & {
+  status?: Pick<NonNullable<DaemonSet['status']>, 'desiredNumberScheduled' | 'currentNumberScheduled'>
 }
-
-interface Event extends KubeObject {
-  involvedObject?: { uid?: string }
-  reason?: string
-  message?: string
-}
-
-type ServiceReference = { namespace: string; name: string }
 
 /** A configuration of webhooks, or an APIService. */
-interface Caller extends KubeObject {
-  spec?: { service?: ServiceReference }
-  webhooks?: { clientConfig?: { service?: ServiceReference } }[]
-}
+type Caller = Pick<ApiService, 'metadata' | 'spec'> & Pick<WebhookConfiguration, 'webhooks'>
 
 const longestDetail = 200
 /** What blocks some machines usually blocks all. */
@@ -171,10 +162,10 @@ async function ofControllers(context: ApiContext): Promise<Refusal[]> {
 async function behindExternalNames(context: ApiContext): Promise<string[]> {
   const paths = [...webhookPaths, '/apis/apiregistration.k8s.io/v1/apiservices']
   const [services, ...lists] = await Promise.all([
-    context.objects<KubeObject & { spec?: { type?: string } }>('/api/v1/services'),
+    context.objects<Service>('/api/v1/services'),
     ...paths.map((path) => context.objects<Caller>(path)),
   ])
-  const isExternal = (wanted: ServiceReference | undefined): boolean =>
+  const isExternal = (wanted: { namespace?: string; name?: string } | undefined): boolean =>
     services.some(
       ({ metadata, spec }) =>
         spec?.type === 'ExternalName' &&
@@ -220,7 +211,7 @@ async function ofWorkload(context: ApiContext, { metadata, spec, status }: Workl
   const now = await refusal(context, what, 'POST', '/api/v1/namespaces/kube-system/pods', pod)
   if (now.length > 0) return now
   // They are in another etcd, which may be down.
-  const events = await context.objects<Event>('/api/v1/namespaces/kube-system/events').catch(() => [])
+  const events = await context.objects<KubeEvent>('/api/v1/namespaces/kube-system/events').catch(() => [])
   const last = events.findLast(
     ({ involvedObject, reason }) => reason === 'FailedCreate' && involvedObject?.uid === metadata?.uid,
   )

@@ -1,12 +1,11 @@
 import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
-import type { KubeObject } from '../../kube/api/api.ts'
-import type { Node, Pod } from '../../kube/api/objects.ts'
+import type { DaemonSet, Node, Pod } from '../../kube/api/objects.ts'
+import { condition, isTrue } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import { whyNotStartedYet } from '../../state/store/heartbeats.ts'
 import { type Check, type CheckOutcome, failed, outcome, passed } from './check.ts'
 import type { CheckContext } from './context.ts'
-import { condition, isTrue } from './kube-shapes.ts'
 import { reporting, stoppedMachines, withStopped } from './stopped.ts'
 
 /** Asks the apiservers directly, because kubelet's status of a static pod is a few seconds old. */
@@ -47,22 +46,13 @@ export const kubeProxyPods: Check = {
   },
 }
 
-interface DaemonSet extends KubeObject {
-  spec?: {
-    template: {
-      spec: { nodeSelector?: object; affinity?: object; tolerations?: { key?: string; effect?: string }[] }
-    }
-  }
-  status?: { desiredNumberScheduled: number; currentNumberScheduled: number }
-}
-
 /** A user has limited kube-proxy to some nodes, and each of those has its pod. */
 async function isKeptOffNodes(context: CheckContext): Promise<boolean> {
   const path = '/apis/apps/v1/namespaces/kube-system/daemonsets'
   const all = await context.objects<DaemonSet>(path)
   const { spec, status } = all.find(({ metadata }) => metadata?.name === 'kube-proxy') ?? {}
   if (!spec || !status || status.currentNumberScheduled < status.desiredNumberScheduled) return false
-  const { nodeSelector = {}, affinity, tolerations = [] } = spec.template.spec
+  const { nodeSelector = {}, affinity, tolerations = [] } = spec.template.spec ?? {}
   return (
     affinity !== undefined ||
     Object.keys(nodeSelector).some((label) => label !== 'kubernetes.io/os') ||

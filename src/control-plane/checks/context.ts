@@ -4,7 +4,7 @@ import type { EndpointTarget, Inventory, Machine } from '../../core/inventory.ts
 import type { Genesis } from '../../core/quorum/records.ts'
 import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { type KubeApi, type KubeObject, kubeApi } from '../../kube/api/api.ts'
-import type { Deployment, Node, Pod } from '../../kube/api/objects.ts'
+import type { ConfigMap, Deployment, Node, Pod } from '../../kube/api/objects.ts'
 import { healthExclusions } from '../../kube/config/kubeadm-config.ts'
 import { type EtcdView, etcdClients, viewEtcd } from '../../kube/etcd/view.ts'
 import type { Declaration, EtcdName } from '../../spec/types.ts'
@@ -169,7 +169,7 @@ export function createCheckContext({
     installedVersion: () =>
       once('installed version', async () => {
         const path = '/api/v1/namespaces/kube-system/configmaps/holdfast'
-        const marker = await (await api()).tryGet<KubeObject & { data?: Record<string, string> }>(path)
+        const marker = await (await api()).tryGet<ConfigMap>(path)
         return marker?.data?.['phases']?.split('/')[0]
       }),
     etcd: (name) => once(`etcd ${name}`, () => view(name)),

@@ -1,7 +1,6 @@
 import { controllers } from '../../core/quorum/components.ts'
 import { webhookPaths } from '../../kube/api/admission.ts'
-import type { KubeObject } from '../../kube/api/api.ts'
-import type { Lease } from '../../kube/api/objects.ts'
+import type { Lease, WebhookConfiguration } from '../../kube/api/objects.ts'
 import type { ApiContext } from './context.ts'
 
 export const systemLeases = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases'
@@ -10,10 +9,6 @@ export const systemLeases = '/apis/coordination.k8s.io/v1/namespaces/kube-system
 const leaseMs = 10_000
 /** A controller gives up on a request for its Lease after half of its renew deadline. */
 export const leaseRequestMs = 3_500
-
-interface Configuration extends KubeObject {
-  webhooks?: { name: string; rules?: { apiGroups?: string[]; resources?: string[] }[] }[]
-}
 
 /** The controllers whose Lease is not being renewed. */
 export async function withoutLeader(context: ApiContext): Promise<string[]> {
@@ -26,7 +21,7 @@ export async function withoutLeader(context: ApiContext): Promise<string[]> {
 
 /** The webhooks whose rules cover Leases. Their selectors may still exempt kube-system. */
 export async function webhooksForLeases(context: ApiContext): Promise<string[]> {
-  const lists = await Promise.all(webhookPaths.map((path) => context.objects<Configuration>(path)))
+  const lists = await Promise.all(webhookPaths.map((path) => context.objects<WebhookConfiguration>(path)))
   return lists
     .flat()
     .flatMap(({ webhooks = [] }) => webhooks)

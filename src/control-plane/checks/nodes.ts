@@ -1,13 +1,14 @@
+import { lacksNetwork } from '../../agent/node/node-conditions.ts'
 import { messageOf } from '../../base/errors.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { controlPlaneTaint, mastersKeepPodsAway } from '../../kube/api/master-taint.ts'
 import type { Node } from '../../kube/api/objects.ts'
+import { condition, isTrue } from '../../kube/api/objects.ts'
 import { isPlugin } from '../../spec/networking.ts'
 import type { Role } from '../../spec/types.ts'
 import { describeWaiting } from '../../state/store/heartbeats.ts'
 import { type Check, outcome } from './check.ts'
 import type { CheckContext } from './context.ts'
-import { condition, isTrue } from './kube-shapes.ts'
 import { reporting, type Stopped, stoppedMachines, withStopped } from './stopped.ts'
 
 /** The key of the masters' taint is also the name of their label. */
@@ -116,7 +117,7 @@ function readiness(machine: Machine, { nodes, waiting, awaitsNetwork }: Pairs): 
   }
   if (isTrue(node, 'Ready')) return undefined
   const ready = condition(node, 'Ready')
-  if (awaitsNetwork && /network plugin|cni/i.test(ready?.message ?? '')) return undefined
+  if (awaitsNetwork && lacksNetwork(node.status?.conditions)) return undefined
   return `${machine.id} is not Ready: ${ready?.message ?? 'its kubelet has not reported yet'}`.slice(0, 300)
 }
 

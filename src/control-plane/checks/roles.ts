@@ -1,11 +1,7 @@
 import { installedLabel } from '../../base/constants.ts'
-import type { KubeObject } from '../../kube/api/api.ts'
+import type { ClusterRoleBinding } from '../../kube/api/objects.ts'
 import type { ApiCheck } from './check.ts'
 import { failed, passed } from './check.ts'
-
-interface Binding extends KubeObject {
-  roleRef?: { name?: string }
-}
 
 const rbac = '/apis/rbac.authorization.k8s.io/v1'
 
@@ -16,7 +12,7 @@ export const builtInRoles: ApiCheck = {
   async run(context) {
     const [roles, bindings] = await Promise.all([
       context.objects(`${rbac}/clusterroles`),
-      context.objects<Binding>(`${rbac}/clusterrolebindings`),
+      context.objects<ClusterRoleBinding>(`${rbac}/clusterrolebindings`),
     ])
     const present = new Set(roles.map(({ metadata }) => metadata?.name))
     const needed = new Set(bindings.filter(needsBuiltInRole).map(({ roleRef }) => roleRef?.name))
@@ -28,6 +24,6 @@ export const builtInRoles: ApiCheck = {
 }
 
 /** Holdfast's own roles have the names of their bindings, and the agents bring them back. */
-const needsBuiltInRole = ({ metadata: { name, labels = {} } = {}, roleRef }: Binding): boolean =>
+const needsBuiltInRole = ({ metadata: { name, labels = {} } = {}, roleRef }: ClusterRoleBinding): boolean =>
   labels['kubernetes.io/bootstrapping'] === 'rbac-defaults' ||
   (installedLabel in labels && roleRef?.name !== name)

@@ -16,6 +16,7 @@ import { kubeletProblems } from './checks/kubelet-problems.ts'
 import { upgradePreflight } from './checks/preflight.ts'
 import { etcdProblems, programProblems, roomProblems, unsupported } from './checks/upgrade-problems.ts'
 import type { Access } from './connect/access.ts'
+import { hostsAtOnce } from './connect/access.ts'
 import { readInstalled } from './installed.ts'
 import type { KubeletConfig } from './manifests/kubelet-config.ts'
 import { dataFolderIn } from './manifests/static-pod.ts'
@@ -31,8 +32,6 @@ export interface UpgradePlan {
 }
 
 type Hosts = Pick<Access, 'hostOf' | 'api'>
-
-const hostsAtOnce = 8
 
 /** A command plans several times from one look, and asking the hosts takes a while. */
 const plans = new WeakMap<ObservedCluster, Map<string, Promise<UpgradePlan>>>()

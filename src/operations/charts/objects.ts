@@ -1,6 +1,6 @@
-import { isTrue } from '../../control-plane/checks/kube-shapes.ts'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import type { Node } from '../../kube/api/objects.ts'
+import { isTrue } from '../../kube/api/objects.ts'
 import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
 import { rookClusterRelease } from '../../spec/charts/presets.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'

@@ -1,18 +1,17 @@
 import { describe, expect, test } from 'vitest'
 import { claimFolder, parseClaimFolder } from '../../../src/agent/addons/storage/claim-folder.ts'
 import {
-  type Claim,
   folderToDelete,
   provisioner,
   refusalOf,
-  type Volume,
   volumeFor,
   waitsForVolume,
 } from '../../../src/agent/addons/storage/volumes.ts'
+import type { PersistentVolume, PersistentVolumeClaim } from '../../../src/kube/api/objects.ts'
 
 const uid = '01234567-89ab-cdef-0123-456789abcdef'
-const claim = (change: (claim: Claim) => void = () => {}): Claim => {
-  const made: Claim = {
+const claim = (change: (claim: PersistentVolumeClaim) => void = () => {}): PersistentVolumeClaim => {
+  const made: PersistentVolumeClaim = {
     metadata: {
       name: 'data',
       namespace: 'shop',
@@ -31,7 +30,7 @@ const claim = (change: (claim: Claim) => void = () => {}): Claim => {
 }
 
 describe('a claim gets a volume', () => {
-  const cases: [string, (claim: Claim) => void, boolean][] = [
+  const cases: [string, (claim: PersistentVolumeClaim) => void, boolean][] = [
     ['when its class is ours', () => {}, true],
     ['not when it has one', ({ status = {} }) => Object.assign(status, { phase: 'Bound' }), false],
     ['not when it names one', ({ spec = {} }) => Object.assign(spec, { volumeName: 'mine' }), false],
@@ -61,13 +60,13 @@ describe('a claim gets a volume', () => {
 
 describe('a folder is deleted with its volume', () => {
   const folder = claimFolder('shop', 'data', uid)
-  const released = (change: (volume: Volume) => void = () => {}): Volume => {
-    const volume: Volume = { ...volumeFor(claim()), status: { phase: 'Released' } }
+  const released = (change: (volume: PersistentVolume) => void = () => {}): PersistentVolume => {
+    const volume: PersistentVolume = { ...volumeFor(claim()), status: { phase: 'Released' } }
     change(volume)
     return volume
   }
   const at = (path: string) => released(({ spec = {} }) => Object.assign(spec, { local: { path } }))
-  const cases: [string, Volume, string | undefined][] = [
+  const cases: [string, PersistentVolume, string | undefined][] = [
     ['once its claim is gone', released(), folder],
     [
       'not while it is bound',

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import type { Manifest } from '../../../src/agent/addons/addon.ts'
-import type { Node } from '../../../src/agent/node/node-watch.ts'
 import { kubernetes } from '../../../src/base/constants.ts'
 import { loadBalancer, wronglyBalanced } from '../../../src/clouds/aws/addons/load-balancer.ts'
 import { storage } from '../../../src/clouds/aws/addons/storage.ts'
+import type { Node } from '../../../src/kube/api/objects.ts'
 import { declare } from '../../operations/support.ts'
 
 const { cluster } = declare()

@@ -1,9 +1,10 @@
 import { timestamp } from '../../../base/time-limit.ts'
 import { isKubeReason, type KubeApi } from '../../../kube/api/api.ts'
 import { type Duty, forEach, runController } from '../../controller.ts'
+import { allow, nodes } from '../../installed/access.ts'
 import { ownNetwork } from '../../node/own-network.ts'
 import type { WorkloadsContext } from '../../workloads/context.ts'
-import type { Addon, Manifest } from '../addon.ts'
+import type { Addon } from '../addon.ts'
 import { warningEvents } from '../warning-events.ts'
 import {
   type Assignment,
@@ -17,27 +18,10 @@ import {
   type Service,
 } from './addresses.ts'
 
-const group = 'rbac.authorization.k8s.io'
-const role = { apiGroup: group, kind: 'ClusterRole', name: 'holdfast:load-balancer' }
-
 /** Lets workers read which nodes have ready endpoints of a Service. */
-const manifests: readonly Manifest[] = [
-  {
-    apiVersion: `${group}/v1`,
-    kind: 'ClusterRole',
-    metadata: { name: role.name },
-    rules: [
-      { apiGroups: ['discovery.k8s.io'], resources: ['endpointslices'], verbs: ['get', 'list', 'watch'] },
-    ],
-  },
-  {
-    apiVersion: `${group}/v1`,
-    kind: 'ClusterRoleBinding',
-    metadata: { name: role.name },
-    roleRef: role,
-    subjects: [{ apiGroup: group, kind: 'Group', name: 'system:nodes' }],
-  },
-]
+const manifests = allow('holdfast:load-balancer', nodes, [
+  { apiGroups: ['discovery.k8s.io'], resources: ['endpointslices'], verbs: ['get', 'list', 'watch'] },
+])
 
 type Pool = (context: WorkloadsContext) => string[]
 

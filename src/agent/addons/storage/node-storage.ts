@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { makeFolder } from '../../../base/system/files.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import type { PersistentVolume, PersistentVolumeClaim } from '../../../kube/api/objects.ts'
 import { type Duty, forEach, runController } from '../../controller.ts'
 import { allow, nodes } from '../../installed/access.ts'
 import type { Addon } from '../addon.ts'
@@ -9,14 +10,12 @@ import { warningEvents } from '../warning-events.ts'
 import { sharedFolder } from './claim-folder.ts'
 import { createFolder, createVolume, deleteFolder, reportLostData, standardClass } from './storage.ts'
 import {
-  type Claim,
   dataLost,
   folderOf,
   folderToDelete,
   nodeOf,
   refusalOf,
   selectedNode,
-  type Volume,
   volumesIn,
   waitsForVolume,
 } from './volumes.ts'
@@ -37,7 +36,7 @@ export const nodeStorage: Addon = {
   ],
   serve(duty) {
     const warn = warningEvents(duty, 'ProvisioningFailed')
-    runController<Claim>(duty, 'persistentvolumeclaims', (claims) =>
+    runController<PersistentVolumeClaim>(duty, 'persistentvolumeclaims', (claims) =>
       forEach(claims.filter(waitsForVolume), async (claim) => {
         const node = claim.metadata?.annotations?.[selectedNode]
         const refusal = node
@@ -47,14 +46,14 @@ export const nodeStorage: Addon = {
         await warn('PersistentVolumeClaim', claim, refusal)
       }),
     )
-    runController<Volume>(duty, 'persistentvolumes', (volumes) =>
+    runController<PersistentVolume>(duty, 'persistentvolumes', (volumes) =>
       forEach(volumes.filter(folderToDelete), async (volume) => deleteOnceEmpty(await duty.api(), volume)),
     )
   },
 }
 
 /** @throws Error until its node has deleted the folder, so that it is tried again */
-async function deleteOnceEmpty(api: KubeApi, volume: Volume): Promise<void> {
+async function deleteOnceEmpty(api: KubeApi, volume: PersistentVolume): Promise<void> {
   const name = volume.metadata?.name ?? ''
   const node = await api.tryGet<KubeObject>(`/api/v1/nodes/${nodeOf(volume)}`)
   // A node that has left deletes nothing. The volume stays, because it tells where the data is.
@@ -67,7 +66,7 @@ async function deleteOnceEmpty(api: KubeApi, volume: Volume): Promise<void> {
 /** Creates and deletes the folders of this node's volumes. A folder without a volume is left alone. */
 export function keepClaimFolders(duty: Duty): void {
   const { machineId } = duty.context.identity
-  runController<Volume>(
+  runController<PersistentVolume>(
     duty,
     'persistentvolumes',
     async (volumes) => keepFolders(await duty.api(), `/api/v1/nodes/${machineId}`, volumes),
@@ -76,13 +75,17 @@ export function keepClaimFolders(duty: Duty): void {
 }
 
 /** A kubelet may not change volumes, so it keeps notes on its Node. A restore brings these back with the volumes. */
-async function keepFolders(api: KubeApi, nodePath: string, volumes: readonly Volume[]): Promise<void> {
+async function keepFolders(
+  api: KubeApi,
+  nodePath: string,
+  volumes: readonly PersistentVolume[],
+): Promise<void> {
   const node = await api.get<KubeObject>(nodePath)
-  const nameOf = ({ metadata }: Volume): string => metadata?.name ?? ''
-  const pathOf = (volume: Volume): string => join(sharedFolder, folderOf(volume) ?? '')
-  const hasNote = (annotation: string, volume: Volume): boolean =>
+  const nameOf = ({ metadata }: PersistentVolume): string => metadata?.name ?? ''
+  const pathOf = (volume: PersistentVolume): string => join(sharedFolder, folderOf(volume) ?? '')
+  const hasNote = (annotation: string, volume: PersistentVolume): boolean =>
     volumesIn(node, annotation).includes(nameOf(volume))
-  async function note(annotation: string, some: readonly Volume[]): Promise<void> {
+  async function note(annotation: string, some: readonly PersistentVolume[]): Promise<void> {
     const names = some.map(nameOf).sort().join()
     if (names === volumesIn(node, annotation).join()) return
     await api.patch(nodePath, { metadata: { annotations: { [annotation]: names || null } } })

@@ -4,19 +4,18 @@ import { join } from 'node:path'
 import { isErrno } from '../../../base/errors.ts'
 import { isKubeReason, type KubeApi, type KubeObject } from '../../../kube/api/api.ts'
 import { createWarningEvent } from '../../../kube/api/kubernetes-event.ts'
+import type { PersistentVolume, PersistentVolumeClaim } from '../../../kube/api/objects.ts'
 import { command } from '../../command.ts'
 import { type Duty, forEach, runController } from '../../controller.ts'
 import type { Addon, Manifest } from '../addon.ts'
 import { warningEvents } from '../warning-events.ts'
 import { sharedFolder } from './claim-folder.ts'
 import {
-  type Claim,
   dataLost,
   folderOf,
   folderToDelete,
   provisioner,
   refusalOf,
-  type Volume,
   volumeFor,
   waitsForVolume,
 } from './volumes.ts'
@@ -44,14 +43,14 @@ export const storage: Addon = {
 
 function serve(duty: Duty): void {
   const warn = warningEvents(duty, 'ProvisioningFailed')
-  runController<Claim>(duty, 'persistentvolumeclaims', (claims) =>
+  runController<PersistentVolumeClaim>(duty, 'persistentvolumeclaims', (claims) =>
     forEach(claims.filter(waitsForVolume), async (claim) => {
       const refusal = refusalOf(claim)
       if (refusal === undefined) return await createVolume(await duty.api(), claim)
       await warn('PersistentVolumeClaim', claim, refusal)
     }),
   )
-  runController<Volume>(duty, 'persistentvolumes', (volumes) =>
+  runController<PersistentVolume>(duty, 'persistentvolumes', (volumes) =>
     forEach(volumes, async (volume) => {
       if (volume.status?.phase === 'Bound') return replaceLostFolder(duty, volume)
       const folder = folderToDelete(volume)
@@ -69,7 +68,7 @@ export const deleteFolder = (folder: string): Promise<unknown> =>
   })
 
 /** @param node the only node that has the folder, and creates it. Default: all share it. */
-export async function createVolume(api: KubeApi, claim: Claim, node?: string): Promise<void> {
+export async function createVolume(api: KubeApi, claim: PersistentVolumeClaim, node?: string): Promise<void> {
   const classPath = `/apis/storage.k8s.io/v1/storageclasses/${claim.spec?.storageClassName}`
   const found = await api.get<KubeObject & { provisioner: string; reclaimPolicy?: string }>(classPath)
   if (found.provisioner !== provisioner) return
@@ -84,7 +83,7 @@ export async function createVolume(api: KubeApi, claim: Claim, node?: string): P
  * A restore brings back volumes whose folders were deleted. With an empty one, their pods start. The mark comes first, so
  * that no loss goes unnoticed.
  */
-async function replaceLostFolder(duty: Duty, volume: Volume): Promise<void> {
+async function replaceLostFolder(duty: Duty, volume: PersistentVolume): Promise<void> {
   const folder = folderOf(volume)
   if (!folder || existsSync(join(sharedFolder, folder)) || !existsSync(sharedFolder)) return
   const api = await duty.api()
@@ -96,13 +95,13 @@ async function replaceLostFolder(duty: Duty, volume: Volume): Promise<void> {
 
 export async function reportLostData(
   api: Pick<KubeApi, 'create'>,
-  { spec }: Volume,
+  { spec }: PersistentVolume,
   consequence = 'The volume is empty now.',
 ): Promise<void> {
-  const claim = spec?.claimRef
-  if (!claim) return
+  if (!spec?.claimRef) return
+  const { namespace, name = '', uid = '' } = spec.claimRef
   await createWarningEvent(api, {
-    about: { kind: 'PersistentVolumeClaim', namespace: claim.namespace, name: claim.name, uid: claim.uid },
+    about: { kind: 'PersistentVolumeClaim', namespace, name, uid },
     reason: 'DataLost',
     message: `The data of this claim is gone, and backups of etcd do not contain it. ${consequence}`,
   })

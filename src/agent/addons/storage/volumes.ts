@@ -1,4 +1,5 @@
 import type { KubeObject } from '../../../kube/api/api.ts'
+import type { PersistentVolume, PersistentVolumeClaim } from '../../../kube/api/objects.ts'
 import { claimFolder, parseClaimFolder, sharedFolder } from './claim-folder.ts'
 
 /** Decides which claims get a volume and which volumes are deleted. Pure. */
@@ -10,39 +11,15 @@ export const dataLost = 'holdfast.dev/data-lost'
 export const selectedNode = 'volume.kubernetes.io/selected-node'
 const provisionedBy = 'pv.kubernetes.io/provisioned-by'
 
-export interface Claim extends KubeObject {
-  spec?: {
-    accessModes?: string[]
-    resources?: { requests?: { storage?: string } }
-    storageClassName?: string
-    volumeName?: string
-    volumeMode?: string
-    selector?: object
-    dataSource?: object
-    dataSourceRef?: object
-  }
-  status?: { phase?: string }
-}
-
-export interface Volume extends KubeObject {
-  spec?: {
-    persistentVolumeReclaimPolicy?: string
-    local?: { path: string }
-    csi?: { volumeHandle?: string }
-    claimRef?: { namespace: string; name: string; uid: string }
-  }
-  status?: { phase?: string }
-}
-
 /** Kubernetes adds the provisioner's name to a claim when the claim needs a volume. */
-export const waitsForVolume = ({ metadata, spec, status }: Claim): boolean =>
+export const waitsForVolume = ({ metadata, spec, status }: PersistentVolumeClaim): boolean =>
   metadata?.annotations?.['volume.kubernetes.io/storage-provisioner'] === provisioner &&
   metadata.deletionTimestamp === undefined &&
   status?.phase === 'Pending' &&
   !spec?.volumeName
 
 /** Why a claim gets no volume, as a message for its owner. */
-export function refusalOf({ spec }: Claim): string | undefined {
+export function refusalOf({ spec }: PersistentVolumeClaim): string | undefined {
   if (spec?.selector) return 'a claim with a selector can only bind to an existing volume'
   if (spec?.volumeMode === 'Block') return 'block volumes are not supported; use volumeMode Filesystem'
   if (spec?.dataSource ?? spec?.dataSourceRef)
@@ -54,7 +31,11 @@ export function refusalOf({ spec }: Claim): string | undefined {
  * `local` rather than `hostPath`, so that kubelet applies a pod's fsGroup to the files.
  * @param node the only node that has the folder. Default: every node has it.
  */
-export function volumeFor({ metadata, spec }: Claim, reclaimPolicy = 'Delete', node?: string) {
+export function volumeFor(
+  { metadata, spec }: PersistentVolumeClaim,
+  reclaimPolicy = 'Delete',
+  node?: string,
+) {
   const { namespace = '', name = '', uid = '' } = metadata ?? {}
   return {
     apiVersion: 'v1',
@@ -88,10 +69,11 @@ export function volumeFor({ metadata, spec }: Claim, reclaimPolicy = 'Delete', n
   }
 }
 
-export const nodeOf = ({ metadata }: Volume): string | undefined => metadata?.annotations?.[selectedNode]
+export const nodeOf = ({ metadata }: PersistentVolume): string | undefined =>
+  metadata?.annotations?.[selectedNode]
 
 /** The folder to delete with a volume; undefined if the volume is in use or must be kept. */
-export const folderToDelete = (volume: Volume): string | undefined =>
+export const folderToDelete = (volume: PersistentVolume): string | undefined =>
   volume.status?.phase === 'Released' && volume.spec?.persistentVolumeReclaimPolicy === 'Delete'
     ? folderOf(volume)
     : undefined
@@ -101,7 +83,7 @@ export const volumesIn = ({ metadata }: KubeObject, annotation: string): string[
   metadata?.annotations?.[annotation]?.split(',') ?? []
 
 /** The ID of the disk that EBS's driver created for a volume. */
-export const diskOf = ({ metadata, spec }: Volume): string | undefined =>
+export const diskOf = ({ metadata, spec }: PersistentVolume): string | undefined =>
   metadata?.annotations?.[provisionedBy] === 'ebs.csi.aws.com' ? spec?.csi?.volumeHandle : undefined
 
 /**
@@ -109,12 +91,12 @@ export const diskOf = ({ metadata, spec }: Volume): string | undefined =>
  * @param disks the IDs of what the cloud stores for claims
  */
 export function claimsWithoutData(
-  volumes: readonly Volume[],
+  volumes: readonly PersistentVolume[],
   disks: readonly string[],
   nodes: readonly KubeObject[] = [],
 ): string[] {
   const named = nodes.flatMap((node) => volumesIn(node, dataLost))
-  const isLost = (volume: Volume): boolean => {
+  const isLost = (volume: PersistentVolume): boolean => {
     const { annotations, name = '' } = volume.metadata ?? {}
     const disk = diskOf(volume)
     return (
@@ -129,7 +111,7 @@ export function claimsWithoutData(
 }
 
 /** Undefined for a volume that is not ours. */
-export function folderOf({ metadata, spec }: Volume): string | undefined {
+export function folderOf({ metadata, spec }: PersistentVolume): string | undefined {
   if (metadata?.annotations?.[provisionedBy] !== provisioner) return undefined
   const [folder = '', ...above] = (spec?.local?.path ?? '').split('/').toReversed()
   if (above.toReversed().join('/') !== sharedFolder) return undefined

@@ -1,7 +1,7 @@
 import type { Addon } from '../../../agent/addons/addon.ts'
 import { type Duty, forEach, runController } from '../../../agent/controller.ts'
-import type { Node } from '../../../agent/node/node-watch.ts'
 import { controlPlaneTaint } from '../../../kube/api/master-taint.ts'
+import type { Node } from '../../../kube/api/objects.ts'
 import { account, onEveryMaster } from './objects.ts'
 
 const name = 'aws-cloud-controller-manager'

@@ -1,6 +1,7 @@
 import { reportLostData } from '../../../agent/addons/storage/storage.ts'
-import { diskOf, type Volume } from '../../../agent/addons/storage/volumes.ts'
+import { diskOf } from '../../../agent/addons/storage/volumes.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
+import type { PersistentVolume } from '../../../kube/api/objects.ts'
 import type { Ec2 } from './ec2.ts'
 
 /** EC2 may not list a new disk at first. */
@@ -17,7 +18,7 @@ const valuesPerFilter = 200
 export function reportLostDisks(
   ec2: Pick<Ec2, 'existingVolumes'>,
   api: () => Promise<Pick<KubeApi, 'create'>>,
-): (volumes: readonly Volume[], nowMs: number) => Promise<void> {
+): (volumes: readonly PersistentVolume[], nowMs: number) => Promise<void> {
   const askedAt = new Map<string, number>()
   return async (volumes, nowMs) => {
     for (const [id, atMs] of askedAt) if (nowMs - atMs >= askEveryMs) askedAt.delete(id)

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { metricsServer } from '../../../agent/addons/metrics-server/metrics-server.ts'
 import { runAddons } from '../../../agent/addons/run.ts'
-import type { Volume } from '../../../agent/addons/storage/volumes.ts'
 import { type Duty, runController } from '../../../agent/controller.ts'
 import { runAgent } from '../../../agent/main.ts'
 import { awsClient } from '../../../base/aws/client.ts'
+import type { PersistentVolume } from '../../../kube/api/objects.ts'
 import { loadBalancer } from '../addons/load-balancer.ts'
 import { podIdentity } from '../addons/pod-identity.ts'
 import { storage as ebsStorage } from '../addons/storage.ts'
@@ -20,7 +20,7 @@ function watchDisks(duty: Duty): void {
   const { credentials } = instanceMetadata()
   const client = awsClient({ region, credentials, endpoint: process.env['AWS_ENDPOINT_URL'] })
   const report = reportLostDisks(ec2(client), duty.api)
-  runController<Volume>(duty, 'persistentvolumes', (volumes) => report(volumes, Date.now()))
+  runController<PersistentVolume>(duty, 'persistentvolumes', (volumes) => report(volumes, Date.now()))
 }
 
 const storage = { ...ebsStorage, serve: watchDisks }

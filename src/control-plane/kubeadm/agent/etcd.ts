@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { copyFile, rename } from 'node:fs/promises'
-import { command, etcdToolsFolder } from '../../../agent/command.ts'
+import { command, ctr, etcdToolsFolder } from '../../../agent/command.ts'
 import { readEtcdClientPki } from '../../../agent/etcd/pki.ts'
 import { readIfThere, writeDurably } from '../../../agent/files.ts'
 import { messageOf } from '../../../base/errors.ts'
@@ -66,7 +66,7 @@ async function copyFrom(pid: number): Promise<void> {
 /** containerd cannot always mount an image. So a container waits in it for an etcd that does not exist. */
 async function withContainer(image: string, use: (pid: number) => Promise<void>): Promise<void> {
   const name = 'holdfast-etcd-tools'
-  const ctr = (...words: string[]): Promise<string> => command('ctr', ['--namespace=k8s.io', ...words])
+
   const remove = async (): Promise<void> => {
     await ctr('task', 'rm', '--force', name).catch(() => {})
     await ctr('container', 'rm', name).catch(() => {})

@@ -1,5 +1,4 @@
 import { readFile } from 'node:fs/promises'
-import { isIPv4 } from 'node:net'
 import { command } from '../../../agent/command.ts'
 import { isHealthy } from '../../../agent/node/own-health.ts'
 import { kubeletHealthUrl, whyCrashing } from '../../../agent/settings/first-start.ts'
@@ -11,7 +10,7 @@ import { kubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { rejectionIn } from '../applied-settings.ts'
-import { apiPortIn, type Component, flagIn, probeUrlIn } from '../manifests/static-pod.ts'
+import { type Component, ownApiserverUrl, probeUrlIn } from '../manifests/static-pod.ts'
 import { inKubernetes } from '../paths.ts'
 import { endPod, ownManifests, processOf, writeManifest } from './static-pods.ts'
 
@@ -52,18 +51,18 @@ async function untilWorking({ name, pid, fault, crash }: Watched): Promise<void>
 const faultAt = async (url: string | undefined): Promise<string | undefined> =>
   url === undefined || (await isHealthy(url)) ? undefined : `${url} does not report that it is healthy`
 
-/** Not at the master's own address, where another apiserver would answer. */
-function ownApiserver(): string {
-  const pods = ownManifests()
-  const bound = flagIn(pods, 'kube-apiserver', 'bind-address') ?? ''
-  return `https://${isIPv4(bound) && bound !== '0.0.0.0' ? bound : '127.0.0.1'}:${apiPortIn(pods)}`
-}
-
 /** An apiserver may be ready and yet refuse its administrators, who could then not repair it. */
 async function apiserverError(): Promise<string | undefined> {
   const file = inKubernetes('admin.conf')
   const { ca = '', cert = '', key = '' } = parseKubeconfig(await readFile(file, 'utf8'), file)
-  const api = kubeApi({ server: ownApiserver(), serverName: 'kubernetes', ca, cert, key, timeoutMs: 5_000 })
+  const api = kubeApi({
+    server: ownApiserverUrl(ownManifests()),
+    serverName: 'kubernetes',
+    ca,
+    cert,
+    key,
+    timeoutMs: 5_000,
+  })
   try {
     await api.rawGet(readinessPath)
     await api.get('/api/v1/nodes?limit=1')

@@ -2,6 +2,7 @@ import type { Problem } from '../../../base/errors.ts'
 import { warning } from '../../../base/problems.ts'
 import { isObject } from '../../../base/shape.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
+import type { Deployment } from '../../../kube/api/objects.ts'
 
 /** The workloads that `kubeadm upgrade` replaces, by the names of their phases. */
 const paths = {
@@ -9,9 +10,7 @@ const paths = {
   coredns: '/apis/apps/v1/namespaces/kube-system/deployments/coredns',
 } as const
 
-interface Workload {
-  metadata?: { managedFields?: { manager?: string; fieldsV1?: Record<string, unknown> }[] }
-}
+type Workload = Pick<Deployment, 'metadata'>
 
 /** Undefined for one that the cluster does not have. */
 export type KubeadmAddons = Record<keyof typeof paths, Workload | undefined>

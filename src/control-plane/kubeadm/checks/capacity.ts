@@ -1,23 +1,10 @@
 import type { Problem } from '../../../base/errors.ts'
 import { error } from '../../../base/problems.ts'
 import { masterManifests } from '../../../core/plan/host-node.ts'
-import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import type { Node, Pod, PodSpec } from '../../../kube/api/objects.ts'
 import { type Manifests, parsePod } from '../manifests/static-pod.ts'
 import { nodePath } from '../observe/nodes.ts'
-
-type Quantities = Record<string, string | number | undefined>
-
-interface Requesting {
-  resources?: { requests?: Quantities }
-}
-
-interface Pod extends KubeObject {
-  spec?: Requesting & {
-    containers?: Requesting[]
-    initContainers?: (Requesting & { restartPolicy?: string })[]
-    overhead?: Quantities
-  }
-}
 
 const prefixes = 'KMGTPE'
 
@@ -32,10 +19,11 @@ function parseQuantity(quantity: string | number = 0): number {
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
 
 /** Init containers run one after the other, except for sidecars. */
-function requestOf({ spec = {} }: Pod, resource: string): number {
+function requestOf({ spec = { containers: [] } }: Pod, resource: string): number {
   if (resource === 'pods') return 1
   const { containers = [], initContainers = [], overhead } = spec
-  const of = ({ resources }: Requesting): number => parseQuantity(resources?.requests?.[resource])
+  const of = ({ resources }: Pick<PodSpec, 'resources'>): number =>
+    parseQuantity(resources?.requests?.[resource])
   const sidecars = initContainers.filter(({ restartPolicy }) => restartPolicy === 'Always')
   const running = sum([...containers, ...sidecars].map(of))
   return Math.max(of(spec), running, ...initContainers.map(of)) + parseQuantity(overhead?.[resource])
@@ -53,7 +41,7 @@ export async function capacityProblems(
   node: string,
   manifests: Manifests,
 ): Promise<Problem[]> {
-  const { status } = await api.get<{ status?: { allocatable?: Quantities } }>(nodePath(node))
+  const { status } = await api.get<Node>(nodePath(node))
   const pods = masterManifests.map((name) => parsePod(manifests[name] ?? '') as Pod)
   // An interrupted conversion has started some of them.
   const started = masterManifests.map((name) => `${name}-${node}`)

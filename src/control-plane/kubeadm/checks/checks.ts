@@ -16,6 +16,7 @@ import { hostsZone } from '../../../spec/types.ts'
 import { stoppedPart } from '../../../state/store/heartbeats.ts'
 import { addonChecks } from '../../checks/addons.ts'
 import type { ApiCheck, CheckResult } from '../../checks/check.ts'
+import { outcome } from '../../checks/check.ts'
 import type { ApiContext } from '../../checks/context.ts'
 import { dryRunWith } from '../../checks/context.ts'
 import { apiChecks } from '../../checks/list.ts'
@@ -135,8 +136,7 @@ const reporting = ['containerd', 'kubelet']
 const result = (name: string, title: string, faults: readonly string[], well: string): CheckResult => ({
   name,
   title,
-  ok: faults.length === 0,
-  reason: faults.length > 0 ? faults.join('; ') : well,
+  ...outcome(faults, well),
 })
 
 const asWarning = (found: CheckResult): CheckResult =>

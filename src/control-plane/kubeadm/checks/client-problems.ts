@@ -5,8 +5,10 @@ import type { Host } from '../../../base/exec/host.ts'
 import { error, warning, withoutRepeats } from '../../../base/problems.ts'
 import { type ConvertStep, nodesIn } from '../../../core/plan/convert.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
+import type { Pod } from '../../../kube/api/objects.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
 import type { BalancerSpec } from '../../../spec/types.ts'
+import { hostsAtOnce } from '../connect/access.ts'
 import {
   type ApiClient,
   type ClientReader,
@@ -23,7 +25,6 @@ import {
   componentOf,
   endsWithMaster,
   isOfDaemonSet,
-  type Pod,
   workloadName,
 } from '../observe/pod-clients.ts'
 
@@ -64,8 +65,6 @@ interface Hosts {
   hostOf(name: string, address: string): Host
   api(): Promise<ClientReader>
 }
-
-const hostsAtOnce = 8
 
 /** Changes nothing. */
 export async function clientProblems(

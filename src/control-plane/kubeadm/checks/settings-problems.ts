@@ -11,6 +11,7 @@ import type { GroupSettings } from '../../../spec/settings/types.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { readsRegistriesFolder, withRegistriesFolder } from '../applied-settings.ts'
 import type { Access } from '../connect/access.ts'
+import { hostsAtOnce } from '../connect/access.ts'
 import { parsePrinted, printing } from '../connect/read-files.ts'
 import { changeOf, fieldOf, podIn } from '../manifests/edit-manifest.ts'
 import { type Manifests, mainContainer, parsePod } from '../manifests/static-pod.ts'
@@ -18,8 +19,6 @@ import { editCommand } from '../observe/cluster-configuration.ts'
 import { containerdConfigFile } from '../paths.ts'
 import { groupOf, whyNotRestart } from '../plan-settings.ts'
 import type { HostsObservation } from './check-hosts.ts'
-
-const hostsAtOnce = 8
 
 /** The registries' tables may have passwords, so only their names and `config_path` leave the host. */
 const script = `${printing}

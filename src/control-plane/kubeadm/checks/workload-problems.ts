@@ -2,17 +2,14 @@ import type { Problem } from '../../../base/errors.ts'
 import { error, warning } from '../../../base/problems.ts'
 import { type HostNode, isMaster } from '../../../core/plan/host-node.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import type { DaemonSet, NetworkPolicy, PersistentVolume } from '../../../kube/api/objects.ts'
 import { isInRange } from '../../../spec/cidr.ts'
-import { noProxyIn, usesProxy, type Variable } from '../no-proxy.ts'
+import { noProxyIn, usesProxy } from '../no-proxy.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 
 /** Objects in a cluster that depend on its present masters or endpoint. Reading them changes nothing. */
 
 type Reader = Pick<KubeApi, 'each'>
-
-interface Workload extends KubeObject {
-  spec?: { template: { spec: { containers: { env?: Variable[] }[] } } }
-}
 
 const fullName = ({ metadata }: KubeObject): string => `${metadata?.namespace}/${metadata?.name}`
 
@@ -31,8 +28,8 @@ export function kubeProxyProblems(
   api: Reader,
   { endpoint, usingOldAddress }: ObservedCluster,
 ): Promise<Problem[]> {
-  return findIn<Workload>(api, '/apis/apps/v1/namespaces/kube-system/daemonsets', (object) => {
-    const variables = object.spec?.template.spec.containers.flatMap(({ env = [] }) => env) ?? []
+  return findIn<DaemonSet>(api, '/apis/apps/v1/namespaces/kube-system/daemonsets', (object) => {
+    const variables = object.spec?.template.spec?.containers.flatMap(({ env = [] }) => env) ?? []
     const isChanged = object.metadata?.name === 'kube-proxy' && usingOldAddress.includes('kube-proxy')
     if (!isChanged || !usesProxy(noProxyIn(variables), endpoint.name)) return []
     return [
@@ -45,17 +42,13 @@ export function kubeProxyProblems(
   })
 }
 
-interface Policy extends KubeObject {
-  spec?: { egress?: { to?: { ipBlock?: { cidr: string } }[] }[] }
-}
-
 /** The Service `kubernetes` is about to lead to every master. */
 export function policyProblems(
   api: Reader,
   { nodes }: ObservedCluster,
   joining: readonly HostNode[],
 ): Promise<Problem[]> {
-  return findIn<Policy>(api, '/apis/networking.k8s.io/v1/networkpolicies', (policy) => {
+  return findIn<NetworkPolicy>(api, '/apis/networking.k8s.io/v1/networkpolicies', (policy) => {
     const ranges = (policy.spec?.egress ?? [])
       .flatMap(({ to = [] }) => to)
       .flatMap(({ ipBlock }) => ipBlock?.cidr ?? [])
@@ -73,16 +66,9 @@ export function policyProblems(
   })
 }
 
-interface Volume extends KubeObject {
-  spec?: {
-    claimRef?: { namespace: string; name: string }
-    nodeAffinity?: { required?: { nodeSelectorTerms: { matchExpressions?: { values?: string[] }[] }[] } }
-  }
-}
-
 /** A pod with a local volume can run nowhere else. */
 export const volumeProblems = (api: Reader, tainted: readonly string[]): Promise<Problem[]> =>
-  findIn<Volume>(api, '/api/v1/persistentvolumes', ({ spec }) => {
+  findIn<PersistentVolume>(api, '/api/v1/persistentvolumes', ({ spec }) => {
     const terms = spec?.nodeAffinity?.required?.nodeSelectorTerms ?? []
     const places = terms
       .flatMap(({ matchExpressions = [] }) => matchExpressions)

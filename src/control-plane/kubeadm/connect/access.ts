@@ -22,7 +22,8 @@ export interface AccessOptions extends SshOptions {
   failsFast?: boolean
 }
 
-const timeoutsMs = { patient: 10_000, impatient: 3_000 }
+export const hostsAtOnce = 8
+const timeoutsMs = { default: 10_000, fast: 3_000 }
 
 export function openAccess(cluster: string, hosts: readonly HostSpec[], options: AccessOptions): Access {
   const { failsFast = false } = options
@@ -35,7 +36,7 @@ export function openAccess(cluster: string, hosts: readonly HostSpec[], options:
   const clients = openClients({
     cluster,
     masters,
-    timeoutMs: timeoutsMs[failsFast ? 'impatient' : 'patient'],
+    timeoutMs: timeoutsMs[failsFast ? 'fast' : 'default'],
   })
   return {
     ...clients,

@@ -1,4 +1,3 @@
-import { isIPv4 } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ports } from '../../../base/constants.ts'
@@ -11,7 +10,15 @@ import { readinessPath } from '../../../kube/balancer/render.ts'
 import type { EtcdMember } from '../../../kube/etcd/client.ts'
 import { type EtcdAccess, type EtcdClients, etcdClients } from '../../../kube/etcd/view.ts'
 import { parseKubeconfig } from '../../../state/pki/kubeconfig.ts'
-import { apiPortIn, flagIn, hostIn, type Manifests, manifestsIn, quotaIn } from '../manifests/static-pod.ts'
+import {
+  apiPortIn,
+  flagIn,
+  hostIn,
+  type Manifests,
+  manifestsIn,
+  ownApiserverUrl,
+  quotaIn,
+} from '../manifests/static-pod.ts'
 import { inKubernetes, manifestPlaces } from '../paths.ts'
 import { readFiles } from './read-files.ts'
 
@@ -81,12 +88,10 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
   const apiserverOn = oncePerHost(async (host): Promise<KubeConnection> => {
     const { manifests, text } = await filesOn(host)
     const { ca = '', cert = '', key = '' } = parseKubeconfig(text('admin'), `${files.admin} on ${host.name}`)
-    const bound = flagIn(manifests, 'kube-apiserver', 'bind-address') ?? ''
-    const address = isIPv4(bound) && bound !== '0.0.0.0' ? bound : '127.0.0.1'
     const port = apiPortIn(manifests)
     const limits = { timeoutMs: requestTimeoutMs, writeTimeoutMs: admissionTimeoutMs }
     return {
-      server: `https://${address}:${port}`,
+      server: ownApiserverUrl(manifests),
       serverName: certificateName,
       ca,
       cert,

@@ -2,9 +2,10 @@ import { existsSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { localHost } from '../../../base/exec/local.ts'
 import { connectTo } from '../../../clouds/ssh.ts'
+import type { Node } from '../../../kube/api/objects.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { readHostFacts } from '../observe/host-facts.ts'
-import { addressOfType, type NodeObject, nameOf, whyNotReady } from '../observe/nodes.ts'
+import { addressOfType, nameOf, whyNotReady } from '../observe/nodes.ts'
 import type { AccessOptions, SshSettings } from './access.ts'
 
 type Login = Omit<HostSpec, 'name' | 'role'>
@@ -45,7 +46,7 @@ async function settingsOfAlias(alias: string, address: string): Promise<SshSetti
 }
 
 /** Ways to log in to a node, the most likely one first. */
-async function candidatesFor(node: NodeObject, { entry, given, former }: KnownLogins): Promise<Login[]> {
+async function candidatesFor(node: Node, { entry, given, former }: KnownLogins): Promise<Login[]> {
   const name = nameOf(node)
   const { address: alias, ...ssh } = entry
   const internal = addressOfType(node, 'InternalIP') ?? name
@@ -75,7 +76,7 @@ async function candidatesFor(node: NodeObject, { entry, given, former }: KnownLo
 
 /** Finds out how SSH reaches each node. Only a host whose kubelet is that node counts. Changes nothing there. */
 export const findLogins = (
-  nodes: readonly NodeObject[],
+  nodes: readonly Node[],
   known: KnownLogins,
   options: AccessOptions,
 ): Promise<HostSpec[]> =>

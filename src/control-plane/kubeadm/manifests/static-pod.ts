@@ -1,3 +1,4 @@
+import { isIPv4 } from 'node:net'
 import { posix } from 'node:path'
 import { ports } from '../../../base/constants.ts'
 import { parseKubernetesYaml, stringifyKubernetesYaml } from '../../../base/kubernetes-yaml.ts'
@@ -81,6 +82,12 @@ export const flagIn = (manifests: Manifests, component: Component, name: string)
 
 export const apiPortIn = (manifests: Manifests): number =>
   Number(flagIn(manifests, 'kube-apiserver', 'secure-port') ?? ports.apiserver)
+
+/** Where a master reaches its own apiserver. At the master's address, another apiserver may answer. */
+export function ownApiserverUrl(manifests: Manifests): string {
+  const bound = flagIn(manifests, 'kube-apiserver', 'bind-address') ?? ''
+  return `https://${isIPv4(bound) && bound !== '0.0.0.0' ? bound : '127.0.0.1'}:${apiPortIn(manifests)}`
+}
 
 /** Where kubelet asks whether a component is ready, or else alive. */
 export function probeUrlIn(manifest: string, component: Component): string | undefined {

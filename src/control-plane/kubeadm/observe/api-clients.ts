@@ -2,13 +2,13 @@ import { isIP } from 'node:net'
 import { inBatches } from '../../../base/batches.ts'
 import type { Host } from '../../../base/exec/host.ts'
 import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import type { ConfigMap, Pod, Secret } from '../../../kube/api/objects.ts'
 import {
   type ApiSetting,
   hasEnded,
   hostKubeconfigsOf,
   hostsIn,
   nodeKubeconfigs,
-  type Pod,
   type Source,
   settingsOf,
   sourcesOf,
@@ -52,7 +52,7 @@ function essenceOf({ metadata, spec, status }: Pod): Pod {
   const ownUid = annotations?.['kubernetes.io/config.mirror'] ?? uid
   return {
     metadata: { name, namespace, uid: ownUid, labels, ownerReferences },
-    spec: spec ?? {},
+    spec: spec ?? { containers: [] },
     status: status?.hostIP ? { hostIP: status.hostIP } : {},
   }
 }
@@ -63,7 +63,9 @@ async function listPods(api: ClientReader): Promise<Pod[]> {
   for (const path of workloadPaths)
     await api.each<Workload>(`/apis/${path}`, ({ metadata: { name = '', namespace = '' } = {}, spec }) => {
       const template = (spec?.jobTemplate?.spec ?? spec)?.template
-      const ownerReferences = path.endsWith('daemonsets') ? [{ kind: 'DaemonSet', name, uid: '' }] : []
+      const ownerReferences = path.endsWith('daemonsets')
+        ? [{ apiVersion: 'apps/v1', kind: 'DaemonSet', name, uid: '' }]
+        : []
       pods.push(
         essenceOf({ ...template, metadata: { ...template?.metadata, name, namespace, ownerReferences } }),
       )
@@ -78,7 +80,7 @@ const pathOf = ({ metadata }: Pod, { kind, name }: Source): string =>
 const longestHostName = 300
 
 async function readEntries(api: ClientReader, path: string, port: number): Promise<Record<string, string>> {
-  const { kind, data = {} } = (await api.tryGet<KubeObject & { data?: Record<string, string> }>(path)) ?? {}
+  const { kind, data = {} } = (await api.tryGet<ConfigMap | Secret>(path)) ?? {}
   const decode = (value: string): string =>
     kind === 'Secret' ? Buffer.from(value, 'base64').toString() : value
   return Object.fromEntries(

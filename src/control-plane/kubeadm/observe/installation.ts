@@ -1,5 +1,6 @@
 import type { Host } from '../../../base/exec/host.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
+import type { ConfigMap } from '../../../kube/api/objects.ts'
 import { parsePrinted, printing } from '../connect/read-files.ts'
 import { type KubeletConfig, parseKubeletConfig } from '../manifests/kubelet-config.ts'
 import type { PackageManager } from '../packages.ts'
@@ -67,7 +68,7 @@ export async function hasOwnPrograms(host: Host): Promise<boolean> {
 
 /** The ConfigMap kubelet-config, from which kubeadm writes each node's file. Undefined if it is missing or damaged. */
 export async function readSharedKubeletConfig(api: KubeApi): Promise<KubeletConfig | undefined> {
-  const found = await api.tryGet<{ data?: Record<string, string> }>(configMapPath('kubelet-config'))
+  const found = await api.tryGet<ConfigMap>(configMapPath('kubelet-config'))
   return parseKubeletConfig(found?.data?.['kubelet'])
 }
 

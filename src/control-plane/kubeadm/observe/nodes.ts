@@ -4,8 +4,6 @@ import type { HostNode } from '../../../core/plan/host-node.ts'
 import { isKubeReason, type KubeApi } from '../../../kube/api/api.ts'
 import type { Node } from '../../../kube/api/objects.ts'
 
-export type NodeObject = Node
-
 export const masterLabel = 'node-role.kubernetes.io/control-plane'
 const excludedLabel = 'node.kubernetes.io/exclude-from-external-load-balancers'
 /** A node that has just joined has this taint until its network works. */
@@ -13,31 +11,28 @@ const notReadyTaint = 'node.kubernetes.io/not-ready'
 
 export const nodePath = (name: string): string => `/api/v1/nodes/${name}`
 
-export async function listNodes(api: KubeApi): Promise<NodeObject[]> {
-  const nodes: NodeObject[] = []
-  await api.each<NodeObject>('/api/v1/nodes', (node) => nodes.push(node))
+export async function listNodes(api: KubeApi): Promise<Node[]> {
+  const nodes: Node[] = []
+  await api.each<Node>('/api/v1/nodes', (node) => nodes.push(node))
   return nodes
 }
 
-export const nameOf = ({ metadata }: NodeObject): string => metadata?.name ?? ''
+export const nameOf = ({ metadata }: Node): string => metadata?.name ?? ''
 
 /** A dual-stack node has one of each family. */
-export function addressOfType(
-  { status }: NodeObject,
-  wanted: 'InternalIP' | 'ExternalIP',
-): string | undefined {
+export function addressOfType({ status }: Node, wanted: 'InternalIP' | 'ExternalIP'): string | undefined {
   const all = (status?.addresses ?? []).filter(({ type }) => type === wanted).map(({ address }) => address)
   return all.find(isIPv4) ?? all[0]
 }
 
-export function whyNotReady({ status }: NodeObject): string | undefined {
+export function whyNotReady({ status }: Node): string | undefined {
   const ready = status?.conditions?.find(({ type }) => type === 'Ready')
   return ready?.status === 'True' ? undefined : (ready?.message ?? 'it has not reported yet')
 }
 
 /** What a node's label and taints say. */
 export function marksOf(
-  { metadata, spec }: NodeObject,
+  { metadata, spec }: Node,
   isMember: boolean,
 ): Pick<HostNode, 'isMarked' | 'isTainted' | 'isReserved'> {
   const taints = (spec?.taints ?? [])
@@ -59,7 +54,7 @@ export const markNode = (
 ): Promise<unknown> =>
   retry(
     async () => {
-      const { metadata, spec } = await api.get<NodeObject>(nodePath(name))
+      const { metadata, spec } = await api.get<Node>(nodePath(name))
       const others = (spec?.taints ?? []).filter(({ key }) => key !== masterLabel)
       const labels = { [masterLabel]: isMaster ? '' : null, ...(!isTainted && { [excludedLabel]: null }) }
       return api.patch(nodePath(name), {

@@ -5,6 +5,7 @@ import type { Host } from '../../../base/exec/host.ts'
 import { isTooNew } from '../../../base/format.ts'
 import type { HostNode, HostsCluster } from '../../../core/plan/host-node.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
+import type { ConfigMap, Node } from '../../../kube/api/objects.ts'
 import { isCordonedByHoldfast } from '../../../kube/drain/cordon.ts'
 import type { EtcdMember } from '../../../kube/etcd/client.ts'
 import { type EtcdView, memberError, viewEtcd } from '../../../kube/etcd/view.ts'
@@ -22,7 +23,7 @@ import {
 import { chooseEndpoint, urlOf } from './endpoint-choice.ts'
 import { addressesOf, type HostFacts, readHostFacts } from './host-facts.ts'
 import { addressIn } from './hosts-file.ts'
-import { addressOfType, listNodes, marksOf, type NodeObject, nameOf, whyNotReady } from './nodes.ts'
+import { addressOfType, listNodes, marksOf, nameOf, whyNotReady } from './nodes.ts'
 import { type RecordedSettings, recordedFormat, recordedKey } from './recorded-settings.ts'
 
 /** A cluster that kubeadm made, seen over SSH. */
@@ -53,7 +54,7 @@ export const configMapPath = (name: string): string =>
   `/api/v1/namespaces/${name === 'cluster-info' ? 'kube-public' : 'kube-system'}/configmaps/${name}`
 
 const readConfigMap = async (api: KubeApi, name: string): Promise<Record<string, string>> =>
-  (await api.tryGet<{ data?: Record<string, string> }>(configMapPath(name)))?.data ?? {}
+  (await api.tryGet<ConfigMap>(configMapPath(name)))?.data ?? {}
 
 const impatienceMs = 3_000
 
@@ -100,12 +101,12 @@ const externalEtcd = (): HoldfastError =>
     exitCode: 2,
   })
 
-const isDown = (object: NodeObject, { statuses }: EtcdView): boolean =>
+const isDown = (object: Node, { statuses }: EtcdView): boolean =>
   whyNotReady(object) !== undefined ||
   statuses.some(({ machine, status }) => !status && machine.id === nameOf(object))
 
 /** @returns the host's facts, or why there are none */
-async function askHost({ hostOf }: ObserveOptions, object: NodeObject): Promise<HostFacts | string> {
+async function askHost({ hostOf }: ObserveOptions, object: Node): Promise<HostFacts | string> {
   const name = nameOf(object)
   try {
     const facts = await readHostFacts(hostOf(name, addressOfType(object, 'InternalIP') ?? name))
@@ -118,7 +119,7 @@ async function askHost({ hostOf }: ObserveOptions, object: NodeObject): Promise<
 }
 
 interface AskedHost {
-  object: NodeObject
+  object: Node
   answer: HostFacts | string
 }
 

@@ -1,5 +1,5 @@
 import { masterManifests } from '../../../core/plan/host-node.ts'
-import type { KubeObject } from '../../../kube/api/api.ts'
+import type { Pod, PodSpec } from '../../../kube/api/objects.ts'
 import {
   type Component,
   type Container,
@@ -14,54 +14,13 @@ import { masterLabel } from './nodes.ts'
 
 /** Finds the addresses of the API that a pod uses instead of the Service `kubernetes`. Pure. */
 
-interface Named {
-  name?: string
-}
+type PodContainer = PodSpec['containers'][number]
+type Variable = NonNullable<PodContainer['env']>[number]
 
-interface KeyReference extends Named {
-  key: string
-}
-
-interface Variable {
-  name: string
-  value?: string
-  valueFrom?: {
-    configMapKeyRef?: KeyReference
-    secretKeyRef?: KeyReference
-    fieldRef?: { fieldPath: string }
-  }
-}
-
-interface PodContainer extends Container {
-  env?: Variable[]
-  envFrom?: { prefix?: string; configMapRef?: Named; secretRef?: Named }[]
-}
-
+/** A volume, or one source of a projected volume. */
 interface VolumeSource {
-  configMap?: Named
-  secret?: Named & { secretName?: string }
-}
-
-type PodVolume = NonNullable<NonNullable<StaticPod['spec']>['volumes']>[number] &
-  VolumeSource & { projected?: { sources?: VolumeSource[] } }
-
-interface NodeSelector {
-  nodeSelectorTerms?: { matchExpressions?: { key: string; operator: string }[] }[]
-}
-
-export interface Pod extends KubeObject {
-  metadata?: KubeObject['metadata'] & { ownerReferences?: { kind: string; name: string; uid: string }[] }
-  spec?: {
-    nodeName?: string
-    hostNetwork?: boolean
-    hostAliases?: { ip: string; hostnames?: string[] }[]
-    nodeSelector?: object
-    affinity?: { nodeAffinity?: { requiredDuringSchedulingIgnoredDuringExecution?: NodeSelector } }
-    containers?: PodContainer[]
-    initContainers?: PodContainer[]
-    volumes?: PodVolume[]
-  }
-  status?: { phase?: string; hostIP?: string; conditions?: { type: string; status: string }[] }
+  configMap?: { name?: string }
+  secret?: { name?: string; secretName?: string }
 }
 
 /** A variable, argument or file that names the API. With several hosts, any of them will do. */
@@ -80,7 +39,7 @@ export interface Source {
 /** The entries of a source. Empty if it does not exist. */
 export type ReadSource = (source: Source) => Readonly<Record<string, string>>
 
-const podContainers = (pod: Pod): PodContainer[] => containersOf(pod as StaticPod)
+const podContainers = (pod: Pod): PodContainer[] => containersOf(pod as StaticPod) as PodContainer[]
 
 const sourcesAmong = (configMap: string | undefined, secret: string | undefined): Source[] => [
   ...(configMap ? [{ kind: 'ConfigMap', name: configMap } as const] : []),

@@ -14,6 +14,7 @@ import { createSecretsKey } from '../../../state/pki/secrets-keys.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { ownAddress } from '../checks/examine.ts'
 import { driverOf, readRuntime } from '../checks/runtime.ts'
+import { hostsAtOnce } from '../connect/access.ts'
 import { kubeadmAddons } from '../installed.ts'
 import { type MasterFiles, masterFilesFormat } from '../manifests/master-files.ts'
 import { manifestsFor } from '../manifests/new-manifests.ts'
@@ -33,7 +34,6 @@ import { etcdImageTag } from './upgrade.ts'
 
 const installTimeoutMs = 15 * 60_000
 const kubeadmTimeoutMs = 5 * 60_000
-const hostsAtOnce = 8
 
 /**
  * `kubeadm` is renamed last, so a host that has it has everything. An existing container runtime is not ours to

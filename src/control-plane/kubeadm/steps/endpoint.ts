@@ -10,7 +10,8 @@ import {
   turns,
 } from '../../../core/plan/api-route.ts'
 import type { HostNode } from '../../../core/plan/host-node.ts'
-import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import type { Pod } from '../../../kube/api/objects.ts'
 import { sharedAddress } from '../../../spec/balancer.ts'
 import { checkBalancer } from '../checks/check-balancer.ts'
 import {
@@ -34,7 +35,6 @@ export const restartKubeProxy = (api: KubeApi, node: string): Promise<void> => a
 
 /** The others follow once it runs again on the first node. */
 export async function restartKubeProxies(api: KubeApi, { nodes }: ObservedCluster): Promise<void> {
-  type Pod = KubeObject & { status?: { phase?: string } }
   const [first, ...others] = nodes
     .filter(({ unreachable }) => !unreachable)
     .toSorted((one, other) => Number(!!one.notReady) - Number(!!other.notReady))

@@ -1,7 +1,8 @@
 import { decisiveLine } from '../../../agent/settings/log-tail.ts'
 import { messageOf } from '../../../base/errors.ts'
 import { untilClear } from '../../../base/until.ts'
-import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import type { Pod } from '../../../kube/api/objects.ts'
 import { readKubeProxy } from '../../../state/store/settings.ts'
 import { settingsFailed } from '../applied-settings.ts'
 import { configMapPath } from '../observe/observe.ts'
@@ -66,10 +67,6 @@ export async function configureKubeProxy(context: StepContext): Promise<void> {
   await recordProxyConfig(api)
   const digest = kubeProxyDigest(fields)
   await record(digest ? { ...trial, digest } : undefined)
-}
-
-interface Pod extends KubeObject {
-  status?: { containerStatuses?: { restartCount: number; state?: { running?: object } }[] }
 }
 
 /** @returns why it does not work afterwards */

@@ -1,7 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { until, untilClear } from '../../../base/until.ts'
 import type { HostNode } from '../../../core/plan/host-node.ts'
-import type { KubeApi, KubeObject } from '../../../kube/api/api.ts'
+import type { KubeApi } from '../../../kube/api/api.ts'
+import type { Pod } from '../../../kube/api/objects.ts'
+import { isReady } from '../../../kube/api/objects.ts'
 import { compareVersions } from '../../../spec/kubernetes-version.ts'
 import { kubeconfigs } from '../observe/host-facts.ts'
 import type { ConnectedNode, StepContext } from './step-context.ts'
@@ -58,21 +60,17 @@ export async function keepingPodsReady(
   await untilClear(unready, { ...patience, progress: context.progress })
 }
 
-interface Pod extends KubeObject {
-  spec?: { containers: { readinessProbe?: object; startupProbe?: object }[] }
-  status?: { conditions?: { type: string; status: string }[] }
-}
-
 /** Static pods belong to no Service. */
 async function probedPods(api: KubeApi, node: string): Promise<{ name: string; isReady: boolean }[]> {
   const found: { name: string; isReady: boolean }[] = []
   const query = new URLSearchParams({ fieldSelector: `spec.nodeName=${node}` })
-  await api.each<Pod>(`/api/v1/pods?${query}`, ({ metadata, spec, status }) => {
+  await api.each<Pod>(`/api/v1/pods?${query}`, (pod) => {
+    const { metadata, spec } = pod
     const isProbed = spec?.containers.some((one) => one.readinessProbe ?? one.startupProbe)
     if (!isProbed || metadata?.deletionTimestamp || metadata?.annotations?.['kubernetes.io/config.mirror'])
       return
-    const isReady = status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True') ?? false
-    found.push({ name: `${metadata?.namespace}/${metadata?.name}`, isReady })
+
+    found.push({ name: `${metadata?.namespace}/${metadata?.name}`, isReady: isReady(pod) })
   })
   return found
 }

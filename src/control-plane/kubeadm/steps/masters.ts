@@ -2,12 +2,13 @@ import { InvalidInputError } from '../../../base/errors.ts'
 import { untilClear } from '../../../base/until.ts'
 import { apiRoute, namesToCertify } from '../../../core/plan/api-route.ts'
 import { asMaster, type HostNode, masterManifests, taintsNewMasters } from '../../../core/plan/host-node.ts'
+import type { Node } from '../../../kube/api/objects.ts'
 import type { KubeadmInput } from '../agent/kubeadm.ts'
 import { clusterKeys, compareFiles, listNeeded, readNeeds } from '../manifests/needed-files.ts'
 import { manifestsFor, masterHost } from '../manifests/new-manifests.ts'
 import { containersOf, type Manifests, parsePod } from '../manifests/static-pod.ts'
 import { withMasters } from '../observe/cluster-configuration.ts'
-import { markNode, type NodeObject, nodePath, whyNotReady } from '../observe/nodes.ts'
+import { markNode, nodePath, whyNotReady } from '../observe/nodes.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { inheritedEditsFile } from '../paths.ts'
 import { editsFileOn } from '../plan-settings.ts'
@@ -141,7 +142,7 @@ async function startMaster(
   await markNode(api, node.name, { isMaster: true, isTainted: taintsNewMasters(seen.nodes, context.wanted) })
   // Without a pod network, no node is ready.
   if (node.notReady) return
-  const reason = await untilClear(async () => whyNotReady(await api.get<NodeObject>(nodePath(node.name))), {
+  const reason = await untilClear(async () => whyNotReady(await api.get<Node>(nodePath(node.name))), {
     timeoutMs: 60_000,
     everyMs: 500,
   })

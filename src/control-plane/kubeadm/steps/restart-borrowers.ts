@@ -2,12 +2,10 @@ import { messageOf } from '../../../base/errors.ts'
 import { untilClear } from '../../../base/until.ts'
 import type { HostNode } from '../../../core/plan/host-node.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
-import { borrowsKubeconfig, hasEnded, isOfDaemonSet, type Pod, workloadName } from '../observe/pod-clients.ts'
+import { isReady, type Pod } from '../../../kube/api/objects.ts'
+import { borrowsKubeconfig, hasEnded, isOfDaemonSet, workloadName } from '../observe/pod-clients.ts'
 
 const patience = { timeoutMs: 5 * 60_000, everyMs: 500 }
-
-const isReady = ({ status }: Pod): boolean =>
-  status?.conditions?.some((one) => one.type === 'Ready' && one.status === 'True') ?? false
 
 /**
  * Restarts the pods of DaemonSets that use a kubeconfig of kube-proxy or of their node, one at a time. They would keep its

@@ -15,6 +15,7 @@ import {
   versionsOf,
 } from '../../../state/store/settings.ts'
 import type { SettingsQuestion } from '../agent/settings-draft.ts'
+import { hostsAtOnce } from '../connect/access.ts'
 import { readFiles } from '../connect/read-files.ts'
 import { changeOf, editsFormat } from '../manifests/edit-manifest.ts'
 import { writeClusterConfiguration } from '../observe/cluster-configuration.ts'
@@ -71,7 +72,6 @@ export async function configureHosts(context: StepContext, names: readonly strin
   }
 }
 
-const hostsAtOnce = 8
 /** For the requests that the apiserver has already got. */
 const lastRequestsMs = 1_000
 

@@ -9,6 +9,7 @@ import { agentService } from '../../../clouds/machine-services.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
 import { isPlugin } from '../../../spec/networking.ts'
 import { desiredAgentSettings, settingsFor } from '../agent-settings.ts'
+import { hostsAtOnce } from '../connect/access.ts'
 import { readFiles } from '../connect/read-files.ts'
 import { imageIn, manifestsIn } from '../manifests/static-pod.ts'
 import {
@@ -47,8 +48,6 @@ const legacy = {
   backups: ['holdfast-backup.timer', 'holdfast-backup.service'],
   script: `${stateFolder}/back-up-etcd.sh`,
 }
-
-const hostsAtOnce = 8
 
 /** Comes before any change, because a host that cannot run the agent must not be found halfway. */
 export async function copyAgents(context: StepContext, names: readonly string[]): Promise<void> {

@@ -10,6 +10,7 @@ import { importImageCommand } from '../../../clouds/machine-archive.ts'
 import { isMaster } from '../../../core/plan/host-node.ts'
 import { compareVersions, minorOf } from '../../../core/plan/versions.ts'
 import { kubeApi } from '../../../kube/api/api.ts'
+import type { Node } from '../../../kube/api/objects.ts'
 import { versionError, withoutV } from '../../../spec/kubernetes-version.ts'
 import { phasesToSkip, readAddons } from '../checks/addon-drift.ts'
 import { readFiles } from '../connect/read-files.ts'
@@ -17,7 +18,7 @@ import { readInstalled } from '../installed.ts'
 import { keepingPatch } from '../manifests/kubelet-config.ts'
 import type { ClusterConfiguration } from '../observe/cluster-configuration.ts'
 import { hasOwnPrograms, type Installation, ownFolder, readInstallation } from '../observe/installation.ts'
-import { type NodeObject, nodePath, whyNotReady } from '../observe/nodes.ts'
+import { nodePath, whyNotReady } from '../observe/nodes.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { heldPackages, holdPackages, installPackages, type WantedPackages } from '../packages.ts'
 import { inKubernetes } from '../paths.ts'
@@ -178,7 +179,7 @@ export function withEtcdImage(
 /** @throws HoldfastError `node-not-back`. */
 async function untilBack({ api }: StepContext, name: string, version: string): Promise<void> {
   const obstacle = async (): Promise<string | undefined> => {
-    const node = await (await api()).get<NodeObject>(nodePath(name))
+    const node = await (await api()).get<Node>(nodePath(name))
     const runs = node.status?.nodeInfo?.kubeletVersion
     return compareVersions(runs ?? '', version) >= 0 ? whyNotReady(node) : `its kubelet reports ${runs}`
   }
