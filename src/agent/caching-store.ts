@@ -1,18 +1,18 @@
 import type { StateStore } from '../state/store/store.ts'
 
-/** How long every question goes to the store after something happened. */
+/** How long the cache is bypassed after `wake`. */
 const awakeMs = 20_000
 
 /**
- * Parts of the agent read the same few records every few seconds, and some stores charge for each request. While
- * nothing happens, this store repeats its answers. Conditional writes are still checked by the real store.
+ * Parts of the agent read the same few records every few seconds, and some stores charge for each request. This store
+ * caches the answers while the cluster is idle. Conditional writes are still checked by the real store.
  */
 export interface CachingStore extends StateStore {
-  /** Something happened, so answers are current for a while. */
+  /** Bypasses the cache for a while, because the cluster is changing. */
   wake(): void
 }
 
-/** @param restMs how old an answer may be; 0 never repeats one. */
+/** @param restMs the maximum age of a cached answer; 0 disables the cache. */
 export function cachingStore(
   store: StateStore,
   restMs: number,
@@ -31,7 +31,7 @@ export function cachingStore(
     return answer
   }
 
-  /** Also after a write that failed: it may have met a newer record. */
+  /** A failed write invalidates the cache too, because it may have conflicted with a newer record. */
   const forget = (key: string) => () => {
     for (const name of answers.keys()) if (key.startsWith(name)) answers.delete(name)
   }

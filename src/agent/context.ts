@@ -5,7 +5,7 @@ import type { RememberingStore } from './remembering-store.ts'
 import type { WorkloadsExtras } from './workloads/context.ts'
 import type { Workloads } from './workloads/supervise.ts'
 
-/** What a cloud's agents do besides, such as its add-ons. */
+/** Cloud-specific additions to the agent, such as add-ons. */
 export interface Extras extends WorkloadsExtras {
   /** Answers kubelet's question for the credentials of the cloud's image registry. */
   registryCredentials?(question: string): Promise<string>
@@ -17,15 +17,17 @@ export interface AgentContext {
   workloads: Workloads
   identity: Identity
   provider: InstanceProvider
-  /** One answer of the cloud. It costs less than `provider.machines`, but a machine that it lacks may be alive. */
+  /**
+   * A single listing from the cloud. It is cheaper than `provider.machines`, but it may omit a machine that is alive.
+   */
   listUnconfirmedMachines: InstanceProvider['machines']
   store: RememberingStore
-  /** Something happened, so `store` must not repeat old answers. `reportWaiting` with a reason does this, too. */
+  /** Makes `store` bypass its cache for a while. Calling `reportWaiting` with a reason does this too. */
   wake(): void
   cluster: ClusterSpec
   /** The declared settings that this machine was created with. */
   settings: SettingsRecord
-  /** Why each part waits, for the heartbeat and for `logs`: part → last reason; undefined when it is done. */
+  /** Reports why a part waits, for the heartbeat and for `logs`. Pass undefined when the part is done. */
   reportWaiting(part: string, reason: string | undefined): void
 }
 

@@ -4,7 +4,7 @@ import type { KubeApi, KubeObject } from '../kube/api/api.ts'
 import { watchObjects } from './object-watch.ts'
 import type { WorkloadsContext } from './workloads/context.ts'
 
-/** What work for the whole cluster gets. */
+/** The context of a controller that works for the whole cluster. */
 export interface Duty {
   context: WorkloadsContext
   api: () => Promise<KubeApi>
@@ -19,9 +19,9 @@ const longestPauseMs = 5_000
 const againEveryMs = 300_000
 
 /**
- * Calls `work` with the objects of a resource such as `services`: initially, whenever one of them changes, and every few
- * minutes, because the result may depend on other things too.
- * @param essence what to keep of an object, if anything
+ * Calls `work` with the objects of a resource such as `services`: initially, whenever one of them changes, and every
+ * few minutes, because the result may depend on other things too.
+ * @param essence returns the fields to keep of an object, or undefined to ignore it
  */
 export function runController<T extends KubeObject>(
   { api, reportWaiting, signal }: Duty,

@@ -11,13 +11,13 @@ export interface InstanceProvider {
   /** This machine's identity. It is read from the machine itself, without the network. */
   identify(): Promise<Identity>
   /**
-   * Every machine of this cluster that is alive. One answer may lack some: to the agent's parts a machine is dead
-   * once two answers lacked it (`src/agent/proven-machines.ts`).
+   * Every machine of this cluster that is alive. One answer may lack some, so the agent treats a machine as dead only
+   * after two answers lacked it (`src/agent/proven-machines.ts`).
    */
   machines(): Promise<LivingMachine[]>
   /**
-   * Whether a machine that \`machines\` lacks has ended for good. Clouds whose lists can lag behind by minutes answer for
-   * this one machine; where it is missing, the list is proof enough.
+   * Whether a machine that `machines` lacks is terminated. Clouds whose lists can lag by minutes query this one
+   * machine. Without this method, the list is trusted.
    */
   hasEnded?(machineId: string): Promise<boolean>
   /** The volumes of one seat. Clouds whose lists can lag behind also ask for the `expected` one by its ID. */
@@ -35,7 +35,10 @@ export interface InstanceProvider {
   ending?(): Promise<Ending>
   /** Masters only: reboots a machine of this cluster, even if it hangs. Returns once the cloud has agreed. */
   restart(machineId: string): Promise<void>
-  /** Masters only: ends a machine of this cluster for good, and its group starts another. Returns as early. */
+  /**
+   * Masters only: terminates a machine of this cluster, and its group starts another. Returns once the cloud has
+   * agreed.
+   */
   terminate(machineId: string): Promise<void>
   /** How long a machine may take from its start or its `restart` until it is a ready node. */
   readonly bootMs: number
@@ -50,7 +53,7 @@ export interface InstanceProvider {
 
 /** The cloud waits for a machine that it is about to terminate, but only for about a minute. */
 export interface Ending {
-  /** Asks it to wait that long again. */
+  /** Asks the cloud to wait that long again. */
   postpone(): Promise<void>
   proceed(): Promise<void>
 }
@@ -61,7 +64,7 @@ export interface SeatVolume extends Volume {
 }
 
 export interface LivingMachine extends Machine {
-  /** On clouds that do not tell agents a machine's `userData`. */
+  /** Set by clouds that do not show a machine's `userData` to agents. */
   hasRawDisks?: boolean
 }
 
@@ -80,7 +83,7 @@ export interface Identity extends UserData {
   machineId: string
   zone: string
   address: string
-  /** The machine's name in Kubernetes' own programs for this cloud. They find it by this. */
+  /** The ID by which Kubernetes' controllers for this cloud find the machine. */
   providerId?: string
   /** The cloud's account that the machine runs in. */
   account?: string

@@ -20,7 +20,9 @@ const kubeconfigs = [
   'scheduler.conf',
 ] as const
 
-/** At which time certificates are judged. They are all too old at the end of time. */
+/**
+ * The time against which expiry is checked. If a renewal was requested, it is so late that every certificate is due.
+ */
 export const renewalTime = async (): Promise<number> =>
   (await readIfThere(renewMark)) === undefined ? Date.now() : Number.MAX_SAFE_INTEGER
 

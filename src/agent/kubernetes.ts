@@ -93,8 +93,8 @@ export async function writeApiserverFiles(cluster: ClusterSpec, secretsKeys: Sec
 
 /**
  * Creates this master's certificates, kubeconfigs and kubelet configuration, and starts kubelet.
- * @param beforeStart called when the kubeconfigs are there, unless all this was done since the boot.
- * @param adjust gives a manifest of kubeadm the declared settings.
+ * @param beforeStart called once the kubeconfigs exist, unless kubelet was already prepared since the boot.
+ * @param adjust applies the declared settings to one of kubeadm's manifests.
  */
 export async function startKubelet(
   facts: MasterFacts,
@@ -182,8 +182,8 @@ async function forgetOldAddress(address: string): Promise<void> {
 }
 
 /**
- * Lets kubeadm create the static pods' manifests outside of kubelet's folder. Each is moved there as a whole when its
- * time has come.
+ * Lets kubeadm create the static pods' manifests outside of kubelet's folder. Each is written there atomically when its
+ * component is due to start.
  */
 const renderManifests = (): Promise<string> =>
   kubeadm(['init', 'phase', 'control-plane', 'all', '--dry-run', `--config=${kubeadmConfig}`], {

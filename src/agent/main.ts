@@ -87,7 +87,7 @@ async function start(open: () => Promise<InstanceProvider>): Promise<void> {
   } else await runWorker(context)
 }
 
-/** Waits while what `read` needs comes from a newer release. */
+/** Retries while `read` finds a record in the format of a newer release. */
 async function whenUnderstood<T>(part: string, read: () => Promise<T>): Promise<T> {
   for (;;) {
     try {

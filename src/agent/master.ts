@@ -53,14 +53,14 @@ import { isMissing, isStopped, stopForGood } from './stopped.ts'
 import { tick } from './tick.ts'
 
 const retryMs = 200
-/** Between attempts that start processes. */
+/** The longest pause between attempts that start processes. */
 const longestPauseMs = 10_000
 const calmPauseMs = 3_000
 const membershipTermMs = 30_000
 const secretsKeysEveryMs = 5 * 60_000
 const certificatesEveryMs = 24 * 3600 * 1000
 
-/** Runs a master from boot on. Never ends; every part is repeated until it succeeds. */
+/** Runs a master from boot on. Every part is retried until it succeeds, and keeps running in the background. */
 export async function runMaster(context: AgentContext, tell: (seat: string) => void): Promise<void> {
   const { seat } = context.identity
   if (seat === undefined) throw new HoldfastError('identity-missing', 'This master has no seat configured')
@@ -226,7 +226,7 @@ async function until<T>(
   }
 }
 
-/** This machine has had the authorities before, so it can boot without the store. */
+/** Falls back to this machine's copy of the CAs, so that it can boot without the store. */
 function rememberedStore(context: AgentContext) {
   return {
     ...context.store,

@@ -9,9 +9,9 @@ export type Objects<T> = ReadonlyMap<string, T>
 interface WatchOptions<T> {
   /** Picks the fields to keep, or none of this object. A whole object can take megabytes. */
   essence: (object: T) => T | undefined
-  /** Called after each list, and whenever the essence of an object has changed. */
+  /** Called after each list, and whenever the kept fields of an object have changed. */
   onChange: () => void
-  /** Reports why what is known may be outdated. */
+  /** Reports why the cached objects may be outdated. */
   reportWaiting: (reason: string | undefined) => void
   /** Ends the watch. */
   signal?: AbortSignal
@@ -29,7 +29,7 @@ const gone = 410
 /**
  * Keeps the objects at `path` up to date. It lists them once and then follows their changes, through any apiserver. It
  * lists again only if the changes since its last version are no longer available.
- * @returns what is known now; undefined before the first list.
+ * @returns a function that returns the cached objects; undefined before the first list.
  */
 export function watchObjects<T extends KubeObject>(
   api: () => Promise<KubeApi>,

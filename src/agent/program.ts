@@ -45,7 +45,7 @@ export function feedWatchdog(): void {
   const socket = process.env['NOTIFY_SOCKET']
   if (!socket) return
   const words = [`WATCHDOG_USEC=${limitMs * 1000}`, 'WATCHDOG=1']
-  // If this keeps failing, a restart is the right answer too.
+  // If this keeps failing, systemd restarts the agent, which is the right outcome.
   const feed = () => command('systemd-notify', words, { env: { NOTIFY_SOCKET: socket } }).catch(() => {})
   setInterval(feed, everyMs).unref()
 }

@@ -54,7 +54,7 @@ export function provenMachines(
   }
 }
 
-/** For a machine that is missing from the list. */
+/** Whether a machine that is missing from the list is terminated. */
 export const hasEnded = async (provider: InstanceProvider, machineId: string): Promise<boolean> =>
   (await provider.hasEnded?.(machineId)) ?? true
 

@@ -5,8 +5,8 @@ import { type StateStore, type Stored, StoreUnavailableError } from '../state/st
 import { readIfThere, writeIfChanged } from './files.ts'
 
 /**
- * A store that saves what it last saw on this machine's disk, so that a machine that was in the cluster before can
- * boot without the store. Only `recall` answers from memory.
+ * A store that saves the records that it last read on this machine's disk, so that a machine that was in the cluster
+ * before can boot without the store. Only `recall` answers from that copy.
  */
 export interface RememberingStore extends StateStore {
   recall(key: string): Promise<Recalled>

@@ -11,7 +11,7 @@ const pollIntervalMs = 300
 /** Where kubelet reads the manifest of a static pod. */
 export const manifestOf = (pod: string): string => join(folders.manifests, `${pod}.yaml`)
 
-/** Asked several times a second. Another thread would cost more than the answer. */
+/** Synchronous, because it is called several times a second and the thread pool would cost more than the check. */
 export const hasManifest = (pod: string): boolean => existsSync(manifestOf(pod))
 
 export interface EndOptions {

@@ -71,7 +71,7 @@ export async function keepStopped(context: AgentContext): Promise<never> {
   }
 }
 
-/** Stops this master's part of the control plane. Nothing starts it again on this machine. */
+/** Stops this master's part of the control plane permanently. */
 export async function stopForGood(): Promise<void> {
   const marks = new Map<ComponentName, Mark>([
     ['etcd-main', 'stop'],

@@ -39,7 +39,7 @@ export async function runWorker(context: AgentContext): Promise<void> {
       break
     } catch (error) {
       context.reportWaiting('join', messageOf(error))
-      // Looking for a token is cheap; running kubeadm is not.
+      // Polling for a token is cheap; running kubeadm is not.
       const looked = error instanceof HoldfastError && error.code === 'join-token-missing'
       pauseMs = looked ? retryMs : Math.min(2 * pauseMs, longestPauseMs)
       await sleep(pauseMs)
@@ -79,7 +79,7 @@ async function joinCluster(context: AgentContext): Promise<void> {
   const began = performance.now()
   await kubeadm(['join', `--config=${joinConfig}`, '--skip-phases=preflight'], { timeoutMs: 180_000 })
   await closeKubeletConfig()
-  // kubelet starts without a certificate, and everything that it tries until it has one is repeated less and less often.
+  // kubelet starts without a certificate and backs off until it has one. A restart resets the backoff.
   if (performance.now() - began > patienceMs) await command('systemctl', ['restart', 'kubelet'])
 }
 

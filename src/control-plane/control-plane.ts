@@ -63,7 +63,7 @@ export interface EtcdClusters {
   etcdStatus(): Promise<MemberStatus[]>
 }
 
-/** Keeps a cluster in order. */
+/** Checks and maintains a cluster. */
 export interface Upkeep {
   /** Creates the keys that a plan's steps need. */
   createKeys(): Promise<void>
@@ -102,7 +102,10 @@ export interface Administrator extends CertificatePair {
   caPem: string
   /** Leads to the server, for this process and those that it starts. */
   proxy?: string | undefined
-  /** By a name that survives the endpoint. Holdfast does not use it, because DNS may not know it yet. */
+  /**
+   * The server under a DNS name that outlives the endpoint. Holdfast does not use it, because the name may not resolve
+   * yet.
+   */
   lastingServer?: string | undefined
 }
 
@@ -117,7 +120,7 @@ export interface SurveyQuestion {
   asStep<T>(look: (progress: (detail: string) => void) => Promise<T>): Promise<T>
 }
 
-/** A copy of the data. One that is no backup is on a master. */
+/** A copy of the data, either a backup or a folder on a master. */
 export type DataCopy = Copy & { backup?: Backup }
 
 export const copyOfBackup = (backup: Backup): DataCopy => ({

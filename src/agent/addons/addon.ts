@@ -14,7 +14,7 @@ export interface Addon {
   isOn(cluster: ClusterSpec): boolean
   /** Objects in the order in which they are created. */
   manifests(cluster: ClusterSpec): readonly Manifest[]
-  /** It runs pods. So it is installed only after `up` has had time to finish. */
+  /** Set if it runs pods. It is then installed only after `up` has had time to finish. */
   runsPods?: true
   /** Serves users' objects while the add-on is enabled. Returns immediately. */
   serve?(duty: Duty): void

@@ -10,7 +10,10 @@ const isDefaultBeta = 'storageclass.beta.kubernetes.io/is-default-class'
 export const isDefaultClass = ({ metadata }: KubeObject): boolean =>
   [isDefault, isDefaultBeta].some((name) => metadata?.annotations?.[name] === 'true')
 
-/** A user who changes the default unmarks one class and then marks another. Claims in between must wait for that one. */
+/**
+ * To change the default, a user unmarks one class and then marks another. Claims created in between must wait for the
+ * new default.
+ */
 const lingerMs = 15_000
 
 /** @returns the names of the classes that are the default or were a moment ago; undefined before the first list. */

@@ -14,7 +14,7 @@ const comingUpMs = 12_000
 
 /**
  * Keeps the add-ons in the declared state until `signal` is aborted because another master takes over.
- * @param addons those of this cloud
+ * @param addons the add-ons of this cloud
  */
 export async function runAddons(
   addons: readonly Addon[],

@@ -29,18 +29,20 @@ export async function writeAuthorities(pki: ClusterPki): Promise<void> {
     writeIfChanged(join(folders.pki, 'bridges.crt'), pki.ca.bridgesPem, 0o644),
     writeIfChanged(join(folders.pki, 'sa.key'), pki.serviceAccount.privatePem, 0o600),
   ])
-  // Last, because a rotation waits for it.
+  // Written last, because a rotation waits for this file.
   await writeIfChanged(verifying, pki.serviceAccount.publicPem, 0o644)
 }
 
-/** The keys whose tokens this master's apiserver accepts after its next start, and since when they are there. */
+/**
+ * The public keys that this master's apiserver uses to verify tokens after its next start, and when they were written.
+ */
 export async function observeTokenKeys(): Promise<{ publicPem: string; changedMs: number }> {
   return { publicPem: await readFile(verifying, 'utf8'), changedMs: (await stat(verifying)).mtimeMs }
 }
 
 /**
- * Renews the apiserver's certificate if another authority signs now, and keeps the bridges next to it. kubeadm would write
- * the certificate alone first, and the apiserver might not notice the bridges for a minute.
+ * Renews the apiserver's certificate if the signing CA has changed, and appends the cross-signed certificates. kubeadm
+ * would first write the certificate without them, and the apiserver could take a minute to notice them.
  */
 export async function keepServedCertificate(): Promise<void> {
   const names = ['apiserver.crt', 'ca.crt', 'ca.key', 'bridges.crt'] as const

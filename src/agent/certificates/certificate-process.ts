@@ -26,7 +26,7 @@ export async function issueApart(
   return JSON.parse(answer) as CertificatePair[]
 }
 
-/** The other side: one question on standard input, one answer on standard output. */
+/** The child process: reads one request from standard input and writes the answer to standard output. */
 export async function answerCertificates(): Promise<void> {
   const { issue, authority } = JSON.parse(await text(process.stdin)) as Question
   const answer = await Promise.all(issue.map((request) => issueCertificate(authority, request)))

@@ -15,10 +15,10 @@ import { isStopped } from '../stopped.ts'
 const bootstrapConf = '/etc/kubernetes/bootstrap-kubelet.conf'
 const serverPem = '/var/lib/kubelet/pki/kubelet-server-current.pem'
 const timeoutMs = 90_000
-/** By then, kubelet has asked three times. */
+/** kubelet has made three requests by then. */
 const patienceMs = 18_000
 
-/** Gets kubelet certificates from the authority that signs now, unless it has them already. */
+/** Gets new kubelet certificates unless the current signing CA has already issued them. */
 export async function renewKubelet(): Promise<void> {
   const authority = firstCertificate((await readIfThere(join(folders.pki, 'ca.crt'))) ?? '')
   const isOld = async (file: string): Promise<boolean> => {

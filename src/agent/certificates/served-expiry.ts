@@ -7,8 +7,8 @@ import { readIfThere } from '../files.ts'
 const pollIntervalMs = 2_000
 
 /**
- * Sleeps, but wakes up if the apiserver's certificate expires meanwhile: after a jump of the clock, a long suspension or
- * a restore of old files. Load balancers do not check it, so clients would fail until the next daily look.
+ * Sleeps, but wakes up if the apiserver's certificate expires meanwhile: after a clock jump, a long suspension or a
+ * restore of old files. Load balancers do not verify it, so clients would fail until the next daily check.
  */
 export async function sleepUnlessExpired(
   timeoutMs: number,
@@ -21,7 +21,7 @@ export async function sleepUnlessExpired(
     return known.expiresMs < Date.now()
   }
   const look = (): Promise<boolean> => isExpired().catch(() => false)
-  // If renewing it has just been of no use, as with an expired CA, trying again at once would not help.
+  // If it is still expired right after a renewal, as with an expired CA, retrying at once would not help.
   const isHopeless = await look()
   await until(async () => !isHopeless && look(), { timeoutMs, everyMs: pollIntervalMs })
 }

@@ -12,17 +12,17 @@ import { groupLabel } from '../node/node-watch.ts'
 
 /** The ConfigMap `kube-system/holdfast` says what was last installed completely. Earlier releases read it, too. */
 export interface Marker {
-  /** Of Kubernetes. */
+  /** The Kubernetes version. */
   version: string
   revision: number
-  /** A hash of endpoint and authority. Earlier releases install everything again if it is not theirs. */
+  /** A hash of the endpoint and the CA. Earlier releases reinstall everything if it differs from their own. */
   place: string
 }
 
 export const revisions = {
-  /** Since this one, the setup leaves no open binding or token of kubeadm behind. */
+  /** From this revision on, the setup leaves none of kubeadm's permissive bindings or tokens behind. */
   closed: 4,
-  /** Since this one, every object has Holdfast's label. */
+  /** From this revision on, every object has Holdfast's label. */
   marked: 5,
 } as const
 

@@ -42,7 +42,7 @@ export async function runDuties(
   let held: HeldLock | undefined
   let term: { runRound(): void; end(): void } | undefined
   let rounds = 0
-  /** Until then this master leaves the lock to others. */
+  /** This master does not take the lock before this time. */
   let asideUntilMs = 0
   let asked = new AbortController()
   void watchRequests(api, () => {
@@ -94,7 +94,7 @@ export async function runDuties(
   }
 
   function stepDown(): void {
-    // The others may read an old answer about the lock for one more rest.
+    // The other masters may have the lock's record cached for another `restMs`.
     asideUntilMs = performance.now() + termMs + restMs
     asked.abort()
   }

@@ -19,19 +19,19 @@ export interface Term {
 export interface Observation {
   /** Undefined until the API has listed them once. */
   nodes: Objects<Node> | undefined
-  /** Proven, and read after `nodes`. */
+  /** Confirmed by `provenMachines`, and read after `nodes`. */
   machines: readonly Machine[]
 }
 
-/** The duties of one round share one look, so another duty costs no request to the cloud. */
+/** The duties of one round share one observation, so an additional duty costs no request to the cloud. */
 export type Round = () => Promise<Observation>
 
-/** Does a duty's work once. A text that it returns or throws goes to the heartbeat; only throwing slows it down. */
+/** Does a duty's work once. A returned or thrown message goes to the heartbeat; only an error causes a backoff. */
 export type Work = (observe: Round) => Promise<string | undefined> | Promise<void>
 
 /** One piece of the coordinating master's work. It never runs twice at once, and no other duty waits for it. */
 export type ClusterDuty = {
-  /** Its part in the heartbeat. */
+  /** The name of its part in the heartbeat. */
   name: string
 } & (
   | {
@@ -41,7 +41,7 @@ export type ClusterDuty = {
       everyRounds?: number
     }
   | {
-      /** For work with a pace of its own. Runs until the term ends, and is started again if it fails. */
+      /** For work with its own schedule. Runs until the term ends, and is restarted if it fails. */
       serve(term: Term): Promise<void>
     }
 )
@@ -76,7 +76,7 @@ export function startDuty(
   let said: string | undefined
   signal.addEventListener('abort', () => context.reportWaiting(duty.name, undefined), { once: true })
 
-  /** Only changes: every reason makes the agent read the state store again. */
+  /** Reports only changes, because each report makes the agent read the state store again. */
   function reportWaiting(reason: string | undefined): void {
     if (reason !== said && !signal.aborted) context.reportWaiting(duty.name, reason)
     said = reason

@@ -37,11 +37,11 @@ const secrets = '/api/v1/namespaces/kube-system/secrets'
 export const isUsable = (join: WorkerJoin | undefined, nowMs: number): join is WorkerJoin =>
   join !== undefined && Date.parse(join.expires) - nowMs > 60_000
 
-/** Machines of workers that are not nodes. */
+/** Worker machines that have no Node yet. */
 export const joiningMachines = ({ nodes, machines }: Observation): string[] =>
   machines.flatMap(({ id, role }) => (role === 'node' && nodes && !nodes.has(id) ? [id] : []))
 
-/** Those, and workers whose kubelets are silent: their certificates may have expired. */
+/** Joining machines, and workers whose kubelets have stopped reporting, because their certificates may have expired. */
 export const needingTokens = (observation: Observation): string[] => [
   ...joiningMachines(observation),
   ...observation.machines.flatMap(({ id, role }) =>

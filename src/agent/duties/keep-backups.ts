@@ -14,7 +14,7 @@ import { sleepUnlessAborted } from '../tick.ts'
 /** A starting cluster needs its CPUs for other things. */
 const firstMs = 60_000
 const pollIntervalMs = 60_000
-/** Reading the declaration may cost money. */
+/** Some state stores charge for each read of the declaration. */
 const pollsPerRead = 5
 const pruneEveryMs = 3_600_000
 
@@ -30,7 +30,7 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
     try {
       if (looks++ % pollsPerRead === 0) everyMs = await declaredIntervalMs(context)
       const due = (): EtcdName[] => ETCD_NAMES.filter((etcd) => isDue(taken, etcd, Date.now(), everyMs))
-      // A list may cost money, and while the known backups are recent it would change nothing.
+      // Listing may cost money, and is unnecessary while the known backups are recent.
       if (due().length > 0) taken = await backups.list(new Date(Date.now() - everyMs))
       const work = due().map((etcd) => () => backUp(etcd, { etcd, manual: false }))
       if (backups.prune && performance.now() - prunedMs > pruneEveryMs) {
@@ -57,7 +57,7 @@ export async function backUp(etcd: EtcdName, question: object): Promise<void> {
   recordEvent('BackupTaken', `backed up etcd ${etcd}`)
 }
 
-/** At least those of the last two intervals. */
+/** Returns at least the backups of the last two intervals. */
 export const recentBackups = async (context: AgentContext): Promise<Backup[]> =>
   context.provider.backups.list(new Date(Date.now() - 2 * (await declaredIntervalMs(context))))
 
@@ -73,7 +73,10 @@ export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number,
   return !ages.some((ms) => Math.abs(ms) < everyMs)
 }
 
-/** In a unit of its own, it takes no CPU time from the control plane and does not count as the agent's usage. */
+/**
+ * Runs a task in its own systemd unit, where it takes no CPU time from the control plane and does not count as the
+ * agent's usage.
+ */
 export async function runApart(task: string, question: object): Promise<void> {
   const input = JSON.stringify(question)
   const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']

@@ -82,7 +82,7 @@ export async function approveKubeletRequests(
     if (why && refused.length < mostReasons) refused.push(`${metadata?.name}: ${why}`.slice(0, 300))
     return why !== undefined
   }
-  // Only what machines ask for themselves stays in memory.
+  // Only valid requests of this cluster's machines are kept in memory.
   const open: SigningRequest[] = []
   for (const one of kubeletPaths) {
     await api.each<SigningRequest>(one, (request) => {

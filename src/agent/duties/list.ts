@@ -12,7 +12,10 @@ import { approveKubeletRequests, isItself } from './kubelet-requests.ts'
 import { forgetDeadMachines } from './machine-records.ts'
 import { keepMasterTaints, removeStaleTaints } from './master-taints.ts'
 
-/** Unless other machines need them. A worker may be silent for days, and each look costs requests to the store. */
+/**
+ * Tokens are checked this often unless the set of machines changes. A worker may be silent for days, and each check
+ * costs requests to the store.
+ */
 const tokensEveryMs = 10_000
 
 /** What the coordinating master does besides the cluster-wide phases. The order does not matter. */

@@ -25,7 +25,7 @@ import {
 } from './cluster-phases.ts'
 import type { ClusterDuty } from './duty.ts'
 
-/** Rounds come faster while the cluster changes, but what should be installed does not. */
+/** Rounds are more frequent while the cluster changes, but the desired objects rarely change. */
 const everyMs = 4_000
 const settlingMs = 5_000
 /** Every apiserver learns of a new binding through a watch of its own. */
@@ -33,9 +33,9 @@ const bindingTries = 20
 const bindingPauseMs = 100
 
 /**
- * Tells the keeper what the cluster should have besides add-ons, and notes in the marker when it has all of that. A
+ * Passes the desired objects other than add-ons to the keeper, and updates the marker once all of them are installed. A
  * round costs one request while nothing changes.
- * @param onJoinable called once machines can join; in a cluster that has run before, that is at once.
+ * @param onJoinable called once machines can join; immediately in a cluster that has run before.
  */
 export const phasesDuty = (onJoinable: () => void): ClusterDuty => ({
   name: 'cluster-wide phases',
@@ -107,7 +107,7 @@ async function clusterFacts(
   ])
   const declared = stored ? parseStoredCluster(stored.value, key) : cluster
   const { addons } = declared.spec
-  // Most clusters have no such record, and each look costs a request.
+  // Most clusters have no such record, and each read costs a request.
   const mayHaveFields =
     !former || Object.keys({ ...former.proxyFields, ...kubeProxySettings(declared) }).length > 0
   const proxyFields = mayHaveFields ? await readKubeProxy(store, identity.cluster) : {}

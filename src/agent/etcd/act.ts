@@ -13,7 +13,7 @@ import { startFounding, startPod, stopEtcd } from './process.ts'
 import { changeMember, type EtcdSeat, founderIds, seatOfPeerUrl } from './seat.ts'
 import { dataDir, setAside, stampDisk } from './volumes.ts'
 
-/** Carries out one step. If the agent is killed halfway, the next look decides what is left to do. */
+/** Carries out one step. If the agent is killed halfway, the next observation decides what is left to do. */
 export async function actOn(at: EtcdSeat, observer: Observer, step: MemberStep, seen: Seen): Promise<void> {
   if (['remove-members', 'add-learner', 'promote'].includes(step.do))
     return changeMembership(at, observer, step)
@@ -30,7 +30,7 @@ async function changeOwn(at: EtcdSeat, observer: Observer, step: MemberStep, see
     case 'create-genesis': {
       const founders = [...step.founders]
       const made: Genesis = { uuid: randomUUID(), generation: 1, attempt: 1, phase: 'forming', founders }
-      // Another founder may have been faster. The next look sees its record.
+      // Another founder may have been faster. The next observation finds its record.
       await context.store
         .put(genesisKey, genesisFormat.write(made), { ifAbsent: true })
         .catch((error: unknown) => {
@@ -110,7 +110,7 @@ async function fence(at: EtcdSeat, seen: Seen, stamp: Stamp): Promise<Stamp> {
   return fenced
 }
 
-/** Looks and decides again under the lock, because things may have changed. */
+/** Observes and decides again under the lock, because the state may have changed. */
 async function changeMembership(at: EtcdSeat, observer: Observer, intended: MemberStep): Promise<void> {
   const { context, cluster, etcd } = at
   const taken = await at.membership.acquire()

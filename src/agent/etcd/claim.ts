@@ -8,7 +8,7 @@ import { recordEvent } from '../events/record.ts'
 import { hasEnded } from '../proven-machines.ts'
 import type { Recalled } from '../remembering-store.ts'
 
-/** A seat's record as last seen, and whether the store itself answered. */
+/** A seat's last known record, and whether it came from the store or from this machine's copy. */
 export interface ObservedSeat {
   record: SeatRecord
   revision: number
@@ -30,7 +30,7 @@ export async function readSeats(context: AgentContext): Promise<ObservedSeat[]> 
 }
 
 /**
- * Looks at the seat once: takes it, or says why it has to wait. A seat is never taken while the cloud still lists its
+ * Tries once to claim the seat, or returns why it has to wait. A seat is never taken while the cloud still lists its
  * holder, because an old heartbeat proves nothing. Call again until `held`.
  */
 export async function claimSeat(
@@ -72,7 +72,7 @@ export async function claimSeat(
   try {
     await put(context, record, found?.revision)
   } catch (error) {
-    // After a timeout, the write may or may not have happened. The nonce tells.
+    // After a timeout, the write may or may not have happened. The nonce shows which.
     if (!(error instanceof StoreConflictError || error instanceof StoreUnavailableError)) throw error
     const key = keys.seat(identity.cluster, seat)
     const now = await store.get(key)

@@ -8,9 +8,9 @@ import { readSeats } from './claim.ts'
 import { seatClients } from './space.ts'
 
 const firstMs = 2 * 60_000
-/** Members read all their keys for it. */
+/** A comparison makes the members read all their keys. */
 const everyMs = 30 * 60_000
-/** After a difference, which an operator may repair, or if a member did not answer. */
+/** The interval after a difference, which an operator may repair, or after a member did not answer. */
 const againMs = 60_000
 
 /**

@@ -27,11 +27,11 @@ export interface EtcdMemberLoop {
   readonly votes: boolean
   /** Clients have written to it, so an apiserver has run before. */
   readonly written: boolean
-  /** Looks again at once, because a machine or a seat's record changed. */
+  /** Observes again at once, because a machine or a seat's record changed. */
   hurry(): void
 }
 
-/** Begins when `ready` (certificates and names) resolves. Never ends. */
+/** Starts when `ready` (certificates and names) resolves, and runs forever. */
 export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoop {
   const part = `etcd ${at.etcd}`
   const observer = observeEtcd(at)
@@ -40,7 +40,7 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
   let hurried = false
   let wasIdle = false
 
-  /** Returns true if all is well and the next look can wait. */
+  /** Returns true if the member is healthy and the next observation can wait. */
   async function turn(): Promise<boolean> {
     if (isStopped(podName(at.etcd))) {
       votes = false
@@ -61,11 +61,11 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
     }
     at.context.reportWaiting(part, step.do === 'idle' ? undefined : `${step.do}: ${step.reason}`)
     const { running, cluster } = seen.observation
-    // The records of a resting store may be old, so look again before acting on them.
+    // The records may come from the store's cache, so observe again before acting on them.
     const looksAgain = wasIdle && step.do !== 'idle' && Boolean(at.context.provider.restMs)
     wasIdle = step.do === 'idle'
     if (looksAgain) return false
-    // Its successor will have another address.
+    // An unhealthy member may be replaced by one with another address.
     if (!cluster?.members.every(({ healthy }) => healthy)) at.context.wake()
     written ||= cluster?.written === true
     // An apiserver without an etcd member gives up after 20 s, and rarely retries before that.

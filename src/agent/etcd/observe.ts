@@ -25,7 +25,7 @@ const recentMs = 2_000
 
 type Viewed = NonNullable<Awaited<ReturnType<EtcdWatch['view']>>>
 
-/** The result of one look: the observation for the decision, and what acting on it needs. */
+/** The input of the decision, and the records that are needed to act on it. */
 export interface Seen {
   observation: MemberObservation
   genesis: { value: Genesis; revision: number } | undefined
@@ -34,9 +34,9 @@ export interface Seen {
 }
 
 export interface Observer {
-  /** Looks at the store, disk, process and members, or says why it cannot yet. */
+  /** Observes the store, disk, process and members, or returns why it cannot yet. */
   observe(): Promise<Seen | { waiting: string }>
-  /** Clients of the members seen last; undefined before there is a genesis. */
+  /** Clients of the members that were last observed; undefined before there is a genesis. */
   clients(): EtcdWatch | undefined
   /** The member's process was just stopped because it was stuck. */
   restarted(): void
@@ -64,8 +64,8 @@ export function observeEtcd(at: EtcdSeat): Observer {
   }
 
   /**
-   * Founders that started earlier accept connections but do not answer until they have a majority, so each look at
-   * them runs into its timeout. Until this member starts, a recent view is good enough.
+   * Founders that started earlier accept connections but do not answer until they have a majority, so each request to
+   * them times out. Until this member starts, a recent view is good enough.
    */
   async function viewOf(
     phase: Genesis['phase'],
@@ -90,7 +90,7 @@ export function observeEtcd(at: EtcdSeat): Observer {
     const recalled = await context.store.recall(keys.genesis(cluster, etcd))
     const genesis = recalled.stored && genesisFormat.parse(recalled.stored.value, recalled.key)
     const record = own.record.members[etcd]
-    // Without a volume no member runs here, so the quorum seen last belongs to the others.
+    // No member runs here without a volume, so the last observed quorum consists of the others.
     const dispensable = record.state === 'unused' || genesis?.phase === 'forming'
     // Ignore answers of another generation: the state store does not know it yet, or forgot it.
     const clusterId = genesis?.phase === 'formed' ? founderIds(at, genesis).clusterId : undefined

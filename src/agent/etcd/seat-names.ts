@@ -8,7 +8,7 @@ import type { EtcdMemberLoop } from './member.ts'
 
 const formingPauseMs = 200
 const calmPauseMs = 3_000
-/** After a machine came or went, or has another address. */
+/** Polling is faster for this long after a machine was added or removed, or changed its address. */
 const restlessMs = 20_000
 const restlessPauseMs = 400
 

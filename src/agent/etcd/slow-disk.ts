@@ -5,7 +5,7 @@ import { recordEvent } from '../events/record.ts'
 import { readEtcdClientPki } from './pki.ts'
 
 const pollIntervalMs = 3_000
-/** After a move or an attempt, so that leadership never goes round in circles. */
+/** The pause after a leader transfer or an attempt at one, so that leadership does not keep moving. */
 const restMs = 60_000
 
 /**
@@ -15,14 +15,14 @@ const restMs = 60_000
  */
 export async function leaveSlowDisk(ownUrl: () => string): Promise<never> {
   for (;;) {
-    // A member that is down or restarts is looked after elsewhere.
+    // Other parts of the agent handle a member that is down or restarting.
     const moved = await watchWhileItLeads(ownUrl).catch(() => undefined)
     if (moved) recordEvent('EtcdDiskSlow', moved)
     await sleep(moved ? restMs : pollIntervalMs)
   }
 }
 
-/** @returns what it did */
+/** @returns a description of the transfer, if it attempted one */
 async function watchWhileItLeads(ownUrl: () => string): Promise<string | undefined> {
   const tls = await readEtcdClientPki()
   const own = etcdClient({ ...tls, endpoints: [ownUrl()] })

@@ -31,7 +31,7 @@ export async function seatClients(
   })
 }
 
-/** Reports when a disk of this master's members is nearly full, before and after that ends them. */
+/** Reports when a disk of this master's members is nearly full, both before and after that stops a member. */
 export async function watchDisks({ identity, reportWaiting }: AgentContext): Promise<never> {
   for (;;) {
     for (const etcd of ETCD_NAMES) {
@@ -44,7 +44,7 @@ export async function watchDisks({ identity, reportWaiting }: AgentContext): Pro
   }
 }
 
-/** While this master has the duties, it returns etcd's unused space, and frees an etcd that is full. */
+/** While this master has the duties, it defragments etcd and frees one that has reached its quota. */
 export async function keepSpace(context: AgentContext, signal: AbortSignal): Promise<void> {
   const rest = (): Promise<void> => sleepUnlessAborted(pollIntervalMs, signal)
   const last: Record<EtcdName, LastAttempt> = { main: {}, events: {} }

@@ -8,8 +8,8 @@ const answerTimeoutMs = 1_000
 
 export interface StallWatch {
   /**
-   * Call this at each look. `others` is the progress of the furthest member. Returns undefined for a member that
-   * serves, is catching up, or has no one to follow.
+   * Call this with each observation. `others` is the progress of the furthest member. Returns undefined for a member
+   * that serves, is catching up, or has no leader to follow.
    */
   observe(seen: { healthy: boolean; quorum: boolean; others: number }): Promise<MemberObservation['stalled']>
   /** The process was just stopped. It gets more time than before. */

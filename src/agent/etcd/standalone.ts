@@ -121,7 +121,7 @@ function aloneFlags(dir: string): string[] {
     '--heartbeat-interval=20',
     '--election-timeout=200',
     '--unsafe-no-fsync',
-    // An alarm that it raised would be part of the snapshot.
+    // A quota alarm would end up in the snapshot.
     '--quota-backend-bytes=-1',
     '--log-level=error',
   ]

@@ -19,16 +19,15 @@ export async function blockDevice(path: string): Promise<BlockDevice> {
 }
 
 /**
- * What shows that a device without a file system has no one's data. With `none`, the cloud created it empty and it was
- * never used, but it may read as random bytes, and those may look like a signature.
+ * How to prove that a device without a file system is blank. With `none`, the cloud created it empty and it was never
+ * used, but it may read as random bytes that look like a signature.
  */
 export type Proof = 'all-zero' | 'starts-zero' | 'none'
 
 /**
- * Whether the device has our kind of file system. mkfs.ext4 writes its signature last, so the file system is
- * complete.
- * @throws HoldfastError `volume-foreign` if there is anything else on it, `volume-unreadable` if that is unclear.
- * Only a successful look that finds nothing proves that the device is empty.
+ * Whether the device has our kind of file system. mkfs.ext4 writes its signature last, so the file system is complete.
+ * @throws HoldfastError `volume-foreign` if there is anything else on it, `volume-unreadable` if that is unclear. Only
+ * a successful probe that finds nothing proves that the device is empty.
  */
 export async function hasFileSystem({ path }: BlockDevice, proof?: Proof): Promise<boolean> {
   try {
@@ -49,8 +48,8 @@ export async function hasFileSystem({ path }: BlockDevice, proof?: Proof): Promi
 }
 
 /**
- * Proves that the device contains no one's data, and marks it. An interrupted formatting leaves neither a file system
- * nor a blank device.
+ * Verifies that the device is blank, and marks it. The mark is needed because interrupted formatting leaves neither a
+ * file system nor a blank device.
  * @throws HoldfastError `volume-foreign`
  */
 export async function beginFormatting(device: BlockDevice, volumeId: string, proof: Proof): Promise<void> {

@@ -61,10 +61,10 @@ export async function mountVolume(
 }
 
 /**
- * Chooses the recorded volume, otherwise the seat's only one in this zone, otherwise a new one. The cloud's list can
- * be incomplete, and with another volume the seat would never use its data again. So it waits for the recorded
- * volume, unless `mayReplace` is set and a second look misses it too. The record keeps naming it until another volume
- * holds the member. If it is back at the next boot, it is used again.
+ * Chooses the recorded volume, otherwise the seat's only one in this zone, otherwise a new one. The cloud's list can be
+ * incomplete, and with another volume the seat would never use its data again. So it waits for the recorded volume,
+ * unless `mayReplace` is set and a second listing lacks it too. The record keeps naming it until another volume holds
+ * the member. If it is back at the next boot, it is used again.
  */
 export async function chooseVolume(
   { identity, provider }: Pick<AgentContext, 'identity' | 'provider'>,
@@ -157,7 +157,9 @@ async function filesIn(folder: string): Promise<string[]> {
 const isOurs = (name: string): boolean =>
   name === 'lost+found' || name.startsWith(aside) || /^\..*\.new$/.test(name)
 
-/** Writes to the disk what it contains, synced before etcd may start. Then creates the data folder. */
+/**
+ * Writes the stamp that identifies the disk's data, and syncs it before etcd may start. Then creates the data folder.
+ */
 export async function stampDisk(etcd: EtcdName, stamp: Stamp, mount = mountPoint(etcd)): Promise<void> {
   const file = stampFile(etcd, mount)
   const now = new Date()
@@ -174,8 +176,8 @@ export async function asideFolders(etcd: EtcdName): Promise<string[]> {
 }
 
 /**
- * Nothing is deleted. Data that no longer belongs to this member moves to its own folder, and the stamp moves last,
- * so that a disk never contains data without saying whose it is.
+ * Moves data that no longer belongs to this member to its own folder, and deletes nothing. The stamp moves last, so
+ * that a disk never contains unidentified data.
  */
 export async function setAside(etcd: EtcdName, stamp: Stamp, mount = mountPoint(etcd)): Promise<string> {
   const target = join(mount, `${aside}${stamp.memberId}-${Date.now()}`)

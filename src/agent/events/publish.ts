@@ -6,7 +6,7 @@ import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
 import { loadEvents, recordedEvents, saveEvents } from './record.ts'
 
-/** Takes all events of this machine to one place. If it throws, it is called again. */
+/** Sends all events of this machine to one destination. If it throws, it is retried. */
 export type Destination = (events: readonly AgentEvent[]) => Promise<unknown>
 
 const pollIntervalMs = 500
@@ -14,7 +14,10 @@ const longestPauseMs = 15_000
 /** Kubernetes deletes events after an hour. */
 const kubernetesKeepsMs = 3_600_000
 
-/** Keeps the events on this machine's disk and in each destination. One that is down holds up no other. */
+/**
+ * Keeps the events on this machine's disk and in each destination. A destination that is down does not delay the
+ * others.
+ */
 export async function publishEvents(destinations: readonly Destination[]): Promise<void> {
   await loadEvents()
   for (const destination of [saveEvents, ...destinations]) void keepCurrent(destination)
@@ -41,7 +44,7 @@ export const toStore =
   (events) =>
     store().put(keys.events(cluster, machine), eventsFormat.write({ events: [...events] }))
 
-/** Much happens while no apiserver answers, so events arrive later, with the time at which they happened. */
+/** Many events happen while no apiserver answers. They are sent later, with their original time. */
 export function toKubernetes(
   api: () => Promise<Pick<KubeApi, 'create' | 'tryGet'>>,
   machine: string,

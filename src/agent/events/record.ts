@@ -40,7 +40,7 @@ export type Reason = keyof typeof severities
 
 /** A loop that repeats an action must not push everything else out of the list. */
 const repeatAfterMs = 10 * 60_000
-/** Neither must the routine. */
+/** Routine backups must not push other events out either. */
 const backupsKept = 8
 
 /** Returns the same list if the event repeats a recent one. Pure. */
@@ -71,8 +71,8 @@ export const eventCounts: Record<string, number> = Object.fromEntries(
 export const recordedEvents = (): readonly AgentEvent[] => recorded
 
 /**
- * Notes what the agent did. It waits for nothing and never throws, so it cannot hold up a repair.
- * @param node the machine that it was done to, if that is not this one
+ * Records what the agent did. It never waits and never throws, so it cannot delay a repair.
+ * @param node the affected machine, if it is not this one
  */
 export function recordEvent(reason: Reason, text: string, node?: string): void {
   const event = {

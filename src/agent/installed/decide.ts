@@ -40,7 +40,10 @@ export function decideObject(wanted: Wanted, found: Found | undefined): ObjectSt
   return isDeepStrictEqual(object, found) ? { do: 'nothing' } : { do: 'replace', object }
 }
 
-/** Not an object that a user has applied a manifest to, or has created from a copy: that user expects it to exist. */
+/**
+ * An object is kept if a user has applied a manifest to it or created it from a copy, because that user expects it to
+ * exist.
+ */
 export function mayDelete(wanted: Wanted, found: Found): boolean {
   const isApplied =
     found.metadata?.annotations?.[lastApplied] !== undefined ||
@@ -48,15 +51,16 @@ export function mayDelete(wanted: Wanted, found: Found): boolean {
   return isMarked(wanted, found) && !isTakenOver(found) && !isApplied && !isSetByOthers(found, installedLabel)
 }
 
-/** Changes whenever the object is another one, may have another owner, or was restored to an earlier manifest. */
+/** Changes whenever the object is recreated, may have a new owner, or is restored to an earlier manifest. */
 export function fingerprintOf(found: Found | undefined): string {
   const { uid, labels, annotations } = found?.metadata ?? {}
   return [uid, labels?.[installedLabel], labels?.[managedBy], annotations?.[lastManifest]].join()
 }
 
 /**
- * It says so, or all of its fields were set by others, as in a user's own object of the same name. A copy with
- * Holdfast's marks, as `kubectl replace --force` or a backup tool makes it, counts as edited.
+ * True if its `managed-by` label names another owner, or if others set all of its fields, as in a user's own object of
+ * the same name. A copy with Holdfast's marks, as `kubectl replace --force` or a backup tool makes it, counts as
+ * edited.
  */
 export function isTakenOver(found: Found): boolean {
   if ((found.metadata?.labels?.[managedBy] ?? 'holdfast') !== 'holdfast') return true
@@ -82,7 +86,7 @@ function settersOf(found: Found): Setters {
   return { own: fields(true), others: fields(false) }
 }
 
-/** For a label or an annotation. */
+/** @param name of a label or an annotation */
 const isSetByOthers = (found: Found, name: string): boolean =>
   settersOf(found).others.some((fields) => JSON.stringify(fields).includes(`"f:${name}"`))
 

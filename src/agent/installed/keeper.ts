@@ -11,18 +11,21 @@ import { decideObject, fingerprintOf, isTakenOver, mayDelete, type Wanted } from
 import { type Component, collectionOf, type Found, isWorkload, type Manifest, pathOf } from './manifest.ts'
 
 export interface Keeper {
-  /** Says what components should be like from now on. Returns at once, and costs no request if nothing changed. */
+  /** Sets the desired components. Returns at once, and sends no request if nothing changed. */
   keep(components: readonly Component[], options?: { adopts: boolean }): void
-  /** Whether all objects, or those of one component, are as they should be. Waits for that at most `withinMs`. */
+  /**
+   * Waits up to `withinMs` until all objects, or those of one component, are in the desired state, and returns whether
+   * they are.
+   */
   isSettled(withinMs: number, component?: string): Promise<boolean>
 }
 
 interface KeeperOptions {
   api: () => Promise<KubeApi>
-  /** Reports the objects that cannot be brought in order, and why. */
+  /** Reports the objects that cannot be reconciled, and why. */
   reportWaiting: (reason: string | undefined) => void
   signal: AbortSignal
-  /** Brings deleted objects back, and changes no others. */
+  /** Recreates deleted objects, and leaves existing ones unchanged. */
   createsOnly?: boolean
 }
 
@@ -38,18 +41,18 @@ const usualPace = {
 const turnMs = 1_000
 const mostReasons = 3
 
-/** One object. Each has its own attempts and pauses, so one that is refused holds up no other. */
+/** The state of one object. Each is retried separately, so one that is refused does not delay the others. */
 interface Slot {
   wanted: Wanted
-  /** Those of its component. */
+  /** The Deployments and DaemonSets of its component. */
   workloads: readonly Manifest[]
   isDue: boolean
   isBusy: boolean
-  /** It existed at the last look. */
+  /** Whether it existed when it was last read. */
   existed: boolean
   /** An account that was just created, whose pods have not been restarted yet. */
   hasStalePods?: boolean
-  /** The watch that covers it, and what was last seen of it. */
+  /** The watch that covers it, and its last observed fingerprint. */
   watch?: string
   fingerprint?: string
   problem?: string | undefined
@@ -88,7 +91,7 @@ export function startKeeper(
     }
   }
 
-  /** Returns after one attempt. Further ones follow by themselves. */
+  /** Returns after one attempt. Retries run in the background. */
   async function attempt(slot: Slot, pauseMs = pace.retryMs): Promise<void> {
     if (slot.isBusy || !slot.isDue || signal.aborted) return
     Object.assign(slot, { isBusy: true, isDue: false })
@@ -130,7 +133,7 @@ export function startKeeper(
       found = undefined
     }
     slot.existed = found !== undefined
-    // One that is turned off is watched too, because a restore can bring it back.
+    // Objects of a disabled component are watched too, because a restore can bring them back.
     watch(slot, found)
     if (slot.hasStalePods) await restartPods(client, slot)
     slot.hasStalePods = false

@@ -36,7 +36,10 @@ export async function withEtcd<T>(url: string, action: (client: EtcdClient) => P
   return action(client).finally(() => client.close())
 }
 
-/** Everything is found out during a scrape, so an agent that is not scraped does nothing. A part that fails is left out. */
+/**
+ * All metrics are collected during a scrape, so an agent that is not scraped does no work. A part that fails is left
+ * out.
+ */
 export function ownMetrics(
   source: MetricsSource,
   isApiserverReady: () => Promise<boolean>,

@@ -26,7 +26,7 @@ import { type MetricsSource, ownMetrics, withEtcd } from './own-metrics.ts'
 
 const renewEveryMs = 10_000
 const limitMs = 9_000
-/** The agent's heap is small, and it must go on healing whoever connects. */
+/** The agent's heap is small, and many clients must not keep it from healing the cluster. */
 const mostConnections = 40
 
 /** Serves the metrics of a master. Never returns, and never throws. */
@@ -46,7 +46,7 @@ export async function serveMetrics(source: MetricsSource): Promise<never> {
       }
       if (!server.listening) await once(server.listen(ports.metrics, '0.0.0.0'), 'listening')
     } catch (error) {
-      // It is no reason to wait: the cluster works without metrics.
+      // This is not reported as waiting, because the cluster works without metrics.
       if (used && messageOf(error) !== said) print(`metrics: ${messageOf(error)}`)
       said = messageOf(error)
     }

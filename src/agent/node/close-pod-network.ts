@@ -16,7 +16,7 @@ import type { AgentContext } from '../context.ts'
 const retryMs = 5_000
 let hasFailed = false
 
-/** False while pods would get a network without any rules. */
+/** False while pods would get a network without policy rules. */
 export const mayConnectPods = (): boolean => !hasFailed
 
 /**

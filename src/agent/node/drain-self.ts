@@ -4,7 +4,7 @@ import type { DrainApi } from '../../kube/drain/pods.ts'
 import type { AgentContext } from '../context.ts'
 import type { Ending } from '../instance-provider.ts'
 
-/** Less than an operator's command waits for a machine to end. */
+/** Shorter than the time that an operator's command waits for a machine to terminate. */
 const longestMs = 8 * 60_000
 const postponeEveryMs = 30_000
 

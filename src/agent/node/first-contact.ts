@@ -100,13 +100,14 @@ export async function waitForNetwork(
   await until(isOver, { timeoutMs: limitMs, everyMs: pollIntervalMs })
 }
 
-/** kubelet must not stay with the others: during an upgrade they are older than it is. */
+/** Points kubelet at this master's apiserver again, because during an upgrade the others are older than kubelet. */
 export async function returnToOwnApiserver(
   context: AgentContext,
   ownNode: () => Node | undefined,
 ): Promise<void> {
   const { identity } = context
-  // Without a network it has a better chance there. Once its apiserver runs, nothing waits for this.
+  // Without a pod network, kubelet is more likely to succeed through the other apiservers. Nothing waits for this loop
+  // once the own apiserver runs.
   while (!hasNetwork(context, ownNode())) await sleep(askEveryMs)
   await pointKubeletAt(`https://${identity.address}:${ports.apiserver}`)
   await command('systemctl', ['try-restart', 'kubelet'])

@@ -6,8 +6,8 @@ import type { Ending } from '../instance-provider.ts'
 const retryMs = 1_000
 
 /**
- * If the cloud is about to end this machine, `leave` runs first. If that keeps failing, the cloud does not wait much
- * longer.
+ * Runs `leave` when the cloud is about to terminate this machine. If `leave` keeps failing, the cloud soon terminates
+ * it anyway.
  */
 export async function leaveInTime(
   { provider, reportWaiting }: AgentContext,

@@ -9,7 +9,7 @@ import { controlPlaneCondition, failingIn } from './node-conditions.ts'
 
 const everyMs = 10_000
 const answerTimeoutMs = 5_000
-/** A component that starts or restarts fails fewer looks in a row. */
+/** A component that starts or restarts fails fewer checks in a row. */
 const patience = 3
 
 /**
@@ -24,7 +24,7 @@ export async function reportOwnHealth(
   const look = ownHealth(name, api, node, isHealthy)
   for (;;) {
     await sleep(everyMs)
-    // Without the API nothing is repaired, and the next look tries again.
+    // Nothing is repaired without the API, and the next check retries.
     await look().catch(() => {})
   }
 }

@@ -55,7 +55,7 @@ export function keepPodNetwork(
   /** The state that was last written to the kernel; undefined if the kernel has to be read again. */
   let settled: string | undefined
   let known: KnownNetwork[] = []
-  /** No pod here has an address outside of it. */
+  /** The pod range for which addresses of former ranges were already removed. */
   let onlyRange: string | undefined
   let pauseMs = retryMs
   let wanted = false
@@ -78,7 +78,8 @@ export function keepPodNetwork(
     if (text === settled) return
     const { device: name } = ownNetwork(context.identity.address)
     const mtu = Number((await readFile(`/sys/class/net/${name}/mtu`, 'utf8')).trim())
-    // Anyone who may create a Node can give it an address that the kernel refuses. Pods start here all the same.
+    // Anyone who may create a Node can give it an address that the kernel refuses. That must not keep pods from
+    // starting here.
     const refused = await bringInStep(next, { name, mtu }).catch((error: unknown) => error)
     if (refused && next.device) await command('ip', ['link', 'show', next.device.name])
     if (!mayConnectPods()) throw new Error('it cannot be closed until the policies are in force')
@@ -173,7 +174,7 @@ async function masquerade(podCidr: string): Promise<void> {
 
 const lines = (entries: readonly string[]): string => `${entries.join('\n')}\n`
 
-/** Names that are no addresses, such as the plugin's lock, are not outside. Pure. */
+/** Returns false for file names that are not addresses, such as the plugin's lock. Pure. */
 export function isOutside(address: string, podCidr: string): boolean {
   const [number, range] = [parseIpv4(address), tryRange(podCidr)]
   return number !== undefined && range !== undefined && (number < range.first || number > range.last)

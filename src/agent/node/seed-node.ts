@@ -24,7 +24,7 @@ import { newNode, wouldRegister } from './registration.ts'
 const nodesInEtcd = '/registry/minions'
 const pollIntervalMs = 1_000
 const withoutWebhooksMs = 5_000
-/** Kubernetes gets this many looks to give a Node its range and address. */
+/** Kubernetes gets this many polls to give a Node its range and address. */
 const patience = 3
 /** A webhook that can be reached answers sooner. */
 const webhookMs = 2_000
@@ -70,7 +70,7 @@ async function seedIfStuck(context: AgentContext, isLate: boolean): Promise<void
       endpoints: [`https://127.0.0.1:${ports.etcd.main.client}`],
       ...(await readEtcdClientPki()),
     }
-    // If any Node has changed since, its range may be this one. The next look tries again.
+    // If any Node has changed since the list, it may have taken this range. The next poll retries.
     const isWritten = await putIfUnchanged(etcd, {
       folder: nodesInEtcd,
       name: machineId,

@@ -5,7 +5,7 @@ import { repairPart } from '../../state/store/heartbeats.ts'
 import type { AgentContext } from '../context.ts'
 import type { recordEvent } from '../events/record.ts'
 
-/** With more broken machines, they share their reasons. */
+/** Beyond this number, broken machines mostly have the same reasons. */
 const mostNotes = 20
 /** An announced time is corrected only if it moves by more than this. */
 const toleranceMs = 20_000
@@ -13,9 +13,9 @@ const toleranceMs = 20_000
 const done: Record<Repair, string> = { restart: 'restarted', replace: 'replaced' }
 
 export interface RepairNotes {
-  /** Says what will happen to these machines, and nothing about any other. */
+  /** Reports what will happen to these machines, and clears the notes of all others. */
   show(verdicts: readonly Verdict[]): void
-  /** Says what the cloud was asked to do. A refusal stays in the machine's note until the next attempt. */
+  /** Reports what the cloud was asked to do. A refusal stays in the machine's note until the next attempt. */
   acted(verdict: Verdict & { do: Repair }, refusal?: unknown): void
 }
 

@@ -99,7 +99,7 @@ export function circumstancesOf(
   async function operation(): Promise<string | undefined> {
     const held = await store.get(keys.lock(cluster, 'operation'))
     if (held && held.revision !== lock.revision) lock = { revision: held.revision, sinceMs: now() }
-    // The answer itself may be as old as the store's rest.
+    // The cached record may be up to `restMs` old.
     if (held && now() - lock.sinceMs < abandonedMs + 2 * (provider.restMs ?? 0))
       return 'an operator’s command is changing the cluster'
     if (await store.get(keys.deletion(cluster))) return 'the cluster is being deleted'

@@ -10,7 +10,7 @@ import { groupLabel } from '../node/node-watch.ts'
 const kubeletTimeoutMs = 3_000
 const kubeletsAtOnce = 50
 
-/** What keeps these machines from being ready nodes, other than themselves. `Circumstances` explains both fields. */
+/** Finds external causes that keep these machines from becoming ready nodes. `Circumstances` explains both fields. */
 export async function findObstacles(
   { context: { store, identity }, api }: Pick<Term, 'context' | 'api'>,
   broken: readonly MachineObservation[],

@@ -21,11 +21,11 @@ import { repairNotes } from './notes.ts'
 import { circumstancesOf, observedMachine, observeQuorum, whyNoApi } from './observe.ts'
 
 const pollIntervalMs = 4_500
-/** Machines that start or heal are broken for a moment. Until then nothing is read and nothing is said. */
+/** Machines that start or heal are broken for a moment. During this time nothing is read or reported. */
 const quietMs = 15_000
 const cutOffMs = 30_000
 
-/** What tests replace. */
+/** Tests replace these. */
 export interface RepairSenses {
   monotonicMs(): number
   wallMs(): number
@@ -98,7 +98,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     return verdicts
   }
 
-  /** Decides again from current answers: the watch may be stuck, and the store repeats old ones. */
+  /** Decides again from fresh data, because the watch may be stuck and the store's answers may be cached. */
   async function confirmed(due: readonly Action[], seen: Observation): Promise<Action[]> {
     context.wake()
     const nodes = new Map<string, Node | undefined>(seen.nodes)
@@ -160,7 +160,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
       await care(await look(), elapsedMs)
       trouble = undefined
     } catch (error) {
-      // Whatever hid the facts may also have kept machines from healing.
+      // The cause of this error may also have kept machines from healing.
       clocks = restartClocks(clocks, [...clocks.keys()])
       notes.show([])
       trouble = messageOf(error)

@@ -48,9 +48,9 @@ const changesFormat: Format<Changes> = jsonFormat(
 const save = (changes: Changes): Promise<void> => writeDurably(changesFile, changesFormat.write(changes))
 
 /**
- * Gives this machine these files and sysctls, and takes back those that are no longer among them. It can be killed and
+ * Applies these files and sysctls to this machine, and reverts those that are no longer declared. It can be killed and
  * repeated. Pods keep running.
- * @throws Error with the words of a boot script that failed
+ * @throws Error with the output of a boot script that failed
  */
 export async function configureMachine(
   wanted: MachineFiles,

@@ -16,7 +16,7 @@ export const kubeletHealthUrl = 'http://127.0.0.1:10248/healthz'
 
 const hasWorked = join(folders.state, 'has-worked')
 const everyMs = 2_000
-/** A healthy machine is up by then, and should not pay for the search. */
+/** A healthy machine is up by then, and is spared the cost of reading logs. */
 const quietMs = 20_000
 /** A component may end once because another is not there yet. kubelet waits 10 s, then 20 s, before the next runs. */
 const podRestarts = 2
@@ -25,7 +25,7 @@ const etcdRestarts = 3
 /** systemd restarts it every second. */
 const kubeletRestarts = 10
 
-/** The words of a component that keeps ending, or that cannot be started. */
+/** The last log message of a component that keeps crashing or cannot be started. */
 export async function whyCrashing(component: string): Promise<string | undefined> {
   if (component === 'kubelet') {
     const restarts = await command('systemctl', ['show', '--value', '--property=NRestarts', 'kubelet'])
@@ -41,7 +41,8 @@ export async function whyCrashing(component: string): Promise<string | undefined
 
 /**
  * Watches a new machine until each of its components has been healthy, and reports those that crash. With declared
- * settings it reports those that still start, too: a rolling update must not go on before they have proven the settings.
+ * settings it also reports those that are still starting, because a rolling update must wait until the settings have
+ * proven to work.
  */
 export async function watchFirstStart({
   identity,

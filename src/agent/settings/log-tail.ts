@@ -2,13 +2,13 @@ import { open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { command } from '../command.ts'
 
-/** Why a component or a service has ended, in its own words. */
+/** Finds the log message that explains why a component or a service exited. */
 
 const podLogs = '/var/log/pods'
 const tailBytes = 64 * 1024
 const longest = 500
 
-/** How Kubernetes' programs, etcd and Go's flag parser end. Many lines of usage may follow. */
+/** The fatal messages of Kubernetes' programs, etcd and Go's flag parser. Many lines of usage may follow. */
 const fatal =
   /"command failed"|"Error (building|starting) controllers?"|^Error: |^F\d{4} |^panic: |"level":"(fatal|panic)"|failed to verify flags|^flag provided but|^invalid .*value .* for /
 
@@ -52,7 +52,7 @@ export async function runsOf(pod: string): Promise<Runs | undefined> {
 /** Each line of a container's log begins with its time, its stream and a flag. */
 export const withoutLogPrefix = (line: string): string => line.replace(/^\S+ \S+ \S ?/, '')
 
-/** The newest run may have only just begun. */
+/** Reads the last two runs, because the newest may have only just started. */
 export async function podLogTail({ folder, restarts }: Runs): Promise<string> {
   const runs = await Promise.all(
     [restarts - 1, restarts].map((run) => tailOf(join(folder, `${run}.log`)).catch(() => '')),

@@ -17,7 +17,7 @@ import { writeIfChanged } from '../files.ts'
 import { configureMachine } from './configure-machine.ts'
 
 const longestPauseMs = 30_000
-/** A script may fail once because the network is not quite there. */
+/** A script may fail at first because the network is not up yet. */
 const failureThreshold = 3
 
 /** Reads the settings that this machine was created with, and applies those of the machine itself. Repeats until it works. */

@@ -40,7 +40,7 @@ import { longestTaskMs } from './protocol.ts'
 const mountWithinMs = 2 * 60_000
 const mountEveryMs = 1_000
 
-/** A member's data on a disk of this machine. */
+/** A copy of a member's data on a disk of this machine. */
 export interface FoundCopy {
   etcd: EtcdName
   /** The folder with the member's data. */
@@ -84,11 +84,11 @@ export interface PrepareQuestion {
   /** The epoch of the claim to the seat. */
   epoch: number
   uuid: string
-  /** The new one. */
+  /** The new generation. */
   generation: number
   /** A member's data on this machine, or a snapshot. */
   from: { folder: string } | { snapshot: string }
-  /** Belongs to that data. */
+  /** The generation of the data in `from`. */
   formerGeneration: number
 }
 
@@ -98,7 +98,7 @@ export interface PrepareQuestion {
  */
 export async function prepareGeneration(cloud: InstanceProvider, question: PrepareQuestion): Promise<Stamp> {
   const { etcd, seat, uuid, generation, from } = question
-  // A cluster that is created again from a backup may count from the beginning.
+  // A cluster that is recreated from a backup may count generations from the beginning.
   const generationsAhead = Math.max(1, generation - question.formerGeneration)
   return exclusively(async () => {
     const identity = await cloud.identify()

@@ -13,7 +13,7 @@ export interface WorkloadsContext {
    */
   declared(): ClusterSpec
   machines: InstanceProvider['machines']
-  /** Why each part waits, for `validate` and for `logs`: part → last reason; undefined when it is done. */
+  /** Reports why a part waits, for `validate` and for `logs`. Pass undefined when the part is done. */
   reportWaiting(part: string, reason: string | undefined): void
 }
 

@@ -5,7 +5,7 @@ import { bounded, lineOf, type Orders, type Report, reportEveryMs, workloadsSock
 
 export interface LinkOptions {
   onOrders(orders: Orders): void
-  /** The agent ended or is silent. It may have lost the lock of the coordinating master. */
+  /** Called when the agent has exited or is silent. It may have lost the lock of the coordinating master. */
   onSilence(): void
   print(line: string): void
   losses?(): Report['losses']
@@ -17,8 +17,9 @@ export interface LinkOptions {
 const mostUnanswered = 3
 
 /**
- * The workloads process's side of the socket. It connects again whenever the agent restarts.
- * @returns how parts say why they wait. Reasons that pass within one report, as in a failover, reach only the journal.
+ * The workloads process's side of the socket. It reconnects whenever the agent restarts.
+ * @returns the function with which parts report why they wait. Reasons that clear within one report interval, as in a
+ * failover, reach only the journal.
  */
 export function linkToAgent({
   onOrders,

@@ -22,7 +22,10 @@ import { type Sandbox, watchSandboxes } from './sandboxes.ts'
 
 /** Other programs may change the tables. */
 const checkEveryMs = 30_000
-/** Changes often come in groups. The pause grows with the time that rules take, to a sixth of a core at most. */
+/**
+ * Changes often come in bursts. The pause grows with the time that computing the rules takes, which limits that work to
+ * a sixth of a core.
+ */
 const settleMs = 10
 const pausePerWork = 5
 
@@ -103,7 +106,7 @@ export function enforceNetworkPolicies(
     if (!wanted) return
     const checks = mustCheck
     mustCheck = false
-    // Each by itself: a kernel that cannot filter a bridge's ports still enforces the policies.
+    // The tables load independently, so a kernel that cannot filter a bridge's ports still enforces the policies.
     const loads = await Promise.allSettled(
       (['policies', 'sources'] as const).map(async (name) => {
         if (checks) await tables[name].check()

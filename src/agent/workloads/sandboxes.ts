@@ -43,7 +43,7 @@ export function watchSandboxes({
   signal,
 }: WatchOptions): () => Sandbox[] | undefined {
   const known = new Map<string, Sandbox>()
-  /** The latest look at each address. An earlier one that is still waiting gives up. */
+  /** The latest attempt to read each address. An earlier one that is still waiting gives up. */
   const looks = new Map<string, object>()
   let isRead = false
 
@@ -83,7 +83,10 @@ export function watchSandboxes({
   return () => (isRead ? [...known.values()] : undefined)
 }
 
-/** undefined while the file is missing or half written. The bridge plugin lists the bridge and then both ends of the cable. */
+/**
+ * undefined while the file is missing or half written. The bridge plugin lists the bridge and then both ends of the
+ * veth pair.
+ */
 function sandboxOf(address: string, text: string | undefined): Sandbox | undefined {
   const { cniArgs = [], result } = (parseJson(text ?? '') ?? {}) as CniResult
   const { K8S_POD_NAMESPACE: namespace, K8S_POD_NAME: name, K8S_POD_UID: uid } = Object.fromEntries(cniArgs)

@@ -91,7 +91,7 @@ export function superviseWorkloads(
     }
   }
 
-  /** Only changes: every reason makes the agent read the state store again. */
+  /** Reports only changes, because each report makes the agent read the state store again. */
   function tell(): void {
     const trouble = notStarted ?? judge(signs, now()).trouble
     const next = Object.fromEntries([
@@ -174,7 +174,7 @@ export interface Signs {
   /** Its last report, or the moment when the agent started it. */
   heardMs: number
   isConnected: boolean
-  /** When it ended, the latest last. */
+  /** When it exited, oldest first. */
   endedMs: readonly number[]
 }
 
@@ -187,7 +187,7 @@ interface Verdict {
 /** Long enough for a busy machine to start the process, or to compute large policies. */
 const silentMs = 15_000
 const hungMs = 60_000
-/** Ends that follow each other this closely are a crash loop. */
+/** Exits that follow each other this closely are a crash loop. */
 const loopMs = 60_000
 
 export function judge({ heardMs, isConnected, endedMs }: Signs, nowMs: number): Verdict {

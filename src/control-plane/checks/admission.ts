@@ -21,7 +21,7 @@ import type { ApiContext } from './context.ts'
 import { leaseRequestMs, systemLeases, webhooksForLeases, withoutLeader } from './controller-leases.ts'
 import { reporting, stoppedMachines } from './stopped.ts'
 
-/** What was refused, and the apiserver's message or who is to blame. */
+/** What was refused, and the apiserver's message or the webhook or policy that refused it. */
 type Refusal = readonly [what: string, cause: string | Blocker]
 
 /** A Deployment or a DaemonSet. */
@@ -33,12 +33,12 @@ type Workload = Deployment & {
 type Caller = Pick<ApiService, 'metadata' | 'spec'> & Pick<WebhookConfiguration, 'webhooks'>
 
 const longestDetail = 200
-/** What blocks some machines usually blocks all. */
+/** Whatever blocks some machines usually blocks all, so a few are enough to try. */
 const mostMachines = 3
 
 /**
- * Names what refuses Holdfast's writes. Agents report their own. For kubelets and controllers, it repeats their
- * requests as dry runs, and only where something is missing: a whole cluster gets no write at all.
+ * Names what refuses Holdfast's writes. Agents report their own refusals. For kubelets and controllers, it repeats
+ * their requests as dry runs, but only where something is missing, so a healthy cluster gets no write at all.
  */
 export const nothingBlocks: ApiCheck = {
   name: 'admission',
@@ -67,7 +67,7 @@ export const nothingBlocks: ApiCheck = {
   },
 }
 
-/** A restore that was killed leaves it. */
+/** The webhook configurations that still have the exemption of a killed restore. */
 async function withExemption(context: ApiContext): Promise<string[]> {
   const lists = await Promise.all(webhookPaths.map((path) => context.objects<WebhookConfiguration>(path)))
   return lists.flat().flatMap((one) => (hasExemption(one) ? [one.metadata?.name ?? ''] : []))
@@ -139,7 +139,7 @@ async function ofKubelet(context: ApiContext, machine: Machine, node: Node | und
   return (await Promise.all(tried)).flat()
 }
 
-/** Controllers that cannot lead leave everything as it is, so nothing else looks wrong. */
+/** Controllers without a leader change nothing, so no other check may notice the problem. */
 async function ofControllers(context: ApiContext): Promise<Refusal[]> {
   const tried = (await withoutLeader(context)).map(async (name): Promise<Refusal[]> => {
     const what = `the Lease of ${name}`
@@ -201,7 +201,10 @@ const lacksPods = ({ spec, status }: Workload): boolean =>
   (status?.replicas ?? 0) < (spec?.replicas ?? 0) ||
   isTrue({ status: status ?? {} }, 'ReplicaFailure')
 
-/** A rule may apply only to the controller's requests, and a controller waits longer after each refusal. */
+/**
+ * A rule may apply only to the controller's requests, and a controller backs off after each refusal. So its last error
+ * is reported too.
+ */
 async function ofWorkload(context: ApiContext, { metadata, spec, status }: Workload): Promise<Refusal[]> {
   const what = `the pods of ${metadata?.name}`
   const pod = {
@@ -210,7 +213,7 @@ async function ofWorkload(context: ApiContext, { metadata, spec, status }: Workl
   }
   const now = await refusal(context, what, 'POST', '/api/v1/namespaces/kube-system/pods', pod)
   if (now.length > 0) return now
-  // They are in another etcd, which may be down.
+  // Events are in another etcd, which may be down.
   const events = await context.objects<KubeEvent>('/api/v1/namespaces/kube-system/events').catch(() => [])
   const last = events.findLast(
     ({ involvedObject, reason }) => reason === 'FailedCreate' && involvedObject?.uid === metadata?.uid,

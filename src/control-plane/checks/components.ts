@@ -95,7 +95,7 @@ export const withoutKubeProxy: CheckOutcome = {
   note: 'warning',
 }
 
-/** What still runs is being removed, belongs to the user, or is kept by agents that do not know the field. */
+/** Pods that still run are being removed, belong to the user, or are kept by agents that do not know the field. */
 const turnedOff = (isThere: boolean): CheckOutcome =>
   passed(isThere ? 'turned off, but its pods are still there' : 'turned off')
 

@@ -15,7 +15,7 @@ const longestFault = 300
 /** Runs the checks once, and finds out which machines their failures are about. */
 export async function observeHealth(context: CheckContext): Promise<Health> {
   const failing = (await runChecks(clusterChecks, context)).filter(({ ok, note }) => !ok || note === 'soon')
-  // The checks have asked all this, so it costs no further request.
+  // The checks have already requested all of this, so the answers are cached.
   const [inventory, nodes, etcd] = await Promise.all([
     context.inventory(),
     context.nodes().catch(messageOf),

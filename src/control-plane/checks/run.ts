@@ -57,7 +57,7 @@ export async function waitForChecks(
   })
 }
 
-/** The same for checks that are made all at once. */
+/** Like `waitForChecks`, for checks that all run at once. */
 export async function waitForResults(
   look: () => Promise<CheckResult[]>,
   { timeoutMs, pauseMs = pollMs, report, mustPass, between }: Waiting,

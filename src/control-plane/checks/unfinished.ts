@@ -6,7 +6,7 @@ import type { CheckContext } from './context.ts'
 export const cordonedNodes = async (context: CheckContext): Promise<string[]> =>
   (await context.nodes()).flatMap((node) => (isCordonedByHoldfast(node) ? [node.metadata?.name ?? ''] : []))
 
-/** Only a warning: the cluster works, and it looks the same while a command is still at work. */
+/** Only a warning, because the cluster works, and it looks the same while a command is still running. */
 export const nothingUnfinished: Check = {
   name: 'unfinished',
   title: 'No change is left unfinished',

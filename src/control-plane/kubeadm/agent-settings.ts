@@ -7,7 +7,7 @@ import type { StateStore } from '../../state/store/store.ts'
 import type { HostFacts } from './observe/host-facts.ts'
 import { type AgentSettings, clusterIn, hasAddons } from './settings.ts'
 
-/** What one operator has to tell the agents. */
+/** What one operator wants the agents' settings to contain. */
 export interface DesiredAgentSettings {
   cluster: ClusterSpec
   agentSha256: string

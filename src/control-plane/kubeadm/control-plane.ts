@@ -24,7 +24,7 @@ import type { StepContext } from './steps/step-context.ts'
 export interface KubeadmCluster {
   context: StepContext
   declaration: Declaration
-  /** For checks. */
+  /** Access with short timeouts, for checks. */
   impatient: Access
   home: Home
   report: Report

@@ -46,7 +46,7 @@ const files = {
   keepalived: `${keepalived.folder}/etc/gateway.conf`,
 }
 
-/** A copy that is written once the program has the file, in case the command is killed in between. */
+/** A copy that is written once the program has loaded the file, in case the command is killed in between. */
 const loaded = (file: string): string => `${file}.loaded`
 
 export interface DoorHost {

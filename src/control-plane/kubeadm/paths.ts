@@ -75,7 +75,7 @@ export const appliedFile = `${stateFolder}/settings-applied.json`
 export const settingsJournal = `${stateFolder}/settings-journal.json`
 /** What they have changed in a master's manifests. */
 export const editsFile = inKubernetes('holdfast-edits.json')
-/** The same from the master whose manifests this one has got, until it gets its own settings. */
+/** The edits of the master whose manifests this one copied. The file exists until this master gets its own settings. */
 export const inheritedEditsFile = inKubernetes('holdfast-edits-inherited.json')
 export const kubeletFlagsFile = unitFile('kubelet.service.d/zz-holdfast-settings.conf')
 export const containerdConfigFile = '/etc/containerd/config.toml'

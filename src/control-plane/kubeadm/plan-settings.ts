@@ -119,7 +119,7 @@ export function whyNotRestart(nodes: readonly HostNode[], name: string): string 
 }
 
 /**
- * Why the API would be away without this master, although it has peers.
+ * Why the API would be unavailable without this master, although it has peers.
  * @param ask throws unless the apiserver of that master is ready
  */
 export async function whyNoOtherApiserver(

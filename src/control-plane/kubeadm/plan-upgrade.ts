@@ -33,7 +33,7 @@ export interface UpgradePlan {
 
 type Hosts = Pick<Access, 'hostOf' | 'api'>
 
-/** A command plans several times from one look, and asking the hosts takes a while. */
+/** A command plans several times from one observation, and querying the hosts is slow. */
 const plans = new WeakMap<ObservedCluster, Map<string, Promise<UpgradePlan>>>()
 
 /** The steps to this version, and what prevents them. On hosts, it only fills the package managers' caches. */

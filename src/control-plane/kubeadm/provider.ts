@@ -50,7 +50,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
   const software = softwareOfHosts(remoteSoftware({ cache: home.cache, report, stop }))
   const agents = openAgents(software, agentBundle(context, 'control-plane/kubeadm/agent/main'))
   const accesses = new Map<string, Access>()
-  /** A plan needs the same look twice. */
+  /** A plan needs the same observation twice. */
   const looks = new WeakMap<ClusterSpec, Promise<HostsObservation>>()
 
   function access({ metadata, spec }: ClusterSpec, failsFast = false): Access {

@@ -33,7 +33,7 @@ export const credentialsOf = async (
   proxy: await at.cloud.proxy?.(at.cluster),
 })
 
-/** For clouds whose machines take minutes. They may also limit how often they are asked. */
+/** The poll interval for clouds whose machines take minutes to start. They may also rate-limit requests. */
 const slowPauseMs = 2_000
 
 /** See `Upkeep.check`. */
@@ -69,7 +69,7 @@ export async function checkSeats(
   }
 }
 
-/** Legacy masters take no backups and install no add-ons. That is no failure of theirs, but the operator must know. */
+/** Legacy masters take no backups and install no add-ons. That fails no check, but the operator gets a warning. */
 async function lacksAddons({ report, cloud, cluster }: SeatCluster): Promise<boolean> {
   // The checks report a cloud that does not answer.
   const inventory = await cloud.observe(cluster).catch(rethrowTooNew)
@@ -79,7 +79,7 @@ async function lacksAddons({ report, cloud, cluster }: SeatCluster): Promise<boo
   return true
 }
 
-/** Looks at the cluster from this host. The caller closes it. */
+/** Observes the cluster from this host. The caller closes the context. */
 export async function openCheckContext(at: SeatCluster): Promise<CheckContext> {
   const { cloud, declaration, cluster, store } = at
   const credentials = await credentialsOf(at)

@@ -113,8 +113,8 @@ async function administratorOf(at: SeatCluster): Promise<Administrator> {
 }
 
 /**
- * Backups are encrypted to it. Machines that keep their backups outside this home read it from the state store, so there
- * the key of the home that came first counts.
+ * Backups are encrypted to this key. Machines that keep their backups outside this home read it from the state store,
+ * where the first home's key is kept.
  */
 async function createBackupKey({ home, store, report, cloud, cluster }: SeatCluster): Promise<void> {
   const key = keys.backupKey(cluster)

@@ -11,7 +11,7 @@ const pollMs = 500
 /**
  * Makes a machine's agent read the state store again, unless there is nothing new for it, and waits until it has done
  * its work.
- * @param missing looks at the machine and says what is not done yet.
+ * @param missing checks the machine and returns what is not done yet.
  */
 export async function follow(
   cloud: Cloud,

@@ -13,7 +13,7 @@ const movesData: readonly (keyof Tasks)[] = ['backup', 'prepare']
 const taskTimeoutMs = 25 * 60_000
 const helloTimeoutMs = 2 * 60_000
 
-/** What agents can do that have tasks, but not yet `hello`. */
+/** The tasks of agents that predate `hello`. */
 const beforeHello: Hello = {
   versions: [1],
   tasks: ['backup', 'copies', 'prepare', 'advance', 'renew-kubelet'],

@@ -30,7 +30,7 @@ const pollIntervalMs = 1_000
 
 type ObservedSeats = Seats & { etcds: EtcdSurvey[] }
 
-/** Looks until the situation can be judged, because a starting machine may bring its data with it. */
+/** Repeats the survey until a decision is possible, because a starting machine may bring its data with it. */
 export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Promise<DataSurvey> {
   const { cloud, cluster } = at
   const context = await openCheckContext(at)

@@ -33,7 +33,10 @@ interface ManagedFields {
   fieldsV1?: { 'f:status'?: { 'f:loadBalancer'?: { 'f:ingress'?: object } } }
 }
 
-/** Older agents leave only this trace once a Service was replaced. The API server names a writer after its user agent. */
+/**
+ * After a Service was replaced, this is the only trace that older agents leave. The API server names a field manager
+ * after its user agent.
+ */
 const wroteIngress = ({ manager, fieldsV1 }: ManagedFields): boolean =>
   manager === 'holdfast' && fieldsV1?.['f:status']?.['f:loadBalancer']?.['f:ingress'] !== undefined
 
@@ -107,7 +110,8 @@ export function assignments(
       if (marksOf(service).some((mark) => mark !== address)) unmarked.push({ service, address })
     } else waiting.push(service)
   }
-  // Owners can write any external address, so it keeps new Services away but takes nothing from an existing one.
+  // A Service's owner can list any external address. So such an address is not assigned to new Services, but an
+  // existing Service keeps it.
   const external = new Set(services.flatMap(({ spec }) => spec?.externalIPs ?? []))
   const fresh = waiting.map((service) => {
     const { loadBalancerIP: wanted, externalIPs: own = [] } = service.spec ?? {}

@@ -43,7 +43,7 @@ export async function carryAddresses(context: WorkloadsContext, api: () => Promi
   let slices: (() => Objects<EndpointSlice> | undefined) | undefined
   let nodes: (() => Objects<Node> | undefined) | undefined
   let machines: Machine[] | undefined
-  /** This machine has no addresses of Services. */
+  /** True while this machine carries no address of a Service. */
   let hasNone = false
 
   async function carry(): Promise<void> {

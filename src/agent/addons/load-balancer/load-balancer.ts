@@ -50,7 +50,7 @@ function serve(duty: Duty, addressesOf: Pool): void {
     const taken = (await machines()).map(({ address }) => address)
     const pool = addressesOf(duty.context)
     let planned = assignments(watched, pool, taken)
-    // The watch may not show the address that was given a moment ago.
+    // The watch may not yet show an address that was just assigned.
     if (planned.some(changes)) planned = assignments(await listServices(api, '/api/v1/services'), pool, taken)
     await forEach(planned, async (assignment) => {
       if (duty.signal.aborted) return

@@ -7,7 +7,7 @@ const namespace = 'kube-system'
 const labels = { 'k8s-app': name }
 const rbac = 'rbac.authorization.k8s.io'
 const port = 10250
-/** The cluster's authority, which every container has and which also signs kubelets' serving certificates. */
+/** The cluster's CA. Every container has it, and it also signs kubelets' serving certificates. */
 const authority = '/var/run/secrets/kubernetes.io/serviceaccount/ca.crt'
 
 /**

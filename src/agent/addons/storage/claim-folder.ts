@@ -12,7 +12,7 @@ export interface ClaimFolder {
 }
 
 /**
- * The name is readable without the cluster, so that a deletion can show what it deletes. No part may contain an
+ * The name identifies the claim without the cluster, so a deletion can list what it removes. No part may contain an
  * underscore.
  */
 export const claimFolder = (namespace: string, name: string, uid: string): string =>

@@ -20,7 +20,10 @@ import {
   waitsForVolume,
 } from './volumes.ts'
 
-/** On a node: the volumes whose folders it has deleted. Only the coordinating master may delete the volumes. */
+/**
+ * An annotation of a Node that lists the volumes whose folders it has deleted. Only the coordinating master may delete
+ * the volumes.
+ */
 const deletedVolumes = 'holdfast.dev/deleted-volumes'
 const createdVolumes = 'holdfast.dev/created-volumes'
 
@@ -52,11 +55,11 @@ export const nodeStorage: Addon = {
   },
 }
 
-/** @throws Error until its node has deleted the folder, so that it is tried again */
+/** @throws Error until the volume's node has deleted the folder, so that the controller retries */
 async function deleteOnceEmpty(api: KubeApi, volume: PersistentVolume): Promise<void> {
   const name = volume.metadata?.name ?? ''
   const node = await api.tryGet<KubeObject>(`/api/v1/nodes/${nodeOf(volume)}`)
-  // A node that has left deletes nothing. The volume stays, because it tells where the data is.
+  // A removed node cannot delete the folder. The volume is kept because it records where the data is.
   if (!node) return
   if (!volumesIn(node, deletedVolumes).includes(name))
     throw new Error(`${nodeOf(volume)} has not deleted the data of ${name} yet`)
@@ -74,7 +77,10 @@ export function keepClaimFolders(duty: Duty): void {
   )
 }
 
-/** A kubelet may not change volumes, so it keeps notes on its Node. A restore brings these back with the volumes. */
+/**
+ * A kubelet may not change volumes, so the state is recorded in annotations of its Node. A restore brings them back
+ * together with the volumes.
+ */
 async function keepFolders(
   api: KubeApi,
   nodePath: string,
@@ -93,7 +99,7 @@ async function keepFolders(
   const released = volumes.filter(folderToDelete)
   const kept = volumes.filter((volume) => !released.includes(volume))
   const gone = kept.filter((volume) => hasNote(createdVolumes, volume) && !existsSync(pathOf(volume)))
-  // First, so that no loss goes unnoticed.
+  // Record the loss before the folder is created again, so that a kill cannot hide it.
   await note(
     dataLost,
     kept.filter((volume) => gone.includes(volume) || hasNote(dataLost, volume)),

@@ -67,7 +67,7 @@ export const deleteFolder = (folder: string): Promise<unknown> =>
     timeoutMs: deleteTimeoutMs,
   })
 
-/** @param node the only node that has the folder, and creates it. Default: all share it. */
+/** @param node the only node that has the folder; that node creates it. By default, all nodes share the folder. */
 export async function createVolume(api: KubeApi, claim: PersistentVolumeClaim, node?: string): Promise<void> {
   const classPath = `/apis/storage.k8s.io/v1/storageclasses/${claim.spec?.storageClassName}`
   const found = await api.get<KubeObject & { provisioner: string; reclaimPolicy?: string }>(classPath)
@@ -80,8 +80,8 @@ export async function createVolume(api: KubeApi, claim: PersistentVolumeClaim, n
 }
 
 /**
- * A restore brings back volumes whose folders were deleted. With an empty one, their pods start. The mark comes first, so
- * that no loss goes unnoticed.
+ * A restore brings back volumes whose folders were deleted. An empty folder lets their pods start. The volume is
+ * annotated first, so that a kill cannot hide the loss.
  */
 async function replaceLostFolder(duty: Duty, volume: PersistentVolume): Promise<void> {
   const folder = folderOf(volume)
@@ -115,7 +115,8 @@ export async function createFolder(path: string): Promise<void> {
     await chmod(path, 0o777)
   } catch (error) {
     if (!isErrno(error, 'EEXIST')) throw error
-    // A process was killed between the two. Otherwise the folder's rights are its user's.
+    // An empty folder means that a process was killed between `mkdir` and `chmod`. Otherwise its user controls the
+    // mode.
     if ((await readdir(path)).length === 0) await chmod(path, 0o777)
   }
 }

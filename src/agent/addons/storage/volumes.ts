@@ -5,7 +5,7 @@ import { claimFolder, parseClaimFolder, sharedFolder } from './claim-folder.ts'
 /** Decides which claims get a volume and which volumes are deleted. Pure. */
 
 export const provisioner = 'holdfast.dev/shared-folder'
-/** On a volume whose data was gone after a restore, until its user removes it. */
+/** Marks a volume whose data was missing after a restore, until its user removes the annotation. */
 export const dataLost = 'holdfast.dev/data-lost'
 /** The scheduler's choice for a claim that waited for its first pod. */
 export const selectedNode = 'volume.kubernetes.io/selected-node'

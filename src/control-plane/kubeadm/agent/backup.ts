@@ -39,9 +39,9 @@ import { readApplied } from './settings-draft.ts'
 import { ownManifests } from './static-pods.ts'
 
 export interface BackupQuestion {
-  /** An operator's. Default: those of the resident agent. */
+  /** The operator's settings. By default, those of the resident agent are used. */
   settings?: AgentSettings
-  /** For an operator's backup, which is fetched from there. Default: it is an automatic one. */
+  /** The folder from which an operator fetches the backup. Without it, the backup is an automatic one. */
   folder?: string
 }
 
@@ -69,7 +69,7 @@ async function takeAlone({ settings: given, folder }: BackupQuestion): Promise<B
   }
   makeFolder(stateFolder)
   await copyEtcdTools()
-  // First, so that a full disk gets room again. A destination that is away is noticed below.
+  // Prune first, to free space on a full disk. An unreachable destination is reported below.
   if (!manual) await backups.prune(cluster).catch(() => {})
   const client = await ownMember()
   try {

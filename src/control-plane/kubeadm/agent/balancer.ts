@@ -5,7 +5,7 @@ import { closeDeadSessionsAt } from '../../../kube/balancer/dead-sessions.ts'
 import { askHaproxy, setServer, slotStates } from '../../../kube/balancer/haproxy-admin.ts'
 import { balancerConfig, balancerUnit } from '../paths.ts'
 
-/** What the agent tells this host's load balancer. */
+/** The admin socket of this host's load balancer. */
 
 async function adminSocket(): Promise<string> {
   const pid = await command('systemctl', ['show', '--value', '--property=MainPID', balancerUnit])
@@ -26,7 +26,7 @@ export function sessionKeeper(): () => Promise<void> {
 }
 
 const limitUnit = 'holdfast-drain-limit'
-/** The command that began a drain may be killed. */
+/** A drain ends by itself after this time, because the command that started it may be killed. */
 const longestDrainSeconds = 600
 
 /** @param address undefined to use all apiservers again */

@@ -58,7 +58,7 @@ export async function restoreCertificate(): Promise<void> {
   for (const path of [kubeadmFile, originalFolder]) await rm(path, { recursive: true, force: true })
 }
 
-/** A certificate from another CA is its administrator's. */
+/** Certificates from another CA are left to their administrator. */
 export const ownCertificates = (): MasterCertificate[] =>
   masterCertificates((file) => textOf(inKubernetes(file))).filter(({ isOwn }) => isOwn)
 

@@ -45,6 +45,6 @@ async function resume(pod: Component): Promise<void> {
   if (!existsSync(manifestPath(pod, stoppedManifests))) return
   await moveIfThere(manifestPath(pod, stoppedManifests), manifestPath(pod))
   const port = { etcd: ports.etcd.main.client, 'kube-apiserver': apiPortIn(ownManifests()) }[pod as string]
-  // Without what it needs, the next one would fail, and kubelet would wait before it tries again.
+  // The next component depends on this one. If it failed, kubelet would back off before restarting it.
   if (port) await until(() => isListening(port), { timeoutMs: 30_000, everyMs: 300 })
 }

@@ -6,7 +6,7 @@ import { withName } from '../observe/hosts-file.ts'
 import { endpointDropIn, endpointFile, inKubernetes } from '../paths.ts'
 import { kubeletPodsFolder, nameInPods } from './pod-hosts.ts'
 
-/** It needs no agent, so that it also works after `release`. kube-proxy gets a copy of the file when it starts. */
+/** It needs no agent, so it also works after `release`. kube-proxy gets a copy of the file when it starts. */
 const dropIn = `# Written by Holdfast. cloud-init may write /etc/hosts again at each boot.
 [Unit]
 After=cloud-init.service cloud-init-network.service
@@ -17,13 +17,13 @@ ExecStartPre=-/bin/sh -c 'grep -qxFf ${endpointFile} /etc/hosts || cat ${endpoin
 
 export interface EndpointName {
   name: string
-  /** Undefined takes the name away. */
+  /** Undefined removes the name. */
   address: string | undefined
-  /** Holdfast no longer looks after the name. */
+  /** Holdfast no longer maintains the name. */
   isReleased?: boolean
 }
 
-/** Says where this host, and the pods on its network, find the endpoint. */
+/** Sets the endpoint's address for this host and the pods on its network. */
 export async function nameEndpoint({ name, address, isReleased }: EndpointName): Promise<void> {
   if (isReleased) for (const file of [endpointFile, endpointDropIn]) await rm(file, { force: true })
   else await writeDurably(endpointFile, `${address} ${name}\n`, 0o644)

@@ -8,8 +8,8 @@ import { guardFile, manifestWithoutData, originalEtcdManifest } from '../paths.t
 import { manifestPath, ownManifests, processOf, restartApiserver, writeManifest } from './static-pods.ts'
 
 /**
- * If its disk is not mounted, an empty member would take part in elections. So before kubelet starts, the manifest is set
- * aside then, unless an administrator has given it another folder.
+ * If etcd's disk is not mounted, an empty member would take part in elections. In that case the manifest is set aside
+ * before kubelet starts, unless an administrator has given it another folder.
  */
 export async function guardEtcd(): Promise<void> {
   const [manifest, folder] = [manifestPath('etcd'), dataFolderIn(ownManifests())]

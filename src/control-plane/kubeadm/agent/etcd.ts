@@ -26,7 +26,7 @@ export const clusterUuid = (): string =>
     .digest('hex')
     .replace(/^(.{8})(.{4})(.{4})(.{4})(.{12}).*/, '$1-$2-$3-$4-$5')
 
-/** Every rebuild raises revisions, so they also tell the generation. */
+/** Every rebuild bumps the revision, so the generation can be derived from it. */
 export const generationOf = (revision: number): number => Math.floor(revision / revisionsPerGeneration) + 1
 
 const imageFile = `${etcdToolsFolder}/image`
@@ -63,7 +63,10 @@ async function copyFrom(pid: number): Promise<void> {
   else if ((await command('etcd', ['--version'])).includes('Version: 3.5.')) await place('etcdctl', 'etcdutl')
 }
 
-/** containerd cannot always mount an image. So a container waits in it for an etcd that does not exist. */
+/**
+ * containerd cannot always mount an image. So this starts a container from it, which waits for an etcd that does not
+ * exist.
+ */
 async function withContainer(image: string, use: (pid: number) => Promise<void>): Promise<void> {
   const name = 'holdfast-etcd-tools'
 

@@ -32,7 +32,7 @@ export async function placeFiles(files: readonly CarriedFile[]): Promise<void> {
 export const copiedFiles = async (): Promise<string[]> =>
   ((await readIfThere(copiedList)) ?? '').split('\n').filter(Boolean)
 
-/** Lists them first, so that they can be taken back. */
+/** Records their paths first, so that they can be removed later. */
 export async function writeFiles({ files }: { files: readonly CarriedFile[] }): Promise<void> {
   const copies = files.filter(({ isBlank }) => !isBlank)
   const paths = new Set([...(await copiedFiles()), ...copies.map(({ path }) => path)])

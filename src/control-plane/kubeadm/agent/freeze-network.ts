@@ -29,7 +29,10 @@ ExecStart=/bin/sh ${frozenNetwork.script}
 WantedBy=multi-user.target
 `
 
-/** Lets each boot connect this node's pods to those of the present nodes. Rules for policies go, because they would grow stale. */
+/**
+ * Writes a boot script that connects this node's pods to those of the current nodes. Policy rules are removed, because
+ * they would become stale.
+ */
 export async function freezePodNetwork(): Promise<void> {
   const settings = await ownSettings()
   const { kind, podCidr, serviceCidr } = clusterIn(settings).spec.networking

@@ -13,7 +13,7 @@ const timeoutMs = 15_000
 
 type Limits = Record<'started' | 'starting', number>
 
-/** How many probes in a row may fail: as many as kubeadm allows, or more if the manifest is more patient. Pure. */
+/** How many probes in a row may fail: as many as kubeadm allows, or more if the manifest allows more. Pure. */
 export function limitsIn({ 'kube-apiserver': manifest = '' }: Manifests): Limits {
   const { livenessProbe, startupProbe } = mainContainer(parsePod(manifest), 'kube-apiserver')
   const count = ({ failureThreshold = 3, periodSeconds = 10 }: Probe = {}): number =>

@@ -24,7 +24,7 @@ export async function prepareMaster({
   // Administrators copy admin.conf to workers.
   if (!existsSync(paths.kubeadmFile) && !existsSync(manifestPath('kube-apiserver')))
     for (const file of masterFiles) await moveIfThere(file, workersOwn(file))
-  // Before the keys, because it shows that this host may have the keys.
+  // Written before the keys, because it marks this host as one that may have them.
   await writeDurably(paths.kubeadmFile, nodeConfiguration(input.configuration, input.identity))
   await placeFiles(keys.filter(({ path }) => path !== nodesAuthority || !existsSync(path)))
   // kubeadm refuses what an earlier attempt made for other names.
@@ -50,7 +50,9 @@ export async function setAside(dataFolder: string): Promise<string | undefined> 
   return folder
 }
 
-/** `kubeadm upgrade` copies the whole data folder. So old data leaves it, unless it is a disk of its own. */
+/**
+ * `kubeadm upgrade` copies the whole data folder. So old data is moved out of it, unless the folder is a separate disk.
+ */
 async function keepData(dataFolder: string): Promise<void> {
   const folder = await setAside(dataFolder)
   makeFolder(paths.stateFolder)
@@ -104,7 +106,7 @@ export async function forgetMaster({ keepsData }: { keepsData: boolean }): Promi
   }
   await forgetManifests()
   const files = deletedWithMaster(await copiedFiles())
-  // A folder goes only if it is empty.
+  // A folder is removed only if it is empty.
   for (const path of [...files.toSorted().reverse(), paths.inKubernetes('pki/etcd')])
     await rm(path, { force: true }).catch(() => rmdir(path).catch(() => {}))
   for (const path of [

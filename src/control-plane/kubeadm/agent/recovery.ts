@@ -32,7 +32,7 @@ export interface MemberFiles {
 }
 
 const mostSetAside = 3
-/** A component that stops in good order closes its files. */
+/** Time for a component to shut down gracefully and close its files. */
 const gracefulMs = 3_000
 const quietMs = 2_000
 
@@ -93,7 +93,7 @@ async function revisionIn(folder: string, isRunning: boolean): Promise<number> {
 
 /** kubelet forgets a static pod as soon as its manifest has moved, so that nothing starts again, not even after a reboot. */
 export async function stopControlPlane(): Promise<void> {
-  // kubelet would run these instead. They stay aside for good.
+  // kubelet would run these copies instead, so they are moved away permanently.
   for (const file of readdirSync(paths.manifestsFolder).filter(isManifestCopy))
     await moveIfThere(`${paths.manifestsFolder}/${file}`, paths.inKubernetes(`manifest-copies/${file}`))
   await moveIfThere(paths.manifestWithoutData, manifestPath('etcd', paths.recoveryManifests))

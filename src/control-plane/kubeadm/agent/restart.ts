@@ -27,11 +27,11 @@ interface Watched {
   pid(): Promise<number | undefined> | number | undefined
   /** Undefined if it is healthy. */
   fault(): Promise<string | undefined>
-  /** Its words, once waiting is of no use. */
+  /** Its last log message, once waiting is pointless. */
   crash(isLast: boolean): Promise<string | undefined>
 }
 
-/** @throws Error with the component's own words */
+/** @throws Error with the component's last log message */
 async function untilWorking({ name, pid, fault, crash }: Watched): Promise<void> {
   let healthy: { pid: number; sinceMs: number } | undefined
   await until(async (isLast) => {
@@ -107,7 +107,9 @@ export async function stillWorks(components: readonly Component[]): Promise<void
   }, patience)
 }
 
-/** @param isTrial gives up as soon as it keeps ending. Otherwise its logs may still be those of a trial. */
+/**
+ * @param isTrial gives up as soon as the component keeps crashing. Without it, the logs may still be those of a trial.
+ */
 export async function replacePod(component: Component, manifest: string, isTrial: boolean): Promise<void> {
   await endPod(component)
   const old = await runsOf(component)
@@ -153,7 +155,7 @@ export async function restartKubelet(): Promise<void> {
     name: 'kubelet',
     pid,
     fault: () => faultAt(url),
-    // While it runs again, its last words are not the reason.
+    // While kubelet runs again, its last log message is not the reason.
     crash: async (isLast) =>
       (isLast || (await kubeletProperty('NRestarts')) > 0) && (await pid()) === undefined
         ? unitLogTail('kubelet.service')

@@ -40,7 +40,7 @@ export interface SettingsQuestion {
   record: SettingsRecord
   fingerprint: Fingerprint | undefined
   networking: ClusterSpec['spec']['networking']
-  /** Of the cluster, for an apiserver whose image does not tell. */
+  /** The cluster's version, for an apiserver whose image has none. */
   kubernetesVersion: string
 }
 
@@ -198,7 +198,10 @@ function reads({ component, text, change }: PodDraft, path: string): boolean {
   )
 }
 
-/** Those of the setting `files`. A control plane may mount Holdfast's files for kubelet and containerd, but never reads them. */
+/**
+ * The paths of the setting `files`. A control plane may mount Holdfast's files for kubelet and containerd, but never
+ * reads them.
+ */
 export const declaredPaths = (...lists: MachineFiles[]): string[] =>
   lists
     .flatMap(({ plain }) => plain.map(({ path }) => path))

@@ -53,7 +53,7 @@ const workedBefore = ({ working }: Journal): Component[] =>
 
 const guardUnit = 'holdfast-settings-guard.service'
 
-/** It waits for the lock of the task, so it acts only if that is killed or the host restarts. */
+/** The guard waits for the task's lock, so it acts only if the task is killed or the host restarts. */
 const guardText = `[Unit]
 Description=Takes back an unfinished change of declared settings
 After=containerd.service kubelet.service
@@ -145,7 +145,10 @@ async function carryOut(journal: Journal, draft: Draft, { fingerprint }: Setting
   await change(paths.fingerprintFile, fingerprint && fingerprintFormat.write({ fingerprint }))
 }
 
-/** Does all of it, even if a part fails. @returns what does not work with the former settings either */
+/**
+ * Reverts every change, even if a part fails.
+ * @returns what does not work with the former settings either
+ */
 async function takeBack(): Promise<string[]> {
   const text = await readIfThere(paths.settingsJournal)
   if (text === undefined) return []
@@ -162,7 +165,7 @@ async function takeBack(): Promise<string[]> {
   if (units.includes('containerd')) await attempt(command('systemctl', ['restart', 'containerd']))
   if (units.includes('kubelet')) {
     await attempt(restartKubelet())
-    // It may have gone by the capacity that its node had with the wrong settings.
+    // kubelet may have admitted pods by the capacity that its node had with the wrong settings.
     if (await whyRejected(working)) await attempt(restartKubelet())
   }
   if (manifests.etcd) await attempt(endPod('kube-apiserver'))

@@ -111,7 +111,9 @@ export async function restartApiserver(): Promise<void> {
   if (!hasEnded()) signal('kube-apiserver', 'SIGKILL')
 }
 
-/** Kills components whose manifests are gone. kubelet may be just starting one, so they have to stay away for a while. */
+/**
+ * Kills components whose manifests are gone. kubelet may be just starting one, so they must stay stopped for `quietMs`.
+ */
 export async function killPods(components: readonly Component[], quietMs = 0): Promise<void> {
   let seenMs = performance.now()
   const haveEnded = (): boolean => {

@@ -23,7 +23,7 @@ import {
 } from './recovery.ts'
 import { applySettings, forgetSettings, takeBackSettings } from './settings.ts'
 
-/** The task of a killed command goes on to its end, and that of the next one waits for it. */
+/** The task of a killed command runs to completion, and the next command's task waits for it. */
 const alone =
   <Question extends unknown[], Answer>(task: (...question: Question) => Promise<Answer>) =>
   (...question: Question): Promise<Answer> =>

@@ -50,7 +50,7 @@ async function serveNode(context: WorkloadsContext, api: () => Promise<KubeApi>)
   } catch (error) {
     reportWaiting('announcing addresses', messageOf(error))
   }
-  // Also without the add-on, because it removes the addresses that it gave.
+  // This runs even if the add-on is disabled, to remove the addresses that it assigned.
   await carryAddresses(context, api)
 }
 

@@ -42,11 +42,11 @@ function fieldsIn(set: unknown, path: readonly string[] = []): string[] {
   return below.flatMap(([key, inner]) => fieldsIn(inner, [...path, key]))
 }
 
-/** kubeadm keeps the number of replicas, and a restart leaves nothing that matters. */
+/** kubeadm keeps the number of replicas, and the annotation of a restart does not matter. */
 const isKept = (field: string): boolean =>
   /^spec\.replicas$|\.annotations(\.kubectl\.kubernetes\.io\/restartedAt)?$/.test(field)
 
-/** What others than kubeadm have set in these workloads. Pure. */
+/** Warns of the fields that managers other than kubeadm have set in these workloads. Pure. */
 export function addonDriftProblems(addons: KubeadmAddons, kept: readonly string[] = []): Problem[] {
   return Object.entries(addons).flatMap(([name, workload]) => {
     const fields = (workload?.metadata?.managedFields ?? [])

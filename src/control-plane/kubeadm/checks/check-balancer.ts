@@ -21,7 +21,7 @@ import { connected, type StepContext } from '../steps/step-context.ts'
 /** keepalived needs a few seconds until a master has the address. */
 const patienceMs = { gateway: 15_000, external: 3_000 }
 
-/** Why this host does not reach the API at an address; undefined if it does. It is asked what the balancers ask it. */
+/** Why this host does not reach the API at an address; undefined if it does. Uses the balancers' health check. */
 async function balancerError(
   { readyMaster }: Access,
   host: SshHost,
@@ -148,7 +148,7 @@ export async function balancerProblems(
   return (await Promise.all(asked)).flat()
 }
 
-/** A host that has the address answers the kernel's question for it, even if a firewall drops everything else. */
+/** A host that has the address answers ARP requests for it, even if a firewall drops everything else. */
 const vipScript = `
 ip -o -4 address | awk '{ print "own", $4 }'
 timeout 1 bash -c '</dev/tcp/'"$1/9" 2>/dev/null

@@ -58,8 +58,8 @@ export async function observeHosts(
 }
 
 /**
- * Looks closer at these hosts, and tries every connection from and to them, for the roles that they are declared to have.
- * Changes nothing there.
+ * Examines these hosts, and tries every connection from and to them that their declared roles need. Changes nothing
+ * there.
  */
 async function examine(
   access: Access,
@@ -143,7 +143,7 @@ async function installedProblems(
   return found.flat()
 }
 
-/** The hosts that a plan gives their first part in the cluster, or their first as a master. */
+/** Examines the hosts that a plan adds to the cluster or promotes to masters. */
 export async function examineNewcomers(
   access: Access,
   cluster: ClusterSpec,
@@ -204,7 +204,7 @@ export function selinuxProblems(
   })
 }
 
-/** A node of another cluster, or another node of this one. Pure. */
+/** Whether the host is a node of another cluster, or a different node of this one. Pure. */
 export function isForeign(name: string, own: HostFacts, seen: ObservedCluster | undefined): boolean {
   if (!own.files.includes('kubelet.conf') || own.files.includes('holdfast-founding')) return false
   const isOurs = [...(seen?.facts.values() ?? [])].some(({ authority }) => authority === own.authority)

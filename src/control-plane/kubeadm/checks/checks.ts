@@ -95,7 +95,7 @@ export async function checkHosts(
 
 const answerTimeoutMs = 3_000
 
-/** Its pod's status proves nothing, because kubelet's probes pass the load balancer. */
+/** The status of the apiserver's pod proves nothing, because kubelet's probes go through the load balancer. */
 async function apiserverError({ apiserverOn }: Access, host: SshHost): Promise<string[]> {
   try {
     const api = kubeApi(await apiserverOn(host))
@@ -241,7 +241,7 @@ function backups({ facts }: ObservedCluster, { spec }: ClusterSpec): CheckResult
   )
 }
 
-/** A conversion that was interrupted leaves steps. A cluster that was never converted is no problem. */
+/** An interrupted conversion leaves steps to do. A cluster that was never converted passes. */
 function conversion(
   seen: ObservedCluster,
   masters: readonly HostNode[],
@@ -249,7 +249,7 @@ function conversion(
 ): CheckResult {
   const title = 'Masters are complete'
   const names = masters.map(({ name }) => name)
-  // What a silent master has is unknown.
+  // The state of an unreachable master is unknown.
   const begun = !masters.some(({ unreachable }) => unreachable) && isManaged(seen.nodes)
   // A cluster of an earlier release is complete although its first master could found etcd.
   const nodes = seen.nodes.map(({ canFoundEtcd: _, ...node }) => node)

@@ -30,7 +30,7 @@ import {
 
 /** Workloads that do not reach the API through its Service, such as a pod network that replaces kube-proxy. */
 
-/** How a plan changes the ways to the API. */
+/** How a plan changes the routes to the API. */
 export interface ApiChange {
   /** The masters afterwards. */
   masters: readonly string[]
@@ -213,7 +213,7 @@ function judgeClients(
   return withoutRepeats(problems)
 }
 
-/** Where a host's name leads for this pod. A name that is not known stands for itself. */
+/** The addresses that a host name resolves to for this pod. An unknown name is returned as it is. */
 function addressesFor(
   { spec }: Pod,
   host: string,

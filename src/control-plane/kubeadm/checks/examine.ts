@@ -11,7 +11,7 @@ import { foundingMark, manifestsFolder, normalPath } from '../paths.ts'
 import { masterPort } from '../steps/balancer.ts'
 import { dropsPods } from './forwarding.ts'
 
-/** What matters before a host gets a new part in a cluster. */
+/** The facts that matter before a host gets a new role in a cluster. */
 export interface Examination {
   name: string
   willBeMaster: boolean
@@ -103,7 +103,7 @@ export async function examineHost(
     canFilterBridges: number('bridges') > 0,
     hasForeignRuntime: number('runtime') > 0,
     hasEtcdData: number('etcd') > 0,
-    // The clock is read first, so only the way there counts.
+    // The script reads the clock first, so only the request's latency adds to the difference.
     clockMs: number('clock') * 1000 - asked,
   }
 }
@@ -120,7 +120,9 @@ export async function ownAddress(host: Host, login: string): Promise<string> {
 const least = { processors: 2, memoryMib: 1_700 }
 /** https://etcd.io/docs/latest/op-guide/hardware/ */
 const slowestSyncMs = 10
-/** More than the way to a distant host. Certificates of another host would not be valid yet. */
+/**
+ * More than the latency to a distant host. With a larger skew, certificates from another host would not be valid yet.
+ */
 const largestClockMs = 10_000
 
 function overlaps(one: string, other: string): boolean {

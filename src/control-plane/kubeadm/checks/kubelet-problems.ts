@@ -44,7 +44,7 @@ const allFlags = ({ flagsFile, flags }: Installation): string[] => [
   ...flags,
 ]
 
-/** What the new kubelet reads, from the weakest to the strongest. */
+/** The configurations that the new kubelet reads, in ascending precedence. */
 const configsOf = ({ shared, installation: { config = {}, dropIns } }: UpgradedKubelet): KubeletConfig[] => [
   shared,
   config,

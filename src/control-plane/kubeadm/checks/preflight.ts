@@ -20,11 +20,11 @@ const timeoutMs = 3 * 60_000
 /** kubeadm would stop at these, although the cluster works with them. They are shown as warnings. */
 const tolerated = ['SystemVerification', 'CoreDNSUnsupportedPlugins', 'CoreDNSMigration']
 
-/** Holdfast's own examination has these, for the role that the host gets. */
+/** `hostProblems` covers these checks, for the role that the host gets. */
 const examined =
   /^(NumCPU|Mem|Swap|Port-\d+|DirAvailable.*|FileContent.*|Service-Kubelet|FileExisting-mount)$/
 
-/** The kernel's configuration is often not there to be read. cgroup v1 depends on kubelet's settings. */
+/** The kernel's configuration is often unavailable. Whether cgroup v1 works depends on kubelet's settings. */
 const unremarkable = /kernel config|cgroups? v1|missing optional/i
 
 /** What kubeadm wrote to its standard error, as problems of a host. Pure. */

@@ -43,7 +43,7 @@ const keyFolder = inKubernetes('pki')
 
 type Hosts = Pick<Access, 'hostOf' | 'api'>
 
-/** What a plan touches. Nothing else can be damaged, so nothing else is a reason to refuse it. */
+/** What a plan changes. Only problems in these parts are a reason to refuse it. */
 export interface Scope {
   /** Hosts that get a control plane. */
   joining: string[]
@@ -232,7 +232,7 @@ async function copyProblems(
       )),
     ]
   } catch (failure) {
-    // What could not be checked is not safe.
+    // Files that could not be checked count as unsafe.
     return [
       error(
         `nodes.${model.name}`,

@@ -59,7 +59,7 @@ function podIn(text: string): StaticPod {
 
 function deletedMountOf(pod: StaticPod, { copied, pods }: HostFacts): string | undefined {
   const deleted = [...deletedWithMaster(copied), ...(pods.etcd ? [dataFolderIn(pods)] : [])]
-  // A pod that mounts /etc or the whole disk is not there for these files.
+  // A pod that mounts /etc or the whole disk does not depend on these files.
   const isLost = (path: string): boolean =>
     deleted.some((file) => file === path || (isWithin(path, kubernetesFolder) && isWithin(file, path)))
   return containersOf(pod)

@@ -88,7 +88,7 @@ export function parseRuntime(output: string): Runtime {
 export const driverOf = ({ containerd, cgroupVersion }: Runtime): CgroupDriver =>
   containerd?.driver ?? (cgroupVersion === 2 ? 'systemd' : 'cgroupfs')
 
-/** That of a running cluster. kubeadm's default is systemd. Pure. */
+/** The cgroup driver of a running cluster. kubeadm's default is systemd. Pure. */
 export const driverIn = (shared: KubeletConfig | undefined): CgroupDriver =>
   shared?.['cgroupDriver'] === 'cgroupfs' ? 'cgroupfs' : 'systemd'
 

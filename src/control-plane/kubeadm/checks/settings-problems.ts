@@ -65,7 +65,10 @@ export async function settingsProblems(
   ])
 }
 
-/** A change removes each manifest for a moment. A plan would take such a master for one that joins. Pure. */
+/**
+ * A change of settings removes each manifest for a moment. A plan would mistake such a master for one that is joining.
+ * Pure.
+ */
 export const unfinishedProblems = (nodes: readonly HostNode[], facts: HostsObservation['facts']): Problem[] =>
   nodes
     .filter(({ name, member }) => member && facts.get(name)?.isConfiguring)
@@ -83,7 +86,10 @@ const runtimeFields = (settings: GroupSettings): string[] =>
 
 const hasDropIn = (settings: GroupSettings): boolean => 'config-dir' in declaredKubeletFlags(settings)
 
-/** @param said the answers of `script`. Pure. */
+/**
+ * Pure.
+ * @param printed the output of `script`
+ */
 export function machineProblems(
   name: string,
   settings: GroupSettings,

@@ -17,7 +17,7 @@ export interface Agents {
     name: Name,
     ...question: Parameters<HostTasks[Name]>
   ): Promise<Awaited<ReturnType<HostTasks[Name]>>>
-  /** After its files have been removed. */
+  /** Call it after the agent's files were removed from the host. */
   forget(host: Host): void
 }
 

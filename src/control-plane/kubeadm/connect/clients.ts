@@ -26,7 +26,10 @@ import { readFiles } from './read-files.ts'
 export interface Clients {
   /** The API, through the first master whose apiserver is ready. @throws HoldfastError `no-master` */
   api(): Promise<KubeApi>
-  /** For reading only: an apiserver stays ready for a moment after its etcd began to hang, so a slow one is not asked alone. */
+  /**
+   * For reads only. An apiserver stays ready for a moment after its etcd starts to hang, so a slow request is also sent
+   * to the others.
+   */
   readApi<T>(read: (api: KubeApi) => Promise<T>): Promise<T>
   /** That master, and how to reach its apiserver. */
   readyMaster(): Promise<{ host: SshHost; manifests: Manifests; connection: KubeConnection }>
@@ -46,7 +49,7 @@ export interface ClientOptions {
 /** kubeadm puts this name into every apiserver's certificate. */
 export const certificateName = 'kubernetes'
 const requestTimeoutMs = 20_000
-/** One master has this long, before the others try too. */
+/** One master gets this long to answer before the others are asked too. */
 const headStartMs = 1_000
 
 const files = {
@@ -56,7 +59,7 @@ const files = {
   key: inKubernetes('pki/apiserver-etcd-client.key'),
 }
 
-/** Other users of this computer can use it too, so it leads only to these ports, which ask for certificates. */
+/** Other users of this computer can use the proxy too, so it allows only these ports, which require certificates. */
 export const proxyOn = (host: SshHost, allowed: readonly number[]): Promise<string> =>
   connectProxy(async (address, port) => (allowed.includes(port) ? host.relay(address, port) : undefined))
 
@@ -157,7 +160,7 @@ export function openClients({ cluster, masters, timeoutMs }: ClientOptions): Cli
     },
     apiserverOn,
     async etcd() {
-      // Without a quorum, a member's own list is all there is.
+      // Without a quorum, only a member's local list is available.
       const [agreed, any] = [listMembers(true), listMembers(false)]
       any.catch(() => {})
       const { quotaBytes: quota, ...found } = await agreed.catch(() => any)

@@ -69,7 +69,7 @@ async function candidatesFor(node: Node, { entry, given, former }: KnownLogins):
     ...former.flatMap(({ name: its, role: _, ...login }) =>
       its === name ? [login, { ...inherited, address: login.address }] : [],
     ),
-    // A host that is down would be recorded with a detour.
+    // A host that is down would be recorded with a jump host that it does not need.
     ...(ssh.jump || whyNotReady(node) ? [] : [{ ...inherited, address: internal, jump: through }]),
   ]
 }

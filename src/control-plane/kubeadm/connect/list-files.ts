@@ -1,12 +1,12 @@
 import type { Host } from '../../../base/exec/host.ts'
 
-/** A path to look at. `isWhole` includes everything below it. */
+/** A path to list. `isWhole` includes everything below it. */
 export interface Wanted {
   path: string
   isWhole: boolean
 }
 
-/** What a symbolic link leads to counts, not the link. */
+/** Symbolic links are followed. */
 export interface ListedFile {
   kind: 'file' | 'folder' | 'socket'
   /** SHA-256 of a file. */

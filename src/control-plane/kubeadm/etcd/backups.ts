@@ -30,7 +30,7 @@ interface RemoteBackup {
   backup: Backup
   host: Host
   folder: string
-  /** It was taken under this name of the cluster, so its copy of the state opens. */
+  /** It was taken under the cluster's current name, so its copy of the state can be decrypted. */
   hasState: boolean
 }
 
@@ -132,7 +132,7 @@ export function backupsOfHosts(home: Pick<Home, 'dir'>, masters: readonly Host[]
   return store
 }
 
-/** What a killed command leaves here is removed by the first backup a day later. */
+/** Files that a killed command leaves here are removed by the first backup a day later. */
 const outbox = `${stateFolder}/backup-outbox`
 
 /** Takes a backup on a master and moves it to this home. */

@@ -28,13 +28,13 @@ interface Rebuilding {
   context: StepContext
   report: Report
   survivors: readonly Survivor[]
-  /** Those that answer. */
+  /** The workers that answer. */
   workers: readonly SshHost[]
 }
 
 const starting = { timeoutMs: 5 * 60_000, everyMs: 1_000 }
 
-/** Carries out a decision about etcd. If it is killed, a repetition begins again from what is there. */
+/** Carries out a recovery decision. If it is killed, running it again continues from the current state. */
 export async function rebuildOnHosts(
   rebuilding: Rebuilding,
   { decision }: LostEtcd,

@@ -105,7 +105,7 @@ export const changeOf = (
   componentChange(fieldOf[component], record, { ...flagsAndMounts(podIn(base, component)), ...surrounding })
 
 /**
- * @returns the present text if that says the same, so that the component need not restart. `edit` is undefined if the
+ * @returns the present text if it is equivalent, so that the component need not restart. `edit` is undefined if the
  * component has no settings.
  */
 export function editManifest(

@@ -62,7 +62,7 @@ const hostFiles = [
   ),
 ]
 
-/** What the system keeps there is not copied, unless a flag names it. */
+/** The contents of these system folders are not copied, unless a flag names them. */
 const systemFolders = [
   '/usr',
   '/lib',
@@ -146,7 +146,7 @@ const isNotCompared = (path: string): boolean =>
 /** A flag names the admission settings, which name a kubeconfig, which names a certificate. */
 const longestChain = 4
 
-/** What a master has of its control plane's needs, and the files that these name. */
+/** Lists the files on a master that its control plane needs, and the files that they refer to. */
 export async function listNeeded(host: Host, { wanted, mounts, outputs }: Needs): Promise<Listing> {
   const all = new Map<string, ListedFile>()
   const folders = [...new Set(mounts.map(({ mountPath }) => mountPath))].filter((path) => path !== '/')

@@ -41,7 +41,10 @@ export function podSettings(manifest: string, component: string): PodSettings {
   }
 }
 
-/** kubeadm derives a probe's target from flags, and its patience at the start from a timeout that it does not store. */
+/**
+ * kubeadm derives a probe's target from flags, and the startup probe's `failureThreshold` from a timeout that it does
+ * not store.
+ */
 const target = ['host', 'port', 'scheme']
 const derived: Record<string, readonly string[]> = {
   livenessProbe: target,

@@ -14,7 +14,7 @@ import {
 import { type AgentSettings, clusterIn } from '../settings.ts'
 import type { ObservedCluster } from './observe.ts'
 
-/** kubeadm has had its present format, v1beta4, for one release before. */
+/** kubeadm introduced its current format, v1beta4, one release earlier. */
 const oldestVersion = '1.32.0'
 
 export function adoptionProblems({ version, facts, nodes }: ObservedCluster): Problem[] {
@@ -61,7 +61,7 @@ export function adoptionProblems({ version, facts, nodes }: ObservedCluster): Pr
   return problems
 }
 
-/** What workers use for the API, if it was chosen from another computer. */
+/** The balancer that workers use, if an operator chose it from another computer. */
 function balancerOf(nodes: ObservedCluster['nodes']): { balancer?: BalancerSpec } {
   const gateway = nodes.find((node) => node.gateway)
   const { kind, address } = gateway?.gateway ?? {}
@@ -76,7 +76,7 @@ function balancerOf(nodes: ObservedCluster['nodes']): { balancer?: BalancerSpec 
   return other ? { balancer: { kind: 'external', address: other } } : {}
 }
 
-/** What a master's agent was told by the operator who came before. */
+/** The settings that a previous operator gave a master's agent. */
 export const settingsIn = ({ facts }: ObservedCluster): AgentSettings | undefined =>
   [...facts.values()].find(({ settings }) => settings?.role === 'master')?.settings
 
@@ -87,7 +87,7 @@ const ipv4Range = (ranges = ''): string | undefined =>
     .map((range) => range.trim())
     .find(tryRange)
 
-/** The declaration of a cluster that kubeadm made, from what was seen of it. */
+/** Derives the declaration of a cluster that kubeadm made from an observation. */
 export function declarationOf(
   cluster: string,
   seen: ObservedCluster,

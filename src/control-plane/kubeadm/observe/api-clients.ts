@@ -28,7 +28,7 @@ interface Workload extends KubeObject {
   spec?: { template?: Pod; jobTemplate?: Workload }
 }
 
-/** Their next pods count too. */
+/** These workloads' templates are read too, because their future pods will use them. */
 const workloadPaths = [
   'apps/v1/daemonsets',
   'apps/v1/deployments',
@@ -147,7 +147,7 @@ export async function withRunningSettings(
   })
 }
 
-/** Those of the control plane go with it. */
+/** The kubeconfigs of the control plane are removed together with it. */
 const isUsersFile = (path: string): boolean =>
   !nodeKubeconfigs.includes(path) && !/^\/etc\/kubernetes\/(controller-manager|scheduler)\.conf$/.test(path)
 

@@ -5,7 +5,7 @@ import { entriesFor } from './hosts-file.ts'
 
 export const endpointName = (cluster: string): string => `api.${cluster}.internal`
 
-/** Holdfast made it up, so only the hosts files of nodes have it. */
+/** Whether Holdfast generated the name. Only the nodes' hosts files resolve such a name. */
 export const isOwnName = (name: string): boolean => /^api\..+\.internal$/.test(name)
 
 export const urlOf = ({ name, port }: HostsCluster['endpoint']): string => `https://${name}:${port}`

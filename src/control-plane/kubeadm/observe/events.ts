@@ -17,8 +17,8 @@ import type { StateStore } from '../../../state/store/store.ts'
 const timeoutMs = 4_000
 
 /**
- * The events of the masters' agents; those of workers record none. What is fetched is copied to the state store, so a
- * master that is silent or gone still has the events that were last seen.
+ * The events of the masters' agents; those of workers record none. Fetched events are copied to the state store, so
+ * they remain available when a master is unreachable or gone.
  */
 export async function fetchEvents(
   store: StateStore,

@@ -13,7 +13,7 @@ import * as paths from '../paths.ts'
 import { type AgentSettings, settingsFormat } from '../settings.ts'
 import { certificateFiles, certificateIn, masterCertificates, namesIn } from './certificates.ts'
 
-/** What a host says about itself. Reading it changes nothing, and needs no agent. */
+/** The facts about a host. Reading them changes nothing and needs no agent. */
 export interface HostFacts {
   /** The node that its kubelet is. */
   nodeName?: string | undefined
@@ -30,7 +30,7 @@ export interface HostFacts {
   /** Files that Holdfast copied from another master. */
   copied: string[]
   hasKubeadm: boolean
-  /** Of the installed program. The one that runs may be older. */
+  /** The version of the installed kubelet. The running one may be older. */
   kubeletVersion?: string | undefined
   enforcesSelinux: boolean
   /** Packets between its own pods pass the rules of Services and NetworkPolicies. */
@@ -64,14 +64,14 @@ export interface HostFacts {
   gateway?: string | undefined
   /** Does not start etcd without data. */
   isGuarded: boolean
-  /** Since the last backup, or since it could take one. */
+  /** The time since the last backup, or since the host could first take one. */
   backupAgeMs?: number | undefined
   /** The agent's files are there, in whatever version. */
   hasAgentFiles: boolean
   settings?: AgentSettings | undefined
-  /** Of the declared settings that it has. */
+  /** The fingerprint of the declared settings that it has. */
   fingerprint?: Fingerprint | undefined
-  /** These are changing, or their change was interrupted. */
+  /** Its settings are changing, or their change was interrupted. */
   isConfiguring: boolean
   /** What its agent waits for; undefined if none runs. */
   waiting?: Record<string, unknown> | undefined

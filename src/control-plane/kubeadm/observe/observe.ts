@@ -26,7 +26,7 @@ import { addressIn } from './hosts-file.ts'
 import { addressOfType, listNodes, marksOf, nameOf, whyNotReady } from './nodes.ts'
 import { type RecordedSettings, recordedFormat, recordedKey } from './recorded-settings.ts'
 
-/** A cluster that kubeadm made, seen over SSH. */
+/** A cluster that kubeadm made, observed over SSH. */
 export interface ObservedCluster extends HostsCluster {
   /** The Kubernetes version that kubeadm recorded. */
   version: string
@@ -277,10 +277,10 @@ export async function noticeLostData(node: HostNode, pods: Manifests, host: () =
 const leastGraceMs = 500
 
 /**
- * The answers of hosts, without waiting until SSH gives up on those that are probably down. Such a host gets twice as long
- * as the others needed. Otherwise a slow connection would make a host that only lacks its etcd look dead.
+ * The answers of hosts, without waiting until SSH gives up on those that are probably down. Such a host gets twice as
+ * long as the others needed. Otherwise a slow connection would make a host that only lacks its etcd look dead.
  * @param isDown for each host, whether etcd or Kubernetes has given up on it
- * @param patience every host has at least this long
+ * @param minimumWait no host is given up before this resolves
  */
 export function withoutStragglers<T>(
   asked: readonly Promise<T>[],

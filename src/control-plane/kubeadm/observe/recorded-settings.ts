@@ -50,7 +50,7 @@ export const recordedFormat: Format<RecordedSettings> = jsonFormat(
   }),
 )
 
-/** Of a master's settings that change its manifests. Undefined if it has none. */
+/** A digest of the settings that change a master's manifests. Undefined if there are none. */
 export function controlPlaneDigest(fingerprint: Fingerprint = {}): string | undefined {
   const digests = [...COMPONENT_FIELDS, 'etcd', 'featureGates', 'oidc', 'auditPolicy'].map(
     (field) => fingerprint[field],

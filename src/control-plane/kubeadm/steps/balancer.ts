@@ -108,7 +108,7 @@ export async function startBalancer(
   await host.writeFile(unitFile(unit), unitText, { mode: 0o644 })
   await host.run(['sh', '-c', startScript])
   const connection = { ...ready.connection, proxy: await proxyOn(host, [endpoint.port, port]) }
-  // A balancer that runs counts as done, so one that does not work is removed.
+  // A running balancer counts as finished, so a broken one is removed.
   const requestAt = (address: string, at: number): Promise<void> =>
     untilAnswered({ ...connection, server: `https://${address}:${at}` }).catch((error: unknown) =>
       giveUp(host, error),
@@ -219,7 +219,7 @@ export async function stopBalancer(host: Host): Promise<void> {
 }
 
 /**
- * Earlier balancers close the connections of a busy apiserver. That of commit dd27bbd also needs anonymous requests, and a
+ * Earlier balancers close the connections of a busy apiserver. One earlier version also needs anonymous requests, and a
  * firewall may reject its redirection. Pure.
  */
 export const isOutdated = (config = ''): boolean => /expect status 200\n|shutdown-sessions/.test(config)

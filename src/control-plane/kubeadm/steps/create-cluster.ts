@@ -180,7 +180,7 @@ export async function foundCluster(context: StepContext, names: readonly string[
   await host.run(['rm', '-f', foundingMark])
 }
 
-/** Before the first host changes. Those that were bare have them. */
+/** Runs before the first host changes. Hosts whose programs Holdfast installed already have the images. */
 async function pullAllImages(context: StepContext, configuration: ClusterConfiguration): Promise<void> {
   await inBatches(context.cluster.spec.hosts ?? [], hostsAtOnce, async ({ name, address: login, role }) => {
     const host = context.hostOf(name, login)
@@ -212,7 +212,7 @@ async function registration(host: Host, name: string, address: string): Promise<
 const joinFile = '/etc/kubernetes/holdfast-join.yaml'
 const discoveryFile = '/etc/kubernetes/holdfast-discovery.conf'
 
-/** Makes hosts nodes of the cluster. The token is valid for this only. */
+/** Joins hosts to the cluster. The token is deleted afterwards. */
 export async function joinHosts(context: StepContext, names: readonly string[]): Promise<void> {
   const seen = await context.observe()
   const { host: master, node } = workingMaster(context, seen)

@@ -86,7 +86,10 @@ export async function nameEndpoints(context: StepContext, names: readonly string
   }
 }
 
-/** A kubelet would keep its connections past a new balancer, or through one that has just ended. Pure. */
+/**
+ * Whether kubelet must restart, because its connections would bypass a new balancer or use one that has just stopped.
+ * Pure.
+ */
 function needsNewConnections(seen: ObservedCluster, node: HostNode, route: ApiRoute): boolean {
   const server = seen.facts.get(node.name)?.servers['kubelet.conf']
   const isPointedNext = seen.usingOldAddress.includes(node.name) && server !== urlOf(seen.endpoint)
@@ -95,7 +98,7 @@ function needsNewConnections(seen: ObservedCluster, node: HostNode, route: ApiRo
   return !isPointedNext && (isMoved || !keepsBalancer)
 }
 
-/** A master that no longer hears the others would claim their address too. */
+/** A leaving master that no longer receives the others' VRRP packets would claim the shared address too. */
 async function stopLeavingGateways(context: StepContext, { nodes }: ObservedCluster): Promise<void> {
   const leaving = nodes.filter(
     ({ name, gateway, unreachable }) =>

@@ -49,7 +49,7 @@ export async function keepingPodsReady(
     (await api.tryGet(`/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/${node.name}`))
       ?.metadata?.resourceVersion
   const first = await renewal()
-  // An unchanged lease after a whole period was renewed before the first look.
+  // If the lease is unchanged after a whole period, it was renewed before the first read.
   await until(async () => (await renewal()) !== first, { ...patience, timeoutMs: 10_000 })
   await sleep(reportsWithinMs)
   const unready = async (): Promise<string | undefined> => {

@@ -100,7 +100,10 @@ export async function certifyMasters(context: StepContext, names: readonly strin
   }
 }
 
-/** Nodes must not use a name before the apiserver has loaded its certificate. Without a notice, that takes a minute. */
+/**
+ * Nodes must not use a name before the apiserver has loaded its certificate. That takes a minute if it misses the file
+ * change.
+ */
 async function untilServed(
   { apiserverOn }: StepContext,
   host: ConnectedNode['host'],

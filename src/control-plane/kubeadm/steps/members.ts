@@ -94,7 +94,7 @@ export async function removeMember(
   const etcd = await otherMember(context, seen, node)
   const leaderId = seen.etcd.statuses.find(({ serves }) => serves)?.status?.leaderId
   const leader = seen.nodes.find((one) => one.memberId === leaderId && !one.unreachable)
-  // Not every kernel can do that, and it only saves seconds.
+  // Not every kernel can close these connections, and doing so only saves seconds.
   if (node.memberError && leader)
     await endConnections(connected(context, leader).host, 'main', node.address).catch(() => {})
   await retry(

@@ -17,7 +17,7 @@ import { hostsNamed, type StepContext } from './step-context.ts'
 
 const resetTimeoutMs = 10 * 60_000
 
-/** Takes workers out of the cluster. A dead one is only forgotten; one that answers is cleaned up. */
+/** Removes workers from the cluster. A dead one only loses its Node; one that answers is also reset. */
 export async function removeHosts(context: StepContext, names: readonly string[]): Promise<void> {
   const seen = await context.observe()
   for (const { name, host } of hostsNamed(context, names)) {

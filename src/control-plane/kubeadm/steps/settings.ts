@@ -72,10 +72,13 @@ export async function configureHosts(context: StepContext, names: readonly strin
   }
 }
 
-/** For the requests that the apiserver has already got. */
+/** Time for the requests that the apiserver has already received. */
 const lastRequestsMs = 1_000
 
-/** A load balancer that cannot be told still notices by its own checks. */
+/**
+ * Drains a master's apiserver during an action. A load balancer that cannot be reached still notices the outage through
+ * its health checks.
+ */
 export async function whileDrained(
   context: StepContext,
   { nodes }: ObservedCluster,

@@ -49,7 +49,7 @@ const legacy = {
   script: `${stateFolder}/back-up-etcd.sh`,
 }
 
-/** Comes before any change, because a host that cannot run the agent must not be found halfway. */
+/** Runs before any change, so that a host that cannot run the agent is not discovered halfway. */
 export async function copyAgents(context: StepContext, names: readonly string[]): Promise<void> {
   await inBatches(hostsNamed(context, names), hostsAtOnce, ({ host }) => context.agents.install(host))
 }

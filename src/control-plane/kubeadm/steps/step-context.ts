@@ -12,7 +12,7 @@ import type { Access } from '../connect/access.ts'
 import type { Agents } from '../connect/agents.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 
-/** What the steps work with. Each looks again and decides by what exists. */
+/** The context of the steps. Each step observes the cluster again and decides from its current state. */
 export interface StepContext extends Access, Software<Host> {
   cluster: ClusterSpec
   /** The masters that the cluster will have. */
@@ -48,7 +48,7 @@ export const hostsNamed = (
     .filter(({ name }) => names.includes(name))
     .map(({ name, address }) => ({ name, address, host: hostOf(name, address) }))
 
-/** The master that new ones are made like: one that works, and stays if possible. Pure. */
+/** The master that new ones are copied from: one that works and, if possible, stays a master. Pure. */
 export function modelAmong(
   nodes: readonly HostNode[],
   wanted: readonly string[],

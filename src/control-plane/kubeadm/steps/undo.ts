@@ -41,7 +41,7 @@ export interface Conversion {
   original?: Original | undefined
 }
 
-/** What led nodes to the API. */
+/** How nodes reached the API before the conversion. */
 interface Original {
   /** The name that the conversion takes. */
   endpoint: string
@@ -94,7 +94,7 @@ export function originalOf(seen: ObservedCluster): Original | undefined {
   }
 }
 
-/** Leads every node to the API as before. Its load balancer goes last. */
+/** Restores every node's former route to the API. Its load balancer is removed last. */
 export async function restoreEndpoint(context: StepContext, names: readonly string[]): Promise<void> {
   const original = (await readConversion(context.store, context.cluster.metadata.name))?.original
   if (!original) throw new Error('there is no record of the cluster before its conversion')
@@ -127,7 +127,10 @@ export async function restoreEndpoint(context: StepContext, names: readonly stri
   }
 }
 
-/** No update follows that would give them a worker's settings, so they lose the masters' texts and files here. */
+/**
+ * These masters lose the texts and files of their settings here, because no update follows that would give them a
+ * worker's settings.
+ */
 export async function undoMasters(context: StepContext, names: readonly string[]): Promise<void> {
   const seen = await context.observe()
   for (const one of nodesNamed(context, seen, names))

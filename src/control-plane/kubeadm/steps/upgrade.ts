@@ -62,7 +62,7 @@ async function upgradeNode(context: StepContext, seen: ObservedCluster, one: Con
   const upgraded = { ...configuration, kubernetesVersion: `v${version}` }
   const prepare = (other: ConnectedNode): Promise<void> =>
     prepareNode(context, seen, other, upgraded, !!addons['kube-proxy'])
-  // What may fail on any node comes before the first change.
+  // Everything that may fail on any node runs before the first change.
   const prepared = isFirst ? seen.nodes.filter(({ unreachable }) => !unreachable) : [node]
   for (const other of prepared) await prepare(connected(context, other))
 
@@ -111,7 +111,7 @@ async function prepareNode(
   if (await hasOwnPrograms(host)) await copyImages(context, host, version)
   else if (isMaster(node) || hasProxy)
     await pullImagesOn(context, host, { ...node, isMaster: isMaster(node) }, configuration)
-  // Once the cluster has the version, nothing else would tell that this node still needs its turn.
+  // Once the cluster has the version, only this file shows that the node still has to be upgraded.
   const isAhead = present !== version && compareVersions(node.versions?.[0] ?? '', version) >= 0
   if (isAhead) await host.writeFile(inKubernetes(`${workFolder}/due`), '')
 }
@@ -165,7 +165,10 @@ async function upgradePackages(
 export const etcdImageTag = (version: string): string | undefined =>
   versionError(version) ? undefined : `${componentVersions(version).etcd}-0`
 
-/** A cluster that names the image of etcd of its old version gets that of the new one. One that an administrator chose stays. */
+/**
+ * If the cluster pins the etcd image of its old version, it gets that of the new one. An image that an administrator
+ * chose stays.
+ */
 export function withEtcdImage(
   { configuration, version }: ObservedCluster,
   wanted: string,
