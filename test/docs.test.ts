@@ -86,7 +86,8 @@ const named = (command: Command, word: string): Command | undefined =>
 /** The verb, and what follows it where it has verbs of its own; every option must be one of theirs. */
 function isCommand(words: readonly string[]): boolean {
   const rest = [...words]
-  while (rest[0]?.startsWith('--')) rest.splice(0, ['--name', '--state'].includes(rest[0]) ? 2 : 1)
+  while (rest[0]?.startsWith('--'))
+    rest.splice(0, ['--cluster', '--name', '--state'].includes(rest[0]) ? 2 : 1)
   const [verb = '', next = '', third = ''] = rest
   // `holdfast COMMAND` is a place to be filled in; an installation is asked of the start script itself.
   if (/^[A-Z]+$/.test(verb) || verb === '' || verb === '…') return true
@@ -106,7 +107,9 @@ const page = (name: string) => pages.find(({ path }) => path === name)?.text ?? 
 test('the page of commands has every verb', () => {
   const headings = [...page('docs/cli.md').matchAll(/^## (.+)$/gm)].map((match) => match[1])
 
-  expect(headings.sort()).toEqual(program.commands.map((command) => command.name()).sort())
+  const listed = program.createHelp().visibleCommands(program)
+
+  expect(headings.sort()).toEqual(['Older spellings', ...listed.map((command) => command.name())].sort())
 })
 
 test('the table in the README has every page, once', () => {

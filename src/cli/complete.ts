@@ -3,7 +3,7 @@ import { pathToFileURL } from 'node:url'
 import type { Argument, Command, Option } from 'commander'
 import { homeFolders } from '../base/system/home.ts'
 import { type Cli, storeOf } from './context.ts'
-import { type Place, resolveCommand } from './resolve-command.ts'
+import { type Position, resolveCommand } from './resolve-command.ts'
 
 /** A possible next word. */
 interface Candidate {
@@ -26,16 +26,17 @@ export async function complete(cli: Cli, program: Command, words: readonly strin
 
 async function candidates(cli: Cli, program: Command, words: readonly string[]): Promise<Candidate[]> {
   const current = words.at(-1) ?? ''
-  const place = resolveCommand(program, words.slice(0, -1))
-  if (place.pending) return beginning(current, await valuesOfOption(cli, place, place.pending))
-  if (place.command.name() === 'help') return verbs(resolveCommand(program, place.operands).command, current)
-  if (current.startsWith('-') && !place.passedOn) return options(cli, place, current)
-  if (place.command.commands.length > 0) return verbs(place.command, current)
-  const argument = nextArgument(place)
-  return argument ? beginning(current, await valuesOfArgument(cli, place, argument)) : []
+  const position = resolveCommand(program, words.slice(0, -1))
+  if (position.pending) return beginning(current, await valuesOfOption(cli, position, position.pending))
+  if (position.command.name() === 'help')
+    return verbs(resolveCommand(program, position.operands).command, current)
+  if (current.startsWith('-') && !position.passedOn) return options(cli, position, current)
+  if (position.command.commands.length > 0) return verbs(position.command, current)
+  const argument = nextArgument(position)
+  return argument ? beginning(current, await valuesOfArgument(cli, position, argument)) : []
 }
 
-function nextArgument({ command, operands, passedOn }: Place): Argument | undefined {
+function nextArgument({ command, operands, passedOn }: Position): Argument | undefined {
   const { registeredArguments } = command
   const last = registeredArguments.at(-1)
   if (passedOn) return undefined
@@ -45,31 +46,35 @@ function nextArgument({ command, operands, passedOn }: Place): Argument | undefi
 const beginning = (current: string, found: Candidate[]): Candidate[] =>
   found === fileNames ? found : found.filter(({ word }) => word.startsWith(current))
 
-/** Suggests aliases of a command only if no name matches: showing both `clusters` and `cluster` would not help. */
-function verbs({ commands }: Command, current: string): Candidate[] {
-  const named = commands.map((verb) => ({
-    word: verb.name(),
-    description: firstSentence(verb.description()),
-  }))
-  const fitting = beginning(current, named)
-  if (fitting.length > 0) return fitting
-  return beginning(
-    current,
-    commands.flatMap((verb) =>
-      verb.aliases().map((word) => ({ word, description: firstSentence(verb.description()) })),
-    ),
-  )
+/** Suggests aliases and hidden commands only if no name matches: showing both `clusters` and `cluster` would not help. */
+function verbs(parent: Command, current: string): Candidate[] {
+  const matches = (commands: readonly Command[], wordsOf: (command: Command) => string[]): Candidate[] =>
+    beginning(
+      current,
+      commands.flatMap((one) =>
+        wordsOf(one).map((word) => ({ word, description: firstSentence(one.description()) })),
+      ),
+    )
+  const visible = parent
+    .createHelp()
+    .visibleCommands(parent)
+    .filter((one) => parent.commands.includes(one))
+  const named = matches(visible, (one) => [one.name()])
+  return named.length > 0 ? named : matches(parent.commands, (one) => [one.name(), ...one.aliases()])
 }
 
-/** `--na` or `--name=tr`. */
-async function options(cli: Cli, place: Place, current: string): Promise<Candidate[]> {
-  const visible = place.command.createHelp().visibleOptions(place.command)
-  const named = visible.find(({ long, required }) => required && current.startsWith(`${long}=`))
+/** `--cl` or `--cluster=tr`. */
+async function options(cli: Cli, position: Position, current: string): Promise<Candidate[]> {
+  const { command } = position
+  const named = command.options.find(({ long, required }) => required && current.startsWith(`${long}=`))
   if (!named) {
-    const longs = visible.map(({ long, description }) => ({ word: long ?? '', description }))
+    const longs = command
+      .createHelp()
+      .visibleOptions(command)
+      .map(({ long, description }) => ({ word: long ?? '', description }))
     return beginning(current, longs)
   }
-  const values = await valuesOfOption(cli, place, named)
+  const values = await valuesOfOption(cli, position, named)
   if (values === fileNames) return values
   return beginning(
     current,
@@ -79,23 +84,24 @@ async function options(cli: Cli, place: Place, current: string): Promise<Candida
 
 const firstSentence = (text: string): string => text.split(/[.;] |\.$/)[0] ?? ''
 
-async function valuesOfOption(cli: Cli, place: Place, option: Option): Promise<Candidate[]> {
+async function valuesOfOption(cli: Cli, position: Position, option: Option): Promise<Candidate[]> {
   if (option.argChoices) return option.argChoices.map((word) => ({ word }))
-  if (option.attributeName() === 'name') return candidatesOf(await clusterNames(cli, place))
-  if (option.attributeName() === 'on') return candidatesOf(await machineNames(cli, place))
+  if (option.long === '--cloud') return candidatesOf((await import('../clouds/registry.ts')).cloudNames)
+  if (option.attributeName() === 'name') return candidatesOf(await clusterNames(cli, position))
+  if (option.attributeName() === 'on') return candidatesOf(await machineNames(cli, position))
   return option.flags.includes('<file>') ? fileNames : []
 }
 
-async function valuesOfArgument(cli: Cli, place: Place, argument: Argument): Promise<Candidate[]> {
+async function valuesOfArgument(cli: Cli, position: Position, argument: Argument): Promise<Candidate[]> {
   if (argument.argChoices) return argument.argChoices.map((word) => ({ word }))
   switch (argument.name()) {
     case 'NAME':
-      // The name of an existing cluster is no use for a new one.
-      return place.path[0] === 'create' ? [] : candidatesOf(await clusterNames(cli, place))
+      // The name of an existing cluster is not valid for a new one.
+      return position.path[0] === 'create' ? [] : candidatesOf(await clusterNames(cli, position))
     case 'GROUP':
-      return candidatesOf([...(await groupNames(cli, place)), ...(await clustersOfGet(cli, place))])
+      return candidatesOf([...(await groupNames(cli, position)), ...(await clustersOfGet(cli, position))])
     case 'MACHINE':
-      return candidatesOf(await machineNames(cli, place))
+      return candidatesOf(await machineNames(cli, position))
     case 'FILE':
     case 'IMAGE':
       return fileNames
@@ -108,10 +114,9 @@ const candidatesOf = (words: readonly string[]): Candidate[] => [...new Set(word
 
 const homeOf = ({ io }: Cli): string => homeFolders(io.env, io.userHome).home
 
-/** Keys in the store with a prefix. */
-async function storeKeys(cli: Cli, place: Place): Promise<string[]> {
+async function storeKeys(cli: Cli, position: Position): Promise<string[]> {
   const url =
-    place.values.get('state') ?? (storeOf(cli.io.env) || pathToFileURL(join(homeOf(cli), 'store')).href)
+    position.values.get('state') ?? (storeOf(cli.io.env) || pathToFileURL(join(homeOf(cli), 'store')).href)
   const store = await cli.store({ state: url })
   return store.list('')
 }
@@ -119,31 +124,31 @@ async function storeKeys(cli: Cli, place: Place): Promise<string[]> {
 const matching = (keys: readonly string[], pattern: RegExp): string[] =>
   keys.flatMap((key) => pattern.exec(key)?.[1] ?? [])
 
-const clusterNames = async (cli: Cli, place: Place): Promise<string[]> =>
-  matching(await storeKeys(cli, place), /^([^/]+)\/cluster\.yaml$/)
+const clusterNames = async (cli: Cli, position: Position): Promise<string[]> =>
+  matching(await storeKeys(cli, position), /^([^/]+)\/cluster\.yaml$/)
 
 /** `get ig try` lists a cluster's groups, but `edit ig` accepts only a group. */
-const clustersOfGet = async (cli: Cli, place: Place): Promise<string[]> =>
-  place.path[0] === 'get' && place.operands.length === 0 && !place.values.has('name')
-    ? clusterNames(cli, place)
+const clustersOfGet = async (cli: Cli, position: Position): Promise<string[]> =>
+  position.path[0] === 'get' && position.operands.length === 0 && !position.values.has('name')
+    ? clusterNames(cli, position)
     : []
 
-const namedCluster = (cli: Cli, place: Place): string | undefined =>
-  place.values.get('name') ?? (cli.io.env['HOLDFAST_CLUSTER'] || undefined)
+const namedCluster = (cli: Cli, position: Position): string | undefined =>
+  position.values.get('name') ?? (cli.io.env['HOLDFAST_CLUSTER'] || undefined)
 
 /** Groups of the named cluster, or of all clusters. */
-async function groupNames(cli: Cli, place: Place): Promise<string[]> {
-  const cluster = namedCluster(cli, place)
-  const keys = await storeKeys(cli, place)
+async function groupNames(cli: Cli, position: Position): Promise<string[]> {
+  const cluster = namedCluster(cli, position)
+  const keys = await storeKeys(cli, position)
   const wanted = cluster === undefined ? keys : keys.filter((key) => key.startsWith(`${cluster}/`))
   return matching(wanted, /^[^/]+\/groups\/([^/]+)\.yaml$/)
 }
 
 /** Read from the local cloud's files, so its process does not have to run. */
-async function machineNames(cli: Cli, place: Place): Promise<string[]> {
+async function machineNames(cli: Cli, position: Position): Promise<string[]> {
   const { clusterNames: recorded, readCluster } = await import('../clouds/local/records/records.ts')
   const home = { dir: homeOf(cli) }
-  const cluster = namedCluster(cli, place)
+  const cluster = namedCluster(cli, position)
   const clusters = cluster === undefined ? await recorded(home) : [cluster]
   const records = await Promise.all(clusters.map((name) => readCluster(home, name)))
   return records.flatMap((one) => one?.machines.map(({ id }) => id) ?? [])

@@ -8,11 +8,11 @@ import type { StateStore } from '../state/store/store.ts'
 import { type Colours, coloursFor } from './colours.ts'
 import type { Io } from './io.ts'
 import { withCommandName } from './io.ts'
-import { needsRunningCluster } from './needs-cluster.ts'
 import { createRenderer } from './render.ts'
 
 /** Options that every command accepts. */
 export interface CommonOptions {
+  /** The cluster, from `--cluster` or `--name`. */
   name?: string
   state?: string
   output?: OutputFormat
@@ -36,9 +36,11 @@ export interface Cli {
   readonly colours: Colours
   /** The exit code if nothing throws. */
   exitCode: number
+  /** The running command, such as `host convert`. Suggested commands keep the spelling that the user chose. */
+  command: string
   home(): Home
   store(options: CommonOptions): Promise<StateStore>
-  /** The name given as an argument or with `--name`. */
+  /** The name given as an argument or with `--cluster`. */
   namedHere(argument: string | undefined, options: CommonOptions): string | undefined
   /** The same, or else HOLDFAST_CLUSTER. */
   givenName(argument: string | undefined, options: CommonOptions): string | undefined
@@ -71,6 +73,7 @@ export function createCli(given: Io): Cli {
     data: given.out,
     colours: coloursFor(io),
     exitCode: 0,
+    command: '',
     home() {
       home ??= ownedHome(io)
       return home
@@ -80,13 +83,8 @@ export function createCli(given: Io): Cli {
       return openStore(options.state ?? (storeOf(io.env) || cli.home().storeUrl))
     },
     namedHere(argument, options) {
-      if (argument !== undefined && options.name !== undefined && argument !== options.name) {
-        throw new InvalidInputError(
-          `You gave two different names: ${argument} and --name ${options.name}`,
-          [],
-          'Give one of them. Nothing was changed.',
-        )
-      }
+      if (argument !== undefined && options.name !== undefined && argument !== options.name)
+        throw givenTwice('clusters', argument, options.name)
       return argument ?? options.name
     },
     givenName: (argument, options) =>
@@ -107,7 +105,7 @@ export function createCli(given: Io): Cli {
       throw new InvalidInputError(
         `There are several clusters: ${names.join(', ')}`,
         [],
-        'Name one as an argument, with --name, or in HOLDFAST_CLUSTER.',
+        'Name one as an argument, with --cluster, or in HOLDFAST_CLUSTER.',
       )
     },
     operate: (options, action) => operate(cli, options, action),
@@ -169,6 +167,13 @@ async function operate<T>(cli: Cli, options: CommonOptions, action: (operation: 
   }
 }
 
+export const givenTwice = (what: string, first: string, second: string): InvalidInputError =>
+  new InvalidInputError(
+    `You gave two different ${what}: ${first} and ${second}`,
+    [],
+    'Give one of them. Nothing was changed.',
+  )
+
 const noClusters = (store: StateStore) =>
   new HoldfastError('cluster-not-found', `There is no cluster in ${store.location}`, {
     remedy: 'Create one with `holdfast up`.',
@@ -193,4 +198,30 @@ const hubFence = async (): Promise<RestoreHooks> =>
 const restoreHooks: RestoreHooks = {
   beforeOlderData: async (...given) => (await hubFence()).beforeOlderData(...given),
   afterOlderData: async (...given) => (await hubFence()).afterOlderData(...given),
+}
+
+/**
+ * Runs an action that needs a running cluster. If there is none, the error says how to create it. If its cloud or
+ * declaration prevents that, the error says so, as `update cluster --yes` would.
+ */
+async function needsRunningCluster<T>(
+  operation: Operation,
+  cluster: string,
+  action: () => Promise<T>,
+): Promise<T> {
+  try {
+    return await action()
+  } catch (error) {
+    if (!(error instanceof HoldfastError) || error.code !== 'cluster-not-made') throw error
+    const { planCluster } = await import('../operations/cluster/plan.ts')
+    // If even the plan fails, report what is already known.
+    const problems = await planCluster(operation, cluster).then(
+      (plan) => plan.problems,
+      () => [],
+    )
+    if (!problems.some(({ severity }) => severity === 'error')) throw error
+    throw new InvalidInputError(`Cluster ${cluster} was not created, and its declaration has errors`, [
+      ...problems,
+    ])
+  }
 }

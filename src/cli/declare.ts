@@ -12,7 +12,7 @@ export interface DeclaredInput {
   problems: Problem[]
 }
 
-/** The registry loads the schemas, which `--help` and completion do without. */
+/** The registry loads the schemas, which would slow down `--help`. */
 const runsHere = async (declaration: Declaration | undefined): Promise<boolean> =>
   declaration !== undefined &&
   (await import('../clouds/registry.ts')).runsOnThisHost(declaration.cluster.spec)

@@ -6,7 +6,7 @@ import type { Verdict } from '../features/drills/verdict.ts'
 import { bringUp } from './commands/up.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { watchDrill } from './drill-run.ts'
-import { printData, renderTable } from './print.ts'
+import { isTable, printResult, renderTable } from './print.ts'
 
 export interface DemoOptions extends CommonOptions {
   wait: number
@@ -37,17 +37,16 @@ export interface DemoReport {
  */
 export async function runDemo(cli: Cli, name: string, options: DemoOptions): Promise<boolean> {
   const { bold } = cli.colours
-  const { output = 'table' } = options
-  const say = output === 'table' ? cli.io.out : () => {}
+  const print = isTable(options) ? cli.io.out : () => {}
   const started = performance.now()
   const elapsedMs = (): number => Math.round(performance.now() - started)
-  const isThere = await mayBeUsed(cli, name, options)
-  say(`${bold('1.')} Create three masters in three zones and a worker\n`)
+  const exists = await mayBeUsed(cli, name, options)
+  print(`${bold('1.')} Create three masters in three zones and a worker\n`)
   // In an existing cluster, the number of workers is up to the user.
-  const workers = isThere ? {} : { workers: '1' }
+  const workers = exists ? {} : { workers: '1' }
   await bringUp(cli, name, { ...options, masters: '3', zones: 'a,b,c', ...workers })
   const upMs = elapsedMs()
-  say(`\n${bold('2.')} Start an application: two replicas behind a load balancer, with data on a claim\n`)
+  print(`\n${bold('2.')} Start an application: two replicas behind a load balancer, with data on a claim\n`)
   const { startGuestbook } = await import('../features/drills/operations/guestbook.ts')
   const application = await cli.operateOn(options, name, (operation, cluster) =>
     startGuestbook(operation, cluster),
@@ -61,7 +60,7 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
       isPlain: true,
       isPatient: true,
     })
-  say(`\n${bold('3.')} Kill a master that does not lead etcd\n`)
+  print(`\n${bold('3.')} Kill a master that does not lead etcd\n`)
   const follower = await kill('follower')
   if (!(await hasHealed(cli, name, options, follower))) {
     throw new HoldfastError(
@@ -72,12 +71,12 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
       },
     )
   }
-  say(`\n${bold('4.')} Kill the master that leads etcd\n`)
+  print(`\n${bold('4.')} Kill the master that leads etcd\n`)
   const leader = await kill('leader')
   const passed = await hasHealed(cli, name, options, leader)
   const report: DemoReport = { cluster: name, passed, upMs, totalMs: elapsedMs(), follower, leader }
-  say(`\n${summary(report)}\n${bold(name)} keeps running. Try next:\n${nextSteps(name, application)}`)
-  if (output !== 'table') printData(cli, report, output)
+  print(`\n${summary(report)}\n${bold(name)} keeps running. Try next:\n${nextSteps(name, application)}`)
+  printResult(cli, options, report)
   return passed
 }
 
@@ -100,18 +99,18 @@ async function hasHealed(cli: Cli, name: string, options: DemoOptions, drill: Dr
  */
 async function mayBeUsed(cli: Cli, name: string, options: DemoOptions): Promise<boolean> {
   const { tryReadDeclared } = await import('../state/declared.ts')
-  const isThere = (await tryReadDeclared(await cli.store(options), name)) !== undefined
-  if (isThere && name !== demoName && !options.yes) {
+  const exists = (await tryReadDeclared(await cli.store(options), name)) !== undefined
+  if (exists && name !== demoName && !options.yes) {
     throw new HoldfastError(
       'demo-of-another-cluster',
       `${name} already exists, and the demo would kill two of its masters`,
       {
-        remedy: 'Leave out --name to use a new cluster, or add --yes.',
+        remedy: 'Leave out the name to use a new cluster, or add --yes.',
         exitCode: 2,
       },
     )
   }
-  return isThere
+  return exists
 }
 
 function summary({ passed, follower, leader, upMs, totalMs }: DemoReport): string {
@@ -142,9 +141,9 @@ function summary({ passed, follower, leader, upMs, totalMs }: DemoReport): strin
 
 const nextSteps = (name: string, application: string | undefined): string =>
   [
-    `  holdfast --name ${name} kubectl get nodes -o wide`,
+    `  holdfast --cluster ${name} kubectl get nodes -o wide`,
     ...(application ? [`  curl --noproxy '*' ${application}`] : []),
-    `  holdfast drill run partition --name ${name}`,
+    `  holdfast drill run partition --cluster ${name}`,
     `  holdfast delete cluster ${name} --yes`,
     '',
   ].join('\n')

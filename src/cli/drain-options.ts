@@ -1,6 +1,7 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import type { DrainSettings } from '../core/steps.ts'
-import { durationMs } from './options.ts'
+import type { CliCommand } from './command.ts'
+import { durationMs, flagWords } from './options.ts'
 
 /** Options of every command that may drain a node. They have kops' names. */
 export interface DrainFlags {
@@ -8,7 +9,7 @@ export interface DrainFlags {
   drainTimeout?: number
 }
 
-export const withDrainOptions = (command: Command): Command =>
+export const withDrainOptions = (command: CliCommand): CliCommand =>
   command
     .option(
       '--drain-timeout <duration>',
@@ -29,9 +30,6 @@ export const drainSettings = ({ cloudonly, drainTimeout }: DrainFlags): DrainSet
   timeoutMs: drainTimeout,
 })
 
-/** The flags again, for the command that a plan suggests. */
+/** Repeats the flags, for the command that a plan suggests. */
 export const drainWords = ({ cloudonly, drainTimeout }: DrainFlags): string =>
-  [
-    cloudonly ? ' --cloudonly' : '',
-    drainTimeout === undefined ? '' : ` --drain-timeout ${Math.ceil(drainTimeout / 1000)}s`,
-  ].join('')
+  flagWords({ cloudonly, 'drain-timeout': drainTimeout && `${Math.ceil(drainTimeout / 1000)}s` })

@@ -10,7 +10,7 @@ import { onlyFleet } from './commands/fleet-verbs.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { resultLines } from './drill-report.ts'
 import { askUnlessLocal, type DrillRun } from './drill-run.ts'
-import { printData } from './print.ts'
+import { asText, printResult } from './print.ts'
 
 /** What `drill run kill-cluster -o json` prints. */
 export interface FleetDrillRun extends Omit<DrillRun, 'reports'> {
@@ -20,21 +20,17 @@ export interface FleetDrillRun extends Omit<DrillRun, 'reports'> {
 export async function drillFleet(
   cli: Cli,
   options: CommonOptions & { fleet?: string; yes?: boolean; leaveDataBehind?: boolean },
-  asked: KillClusterOptions,
+  request: KillClusterOptions,
 ): Promise<FleetDrillRun> {
   const fleet = options.fleet ?? (await onlyFleet(cli, options))
-  const chosen = await cli.operate(options, (operation) => chooseMemberOf(operation, fleet, asked))
+  const chosen = await cli.operate(options, (operation) => chooseMemberOf(operation, fleet, request))
   if (!options.yes) await askUnlessLocal(cli, chosen.on, options, [killCluster.name])
   const report = await cli.operate(options, (operation) =>
-    runKillCluster(operation, fleet, { ...asked, ...chosen, leaveDataBehind: options.leaveDataBehind }),
+    runKillCluster(operation, fleet, { ...request, ...chosen, leaveDataBehind: options.leaveDataBehind }),
   )
   const run = { cluster: report.cluster, passed: report.judgement.passed, reports: [report], skipped: [] }
-  const { output = 'table' } = options
-  if (output !== 'table') printData(cli, run, output)
-  else {
-    const { title, ...words } = fleetWords(report)
-    const lines = resultLines(report, { ...words, headline: cli.colours.bold(title) }, cli.colours)
-    cli.io.out(`${lines.join('\n')}\n`)
-  }
+  const { title, ...words } = fleetWords(report)
+  const lines = resultLines(report, { ...words, headline: cli.colours.bold(title) }, cli.colours)
+  printResult(cli, options, run, asText(lines))
   return run
 }

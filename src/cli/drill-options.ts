@@ -45,7 +45,7 @@ export function probeUrl(text: string): URL {
   return url
 }
 
-/** The workload creates 20 objects each second, and all have to be read back. */
+/** The load generator creates 20 objects each second, and all have to be read back. */
 const longestFaultMs = 15 * 60_000
 const shortestFaultMs = 5000
 

@@ -8,10 +8,9 @@ import { isRefusal } from '../features/drills/schedule.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { drillReportLines } from './drill-report.ts'
 import { createLiveView } from './live/view.ts'
-import { needsRunningCluster } from './needs-cluster.ts'
-import { printData, renderTable } from './print.ts'
+import { asText, isTable, printResult, renderTable } from './print.ts'
 
-/** Runs a drill with its live view, and prints what it found unless programs read the output. */
+/** Runs a drill with its live view, and prints its report unless `--output` asks for data. */
 export async function watchDrill(
   cli: Cli,
   cluster: string,
@@ -22,12 +21,9 @@ export async function watchDrill(
     title: `${cluster}: ${drill.name}${drill.on ? ` on ${drill.on}` : ''}`,
   })
   const report = await cli
-    .operate(options, (operation) =>
-      needsRunningCluster(operation, cluster, () => runDrill(operation, cluster, drill, view)),
-    )
+    .operateOnRunning(options, cluster, (operation) => runDrill(operation, cluster, drill, view))
     .finally(() => view.close())
-  if ((options.output ?? 'table') === 'table')
-    cli.io.out(`${drillReportLines(report, cli.colours).join('\n')}\n`)
+  if (isTable(options)) cli.io.out(asText(drillReportLines(report, cli.colours)))
   return report
 }
 
@@ -46,7 +42,7 @@ interface Series {
   each: Omit<DrillOptions, 'name'>
 }
 
-/** Runs drills one after the other, until one leaves the cluster harmed. */
+/** Runs drills one after the other, until one fails. */
 export async function runDrills(
   cli: Cli,
   cluster: string,
@@ -73,7 +69,7 @@ export async function runDrills(
       run.passed &&= report.judgement.passed
       if (gradeOf(report) === 'failed') stopped = `${name} failed`
     } catch (error) {
-      const isImpossible = isRefusal(error) && !series.names && !isOfWeakness(error)
+      const isImpossible = isRefusal(error) && !series.names && !isUnhealthy(error)
       if (!isImpossible && (run.reports.length === 0 || !isRefusal(error))) throw error
       const { message } = error as HoldfastError
       run.skipped.push({ drill: name, reason: message })
@@ -81,14 +77,12 @@ export async function runDrills(
     }
   }
   run.passed &&= run.reports.length > 0
-  const { output = 'table' } = options
-  if (output !== 'table') printData(cli, run, output)
-  else if (names.length > 1) cli.io.out(`\n${summaryOf(run)}`)
+  printResult(cli, options, run, names.length > 1 ? `\n${summaryOf(run)}` : '')
   return run
 }
 
-/** `--all` leaves out drills that a cluster cannot have, but does not pass because the cluster is weak. */
-const isOfWeakness = ({ remedy }: HoldfastError): boolean => remedy?.includes('holdfast validate') ?? false
+/** `--all` skips drills that a cluster does not support. A drill that is refused for bad health fails the run. */
+const isUnhealthy = ({ remedy }: HoldfastError): boolean => remedy?.includes('holdfast validate') ?? false
 
 function summaryOf({ reports, skipped }: DrillRun): string {
   const rows = reports.map((report) => [

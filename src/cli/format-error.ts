@@ -13,12 +13,12 @@ export function formatProblem(problem: Problem, colours: Colours): string {
   return `  ${mark} ${place}${path}${problem.message}${remedy}`
 }
 
-const mostShown = 20
+const maxProblemsShown = 20
 
-/** Of too many problems, errors are shown first. */
+/** If there are too many problems, warnings are left out before errors. */
 export function formatProblems(problems: readonly Problem[], colours: Colours): string[] {
   const isError = ({ severity }: Problem): number => Number(severity === 'error')
-  const shown = new Set(problems.toSorted((a, b) => isError(b) - isError(a)).slice(0, mostShown))
+  const shown = new Set(problems.toSorted((a, b) => isError(b) - isError(a)).slice(0, maxProblemsShown))
   const lines = problems.filter((one) => shown.has(one)).map((one) => formatProblem(one, colours))
   const hidden = problems.length - shown.size
   return hidden > 0
@@ -30,8 +30,10 @@ export function formatProblems(problems: readonly Problem[], colours: Colours): 
 export function formatError(error: unknown, colours: Colours, options: { trace?: boolean } = {}): string {
   const lines = [`${colours.red('Error:')} ${messageOf(error)}`]
   if (error instanceof InvalidInputError) {
-    const untold = error.problems.filter(({ message, remedy }) => error.message !== `${message}. ${remedy}`)
-    lines.push(...formatProblems(untold, colours))
+    const additional = error.problems.filter(
+      ({ message, remedy }) => error.message !== `${message}. ${remedy}`,
+    )
+    lines.push(...formatProblems(additional, colours))
   }
   if (error instanceof HoldfastError) {
     if (error.remedy) lines.push(`${colours.bold('→')} ${error.remedy}`)

@@ -22,9 +22,9 @@ export function pickGroups(
 }
 
 /**
- * `get ig [GROUP...]`: the arguments are groups of the cluster given by `--name` or HOLDFAST_CLUSTER, or of the only
+ * `get ig [GROUP...]`: the arguments are groups of the cluster given by `--cluster` or HOLDFAST_CLUSTER, or of the only
  * cluster. If a single argument is not one of its groups but the name of a cluster, all groups of that cluster are
- * returned, unless `--name` is given.
+ * returned, unless `--cluster` is given.
  */
 export async function groupsAskedFor(
   cli: Cli,

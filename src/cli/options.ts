@@ -1,62 +1,15 @@
-import { type Command, InvalidArgumentError, Option } from 'commander'
-import { InvalidInputError } from '../base/errors.ts'
-import type { CommonOptions } from './context.ts'
-
-/** `--name` and `--state`, which every command accepts before or after its own name. */
-export function withCommonOptions(command: Command): Command {
-  return command
-    .addOption(new Option('--name <name>', 'the cluster (or HOLDFAST_CLUSTER)').argParser(once))
-    .addOption(
-      new Option('--state <url>', 'the state store, file:///… or s3://… (or HOLDFAST_STATE_STORE)').argParser(
-        once,
-      ),
-    )
-}
-
-/** Two different clusters or stores are an error; we never guess. */
-function once(value: string, former: string | undefined): string {
-  if (former === undefined || former === value) return value
-  throw new InvalidArgumentError(`It was already set to ${former}`)
-}
-
-/** `--output`, for commands that list something. */
-export function withOutput(command: Command): Command {
-  return command.addOption(
-    new Option('-o, --output <format>', 'output format').choices(['table', 'json', 'yaml']).default('table'),
-  )
-}
-
-/** For commands that connect to hosts over SSH. */
-export const withHostKeys = (command: Command): Command =>
-  command.option('--accept-new-host-keys', 'trust SSH hosts that you connect to for the first time')
-
-/**
- * A command's own options, combined with those given before the command. The last value counts.
- * @throws InvalidInputError if two different clusters or stores are given
- */
-export function optionsOf<T extends CommonOptions>(command: Command): T {
-  const levels: Command[] = []
-  for (let level: Command | null = command; level; level = level.parent) levels.unshift(level)
-  const given = levels.flatMap((level) =>
-    Object.entries(level.opts()).filter(([key]) => level.getOptionValueSource(key) !== 'default'),
-  )
-  for (const key of ['name', 'state']) {
-    const [first, second] = new Set(given.filter(([other]) => other === key).map(([, value]) => value))
-    if (second !== undefined) throw givenTwice(`--${key}`, String(first), String(second))
-  }
-  return { ...command.opts(), ...Object.fromEntries(given) } as T
-}
-
-const givenTwice = (option: string, first: string, second: string) =>
-  new InvalidInputError(
-    `You gave two different values for ${option}: ${first} and ${second}`,
-    [],
-    'Give one of them. Nothing was changed.',
-  )
+import { InvalidArgumentError, Option } from 'commander'
 
 /** Values shown in help and completion. The command itself rejects invalid ones. */
 export const suggesting = (option: Option, words: readonly string[]): Option =>
   Object.assign(option, { argChoices: [...words] })
+
+/** Repeats flags in a suggested command: `{ size: 2, force: true, zones: undefined }` becomes ` --size 2 --force`. */
+export const flagWords = (flags: Record<string, string | number | boolean | undefined>): string =>
+  Object.entries(flags)
+    .filter(([, value]) => value !== undefined && value !== false && value !== '')
+    .map(([flag, value]) => (value === true ? ` --${flag}` : ` --${flag} ${value}`))
+    .join('')
 
 export function wholeNumber(text: string): number {
   if (!/^\d{1,9}$/.test(text)) throw new InvalidArgumentError('It must be a whole number.')

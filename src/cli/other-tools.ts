@@ -4,6 +4,7 @@ const commands: [words: RegExp, remedy: string][] = [
   [/^join\b/, 'Machines join by themselves. Add workers with `holdfast up NAME --workers N`.'],
   [/^(reset|destroy)\b/, 'See `holdfast help delete` for removing a whole cluster.'],
   [/^apply\b/, 'Use `holdfast replace -f FILE`, then `holdfast update cluster NAME --yes`.'],
+  [/^backup restore\b/, 'See `holdfast help backup` for the three ways to restore.'],
   [/^toolbox\b/, 'Use `holdfast validate cluster NAME` and `holdfast logs MACHINE` to look into problems.'],
   [
     /^(get|describe) (secrets?|keypairs?|sshpublickeys?)\b/,
@@ -52,7 +53,7 @@ const options: [command: RegExp, options: string, remedy: string][] = [
   [
     /^delete$/,
     '-f --filename',
-    'Use `holdfast delete cluster NAME`, or `holdfast delete ig GROUP --name NAME`.',
+    'Use `holdfast delete cluster NAME`, or `holdfast delete ig GROUP --cluster NAME`.',
   ],
   [
     /^delete cluster/,
@@ -61,7 +62,7 @@ const options: [command: RegExp, options: string, remedy: string][] = [
   ],
   [
     /^get$/,
-    '--name -o --output --state',
+    '--cluster --name -o --output --state',
     'Use `holdfast get cluster NAME -o yaml` for a cluster with its groups, or `holdfast get clusters`.',
   ],
   [/^get cluster/, '--full', 'Use `-o json`, which includes all defaults.'],

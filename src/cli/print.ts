@@ -1,14 +1,25 @@
 import { stringify } from 'yaml'
+import type { CheckResult } from '../control-plane/checks/check.ts'
 import type { ClusterSpec, InstanceGroupSpec } from '../spec/types.ts'
-import type { Cli, CommonOptions, OutputFormat } from './context.ts'
+import type { Cli, CommonOptions } from './context.ts'
+import { exitCodes } from './exit-codes.ts'
 
-/** Quotes texts such as `no`, which many readers of YAML take for something else. */
+/** Quotes strings such as `no`, which many YAML parsers read as booleans. */
 const compat = 'yaml-1.1'
 
-/** Prints a value for programs. */
-export function printData(cli: Cli, value: unknown, format: Exclude<OutputFormat, 'table'>): void {
-  cli.data(format === 'json' ? `${JSON.stringify(value, undefined, 2)}\n` : stringify(value, { compat }))
+/** Whether people read the output, and not a program. */
+export const isTable = ({ output = 'table' }: CommonOptions): boolean => output === 'table'
+
+/** Prints `data` for programs if `--output` asks for it, and otherwise `text`. */
+export function printResult(cli: Cli, { output = 'table' }: CommonOptions, data: unknown, text = ''): void {
+  if (output === 'json') cli.data(`${JSON.stringify(data, undefined, 2)}\n`)
+  else if (output === 'yaml') cli.data(stringify(data, { compat }))
+  else if (text !== '') cli.io.out(text)
 }
+
+export const asText = (lines: readonly string[]): string => lines.map((line) => `${line}\n`).join('')
+
+export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
 
 /** Prints a list in the format that was asked for; by default as a table. */
 export function printItems<T>(
@@ -18,9 +29,28 @@ export function printItems<T>(
   headings: readonly string[],
   row: (item: T) => string[],
 ): void {
-  if (options.output === 'json' || options.output === 'yaml') printData(cli, items, options.output)
-  else if (items.length === 0) cli.io.err('There are none.\n')
-  else cli.io.out(renderTable(headings, items.map(row)))
+  if (isTable(options) && items.length === 0) cli.io.err('There are none.\n')
+  else printResult(cli, options, items, renderTable(headings, items.map(row)))
+}
+
+/** Prints the checks of a cluster or a fleet and then `verdict`, and sets the exit code. */
+export function printChecks<Result extends { ok: boolean; checks: readonly CheckResult[] }>(
+  cli: Cli,
+  options: CommonOptions,
+  result: Result,
+  verdict: string,
+): void {
+  const { green, red, yellow } = cli.colours
+  const status = ({ ok, note }: CheckResult): string =>
+    note === 'soon' ? 'soon' : note === 'warning' ? 'WARN' : ok ? 'yes' : 'NO'
+  const rows = result.checks.map((check) => [check.title, status(check), check.reason])
+  // Add colours after padding, because escape sequences have no width.
+  const table = renderTable(['check', 'ok', 'reason'], rows)
+    .replace(/ {2}yes {2}/g, green('  yes  '))
+    .replace(/ {2}NO {3}/g, red('  NO   '))
+    .replace(/ {2}WARN {2}/g, yellow('  WARN  '))
+  printResult(cli, options, result, `${table}${verdict}\n`)
+  cli.exitCode = result.ok ? exitCodes.ok : exitCodes.notReady
 }
 
 /**

@@ -1,54 +1,103 @@
-import { Command } from 'commander'
+import { type Command, Help } from 'commander'
 import { version } from '../base/version.ts'
-import { registerAdopt } from './commands/adopt.ts'
+import { CliCommand } from './command.ts'
+import { registerCompletion, registerHelp, registerVersion } from './commands/about.ts'
 import { registerAssets } from './commands/assets.ts'
 import { registerAws } from './commands/aws.ts'
+import { registerBackup } from './commands/backup.ts'
 import { registerCerts } from './commands/certs.ts'
 import { registerScale } from './commands/change.ts'
-import { registerCompletion } from './commands/completion.ts'
 import { registerComponent } from './commands/component.ts'
-import { registerConvert } from './commands/convert.ts'
 import { registerCreate } from './commands/create.ts'
 import { registerDelete } from './commands/delete.ts'
 import { registerDemo } from './commands/demo.ts'
 import { registerDrill } from './commands/drill.ts'
-import { registerEdit } from './commands/edit.ts'
+import { registerEdit, registerReplace } from './commands/edit.ts'
 import { registerEtcd } from './commands/etcd.ts'
 import { registerEvents } from './commands/events.ts'
 import { registerExport } from './commands/export.ts'
 import { registerFleet } from './commands/fleet.ts'
 import { registerGet } from './commands/get.ts'
-import { registerHelp } from './commands/help.ts'
 import { registerHost } from './commands/host.ts'
 import { registerImport } from './commands/import.ts'
 import { registerKubectl } from './commands/kubectl.ts'
 import { registerLoad } from './commands/load.ts'
-import { registerLogs } from './commands/logs.ts'
+import { registerLogs, registerShell } from './commands/machine.ts'
 import { registerRecover } from './commands/recover.ts'
-import { registerReplace } from './commands/replace.ts'
 import { registerRestore } from './commands/restore.ts'
 import { registerRollingUpdate } from './commands/rolling-update.ts'
-import { registerShell } from './commands/shell.ts'
 import { registerSupportBundle } from './commands/support-bundle.ts'
 import { registerUi } from './commands/ui.ts'
 import { registerUp } from './commands/up.ts'
 import { registerUpdate } from './commands/update.ts'
 import { registerUpgrade } from './commands/upgrade.ts'
 import { registerValidate } from './commands/validate.ts'
-import { registerVersion } from './commands/version.ts'
 import type { Cli } from './context.ts'
-import { withCommonOptions } from './options.ts'
+import { resolveCommand } from './resolve-command.ts'
+
+/** All commands under their headings, in the order of the help. They load their code when they run. */
+const commands: Record<string, ((program: CliCommand, cli: Cli) => void)[]> = {
+  'Get started:': [registerDemo, registerUp, registerKubectl, registerExport, registerLoad],
+  'Create and change clusters:': [
+    registerCreate,
+    registerImport,
+    registerEdit,
+    registerReplace,
+    registerUpdate,
+    registerScale,
+    registerUpgrade,
+    registerRollingUpdate,
+    registerDelete,
+  ],
+  'Inspect and troubleshoot:': [
+    registerGet,
+    registerValidate,
+    registerUi,
+    registerEvents,
+    registerLogs,
+    registerShell,
+    registerComponent,
+    registerDrill,
+    registerSupportBundle,
+  ],
+  'Protect and recover:': [registerBackup, registerEtcd, registerRecover, registerRestore, registerCerts],
+  'Hosts, fleets and AWS:': [registerHost, registerFleet, registerAws],
+  'Other commands:': [registerAssets, registerCompletion, registerVersion, registerHelp],
+}
+
+/** Older spellings, and the commands that they run. They work forever, but the help does not list them. */
+export const hiddenAliases: Record<string, string> = {
+  'adopt|connect': 'host adopt',
+  convert: 'host convert',
+  release: 'host release',
+  'etcd backup now': 'backup create',
+  'etcd backups': 'backup list',
+  'create fleet': 'fleet create',
+  'update fleet': 'fleet update',
+  'upgrade fleet': 'fleet upgrade',
+  'validate fleet': 'fleet validate',
+  'delete fleet': 'fleet delete',
+  'get fleets|fleet': 'fleet list',
+  'get apps': 'fleet apps',
+}
 
 const examples = `
-Examples:
-  holdfast demo                          Create a cluster and see how it heals
-  holdfast up --masters 3 --workers 2    Create a highly available cluster
-  holdfast kubectl get nodes             Use it
-  holdfast delete cluster holdfast --yes Delete it with its data`
+Choose a cluster with --cluster NAME, or as an argument where a command shows [NAME].
+If you have only one cluster, you can usually leave it out.
 
-/** All commands, in the order in which the help lists them. They load their code when they run. */
+Examples:
+  holdfast demo                            Create a cluster and see how it heals
+  holdfast up try --masters 3 --workers 2  Create a highly available cluster
+  holdfast kubectl get nodes               Use it
+  holdfast delete cluster try --yes        Delete it with its data
+  holdfast help create cluster             Learn about a command`
+
+/** Nearly every command has options, so lists of commands do not mention them. */
+const subcommandTerm = (command: Command): string =>
+  new Help().subcommandTerm(command).replace(' [options]', '')
+
 export function buildProgram(cli: Cli): Command {
-  const program = new Command('holdfast')
+  const program = new CliCommand(cli, 'holdfast')
     .description('Creates, runs and heals highly available Kubernetes clusters.')
     .version(`holdfast ${version}`, '-V, --version', 'show the version of Holdfast')
     .helpOption('-h, --help', 'show this help')
@@ -58,7 +107,7 @@ export function buildProgram(cli: Cli): Command {
     .addHelpText('after', examples)
     .enablePositionalOptions()
     .exitOverride()
-    .configureHelp({ showGlobalOptions: false })
+    .configureHelp({ showGlobalOptions: false, subcommandTerm })
     .configureOutput({
       writeOut: (text) => cli.io.out(text),
       // Commander's messages are shown once, formatted like every other error.
@@ -67,47 +116,12 @@ export function buildProgram(cli: Cli): Command {
       getOutHelpWidth: () => cli.io.columns,
       getErrHelpWidth: () => cli.io.columns,
     })
-  withCommonOptions(program)
-  for (const register of [
-    registerDemo,
-    registerUp,
-    registerCreate,
-    registerUpdate,
-    registerRollingUpdate,
-    registerUpgrade,
-    registerScale,
-    registerGet,
-    registerEdit,
-    registerReplace,
-    registerValidate,
-    registerExport,
-    registerKubectl,
-    registerLoad,
-    registerUi,
-    registerEvents,
-    registerLogs,
-    registerSupportBundle,
-    registerShell,
-    registerComponent,
-    registerDrill,
-    registerEtcd,
-    registerCerts,
-    registerRecover,
-    registerRestore,
-    registerImport,
-    registerAdopt,
-    registerConvert,
-    registerHost,
-    registerDelete,
-    // It adds to the commands above.
-    registerFleet,
-    registerAssets,
-    registerAws,
-    registerCompletion,
-    registerVersion,
-    registerHelp,
-  ]) {
-    register(program, cli)
+    .withCluster()
+  for (const [heading, registers] of Object.entries(commands)) {
+    program.commandsGroup(heading)
+    for (const register of registers) register(program, cli)
   }
+  for (const [alias, words] of Object.entries(hiddenAliases))
+    program.addHiddenAlias(alias.split(' '), resolveCommand(program, words.split(' ')).command as CliCommand)
   return program
 }

@@ -29,16 +29,16 @@ interface RunningStep {
 function plainRenderer(io: Io, now: () => number): Renderer {
   const running = new Map<string, RunningStep>()
   const startedMs = now()
-  const say = (text: string) => io.err(`${((now() - startedMs) / 1000).toFixed(1).padStart(6)}s  ${text}\n`)
+  const print = (text: string) => io.err(`${((now() - startedMs) / 1000).toFixed(1).padStart(6)}s  ${text}\n`)
   /** Steps whose detail has changed since it was printed. They take turns. */
   const changed = new Set<RunningStep>()
-  const sayProgress = () => {
+  const printProgress = () => {
     const [step] = changed
     if (!step) return
     changed.delete(step)
-    say(`  ${step.title}: ${step.detail}`)
+    print(`  ${step.title}: ${step.detail}`)
   }
-  const timer = setInterval(sayProgress, plainEveryMs).unref()
+  const timer = setInterval(printProgress, plainEveryMs).unref()
   const end = (id: string): RunningStep | undefined => {
     const step = running.get(id)
     running.delete(id)
@@ -50,7 +50,7 @@ function plainRenderer(io: Io, now: () => number): Renderer {
       case 'step-started':
         end(event.id)
         running.set(event.id, { title: event.title, startedMs: now() })
-        return say(event.title)
+        return print(event.title)
       case 'step-progress': {
         const step = running.get(event.id)
         if (!step || step.detail === event.detail) return
@@ -62,16 +62,16 @@ function plainRenderer(io: Io, now: () => number): Renderer {
         const step = end(event.id)
         // A step that ends immediately needs no second line.
         if (!step || (now() - step.startedMs < 200 && !event.detail)) return
-        return say(
+        return print(
           `✓ ${step.title}${event.detail ? `: ${event.detail}` : ''} (${elapsed(now() - step.startedMs)})`,
         )
       }
       case 'step-failed':
-        return say(`✗ ${end(event.id)?.title ?? event.id}: ${event.error}`)
+        return print(`✗ ${end(event.id)?.title ?? event.id}: ${event.error}`)
       case 'note':
-        return say(event.message)
+        return print(event.message)
       case 'warning':
-        return say(`Warning: ${event.message}`)
+        return print(`Warning: ${event.message}`)
     }
   }
   return { report, close: () => clearInterval(timer) }

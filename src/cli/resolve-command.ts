@@ -1,7 +1,7 @@
 import type { Command, Option } from 'commander'
 
 /** Which command and options some words lead to. */
-export interface Place {
+export interface Position {
   command: Command
   /** Commands as typed: `drill`, `kill-control-plane`. */
   path: string[]
@@ -21,11 +21,11 @@ export interface Place {
  * Everything after the first argument of these commands belongs to another program: `kubectl get …`, `shell MACHINE
  * ip …`.
  */
-const handingOn = ['kubectl', 'shell']
+const passThroughCommands = ['kubectl', 'shell']
 
 /** Resolves words the way they will be parsed. Never fails: unknown words are skipped. */
-export function resolveCommand(program: Command, words: readonly string[]): Place {
-  const place: Place = {
+export function resolveCommand(program: Command, words: readonly string[]): Position {
+  const position: Position = {
     command: program,
     path: [],
     operands: [],
@@ -35,46 +35,46 @@ export function resolveCommand(program: Command, words: readonly string[]): Plac
     passedOn: false,
   }
   for (const word of words) {
-    if (place.passedOn) place.operands.push(word)
-    else if (place.pending) give(place, place.pending, word)
-    else if (word === '--') place.passedOn = true
-    else if (/^-./.test(word)) takeOption(place, word)
-    else takeWord(place, word)
-    if (!place.passedOn) place.own++
+    if (position.passedOn) position.operands.push(word)
+    else if (position.pending) give(position, position.pending, word)
+    else if (word === '--') position.passedOn = true
+    else if (/^-./.test(word)) takeOption(position, word)
+    else takeWord(position, word)
+    if (!position.passedOn) position.own++
   }
-  return place
+  return position
 }
 
-function takeOption(place: Place, word: string): void {
-  const { options } = place.command
+function takeOption(position: Position, word: string): void {
+  const { options } = position.command
   const named = options.find(({ long, short }) => word === long || word === short)
   if (named) {
-    if (named.required) place.pending = named
+    if (named.required) position.pending = named
     return
   }
   for (const option of options.filter(({ required }) => required)) {
     if (option.long && word.startsWith(`${option.long}=`))
-      give(place, option, word.slice(option.long.length + 1))
+      give(position, option, word.slice(option.long.length + 1))
     else if (option.short && word.startsWith(option.short))
-      give(place, option, word.slice(option.short.length))
+      give(position, option, word.slice(option.short.length))
   }
 }
 
-function give(place: Place, option: Option, value: string): void {
-  place.values.set(option.attributeName(), value)
-  place.pending = undefined
+function give(position: Position, option: Option, value: string): void {
+  position.values.set(option.attributeName(), value)
+  position.pending = undefined
 }
 
-function takeWord(place: Place, word: string): void {
-  const { command, operands } = place
+function takeWord(position: Position, word: string): void {
+  const { command, operands } = position
   const verb = operands.length === 0 ? verbOf(command, word) : undefined
   if (verb) {
-    place.command = verb
-    place.path.push(word)
+    position.command = verb
+    position.path.push(word)
     return
   }
   operands.push(word)
-  place.passedOn = handingOn.includes(command.name())
+  position.passedOn = passThroughCommands.includes(command.name())
 }
 
 const verbOf = (command: Command, word: string): Command | undefined =>

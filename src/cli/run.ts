@@ -7,8 +7,7 @@ import { errorAsData, exitCodeOf, formatError } from './format-error.ts'
 import { type Io, withJsonProgress } from './io.ts'
 import { insteadOf, insteadOfOption } from './other-tools.ts'
 import { buildProgram } from './program.ts'
-import { type Place, resolveCommand } from './resolve-command.ts'
-import { withoutSwitchValues } from './switch-values.ts'
+import { type Position, resolveCommand } from './resolve-command.ts'
 
 /**
  * Runs one command and returns its exit code (see docs/errors.md). Prints only through `io`. Exits the process only
@@ -33,12 +32,12 @@ export async function runCli(argv: readonly string[], io: Io): Promise<number> {
 
 function fail(cli: Cli, program: Command, argv: readonly string[], thrown: unknown): number {
   if (isHelp(thrown)) return thrown.exitCode === 0 ? exitCodes.ok : exitCodes.badInput
-  const place = resolveCommand(program, argv)
+  const position = resolveCommand(program, argv)
   const error = isCommanderError(thrown)
-    ? usageError(thrown, place)
+    ? usageError(thrown, position)
     : (refusedToUser('A file that this command needs', thrown) ?? thrown)
   cli.io.event?.({ type: 'error', error: errorAsData(error) })
-  if (wantsJson(argv.slice(0, place.own))) {
+  if (isJsonRequested(argv.slice(0, position.own))) {
     cli.data(`${JSON.stringify({ error: errorAsData(error) }, undefined, 2)}\n`)
   } else if (!cli.io.event) {
     cli.io.err(formatError(error, cli.colours, { trace: Boolean(cli.io.env['HOLDFAST_DEBUG']) }))
@@ -54,22 +53,22 @@ const isHelp = (error: unknown): error is CommanderError =>
   ['commander.helpDisplayed', 'commander.help', 'commander.version'].includes(error.code)
 
 /** Commander's message without its prefix, and its suggestion as the remedy. */
-function usageError(error: CommanderError, place: Place): HoldfastError {
+function usageError(error: CommanderError, position: Position): HoldfastError {
   const [first = '', ...rest] = error.message.replace(/^error: /, '').split('\n')
   const suggestion = rest.join(' ').replace(/^\((.*)\)$/, '$1')
   return new InvalidInputError(
     first.charAt(0).toUpperCase() + first.slice(1),
     [],
-    knownElsewhere(error, place) ||
+    remedyForOtherTool(error, position) ||
       suggestion ||
-      meantBy(error, place) ||
+      suggestSubcommand(error, position) ||
       'Add --help to see the commands and options.',
   )
 }
 
-function knownElsewhere(
+function remedyForOtherTool(
   { code, message }: CommanderError,
-  { command, path, operands }: Place,
+  { command, path, operands }: Position,
 ): string | undefined {
   const option = code === 'commander.unknownOption' ? /'(-[\w-]+)/.exec(message)?.[1] : undefined
   // `create` has an action of its own, so an unknown word after it counts as an argument.
@@ -79,10 +78,13 @@ function knownElsewhere(
 }
 
 /** Suggests `validate cluster try` for `validate try`, but never a deletion. */
-function meantBy({ code }: CommanderError, { command, path, operands }: Place): string | undefined {
+function suggestSubcommand(
+  { code }: CommanderError,
+  { command, path, operands }: Position,
+): string | undefined {
   if (!['commander.unknownCommand', 'commander.unknownOption'].includes(code) || operands.length === 0)
     return undefined
-  if (path[0] === 'delete') return undefined
+  if (path.includes('delete')) return undefined
   const verbs = command.commands.filter((verb) => verb.name() !== 'help')
   const verb = verbs.length === 1 ? verbs[0] : verbs.find((one) => one.name() === 'cluster')
   if (!verb) return undefined
@@ -90,11 +92,33 @@ function meantBy({ code }: CommanderError, { command, path, operands }: Place): 
 }
 
 /** Errors use the requested format, even if other arguments were wrong. */
-function wantsJson(words: readonly string[]): boolean {
+function isJsonRequested(words: readonly string[]): boolean {
   return words.some(
     (word, index) =>
       word === '--output=json' ||
       word === '-ojson' ||
       ((word === '-o' || word === '--output') && words[index + 1] === 'json'),
   )
+}
+
+const onByDefault = ['--encrypt-etcd-storage', '--associate-public-ip']
+
+/** Rewrites switches with a value, as kops and kubectl take them: `--yes=true`, `--bastion=false` and `--admin=24h`. */
+function withoutSwitchValues(program: Command, argv: readonly string[]): string[] {
+  return argv.flatMap((word, at) => {
+    const [, flag, value] = /^(--[\w-]+)=(.+)$/.exec(word) ?? []
+    if (flag === undefined || value === undefined) return [word]
+    const { command, pending, passedOn } = resolveCommand(program, argv.slice(0, at))
+    const isSwitch =
+      !pending && !passedOn && command.options.some((one) => one.long === flag && one.isBoolean())
+    if (!isSwitch) return [word]
+    if (value === 'true') return [flag]
+    const opposite = `--no-${flag.slice(2)}`
+    if (value === 'false' && command.options.some(({ long }) => long === opposite)) return [opposite]
+    // Anything else that `false` would have to turn off stays an error.
+    const isOff =
+      !onByDefault.includes(flag) && !argv.some((other) => [flag, `${flag}=true`, '-y'].includes(other))
+    if (value === 'false') return isOff ? [] : [word]
+    return flag === '--admin' ? [flag, '--valid-for', value] : [word]
+  })
 }

@@ -1,34 +1,56 @@
 import type { FleetPlan } from '../features/fleet/operations/change.ts'
 import type { FleetHealth } from '../features/fleet/operations/status.ts'
 import type { AppStatus } from '../features/fleet/status.ts'
+import type { FleetUpgrade } from '../features/fleet/upgrade/upgrade.ts'
 import type { Cli, CommonOptions } from './context.ts'
-import { exitCodes } from './exit-codes.ts'
 import { formatProblems } from './format-error.ts'
-import { printData, printItems, renderTable } from './print.ts'
+import { asText, counted, printChecks, printItems, printResult } from './print.ts'
 
-/** @param next what carries out a plan. Undefined if that has happened. */
-export function showFleetPlan(
-  cli: Cli,
-  plan: FleetPlan,
-  { output = 'table' }: CommonOptions,
-  next?: string,
-): void {
-  if (output !== 'table') {
-    printData(cli, { ...plan, state: next ? 'planned' : 'done' }, output)
-    return
-  }
+/** @param next says how to carry out the plan. Undefined if that has happened. */
+export function showFleetPlan(cli: Cli, plan: FleetPlan, options: CommonOptions, next?: string): void {
   const { fleet, steps, problems } = plan
-  const count = `${steps.length} ${steps.length === 1 ? 'step' : 'steps'}`
+  const { bold, green, red } = cli.colours
   const lines = [
-    steps.length === 0 ? `Fleet ${fleet} is up to date.` : `${next ? 'Planned' : 'Done'}: ${count}`,
+    steps.length === 0
+      ? `Fleet ${fleet} is up to date.`
+      : `${next ? 'Planned' : 'Done'}: ${counted(steps.length, 'step')}`,
     ...steps.map(
       ({ action, name, reason }) =>
-        `  ${action === 'remove-member' ? cli.colours.red('-') : cli.colours.green('+')} ${cli.colours.bold(name)}: ${reason}`,
+        `  ${action === 'remove-member' ? red('-') : green('+')} ${bold(name)}: ${reason}`,
     ),
     ...formatProblems(problems, cli.colours),
     ...(next && steps.length > 0 ? [next] : []),
   ]
-  cli.io.out(`${lines.join('\n')}\n`)
+  printResult(cli, options, { ...plan, state: next ? 'planned' : 'done' }, asText(lines))
+}
+
+/** @param command carries out the plan, without `holdfast` */
+export function showFleetUpgrade(
+  cli: Cli,
+  upgrade: FleetUpgrade,
+  options: CommonOptions,
+  command: string,
+): void {
+  const { fleet, state, steps, clusters, problems } = upgrade
+  const { bold, dim, yellow } = cli.colours
+  const stepsIn = (name: string): string[] =>
+    clusters
+      .filter(({ cluster }) => cluster === name)
+      .flatMap((one) => one.steps.map(({ where, reason }) => dim(`      ${where}: ${reason}`)))
+  const [headline, next] =
+    state === 'planned'
+      ? ['Planned', `Carry out the plan with \`holdfast ${command}\`.`]
+      : ['Done', `Fleet ${fleet} works.`]
+  const lines = [
+    steps.length === 0 ? `Fleet ${fleet} has nothing to upgrade.` : `${headline}: ${steps.length} steps`,
+    ...steps.flatMap(({ action, name, reason }) => [
+      `  ${yellow('~')} ${bold(name)}: ${reason}`,
+      ...(action === 'upgrade-cluster' ? stepsIn(name) : []),
+    ]),
+    ...formatProblems(problems, cli.colours),
+    ...(steps.length > 0 ? [next] : []),
+  ]
+  printResult(cli, options, upgrade, asText(lines))
 }
 
 export function showApps(cli: Cli, apps: readonly AppStatus[], options: CommonOptions): void {
@@ -49,22 +71,9 @@ export function showApps(cli: Cli, apps: readonly AppStatus[], options: CommonOp
 export function showHealth(
   cli: Cli,
   { fleet, ok, margin, checks }: FleetHealth,
-  { output = 'table' }: CommonOptions,
+  options: CommonOptions,
 ): void {
-  cli.exitCode = ok ? exitCodes.ok : exitCodes.notReady
-  if (output !== 'table') {
-    printData(cli, { fleet, ok, margin, checks }, output)
-    return
-  }
-  cli.io.out(
-    renderTable(
-      ['check', 'ok', 'reason'],
-      checks.map((check) => [check.title, check.ok ? 'yes' : 'NO', check.reason]),
-    ),
-  )
-  const room =
-    margin === 0
-      ? 'cannot lose another cluster'
-      : `can lose ${margin} more ${margin === 1 ? 'cluster' : 'clusters'}`
-  cli.io.out(`Fleet ${fleet} ${ok ? 'works' : 'does not fully work'}, and ${room}.\n`)
+  const room = margin === 0 ? 'cannot lose another cluster' : `can lose ${counted(margin, 'more cluster')}`
+  const verdict = `Fleet ${fleet} ${ok ? 'works' : 'does not fully work'}, and ${room}.`
+  printChecks(cli, options, { fleet, ok, margin, checks }, verdict)
 }

@@ -2,10 +2,11 @@ import type { Problem } from '../base/errors.ts'
 import type { OutdatedMachine } from '../core/plan/machine-settings.ts'
 import { mastersSetBy, type QuorumLine } from '../core/plan/quorum-line.ts'
 import type { PlanStep } from '../core/steps.ts'
+import type { Operation } from '../operations/operation.ts'
 import type { Colours } from './colours.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { formatProblems } from './format-error.ts'
-import { printData } from './print.ts'
+import { asText, counted, printResult } from './print.ts'
 
 export interface ShownPlan {
   cluster: string
@@ -17,39 +18,47 @@ export interface ShownPlan {
   outdated?: readonly OutdatedMachine[]
   /** The command that carries out the plan, without `holdfast`. Default: `update cluster NAME --yes`. */
   command?: string
+  /** Whether carrying it out included waiting until the cluster works. */
+  isComplete?: boolean
   /** For a deletion. */
   keepsVolumes?: boolean | undefined
 }
 
-/** Prints steps as `+ action where: reason`, then the problems, then the next command. */
-export function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, state: PlanState): void {
-  if (options.output !== undefined && options.output !== 'table') {
-    printData(
-      cli,
-      {
-        cluster: plan.cluster,
-        state,
-        steps: plan.steps,
-        quorum: plan.quorum,
-        problems: plan.problems,
-        outdated: plan.outdated?.map(({ machine, differences }) => ({ machine: machine.id, differences })),
-      },
-      options.output,
-    )
-    return
-  }
-  const { io, colours } = cli
-  if (state === 'declared') io.out(`Cluster ${colours.bold(plan.cluster)} is declared but not created yet.\n`)
-  io.out(`${headline(plan, options, state)}\n`)
-  for (const [index, step] of plan.steps.entries()) {
-    const mark = markOf(step, colours)
-    const etcd = etcdAfter(step, plan.quorum?.[index])
-    io.out(`  ${mark} ${colours.bold(step.where)}: ${step.reason}${colours.dim(etcd)}\n`)
-    for (const change of step.changes ?? []) io.out(`      ${change}\n`)
-  }
-  for (const line of formatProblems(plan.problems, colours)) io.out(`${line}\n`)
-  if (plan.steps.length > 0) io.out(`${nextStep(plan, options, state)}\n`)
-  io.out(outdatedLines(plan))
+/**
+ * Plans a change, carries it out if the user confirmed it with `--yes`, and prints its steps.
+ * @param unconfirmed the state that is reported without `--yes`
+ */
+export async function planOrApply(
+  cli: Cli,
+  options: CommonOptions & { yes?: boolean },
+  run: (operation: Operation, carryOut: boolean) => Promise<ShownPlan>,
+  unconfirmed: PlanState = 'planned',
+): Promise<void> {
+  const plan = await cli.operate(options, (operation) => run(operation, options.yes ?? false))
+  showPlan(cli, plan, options, !options.yes ? unconfirmed : plan.isComplete ? 'complete' : 'done')
+}
+
+/** Prints steps as `+ where: reason`, then the problems, then the next command. */
+function showPlan(cli: Cli, plan: ShownPlan, options: CommonOptions, state: PlanState): void {
+  const { cluster, steps, quorum, problems } = plan
+  const { colours } = cli
+  const outdated = plan.outdated?.map(({ machine, differences }) => ({ machine: machine.id, differences }))
+  const lines = [
+    ...(state === 'declared' ? [`Cluster ${colours.bold(cluster)} is declared but not created yet.`] : []),
+    headline(plan, options, state),
+    ...steps.flatMap((step, index) => [
+      `  ${markOf(step, colours)} ${colours.bold(step.where)}: ${step.reason}${colours.dim(etcdAfter(step, quorum?.[index]))}`,
+      ...(step.changes ?? []).map((change) => `      ${change}`),
+    ]),
+    ...formatProblems(problems, colours),
+    ...(steps.length > 0 ? [nextStep(plan, options, state)] : []),
+  ]
+  printResult(
+    cli,
+    options,
+    { cluster, state, steps, quorum, problems, outdated },
+    asText(lines) + outdatedLines(plan),
+  )
 }
 
 function markOf({ action }: PlanStep, colours: Colours): string {
@@ -84,7 +93,6 @@ function headline(
   options: CommonOptions,
   state: PlanState,
 ): string {
-  const count = steps.length === 1 ? '1 step' : `${steps.length} steps`
   if (keepsVolumes) {
     return steps.length === 0
       ? `Cluster ${cluster} has no machines.`
@@ -96,7 +104,7 @@ function headline(
       : `This would delete cluster ${cluster} and all its data:`
   }
   if (steps.length === 0) return `Cluster ${cluster} is up to date.`
-  return state === 'done' || state === 'complete' ? `Done: ${count}` : `Planned: ${count}`
+  return `${state === 'done' || state === 'complete' ? 'Done' : 'Planned'}: ${counted(steps.length, 'step')}`
 }
 
 /** Includes the given store, because another store may have a cluster with the same name. */

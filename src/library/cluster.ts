@@ -18,7 +18,7 @@ export interface UpOptions extends CallOptions {
   networkCidr?: string
   /** Whether machines can reach the internet. Default: `nat`, they can. */
   egress?: 'nat' | 'none'
-  /** How long to wait until it works, once its assets are there. Default: 10 minutes. */
+  /** How long to wait until it works, after its assets were fetched. Default: 10 minutes. */
   waitMs?: number
 }
 
@@ -26,7 +26,7 @@ export interface UpOptions extends CallOptions {
 export interface ScaleOptions extends CallOptions {
   masters?: number
   workers?: number
-  /** How long to wait for the pods of each machine that goes. Default: 15 minutes. */
+  /** How long to wait for the pods of each machine that is removed. Default: 15 minutes. */
   drainTimeoutMs?: number
   /** Removes machines without draining them, and does not wait until the cluster works. */
   cloudOnly?: boolean
@@ -74,9 +74,9 @@ export function openCluster(name: string, settings: Settings = {}): Cluster {
     throw new InvalidInputError('The cluster has no name', [], "Pass one, as in openCluster('test').")
   const words = (command: string, flags: Flags = {}): string[] => [
     ...command.split(' '),
-    ...flagWords({ name, ...flags }),
+    ...flagWords({ cluster: name, ...flags }),
   ]
-  const ask = async <T>(command: string, flags: Flags, call: CallOptions, resultCodes?: number[]) =>
+  const query = async <T>(command: string, flags: Flags, call: CallOptions, resultCodes?: number[]) =>
     JSON.parse(
       await runCommand(words(command, { ...flags, output: 'json' }), settings, call, resultCodes),
     ) as T
@@ -87,18 +87,18 @@ export function openCluster(name: string, settings: Settings = {}): Cluster {
       const all = { ...flags, zones: zones?.join(','), wait: duration(waitMs) }
       await runCommand(words('up', all), settings, { signal, onEvent })
     },
-    validate: (call = {}) => ask('validate cluster', { wait: duration(call.waitMs) }, call, [checksFailed]),
+    validate: (call = {}) => query('validate cluster', { wait: duration(call.waitMs) }, call, [checksFailed]),
     kubeconfig: (call = {}) =>
       runCommand(
         words('export kubeconfig', { print: true, validFor: duration(call.validForMs) }),
         settings,
         call,
       ),
-    machines: (call = {}) => ask('get machines', {}, call),
+    machines: (call = {}) => query('get machines', {}, call),
     killMaster: ({ which = 'follower', loseVolumes, ...call } = {}) =>
-      ask('drill kill-master', { [which]: true, loseVolumes }, call, [limitMissed]),
-    backup: (call = {}) => ask('etcd backup now', {}, call),
-    backups: (call = {}) => ask('etcd backups', {}, call),
+      query('drill kill-master', { [which]: true, loseVolumes }, call, [limitMissed]),
+    backup: (call = {}) => query('backup create', {}, call),
+    backups: (call = {}) => query('backup list', {}, call),
     async restore(backupId, call = {}) {
       await runCommand([...words('etcd restore', { yes: true }), '--', backupId], settings, call)
     },

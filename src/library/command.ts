@@ -14,7 +14,7 @@ export interface CallOptions {
   onEvent?: ((event: ProgressEvent) => void) | undefined
 }
 
-/** Where a cluster is kept. What is left out is found as the command line finds it. */
+/** Where a cluster is kept. The defaults are those of the command line. */
 export interface Settings {
   /** Holdfast's home, as in HOLDFAST_HOME. */
   home?: string | undefined
@@ -75,12 +75,12 @@ export async function runCommand(
   }
 }
 
-interface Ended {
+interface ProcessResult {
   /** null after a signal. */
   exitCode: number | null
   out: string
   error?: ReportedError
-  /** Lines of standard error that are no events, such as those of a crash. */
+  /** Lines of standard error that are not events, such as those of a crash. */
   rest: string
 }
 
@@ -88,9 +88,9 @@ function runProcess(
   words: readonly string[],
   env: NodeJS.ProcessEnv,
   { signal, onEvent }: CallOptions,
-): Promise<Ended> {
+): Promise<ProcessResult> {
   const child = spawn('/bin/sh', [startScript, ...words], { env, stdio: ['ignore', 'pipe', 'pipe'] })
-  const ended: Ended = { exitCode: null, out: '', rest: '' }
+  const ended: ProcessResult = { exitCode: null, out: '', rest: '' }
   let thrown: { error: unknown } | undefined
   let timer: NodeJS.Timeout | undefined
   const stop = (): void => {
@@ -113,7 +113,7 @@ function runProcess(
       stop()
     }
   })
-  return new Promise<Ended>((resolve, reject) => {
+  return new Promise<ProcessResult>((resolve, reject) => {
     child.once('error', reject)
     child.once('close', (exitCode) => (thrown ? reject(thrown.error) : resolve({ ...ended, exitCode })))
   }).finally(() => {

@@ -50,7 +50,7 @@ export interface DrillReport {
   faultAt: string
   /** From the kill until the cluster was complete again; missing if it never was. */
   fullStrengthMs?: number
-  /** What a client saw that kept writing. */
+  /** The results of a client that wrote throughout the drill. */
   verdict: {
     sent: number
     acknowledged: number

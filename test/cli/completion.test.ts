@@ -1,12 +1,13 @@
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import type { Command } from 'commander'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createCli } from '../../src/cli/context.ts'
 import type { Io } from '../../src/cli/io.ts'
 import { buildProgram } from '../../src/cli/program.ts'
 import { localPaths, writeRecord } from '../../src/clouds/local/records/records.ts'
+import { cloudNames } from '../../src/clouds/registry.ts'
 import { type ClusterFlags, declarationFromFlags } from '../../src/spec/flags.ts'
 import { sampleMachine } from '../clouds/local/sample-records.ts'
 import { type TestCli, testCli } from './support.ts'
@@ -62,7 +63,10 @@ describe('in bash', () => {
     expect(await offered('va')).toEqual(['validate'])
     expect(await offered('create', 'cl')).toEqual(['cluster'])
     expect(await offered('drill', 'kill-c')).toEqual(['kill-control-plane'])
-    expect(await offered('help', 'create', '')).toEqual(['cluster', 'instancegroup', 'fleet'])
+    expect(await offered('help', 'create', '')).toEqual(['cluster', 'instancegroup'])
+    expect(await offered('backup', '')).toEqual(['create', 'list'])
+    expect(await offered('')).not.toContain('adopt')
+    expect(await offered('ado')).toEqual(['adopt'])
   })
 
   test('a value of an option before the verb is no verb', async () => {
@@ -76,6 +80,9 @@ describe('in bash', () => {
     expect(await offered('--name', '')).toEqual(['one', 'two'])
     expect(await offered('get', 'machines', '--name', '=', 'tw')).toEqual(['two'])
     expect(await offered('get', 'machines', '--name', '=')).toEqual(['one', 'two'])
+    expect(await offered('--cluster', '')).toEqual(['one', 'two'])
+    expect(await offered('kubectl', '--cluster', '=', 'tw')).toEqual(['two'])
+    expect(await offered('backup', 'create', '')).toEqual(['one', 'two'])
     expect(await offered('create', 'cluster', '')).toEqual([])
     const elsewhere = ['--state', 'file', ':', `//${cli.cwd}/other`]
     expect(await offered(...elsewhere, 'validate', 'cluster', '')).toEqual([])
@@ -92,11 +99,12 @@ describe('in bash', () => {
     ])
     expect(await offered('get', 'clusters', '-o', '')).toEqual(['table', 'json', 'yaml'])
     expect(await offered('logs', 'm', '-c', 'etcd')).toEqual(['etcd-main', 'etcd-events'])
+    expect(await offered('create', 'cluster', '--cloud', '')).toEqual(cloudNames)
     expect(await offered('completion', '')).toEqual(['bash', 'zsh', 'fish'])
   })
 
   test('options, through another name of the verb too', async () => {
-    expect(await offered('get', 'ig', '--')).toEqual(['--name', '--state', '--output', '--help'])
+    expect(await offered('get', 'ig', '--')).toEqual(['--cluster', '--state', '--output', '--help'])
     expect(await offered('create', 'cluster', 'try', '--mas')).toEqual(
       expect.arrayContaining(['--masters', '--master-zones']),
     )
@@ -106,6 +114,7 @@ describe('in bash', () => {
   test('machines and groups', async () => {
     expect(await offered('logs', '')).toEqual(['master-a-x7k2p', 'nodes-9q1zz'])
     expect(await offered('--name', 'two', 'logs', '')).toEqual([])
+    expect(await offered('logs', '--cluster', 'two', '')).toEqual([])
     expect(await offered('get', 'ig', 'o')).toEqual(['one'])
     expect(await offered('get', 'ig', '--name', 'one', 'nodes', 'n')).toEqual(['nodes'])
     expect(await offered('edit', 'ig', '--name', 'two', 'mas')).toEqual(['master-a', 'master-b', 'master-c'])
@@ -122,6 +131,7 @@ describe('in bash', () => {
 
   test('nothing for the words of another program', async () => {
     expect(await offered('kubectl', 'get', '--n')).toEqual([])
+    expect(await offered('kubectl', 'get', '--cluster', '')).toEqual([])
     expect(await offered('shell', 'master-a-x7k2p', '')).toEqual([])
   })
 })
@@ -136,11 +146,54 @@ test('it makes no folder and prints no error', async () => {
   expect(() => execFileSync('test', ['-e', env.HOLDFAST_HOME])).toThrow()
 })
 
-test('zsh and fish get a script that asks in the same way', async () => {
-  for (const shell of ['zsh', 'fish']) {
-    const { out } = await cli.run(['completion', shell])
-    for (const word of ['__complete', ':files']) expect(out, shell).toContain(word)
-  }
+const isInstalled = (shell: string): boolean => spawnSync(shell, ['--version']).status === 0
+
+/** Types a line and TAB into an interactive zsh, and prints the line as it is then. */
+const pressTabInZsh = `zmodload zsh/zpty
+zpty shell zsh -f -i
+zpty -w shell 'autoload -U compinit; compinit -u -D; source ./script'
+zpty -w shell 'show() { print -r -- "<<"$BUFFER">>"; exit }; zle -N show; bindkey "^T" show; print RE""ADY'
+zpty -r shell line '*READY*'
+zpty -w -n shell "$1"$'\\t\\x14'
+zpty -r shell line '*<<*>>*'
+print -r -- \${\${line##*<<}%%>>*}`
+
+describe.each([
+  { shell: 'zsh', words: (line: string) => ['-f', '-c', pressTabInZsh, 'zsh', line] },
+  {
+    shell: 'fish',
+    words: (line: string) => ['--no-config', '-c', 'source ./script; complete -C $argv[1]', line],
+  },
+])('in $shell', ({ shell, words }) => {
+  test.for([
+    ['holdfast va', 'validate'],
+    ['holdfast backup list --cluster tw', 'two'],
+    ['holdfast get machines --cluster=tw', '--cluster=two'],
+    ['holdfast create -f far', 'farm.yaml'],
+  ] as const)('%s', async ([line, completed], { skip }) => {
+    skip(!isInstalled(shell), `${shell} is not installed`)
+    writeFileSync(join(cli.cwd, 'script'), (await cli.run(['completion', shell])).out)
+    writeFileSync(join(cli.cwd, 'farm.yaml'), '')
+
+    const out = execFileSync(shell, words(line), {
+      cwd: cli.cwd,
+      encoding: 'utf8',
+      timeout: 30_000,
+      env: {
+        PATH: `${dirname(program)}:${process.env['PATH']}`,
+        HOME: cli.cwd,
+        HOLDFAST_HOME: cli.home,
+        TERM: 'xterm',
+      },
+    })
+
+    // zsh prints the whole line. fish prints each candidate, with its description after a tab.
+    const candidates = out
+      .trim()
+      .split('\n')
+      .map((one) => one.split('\t')[0]?.split(' ').at(-1))
+    expect(candidates).toEqual([completed])
+  })
 })
 
 describe('what is suggested', () => {
@@ -152,7 +205,10 @@ describe('what is suggested', () => {
 
   test('is accepted by create cluster', () => {
     const create = verbs.find((verb) => verb.name() === 'create')?.commands[0]
-    const values = suggested(create).filter(([option]) => option !== 'output')
+    const values = [
+      ...suggested(create).filter(([option]) => option !== 'output'),
+      ...cloudNames.map((name): [string, string] => ['cloud', name]),
+    ]
 
     expect(values.length).toBeGreaterThan(9)
     for (const [option, word] of values) {

@@ -27,10 +27,23 @@ describe('help', () => {
     expect(help.out).toMatch(/Examples?:\n {2}\S/)
     expect(help.out).not.toMatch(/\(default: [^)]*\)\s+\(default/)
     expect(help.out).not.toMatch(/table, json or yaml/)
+    expect(help.out.split('\n').filter((line) => line.length > 100)).toEqual([])
+    expect(help.out).not.toMatch(/--name\b/)
   })
 
   test('of a group of verbs has the short name that people type', async () => {
     expect((await run('get --help')).out).toContain('instancegroups|ig ')
+  })
+
+  test('lists each command on one line, under a few headings', async () => {
+    const { out } = await run('--help')
+
+    const groups = out.split('\n\n').filter((part) => /^.*:\n {2}(?!holdfast)[a-z]/.test(part))
+    expect(groups).toHaveLength(6)
+    for (const [, ...lines] of groups.map((group) => group.split('\n'))) {
+      expect(lines.length).toBeLessThan(10)
+      for (const line of lines) expect(line).toMatch(/^ {2}[a-z].{0,97}$/)
+    }
   })
 
   test('by itself, and of itself', async () => {

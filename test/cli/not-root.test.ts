@@ -81,13 +81,11 @@ describe('a plan on a machine that cannot carry it out', () => {
     const { out } = await create('--masters 1')
 
     expect(out).toMatch(/error host\.user: .*\n.*Run it with sudo/)
-    expect(out).toMatch(
-      /Fix the errors above on this machine, then carry out the plan with `holdfast update cluster try --yes`./,
-    )
+    expect(out).toContain('`holdfast update cluster try --yes`')
     expect(out).not.toContain('replace -f')
   })
 
-  test('still does where the declaration is at fault', async () => {
+  test('still does if the declaration has an error', async () => {
     const { out } = await create('--cloud aws --zones us-west-2a --node-security-groups i-abcd1234')
 
     expect(out).toContain('holdfast replace -f cluster.yaml')

@@ -36,6 +36,13 @@ describe('an option before a verb and after it', () => {
     'delete cluster --name a --name b --yes',
     '--name a delete cluster b --yes',
     '--name a create cluster --name c',
+    '--cluster a delete cluster --name b --yes',
+    'delete cluster --name a --cluster b --yes',
+    'delete cluster a --cluster b --yes',
+    'host release a --cluster b',
+    'component start a --cluster b',
+    'demo a --cluster b',
+    'fleet apps a --fleet b',
     '--state file:///a get clusters --state file:///b',
   ])('two different clusters or stores are an error that changes nothing: %s', async (words) => {
     await declare('a', 'b')
@@ -70,7 +77,7 @@ describe('an option before a verb and after it', () => {
 
 /** Every verb that has `--output`, but those that need a cluster that runs. */
 const listings = [
-  'get fleets',
+  'fleet list',
   'create -f try.yaml',
   'create -f try.yaml --dry-run',
   'create cluster new',
@@ -81,7 +88,7 @@ const listings = [
   'scale cluster try --workers 3',
   'create instancegroup more --name try',
   'delete instancegroup nodes --name try',
-  'etcd backups try',
+  'backup list try',
   'delete cluster try',
   'get clusters',
   'get cluster try',
@@ -109,21 +116,21 @@ const needACluster = [
   'component restart',
   'etcd status',
   'etcd defrag',
-  'etcd backup now',
+  'backup create',
   'recover',
   'demo',
-  'adopt',
+  'host adopt',
   'import kops',
-  'convert',
+  'host convert',
   'host check',
   'host reset',
   'host gone',
   'host replace',
-  'create fleet',
-  'update fleet',
-  'upgrade fleet',
-  'validate fleet',
-  'get apps',
+  'fleet create',
+  'fleet update',
+  'fleet upgrade',
+  'fleet validate',
+  'fleet apps',
   'fleet apply',
   'fleet drain',
   'fleet undrain',
@@ -178,5 +185,11 @@ describe('--output', () => {
 /** The verbs, as words, that have this option. */
 function placesWith(command: Command, option: string, path: readonly string[]): string[] {
   const here = command.options.some((one) => one.attributeName() === option) ? [path.join(' ')] : []
-  return [...here, ...command.commands.flatMap((verb) => placesWith(verb, option, [...path, verb.name()]))]
+  return [
+    ...here,
+    ...command
+      .createHelp()
+      .visibleCommands(command)
+      .flatMap((verb) => placesWith(verb, option, [...path, verb.name()])),
+  ]
 }

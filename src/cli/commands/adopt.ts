@@ -1,8 +1,10 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
+import { InvalidInputError } from '../../base/errors.ts'
 import type { ObservedCluster } from '../../control-plane/kubeadm/observe/observe.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { optionsOf, wholeNumber, withCommonOptions, withHostKeys, withOutput } from '../options.ts'
-import { printData, renderTable } from '../print.ts'
+import { wholeNumber } from '../options.ts'
+import { printResult, renderTable } from '../print.ts'
 
 interface AdoptFlags extends CommonOptions {
   user?: string
@@ -19,25 +21,23 @@ by their names in ~/.ssh/config, by their addresses, or through HOST. Nothing on
 Run it again on another computer to manage the cluster from there.
 
 Examples:
-  holdfast adopt root@10.0.0.1 --name shop
-  holdfast adopt admin@10.0.0.1 --name shop --identity ~/.ssh/shop --jump gate.example.com
-  holdfast adopt master-1 --name shop --host worker-1=203.0.113.7`
+  holdfast host adopt root@10.0.0.1 --cluster shop
+  holdfast host adopt admin@10.0.0.1 --cluster shop --identity ~/.ssh/shop --jump gate.example.com
+  holdfast host adopt master-1 --cluster shop --host worker-1=203.0.113.7`
 
-export function registerAdopt(program: Command, cli: Cli): void {
-  const adopt = program
-    .command('adopt <HOST>')
+export function registerAdopt(parent: CliCommand, cli: Cli): void {
+  parent
+    .subcommand('adopt <HOST>', 'Manage a cluster that kubeadm made, over SSH.', examples)
     .alias('connect')
-    .description('Manage a cluster that kubeadm made on existing hosts, over SSH.')
-    .addHelpText('after', examples)
-  withHostKeys(withOutput(withCommonOptions(adopt)))
+    .withOutput()
+    .withHostKeys()
     .option('--user <user>', 'the user for SSH; users other than root need sudo without a password')
     .option('--port <port>', 'the SSH port', wholeNumber)
     .option('--identity <file>', 'the private key for SSH')
     .option('--jump <host>', 'a host to connect through: [user@]host[:port]')
     .option('--host <node=address>', 'the SSH address of another node; can be repeated', addressOfNode)
     .option('--renew-certificates', "renew HOST's certificates first if they have expired")
-    .action(async (host: string, _: unknown, self: Command) => {
-      const options = optionsOf<AdoptFlags>(self)
+    .run(async (options: AdoptFlags, host: string) => {
       const { user, address } = targetOf(host)
       const ssh = {
         ...((options.user ?? user) ? { user: options.user ?? user } : {}),
@@ -46,7 +46,7 @@ export function registerAdopt(program: Command, cli: Cli): void {
         ...(options.jump ? { jump: options.jump } : {}),
       }
       const { adoptCluster } = await import('../../operations/hosts/adopt.ts')
-      const { cluster, seen } = await cli.operate(options, (operation) =>
+      const { cluster, seen: observed } = await cli.operate(options, (operation) =>
         adoptCluster(operation, {
           cluster: cli.givenName(undefined, options),
           address,
@@ -55,13 +55,15 @@ export function registerAdopt(program: Command, cli: Cli): void {
           renewsCertificates: options.renewCertificates ?? false,
         }),
       )
-      const { output = 'table' } = options
-      if (output !== 'table') return printData(cli, adoptedData(cluster, seen), output)
-      cli.io.out(
-        adoptedText(cluster, seen, options.renewCertificates ? '' : ' Nothing on its hosts was changed.'),
+      const unchanged = options.renewCertificates ? '' : ' Nothing on its hosts was changed.'
+      const convert = cli.command.replace('adopt', 'convert')
+      printResult(
+        cli,
+        options,
+        adoptedData(cluster, observed),
+        adoptedText(cluster, observed, unchanged, convert),
       )
     })
-  registerRelease(program, cli)
 }
 
 function addressOfNode(text: string, others: Record<string, string> = {}): Record<string, string> {
@@ -87,8 +89,12 @@ export const adoptedData = (cluster: string, { configuration, server, nodes }: O
   })),
 })
 
-function adoptedText(cluster: string, seen: ObservedCluster, unchanged: string): string {
-  const { configuration, server, nodes } = seen
+function adoptedText(
+  cluster: string,
+  { configuration, server, nodes }: ObservedCluster,
+  unchanged: string,
+  convert: string,
+): string {
   const rows = nodes.map(({ name, address, member, unreachable }) => [
     name,
     address,
@@ -100,20 +106,25 @@ function adoptedText(cluster: string, seen: ObservedCluster, unchanged: string):
   const names = [...masters, ...workers].slice(0, 3).map(({ name }) => name)
   const next =
     masters.length === 1 && names.length === 3
-      ? `It has one master. See how to make it highly available:\n  holdfast convert ${cluster} --masters ${names.join(',')}\n`
+      ? `It has one master. See how to make it highly available:\n  holdfast ${convert} ${cluster} --masters ${names.join(',')}\n`
       : `Check it with \`holdfast validate cluster ${cluster}\`.\n`
   return `Kubernetes ${configuration.kubernetesVersion} at ${server}, made by kubeadm:\n${renderTable(['node', 'address', 'role', 'reached'], rows)}\nHoldfast now manages it as ${cluster}.${unchanged}\n${next}`
 }
 
-function registerRelease(program: Command, cli: Cli): void {
-  const release = program
-    .command('release <NAME>')
-    .description('Forget a cluster on existing hosts and remove its agents. It keeps running.')
-    .addHelpText('after', '\nExamples:\n  holdfast release shop')
-  withCommonOptions(release).action(async (name: string, _: unknown, self: Command) => {
-    const options = optionsOf<CommonOptions>(self)
-    const { releaseCluster } = await import('../../operations/hosts/adopt.ts')
-    await cli.operate(options, (operation) => releaseCluster(operation, name))
-    cli.io.out(`Holdfast no longer manages ${cli.colours.bold(name)}. Its hosts keep running.\n`)
-  })
+export function registerRelease(parent: CliCommand, cli: Cli): void {
+  parent
+    .subcommand(
+      'release [NAME]',
+      'Forget a cluster and remove its agents. It keeps running.',
+      '\nExamples:\n  holdfast host release shop',
+    )
+    .run(async (options, argument?: string) => {
+      // HOLDFAST_CLUSTER is not explicit enough for this.
+      const name = cli.namedHere(argument, options)
+      if (name === undefined)
+        throw new InvalidInputError('Name the cluster to release', [], 'Use `holdfast host release NAME`.')
+      const { releaseCluster } = await import('../../operations/hosts/adopt.ts')
+      await cli.operate(options, (operation) => releaseCluster(operation, name))
+      cli.io.out(`Holdfast no longer manages ${cli.colours.bold(name)}. Its hosts keep running.\n`)
+    })
 }

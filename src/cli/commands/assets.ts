@@ -1,12 +1,12 @@
 import { resolve } from 'node:path'
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { type Architecture, architecture, architectures, isNative } from '../../assets/architecture.ts'
 import type { ListedAsset } from '../../assets/list.ts'
 import { kubernetes } from '../../base/constants.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
-import { printData, renderTable } from '../print.ts'
+import { asText, printResult, renderTable } from '../print.ts'
 
 interface AssetOptions extends CommonOptions {
   kubernetesVersion: string
@@ -16,23 +16,23 @@ interface AssetOptions extends CommonOptions {
   helm?: boolean
 }
 
-export function registerAssets(program: Command, cli: Cli): void {
-  const assets = program
-    .command('assets')
-    .description('Manage the programs and images that machines are built from.')
-    .addHelpText(
-      'after',
-      `
-Holdfast looks in the cache, in the bundle you name, and for official releases. If nothing is found, it builds from source.
+export function registerAssets(program: CliCommand, cli: Cli): void {
+  const assets = program.group(
+    'assets',
+    'Manage the programs and images that machines are built from.',
+    `
+Holdfast looks in the cache, in the bundle you name, and for official releases. If nothing is
+found, it builds from source.
 
 Examples:
-  holdfast assets list
+  holdfast assets list --verify
   holdfast assets fetch
   holdfast assets bundle holdfast-assets.tar   For a host without internet access
   holdfast assets fetch --bundle holdfast-assets.tar`,
-    )
-  const withVersion = (command: Command) =>
-    withCommonOptions(command)
+  )
+  const withVersion = (command: CliCommand) =>
+    command
+      .withState()
       .option('--kubernetes-version <version>', 'version of Kubernetes', kubernetes.defaultVersion)
       .addOption(
         new Option('--architecture <name>', 'processor of the machines (default: this computer’s)').choices(
@@ -40,52 +40,32 @@ Examples:
         ),
       )
 
-  withOutput(
-    withVersion(
-      assets
-        .command('list')
-        .description('List what is needed and what is in the cache.')
-        .addHelpText('after', '\nExamples:\n  holdfast assets list\n  holdfast assets list --verify'),
-    ),
-  )
+  withVersion(assets.group('list', 'List what is needed and what is in the cache.'))
+    .withOutput()
     .option('--verify', 'verify every file, not only changed ones')
-    .action(async (_: unknown, self: Command) => {
-      const { output, verify = false, ...options } = optionsOf<AssetOptions>(self)
+    .run(async (options: AssetOptions) => {
+      const { verify = false } = options
       const { listAssets } = await import('../../assets/list.ts')
-      const items = await listAssets({ ...wantedBy(options), cache: cli.home().cache, verify })
+      const items = await listAssets({ ...assetsFor(options), cache: cli.home().cache, verify })
       if (items.some(({ damage }) => damage)) cli.exitCode = exitCodes.notReady
-      if (output === 'json' || output === 'yaml') return printData(cli, items, output)
-      cli.io.out(
-        renderTable(
-          ['asset', 'version', 'there', 'size', 'from'],
-          items.map((item) => [
-            item.name,
-            item.version,
-            item.damage ? 'damaged' : item.unseen ? 'unseen' : item.present ? 'yes' : 'no',
-            item.bytes === undefined ? '-' : `${Math.ceil(item.bytes / 1e6)} MB`,
-            item.source ?? '-',
-          ]),
-        ),
-      )
-      for (const paragraph of explained(items)) cli.io.out(`\n${paragraph.join('\n')}\n`)
+      const rows = items.map((item) => [
+        item.name,
+        item.version,
+        item.damage ? 'damaged' : item.unseen ? 'unseen' : item.present ? 'yes' : 'no',
+        item.bytes === undefined ? '-' : `${Math.ceil(item.bytes / 1e6)} MB`,
+        item.source ?? '-',
+      ])
+      const table = renderTable(['asset', 'version', 'there', 'size', 'from'], rows)
+      printResult(cli, options, items, [table, ...explained(items).map(asText)].join('\n'))
     })
 
-  withVersion(
-    assets
-      .command('fetch')
-      .description('Download or build everything in advance, and verify it.')
-      .addHelpText(
-        'after',
-        '\nExamples:\n  holdfast assets fetch\n  holdfast assets fetch --bundle holdfast-assets.tar',
-      ),
-  )
+  withVersion(assets.group('fetch', 'Download or build everything in advance, and verify it.'))
     .option('--bundle <file>', 'use the assets in this bundle')
     .option('--helm', 'also get Helm, for clusters with charts')
-    .action(async (_: unknown, self: Command) => {
-      const options = optionsOf<AssetOptions>(self)
+    .run(async (options: AssetOptions) => {
       const bundle = options.bundle && resolve(cli.io.cwd, options.bundle)
       // Check the bundle before anything is installed.
-      const wanted = { ...wantedBy(options), ...(bundle ? { bundle } : {}) }
+      const wanted = { ...assetsFor(options), ...(bundle ? { bundle } : {}) }
       if (bundle) await (await import('../../assets/bundle-file.ts')).openBundle(bundle, wanted.architecture)
       const { fetchAssets } = await import('../../assets/fetch.ts')
       const { isComplete } = await cli.operate(options, ({ report, stop, home }) =>
@@ -103,19 +83,15 @@ Examples:
     })
 
   withVersion(
-    assets
-      .command('bundle <FILE>')
-      .description('Write everything into one file, for a host without internet access.')
-      .addHelpText('after', '\nExamples:\n  holdfast assets bundle holdfast-assets.tar'),
+    assets.group('bundle <FILE>', 'Write everything into one file, for a host without internet access.'),
   )
     .option('--helm', 'include Helm, for clusters with charts')
-    .action(async (file: string, _: unknown, self: Command) => {
-      const options = optionsOf<AssetOptions>(self)
+    .run(async (options: AssetOptions, file: string) => {
       const target = resolve(cli.io.cwd, file)
       await cli.operate(options, async (operation) => {
         const { bundleAssets } = await import('../../assets/bundle.ts')
         await bundleAssets({
-          ...wantedBy(options),
+          ...assetsFor(options),
           cache: operation.home.cache,
           report: operation.report,
           stop: operation.stop,
@@ -127,7 +103,7 @@ Examples:
     })
 }
 
-const wantedBy = (
+const assetsFor = (
   options: Pick<AssetOptions, 'kubernetesVersion' | 'architecture'>,
 ): Required<typeof options> => ({
   kubernetesVersion: options.kubernetesVersion,

@@ -1,8 +1,9 @@
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { partitionOf } from '../../base/aws/endpoints.ts'
 import type { SelfTestOptions } from '../aws-self-test.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli } from '../context.ts'
-import { optionsOf, waitOption } from '../options.ts'
+import { waitOption } from '../options.ts'
 
 interface PolicyFlags {
   bucket: string
@@ -11,16 +12,16 @@ interface PolicyFlags {
   region?: string
 }
 
-export function registerAws(program: Command, cli: Cli): void {
-  const aws = program
-    .command('aws')
-    .description('Prepare and test an AWS account.')
-    .addHelpText('after', '\nExamples:\n  holdfast aws iam-policy --bucket my-state >policy.json')
+export function registerAws(program: CliCommand, cli: Cli): void {
+  const aws = program.group(
+    'aws',
+    'Prepare and test an AWS account.',
+    '\nExamples:\n  holdfast aws iam-policy --bucket my-state >policy.json',
+  )
   aws
-    .command('iam-policy')
-    .description('Print the permissions needed to create, change and delete clusters.')
-    .addHelpText(
-      'after',
+    .group(
+      'iam-policy',
+      'Print the permissions needed to create, change and delete clusters.',
       `
 Name the state store's bucket to limit the permissions for S3 to it.
 
@@ -67,12 +68,11 @@ Examples:
 /** A machine takes minutes to start, and so does a load balancer. */
 const defaultWaitMs = 15 * 60_000
 
-function registerSelfTest(aws: Command, cli: Cli): void {
+function registerSelfTest(aws: CliCommand, cli: Cli): void {
   aws
-    .command('self-test')
-    .description('Create a small cluster in your account, try it, delete it, and write a report.')
-    .addHelpText(
-      'after',
+    .group(
+      'self-test',
+      'Create a small cluster in your account, try it, delete it, and write a report.',
       `
 It states its cost and asks first. It needs only the permissions that \`aws iam-policy\` prints.
 
@@ -92,8 +92,8 @@ Examples:
       ]),
     )
     .option('-y, --yes', 'run it without a question')
-    .action(async (_: unknown, self: Command) => {
+    .run(async (options: SelfTestOptions) => {
       const { selfTest } = await import('../aws-self-test.ts')
-      await selfTest(cli, optionsOf<SelfTestOptions>(self))
+      await selfTest(cli, options)
     })
 }

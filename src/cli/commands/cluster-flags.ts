@@ -1,10 +1,11 @@
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { kubernetes } from '../../base/constants.ts'
 import { NETWORKING_KINDS } from '../../spec/networking.ts'
+import type { CliCommand } from '../command.ts'
 import { listOption, suggesting } from '../options.ts'
 
 /** Flags shared by `up` and `create cluster`. `declarationFromFlags` interprets them. */
-export function withClusterFlags(command: Command): Command {
+export function withClusterFlags(command: CliCommand): CliCommand {
   return command
     .option('--masters <n>', 'masters: 1, 3 or 5 (default: 3)')
     .addOption(new Option('--control-planes <n>', 'the same').hideHelp())
@@ -35,17 +36,11 @@ export const egressOption = (): Option =>
   ])
 
 /** kops' additional names, with the old and the new word for a master. */
-export function withKopsFlags(command: Command): Command {
+export function withKopsFlags(command: CliCommand): CliCommand {
   const same = (flags: string) =>
     (flags.endsWith('<list>') ? listOption(flags, 'the same') : new Option(flags, 'the same')).hideHelp()
   return command
-    .addOption(
-      suggesting(new Option('--cloud <cloud>', 'where to create it (default: depends on the zones)'), [
-        'local',
-        'aws',
-        'hosts',
-      ]),
-    )
+    .option('--cloud <cloud>', 'where to create it, such as local or aws (default: depends on the zones)')
     .addOption(listOption('--master-zones <list>', 'a master in each of these zones'))
     .addOption(same('--control-plane-zones <list>'))
     .option('--master-count <n>', 'number of masters, spread over the master zones')

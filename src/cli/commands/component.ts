@@ -1,10 +1,12 @@
-import { Argument, type Command, Option } from 'commander'
+import { Argument, Option } from 'commander'
 import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
 import { type ComponentName, componentNames, isComponent } from '../../core/quorum/components.ts'
+import type { ComponentStatus } from '../../operations/components/observe.ts'
 import { nearest, orList } from '../../spec/nearest.ts'
+import { inUnits } from '../../state/store/heartbeats.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
-import { printData, renderTable } from '../print.ts'
+import { isTable, printResult, renderTable } from '../print.ts'
 
 interface ComponentOptions extends CommonOptions {
   on?: string[]
@@ -13,79 +15,85 @@ interface ComponentOptions extends CommonOptions {
 }
 
 const examples = `
-Components: ${componentNames.join(', ')}
+Components:
+  ${componentNames.slice(0, 4).join(', ')},
+  ${componentNames.slice(4).join(', ')}
 
 Examples:
-  holdfast component status
+  holdfast component status try
   holdfast component stop kube-scheduler --on master-a-x7k2p
   holdfast component start
-  holdfast component restart kube-apiserver --rolling`
+  holdfast component restart try kube-apiserver --rolling`
 
 const actions = {
   stop: 'Stop components and keep them stopped, even after a reboot.',
-  start: 'Start components. Without a name, start all that were stopped.',
+  start: 'Start components. If you name none, start all that were stopped.',
   restart: 'Restart components.',
 } as const
 
-export function registerComponent(program: Command, cli: Cli): void {
-  const component = program
-    .command('component')
-    .description('Show, stop, start or restart the parts of Kubernetes on the machines.')
-    .addHelpText('after', examples)
-  verb(component, 'status', 'Show the components of each machine.').action(
-    async (words: string[], _: unknown, self: Command) => {
-      const names = known(words)
-      const options = optionsOf<ComponentOptions>(self)
-      const [{ findPlace }, { observeComponents }, { componentHeadings, componentRows }] = await Promise.all([
+export function registerComponent(program: CliCommand, cli: Cli): void {
+  const component = program.group(
+    'component',
+    'Show, stop, start or restart Kubernetes’ components on machines.',
+    examples,
+  )
+  verb(component, 'status', 'Show the components of each machine.').run(
+    async (options: ComponentOptions, words: string[]) => {
+      const { names, cluster } = await parseWords(cli, words, options)
+      const [{ findPlace }, { observeComponents }] = await Promise.all([
         import('../../operations/components/place.ts'),
         import('../../operations/components/observe.ts'),
-        import('../component-row.ts'),
       ])
-      const seen = await cli.operate(options, async (operation) => {
-        const { agents, chosen } = await findPlace(
-          operation,
-          cli.givenName(undefined, options),
-          options.on ?? [],
-        )
+      const observed = await cli.operate(options, async (operation) => {
+        const { agents, chosen } = await findPlace(operation, cluster, options.on ?? [])
         return observeComponents(agents, chosen)
       })
-      const shown = seen.filter((one) => names.length === 0 || names.includes(one.component))
-      if (options.output === 'json' || options.output === 'yaml') return printData(cli, shown, options.output)
-      cli.io.out(renderTable(componentHeadings, componentRows(shown, Date.now())))
+      const shown = observed.filter((one) => names.length === 0 || names.includes(one.component))
+      printResult(cli, options, shown, renderTable(componentHeadings, componentRows(shown, Date.now())))
     },
   )
   for (const action of ['stop', 'start', 'restart'] as const) {
     const command = verb(component, action, actions[action])
     if (action !== 'start') command.option('--force', 'even if the API or etcd stops working')
     if (action === 'restart') command.option('--rolling', 'one machine after the other')
-    command.action(async (words: string[], _: unknown, self: Command) => {
-      const names = known(words)
+    command.run(async (options: ComponentOptions, words: string[]) => {
+      const { names, cluster } = await parseWords(cli, words, options)
       if (names.length === 0 && action !== 'start') {
         throw new InvalidInputError(`Name what to ${action}`, [], `There is ${orList(componentNames)}.`)
       }
-      await change(cli, action, names, optionsOf<ComponentOptions>(self))
+      await change(cli, action, names, cluster, options)
     })
   }
 }
 
-const verb = (component: Command, name: string, description: string): Command =>
-  withOutput(
-    withCommonOptions(
-      component
-        .command(name)
-        .description(description)
-        .addArgument(completing(new Argument('[COMPONENT...]')))
-        .addHelpText('after', examples),
-    ),
-  ).addOption(
-    new Option('--on <machine>', 'only on this machine; can be repeated').argParser(
-      (machine: string, former: string[] = []) => [...former, machine],
-    ),
-  )
+const verb = (component: CliCommand, name: string, description: string): CliCommand =>
+  component
+    .subcommand(name, description)
+    .usage('[options] [NAME] [COMPONENT...]')
+    .addArgument(completing(new Argument('[COMPONENT...]')))
+    .withOutput()
+    .addOption(
+      new Option('--on <machine>', 'only on this machine; can be repeated').argParser(
+        (machine: string, former: string[] = []) => [...former, machine],
+      ),
+    )
 
 /** Suggested by completion. Wrong values are rejected below, with a suggestion. */
 const completing = (argument: Argument): Argument =>
   Object.assign(argument, { argChoices: [...componentNames] })
+
+/** One of the arguments may name the cluster. Components take precedence over a cluster of the same name. */
+async function parseWords(cli: Cli, words: readonly string[], options: CommonOptions) {
+  const word = words.find((one) => !isComponent(one) && one !== 'etcd')
+  const name = word !== undefined && (await isCluster(cli, word, options)) ? word : undefined
+  return { names: known(words.filter((one) => one !== name)), cluster: cli.givenName(name, options) }
+}
+
+async function isCluster(cli: Cli, word: string, options: CommonOptions): Promise<boolean> {
+  const { declaredClusters } = await import('../../state/declared.ts')
+  // These commands work while the state store is down. The cloud then decides whether the cluster exists.
+  return (await declaredClusters(await cli.store(options)).catch(() => [word])).includes(word)
+}
 
 function known(words: readonly string[]): ComponentName[] {
   return words.flatMap((word) => {
@@ -103,6 +111,7 @@ async function change(
   cli: Cli,
   action: 'stop' | 'start' | 'restart',
   names: readonly ComponentName[],
+  cluster: string | undefined,
   options: ComponentOptions,
 ): Promise<void> {
   const [{ findPlace }, { changeComponents }] = await Promise.all([
@@ -110,17 +119,42 @@ async function change(
     import('../../operations/components/component.ts'),
   ])
   const changed = await cli.operate(options, async (operation) => {
-    const place = await findPlace(operation, cli.givenName(undefined, options), options.on ?? [])
+    const place = await findPlace(operation, cluster, options.on ?? [])
     const { force = false, rolling = false } = options
     return changeComponents(operation, place, action, { names, force, rolling })
   })
-  if (options.output === 'json' || options.output === 'yaml') return printData(cli, changed, options.output)
-  if (changed.length === 0) return cli.io.err('There was nothing to do.\n')
+  if (isTable(options) && changed.length === 0) return cli.io.err('There was nothing to do.\n')
   const rows = changed.map((one) => [
     one.machine,
     one.component,
     one.state,
     `${(one.afterMs / 1000).toFixed(1)} s`,
   ])
-  cli.io.out(renderTable(['machine', 'component', 'state', 'after'], rows))
+  printResult(cli, options, changed, renderTable(['machine', 'component', 'state', 'after'], rows))
 }
+
+const componentHeadings = [
+  'machine',
+  'component',
+  'state',
+  'since',
+  'restarts',
+  'leads',
+  'version',
+  'certificate',
+]
+
+const dayMs = 24 * 3600 * 1000
+
+/** The rows of `component status`. */
+const componentRows = (components: readonly ComponentStatus[], nowMs: number): string[][] =>
+  components.map((one) => [
+    one.machine,
+    one.component,
+    one.state,
+    one.since ? inUnits(nowMs - Date.parse(one.since)) : '-',
+    one.restarts === undefined ? '-' : String(one.restarts),
+    one.leads === undefined ? '-' : one.leads ? 'yes' : 'no',
+    one.version ?? '-',
+    one.certificateExpires ? `${Math.floor((Date.parse(one.certificateExpires) - nowMs) / dayMs)} d` : '-',
+  ])

@@ -1,70 +1,66 @@
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { InvalidInputError } from '../../base/errors.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli } from '../context.ts'
-import { optionsOf } from '../options.ts'
+import { flagWords } from '../options.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
 
 const examples = `
-The cluster keeps working meanwhile, and so does its old address. If it is interrupted, run the same command again,
-or take it back with --undo.
+The cluster keeps working meanwhile, and so does its old address. If it is interrupted, run the
+same command again, or take it back with --undo.
 
 Examples:
-  holdfast convert shop --masters a,b,c         Show how one master becomes three
-  holdfast convert shop --masters a,b,c --yes   Do it
-  holdfast convert shop --masters a --yes       Go back to one
-  holdfast convert shop --balancer vip=10.0.0.100   The masters share an address
-  holdfast convert shop --undo --yes            Take the last conversion back`
+  holdfast host convert shop --masters a,b,c             Show how one master becomes three
+  holdfast host convert shop --masters a,b,c --yes       Do it
+  holdfast host convert shop --masters a --yes           Go back to one
+  holdfast host convert shop --balancer vip=10.0.0.100   The masters share an address
+  holdfast host convert shop --undo --yes                Take the last conversion back`
 
-export function registerConvert(program: Command, cli: Cli): void {
-  const convert = program
-    .command('convert [NAME]')
-    .description('Choose the masters and the load balancer of a cluster on existing hosts, while it runs.')
-    .option('--masters <nodes>', 'names of the hosts that will be masters, separated by commas')
-    .option(
-      '--balancer <kind>',
-      'the load balancer for the API: per-node, external=ADDRESS, vip=ADDRESS or nginx=HOST',
-    )
-    .addOption(
-      new Option('--undo', 'return to the cluster as it was before the last conversion').conflicts([
-        'masters',
-        'balancer',
-      ]),
-    )
-    .addHelpText('after', examples)
-  withChangeOptions(convert).action(async (argument: string | undefined, _: unknown, self: Command) => {
-    const options = optionsOf<ChangeFlags & { masters?: string; balancer?: string; undo?: boolean }>(self)
-    const cluster = await cli.clusterName(argument, options)
-    const { convertCluster, undoConversion } = await import('../../operations/hosts/convert.ts')
-    if (options.undo)
-      return planOrChange(cli, options, {
-        cluster,
-        command: `convert ${cluster} --undo`,
-        run: (operation, name, _change, how) => undoConversion(operation, name, how),
-      })
-    const masters = options.masters?.split(',').filter(Boolean)
-    if (!masters && options.balancer === undefined)
-      throw new InvalidInputError(
-        'What should change?',
-        [],
-        'Add --masters A,B,C, or --balancer vip=ADDRESS.',
+export function registerConvert(parent: CliCommand, cli: Cli): void {
+  withChangeOptions(
+    parent
+      .subcommand('convert [NAME]', 'Change a running cluster’s masters or load balancer.', examples)
+      .option('--masters <nodes>', 'names of the hosts that will be masters, separated by commas')
+      .option(
+        '--balancer <kind>',
+        'the load balancer for the API: per-node, external=ADDRESS, vip=ADDRESS or nginx=HOST',
       )
-    const [{ withBalancer, withHostMasters }, { parseBalancer }] = await Promise.all([
-      import('../../spec/change.ts'),
-      import('../../spec/balancer.ts'),
-    ])
-    const balancer = options.balancer === undefined ? undefined : parseBalancer(options.balancer)
-    const words = [
-      ...(masters ? [` --masters ${masters.join(',')}`] : []),
-      ...(balancer ? [` --balancer ${options.balancer}`] : []),
-    ]
-    await planOrChange(cli, options, {
-      cluster,
-      command: `convert ${cluster}${words.join('')}`,
-      run: convertCluster,
-      change: (declaration) => {
-        const changed = masters ? withHostMasters(declaration, masters) : declaration
-        return balancer ? withBalancer(changed, balancer) : changed
-      },
-    })
-  })
+      .addOption(
+        new Option('--undo', 'return to the cluster as it was before the last conversion').conflicts([
+          'masters',
+          'balancer',
+        ]),
+      ),
+  ).runOnCluster(
+    async (cluster, options: ChangeFlags & { masters?: string; balancer?: string; undo?: boolean }) => {
+      const { convertCluster, undoConversion } = await import('../../operations/hosts/convert.ts')
+      if (options.undo)
+        return planOrChange(cli, options, {
+          cluster,
+          command: `${cli.command} ${cluster} --undo`,
+          run: (operation, name, _change, how) => undoConversion(operation, name, how),
+        })
+      const masters = options.masters?.split(',').filter(Boolean)
+      if (!masters && options.balancer === undefined)
+        throw new InvalidInputError(
+          'What should change?',
+          [],
+          'Add --masters A,B,C, or --balancer vip=ADDRESS.',
+        )
+      const [{ withBalancer, withHostMasters }, { parseBalancer }] = await Promise.all([
+        import('../../spec/change.ts'),
+        import('../../spec/balancer.ts'),
+      ])
+      const balancer = options.balancer === undefined ? undefined : parseBalancer(options.balancer)
+      await planOrChange(cli, options, {
+        cluster,
+        command: `${cli.command} ${cluster}${flagWords({ masters: masters?.join(','), balancer: options.balancer })}`,
+        run: convertCluster,
+        change: (declaration) => {
+          const changed = masters ? withHostMasters(declaration, masters) : declaration
+          return balancer ? withBalancer(changed, balancer) : changed
+        },
+      })
+    },
+  )
 }

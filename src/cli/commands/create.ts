@@ -1,26 +1,17 @@
-import type { Command } from 'commander'
 import { InvalidInputError } from '../../base/errors.ts'
+import type { Operation } from '../../operations/operation.ts'
 import { apiRecord } from '../../spec/aws.ts'
 import type { ClusterFlags } from '../../spec/flags.ts'
 import { namesOf } from '../../spec/input.ts'
 import { anotherName } from '../../state/declared.ts'
+import type { CliCommand } from '../command.ts'
 import { type Cli, type CommonOptions, kopsClusterName } from '../context.ts'
 import { type DeclaredInput, declareFromFlags, declareFromSources } from '../declare.ts'
 import { formatProblems } from '../format-error.ts'
-import {
-  type FileOptions,
-  fileOption,
-  ignoreOption,
-  listOption,
-  optionsOf,
-  wholeNumber,
-  withCommonOptions,
-  withHostKeys,
-  withOutput,
-} from '../options.ts'
-import { printData, specText } from '../print.ts'
+import { type FileOptions, fileOption, flagWords, ignoreOption, listOption, wholeNumber } from '../options.ts'
+import { printResult, specText } from '../print.ts'
 import { readInput, readSources } from '../read-input.ts'
-import { showPlan } from '../show-plan.ts'
+import { planOrApply, type ShownPlan } from '../show-plan.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
 import { withClusterFlags, withKopsFlags } from './cluster-flags.ts'
 import { refuseKopsOnly, withKopsOnlyFlags } from './kops-only-flags.ts'
@@ -30,16 +21,11 @@ interface CreateOptions extends CommonOptions, ClusterFlags, FileOptions {
   yes?: boolean
 }
 
-export function registerCreate(program: Command, cli: Cli): void {
-  const create = program
-    .command('create')
-    .description('Declare a cluster from flags or a file, and show the plan.')
-    .addOption(fileOption('a Cluster and its InstanceGroups'))
-    .addOption(ignoreOption())
-    .option('--dry-run', 'print the declaration without storing it')
-    .option('-y, --yes', 'create the cluster too, not only its declaration')
-    .addHelpText(
-      'after',
+export function registerCreate(program: CliCommand, cli: Cli): void {
+  const create: CliCommand = program
+    .subcommand(
+      'create',
+      'Declare a cluster or an instance group, and show the plan.',
       `
 Examples:
   holdfast create cluster try --masters 3 --workers 2 --zones a,b,c
@@ -47,37 +33,46 @@ Examples:
   holdfast create -f kops/ --dry-run     Translate the files of kops, kind, k0sctl or Kubespray
   holdfast update cluster try --yes      Create what was declared`,
     )
-  withHostKeys(withOutput(withCommonOptions(create))).action(async (_: unknown, self: Command) => {
-    const options = optionsOf<CreateOptions>(self)
-    if (options.filename === undefined) return self.help({ error: true })
-    const [sources, given] = [await readSources(cli, options.filename), cli.givenName(undefined, options)]
-    const declared = await declareFromSources(cli, sources, { ignore: options.ignore, name: options.name })
-    const { name } = declared.declaration.cluster.metadata
-    if ((given ?? name) !== name) throw anotherName(namesOf(sources), name, given ?? name)
-    await declareAndShow(cli, declared, options)
-  })
+    .addOption(fileOption('a Cluster and its InstanceGroups'))
+    .addOption(ignoreOption())
+    .option('--dry-run', 'print the declaration without storing it')
+    .option('-y, --yes', 'create the cluster too, not only its declaration')
+  create
+    .withOutput()
+    .withHostKeys()
+    .run(async (options: CreateOptions) => {
+      if (options.filename === undefined) return create.help({ error: true })
+      const [sources, given] = [await readSources(cli, options.filename), cli.givenName(undefined, options)]
+      const declared = await declareFromSources(cli, sources, { ignore: options.ignore, name: options.name })
+      const { name } = declared.declaration.cluster.metadata
+      if ((given ?? name) !== name) throw anotherName(namesOf(sources), name, given ?? name)
+      await declareAndShow(cli, declared, options)
+    })
 
-  const cluster = create
-    .command('cluster [NAME]')
-    .description('Declare a cluster from flags. Accepts kops’ flags too.')
-    .addHelpText(
-      'after',
-      `
-On AWS the defaults are kops' own: one master, or one in each of --master-zones, and a worker for each zone.
-There and on hosts you must name the zones.
+  withKopsOnlyFlags(
+    withKopsFlags(
+      withClusterFlags(
+        create.subcommand(
+          'cluster [NAME]',
+          'Declare a cluster from flags. Accepts kops’ flags too.',
+          `
+On AWS the defaults are kops' own: one master, or one in each of --master-zones, and a worker for
+each zone. There and on hosts you must name the zones.
 Add --yes to create the cluster at once, or run \`holdfast update cluster NAME --yes\` later.
 
 Examples:
   holdfast create cluster try --masters 3 --workers 2
   holdfast create cluster --node-count 3 --zones us-west-2a,us-west-2b,us-west-2c \\
-    --master-zones us-west-2a,us-west-2b,us-west-2c --node-size t2.medium --master-size t2.medium \\
-    --topology private --networking vxlan hacluster.example.com`,
-    )
-  withOutput(withKopsOnlyFlags(withKopsFlags(withClusterFlags(withCommonOptions(cluster)))))
+    --master-zones us-west-2a,us-west-2b,us-west-2c --node-size t2.medium \\
+    --master-size t2.medium --topology private --networking vxlan hacluster.example.com`,
+        ),
+      ),
+    ),
+  )
+    .withOutput()
     .option('--dry-run', 'print the declaration without storing it')
     .option('-y, --yes', 'create the cluster too, not only its declaration')
-    .action(async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<CreateOptions>(self)
+    .run(async (options: CreateOptions, argument?: string) => {
       if (options.filename !== undefined) {
         throw new InvalidInputError(
           'Use either a file or flags, not both',
@@ -85,7 +80,7 @@ Examples:
           `Without flags: \`holdfast create -f ${options.filename.join(' -f ')}\`.`,
         )
       }
-      refuseKopsOnly(self)
+      refuseKopsOnly(options)
       const name = cli.givenName(argument, options) ?? kopsClusterName(cli.io.env)
       const key = options.sshPublicKey
         ? { sshPublicKey: (await readInput(cli, options.sshPublicKey)).text }
@@ -103,41 +98,39 @@ interface GroupOptions extends ChangeFlags {
   nodeSize?: string
 }
 
-function registerCreateGroup(create: Command, cli: Cli): void {
-  const group = create
-    .command('instancegroup <GROUP>')
-    .alias('ig')
-    .description('Add an instance group to a cluster. With --yes, create its machines.')
-    .option('--role <role>', 'worker or master', 'worker')
-    .option('--size <count>', 'number of machines', wholeNumber, 1)
-    .addOption(listOption('--zones <zones>', 'its zones (default: all zones of the cluster)'))
-    .option('--node-size <type>', 'machine type, such as t3.medium')
-    .addHelpText(
-      'after',
-      '\nExamples:\n  holdfast create ig gpu --name try --size 2 --zones a,b\n  holdfast create ig gpu --name try --yes',
-    )
-  withChangeOptions(group).action(async (wanted: string, _: unknown, self: Command) => {
-    const options = optionsOf<GroupOptions>(self)
-    const cluster = await cli.clusterName(undefined, options)
+function registerCreateGroup(create: CliCommand, cli: Cli): void {
+  withChangeOptions(
+    create
+      .subcommand(
+        'instancegroup <GROUP>',
+        'Add an instance group to a cluster. With --yes, create its machines.',
+        '\nExamples:\n  holdfast create ig gpu --cluster try --size 2 --zones a,b\n  holdfast create ig gpu --cluster try --yes',
+      )
+      .alias('ig')
+      .option('--role <role>', 'worker or master', 'worker')
+      .option('--size <count>', 'number of machines', wholeNumber, 1)
+      .addOption(listOption('--zones <zones>', 'its zones (default: all zones of the cluster)'))
+      .option('--node-size <type>', 'machine type, such as t3.medium'),
+  ).runOnCluster(async (cluster, options: GroupOptions, groupName: string) => {
     const [{ newGroup, withGroup }, { listGroups }] = await Promise.all([
       import('../../spec/change.ts'),
       import('../../operations/cluster/lists.ts'),
     ])
     const groups = await listGroups(await cli.store(options), cluster)
-    if (groups.some(({ metadata }) => metadata.name === wanted))
+    if (groups.some(({ metadata }) => metadata.name === groupName))
       throw new InvalidInputError(
-        `${cluster} already has a group ${wanted}`,
+        `${cluster} already has a group ${groupName}`,
         [],
-        `Change it with \`holdfast edit ig ${wanted} --name ${cluster}\`.`,
+        `Change it with \`holdfast edit ig ${groupName} --cluster ${cluster}\`.`,
       )
     const { role, size, zones, nodeSize } = options
     await planOrChange(cli, options, {
       cluster,
-      command: `create ig ${wanted} --name ${cluster} --role ${role} --size ${size}${zones ? ` --zones ${zones}` : ''}${nodeSize ? ` --node-size ${nodeSize}` : ''}`,
+      command: `create ig ${groupName}${flagWords({ cluster, role, size, zones, 'node-size': nodeSize })}`,
       change: (declaration) =>
         withGroup(
           declaration,
-          newGroup(declaration, wanted, { role, size, zones: zones?.split(','), machineType: nodeSize }),
+          newGroup(declaration, groupName, { role, size, zones: zones?.split(','), machineType: nodeSize }),
         ),
     })
   })
@@ -153,19 +146,22 @@ export async function declareAndShow(
   const { planCluster } = await import('../../operations/cluster/plan.ts')
   const { applyCluster } = await import('../../operations/cluster/apply.ts')
   const name = declared.declaration.cluster.metadata.name
-  const plan = await cli.operate(options, async (operation) => {
+  const create = async (operation: Operation, carryOut: boolean): Promise<ShownPlan> => {
     await createCluster(operation, declared.declaration)
-    return options.yes ? applyCluster(operation, name) : planCluster(operation, name)
-  })
-  // The plan may repeat problems that were already reported for the flags.
-  const told = new Set(plan.problems.map((problem) => problem.message))
-  const problems = [...declared.problems.filter((problem) => !told.has(problem.message)), ...plan.problems]
-  showPlan(cli, { ...plan, problems }, options, options.yes ? 'done' : 'declared')
+    const plan = await (carryOut ? applyCluster : planCluster)(operation, name)
+    // The plan may repeat problems that were already reported for the flags.
+    const planned = new Set(plan.problems.map(({ message }) => message))
+    return {
+      ...plan,
+      problems: [...declared.problems.filter(({ message }) => !planned.has(message)), ...plan.problems],
+    }
+  }
+  await planOrApply(cli, options, create, 'declared')
 }
 
 /** As YAML for `create -f`, or as JSON in the form of `get cluster NAME -o json`. */
 function showDeclaration(cli: Cli, { declaration, problems }: DeclaredInput, options: CreateOptions): void {
-  if (options.output === 'json') printData(cli, [declaration], 'json')
+  if (options.output === 'json') printResult(cli, options, [declaration])
   else cli.data(specText([declaration.cluster, ...declaration.groups]))
   const record = apiRecord(declaration.cluster)
   if (record) cli.io.err(`The API gets the name ${record}.\n`)

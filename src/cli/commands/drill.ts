@@ -1,11 +1,12 @@
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import { InvalidInputError } from '../../base/errors.ts'
 import { killCluster } from '../../features/drills/catalog.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { faultDuration, type Limits, objectiveNames, probeUrl, serviceLevels } from '../drill-options.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { optionsOf, wholeNumber, withCommonOptions, withOutput } from '../options.ts'
+import { wholeNumber } from '../options.ts'
+import { printItems, printResult } from '../print.ts'
 
 interface KillOptions extends CommonOptions {
   leader?: boolean
@@ -32,21 +33,16 @@ interface RunOptions extends CommonOptions {
 const examples = `
 Examples:
   holdfast drill list
-  holdfast drill run partition --name try
+  holdfast drill run partition --cluster try
   holdfast drill run hang-etcd lose-zone --on b --slo longest-gap=3s
   holdfast drill run --all --probe http://shop.example.com/health
   holdfast drill run kill-cluster --fleet shop --on east
   holdfast drill kill-master try --leader --lose-volumes`
 
-export function registerDrill(program: Command, cli: Cli): void {
-  const drill = program
-    .command('drill')
-    .description('Break something on purpose and measure what happens.')
-    .addHelpText('after', examples)
-  const sub = (usage: string, description: string): Command =>
-    withOutput(
-      withCommonOptions(drill.command(usage).description(description).addHelpText('after', examples)),
-    )
+export function registerDrill(program: CliCommand, cli: Cli): void {
+  const drill = program.group('drill', 'Break something on purpose and measure what happens.', examples)
+  const sub = (usage: string, description: string): CliCommand =>
+    drill.subcommand(usage, description).withOutput()
   registerList(sub('list [NAME]', 'List the drills, and why a cluster would refuse some.'), cli)
   registerRun(
     sub('run [DRILL...]', 'Inject faults while clients use the cluster, and judge the result.'),
@@ -60,15 +56,12 @@ export function registerDrill(program: Command, cli: Cli): void {
   registerKillMaster(kill.alias('kill-control-plane'), cli)
 }
 
-function registerList(command: Command, cli: Cli): void {
-  command.action(async (argument: string | undefined, _: unknown, self: Command) => {
-    const options = optionsOf<CommonOptions>(self)
-    const [{ allDrills, fleetDrillOffer, listDrills }, { declaredClusters }, { printItems }] =
-      await Promise.all([
-        import('../../features/drills/operations/list.ts'),
-        import('../../state/declared.ts'),
-        import('../print.ts'),
-      ])
+function registerList(command: CliCommand, cli: Cli): void {
+  command.run(async (options, argument?: string) => {
+    const [{ allDrills, fleetDrillOffer, listDrills }, { declaredClusters }] = await Promise.all([
+      import('../../features/drills/operations/list.ts'),
+      import('../../state/declared.ts'),
+    ])
     const isForOne =
       cli.givenName(argument, options) !== undefined ||
       (await declaredClusters(await cli.store(options))).length === 1
@@ -91,7 +84,7 @@ function registerList(command: Command, cli: Cli): void {
   })
 }
 
-function registerRun(command: Command, cli: Cli): void {
+function registerRun(command: CliCommand, cli: Cli): void {
   command
     .option('--all', 'run every drill that the cluster can have')
     .option('--on <target>', 'a machine, a zone, `leader` or `follower`; for kill-cluster, a member')
@@ -110,8 +103,7 @@ function registerRun(command: Command, cli: Cli): void {
       'for kill-cluster: also if an application would move, and its volumes would not',
     )
     .option('-y, --yes', 'do not ask, although the cluster is not local')
-    .action(async (names: string[], _: unknown, self: Command) => {
-      const options = optionsOf<RunOptions>(self)
+    .run(async (options: RunOptions, names: string[]) => {
       const { all = false, on, seed, slo: bounds, probe, force } = options
       if (all === names.length > 0)
         throw new InvalidInputError('Name some drills, or use --all', [], '`holdfast drill list` shows them.')
@@ -120,8 +112,8 @@ function registerRun(command: Command, cli: Cli): void {
       const reportFolder = options.report && resolve(cli.io.cwd, options.report)
       const each = { on, seed, bounds, probe, force, forMs: options.for, reportFolder }
       const isOfFleet = names.includes(killCluster.name)
-      const fault = isOfFleet ? fleetDrillError(names, options) : clusterDrillError(options)
-      if (fault) throw new InvalidInputError(fault[0], [], fault[1])
+      const problem = isOfFleet ? fleetDrillError(names, options) : clusterDrillError(options)
+      if (problem) throw new InvalidInputError(problem[0], [], problem[1])
       const series = { names: all ? undefined : names, yes: options.yes ?? false, each }
       const { passed } = isOfFleet
         ? await (await import('../drill-fleet.ts')).drillFleet(cli, options, each)
@@ -140,13 +132,13 @@ type InputError = [message: string, remedy: string] | undefined
 function fleetDrillError(names: readonly string[], { name, slo }: RunOptions): InputError {
   if (names.length > 1) return ['kill-cluster cannot be part of a series', 'Run it by itself.']
   if (name !== undefined)
-    return ['kill-cluster hits a member of a fleet', 'Use --fleet and --on instead of --name.']
+    return ['kill-cluster hits a member of a fleet', 'Use --fleet and --on instead of --cluster.']
   return slo?.detectMs === undefined ? undefined : ['kill-cluster has no limit `detect`', 'Use `move-gap`.']
 }
 
 function clusterDrillError({ fleet, slo, leaveDataBehind }: RunOptions): InputError {
   if (leaveDataBehind) return ['Only kill-cluster takes --leave-data-behind', 'Leave it out.']
-  if (fleet !== undefined) return ['Only kill-cluster takes --fleet', 'Name a cluster with --name.']
+  if (fleet !== undefined) return ['Only kill-cluster takes --fleet', 'Name a cluster with --cluster.']
   if ((slo?.moveGapMs ?? slo?.returnFailed) === undefined) return undefined
   return [
     'Only kill-cluster has the limits `move-gap` and `return-failed`',
@@ -154,10 +146,9 @@ function clusterDrillError({ fleet, slo, leaveDataBehind }: RunOptions): InputEr
   ]
 }
 
-function registerStop(command: Command, cli: Cli): void {
+function registerStop(command: CliCommand, cli: Cli): void {
   command.option('--fleet <name>', 'stop kill-cluster on whichever member it has hit')
-  command.action(async (argument: string | undefined, _: unknown, self: Command) => {
-    const options = optionsOf<CommonOptions & { fleet?: string }>(self)
+  command.run(async (options: CommonOptions & { fleet?: string }, argument?: string) => {
     const { fleet } = options
     if (fleet !== undefined && cli.namedHere(argument, options) !== undefined)
       throw new InvalidInputError('You named both a cluster and a fleet', [], 'Give one of them.')
@@ -171,29 +162,21 @@ function registerStop(command: Command, cli: Cli): void {
     const cluster = hit ?? fleet
     const { stopDrills } = await import('../../features/drills/operations/stop.ts')
     const stopped = hit ? await cli.operate(options, (operation) => stopDrills(operation, hit)) : undefined
-    const { output = 'table' } = options
-    if (output !== 'table')
-      (await import('../print.ts')).printData(
-        cli,
-        { cluster, drill: stopped?.drill, machines: stopped?.machines ?? [] },
-        output,
-      )
-    else
-      cli.io.out(
-        stopped ? `Stopped the drill ${stopped.drill} on ${cluster}.\n` : `${cluster} has no drill.\n`,
-      )
+    const text = stopped
+      ? `Stopped the drill ${stopped.drill} on ${cluster}.\n`
+      : `${cluster} has no drill.\n`
+    printResult(cli, options, { cluster, drill: stopped?.drill, machines: stopped?.machines ?? [] }, text)
   })
 }
 
-function registerKillMaster(command: Command, cli: Cli): void {
+function registerKillMaster(command: CliCommand, cli: Cli): void {
   command
     .option('--leader', 'kill the etcd leader')
     .option('--follower', 'kill another master (default)')
     .option('--lose-volumes', 'delete its etcd volumes too')
     .option('--force', 'start even if the cluster is not healthy')
     .option('-y, --yes', 'do not ask, although the cluster is not local')
-    .action(async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<KillOptions>(self)
+    .run(async (options: KillOptions, argument?: string) => {
       if (options.leader && options.follower) {
         throw new InvalidInputError(
           'A master cannot be both leader and follower',
@@ -212,10 +195,8 @@ function registerKillMaster(command: Command, cli: Cli): void {
         force: options.force,
         isPlain: true,
       })
-      const { output = 'table' } = options
       // This command has one name for both drills.
-      if (output !== 'table')
-        (await import('../print.ts')).printData(cli, { ...report, drill: 'kill-master' }, output)
+      printResult(cli, options, { ...report, drill: 'kill-master' })
       cli.exitCode = report.judgement.passed ? exitCodes.ok : exitCodes.failed
     })
 }

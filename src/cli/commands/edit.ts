@@ -1,44 +1,37 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Command } from 'commander'
 import { HoldfastError } from '../../base/errors.ts'
 import type { ClusterSpec, InstanceGroupSpec } from '../../spec/types.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { pickGroups } from '../groups.ts'
-import { optionsOf, withCommonOptions } from '../options.ts'
+import { type FileOptions, fileOption, ignoreOption } from '../options.ts'
 import { specText } from '../print.ts'
-import { readInput } from '../read-input.ts'
-import { showPlan } from '../show-plan.ts'
+import { readInput, readSources } from '../read-input.ts'
+import { planOrApply } from '../show-plan.ts'
 
-export function registerEdit(program: Command, cli: Cli): void {
-  const edit = program
-    .command('edit')
-    .description('Edit a declaration in your editor, and show what would change.')
-    .addHelpText('after', '\nExamples:\n  holdfast edit cluster try\n  holdfast edit ig nodes --name try')
-  const cluster = edit
-    .command('cluster [NAME]')
-    .description('Edit a cluster and its instance groups.')
-    .addHelpText('after', '\nExamples:\n  holdfast edit cluster try')
-  withCommonOptions(cluster).action(async (argument: string | undefined, _: unknown, self: Command) => {
-    const options = optionsOf<CommonOptions>(self)
-    const name = await cli.clusterName(argument, options)
-    const { readDeclared } = await import('../../state/declared.ts')
-    const { declaration } = await readDeclared(await cli.store(options), name)
-    await editAndReplace(cli, options, name, [declaration.cluster, ...declaration.groups])
-  })
-  const group = edit
-    .command('instancegroup <GROUP>')
+export function registerEdit(program: CliCommand, cli: Cli): void {
+  const edit = program.group(
+    'edit',
+    'Edit a declaration in your editor, and show what would change.',
+    '\nExamples:\n  holdfast edit cluster try\n  holdfast edit ig nodes --cluster try',
+  )
+  edit
+    .subcommand('cluster [NAME]', 'Edit a cluster and its instance groups.')
+    .runOnCluster(async (name, options) => {
+      const { readDeclared } = await import('../../state/declared.ts')
+      const { declaration } = await readDeclared(await cli.store(options), name)
+      await editAndReplace(cli, options, name, [declaration.cluster, ...declaration.groups])
+    })
+  edit
+    .subcommand('instancegroup <GROUP>', 'Edit one instance group.')
     .alias('ig')
-    .description('Edit one instance group.')
-    .addHelpText('after', '\nExamples:\n  holdfast edit ig nodes --name try')
-  withCommonOptions(group).action(async (wanted: string, _: unknown, self: Command) => {
-    const options = optionsOf<CommonOptions>(self)
-    const name = await cli.clusterName(undefined, options)
-    const { listGroups } = await import('../../operations/cluster/lists.ts')
-    const groups = await listGroups(await cli.store(options), name)
-    await editAndReplace(cli, options, name, pickGroups(name, groups, [wanted]))
-  })
+    .runOnCluster(async (name, options, groupName: string) => {
+      const { listGroups } = await import('../../operations/cluster/lists.ts')
+      const groups = await listGroups(await cli.store(options), name)
+      await editAndReplace(cli, options, name, pickGroups(name, groups, [groupName]))
+    })
 }
 
 async function editAndReplace(
@@ -62,7 +55,7 @@ async function editAndReplace(
   const { importer } = await import('../../features/importers/translate.ts')
   const { planCluster } = await import('../../operations/cluster/plan.ts')
   // If the text is rejected, the problems name its file.
-  const plan = await cli.operate(options, async (operation) => {
+  await planOrApply(cli, options, async (operation) => {
     await replaceDeclared(operation, {
       sources: [await readInput(cli, file)],
       cluster,
@@ -72,7 +65,6 @@ async function editAndReplace(
     return planCluster(operation, cluster)
   })
   await rm(folder, { recursive: true })
-  showPlan(cli, plan, options, 'planned')
 }
 
 const editorFailed = (editor: string, exitStatus: number, kept: string | undefined) =>
@@ -85,3 +77,35 @@ const editorFailed = (editor: string, exitStatus: number, kept: string | undefin
         : 'Set EDITOR to an editor that works here, such as EDITOR=nano.',
     },
   )
+
+export function registerReplace(program: CliCommand, cli: Cli): void {
+  program
+    .subcommand(
+      'replace',
+      'Replace a declaration with a file, and show what would change.',
+      `
+Groups that the file does not mention stay as they are.
+
+Examples:
+  holdfast get cluster try -o yaml > try.yaml
+  holdfast replace -f try.yaml`,
+    )
+    .addOption(fileOption('a Cluster, InstanceGroups or both').makeOptionMandatory())
+    .addOption(ignoreOption())
+    .withOutput()
+    .run(async (options: CommonOptions & FileOptions) => {
+      const sources = await readSources(cli, options.filename ?? [])
+      const { replaceDeclared } = await import('../../operations/cluster/replace.ts')
+      const { importer } = await import('../../features/importers/translate.ts')
+      const { planCluster } = await import('../../operations/cluster/plan.ts')
+      await planOrApply(cli, options, async (operation) => {
+        const { cluster, problems } = await replaceDeclared(operation, {
+          sources,
+          importer: importer({ ignore: options.ignore, name: options.name }),
+          cluster: cli.givenName(undefined, options),
+        })
+        const planned = await planCluster(operation, cluster)
+        return { ...planned, problems: [...problems, ...planned.problems] }
+      })
+    })
+}

@@ -1,9 +1,10 @@
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { stringify } from 'yaml'
 import { timestamp } from '../../base/time-limit.ts'
 import type { ClusterEvent } from '../../operations/events/cluster-event.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { durationMs, optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import { durationMs } from '../options.ts'
 import { printItems } from '../print.ts'
 
 interface EventsOptions extends CommonOptions {
@@ -18,21 +19,17 @@ Examples:
   holdfast events --follow -o json       One event per line`
 
 /** Registers `events` below the program or below `get`. */
-export function registerEvents(parent: Command, cli: Cli): void {
-  const events = parent
-    .command('events [NAME]')
-    .description('Show what agents and operators did to a cluster, and why.')
-    .addHelpText('after', examples)
-  withOutput(withCommonOptions(events))
+export function registerEvents(parent: CliCommand, cli: Cli): void {
+  parent
+    .subcommand('events [NAME]', 'Show what agents and operators did to a cluster, and why.', examples)
+    .withOutput()
     .addOption(new Option('--since <duration>', 'only newer events, such as 15m or 2h').argParser(durationMs))
     .option('-f, --follow', 'keep showing new events until Ctrl-C')
-    .action(async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<EventsOptions>(self)
-      const name = await cli.clusterName(argument, options)
-      const wanted = { sinceMs: options.since === undefined ? undefined : Date.now() - options.since }
-      if (options.follow) return follow(cli, name, wanted, options)
+    .runOnCluster(async (name, options: EventsOptions) => {
+      const filter = { sinceMs: options.since === undefined ? undefined : Date.now() - options.since }
+      if (options.follow) return follow(cli, name, filter, options)
       const { listEvents } = await import('../../operations/events/events.ts')
-      const found = await cli.operate(options, (operation) => listEvents(operation, name, wanted))
+      const found = await cli.operate(options, (operation) => listEvents(operation, name, filter))
       printItems(cli, options, found, headings, row)
     })
 }
@@ -55,7 +52,7 @@ const line = (cells: readonly string[]): string =>
 async function follow(
   cli: Cli,
   name: string,
-  wanted: { sinceMs: number | undefined },
+  filter: { sinceMs: number | undefined },
   options: CommonOptions,
 ): Promise<void> {
   const { followEvents } = await import('../../operations/events/events.ts')
@@ -66,6 +63,6 @@ async function follow(
   }[options.output ?? 'table']
   if (options.output === 'table') cli.data(line(headings.map((heading) => heading.toUpperCase())))
   await cli.operate(options, async (operation) => {
-    for await (const news of followEvents(operation, name, wanted)) news.forEach(print)
+    for await (const events of followEvents(operation, name, filter)) events.forEach(print)
   })
 }

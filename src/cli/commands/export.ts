@@ -1,9 +1,11 @@
 import { chownSync, existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { inUnits } from '../../state/store/heartbeats.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { durationMs, keyOption, optionsOf, withCommonOptions } from '../options.ts'
+import { durationMs, keyOption } from '../options.ts'
+import { isTable } from '../print.ts'
 
 interface ExportOptions extends CommonOptions {
   kubeconfig?: string
@@ -33,36 +35,38 @@ export const validForOption = (): Option =>
     .argParser(durationMs)
     .default(undefined, '18h')
 
-export function registerExport(program: Command, cli: Cli): void {
-  const parent = program
-    .command('export')
-    .description('Write a cluster’s kubeconfig, its files for Prometheus, or the key for backups.')
-    .addHelpText('after', examples)
-  const kubeconfig = parent
-    .command('kubeconfig [NAME]')
+export function registerExport(program: CliCommand, cli: Cli): void {
+  const parent = program.group(
+    'export',
+    'Write a kubeconfig, files for Prometheus, or the key for backups.',
+    examples,
+  )
+  parent
+    .subcommand('kubeconfig [NAME]', 'Add the context holdfast-NAME to your kubeconfig.', examples)
     .alias('kubecfg')
-    .description('Add the context holdfast-NAME to your kubeconfig.')
     .option('--kubeconfig <file>', 'the file to merge into (default: KUBECONFIG or ~/.kube/config)')
     .option('--print', 'print a separate kubeconfig instead')
     .addOption(validForOption())
     .addOption(new Option('--admin', 'as in kops; every kubeconfig is an administrator’s').hideHelp())
-    .addHelpText('after', examples)
-  withCommonOptions(kubeconfig).action(async (argument: string | undefined, _: unknown, self: Command) => {
-    const options = optionsOf<ExportOptions>(self)
-    await exportKubeconfig(cli, await cli.clusterName(argument, options), options)
-  })
+    .run(async (options: ExportOptions, argument?: string) => {
+      await exportKubeconfig(cli, await cli.clusterName(argument, options), options)
+    })
   registerMonitoring(parent, cli)
-  const backupKey = parent
-    .command('backup-key')
-    .description('Print the private key that opens your backups, also with age.')
-    .addHelpText('after', `\n${keepIt}\n\nExamples:\n  holdfast export backup-key >backup.key`)
-  withCommonOptions(backupKey.addOption(keyOption())).action(async ({ key }: { key?: string }) => {
-    const { writeKeyFile } = await import('../../state/backups/age.ts')
-    const { backupPrivateKey, backupPublicKey } = await import('../../state/backups/operator-key.ts')
-    if (key === undefined) await backupPublicKey(cli.home())
-    cli.data(await writeKeyFile(await backupPrivateKey(cli.home(), key && resolve(cli.io.cwd, key))))
-    cli.io.err(`${keepIt}\n`)
-  })
+  parent
+    .group(
+      'backup-key',
+      'Print the private key that opens your backups, also with age.',
+      `\n${keepIt}\n\nExamples:\n  holdfast export backup-key >backup.key`,
+    )
+    .withState()
+    .addOption(keyOption())
+    .action(async ({ key }: { key?: string }) => {
+      const { writeKeyFile } = await import('../../state/backups/age.ts')
+      const { backupPrivateKey, backupPublicKey } = await import('../../state/backups/operator-key.ts')
+      if (key === undefined) await backupPublicKey(cli.home())
+      cli.data(await writeKeyFile(await backupPrivateKey(cli.home(), key && resolve(cli.io.cwd, key))))
+      cli.io.err(`${keepIt}\n`)
+    })
 }
 
 /** Each alert adds its own section to it. */
@@ -72,10 +76,13 @@ function runbookUrl(text: string): string {
   return text
 }
 
-function registerMonitoring(parent: Command, cli: Cli): void {
-  const monitoring = parent
-    .command('monitoring [NAME]')
-    .description('Write Prometheus’ configuration, alert rules and a dashboard for Grafana.')
+function registerMonitoring(parent: CliCommand, cli: Cli): void {
+  parent
+    .subcommand(
+      'monitoring [NAME]',
+      'Write Prometheus’ configuration, alert rules and a dashboard for Grafana.',
+      examples,
+    )
     .option('--folder <path>', 'where to write them (default: NAME-monitoring)')
     .option(
       '--runbook-url <url>',
@@ -89,25 +96,22 @@ function registerMonitoring(parent: Command, cli: Cli): void {
     )
     .option('--static', 'list the present masters, instead of finding them through the API')
     .option('--force', 'replace files of the same names')
-    .addHelpText('after', examples)
-  withCommonOptions(monitoring).action(async (argument: string | undefined, _: unknown, self: Command) => {
-    const options = optionsOf<MonitoringOptions>(self)
-    const { validFor: lastsMs, runbookUrl, force, static: isStatic } = options
-    const name = await cli.clusterName(argument, options)
-    const folder = resolve(cli.io.cwd, options.folder ?? `${name}-monitoring`)
-    const { exportMonitoring } = await import('../../operations/access/export-monitoring.ts')
-    const isNew = !existsSync(folder)
-    const files = await cli.operateOnRunning(options, name, (_, cluster) =>
-      exportMonitoring(cluster, { folder, lastsMs, runbookUrl, force, isStatic }),
-    )
-    const { caller } = cli.io
-    if (caller)
-      for (const path of [...(isNew ? [folder] : []), ...files]) chownSync(path, caller.uid, caller.gid)
-    cli.io.out(`${files.join('\n')}\n`)
-    cli.io.err(
-      `The certificate works for ${inUnits(lastsMs)}. Try it: prometheus --config.file=${files[0]}\n`,
-    )
-  })
+    .runOnCluster(async (name, options: MonitoringOptions) => {
+      const { validFor: lastsMs, runbookUrl, force, static: isStatic } = options
+      const folder = resolve(cli.io.cwd, options.folder ?? `${name}-monitoring`)
+      const { exportMonitoring } = await import('../../operations/access/export-monitoring.ts')
+      const isNew = !existsSync(folder)
+      const files = await cli.operateOnRunning(options, name, (_, cluster) =>
+        exportMonitoring(cluster, { folder, lastsMs, runbookUrl, force, isStatic }),
+      )
+      const { caller } = cli.io
+      if (caller)
+        for (const path of [...(isNew ? [folder] : []), ...files]) chownSync(path, caller.uid, caller.gid)
+      cli.io.out(`${files.join('\n')}\n`)
+      cli.io.err(
+        `The certificate works for ${inUnits(lastsMs)}. Try it: prometheus --config.file=${files[0]}\n`,
+      )
+    })
 }
 
 export async function exportKubeconfig(cli: Cli, name: string, options: ExportOptions): Promise<void> {
@@ -130,10 +134,10 @@ export async function exportKubeconfig(cli: Cli, name: string, options: ExportOp
       await exportedEntry(operation, cluster, options.validFor),
     )
     const hours = inUnits(options.validFor ?? validForMs)
-    const say = (options.output ?? 'table') === 'table' ? cli.io.out : cli.io.err
-    say(`Context ${cli.colours.bold(context)} is in ${file}. It works for ${hours}.\n`)
+    const print = isTable(options) ? cli.io.out : cli.io.err
+    print(`Context ${cli.colours.bold(context)} is in ${file}. It works for ${hours}.\n`)
   })
 }
 
-const keepIt = `Keep this key on another computer, apart from the backups. Without it, no backup can bring back a lost cluster. Anyone with
-the key and a backup can take over the cluster.`
+const keepIt = `Keep this key on another computer, apart from the backups. Without it, no backup can bring back
+a lost cluster. Anyone with the key and a backup can take over the cluster.`

@@ -1,11 +1,13 @@
 import { homedir } from 'node:os'
 import { resolve } from 'node:path'
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { InvalidInputError } from '../../base/errors.ts'
 import type { GivenFleet } from '../../features/fleet/operations/members.ts'
 import type { Consent } from '../../features/fleet/pins.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { durationMs, listOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import { givenTwice } from '../context.ts'
+import { durationMs, listOption } from '../options.ts'
 import { printItems } from '../print.ts'
 import { showApps, showFleetPlan, showHealth } from '../show-fleet.ts'
 
@@ -28,7 +30,7 @@ function downAfterMs(text: string): number {
   return durationMs(text)
 }
 
-const withClusters = (command: Command, isMandatory: boolean): Command =>
+const withClusters = (command: CliCommand, isMandatory: boolean): CliCommand =>
   command
     .addOption(new Option('--hub <cluster>', 'the cluster that decides').makeOptionMandatory(isMandatory))
     .addOption(
@@ -62,7 +64,7 @@ async function givenFleet({ io }: Cli, options: FleetOptions): Promise<GivenFlee
   return { hub, members, kubeconfigs: await Promise.all(kubeconfigs), downAfterMs, address, dnsZone }
 }
 
-export const withConsent = (command: Command): Command =>
+export const withConsent = (command: CliCommand): CliCommand =>
   command
     .option('--leave-data-behind', 'also if an application would go on without its volumes, which stay')
     .option('--delete-data', 'also if claims would be deleted with the objects that own them')
@@ -72,27 +74,27 @@ export const consentOf = ({ leaveDataBehind, deleteData }: Consent): Consent => 
   deleteData,
 })
 
-/** Adds a subcommand with the usual options. */
-export const subcommand = (parent: Command, usage: string, description: string, example: string): Command =>
-  withOutput(withCommonOptions(parent.command(usage).description(description))).addHelpText(
-    'after',
-    `\nExamples:\n  holdfast ${example}`,
-  )
+/** Adds a command that works on a fleet. */
+export const fleetCommand = (
+  parent: CliCommand,
+  usage: string,
+  description: string,
+  example: string,
+): CliCommand => parent.group(usage, description, `\nExamples:\n  holdfast fleet ${example}`).withState()
 
-/** What `create`, `update`, `validate`, `get` and `delete` do with fleets. */
-export function registerFleetVerbs(program: Command, cli: Cli): void {
-  const below = (verb: string): Command => program.commands.find((one) => one.name() === verb) ?? program
+/** The commands that create, change and show a fleet. */
+export function registerFleetVerbs(fleet: CliCommand, cli: Cli): void {
+  const subcommand = (usage: string, description: string, example: string): CliCommand =>
+    fleetCommand(fleet, usage, description, example).withOutput()
   const members = () => import('../../features/fleet/operations/members.ts')
   const status = () => import('../../features/fleet/operations/status.ts')
 
   const create = subcommand(
-    below('create'),
-    'fleet <FLEET>',
-    'Join clusters to a fleet. Without --yes, show the plan.',
-    'create fleet shop --hub hub --members east,west --yes',
+    'create <FLEET>',
+    'Join existing clusters to a fleet. Without --yes, show the plan.',
+    'create shop --hub hub --members east,west --yes',
   )
-  withClusters(create, true).action(async (name: string, _: unknown, self: Command) => {
-    const options = optionsOf<FleetOptions>(self)
+  withClusters(create, true).run(async (options: FleetOptions, name: string) => {
     const { hub = '', members: names = [], ...rest } = await givenFleet(cli, options)
     const given = { hub, members: names, ...rest }
     const plan = await cli.operate(options, async (operation) =>
@@ -102,13 +104,11 @@ export function registerFleetVerbs(program: Command, cli: Cli): void {
   })
 
   const update = subcommand(
-    below('update'),
-    'fleet <FLEET>',
-    'Change a fleet’s clusters, or rebuild its hub. Without --yes, show the plan.',
-    'update fleet shop --members east,west,north --yes',
+    'update <FLEET>',
+    'Change its clusters or rebuild its hub. Without --yes, show the plan.',
+    'update shop --members east,west,north --yes',
   )
-  withConsent(withClusters(update, false)).action(async (name: string, _: unknown, self: Command) => {
-    const options = optionsOf<FleetOptions>(self)
+  withConsent(withClusters(update, false)).run(async (options: FleetOptions, name: string) => {
     const given = await givenFleet(cli, options)
     const plan = await cli.operate(options, async (operation) =>
       (await members()).updateFleet(operation, name, given, options.yes ?? false, consentOf(options)),
@@ -117,64 +117,63 @@ export function registerFleetVerbs(program: Command, cli: Cli): void {
   })
 
   subcommand(
-    below('validate'),
-    'fleet <FLEET>',
-    'Check a fleet and its applications. The exit code is 3 if a check fails.',
-    'validate fleet shop --wait 5m',
+    'validate <FLEET>',
+    'Check it and its applications. The exit code is 3 if a check fails.',
+    'validate shop --wait 5m',
   )
     .option('--wait <duration>', 'how long to wait until everything works', durationMs)
-    .action(async (name: string, _: unknown, self: Command) => {
-      const options = optionsOf<FleetOptions>(self)
-      showHealth(
-        cli,
-        await cli.operate(options, async (operation) =>
-          (await status()).waitForFleet(operation, name, options.wait ?? 0),
-        ),
-        options,
+    .run(async (options: FleetOptions, name: string) => {
+      const { waitForFleet } = await status()
+      const health = await cli.operate(options, (operation) =>
+        waitForFleet(operation, name, options.wait ?? 0),
       )
+      showHealth(cli, health, options)
     })
 
-  subcommand(below('get'), 'fleets', 'List fleets.', 'get fleets')
-    .alias('fleet')
-    .action(async (_: unknown, self: Command) => {
-      const options = optionsOf<FleetOptions>(self)
-      const [{ fleetNames, readFleet }, store] = await Promise.all([
-        import('../../features/fleet/records.ts'),
-        cli.store(options),
-      ])
-      const fleets = await Promise.all((await fleetNames(store)).map((name) => readFleet(store, name)))
-      const listed = fleets.map((fleet) => ({ ...fleet, apps: fleet.apps.map(({ name }) => name) }))
-      printItems(cli, options, listed, ['name', 'hub', 'members', 'drained', 'apps'], (one) => [
-        one.name,
-        one.hub,
-        ...[one.members, one.drained, one.apps].map((names) => names.join(',') || '-'),
-      ])
-    })
+  subcommand('list', 'List fleets.', 'list').run(async (options: FleetOptions) => {
+    const [{ fleetNames, readFleet }, store] = await Promise.all([
+      import('../../features/fleet/records.ts'),
+      cli.store(options),
+    ])
+    const fleets = await Promise.all((await fleetNames(store)).map((name) => readFleet(store, name)))
+    const listed = fleets.map((fleet) => ({ ...fleet, apps: fleet.apps.map(({ name }) => name) }))
+    printItems(cli, options, listed, ['name', 'hub', 'members', 'drained', 'apps'], (one) => [
+      one.name,
+      one.hub,
+      ...[one.members, one.drained, one.apps].map((names) => names.join(',') || '-'),
+    ])
+  })
 
   subcommand(
-    below('get'),
-    'apps',
+    'apps [FLEET]',
     'List a fleet’s applications: where each runs, why, and its address.',
-    'get apps --fleet shop',
+    'apps shop',
   )
     .option('--fleet <name>', 'the fleet, if there are several')
-    .action(async (_: unknown, self: Command) => {
-      const options = optionsOf<FleetOptions>(self)
-      const name = options.fleet ?? (await onlyFleet(cli, options))
-      showApps(
-        cli,
-        (await cli.operate(options, async (operation) => (await status()).observeHealth(operation, name)))
-          .apps,
-        options,
-      )
+    .run(async (options: FleetOptions, argument?: string) => {
+      if (argument !== undefined && options.fleet !== undefined && argument !== options.fleet)
+        throw givenTwice('fleets', argument, options.fleet)
+      const name = argument ?? options.fleet ?? (await onlyFleet(cli, options))
+      const { observeHealth } = await status()
+      const { apps } = await cli.operate(options, (operation) => observeHealth(operation, name))
+      showApps(cli, apps, options)
     })
+}
 
-  withCommonOptions(below('delete').command('fleet <FLEET>'))
-    .description('Remove a fleet’s engine and addresses. Its clusters and applications stay.')
+export function registerFleetDelete(fleet: CliCommand, cli: Cli): CliCommand {
+  const examples = `
+The fleet loses its engine and addresses. Its clusters and applications stay.
+
+Examples:
+  holdfast fleet delete shop --yes
+  holdfast fleet delete app shop web --yes`
+  return fleet
+    .group('delete <FLEET>', 'Delete a fleet, or one of its applications.', examples)
+    .usage('[options] <FLEET> | app <FLEET> <APP>')
+    .helpCommand(true)
+    .withState()
     .option('-y, --yes', 'delete it')
-    .addHelpText('after', '\nExamples:\n  holdfast delete fleet shop --yes')
-    .action(async (name: string, _: unknown, self: Command) => {
-      const options = optionsOf<FleetOptions>(self)
+    .run(async (options: FleetOptions, name: string) => {
       const { hub } = await (await import('../../features/fleet/records.ts')).readFleet(
         await cli.store(options),
         name,

@@ -1,24 +1,26 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { type Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { HoldfastError, InvalidInputError } from '../../base/errors.ts'
 import type { FleetPlan } from '../../features/fleet/operations/change.ts'
 import type { Consent } from '../../features/fleet/pins.ts'
 import type { ClusterFlags } from '../../spec/flags.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import {
-  type FileOptions,
-  fileOption,
-  listOption,
-  optionsOf,
-  waitOption,
-  withCommonOptions,
-} from '../options.ts'
+import { type FileOptions, fileOption, listOption, waitOption } from '../options.ts'
+import { isTable } from '../print.ts'
 import { readSources } from '../read-input.ts'
 import { showApps, showFleetPlan, showHealth } from '../show-fleet.ts'
 import { withClusterFlags } from './cluster-flags.ts'
-import { consentOf, registerFleetVerbs, subcommand, withConsent } from './fleet-verbs.ts'
+import {
+  consentOf,
+  fleetCommand,
+  registerFleetDelete,
+  registerFleetVerbs,
+  withConsent,
+} from './fleet-verbs.ts'
 import { bringUp } from './up.ts'
+import { registerFleetUpgrade } from './upgrade.ts'
 
 interface Waiting extends CommonOptions {
   wait: number
@@ -41,27 +43,29 @@ const examples = `
 Examples:
   holdfast fleet up shop --masters 1 --workers 0
   holdfast fleet apply shop -f app.yaml --app web --clusters 1 --expose web:80
-  holdfast get apps --fleet shop
+  holdfast fleet apps shop
   holdfast fleet drain shop shop-east`
 
 const untilServing = () => waitOption('how long to wait until the applications serve', 300_000, '5m')
 
-export function registerFleet(program: Command, cli: Cli): void {
-  registerFleetVerbs(program, cli)
-  const fleet = program
-    .command('fleet')
-    .description('Run applications on several clusters, and move them when one dies.')
-    .addHelpText('after', examples)
+export function registerFleet(program: CliCommand, cli: Cli): void {
+  const fleet = program.group(
+    'fleet',
+    'Run applications on several clusters, and move them when one dies.',
+    examples,
+  )
   registerUp(fleet, cli)
+  registerFleetVerbs(fleet, cli)
   registerApply(fleet, cli)
   for (const [verb, description] of [
     ['drain', 'Move all applications off a member.'],
     ['undrain', 'Let a drained member run applications again.'],
   ] as const) {
-    withConsent(subcommand(fleet, `${verb} <FLEET> <MEMBER>`, description, `fleet ${verb} shop east`))
+    withConsent(
+      fleetCommand(fleet, `${verb} <FLEET> <MEMBER>`, description, `${verb} shop east`).withOutput(),
+    )
       .addOption(untilServing())
-      .action(async (name: string, member: string, _: unknown, self: Command) => {
-        const options = optionsOf<Waiting & Consent>(self)
+      .run(async (options: Waiting & Consent, name: string, member: string) => {
         const { setDrained } = await import('../../features/fleet/operations/members.ts')
         await finish(
           cli,
@@ -72,21 +76,20 @@ export function registerFleet(program: Command, cli: Cli): void {
         )
       })
   }
-  registerDeleteApp(fleet, cli)
+  registerFleetUpgrade(fleet, cli)
+  registerDeleteApp(registerFleetDelete(fleet, cli), cli)
 }
 
-function registerUp(fleet: Command, cli: Cli): void {
-  withClusterFlags(withCommonOptions(fleet.command('up <FLEET>')))
-    .description('Create the local clusters FLEET-hub, FLEET-east and FLEET-west, and join them.')
+function registerUp(fleet: CliCommand, cli: Cli): void {
+  const description = 'Create three local clusters, FLEET-hub, -east and -west, and join them.'
+  withClusterFlags(fleetCommand(fleet, 'up <FLEET>', description, 'up shop --masters 1 --workers 0'))
     .addOption(waitOption('how long to wait until each cluster works', 600_000, '10m'))
-    .addHelpText('after', '\nExamples:\n  holdfast fleet up shop --masters 1 --workers 0')
-    .action(async (name: string, _: unknown, self: Command) => {
-      const options = optionsOf<Waiting & ClusterFlags & { networkCidr?: string }>(self)
+    .run(async (options: Waiting & ClusterFlags & { networkCidr?: string }, name: string) => {
       const [hub, members] = [`${name}-hub`, [`${name}-east`, `${name}-west`]]
-      const fault = (await import('../../features/fleet/plan.ts')).nameError(`${name}-east`)
-      if (fault)
+      const problem = (await import('../../features/fleet/plan.ts')).nameError(`${name}-east`)
+      if (problem)
         throw new InvalidInputError(
-          `The name of the member ${name}-east ${fault}`,
+          `The name of the member ${name}-east ${problem}`,
           [],
           'Choose another name.',
         )
@@ -111,14 +114,15 @@ function copies(text: string): number | 'all' {
   return text === 'all' ? text : Number(text)
 }
 
-function registerApply(fleet: Command, cli: Cli): void {
-  const apply = subcommand(
+function registerApply(fleet: CliCommand, cli: Cli): void {
+  const apply = fleetCommand(
     fleet,
     'apply <FLEET>',
     'Add or change an application.',
-    'fleet apply shop -f app.yaml --app web --clusters 2 --expose web:80',
+    'apply shop -f app.yaml --app web --clusters 2 --expose web:80',
   )
   apply
+    .withOutput()
     .requiredOption('--app <name>', 'the application’s name')
     .addOption(fileOption('its manifests'))
     .option('--chart <chart>', 'a Helm chart: a folder, an archive, an oci:// URL, or a name in --repo')
@@ -137,8 +141,7 @@ function registerApply(fleet: Command, cli: Cli): void {
     .option('--no-allow-moves', 'pin it to the members that have its data')
     .option('--dry-run', 'only show the plan')
     .addOption(untilServing())
-  withConsent(apply).action(async (name: string, _: unknown, self: Command) => {
-    const options = optionsOf<ApplyOptions>(self)
+  withConsent(apply).run(async (options: ApplyOptions, name: string) => {
     const { app, filename = [], namespace, clusters, dryRun = false } = options
     if (filename.length === 0 && !options.chart)
       throw new InvalidInputError(`${app} has no objects`, [], 'Add -f or --chart.')
@@ -180,36 +183,31 @@ async function chartOf(cli: Cli, { chart, repo, chartVersion, values }: ApplyOpt
 
 /** Waits for one application, or for all, and shows where they run. */
 async function finish(cli: Cli, plan: FleetPlan, options: Waiting, app?: string): Promise<void> {
-  const isTable = (options.output ?? 'table') === 'table'
-  if (isTable || options.wait === 0) showFleetPlan(cli, plan, options)
+  if (isTable(options) || options.wait === 0) showFleetPlan(cli, plan, options)
   if (options.wait === 0) return
   const { waitForFleet } = await import('../../features/fleet/operations/status.ts')
-  const matters = ({ name }: { name: string }): boolean =>
+  const isRelevant = ({ name }: { name: string }): boolean =>
     app ? name === `app-${app}` : name.startsWith('app-')
   const { apps, checks } = await cli.operate(options, (operation) =>
-    waitForFleet(operation, plan.fleet, options.wait, matters),
+    waitForFleet(operation, plan.fleet, options.wait, isRelevant),
   )
-  if (isTable && apps.length > 0) showApps(cli, apps, options)
+  if (isTable(options) && apps.length > 0) showApps(cli, apps, options)
   const failing = checks
-    .filter((check) => matters(check) && !check.ok)
+    .filter((check) => isRelevant(check) && !check.ok)
     .map(({ name, reason }) => `${name.slice('app-'.length)}: ${reason}`)
   // Programs get one document: the plan or the error.
-  if (failing.length === 0) return isTable ? undefined : showFleetPlan(cli, plan, options)
+  if (failing.length === 0) return isTable(options) ? undefined : showFleetPlan(cli, plan, options)
   throw new HoldfastError('fleet-not-ready', failing.join('\n'), {
-    remedy: `The hub keeps trying. Watch it with \`holdfast validate fleet ${plan.fleet} --wait 5m\`.`,
+    remedy: `The hub keeps trying. Watch it with \`holdfast fleet validate ${plan.fleet} --wait 5m\`.`,
     exitCode: 3,
   })
 }
 
-function registerDeleteApp(fleet: Command, cli: Cli): void {
-  const help = '\nExamples:\n  holdfast fleet delete app shop web --yes'
-  const parent = fleet.command('delete').description('Delete an application.').addHelpText('after', help)
-  withCommonOptions(parent.command('app <FLEET> <APP>'))
-    .description('Delete an application from every member, with its claims and namespaces.')
+function registerDeleteApp(parent: CliCommand, cli: Cli): void {
+  const description = 'Delete an application from every member, with its claims and namespaces.'
+  fleetCommand(parent, 'app <FLEET> <APP>', description, 'delete app shop web --yes')
     .option('-y, --yes', 'delete it')
-    .addHelpText('after', help)
-    .action(async (name: string, app: string, _: unknown, self: Command) => {
-      const options = optionsOf<CommonOptions & { yes?: boolean }>(self)
+    .run(async (options: CommonOptions & { yes?: boolean }, name: string, app: string) => {
       const { dataOfApp, deleteApp } = await import('../../features/fleet/operations/delete.ts')
       const data = await cli.operate(options, (operation) => dataOfApp(operation, name, app))
       const list = data.length > 0 ? `, and this data:\n${data.map((one) => `  - ${one}`).join('\n')}` : '.'

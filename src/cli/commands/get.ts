@@ -1,8 +1,7 @@
-import type { Command } from 'commander'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { formatProblem } from '../format-error.ts'
 import { machineHeadings, machineRow, notesOnMachines } from '../machine-row.ts'
-import { optionsOf, withCommonOptions, withOutput } from '../options.ts'
 import { printItems, specText } from '../print.ts'
 import { registerEvents } from './events.ts'
 
@@ -15,18 +14,16 @@ const kinds = {
 
 type Kind = keyof typeof kinds
 
-export function registerGet(program: Command, cli: Cli): void {
-  const get = program
-    .command('get')
-    .description('List clusters, instance groups, machines, volumes or events.')
-    .addHelpText(
-      'after',
-      `
+export function registerGet(program: CliCommand, cli: Cli): void {
+  const get = program.group(
+    'get',
+    'List clusters, instance groups, machines, volumes or events.',
+    `
 Examples:
   holdfast get clusters
-  holdfast get ig --name try -o yaml     The declaration, ready for \`holdfast replace -f\`
+  holdfast get ig --cluster try -o yaml   The declaration, ready for \`holdfast replace -f\`
   holdfast get machines try -o json`,
-    )
+  )
   registerKind(get, cli, 'clusters')
   registerGroups(get, cli)
   registerKind(get, cli, 'machines')
@@ -34,36 +31,32 @@ Examples:
   registerEvents(get, cli)
 }
 
-function registerKind(get: Command, cli: Cli, kind: Kind): void {
-  const command = get
-    .command(`${kind} [NAME]`)
+function registerKind(get: CliCommand, cli: Cli, kind: Kind): void {
+  get
+    .subcommand(
+      `${kind} [NAME]`,
+      descriptions[kind],
+      `\nExamples:\n  holdfast get ${kind}\n  holdfast get ${kind} NAME -o yaml`,
+    )
     .aliases([...kinds[kind]])
-    .description(descriptions[kind])
-    .addHelpText('after', `\nExamples:\n  holdfast get ${kind}\n  holdfast get ${kind} NAME -o yaml`)
-  withOutput(withCommonOptions(command)).action(
-    async (argument: string | undefined, _: unknown, self: Command) => {
-      await show(cli, kind, argument, optionsOf<CommonOptions>(self))
-    },
-  )
+    .withOutput()
+    .run((options, argument?: string) => show(cli, kind, argument, options))
 }
 
-function registerGroups(get: Command, cli: Cli): void {
-  const command = get
-    .command('instancegroups [GROUP...]')
+function registerGroups(get: CliCommand, cli: Cli): void {
+  get
+    .subcommand('instancegroups [GROUP...]', 'List a cluster’s instance groups.', groupsHelp)
     .aliases(['ig', 'instancegroup', 'groups'])
-    .description('List a cluster’s instance groups.')
-    .addHelpText('after', groupsHelp)
-  withOutput(withCommonOptions(command)).action(async (words: string[], _: unknown, self: Command) => {
-    await showGroups(cli, words, optionsOf<CommonOptions>(self))
-  })
+    .withOutput()
+    .run((options, words: string[]) => showGroups(cli, words, options))
 }
 
 const groupsHelp = `
-Name the cluster with --name or HOLDFAST_CLUSTER.
+Name the cluster with --cluster or HOLDFAST_CLUSTER.
 
 Examples:
-  holdfast get ig --name try
-  holdfast get ig nodes --name try -o yaml`
+  holdfast get ig --cluster try
+  holdfast get ig nodes --cluster try -o yaml`
 
 const descriptions: Record<Kind, string> = {
   clusters: 'List clusters. With a NAME and -o yaml, print its declaration.',

@@ -1,46 +1,46 @@
-import type { Command } from 'commander'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { declareFromSources } from '../declare.ts'
 import { type DrainFlags, drainSettings, drainWords, withDrainOptions } from '../drain-options.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { formatProblem } from '../format-error.ts'
-import {
-  type FileOptions,
-  fileOption,
-  optionsOf,
-  withCommonOptions,
-  withHostKeys,
-  withOutput,
-} from '../options.ts'
-import { printData } from '../print.ts'
+import { type FileOptions, fileOption } from '../options.ts'
+import { asText, printResult } from '../print.ts'
 import { readSources } from '../read-input.ts'
-import { showPlan } from '../show-plan.ts'
+import { planOrApply } from '../show-plan.ts'
+import { registerAdopt, registerRelease } from './adopt.ts'
+import { registerConvert } from './convert.ts'
 
 const examples = `
-Examples:
-  holdfast host reset host-d          Show how a host leaves its cluster
-  holdfast host reset host-d --yes
-  holdfast host gone host-d --yes     The same for a host that is lost
-  holdfast host replace host-c host-d Show how host-d becomes a master instead
-  holdfast host check shop            Examine the hosts of a cluster
-  holdfast host check -f farm.yaml    The same before you create it`
+To create a cluster on hosts, list them in a file and run \`holdfast create -f FILE\`.
 
-export function registerHost(program: Command, cli: Cli): void {
-  const host = program
-    .command('host')
-    .description('Examine existing hosts, or remove them from their cluster.')
-    .addHelpText('after', examples)
-  registerRemoval(host, cli, 'reset', 'Remove a host from its cluster and clean it up. Needs --yes.')
-  registerRemoval(host, cli, 'gone', 'Remove a host that is lost for good. Needs --yes.')
-  registerRemoval(host, cli, 'replace', 'Remove a host, and let another one take its place. Needs --yes.')
-  const check = host
-    .command('check [NAME]')
-    .description('Examine all hosts of a cluster and the connections between them. Changes nothing.')
+Examples:
+  holdfast host adopt root@10.0.0.1 --cluster shop   Manage a cluster that kubeadm made
+  holdfast host convert shop --masters a,b,c         Show how one master becomes three
+  holdfast host check shop                           Examine the hosts of a cluster
+  holdfast host check -f farm.yaml                   The same before you create it
+  holdfast host reset host-d                         Show how a host leaves its cluster
+  holdfast host gone host-d --yes                    Remove a host that is lost
+  holdfast host replace host-c host-d                Show how host-d becomes a master instead`
+
+export function registerHost(program: CliCommand, cli: Cli): void {
+  const host = program.group('host', 'Adopt, convert and maintain clusters on your own hosts.', examples)
+  registerAdopt(host, cli)
+  registerConvert(host, cli)
+  registerCheck(host, cli)
+  registerRemoval(host, cli, 'reset', 'Remove a host from its cluster and clean it up.')
+  registerRemoval(host, cli, 'gone', 'Remove a host that is lost for good.')
+  registerRemoval(host, cli, 'replace', 'Remove a host, and let another one take its place.')
+  registerRelease(host, cli)
+}
+
+function registerCheck(host: CliCommand, cli: Cli): void {
+  host
+    .subcommand('check [NAME]', 'Examine hosts and their connections. Changes nothing.')
     .addOption(fileOption('a declaration'))
-    .addHelpText('after', examples)
-  withHostKeys(withOutput(withCommonOptions(check))).action(
-    async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<CommonOptions & FileOptions>(self)
+    .withOutput()
+    .withHostKeys()
+    .run(async (options: CommonOptions & FileOptions, argument?: string) => {
       const { filename } = options
       const [{ checkHosts }, { readDeclared }] = await Promise.all([
         import('../../operations/hosts/hosts.ts'),
@@ -55,42 +55,30 @@ export function registerHost(program: Command, cli: Cli): void {
       })
       const ok = !problems.some(({ severity }) => severity === 'error')
       cli.exitCode = ok ? exitCodes.ok : exitCodes.notReady
-      const { output = 'table' } = options
-      if (output !== 'table') return printData(cli, { cluster: name, ok, problems }, output)
-      for (const problem of problems) cli.io.out(`${formatProblem(problem, cli.colours)}\n`)
-      const names = hosts.map((one) => one.name).join(', ')
-      cli.io.out(ok ? `${names} can be used.\n` : 'Fix these errors first.\n')
-    },
-  )
+      const verdict = ok
+        ? `${hosts.map((one) => one.name).join(', ')} can be used.`
+        : 'Fix these errors first.'
+      const lines = [...problems.map((problem) => formatProblem(problem, cli.colours)), verdict]
+      printResult(cli, options, { cluster: name, ok, problems }, asText(lines))
+    })
 }
 
 const isGone = { reset: false, gone: true, replace: undefined }
 
-function registerRemoval(host: Command, cli: Cli, verb: keyof typeof isGone, description: string): void {
-  const command = host.command(`${verb} <HOST>`).description(description).addHelpText('after', examples)
+function registerRemoval(host: CliCommand, cli: Cli, verb: keyof typeof isGone, description: string): void {
+  const command = host.subcommand(`${verb} <HOST>`, description)
   if (verb === 'replace') command.argument('<SUCCESSOR>')
   if (verb !== 'gone') withDrainOptions(command)
-  withOutput(withCommonOptions(command))
+  command
+    .withOutput()
     .option('-y, --yes', 'carry out the plan')
-    .action(async (name: string) => {
-      const options = optionsOf<CommonOptions & DrainFlags & { yes?: boolean }>(command)
-      const { yes: carryOut = false } = options
+    .run(async (options: CommonOptions & DrainFlags, ...hosts: [name: string, successor?: string]) => {
       const { removeHost } = await import('../../operations/hosts/hosts.ts')
-      const cluster = cli.givenName(undefined, options)
-      const plan = await cli.operate(options, (operation) =>
-        removeHost(operation, name, {
-          cluster,
-          isGone: isGone[verb],
-          successor: command.args[1],
-          carryOut,
-          drain: drainSettings(options),
-        }),
-      )
-      showPlan(
-        cli,
-        { ...plan, command: `host ${verb} ${command.args.join(' ')}${drainWords(options)} --yes` },
-        options,
-        carryOut ? 'done' : 'planned',
-      )
+      const [name, successor] = hosts
+      const removal = { cluster: cli.givenName(undefined, options), isGone: isGone[verb], successor }
+      await planOrApply(cli, options, async (operation, carryOut) => ({
+        ...(await removeHost(operation, name, { ...removal, carryOut, drain: drainSettings(options) })),
+        command: `host ${verb} ${hosts.join(' ')}${drainWords(options)} --yes`,
+      }))
     })
 }

@@ -1,9 +1,9 @@
-import type { Command } from 'commander'
 import { InvalidInputError } from '../../base/errors.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { kopsClusterName } from '../context.ts'
 import { declareFromSources } from '../declare.ts'
-import { ignoreOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
+import { ignoreOption } from '../options.ts'
 import { declareAndShow } from './create.ts'
 
 interface ImportOptions extends CommonOptions {
@@ -13,26 +13,22 @@ interface ImportOptions extends CommonOptions {
 }
 
 const examples = `
-Here --state or KOPS_STATE_STORE names the state store of kops, which is only read. The kops cluster keeps running.
+Here --state or KOPS_STATE_STORE names the state store of kops, which is only read.
+The kops cluster keeps running.
 
 Examples:
   holdfast import kops shop.example.com --state s3://kops-state --dry-run
   holdfast import kops shop.example.com --state s3://kops-state --to s3://holdfast-state`
 
-export function registerImport(program: Command, cli: Cli): void {
-  const kops = program
-    .command('import')
-    .description('Declare a new cluster like one of another tool.')
-    .addHelpText('after', examples)
-    .command('kops [NAME]')
-    .description('Translate a cluster in a state store of kops, and show the plan.')
+export function registerImport(program: CliCommand, cli: Cli): void {
+  program
+    .group('import', 'Declare a new cluster like one of another tool.', examples)
+    .subcommand('kops [NAME]', 'Translate a cluster in a state store of kops, and show the plan.')
     .option('--to <url>', 'Holdfast’s state store (default: HOLDFAST_STATE_STORE, or its home)')
     .addOption(ignoreOption())
     .option('--dry-run', 'print the declaration without storing it')
-    .addHelpText('after', examples)
-  withOutput(withCommonOptions(kops)).action(
-    async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<ImportOptions>(self)
+    .withOutput()
+    .run(async (options: ImportOptions, argument?: string) => {
       const { env } = cli.io
       const [name, from] = [
         cli.namedHere(argument, options) ?? kopsClusterName(env),
@@ -54,6 +50,5 @@ export function registerImport(program: Command, cli: Cli): void {
       await declareAndShow(cli, declared, { ...options, state })
       if (!options.dryRun && !env['HOLDFAST_STATE_STORE'] && (options.to || env['KOPS_STATE_STORE']))
         cli.io.err(`For the next commands, set HOLDFAST_STATE_STORE=${state}\n`)
-    },
-  )
+    })
 }

@@ -1,6 +1,7 @@
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { InvalidInputError } from '../../base/errors.ts'
 import { error } from '../../base/problems.ts'
+import type { CliCommand } from '../command.ts'
 
 /** Flags of `kops create cluster` that Holdfast lacks. `usual` matches the values that ask for what Holdfast does anyway. */
 const lacking: { flags: string[]; usual?: RegExp; remedy: string }[] = [
@@ -77,18 +78,18 @@ const lacking: { flags: string[]; usual?: RegExp; remedy: string }[] = [
 ]
 
 /** They are parsed, so that one message can name all of them. */
-export function withKopsOnlyFlags(command: Command): Command {
+export function withKopsOnlyFlags(command: CliCommand): CliCommand {
   for (const flags of lacking.flatMap((one) => one.flags))
     command.addOption(new Option(flags, 'only in kops').hideHelp())
   return command
 }
 
 /** @throws InvalidInputError */
-export function refuseKopsOnly(command: Command): void {
+export function refuseKopsOnly(options: object): void {
   const problems = lacking.flatMap(({ flags, usual, remedy }) =>
     flags.flatMap((one) => {
       const option = new Option(one)
-      const value: unknown = command.getOptionValue(option.attributeName())
+      const value: unknown = Reflect.get(options, option.attributeName())
       if (value === undefined || usual?.test(String(value))) return []
       return error(
         option.long ?? one,

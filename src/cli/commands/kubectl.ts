@@ -1,30 +1,26 @@
-import type { Command } from 'commander'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { optionsOf, withCommonOptions } from '../options.ts'
 
 const examples = `
-Everything after the first kubectl argument is passed to kubectl.
+Everything after the first kubectl argument is passed to kubectl, also its own --cluster.
 
 Examples:
   holdfast kubectl get nodes
-  holdfast kubectl --name try get pods -A
+  holdfast kubectl --cluster try get pods -A
   holdfast kubectl help get`
 
-export function registerKubectl(program: Command, cli: Cli): void {
-  const command = program
-    .command('kubectl [ARGUMENTS...]')
-    .description('Run the bundled kubectl against a cluster.')
+export function registerKubectl(program: CliCommand, cli: Cli): void {
+  const command: CliCommand = program
+    .subcommand('kubectl [ARGUMENTS...]', 'Run the bundled kubectl against a cluster.', examples)
     .passThroughOptions()
     .allowUnknownOption()
     .helpOption(false)
-    .addHelpText('after', examples)
-  withCommonOptions(command).action(async (words: string[], _: unknown, self: Command) => {
-    const asksForHelp = words.length === 0 || ['--help', '-h'].includes(words[0] ?? '')
-    if (asksForHelp) return self.outputHelp()
-    const options = optionsOf<CommonOptions>(self)
-    const { kubectl, env } = needsCluster(words) ? await kubectlFor(cli, options) : await kubectlAlone(cli)
-    cli.exitCode = await cli.io.attach([kubectl, ...words], { ...cli.io.env, ...env })
-  })
+    .run(async (options, words: string[]) => {
+      const asksForHelp = words.length === 0 || ['--help', '-h'].includes(words[0] ?? '')
+      if (asksForHelp) return command.outputHelp()
+      const { kubectl, env } = needsCluster(words) ? await kubectlFor(cli, options) : await kubectlAlone(cli)
+      cli.exitCode = await cli.io.attach([kubectl, ...words], { ...cli.io.env, ...env })
+    })
 }
 
 /** Returns false for what kubectl answers without a cluster. */

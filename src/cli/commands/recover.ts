@@ -1,9 +1,9 @@
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import type { DataSurvey } from '../../control-plane/control-plane.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { goneOption, keyOption, optionsOf, withCommonOptions, withOutput } from '../options.ts'
-import { printData, renderTable } from '../print.ts'
+import { goneOption, keyOption } from '../options.ts'
+import { isTable, printResult, renderTable } from '../print.ts'
 
 interface RecoverOptions extends CommonOptions {
   from?: string
@@ -13,39 +13,34 @@ interface RecoverOptions extends CommonOptions {
 }
 
 const examples = `
-Use it if a majority of the masters lost their etcd data. It refuses as long as there is a quorum.
+Use it if a majority of the masters lost their etcd data. It refuses while there is a quorum.
 
 Examples:
   holdfast recover try              Show what is left and what would be lost
   holdfast recover try --yes        Recover from the copy with the most data
   holdfast recover try --from main-20261217t193005z --yes`
 
-export function registerRecover(program: Command, cli: Cli): void {
-  const command = program
-    .command('recover [NAME]')
-    .description('Bring back a cluster whose etcd lost its quorum.')
-    .addHelpText('after', examples)
-  withOutput(withCommonOptions(command))
+export function registerRecover(program: CliCommand, cli: Cli): void {
+  program
+    .subcommand('recover [NAME]', 'Bring back a cluster whose etcd lost its quorum.', examples)
+    .withOutput()
     .option('--from <copy>', 'the machine or backup to recover from')
     .addOption(goneOption())
     .addOption(keyOption())
     .option('-y, --yes', 'recover the cluster')
-    .action(async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<RecoverOptions>(self)
-      const name = await cli.clusterName(argument, options)
-      const [{ recoverCluster, refuseIfNeedless }, { surveyData }] = await Promise.all([
+    .runOnCluster(async (name, options: RecoverOptions) => {
+      const [{ recoverCluster, refuseIfNeedless }, { checkBackups, surveyData }] = await Promise.all([
         import('../../operations/recovery/recover.ts'),
         import('../../operations/recovery/rebuild.ts'),
       ])
-      const { from, gone, yes = false, output = 'table' } = options
+      const { from, gone, yes = false } = options
       const keyFile = options.key && resolve(cli.io.cwd, options.key)
       if (!yes) {
         const left = await cli.operateOnRunning(options, name, (operation, cluster) =>
           surveyData(operation, cluster, { chosen: from, gone }),
         )
-        if (output !== 'table') return printData(cli, leftData(left), output)
-        cli.io.out(leftTable(left))
-        const { checkBackups } = await import('../../operations/recovery/rebuild.ts')
+        printResult(cli, options, leftData(left), leftTable(left))
+        if (!isTable(options)) return
         await cli.operateOn(options, name, async (operation, cluster) => {
           await refuseIfNeedless(operation, left, from)
           await checkBackups(operation, cluster, left, { keyFile })
@@ -57,8 +52,12 @@ export function registerRecover(program: Command, cli: Cli): void {
       await cli.operate(options, (operation) =>
         recoverCluster(operation, name, { from, gone, keyFile, show }),
       )
-      if (output !== 'table') printData(cli, { cluster: name, state: 'recovered' }, output)
-      else cli.io.out(`Recovered cluster ${cli.colours.bold(name)}.\n`)
+      printResult(
+        cli,
+        options,
+        { cluster: name, state: 'recovered' },
+        `Recovered cluster ${cli.colours.bold(name)}.\n`,
+      )
     })
 }
 

@@ -1,8 +1,8 @@
 import { resolve } from 'node:path'
-import type { Command } from 'commander'
 import { inUnits } from '../../state/store/heartbeats.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { keyOption, optionsOf, withCommonOptions, withHostKeys } from '../options.ts'
+import { keyOption } from '../options.ts'
 
 interface RestoreOptions extends CommonOptions {
   backup?: string
@@ -19,23 +19,20 @@ It needs the backups and their private key, and nothing else of the lost cluster
 Examples:
   holdfast restore /mnt/backups --key backup.key          Show what would be created
   holdfast restore /mnt/backups --key backup.key --yes    On another host
-  holdfast restore s3://backups --name try --yes          From a bucket
-  holdfast restore --name try --yes                       After delete cluster, from the backups in this home`
+  holdfast restore s3://backups --cluster try --yes       From a bucket
+  holdfast restore --cluster try --yes                    After delete cluster, from this home`
 
-export function registerRestore(program: Command, cli: Cli): void {
-  const command = program
-    .command('restore [FOLDER]')
-    .description('Create a lost cluster again from its backups.')
-    .addHelpText('after', examples)
-  withHostKeys(withCommonOptions(command))
+export function registerRestore(program: CliCommand, cli: Cli): void {
+  program
+    .subcommand('restore [FOLDER]', 'Create a lost cluster again from its backups.', examples)
+    .withHostKeys()
     .option('--backup <backup>', 'the backup to use, by default the newest')
     .addOption(keyOption())
     .option('--endpoint <url>', 'the server of the bucket, if it is not AWS')
     .option('--region <region>', 'the region of the bucket')
     .option('--kubernetes-version <version>', 'another patch, or the next minor version')
     .option('-y, --yes', 'create the cluster')
-    .action(async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<RestoreOptions>(self)
+    .run(async (options: RestoreOptions, argument?: string) => {
       const { openLostCluster } = await import('../../operations/recovery/lost-cluster.ts')
       const { restoreCluster } = await import('../../operations/recovery/restore-cluster.ts')
       const inside = (path: string): string => resolve(cli.io.cwd, path)

@@ -1,7 +1,8 @@
 import { once } from 'node:events'
-import { type Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
-import { optionsOf, wholeNumber, withCommonOptions } from '../options.ts'
+import { wholeNumber } from '../options.ts'
 
 interface UiOptions extends CommonOptions {
   port?: number
@@ -18,36 +19,33 @@ function portNumber(text: string): number {
   return Number(text)
 }
 
-export function registerUi(program: Command, cli: Cli): void {
-  const ui = program
-    .command('ui [NAME]')
-    .description('Watch clusters and fleets in a browser, also while their API is down.')
+export function registerUi(program: CliCommand, cli: Cli): void {
+  program
+    .subcommand('ui [NAME]', 'Watch clusters and fleets in a browser, even with their API down.', examples)
     .option('--port <number>', 'the port on 127.0.0.1 (default: a free one)', portNumber)
     .option('--read-only', 'hide the buttons, and refuse their actions')
-    .addHelpText('after', examples)
-  withCommonOptions(ui).action(async (argument: string | undefined, _: unknown, self: Command) => {
-    const options = optionsOf<UiOptions>(self)
-    const named = cli.givenName(argument, options) && (await cli.clusterName(argument, options))
-    const [{ openClusters }, { openFleets }, { servePage }] = await Promise.all([
-      import('../../features/web/clusters.ts'),
-      import('../../features/web/fleets.ts'),
-      import('../../features/web/server.ts'),
-    ])
-    await cli.operate(options, async (operation) => {
-      const [clusters, fleets] = await Promise.all([openClusters(operation), openFleets(operation)])
-      const page = await servePage(
-        { clusters, fleets },
-        {
-          port: options.port ?? 0,
-          isReadOnly: options.readOnly ?? false,
-        },
-      )
-      cli.data(`${page.url}${named ? `&cluster=${named}` : ''}\n`)
-      cli.io.err('Open this link in a browser. It works until you press Ctrl-C.\n')
-      if (!operation.stop.aborted) await once(operation.stop, 'abort')
-      page.close()
-      // A drill undoes its fault first.
-      await Promise.all([clusters.settled(), fleets.settled()])
+    .run(async (options: UiOptions, argument?: string) => {
+      const named = cli.givenName(argument, options) && (await cli.clusterName(argument, options))
+      const [{ openClusters }, { openFleets }, { servePage }] = await Promise.all([
+        import('../../features/web/clusters.ts'),
+        import('../../features/web/fleets.ts'),
+        import('../../features/web/server.ts'),
+      ])
+      await cli.operate(options, async (operation) => {
+        const [clusters, fleets] = await Promise.all([openClusters(operation), openFleets(operation)])
+        const page = await servePage(
+          { clusters, fleets },
+          {
+            port: options.port ?? 0,
+            isReadOnly: options.readOnly ?? false,
+          },
+        )
+        cli.data(`${page.url}${named ? `&cluster=${named}` : ''}\n`)
+        cli.io.err('Open this link in a browser. It works until you press Ctrl-C.\n')
+        if (!operation.stop.aborted) await once(operation.stop, 'abort')
+        page.close()
+        // A drill undoes its fault first.
+        await Promise.all([clusters.settled(), fleets.settled()])
+      })
     })
-  })
 }

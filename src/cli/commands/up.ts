@@ -1,34 +1,33 @@
-import type { Command } from 'commander'
 import type { ClusterFlags } from '../../spec/flags.ts'
 import type { Declaration } from '../../spec/types.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { declareAgain, declareFromFlags } from '../declare.ts'
 import { formatProblem } from '../format-error.ts'
-import { optionsOf, waitOption, withCommonOptions } from '../options.ts'
+import { waitOption } from '../options.ts'
 import { withClusterFlags } from './cluster-flags.ts'
 
 interface UpOptions extends CommonOptions, ClusterFlags {
   wait: number
 }
 
-export function registerUp(program: Command, cli: Cli): void {
-  const command = program
-    .command('up [NAME]')
-    .description('Create a cluster on this machine and wait until it works.')
-    .addHelpText(
-      'after',
+export function registerUp(program: CliCommand, cli: Cli): void {
+  withClusterFlags(
+    program.subcommand(
+      'up [NAME]',
+      'Create a cluster on this machine and wait until it works.',
       `
-The default name is holdfast. If up is interrupted, run it again. You can change the number of workers later.
+The default name is holdfast. If up is interrupted, run it again.
+You can change the number of workers later.
 
 Examples:
   holdfast up
   holdfast up try --masters 1 --workers 0
   holdfast up --masters 3 --zones a,b,c --workers 2`,
-    )
-  withClusterFlags(withCommonOptions(command))
+    ),
+  )
     .addOption(waitOption('how long to wait until it works', 600_000, '10m'))
-    .action(async (argument: string | undefined, _: unknown, self: Command) => {
-      const options = optionsOf<UpOptions>(self)
+    .run(async (options: UpOptions, argument?: string) => {
       const name = cli.givenName(argument, options) ?? 'holdfast'
       const result = await bringUp(cli, name, options)
       cli.io.out(nextCommands(cli, name, result))
@@ -38,23 +37,23 @@ Examples:
 /** Declares the cluster, or compares the flags with the existing declaration, and creates its machines. */
 export async function bringUp(cli: Cli, name: string, options: UpOptions): Promise<UpResult> {
   const flags = { ...options, name, cloud: 'local' }
-  const told = new Set<string>()
+  const reported = new Set<string>()
   let masters = 0
-  const wanted = async (existing: Declaration | undefined) => {
+  const desired = async (existing: Declaration | undefined) => {
     const { declaration, problems } = existing
       ? await declareAgain(existing, flags)
       : await declareFromFlags(cli, flags)
     for (const problem of problems) {
       const text = `${formatProblem(problem, cli.colours)}\n`
-      if (!told.has(text)) cli.io.err(text)
-      told.add(text)
+      if (!reported.has(text)) cli.io.err(text)
+      reported.add(text)
     }
     masters = declaration.groups.filter(({ spec }) => spec.role === 'master' && spec.size > 0).length
     return declaration
   }
   const { up } = await import('../../operations/cluster/up.ts')
   const done = await cli.operate(options, (operation) =>
-    up(operation, name, wanted, { timeoutMs: options.wait }),
+    up(operation, name, desired, { timeoutMs: options.wait }),
   )
   return { ...done, masters }
 }
@@ -69,7 +68,7 @@ function nextCommands(cli: Cli, name: string, result: UpResult): string {
   const { bold } = cli.colours
   return [
     result.changed ? `Cluster ${bold(name)} is up.` : `Cluster ${bold(name)} is already up.`,
-    `  kubectl --context ${result.context} get nodes   (or: holdfast --name ${name} kubectl get nodes)`,
+    `  kubectl --context ${result.context} get nodes   (or: holdfast --cluster ${name} kubectl get nodes)`,
     `  holdfast validate cluster ${name}`,
     // A single master cannot be lost.
     ...(result.masters >= 3 ? [`  holdfast drill kill-master ${name} --leader`] : []),

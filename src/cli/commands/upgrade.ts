@@ -1,25 +1,25 @@
-import type { Command } from 'commander'
 import { kubernetes } from '../../base/constants.ts'
 import { supportedRange } from '../../spec/kubernetes-version.ts'
+import type { CliCommand } from '../command.ts'
 import type { Cli } from '../context.ts'
 import { drainSettings, drainWords } from '../drain-options.ts'
-import { optionsOf } from '../options.ts'
+import { flagWords } from '../options.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
 
 const examples = `
 Upgrades the masters one at a time, then the workers, then CoreDNS and kube-proxy.
 
 Examples:
-  holdfast upgrade cluster try                               Show what the newest version changes
+  holdfast upgrade cluster try    Show what the newest version changes
   holdfast upgrade cluster try --yes
   holdfast upgrade cluster try --kubernetes-version ${kubernetes.defaultVersion} --yes`
 
 const fleetExamples = `
-Drains and upgrades one member at a time, then the hub. If it stops, run the same command again to continue.
+Drains and upgrades one member at a time, then the hub. If it stops, run it again to continue.
 
 Examples:
-  holdfast upgrade fleet shop                                Show the plan for the newest version
-  holdfast upgrade fleet shop --kubernetes-version ${kubernetes.defaultVersion} --yes`
+  holdfast fleet upgrade shop    Show the plan for the newest version
+  holdfast fleet upgrade shop --kubernetes-version ${kubernetes.defaultVersion} --yes`
 
 interface UpgradeFlags extends ChangeFlags {
   kubernetesVersion: string
@@ -27,28 +27,21 @@ interface UpgradeFlags extends ChangeFlags {
   leaveDataBehind?: boolean
 }
 
-const withUpgradeOptions = (command: Command): Command =>
+const withUpgradeOptions = (command: CliCommand): CliCommand =>
   withChangeOptions(
     command
-      .description('Show the plan. With --yes, carry it out.')
       .option('--kubernetes-version <version>', supportedRange, kubernetes.defaultVersion)
       .option('--force', 'upgrade even if clients use APIs that the new version removes'),
   )
 
-export function registerUpgrade(program: Command, cli: Cli): void {
-  const upgrade = program
-    .command('upgrade')
-    .description('Upgrade a cluster or a fleet to another version of Kubernetes.')
-    .addHelpText('after', examples)
-  registerCluster(upgrade.command('cluster [NAME]').addHelpText('after', examples), cli)
-  registerFleet(upgrade.command('fleet <FLEET>').addHelpText('after', fleetExamples), cli)
+export function registerUpgrade(program: CliCommand, cli: Cli): void {
+  const upgrade = program.group('upgrade', 'Upgrade a cluster to another version of Kubernetes.', examples)
+  registerCluster(upgrade.subcommand('cluster [NAME]', 'Show the plan. With --yes, carry it out.'), cli)
 }
 
-function registerCluster(command: Command, cli: Cli): void {
-  withUpgradeOptions(command).action(async (argument: string | undefined, _: unknown, self: Command) => {
-    const options = optionsOf<UpgradeFlags>(self)
+function registerCluster(command: CliCommand, cli: Cli): void {
+  withUpgradeOptions(command).runOnCluster(async (name, options: UpgradeFlags) => {
     const { kubernetesVersion: version, force = false } = options
-    const name = await cli.clusterName(argument, options)
     const [{ withVersion }, { refuseUnsafeUpgrade }] = await Promise.all([
       import('../../spec/change.ts'),
       import('../../operations/cluster/upgrade-check.ts'),
@@ -63,11 +56,11 @@ function registerCluster(command: Command, cli: Cli): void {
   })
 }
 
-function registerFleet(command: Command, cli: Cli): void {
-  withUpgradeOptions(command)
+export function registerFleetUpgrade(fleet: CliCommand, cli: Cli): void {
+  const description = 'Upgrade its clusters one at a time. Without --yes, show the plan.'
+  withUpgradeOptions(fleet.group('upgrade <FLEET>', description, fleetExamples).withState())
     .option('--leave-data-behind', 'also move applications with claims, although their volumes stay')
-    .action(async (name: string, _: unknown, self: Command) => {
-      const options = optionsOf<UpgradeFlags>(self)
+    .run(async (options: UpgradeFlags, name: string) => {
       const {
         kubernetesVersion: version,
         force = false,
@@ -76,7 +69,7 @@ function registerFleet(command: Command, cli: Cli): void {
       } = options
       const [{ upgradeFleet }, { showFleetUpgrade }] = await Promise.all([
         import('../../features/fleet/upgrade/upgrade.ts'),
-        import('../show-fleet-upgrade.ts'),
+        import('../show-fleet.ts'),
       ])
       const upgrade = await cli.operate(options, (operation) =>
         upgradeFleet(operation, name, {
@@ -88,12 +81,12 @@ function registerFleet(command: Command, cli: Cli): void {
           drain: drainSettings(options),
         }),
       )
-      const flags = `${force ? ' --force' : ''}${leaveDataBehind ? ' --leave-data-behind' : ''}${drainWords(options)}`
+      const flags = flagWords({ force, 'leave-data-behind': leaveDataBehind }) + drainWords(options)
       showFleetUpgrade(
         cli,
         upgrade,
         options,
-        `upgrade fleet ${name} --kubernetes-version ${version}${flags} --yes`,
+        `${cli.command} ${name} --kubernetes-version ${version}${flags} --yes`,
       )
     })
 }

@@ -11,7 +11,7 @@ export interface Scene {
   elapsedMs: number
   strip: Strip
   etcds: readonly EtcdName[]
-  /** Those that answer. */
+  /** The etcd clusters that answer. */
   etcd: Partial<Record<EtcdName, { voters: number; healthy: number }>>
   /** undefined while unknown. */
   mayLose: number | undefined
@@ -42,14 +42,14 @@ export interface SceneMaster {
 /** State kept between scenes: machines that are gone, and the faults so far. */
 export interface SceneMemory {
   startedMs: number
-  seen: Map<string, Omit<SceneMaster, 'forMs' | 'leads' | 'state'>>
+  masters: Map<string, Omit<SceneMaster, 'forMs' | 'leads' | 'state'>>
   killed: Map<string, number>
   faultsMs: number[]
 }
 
 export const newMemory = (startedMs: number): SceneMemory => ({
   startedMs,
-  seen: new Map(),
+  masters: new Map(),
   killed: new Map(),
   faultsMs: [],
 })
@@ -98,7 +98,7 @@ function mastersOf(moment: DrillMoment, memory: SceneMemory, nowMs: number): Sce
   const alive = inventory.machines.filter((machine) => machine.role === 'master')
   const { fault } = moment
   if (fault?.kills) memory.killed.set(fault.machine, fault.atMs)
-  for (const { id, group, zone } of alive) memory.seen.set(id, { group, zone, machine: id })
+  for (const { id, group, zone } of alive) memory.masters.set(id, { group, zone, machine: id })
   const present: SceneMaster[] = alive.map((machine) => {
     const bootedMs = Date.parse(machine.bootedAt)
     const killedMs = memory.killed.get(machine.id) ?? 0
@@ -112,10 +112,10 @@ function mastersOf(moment: DrillMoment, memory: SceneMemory, nowMs: number): Sce
     }
   })
   const ids = new Set(alive.map((machine) => machine.id))
-  for (const id of memory.seen.keys())
+  for (const id of memory.masters.keys())
     if (!ids.has(id) && !memory.killed.has(id)) memory.killed.set(id, nowMs)
   // A dead machine remains visible until it is replaced.
-  const gone: SceneMaster[] = [...memory.seen.values()]
+  const gone: SceneMaster[] = [...memory.masters.values()]
     .filter(
       (known) => !ids.has(known.machine) && (memory.killed.get(known.machine) ?? 0) >= (fault?.atMs ?? 0),
     )

@@ -61,8 +61,8 @@ function terminalView(io: Output, title: string, memory: SceneMemory, now: () =>
       draw()
     },
     report: (event) => {
-      const said = sayEvent(event)
-      if (said) draw(`${toText([{ text: said, style: 'plain' }], { colour: false, columns })}\n`)
+      const text = eventText(event)
+      if (text) draw(`${toText([{ text, style: 'plain' }], { colour: false, columns })}\n`)
     },
     close() {
       clearInterval(timer)
@@ -81,17 +81,17 @@ function terminalView(io: Output, title: string, memory: SceneMemory, now: () =>
 const stripCells = (columns: number): number => Math.max(10, Math.min(56, columns - 40))
 
 function plainView(io: Output, title: string, memory: SceneMemory, now: () => number): LiveView {
-  let said = { key: '', phase: '', atMs: Number.NEGATIVE_INFINITY }
+  let printed = { key: '', phase: '', atMs: Number.NEGATIVE_INFINITY }
   let last: Scene | undefined
-  const say = (text: string): void =>
+  const print = (text: string): void =>
     io.err(`${((now() - memory.startedMs) / 1000).toFixed(1).padStart(6)}s  ${text}\n`)
   const flush = (force: boolean): void => {
     if (!last) return
     const { key, text } = summaryOf(last)
-    const isDue = force || last.phase !== said.phase || now() - said.atMs >= plainEveryMs
-    if (key === said.key || !isDue) return
-    said = { key, phase: last.phase, atMs: now() }
-    say(text)
+    const isDue = force || last.phase !== printed.phase || now() - printed.atMs >= plainEveryMs
+    if (key === printed.key || !isDue) return
+    printed = { key, phase: last.phase, atMs: now() }
+    print(text)
   }
   return {
     watch(moment) {
@@ -99,15 +99,15 @@ function plainView(io: Output, title: string, memory: SceneMemory, now: () => nu
       flush(false)
     },
     report: (event) => {
-      const text = sayEvent(event)
-      if (text) say(text)
+      const text = eventText(event)
+      if (text) print(text)
     },
     close: () => flush(true),
   }
 }
 
-/** Prints only completed steps. The view itself shows what is in progress. */
-function sayEvent(event: ProgressEvent): string | undefined {
+/** Steps get a line when they start or fail. The view itself shows their progress. */
+function eventText(event: ProgressEvent): string | undefined {
   switch (event.type) {
     case 'step-started':
       return `  ${event.title} …`

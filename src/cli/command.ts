@@ -1,0 +1,126 @@
+import { Command, InvalidArgumentError, Option } from 'commander'
+import { type Cli, type CommonOptions, givenTwice } from './context.ts'
+
+type Action = (options: CommonOptions, ...words: unknown[]) => unknown
+
+/** A command of Holdfast: commander's, with the options, help and handling that all of them share. */
+export class CliCommand extends Command {
+  readonly cli: Cli
+  #examples = ''
+  #action: Action | undefined
+
+  constructor(cli: Cli, name?: string) {
+    super(name)
+    this.cli = cli
+  }
+
+  override createCommand(name?: string): CliCommand {
+    return new CliCommand(this.cli, name)
+  }
+
+  /**
+   * Adds a command that has no options yet, such as one that only holds subcommands.
+   * @param examples ends the help. Default: those of this command.
+   */
+  group(usage: string, description: string, examples = this.#examples, hidden = false): CliCommand {
+    const command = this.command(usage, { hidden }).description(description)
+    command.#examples = examples
+    return command.addHelpText('after', examples)
+  }
+
+  /** Adds a command that works on a cluster. */
+  subcommand(usage: string, description: string, examples?: string): CliCommand {
+    return this.group(usage, description, examples).withCluster()
+  }
+
+  withCluster(): this {
+    const option = new Option('--cluster <name>', 'the cluster (or HOLDFAST_CLUSTER)').argParser(once)
+    // It shares its value with `--name`, so that the two cannot disagree.
+    return this.addOption(Object.assign(option, { attributeName: () => 'name' })).withState()
+  }
+
+  /**
+   * `--state`, and kops' `--name`, which scripts pass even to commands that need no cluster. Those do not take
+   * `--cluster`: `fleet apply` would silently ignore it as a misspelled `--clusters`.
+   */
+  withState(): this {
+    return this.addOption(
+      new Option('--name <name>', 'the same as --cluster').argParser(once).hideHelp(),
+    ).option('--state <url>', 'the state store, file:///… or s3://… (or HOLDFAST_STATE_STORE)', once)
+  }
+
+  withOutput(): this {
+    return this.addOption(
+      new Option('-o, --output <format>', 'output format')
+        .choices(['table', 'json', 'yaml'])
+        .default('table'),
+    )
+  }
+
+  /** For commands that connect to hosts over SSH. */
+  withHostKeys(): this {
+    return this.option('--accept-new-host-keys', 'trust SSH hosts that you connect to for the first time')
+  }
+
+  /** Sets the action. It gets the options, including those given before the command, and then the arguments. */
+  run<Options extends CommonOptions, Words extends unknown[]>(
+    action: (options: Options, ...words: Words) => unknown,
+  ): this {
+    this.#action = action as unknown as Action
+    return this.action(async () => {
+      this.cli.command = levelsOf(this)
+        .slice(1)
+        .map((level) => level.name())
+        .join(' ')
+      await action(optionsOf(this) as Options, ...(this.processedArgs as Words))
+    })
+  }
+
+  /** The same for a declared cluster, which the argument NAME, `--cluster` or the environment selects. */
+  runOnCluster<Options extends CommonOptions>(
+    action: (name: string, options: Options, argument: string) => unknown,
+  ): this {
+    const takesName = this.registeredArguments[0]?.name() === 'NAME'
+    return this.run(async (options: Options, argument: string) =>
+      action(await this.cli.clusterName(takesName ? argument : undefined, options), options, argument),
+    )
+  }
+
+  /** Makes a command from elsewhere work as `words` below this one, without showing it in the help. */
+  addHiddenAlias([word = '', ...rest]: readonly string[], target: CliCommand, hidden = true): void {
+    const [name = '', ...aliases] = word.split('|')
+    const existing = this.commands.find((one) => one.name() === name) as CliCommand | undefined
+    const command = existing ?? this.group(name, target.description(), target.#examples, hidden)
+    if (rest.length > 0) {
+      command.addHiddenAlias(rest, target, existing !== undefined)
+      return
+    }
+    for (const argument of target.registeredArguments) command.addArgument(argument)
+    for (const option of target.options) command.addOption(option)
+    if (target.#action) command.aliases(aliases).run(target.#action)
+  }
+}
+
+/** Two different clusters or stores are an error; we never guess. */
+function once(value: string, former: string | undefined): string {
+  if (former === undefined || former === value) return value
+  throw new InvalidArgumentError(`It was already set to ${former}`)
+}
+
+const levelsOf = (command: Command | null): Command[] =>
+  command ? [...levelsOf(command.parent), command] : []
+
+/**
+ * A command's own options, combined with those given before the command. The last value counts.
+ * @throws InvalidInputError if two different clusters or stores are given
+ */
+function optionsOf(command: Command): CommonOptions {
+  const given = levelsOf(command).flatMap((level) =>
+    Object.entries(level.opts()).filter(([key]) => level.getOptionValueSource(key) !== 'default'),
+  )
+  for (const [key, what] of Object.entries({ name: 'clusters', state: 'state stores' })) {
+    const [first, second] = new Set(given.filter(([other]) => other === key).map(([, value]) => value))
+    if (second !== undefined) throw givenTwice(what, first, second)
+  }
+  return { ...command.opts(), ...Object.fromEntries(given) }
+}
