@@ -77,7 +77,7 @@ test('its types are those of the sources, of real output and of the library', as
   const cli = testCli()
   onTestFinished(cli.remove)
   const run = (words: string[]) =>
-    cli.run([...words, '--cluster', 'try', '--output', 'json'], { env: { HOLDFAST_PROGRESS: 'json' } })
+    cli.run([...words, '--name', 'try', '--output', 'json'], { env: { HOLDFAST_PROGRESS: 'json' } })
   const outputs: string[] = []
   for (const [command, ...more] of runnable) {
     const { out, err } = await run([...command.split(' '), ...more])
