@@ -16,7 +16,7 @@ export interface Duty {
 
 const retryMs = 1_000
 const longestPauseMs = 5_000
-const againEveryMs = 300_000
+const resyncEveryMs = 300_000
 
 /**
  * Calls `work` with the objects of a resource such as `services`: initially, whenever one of them changes, and every
@@ -27,21 +27,21 @@ export function runController<T extends KubeObject>(
   { api, reportWaiting, signal }: Duty,
   resource: string,
   work: (objects: readonly T[]) => Promise<void>,
-  essence: (object: T) => T | undefined = withoutHistory,
+  essence: (object: T) => T | undefined = withoutManagedFields,
 ): void {
-  const sayWhy = (reason: string | undefined) => reportWaiting(resource, reason)
-  const onChange = nudged(() => work([...(objects()?.values() ?? [])]), sayWhy, signal)
+  const report = (reason: string | undefined) => reportWaiting(resource, reason)
+  const onChange = nudged(() => work([...(objects()?.values() ?? [])]), report, signal)
   const objects = watchObjects<T>(api, `/api/v1/${resource}`, {
     essence,
     onChange,
     reportWaiting: (reason) => reportWaiting(`watching ${resource}`, reason),
     signal,
   })
-  const timer = setInterval(() => objects() && onChange(), againEveryMs)
+  const timer = setInterval(() => objects() && onChange(), resyncEveryMs)
   signal.addEventListener('abort', () => clearInterval(timer), { once: true })
 }
 
-const withoutHistory = <T extends KubeObject>(object: T): T => {
+const withoutManagedFields = <T extends KubeObject>(object: T): T => {
   const { managedFields: _, ...metadata } = { managedFields: undefined, ...object.metadata }
   return { ...object, metadata }
 }

@@ -4,7 +4,7 @@ import { keys } from '../state/store/keys.ts'
 import type { AgentContext } from './context.ts'
 
 const everyMs = 20_000
-const lookMs = 1_000
+const pollIntervalMs = 1_000
 
 /** If the store is unavailable, heartbeats are skipped. That does no harm. */
 export async function runHeartbeat(
@@ -14,8 +14,8 @@ export async function runHeartbeat(
 ): Promise<never> {
   const beat = heartbeats(context, waiting, seat)
   for (;;) {
-    await beat().catch(() => sleep(lookMs * 4))
-    await sleep(lookMs)
+    await beat().catch(() => sleep(pollIntervalMs * 4))
+    await sleep(pollIntervalMs)
   }
 }
 
@@ -27,10 +27,10 @@ export function heartbeats(
   now: () => number = () => performance.now(),
 ): () => Promise<void> {
   const { cluster, machineId: machine } = identity
-  let last: { said: string; atMs: number } | undefined
+  let last: { reasons: string; atMs: number } | undefined
   return async () => {
-    const said = JSON.stringify(waiting())
-    if (said === last?.said && now() - last.atMs <= (provider.restMs ?? everyMs)) return
+    const reasons = JSON.stringify(waiting())
+    if (reasons === last?.reasons && now() - last.atMs <= (provider.restMs ?? everyMs)) return
     const own = seat()
     const beat: Heartbeat = {
       machine,
@@ -39,6 +39,6 @@ export function heartbeats(
       waiting: waiting(),
     }
     await provider.store().put(keys.machine(cluster, machine), heartbeatFormat.write(beat))
-    last = { said, atMs: now() }
+    last = { reasons, atMs: now() }
   }
 }

@@ -110,7 +110,7 @@ export async function startKubelet(
     await command('systemctl', ['start', 'kubelet'])
     return
   }
-  tellRemoved(await removeHalfWritten('/etc/kubernetes'), progress)
+  reportRemoved(await removeHalfWritten('/etc/kubernetes'), progress)
   await writeIfChanged(kubeadmConfig, config)
   for (const [name, content] of Object.entries(patches)) {
     await writeIfChanged(join(folders.patches, name), content)
@@ -138,7 +138,7 @@ export const closeKubeletConfig = (): Promise<void> => chmod('/var/lib/kubelet/c
 export async function renewCertificates(progress: (reason: string) => void): Promise<void> {
   await keepServedCertificate()
   const removed = await removeHalfWritten('/etc/kubernetes', await renewalTime())
-  tellRemoved(removed, progress)
+  reportRemoved(removed, progress)
   await endRenewal()
   if (!(await isComplete('/etc/kubernetes'))) {
     const bypass = await readIfThere(superAdminConf)
@@ -163,7 +163,7 @@ async function makeCertificates(): Promise<void> {
   for (const kubeconfig of [adminConf, kubeletConf]) await trustAuthorities(kubeconfig)
 }
 
-function tellRemoved(names: readonly string[], progress: (reason: string) => void): void {
+function reportRemoved(names: readonly string[], progress: (reason: string) => void): void {
   if (names.length > 0) progress(`recreated: ${names.join(', ')}`)
 }
 

@@ -37,41 +37,41 @@ let seat: string | undefined
 
 async function start(open: () => Promise<InstanceProvider>): Promise<void> {
   feedWatchdog()
-  const cloud = await whenUnderstood('user data', open)
-  const identity = await whenUnderstood('user data', cloud.identify)
+  const cloud = await retryWhileTooNew('user data', open)
+  const identity = await retryWhileTooNew('user data', cloud.identify)
   reportWaiting('user data', undefined)
   const provider = { ...cloud, machines: provenMachines(cloud.machines, identity.machineId) }
   print(
     `agent of ${identity.machineId} (${identity.role} of ${identity.cluster}, ${identity.zone}, ${identity.address})`,
   )
-  const resting = cachingStore(provider.store(), provider.restMs ?? 0)
-  const store = rememberingStore(resting, folders.state)
+  const cached = cachingStore(provider.store(), provider.restMs ?? 0)
+  const store = rememberingStore(cached, folders.state)
   // Started early, so that operators see why the agent waits for its declaration.
   void runHeartbeat(
     { identity, provider },
     () => waiting,
     () => seat,
   )
-  const declared = await whenUnderstood('cluster', () =>
-    waitForDeclaration(store, identity.cluster, resting.wake),
+  const declared = await retryWhileTooNew('cluster', () =>
+    waitForDeclaration(store, identity.cluster, cached.wake),
   )
   reportWaiting('cluster', undefined)
   const cluster = asCreated(declared, identity)
-  const tell: AgentContext['reportWaiting'] = (part, reason) => {
-    if (reason !== undefined) resting.wake()
+  const reportAndWake: AgentContext['reportWaiting'] = (part, reason) => {
+    if (reason !== undefined) cached.wake()
     reportWaiting(part, reason)
   }
-  const settings = await takeSettings({ identity, store, cluster, reportWaiting: tell })
+  const settings = await takeSettings({ identity, store, cluster, reportWaiting: reportAndWake })
   const context: AgentContext = {
     workloads: superviseWorkloads({ identity, cluster, reportWaiting }),
     identity,
     provider,
     listUnconfirmedMachines: cloud.machines,
     store,
-    wake: resting.wake,
+    wake: cached.wake,
     cluster,
     settings,
-    reportWaiting: tell,
+    reportWaiting: reportAndWake,
   }
   void watchFirstStart({ identity, reportWaiting })
   void loadImages(context)
@@ -88,7 +88,7 @@ async function start(open: () => Promise<InstanceProvider>): Promise<void> {
 }
 
 /** Retries while `read` finds a record in the format of a newer release. */
-async function whenUnderstood<T>(part: string, read: () => Promise<T>): Promise<T> {
+async function retryWhileTooNew<T>(part: string, read: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
       return await read()

@@ -9,7 +9,7 @@ import { clientUrl } from '../kube/etcd/member-flags.ts'
 import type { EtcdName } from '../spec/types.ts'
 import { ensureClusterPki, ensureSecretsKeys } from '../state/pki/cluster-pki.ts'
 import { writeAuthorities } from './certificates/authorities.ts'
-import { hurryKubelet } from './certificates/renew-kubelet.ts'
+import { restartKubeletIfUncertified } from './certificates/renew-kubelet.ts'
 import { sleepUnlessExpired } from './certificates/served-expiry.ts'
 import type { AgentContext } from './context.ts'
 import { agentLock, waitForTurn } from './duties/agent-lock.ts'
@@ -55,16 +55,16 @@ import { tick } from './tick.ts'
 const retryMs = 200
 /** The longest pause between attempts that start processes. */
 const longestPauseMs = 10_000
-const calmPauseMs = 3_000
+const labelRetryMs = 3_000
 const membershipTermMs = 30_000
 const secretsKeysEveryMs = 5 * 60_000
 const certificatesEveryMs = 24 * 3600 * 1000
 
 /** Runs a master from boot on. Every part is retried until it succeeds, and keeps running in the background. */
-export async function runMaster(context: AgentContext, tell: (seat: string) => void): Promise<void> {
+export async function runMaster(context: AgentContext, onSeat: (seat: string) => void): Promise<void> {
   const { seat } = context.identity
   if (seat === undefined) throw new HoldfastError('identity-missing', 'This master has no seat configured')
-  tell(seat)
+  onSeat(seat)
   const { cluster, machineId } = context.identity
   await publishEvents([
     toStore(() => context.provider.store(), cluster, machineId),
@@ -72,17 +72,17 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   ])
   // The apiserver completes its requests, and etcd hands its leadership to another member.
   void leaveInTime(context, stopForGood)
-  await until(context, 'seat', async () => {
+  await keepTrying(context, 'seat', async () => {
     const claim = await claimSeat(context, seat)
     if (!claim.held) throw new Error(claim.reason)
   })
-  const pki = await until(context, 'certificates', () =>
+  const pki = await keepTrying(context, 'certificates', () =>
     ensureClusterPki(rememberedStore(context), context.identity.cluster),
   )
   await Promise.all([writeAuthorities(pki), writeApiserverFiles(context.cluster, pki.secretsKeys)])
 
   const certificates = ensureEtcdPki(context, seat, pki.etcdCa)
-  const names = until(context, 'names', async () => updateHosts(context, await machinesNow(context)))
+  const names = keepTrying(context, 'names', async () => updateHosts(context, await machinesNow(context)))
   const ready = Promise.all([certificates, names]).then(() => {})
   const image = `registry.k8s.io/etcd:${componentVersions(context.cluster.spec.kubernetesVersion).etcd}-0`
   const run = (etcd: EtcdName): EtcdMemberLoop => {
@@ -107,7 +107,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
       () => borrowOtherApiservers(context),
       (field, manifest) => withSettings(context, field, manifest),
     )
-  await until(context, 'kubelet', prepare, longestPauseMs)
+  await keepTrying(context, 'kubelet', prepare, longestPauseMs)
   const kubeletSince = performance.now()
   const early = (await isBorrowing(context)) ? keepOwnNode(context, adminConf) : undefined
   void keepCertificates(context)
@@ -116,14 +116,14 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
     // An apiserver is useful without `events`, so it does not wait for it.
     if (!main.votes) throw new Error('it starts once this seat is a voter in etcd main')
   }
-  await until(context, 'control plane', async () => {
+  await keepTrying(context, 'control plane', async () => {
     if (isStopped('kube-apiserver')) return
     votes()
     const why = main.written ? undefined : await whyNoFirstApiserver(context)
     if (why) throw new Error(why)
   })
   const apiserver = () =>
-    until(context, 'control plane', async () => {
+    keepTrying(context, 'control plane', async () => {
       if (isStopped('kube-apiserver')) return
       await startApiserver(context.identity.address, votes, (reason) =>
         context.reportWaiting('control plane', reason),
@@ -133,21 +133,26 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
   if (early) await waitForNetwork(context, early.api, () => early.nodes()?.get(context.identity.machineId))
   await apiserver()
   void keepApiserver(main, apiserver)
-  void until(context, 'kubelet', () => hurryKubelet(kubeletSince), longestPauseMs)
+  void keepTrying(context, 'kubelet', () => restartKubeletIfUncertified(kubeletSince), longestPauseMs)
 
   const { api, nodes } = early ?? keepOwnNode(context, adminConf)
   const ownNode = () => nodes()?.get(context.identity.machineId)
   if (early)
-    void until(context, 'apiserver of kubelet', () => returnToOwnApiserver(context, ownNode), longestPauseMs)
+    void keepTrying(
+      context,
+      'apiserver of kubelet',
+      () => returnToOwnApiserver(context, ownNode),
+      longestPauseMs,
+    )
   void seedNodeIfStuck(context, ownNode)
   void keepRegistered(context, declaredNode(context, nodes))
   void keepLabel(context, api, ownNode)
   void waitForTurn(context, () => isReady(ownNode()))
-    .then(() => until(context, 'controllers', startControllers))
+    .then(() => keepTrying(context, 'controllers', startControllers))
     .then(() => keepControllers(context))
   void runDuties(context, api, nodes)
   void reportOwnHealth(context.identity.machineId, api, () => nodes()?.get(context.identity.machineId))
-  await until(context, 'administrators', async () => {
+  await keepTrying(context, 'administrators', async () => {
     // This is refused until admin.conf has its rights.
     await readMarker(await api())
     await dropSuperAdmin()
@@ -158,7 +163,7 @@ export async function runMaster(context: AgentContext, tell: (seat: string) => v
 async function keepSecretsKeys(context: AgentContext): Promise<never> {
   for (;;) {
     await sleep(secretsKeysEveryMs)
-    await until(
+    await keepTrying(
       context,
       'key for Secrets',
       async () => {
@@ -178,7 +183,7 @@ async function keepCertificates(context: AgentContext): Promise<never> {
   const part = 'kubeadm’s certificates'
   const renew = () => renewCertificates((reason) => context.reportWaiting(part, reason))
   for (;;) {
-    await until(context, part, renew, longestPauseMs)
+    await keepTrying(context, part, renew, longestPauseMs)
     await sleepUnlessExpired(certificatesEveryMs * (0.5 + Math.random()))
   }
 }
@@ -199,7 +204,7 @@ async function keepControllers(context: AgentContext): Promise<never> {
   const { address } = context.identity
   for (;;) {
     await tick()
-    await until(context, 'controllers', async () => {
+    await keepTrying(context, 'controllers', async () => {
       if (!controllers.some(isMissing)) return
       await waitForApiserver(address, { timeoutMs: 10_000 })
       await startControllers()
@@ -208,7 +213,7 @@ async function keepControllers(context: AgentContext): Promise<never> {
 }
 
 /** Repeats an action until it succeeds and reports what it waits for. The pause grows up to `longestMs`. */
-async function until<T>(
+async function keepTrying<T>(
   context: AgentContext,
   part: string,
   action: () => Promise<T>,
@@ -245,7 +250,7 @@ async function keepLabel(
   for (let labelled: string | undefined; ; await tick()) {
     const uid = ownNode()?.metadata?.uid
     if (uid === undefined || uid === labelled) continue
-    await until(context, 'label', label, calmPauseMs)
+    await keepTrying(context, 'label', label, labelRetryMs)
     labelled = uid
   }
 }

@@ -44,8 +44,8 @@ const everyMs = 15_000
 export function feedWatchdog(): void {
   const socket = process.env['NOTIFY_SOCKET']
   if (!socket) return
-  const words = [`WATCHDOG_USEC=${limitMs * 1000}`, 'WATCHDOG=1']
+  const args = [`WATCHDOG_USEC=${limitMs * 1000}`, 'WATCHDOG=1']
   // If this keeps failing, systemd restarts the agent, which is the right outcome.
-  const feed = () => command('systemd-notify', words, { env: { NOTIFY_SOCKET: socket } }).catch(() => {})
+  const feed = () => command('systemd-notify', args, { env: { NOTIFY_SOCKET: socket } }).catch(() => {})
   setInterval(feed, everyMs).unref()
 }

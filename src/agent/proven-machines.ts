@@ -31,7 +31,7 @@ export function provenMachines(
 ): () => Promise<Machine[]> {
   let recent: Answer[] = []
 
-  async function look(): Promise<Answer> {
+  async function listOnce(): Promise<Answer> {
     const machines = await list()
     if (!machines.some(({ id }) => id === me)) {
       throw new HoldfastError(
@@ -45,11 +45,11 @@ export function provenMachines(
   }
 
   return async () => {
-    const first = await look()
+    const first = await listOnce()
     const before = recent.findLast(({ atMs }) => first.atMs - atMs >= apartMs)
     if (before && missing(before.machines, first.machines).length === 0) return [...first.machines]
     await clock.sleep(apartMs)
-    const second = await look()
+    const second = await listOnce()
     return [...second.machines, ...missing(first.machines, second.machines)]
   }
 }

@@ -44,8 +44,8 @@ export function rememberingStore(store: StateStore, folder: string): Remembering
     const known = await load()
     const before = known[key]
     // Ignore an old answer that arrives after something newer was written.
-    const isNews = !before || before.revision < stored.revision
-    if (isNews) known[key] = stored
+    const isNewer = !before || before.revision < stored.revision
+    if (isNewer) known[key] = stored
     else if (!unsaved) return
     saving = saving.catch(() => {}).then(() => save(known))
     await saving
@@ -56,7 +56,7 @@ export function rememberingStore(store: StateStore, folder: string): Remembering
     unsaved = false
   }
   /** The store's answer; undefined while it is unavailable. */
-  const unlessAway = async <T>(asking: Promise<T>): Promise<{ answer: T } | undefined> => {
+  const unlessUnavailable = async <T>(asking: Promise<T>): Promise<{ answer: T } | undefined> => {
     try {
       return { answer: await asking }
     } catch (error) {
@@ -95,11 +95,11 @@ export function rememberingStore(store: StateStore, folder: string): Remembering
     },
     async recall(key) {
       const known = (await load())[key]
-      return compare(key, known, await unlessAway(store.get(key)))
+      return compare(key, known, await unlessUnavailable(store.get(key)))
     },
     async recallAll(prefix) {
       const known = new Map(Object.entries(await load()).filter(([key]) => key.startsWith(prefix)))
-      const answered = await unlessAway(store.entries(prefix))
+      const answered = await unlessUnavailable(store.entries(prefix))
       const found = new Map(
         answered?.answer.map(({ key, value, revision }) => [key, { value, revision }] as const),
       )

@@ -16,20 +16,20 @@ export const hasManifest = (pod: string): boolean => existsSync(manifestOf(pod))
 
 export interface EndOptions {
   timeoutMs?: number
-  patienceMs?: number
+  restartKubeletAfterMs?: number
   kill?: boolean
 }
 
 /**
  * Removes the manifest and waits until the pod has really stopped, for at most `timeoutMs`. A crashing pod has no
  * process at times, but its sandbox keeps running. kubelet ignores removed manifests until it has reached an
- * apiserver, so after `patienceMs` (half of the time) it is restarted and the processes are killed; with `kill`, at
+ * apiserver, so after `restartKubeletAfterMs` (half of the time) it is restarted and the processes are killed; with `kill`, at
  * once.
  * @throws HoldfastError `static-pod-not-ended`
  */
 export async function endStaticPod(
   pod: string,
-  { timeoutMs = 60_000, patienceMs = timeoutMs / 2, kill = false }: EndOptions = {},
+  { timeoutMs = 60_000, restartKubeletAfterMs = timeoutMs / 2, kill = false }: EndOptions = {},
 ): Promise<void> {
   await rm(manifestOf(pod), { force: true })
   const started = performance.now()
@@ -43,7 +43,7 @@ export async function endStaticPod(
         `${pod} is still running ${timeoutMs / 1000} s after its manifest was removed`,
       )
     }
-    if (!restarted && performance.now() - started > patienceMs) {
+    if (!restarted && performance.now() - started > restartKubeletAfterMs) {
       restarted = true
       await command('systemctl', ['restart', 'kubelet'])
     }
@@ -65,10 +65,10 @@ async function killTasks(ids: readonly string[]): Promise<void> {
  */
 async function runningContainers(pod: string): Promise<string[]> {
   const label = `labels."io.kubernetes.pod.name"~="^${pod}-",labels."io.kubernetes.pod.uid"~="^[0-9a-f]+$"`
-  const containers = words(await ctr('containers', 'list', '--quiet', label))
+  const containers = linesOf(await ctr('containers', 'list', '--quiet', label))
   if (containers.length === 0) return []
-  const running = new Set(words(await ctr('tasks', 'list', '--quiet')))
+  const running = new Set(linesOf(await ctr('tasks', 'list', '--quiet')))
   return containers.filter((id) => running.has(id))
 }
 
-const words = (text: string): string[] => text.split('\n').filter((line) => line !== '')
+const linesOf = (text: string): string[] => text.split('\n').filter((line) => line !== '')

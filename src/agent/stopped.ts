@@ -83,7 +83,7 @@ export async function stopForGood(): Promise<void> {
 
 function endPod(pod: ComponentName, { kill = false } = {}): Promise<void> {
   // An apiserver first completes its open requests.
-  const options = { kill, patienceMs: pod === 'kube-apiserver' ? 30_000 : 10_000 }
+  const options = { kill, restartKubeletAfterMs: pod === 'kube-apiserver' ? 30_000 : 10_000 }
   if (pod === 'etcd-main') return stopEtcd('main', options)
   if (pod === 'etcd-events') return stopEtcd('events', options)
   return endStaticPod(pod, options)

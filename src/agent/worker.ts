@@ -24,7 +24,7 @@ const kubeletFlagsFile = '/var/lib/kubelet/kubeadm-flags.env'
 const retryMs = 250
 const longestPauseMs = 10_000
 /** By then, kubelet has tried to register its node five times. */
-const patienceMs = 4_000
+const slowJoinMs = 4_000
 
 /** Runs a worker from boot on: joins with its token, then stays a node with a pod network. */
 export async function runWorker(context: AgentContext): Promise<void> {
@@ -40,8 +40,8 @@ export async function runWorker(context: AgentContext): Promise<void> {
     } catch (error) {
       context.reportWaiting('join', messageOf(error))
       // Polling for a token is cheap; running kubeadm is not.
-      const looked = error instanceof HoldfastError && error.code === 'join-token-missing'
-      pauseMs = looked ? retryMs : Math.min(2 * pauseMs, longestPauseMs)
+      const lacksToken = error instanceof HoldfastError && error.code === 'join-token-missing'
+      pauseMs = lacksToken ? retryMs : Math.min(2 * pauseMs, longestPauseMs)
       await sleep(pauseMs)
     }
   }
@@ -80,7 +80,7 @@ async function joinCluster(context: AgentContext): Promise<void> {
   await kubeadm(['join', `--config=${joinConfig}`, '--skip-phases=preflight'], { timeoutMs: 180_000 })
   await closeKubeletConfig()
   // kubelet starts without a certificate and backs off until it has one. A restart resets the backoff.
-  if (performance.now() - began > patienceMs) await command('systemctl', ['restart', 'kubelet'])
+  if (performance.now() - began > slowJoinMs) await command('systemctl', ['restart', 'kubelet'])
 }
 
 /** While the authorities are replaced, kubelet accepts the old and the new one. It reads this file again. */

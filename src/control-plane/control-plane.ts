@@ -117,7 +117,7 @@ export interface SurveyQuestion {
   /** The backups of the cluster with this UUID. */
   backups(uuid: string): Promise<Backup[]>
   /** Shows the part that takes time as a step. */
-  asStep<T>(look: (progress: (detail: string) => void) => Promise<T>): Promise<T>
+  asStep<T>(action: (progress: (detail: string) => void) => Promise<T>): Promise<T>
 }
 
 /** A copy of the data, either a backup or a folder on a master. */

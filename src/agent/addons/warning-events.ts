@@ -10,11 +10,11 @@ export function warningEvents(
   { api }: Duty,
   reason: string,
 ): (kind: string, object: KubeObject, message: string) => Promise<void> {
-  const said = new Map<string, string>()
+  const reported = new Map<string, string>()
   return async (kind, { metadata }, message) => {
     const { namespace, name = '', uid = '' } = metadata ?? {}
-    if (said.get(uid) === message) return
+    if (reported.get(uid) === message) return
     await createWarningEvent(await api(), { about: { kind, namespace, name, uid }, reason, message })
-    said.set(uid, message)
+    reported.set(uid, message)
   }
 }

@@ -46,14 +46,14 @@ export async function observeTokenKeys(): Promise<{ publicPem: string; changedMs
  */
 export async function keepServedCertificate(): Promise<void> {
   const names = ['apiserver.crt', 'ca.crt', 'ca.key', 'bridges.crt'] as const
-  const [text, trusted, keyPem, bridges = ''] = await Promise.all(
+  const [text, trusted, keyPem, crossSigned = ''] = await Promise.all(
     names.map((name) => readIfThere(join(folders.pki, name))),
   )
   if (!text || !trusted || !keyPem) return
   const authority = { certPem: firstCertificate(trusted), keyPem }
   const own = firstCertificate(text)
   if (isIssuedBy(own, authority.certPem)) {
-    await writeIfChanged(served, own + bridges, 0o644)
+    await writeIfChanged(served, own + crossSigned, 0o644)
     return
   }
   const { commonName, dnsNames, ipAddresses } = certificateInfo(own)
@@ -61,7 +61,7 @@ export async function keepServedCertificate(): Promise<void> {
   const [made] = await issueApart(authority, [request])
   if (!made) return
   await writeIfChanged(join(folders.pki, 'apiserver.key'), made.keyPem, 0o600)
-  await writeIfChanged(served, made.certPem + bridges, 0o644)
+  await writeIfChanged(served, made.certPem + crossSigned, 0o644)
 }
 
 /**

@@ -16,7 +16,7 @@ const bootstrapConf = '/etc/kubernetes/bootstrap-kubelet.conf'
 const serverPem = '/var/lib/kubelet/pki/kubelet-server-current.pem'
 const timeoutMs = 90_000
 /** kubelet has made three requests by then. */
-const patienceMs = 18_000
+const restartAfterMs = 18_000
 
 /** Gets new kubelet certificates unless the current signing CA has already issued them. */
 export async function renewKubelet(): Promise<void> {
@@ -47,8 +47,8 @@ export async function renewKubelet(): Promise<void> {
  * also when it starts. Without the certificate, no apiserver reaches the node.
  * @param startedMs when kubelet started, as `performance.now()` says
  */
-export async function hurryKubelet(startedMs: number): Promise<void> {
-  await sleep(Math.max(0, startedMs + patienceMs - performance.now()))
+export async function restartKubeletIfUncertified(startedMs: number): Promise<void> {
+  await sleep(Math.max(0, startedMs + restartAfterMs - performance.now()))
   if ((await readIfThere(serverPem)) !== undefined || isStopped('kubelet')) return
   await command('systemctl', ['restart', 'kubelet'])
 }

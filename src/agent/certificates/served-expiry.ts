@@ -20,8 +20,8 @@ export async function sleepUnlessExpired(
     if (pem !== known.pem) known = { pem, expiresMs: certificateInfo(pem).notAfter.getTime() }
     return known.expiresMs < Date.now()
   }
-  const look = (): Promise<boolean> => isExpired().catch(() => false)
+  const check = (): Promise<boolean> => isExpired().catch(() => false)
   // If it is still expired right after a renewal, as with an expired CA, retrying at once would not help.
-  const isHopeless = await look()
-  await until(async () => !isHopeless && look(), { timeoutMs, everyMs: pollIntervalMs })
+  const wasExpired = await check()
+  await until(async () => !wasExpired && check(), { timeoutMs, everyMs: pollIntervalMs })
 }

@@ -29,7 +29,7 @@ export function agentLock(
       if (holder === machineId) return 'dead'
       const lists = (machines: readonly Machine[]) => machines.some(({ id }) => id === holder)
       const isThere = await listUnconfirmedMachines()
-        .then(async (seen) => lists(seen) || lists(await provider.machines()))
+        .then(async (listed) => lists(listed) || lists(await provider.machines()))
         .catch(() => true)
       if (isThere) return 'unknown'
       return (await hasEnded(provider, holder).catch(() => false)) ? 'dead' : 'unknown'

@@ -19,7 +19,7 @@ const busyPauseMs = 500
 const idlePauseMs = 5_000
 const waitingPauseMs = 2_000
 /** A booting machine needs its join token about two seconds after it is listed. */
-const lookMs = 1_000
+const pollIntervalMs = 1_000
 /** In a new cluster the other duties have no rights before the phases. They wait no longer than this. */
 const foundingMs = 30_000
 
@@ -43,14 +43,14 @@ export async function runDuties(
   let term: { runRound(): void; end(): void } | undefined
   let rounds = 0
   /** This master does not take the lock before this time. */
-  let asideUntilMs = 0
-  let asked = new AbortController()
+  let yieldUntilMs = 0
+  let wakeUp = new AbortController()
   void watchRequests(api, () => {
-    if (held) asked.abort()
+    if (held) wakeUp.abort()
   })
   for (;;) {
     let pause = waitingPauseMs
-    asked = new AbortController()
+    wakeUp = new AbortController()
     try {
       held = await hold(held)
       context.reportWaiting('duties', undefined)
@@ -79,7 +79,7 @@ export async function runDuties(
     const startOthers = (): void => {
       if (others || ended.signal.aborted) return
       others = duties.map((duty) => startDuty(duty, given, newRound))
-      asked.abort()
+      wakeUp.abort()
     }
     const phases = startDuty(phasesDuty(startOthers), given, newRound)
     return {
@@ -95,19 +95,19 @@ export async function runDuties(
 
   function stepDown(): void {
     // The other masters may have the lock's record cached for another `restMs`.
-    asideUntilMs = performance.now() + termMs + restMs
-    asked.abort()
+    yieldUntilMs = performance.now() + termMs + restMs
+    wakeUp.abort()
   }
 
   function newRound(): Round {
-    let seen: Promise<Observation> | undefined
+    let observation: Promise<Observation> | undefined
     const observe = async (): Promise<Observation> => {
       const known = nodes()
       return { nodes: known && new Map(known), machines: await context.provider.machines() }
     }
     return () => {
-      seen ??= observe()
-      return seen
+      observation ??= observe()
+      return observation
     }
   }
 
@@ -116,14 +116,14 @@ export async function runDuties(
     const end = performance.now() + pauseMs
     const machines = () => context.listUnconfirmedMachines().catch(() => [])
     do {
-      const pause = Math.max(0, Math.min(lookMs, end - performance.now()))
-      await sleepUnlessAborted(pause, asked.signal)
-      if (asked.signal.aborted || performance.now() >= end) return
+      const pause = Math.max(0, Math.min(pollIntervalMs, end - performance.now()))
+      await sleepUnlessAborted(pause, wakeUp.signal)
+      if (wakeUp.signal.aborted || performance.now() >= end) return
     } while (!held || joiningMachines({ nodes: nodes(), machines: await machines() }).length === 0)
   }
 
   async function hold(present: HeldLock | undefined): Promise<HeldLock | undefined> {
-    if (performance.now() < asideUntilMs) {
+    if (performance.now() < yieldUntilMs) {
       // If this fails, the lock expires.
       await present?.release().catch(() => {})
       return undefined

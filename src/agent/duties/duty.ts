@@ -55,7 +55,7 @@ export interface DutyPace {
   slowMs: number
 }
 
-const usualPace: DutyPace = { retryMs: 500, longestPauseMs: 10_000, failureThreshold: 10, slowMs: 60_000 }
+const defaultPace: DutyPace = { retryMs: 500, longestPauseMs: 10_000, failureThreshold: 10, slowMs: 60_000 }
 
 /**
  * Starts a duty for one term.
@@ -66,25 +66,25 @@ export function startDuty(
   duty: ClusterDuty,
   term: Term,
   newRound: () => Round,
-  { retryMs, longestPauseMs, failureThreshold, slowMs }: DutyPace = usualPace,
+  { retryMs, longestPauseMs, failureThreshold, slowMs }: DutyPace = defaultPace,
 ): (round: Round) => void {
   const { context, signal } = term
   const isLoop = 'serve' in duty
   const work: Work = isLoop ? () => duty.serve(term) : duty.start(term)
   const everyRounds = isLoop ? Number.POSITIVE_INFINITY : (duty.everyRounds ?? 1)
   let [rounds, busy, missed] = [0, false, false]
-  let said: string | undefined
+  let reported: string | undefined
   signal.addEventListener('abort', () => context.reportWaiting(duty.name, undefined), { once: true })
 
   /** Reports only changes, because each report makes the agent read the state store again. */
   function reportWaiting(reason: string | undefined): void {
-    if (reason !== said && !signal.aborted) context.reportWaiting(duty.name, reason)
-    said = reason
+    if (reason !== reported && !signal.aborted) context.reportWaiting(duty.name, reason)
+    reported = reason
   }
 
   async function succeeds(round: Round): Promise<boolean> {
-    const sayItHangs = (): void => reportWaiting(`it has not finished after ${slowMs / 1000} s`)
-    const slow = isLoop ? undefined : setTimeout(sayItHangs, slowMs)
+    const reportSlow = (): void => reportWaiting(`it has not finished after ${slowMs / 1000} s`)
+    const slow = isLoop ? undefined : setTimeout(reportSlow, slowMs)
     try {
       if (isLoop) reportWaiting(undefined)
       reportWaiting((await work(round)) ?? undefined)

@@ -24,11 +24,11 @@ export async function keepBackups(context: AgentContext, signal: AbortSignal): P
   let taken: Backup[] = []
   let prunedMs = Number.NEGATIVE_INFINITY
   let everyMs = backupIntervalMs(context.cluster.spec)
-  let looks = 0
+  let polls = 0
   await sleepUnlessAborted(firstMs, signal)
   while (!signal.aborted) {
     try {
-      if (looks++ % pollsPerRead === 0) everyMs = await declaredIntervalMs(context)
+      if (polls++ % pollsPerRead === 0) everyMs = await declaredIntervalMs(context)
       const due = (): EtcdName[] => ETCD_NAMES.filter((etcd) => isDue(taken, etcd, Date.now(), everyMs))
       // Listing may cost money, and is unnecessary while the known backups are recent.
       if (due().length > 0) taken = await backups.list(new Date(Date.now() - everyMs))
@@ -82,6 +82,6 @@ export async function runApart(task: string, question: object): Promise<void> {
   const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']
   const program = [process.execPath, ...taskNodeFlags, process.argv[1] ?? '', task]
   const answer = await command('systemd-run', [...unit, ...program], { input, timeoutMs: longestTaskMs })
-  const said = parseTaskAnswer(answer, task)
-  if ('error' in said) throw new Error(said.error.message)
+  const parsed = parseTaskAnswer(answer, task)
+  if ('error' in parsed) throw new Error(parsed.error.message)
 }

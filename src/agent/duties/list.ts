@@ -39,10 +39,11 @@ export const duties: readonly ClusterDuty[] = [
       const keepTokens = joinTokens(context)
       let last: { machines: string; atMs: number } | undefined
       return async (observe) => {
-        const seen = await observe()
-        const machines = needingTokens(seen)
+        const observation = await observe()
+        const machines = needingTokens(observation)
         const now = { machines: machines.sort().join(), atMs: performance.now() }
-        if (!seen.nodes || (now.machines === last?.machines && now.atMs - last.atMs < tokensEveryMs)) return
+        if (!observation.nodes || (now.machines === last?.machines && now.atMs - last.atMs < tokensEveryMs))
+          return
         await keepTokens(await api(), machines)
         last = now
       }

@@ -45,7 +45,7 @@ async function setTaint(api: Pick<KubeApi, 'get' | 'patch'>, name: string, wante
 }
 
 /** The controller-manager needs a moment to remove them itself. */
-const patienceMs = 4_000
+const graceMs = 4_000
 
 const isStale = (node: Node): boolean => isReady(node) && (node.spec?.taints ?? []).some(isOfCondition)
 
@@ -62,7 +62,7 @@ export function removeStaleTaints(
       [...nodes].flatMap(([name, node]) => (isStale(node) ? [[name, since.get(name) ?? now()]] : [])),
     )
     await forEach(since, async ([name, sinceMs]) => {
-      if (now() - sinceMs < patienceMs) return
+      if (now() - sinceMs < graceMs) return
       const path = `/api/v1/nodes/${name}`
       const node = await api.tryGet<Node>(path)
       if (!node || !isStale(node)) return

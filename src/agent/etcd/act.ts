@@ -8,23 +8,33 @@ import { StoreConflictError } from '../../state/store/store.ts'
 import { folders } from '../context.ts'
 import { recordMemberStep } from '../events/record.ts'
 import { withSettings } from '../settings/own-settings.ts'
-import type { Observer, Seen } from './observe.ts'
+import type { ObservedMember, Observer } from './observe.ts'
 import { startFounding, startPod, stopEtcd } from './process.ts'
 import { changeMember, type EtcdSeat, founderIds, seatOfPeerUrl } from './seat.ts'
 import { dataDir, setAside, stampDisk } from './volumes.ts'
 
 /** Carries out one step. If the agent is killed halfway, the next observation decides what is left to do. */
-export async function actOn(at: EtcdSeat, observer: Observer, step: MemberStep, seen: Seen): Promise<void> {
+export async function actOn(
+  at: EtcdSeat,
+  observer: Observer,
+  step: MemberStep,
+  observed: ObservedMember,
+): Promise<void> {
   if (['remove-members', 'add-learner', 'promote'].includes(step.do))
     return changeMembership(at, observer, step)
-  await changeOwn(at, observer, step, seen)
+  await changeOwn(at, observer, step, observed)
   recordMemberStep(at.etcd, step)
 }
 
-async function changeOwn(at: EtcdSeat, observer: Observer, step: MemberStep, seen: Seen): Promise<void> {
+async function changeOwn(
+  at: EtcdSeat,
+  observer: Observer,
+  step: MemberStep,
+  observed: ObservedMember,
+): Promise<void> {
   const { context, cluster, etcd } = at
-  const { disk } = seen.observation
-  const { genesis } = seen
+  const { disk } = observed.observation
+  const { genesis } = observed
   const genesisKey = keys.genesis(cluster, etcd)
   switch (step.do) {
     case 'create-genesis': {
@@ -45,21 +55,21 @@ async function changeOwn(at: EtcdSeat, observer: Observer, step: MemberStep, see
         state: 'founding',
         memberId: ids.mine,
         volumeId: disk.volumeId,
-        epoch: seen.seat.epoch,
+        epoch: observed.seat.epoch,
       })
-      await stampDisk(etcd, newStamp(at, seen, genesis.value, ids.mine, ids.clusterId))
+      await stampDisk(etcd, newStamp(at, observed, genesis.value, ids.mine, ids.clusterId))
       return
     }
     case 'found':
     case 'start': {
       if (!genesis || disk.kind !== 'stamped') return
-      const stamp = 'changesRefused' in step ? disk.stamp : await fence(at, seen, disk.stamp)
+      const stamp = 'changesRefused' in step ? disk.stamp : await fence(at, observed, disk.stamp)
       const hostDir = dataDir(etcd, stamp)
       if (step.do === 'found') {
         observer.founded()
-        return startFounding(flags(at, seen, genesis.value, hostDir))
+        return startFounding(flags(at, observed, genesis.value, hostDir))
       }
-      return startPod(flags(at, seen, genesis.value, '/var/lib/etcd'), at.image, hostDir, (pod) =>
+      return startPod(flags(at, observed, genesis.value, '/var/lib/etcd'), at.image, hostDir, (pod) =>
         withSettings(at.context, 'etcd', pod),
       )
     }
@@ -94,15 +104,19 @@ async function changeOwn(at: EtcdSeat, observer: Observer, step: MemberStep, see
 }
 
 /** Writes the epoch to the disk and then to the seat's record. Only after both may the member start. */
-async function fence(at: EtcdSeat, seen: Seen, stamp: Stamp): Promise<Stamp> {
-  const formed = stamp.formed === true || seen.genesis?.value.phase === 'formed'
-  const fenced = { ...stamp, epoch: Math.max(stamp.epoch, seen.seat.epoch), ...(formed ? { formed } : {}) }
+async function fence(at: EtcdSeat, observed: ObservedMember, stamp: Stamp): Promise<Stamp> {
+  const formed = stamp.formed === true || observed.genesis?.value.phase === 'formed'
+  const fenced = {
+    ...stamp,
+    epoch: Math.max(stamp.epoch, observed.seat.epoch),
+    ...(formed ? { formed } : {}),
+  }
   // This also creates the data folder if the agent was killed before it did.
   await stampDisk(at.etcd, fenced)
-  const record = seen.seat.members[at.etcd]
+  const record = observed.seat.members[at.etcd]
   // The others' apiservers wait for this: see `whyNothingIsWritten`.
   const isMarked = formed && record.state === 'founding' && record.memberId === stamp.memberId
-  if (seen.observation.storeReachable && (isMarked || record.epoch !== fenced.epoch)) {
+  if (observed.observation.storeReachable && (isMarked || record.epoch !== fenced.epoch)) {
     // Changing the record also proves that this machine still holds the seat.
     const state = isMarked ? ({ state: 'voter' } as const) : {}
     await changeMember(at, { epoch: fenced.epoch, volumeId: stamp.volumeId, ...state })
@@ -119,9 +133,9 @@ async function changeMembership(at: EtcdSeat, observer: Observer, intended: Memb
     return
   }
   try {
-    const seen = await observer.observe()
-    if ('waiting' in seen) return
-    const step = decideMember(seen.observation)
+    const observed = await observer.observe()
+    if ('waiting' in observed) return
+    const step = decideMember(observed.observation)
     const any = observer.clients()?.any
     if (!any) return
     if (step.do === 'remove-members') {
@@ -131,13 +145,13 @@ async function changeMembership(at: EtcdSeat, observer: Observer, intended: Memb
       }
     } else if (step.do === 'promote' && (await taken.lock.renew())) {
       await any.memberPromote(step.id)
-    } else if (step.do === 'add-learner' && seen.genesis && (await taken.lock.renew())) {
+    } else if (step.do === 'add-learner' && observed.genesis && (await taken.lock.renew())) {
       const added = await any.memberAdd({ peerUrls: [peerUrl(cluster, etcd, at.seat)], isLearner: true })
       const { clusterId } = await any.memberList()
-      const { disk } = seen.observation
+      const { disk } = observed.observation
       const volumeId = disk.kind === 'not-proven' ? '' : disk.volumeId
-      await changeMember(at, { state: 'learner', memberId: added.id, volumeId, epoch: seen.seat.epoch })
-      await stampDisk(etcd, newStamp(at, seen, seen.genesis.value, added.id, clusterId))
+      await changeMember(at, { state: 'learner', memberId: added.id, volumeId, epoch: observed.seat.epoch })
+      await stampDisk(etcd, newStamp(at, observed, observed.genesis.value, added.id, clusterId))
     } else return
     recordMemberStep(etcd, step)
   } finally {
@@ -145,8 +159,14 @@ async function changeMembership(at: EtcdSeat, observer: Observer, intended: Memb
   }
 }
 
-function newStamp(at: EtcdSeat, seen: Seen, genesis: Genesis, memberId: string, clusterId: string): Stamp {
-  const { disk } = seen.observation
+function newStamp(
+  at: EtcdSeat,
+  observed: ObservedMember,
+  genesis: Genesis,
+  memberId: string,
+  clusterId: string,
+): Stamp {
+  const { disk } = observed.observation
   const { uuid, generation, attempt } = genesis
   const volumeId = disk.kind === 'not-proven' ? '' : disk.volumeId
   const { etcd, seat } = at
@@ -156,7 +176,7 @@ function newStamp(at: EtcdSeat, seen: Seen, genesis: Genesis, memberId: string, 
     etcd,
     seat,
     volumeId,
-    epoch: seen.seat.epoch,
+    epoch: observed.seat.epoch,
     generation,
     attempt,
     memberId,
@@ -165,11 +185,11 @@ function newStamp(at: EtcdSeat, seen: Seen, genesis: Genesis, memberId: string, 
   }
 }
 
-function flags(at: EtcdSeat, seen: Seen, genesis: Genesis, dir: string): MemberFlags {
+function flags(at: EtcdSeat, observed: ObservedMember, genesis: Genesis, dir: string): MemberFlags {
   const { context, cluster, etcd, seat } = at
   const urls =
-    seen.members.length > 0 && genesis.phase === 'formed'
-      ? seen.members.flatMap((member) => member.peerUrls[0] ?? [])
+    observed.members.length > 0 && genesis.phase === 'formed'
+      ? observed.members.flatMap((member) => member.peerUrls[0] ?? [])
       : genesis.founders.map((founder) => peerUrl(cluster, etcd, founder))
   const own = peerUrl(cluster, etcd, seat)
   return {

@@ -17,16 +17,16 @@ export interface ObservedSeat {
 }
 
 export async function readSeat(context: AgentContext, seat: string): Promise<ObservedSeat | undefined> {
-  return seen(await context.store.recall(keys.seat(context.identity.cluster, seat)))
+  return parseSeat(await context.store.recall(keys.seat(context.identity.cluster, seat)))
 }
 
-const seen = ({ key, stored, fresh, rolledBack }: Recalled): ObservedSeat | undefined =>
+const parseSeat = ({ key, stored, fresh, rolledBack }: Recalled): ObservedSeat | undefined =>
   stored && { record: seatFormat.parse(stored.value, key), revision: stored.revision, fresh, rolledBack }
 
 /** Every seat that has a record. */
 export async function readSeats(context: AgentContext): Promise<ObservedSeat[]> {
   const recalled = await context.store.recallAll(keys.seats(context.identity.cluster))
-  return recalled.flatMap((one) => seen(one) ?? [])
+  return recalled.flatMap((one) => parseSeat(one) ?? [])
 }
 
 /**

@@ -4,7 +4,7 @@ import type { EtcdName } from '../../spec/types.ts'
 import { tailOf } from '../settings/log-tail.ts'
 
 /** What etcd 3.6 and 3.7 log when its data is damaged, usually right before it exits. */
-const signs = [
+const corruptionPatterns = [
   // The write-ahead log.
   /walpb: crc mismatch/,
   /wal: (crc mismatch|slice bounds out of range|max entry size|file not found|conflicting metadata|snapshot mismatch)/,
@@ -29,7 +29,7 @@ const signs = [
  * The system's errors, which say nothing about the data. etcd also reports them as a log that "cannot be repaired": it
  * reserves the rest of the file after reading it (ReadAll in server/storage/wal/wal.go).
  */
-const circumstances =
+const systemErrors =
   /no space left on device|disk quota exceeded|cannot allocate memory|too many open files|read-only file system|permission denied/
 
 /** etcd 3.7 crashes when its write-ahead log has no valid snapshot record. */
@@ -69,8 +69,8 @@ export async function findCorruption(
     .findLast(
       (one) =>
         /"level":"(fatal|panic|error)"|^.{0,60}(panic|fatal error):/.test(one) &&
-        !circumstances.test(one) &&
-        signs.some((sign) => sign.test(one)),
+        !systemErrors.test(one) &&
+        corruptionPatterns.some((sign) => sign.test(one)),
     )
   return line?.slice(0, 300)
 }

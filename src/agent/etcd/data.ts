@@ -11,7 +11,7 @@ const firstMs = 2 * 60_000
 /** A comparison makes the members read all their keys. */
 const everyMs = 30 * 60_000
 /** The interval after a difference, which an operator may repair, or after a member did not answer. */
-const againMs = 60_000
+const retryMs = 60_000
 
 /**
  * While this master has the duties, it reports members of etcd whose data differs, and etcd's own alarm for that. Nothing
@@ -30,20 +30,20 @@ async function keepComparingOne(context: AgentContext, etcd: EtcdName, signal: A
     await sleepUnlessAborted(pauseMs, signal)
   ) {
     try {
-      const difference = await look(context, etcd)
+      const difference = await findDifference(context, etcd)
       context.reportWaiting(dataPart(etcd), difference)
       context.reportWaiting(failurePart, undefined)
-      pauseMs = difference ? againMs : everyMs
+      pauseMs = difference ? retryMs : everyMs
     } catch (error) {
       // Other parts report members that do not answer, so this fails no check.
       context.reportWaiting(failurePart, messageOf(error))
-      pauseMs = againMs
+      pauseMs = retryMs
     }
   }
   for (const part of [dataPart(etcd), failurePart]) context.reportWaiting(part, undefined)
 }
 
-async function look(context: AgentContext, etcd: EtcdName): Promise<string | undefined> {
+async function findDifference(context: AgentContext, etcd: EtcdName): Promise<string | undefined> {
   const records = (await readSeats(context)).map(({ record }) => record)
   const voters = records.filter(({ members }) => members[etcd].state === 'voter').map(({ seat }) => seat)
   const members = await seatClients(context.identity.cluster, etcd, voters)

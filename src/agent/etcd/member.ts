@@ -10,7 +10,7 @@ import { lacksImage } from '../node/images.ts'
 import { isStopped } from '../stopped.ts'
 import { tick } from '../tick.ts'
 import { actOn } from './act.ts'
-import { observeEtcd, type Seen } from './observe.ts'
+import { type ObservedMember, observeEtcd } from './observe.ts'
 import { runningAs } from './process.ts'
 import type { EtcdSeat } from './seat.ts'
 
@@ -19,7 +19,7 @@ const foundingPauseMs = 300
 const imagePauseMs = 1_000
 const idlePauseMs = 10_000
 /** A member that has just started or joined serves within this time. */
-const hopefulMs = 15_000
+const startupMs = 15_000
 
 /** Runs one etcd member of this machine's seat: observe, decide, act, repeat. */
 export interface EtcdMemberLoop {
@@ -28,7 +28,7 @@ export interface EtcdMemberLoop {
   /** Clients have written to it, so an apiserver has run before. */
   readonly written: boolean
   /** Observes again at once, because a machine or a seat's record changed. */
-  hurry(): void
+  wake(): void
 }
 
 /** Starts when `ready` (certificates and names) resolves, and runs forever. */
@@ -37,7 +37,7 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
   const observer = observeEtcd(at)
   let votes = false
   let written = false
-  let hurried = false
+  let isWoken = false
   let wasIdle = false
 
   /** Returns true if the member is healthy and the next observation can wait. */
@@ -47,12 +47,12 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
       at.context.reportWaiting(part, undefined)
       return false
     }
-    const seen = await observer.observe()
-    if ('waiting' in seen) {
-      at.context.reportWaiting(part, seen.waiting)
+    const observed = await observer.observe()
+    if ('waiting' in observed) {
+      at.context.reportWaiting(part, observed.waiting)
       return false
     }
-    const step = decideMember(seen.observation)
+    const step = decideMember(observed.observation)
     if (step.do === 'add-learner' && (await lacksImage(at.image))) {
       // etcd allows only one learner, so one that cannot start would hold up the other seats.
       at.context.reportWaiting(part, `no member is added, because the image ${at.image} is missing`)
@@ -60,23 +60,23 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
       return false
     }
     at.context.reportWaiting(part, step.do === 'idle' ? undefined : `${step.do}: ${step.reason}`)
-    const { running, cluster } = seen.observation
+    const { running, cluster } = observed.observation
     // The records may come from the store's cache, so observe again before acting on them.
-    const looksAgain = wasIdle && step.do !== 'idle' && Boolean(at.context.provider.restMs)
+    const mustObserveAgain = wasIdle && step.do !== 'idle' && Boolean(at.context.provider.restMs)
     wasIdle = step.do === 'idle'
-    if (looksAgain) return false
+    if (mustObserveAgain) return false
     // An unhealthy member may be replaced by one with another address.
     if (!cluster?.members.every(({ healthy }) => healthy)) at.context.wake()
     written ||= cluster?.written === true
     // An apiserver without an etcd member gives up after 20 s, and rarely retries before that.
-    if (running === 'pod' && isVoter(seen)) votes = true
+    if (running === 'pod' && isVoter(observed)) votes = true
     // The apiserver next to it stops too.
     if (step.do === 'set-aside' || step.do === 'restart') votes = false
     // A member that has been stuck for long does not recover by being watched more often.
-    const settled = votes || (seen.observation.stalled?.ms ?? 0) > hopefulMs
+    const settled = votes || (observed.observation.stalled?.ms ?? 0) > startupMs
     if (step.do === 'idle') return running === 'pod' && cluster !== undefined && settled
     if (step.do === 'refuse' || step.do === 'stop') recordMemberStep(at.etcd, step)
-    else if (step.do !== 'wait') await actOn(at, observer, step, seen)
+    else if (step.do !== 'wait') await actOn(at, observer, step, observed)
     // Give the member a moment. If it exits at once, it must not be started ten times a second.
     if (step.do === 'found') await sleep(foundingPauseMs)
     // A founder has already answered and will be back in a moment. The apiserver waits for it.
@@ -87,9 +87,9 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
   const loop = async (): Promise<never> => {
     await ready
     for (;;) {
-      let calm = false
+      let isIdle = false
       try {
-        calm = await turn()
+        isIdle = await turn()
       } catch (error) {
         at.context.reportWaiting(
           part,
@@ -98,14 +98,14 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
         await sleep(busyPauseMs * 2)
       }
       await sleep(busyPauseMs)
-      if (calm) await rest()
-      hurried = false
+      if (isIdle) await rest()
+      isWoken = false
     }
   }
   /** Someone may stop the member at any time, and it should be back soon afterwards. */
   async function rest(): Promise<void> {
     const end = performance.now() + idlePauseMs
-    while (!hurried && performance.now() < end && (await runningAs(at.etcd)) === 'pod') await tick()
+    while (!isWoken && performance.now() < end && (await runningAs(at.etcd)) === 'pod') await tick()
   }
   void loop()
   return {
@@ -115,14 +115,14 @@ export function runEtcdMember(at: EtcdSeat, ready: Promise<void>): EtcdMemberLoo
     get written() {
       return written
     },
-    hurry() {
-      hurried = true
+    wake() {
+      isWoken = true
     },
   }
 }
 
 /** Whether the own member answers, and votes. */
-function isVoter({ observation: { disk, cluster } }: Seen): boolean {
+function isVoter({ observation: { disk, cluster } }: ObservedMember): boolean {
   const me = disk.kind === 'stamped' && cluster?.members.find(({ id }) => id === disk.stamp.memberId)
   return me ? me.healthy && !me.isLearner : false
 }

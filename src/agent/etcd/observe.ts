@@ -26,7 +26,7 @@ const recentMs = 2_000
 type Viewed = NonNullable<Awaited<ReturnType<EtcdWatch['view']>>>
 
 /** The input of the decision, and the records that are needed to act on it. */
-export interface Seen {
+export interface ObservedMember {
   observation: MemberObservation
   genesis: { value: Genesis; revision: number } | undefined
   members: readonly { peerUrls: string[] }[]
@@ -35,7 +35,7 @@ export interface Seen {
 
 export interface Observer {
   /** Observes the store, disk, process and members, or returns why it cannot yet. */
-  observe(): Promise<Seen | { waiting: string }>
+  observe(): Promise<ObservedMember | { waiting: string }>
   /** Clients of the members that were last observed; undefined before there is a genesis. */
   clients(): EtcdWatch | undefined
   /** The member's process was just stopped because it was stuck. */
@@ -80,7 +80,7 @@ export function observeEtcd(at: EtcdSeat): Observer {
     return viewed
   }
 
-  async function observe(): Promise<Seen | { waiting: string }> {
+  async function observe(): Promise<ObservedMember | { waiting: string }> {
     const all = await readSeats(context)
     const own = all.find(({ record }) => record.seat === seat)
     if (!own) return { waiting: `seat ${seat} has no record` }

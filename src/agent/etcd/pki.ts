@@ -73,7 +73,7 @@ export async function renewWhereDue(
   now = Date.now(),
   issue = issueApart,
 ): Promise<void> {
-  const right = await Promise.all(wanted.map((one) => isThere(one, authority, now)))
+  const right = await Promise.all(wanted.map((one) => isValid(one, authority, now)))
   const due = wanted.filter((_, index) => !right[index])
   if (due.length === 0) return
   const made = await issue(
@@ -92,7 +92,7 @@ export interface WantedCertificate {
   request: CertificateRequest
 }
 
-async function isThere(
+async function isValid(
   { base, request }: WantedCertificate,
   authority: CertificatePair,
   now: number,
@@ -101,10 +101,10 @@ async function isThere(
   if (!certPem || !keyPem) return false
   // If the agent was killed between writing the two files, key and certificate do not match.
   const belongs = verifyPair(certPem, keyPem) && isIssuedBy(certPem, authority.certPem)
-  return belongs && isStillRight(certPem, request, now)
+  return belongs && matchesRequest(certPem, request, now)
 }
 
-function isStillRight(certPem: string, request: CertificateRequest, now: number): boolean {
+function matchesRequest(certPem: string, request: CertificateRequest, now: number): boolean {
   const info = certificateInfo(certPem)
   const covers = (have: readonly string[], want: readonly string[] = []) =>
     want.every((name) => have.includes(name))

@@ -7,10 +7,10 @@ import { readSeats } from './claim.ts'
 import type { EtcdMemberLoop } from './member.ts'
 
 const formingPauseMs = 200
-const calmPauseMs = 3_000
+const idlePauseMs = 3_000
 /** Polling is faster for this long after a machine was added or removed, or changed its address. */
-const restlessMs = 20_000
-const restlessPauseMs = 400
+const busyMs = 20_000
+const busyPauseMs = 400
 
 /**
  * Maps seats to addresses: those the cloud lists now, otherwise those in the records.
@@ -38,13 +38,13 @@ export const machinesNow = (context: AgentContext): Promise<readonly Machine[]> 
 export async function keepHosts(context: AgentContext, members: readonly EtcdMemberLoop[]): Promise<never> {
   let formed = false
   let known = { machines: '', seats: '' }
-  let restless = 0
+  let busyUntilMs = 0
   for (;;) {
     formed ||= members.every(({ votes }) => votes)
-    const calm = formed && performance.now() > restless
-    await sleep(formed ? (calm ? calmPauseMs : restlessPauseMs) : formingPauseMs)
+    const isIdle = formed && performance.now() > busyUntilMs
+    await sleep(formed ? (isIdle ? idlePauseMs : busyPauseMs) : formingPauseMs)
     const machines = await machinesNow(context)
-    const there = machines
+    const addresses = machines
       .map(({ id, address }) => `${id} ${address}`)
       .sort()
       .join()
@@ -58,11 +58,11 @@ export async function keepHosts(context: AgentContext, members: readonly EtcdMem
         return known.seats
       },
     )
-    if (there !== known.machines) restless = performance.now() + restlessMs
-    if (there !== known.machines || seats !== known.seats) {
+    if (addresses !== known.machines) busyUntilMs = performance.now() + busyMs
+    if (addresses !== known.machines || seats !== known.seats) {
       context.wake()
-      for (const member of members) member.hurry()
+      for (const member of members) member.wake()
     }
-    known = { machines: there, seats }
+    known = { machines: addresses, seats }
   }
 }

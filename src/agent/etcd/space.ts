@@ -16,7 +16,7 @@ import { mountPoint } from './volumes.ts'
 const pollIntervalMs = 60_000
 const diskPollIntervalMs = 10_000
 /** etcd writes its log in files of 64 MiB, and ends when there is no space for the next one. */
-const leastFree = 256 * 2 ** 20
+const minFreeBytes = 256 * 2 ** 20
 
 /** One client for each seat's member. The caller closes them. */
 export async function seatClients(
@@ -36,9 +36,9 @@ export async function watchDisks({ identity, reportWaiting }: AgentContext): Pro
   for (;;) {
     for (const etcd of ETCD_NAMES) {
       // Not mounted yet.
-      const free = await freeBytes(mountPoint(etcd)).catch(() => leastFree)
+      const free = await freeBytes(mountPoint(etcd)).catch(() => minFreeBytes)
       const left = `${identity.machineId} has only ${Math.round(free / 2 ** 20)} MiB left on its disk`
-      reportWaiting(diskPart(etcd), free < leastFree ? left : undefined)
+      reportWaiting(diskPart(etcd), free < minFreeBytes ? left : undefined)
     }
     await sleep(diskPollIntervalMs)
   }
@@ -50,10 +50,17 @@ export async function keepSpace(context: AgentContext, signal: AbortSignal): Pro
   const last: Record<EtcdName, LastAttempt> = { main: {}, events: {} }
   for (await rest(); !signal.aborted; await rest())
     for (const etcd of ETCD_NAMES)
-      context.reportWaiting(`space of etcd ${etcd}`, await look(context, etcd, last[etcd]).catch(messageOf))
+      context.reportWaiting(
+        `space of etcd ${etcd}`,
+        await freeSpaceOf(context, etcd, last[etcd]).catch(messageOf),
+      )
 }
 
-async function look(context: AgentContext, etcd: EtcdName, last: LastAttempt): Promise<string | undefined> {
+async function freeSpaceOf(
+  context: AgentContext,
+  etcd: EtcdName,
+  last: LastAttempt,
+): Promise<string | undefined> {
   const seats = (await readSeats(context)).map(({ record }) => record.seat)
   const members = await seatClients(context.identity.cluster, etcd, seats)
   try {

@@ -11,7 +11,11 @@ export interface StallWatch {
    * Call this with each observation. `others` is the progress of the furthest member. Returns undefined for a member
    * that serves, is catching up, or has no leader to follow.
    */
-  observe(seen: { healthy: boolean; quorum: boolean; others: number }): Promise<MemberObservation['stalled']>
+  observe(health: {
+    healthy: boolean
+    quorum: boolean
+    others: number
+  }): Promise<MemberObservation['stalled']>
   /** The process was just stopped. It gets more time than before. */
   restarted(): void
 }
@@ -23,11 +27,11 @@ export function watchStall(
 ): StallWatch {
   let stall: Stall = { restarts: 0 }
   return {
-    async observe(seen) {
-      const found = seen.healthy || !seen.quorum ? undefined : await progress()
-      const looked = observeStall(stall, { ...seen, progress: found, nowMs: now() })
-      stall = looked.stall
-      return looked.stalled
+    async observe(health) {
+      const found = health.healthy || !health.quorum ? undefined : await progress()
+      const next = observeStall(stall, { ...health, progress: found, nowMs: now() })
+      stall = next.stall
+      return next.stalled
     },
     restarted() {
       stall = restarted(stall)

@@ -86,16 +86,16 @@ async function runAlone<T>(
     env: { PATH: toolsPath },
     stdio: ['ignore', 'ignore', 'pipe'],
   })
-  let words = ''
+  let stderr = ''
   alone.stderr.on('data', (chunk: Buffer) => {
-    words = `${words}${chunk}`.slice(-2_000)
+    stderr = `${stderr}${chunk}`.slice(-2_000)
   })
   const ended = once(alone, 'close')
   const client = await openClient()
   try {
     const hasEnded = (): boolean => alone.exitCode !== null
     await retry(() => client.memberList(), { timeoutMs, everyMs: 50 }, hasEnded).catch((error: unknown) => {
-      const why = hasEnded() ? words : messageOf(error)
+      const why = hasEnded() ? stderr : messageOf(error)
       throw new HoldfastError('etcd-copy-broken', `etcd does not start from a copy of its data: ${why}`)
     })
     return await action(client)

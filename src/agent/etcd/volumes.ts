@@ -73,10 +73,10 @@ export async function chooseVolume(
   record: MemberRecord,
   mayReplace: boolean,
 ): Promise<SeatVolume> {
-  const look = async () =>
+  const list = async () =>
     (await provider.volumes(seat, record.volumeId)).filter((volume) => volume.etcd === etcd)
   const isRecorded = ({ id }: Volume): boolean => id === record.volumeId
-  let all = await look()
+  let all = await list()
   if (record.volumeId !== undefined && !all.some(isRecorded)) {
     if (!mayReplace) {
       throw new HoldfastError(
@@ -86,7 +86,7 @@ export async function chooseVolume(
       )
     }
     await sleep(apartMs)
-    all = await look()
+    all = await list()
   }
   const recorded = all.find(isRecorded)
   if (recorded) return recorded
@@ -110,11 +110,11 @@ export async function isMounted(path: string): Promise<boolean> {
 export async function observeDisk(etcd: EtcdName, volumeId: string, mount = mountPoint(etcd)): Promise<Disk> {
   const text = await readIfThere(stampFile(etcd, mount))
   if (text === undefined) {
-    const strangers = (await readdir(mount)).filter((name) => !isOurs(name))
-    if (strangers.length > 0) {
+    const foreignFiles = (await readdir(mount)).filter((name) => !isOurs(name))
+    if (foreignFiles.length > 0) {
       return {
         kind: 'not-proven',
-        reason: `volume ${volumeId} has no stamp but holds ${strangers.slice(0, 3).join(', ')}`,
+        reason: `volume ${volumeId} has no stamp but holds ${foreignFiles.slice(0, 3).join(', ')}`,
       }
     }
     return { kind: 'empty', volumeId }

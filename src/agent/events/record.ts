@@ -97,7 +97,7 @@ export const saveEvents = (events: readonly AgentEvent[]): Promise<unknown> =>
   writeIfChanged(eventsFile, eventsFormat.write({ events: [...events] }))
 
 /** The other steps only keep records, or wait. */
-const told: Partial<Record<MemberStep['do'], [Reason, string]>> = {
+const stepEvents: Partial<Record<MemberStep['do'], [Reason, string]>> = {
   found: ['EtcdMemberStarted', 'started the member'],
   start: ['EtcdMemberStarted', 'started the member'],
   restart: ['EtcdMemberRestarted', 'restarted the member'],
@@ -112,7 +112,7 @@ const told: Partial<Record<MemberStep['do'], [Reason, string]>> = {
 
 /** Call it after the step was carried out. */
 export function recordMemberStep(etcd: EtcdName, step: MemberStep): void {
-  const [reason, done] = told[step.do] ?? []
+  const [reason, done] = stepEvents[step.do] ?? []
   const which = step.do === 'remove-members' ? ` ${step.ids.join(', ')}` : ''
   if (reason) recordEvent(reason, `etcd ${etcd}: ${done}${which} (${step.reason})`)
 }

@@ -29,7 +29,7 @@ interface KeeperOptions {
   createsOnly?: boolean
 }
 
-const usualPace = {
+const defaultPace = {
   /** `kubectl replace --force` and Helm delete an object and create their own. They must win that race. */
   graceMs: 4_000,
   /** Watches start after this time, so that they do not slow down a cluster that is starting or healing. */
@@ -64,14 +64,14 @@ interface Slot {
  */
 export function startKeeper(
   { api, reportWaiting, signal, createsOnly }: KeeperOptions,
-  pace = usualPace,
+  pace = defaultPace,
 ): Keeper {
   setMaxListeners(0, signal)
   const slots = new Map<string, Slot>()
   const watches = new Map<string, () => Objects<Watched> | undefined>()
   const pause = (ms: number): Promise<void> => sleepUnlessAborted(ms, signal)
   const mayWatch = pause(pace.watchAfterMs)
-  let said: string | undefined
+  let reported: string | undefined
   signal.addEventListener('abort', () => reportWaiting(undefined), { once: true })
 
   function keep(components: readonly Component[], { adopts } = { adopts: false }): void {
@@ -82,9 +82,10 @@ export function startKeeper(
         const wanted = { manifest, component: name, isOn, adopts, createsOnly }
         const known = slots.get(pathOf(manifest))
         const slot = known ?? { wanted, workloads, isDue: false, isBusy: false, existed: false }
-        const isNews = !known || textOf(known.wanted) !== textOf(wanted) || (adopts && !known.wanted.adopts)
+        const hasChanged =
+          !known || textOf(known.wanted) !== textOf(wanted) || (adopts && !known.wanted.adopts)
         slots.set(pathOf(manifest), Object.assign(slot, { wanted, workloads }))
-        if (!isNews) continue
+        if (!hasChanged) continue
         slot.isDue = true
         turn = turn.then(() => Promise.race([attempt(slot), sleep(turnMs)]))
       }
@@ -98,7 +99,7 @@ export function startKeeper(
     let waitMs = 0
     let nextPauseMs = pace.retryMs
     try {
-      if ((await bringInOrder(slot)) === 'just deleted') [slot.isDue, waitMs] = [true, pace.graceMs]
+      if ((await reconcile(slot)) === 'just deleted') [slot.isDue, waitMs] = [true, pace.graceMs]
       slot.problem = undefined
     } catch (error) {
       const { kind, metadata } = slot.wanted.manifest
@@ -115,7 +116,7 @@ export function startKeeper(
     })
   }
 
-  async function bringInOrder(slot: Slot): Promise<'just deleted' | undefined> {
+  async function reconcile(slot: Slot): Promise<'just deleted' | undefined> {
     const client = await api()
     const { wanted, existed } = slot
     const path = pathOf(wanted.manifest)
@@ -163,8 +164,8 @@ export function startKeeper(
     for (const slot of slots.values()) {
       if (slot.watch !== path) continue
       const { name } = slot.wanted.manifest.metadata
-      const seen = objects.find(({ metadata }) => metadata?.name === name)
-      const fingerprint = seen?.fingerprint ?? fingerprintOf(undefined)
+      const watched = objects.find(({ metadata }) => metadata?.name === name)
+      const fingerprint = watched?.fingerprint ?? fingerprintOf(undefined)
       if (fingerprint === slot.fingerprint) continue
       void attempt(Object.assign(slot, { fingerprint, isDue: true }))
       if (slot.wanted.isOn || !isWorkload(slot.wanted.manifest)) continue
@@ -179,8 +180,8 @@ export function startKeeper(
     const problems = [...slots.values()].flatMap(({ problem }) => problem ?? [])
     const more = problems.length > mostReasons ? [`and ${problems.length - mostReasons} more`] : []
     const reason = [...problems.slice(0, mostReasons), ...more].join('; ') || undefined
-    if (reason !== said && !signal.aborted) reportWaiting(reason)
-    said = reason
+    if (reason !== reported && !signal.aborted) reportWaiting(reason)
+    reported = reason
   }
 
   async function isSettled(withinMs: number, component?: string): Promise<boolean> {

@@ -32,7 +32,7 @@ const mostConnections = 40
 /** Serves the metrics of a master. Never returns, and never throws. */
 export async function serveMetrics(source: MetricsSource): Promise<never> {
   const server = metricsServer(source)
-  let [used, said] = ['', '']
+  let [used, reported] = ['', '']
   for (;;) {
     try {
       const [ca, cert, key] = await Promise.all(
@@ -47,8 +47,8 @@ export async function serveMetrics(source: MetricsSource): Promise<never> {
       if (!server.listening) await once(server.listen(ports.metrics, '0.0.0.0'), 'listening')
     } catch (error) {
       // This is not reported as waiting, because the cluster works without metrics.
-      if (used && messageOf(error) !== said) print(`metrics: ${messageOf(error)}`)
-      said = messageOf(error)
+      if (used && messageOf(error) !== reported) print(`metrics: ${messageOf(error)}`)
+      reported = messageOf(error)
     }
     await sleep(renewEveryMs)
   }

@@ -81,7 +81,7 @@ export async function waitForNetwork(
   ownNode: () => Node | undefined,
   limitMs = longestWaitMs[isPlugin(context.cluster.spec.networking.kind) ? 'cni' : 'builtIn'],
 ): Promise<void> {
-  let [askedMs, silences] = [performance.now(), 0]
+  let [askedMs, failures] = [performance.now(), 0]
   const isOver = async (): Promise<boolean> => {
     if (hasNetwork(context, ownNode())) return true
     context.reportWaiting(
@@ -90,12 +90,12 @@ export async function waitForNetwork(
     )
     if (performance.now() - askedMs < askEveryMs) return false
     const asked = api().then((client) => client.rawGet(`/livez?${healthExclusions}`, { timeoutMs: askMs }))
-    silences = await asked.then(
+    failures = await asked.then(
       () => 0,
-      () => silences + 1,
+      () => failures + 1,
     )
     askedMs = performance.now()
-    return silences >= 2
+    return failures >= 2
   }
   await until(isOver, { timeoutMs: limitMs, everyMs: pollIntervalMs })
 }

@@ -51,7 +51,7 @@ export async function loadMasterImages({
       await download(sha256, archive)
       if (!(await command('sha256sum', [archive])).startsWith(`${sha256} `))
         throw new Error(`${sha256} is damaged`)
-      const words = [
+      const args = [
         '--namespace=k8s.io',
         'images',
         'import',
@@ -59,7 +59,7 @@ export async function loadMasterImages({
         '--sync-fs',
         `--label=${pinnedImage}`,
       ]
-      await command('ctr', [...words, archive], { timeoutMs: 300_000 })
+      await command('ctr', [...args, archive], { timeoutMs: 300_000 })
       await rm(archive)
     }
     await writeDurably(mark, stored.value)

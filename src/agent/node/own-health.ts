@@ -10,7 +10,7 @@ import { controlPlaneCondition, failingIn } from './node-conditions.ts'
 const everyMs = 10_000
 const answerTimeoutMs = 5_000
 /** A component that starts or restarts fails fewer checks in a row. */
-const patience = 3
+const failureThreshold = 3
 
 /**
  * Reports unhealthy components of this master as a condition of its node. Only this machine reaches its
@@ -21,11 +21,11 @@ export async function reportOwnHealth(
   api: () => Promise<KubeApi>,
   node: () => Node | undefined,
 ): Promise<never> {
-  const look = ownHealth(name, api, node, isHealthy)
+  const check = ownHealth(name, api, node, isHealthy)
   for (;;) {
     await sleep(everyMs)
     // Nothing is repaired without the API, and the next check retries.
-    await look().catch(() => {})
+    await check().catch(() => {})
   }
 }
 
@@ -44,7 +44,7 @@ export function ownHealth(
       const count = (await ask(url)) ? 0 : (failures.get(component) ?? 0) + 1
       failures.set(component, count)
       // After a reboot, a component stays unhealthy until it has answered.
-      if (count >= (reported.includes(component) ? 1 : patience)) failing.push(component)
+      if (count >= (reported.includes(component) ? 1 : failureThreshold)) failing.push(component)
     }
     if (!node() || failing.join() === reported.join()) return
     const condition = {

@@ -80,7 +80,7 @@ export function keepPodNetwork(
     const mtu = Number((await readFile(`/sys/class/net/${name}/mtu`, 'utf8')).trim())
     // Anyone who may create a Node can give it an address that the kernel refuses. That must not keep pods from
     // starting here.
-    const refused = await bringInStep(next, { name, mtu }).catch((error: unknown) => error)
+    const refused = await syncRoutes(next, { name, mtu }).catch((error: unknown) => error)
     if (refused && next.device) await command('ip', ['link', 'show', next.device.name])
     if (!mayConnectPods()) throw new Error('it cannot be closed until the policies are in force')
     await writeIfChanged(cniConfigFile, renderCniConfig(kind, self.podCidr, mtu))
@@ -144,8 +144,8 @@ export async function routeServices({
   )
 }
 
-async function bringInStep(wanted: PodRoutes, uplink: Uplink): Promise<void> {
-  const { ip, bridge } = podNetworkCommands(await kernelNow(), wanted, uplink)
+async function syncRoutes(wanted: PodRoutes, uplink: Uplink): Promise<void> {
+  const { ip, bridge } = podNetworkCommands(await observeKernel(), wanted, uplink)
   // Set each entry even if another one fails, so that a bad node does not affect others.
   try {
     if (ip.length > 0) await command('ip', ['-force', '-batch', '-'], { input: lines(ip) })
@@ -154,7 +154,7 @@ async function bringInStep(wanted: PodRoutes, uplink: Uplink): Promise<void> {
   }
 }
 
-async function kernelNow(): Promise<Kernel> {
+async function observeKernel(): Promise<Kernel> {
   const ask = async (file: string, ...args: string[]) => JSON.parse((await command(file, args)) || '[]')
   const [devices, routes, neighbours, forwarding] = await Promise.all([
     ask('ip', '-json', '-details', 'address', 'show', 'type', 'vxlan'),

@@ -25,7 +25,7 @@ const nodesInEtcd = '/registry/minions'
 const pollIntervalMs = 1_000
 const withoutWebhooksMs = 5_000
 /** Kubernetes gets this many polls to give a Node its range and address. */
-const patience = 3
+const maxPolls = 3
 /** A webhook that can be reached answers sooner. */
 const webhookMs = 2_000
 const rangeSize = 256
@@ -38,14 +38,14 @@ const rangeSize = 256
  */
 export async function seedNodeIfStuck(context: AgentContext, ownNode: () => Node | undefined): Promise<void> {
   if (isPlugin(context.cluster.spec.networking.kind)) return
-  let [looks, uid] = [0, ownNode()?.metadata?.uid]
+  let [polls, uid] = [0, ownNode()?.metadata?.uid]
   for (; ; await sleep(pollIntervalMs)) {
     const own = ownNode()
     const isIdle = hasNetwork(context, own) || isStopped('kubelet') || isStopped('kube-apiserver')
-    looks = isIdle || own?.metadata?.uid !== uid ? 0 : looks + 1
+    polls = isIdle || own?.metadata?.uid !== uid ? 0 : polls + 1
     uid = own?.metadata?.uid
     try {
-      if (!isIdle) await seedIfStuck(context, looks > patience)
+      if (!isIdle) await seedIfStuck(context, polls > maxPolls)
       context.reportWaiting('own node', undefined)
     } catch (error) {
       context.reportWaiting('own node', messageOf(error))

@@ -24,24 +24,24 @@ export function repairNotes(
   { reportWaiting }: Pick<AgentContext, 'reportWaiting'>,
   { wallMs, record }: { wallMs(): number; record: typeof recordEvent },
 ): RepairNotes {
-  const said = new Map<string, { words: string; dueMs: number }>()
+  const reported = new Map<string, { message: string; dueMs: number }>()
   const refusals = new Map<string, string>()
 
-  function note(id: string, words: string, dueMs = 0): void {
-    const before = said.get(id)
-    if (before?.words === words && Math.abs(before.dueMs - dueMs) < toleranceMs) return
-    said.set(id, { words, dueMs })
+  function note(id: string, message: string, dueMs = 0): void {
+    const before = reported.get(id)
+    if (before?.message === message && Math.abs(before.dueMs - dueMs) < toleranceMs) return
+    reported.set(id, { message, dueMs })
     const when = dueMs === 0 ? '' : ` at ${timestamp(dueMs)}`
-    reportWaiting(repairPart(id), `${words}${when}${refusals.get(id) ?? ''}`)
+    reportWaiting(repairPart(id), `${message}${when}${refusals.get(id) ?? ''}`)
   }
 
   return {
     show(verdicts) {
       const isLeft = (verdict: Verdict): number => Number(verdict.do === 'leave' || verdict.do === 'queue')
       const shown = verdicts.toSorted((one, other) => isLeft(one) - isLeft(other)).slice(0, mostNotes)
-      for (const id of said.keys()) {
+      for (const id of reported.keys()) {
         if (shown.some(({ machine }) => machine.id === id)) continue
-        said.delete(id)
+        reported.delete(id)
         refusals.delete(id)
         reportWaiting(repairPart(id), undefined)
       }

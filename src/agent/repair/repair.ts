@@ -26,14 +26,14 @@ const quietMs = 15_000
 const cutOffMs = 30_000
 
 /** Tests replace these. */
-export interface RepairSenses {
+export interface RepairDependencies {
   monotonicMs(): number
   wallMs(): number
   observeQuorum: typeof observeQuorum
   record: typeof recordEvent
 }
 
-const real: RepairSenses = {
+const defaults: RepairDependencies = {
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),
   observeQuorum,
@@ -47,23 +47,23 @@ const isAction = (verdict: Verdict): verdict is Action => verdict.do === 'restar
  * The duty that restarts and replaces broken machines, as `decideRepairs` says. While all machines are healthy, it
  * reads the state store once per term.
  */
-export function repairMachines(term: Term, senses: RepairSenses = real): Work {
+export function repairMachines(term: Term, dependencies: RepairDependencies = defaults): Work {
   const { context, api, signal } = term
   const { store, provider, identity } = context
   const self = identity.machineId
-  const notes = repairNotes(context, senses)
-  const circumstances = circumstancesOf(term, senses.monotonicMs, senses.observeQuorum)
+  const notes = repairNotes(context, dependencies)
+  const circumstances = circumstancesOf(term, dependencies.monotonicMs, dependencies.observeQuorum)
   let clocks: Clocks = new Map()
   let stored: StoredHistory | undefined
-  let last = { monotonicMs: senses.monotonicMs(), wallMs: senses.wallMs() }
+  let last = { monotonicMs: dependencies.monotonicMs(), wallMs: dependencies.wallMs() }
   let withoutApiMs = 0
-  let trouble: string | undefined
+  let problem: string | undefined
   signal.addEventListener('abort', () => notes.show([]), { once: true })
   signal.addEventListener('abort', () => context.workloads.assign({ brokenNodes: [] }), { once: true })
 
   /** The monotonic clock stands still while a host is suspended, and the wall clock does not. */
   function elapsed(): number | undefined {
-    const now = { monotonicMs: senses.monotonicMs(), wallMs: senses.wallMs() }
+    const now = { monotonicMs: dependencies.monotonicMs(), wallMs: dependencies.wallMs() }
     const [passedMs, shownMs] = [now.monotonicMs - last.monotonicMs, now.wallMs - last.wallMs]
     if (passedMs < pollIntervalMs) return undefined
     last = now
@@ -83,7 +83,7 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     if (withoutApiMs < cutOffMs || !machines.some(({ id, role }) => role === 'master' && id !== self))
       return false
     // With a quorum it can still take backups, and another master would do no better.
-    return (await senses.observeQuorum(context, 'main')).serving.length === 0
+    return (await dependencies.observeQuorum(context, 'main')).serving.length === 0
   }
 
   async function decide(machines: readonly MachineObservation[]): Promise<Verdict[]> {
@@ -99,14 +99,14 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
   }
 
   /** Decides again from fresh data, because the watch may be stuck and the store's answers may be cached. */
-  async function confirmed(due: readonly Action[], seen: Observation): Promise<Action[]> {
+  async function confirmed(due: readonly Action[], observation: Observation): Promise<Action[]> {
     context.wake()
-    const nodes = new Map<string, Node | undefined>(seen.nodes)
+    const nodes = new Map<string, Node | undefined>(observation.nodes)
     const client = await api()
     for (const { machine } of due)
       nodes.set(machine.id, await client.tryGet<Node>(`/api/v1/nodes/${machine.id}`))
     const verdicts = await decide(
-      seen.machines.map((one) => observedMachine(context, one, nodes.get(one.id))),
+      observation.machines.map((one) => observedMachine(context, one, nodes.get(one.id))),
     )
     return verdicts.filter(isAction).filter(({ machine }) => due.some((one) => one.machine.id === machine.id))
   }
@@ -126,11 +126,11 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     if (repair === 'restart') await save(withStep(history, machine, 'restarted', machines))
   }
 
-  async function care(seen: Observation, elapsedMs: number): Promise<void> {
-    const { nodes } = seen
-    if (await isCutOff(seen, elapsedMs)) return term.stepDown()
+  async function reconcile(observation: Observation, elapsedMs: number): Promise<void> {
+    const { nodes } = observation
+    if (await isCutOff(observation, elapsedMs)) return term.stepDown()
     if (!nodes) return
-    const machines = seen.machines.map((one) => observedMachine(context, one, nodes.get(one.id)))
+    const machines = observation.machines.map((one) => observedMachine(context, one, nodes.get(one.id)))
     stored ??= await readRepairs(store, identity.cluster)
     clocks = advanceClocks(clocks, machines, stored.history, elapsedMs)
     const kept = withoutSettled(stored.history, machines, (id) => clocks.get(id)?.healthyMs ?? 0)
@@ -149,23 +149,23 @@ export function repairMachines(term: Term, senses: RepairSenses = real): Work {
     notes.show(verdicts.filter(({ machine }) => isNoticed(machine)))
     if (verdicts.some((verdict) => verdict.do === 'hand-over')) return term.stepDown()
     const due = verdicts.filter(isAction)
-    for (const action of due.length > 0 ? await confirmed(due, seen) : [])
+    for (const action of due.length > 0 ? await confirmed(due, observation) : [])
       if (!signal.aborted) await act(action, machines)
   }
 
-  return async (look) => {
+  return async (observe) => {
     const elapsedMs = elapsed()
-    if (elapsedMs === undefined) return trouble
+    if (elapsedMs === undefined) return problem
     try {
-      await care(await look(), elapsedMs)
-      trouble = undefined
+      await reconcile(await observe(), elapsedMs)
+      problem = undefined
     } catch (error) {
       // The cause of this error may also have kept machines from healing.
       clocks = restartClocks(clocks, [...clocks.keys()])
       notes.show([])
-      trouble = messageOf(error)
+      problem = messageOf(error)
     }
-    return trouble
+    return problem
   }
 }
 

@@ -58,8 +58,8 @@ export async function watchFirstStart({
     for (const [component, url] of left) {
       if ((isComponent(component) && isStopped(component)) || (await isHealthy(url))) left.delete(component)
       else if (performance.now() - began > quietMs) {
-        const words = await whyCrashing(component).catch(() => undefined)
-        if (words) crashes.push(`${component} keeps failing: ${words}`)
+        const message = await whyCrashing(component).catch(() => undefined)
+        if (message) crashes.push(`${component} keeps failing: ${message}`)
       }
     }
     const isAwaited = identity.settings.fingerprint !== undefined && left.size > 0

@@ -16,10 +16,10 @@ const fatal =
 export function decisiveLine(lines: readonly string[]): string {
   const line = lines.findLast((one) => fatal.test(one)) ?? lines.findLast((one) => one.trim() !== '') ?? ''
   const ofEtcd = /"msg":"((?:[^"\\]|\\.)*)"(?:.*?"error":"((?:[^"\\]|\\.)*)")?/.exec(line)
-  const words = ofEtcd
+  const message = ofEtcd
     ? ofEtcd.slice(1).filter(Boolean).join(': ')
     : line.replace(/^[EFIW]\d{4} [^\]]*\] /, '').replace(/^"command failed" err="(.*)"$/, '$1')
-  return words.replaceAll('\\"', '"').replaceAll('\\n', ' ').slice(0, longest)
+  return message.replaceAll('\\"', '"').replaceAll('\\n', ' ').slice(0, longest)
 }
 
 /** The runs of a static pod's container with its present manifest. */

@@ -37,8 +37,8 @@ const failure = object<TaskFailure>({
 
 /** @throws HoldfastError `record-broken` */
 export function parseTaskAnswer(output: string, where: string): TaskAnswer {
-  const said = parseJson(output)
-  return isObject(said) && 'answer' in said ? { answer: said.answer } : checked(failure, said, where)
+  const reply = parseJson(output)
+  return isObject(reply) && 'answer' in reply ? { answer: reply.answer } : checked(failure, reply, where)
 }
 
 /** A task as the agent's program gets it. */
@@ -62,14 +62,14 @@ export async function answer<Task>(
     if (!task) throw new HoldfastError('agent-too-old', `This agent has no task ${name}`)
     return run(task, JSON.parse(input) as never)
   }
-  const said: TaskAnswer = await work().then(
+  const reply: TaskAnswer = await work().then(
     (result) => ({ answer: result ?? null }),
     (error: unknown) => {
       const { code = 'unexpected', remedy } = error instanceof HoldfastError ? error : {}
       return { error: { code, message: messageOf(error), ...(remedy ? { remedy } : {}) } }
     },
   )
-  return JSON.stringify(said)
+  return JSON.stringify(reply)
 }
 
 /**
@@ -85,7 +85,7 @@ export async function ask(host: Host, name: string, question: unknown, timeoutMs
       timeoutMs,
     },
   )
-  const said = parseTaskAnswer(stdout, `${name} from ${host.name}`)
-  if ('answer' in said) return said.answer
-  throw decodeError(said)
+  const reply = parseTaskAnswer(stdout, `${name} from ${host.name}`)
+  if ('answer' in reply) return reply.answer
+  throw decodeError(reply)
 }

@@ -127,7 +127,7 @@ export async function prepareGeneration(cloud: InstanceProvider, question: Prepa
         await snapshotOf(from.folder, own)
       }
       const snapshot = 'snapshot' in from ? from.snapshot : own
-      const words = [
+      const args = [
         `--name=${seat}`,
         `--initial-cluster=${seat}=${url}`,
         `--initial-advertise-peer-urls=${url}`,
@@ -141,7 +141,7 @@ export async function prepareGeneration(cloud: InstanceProvider, question: Prepa
       const room = { freeBytes: await freeBytes(mountPoint(etcd)), older: await asideFolders(etcd) }
       refuseFullVolume(etcd, identity.machineId, room, size)
       const timeoutMs = timeLimitMs(size)
-      await command('etcdutl', ['snapshot', 'restore', snapshot, ...words], { timeoutMs })
+      await command('etcdutl', ['snapshot', 'restore', snapshot, ...args], { timeoutMs })
       await command('sync', ['--file-system', draft], { timeoutMs })
     } catch (error) {
       // The present member may still run on this volume.

@@ -29,8 +29,8 @@ interface WatchOptions {
 }
 
 /** The result usually follows the address within a moment. An address that leaked never gets one. */
-const eager = { everyMs: 10, forMs: 5_000 }
-const patientMs = 1_000
+const fastPoll = { everyMs: 10, forMs: 5_000 }
+const slowPollMs = 1_000
 
 /**
  * Learns this node's pods from the CNI plugins, before their containers start. Kubernetes shows an address only
@@ -44,25 +44,26 @@ export function watchSandboxes({
 }: WatchOptions): () => Sandbox[] | undefined {
   const known = new Map<string, Sandbox>()
   /** The latest attempt to read each address. An earlier one that is still waiting gives up. */
-  const looks = new Map<string, object>()
+  const attempts = new Map<string, object>()
   let isRead = false
 
-  async function learn(address: string, look: object = {}, sinceMs = performance.now()): Promise<void> {
+  async function learn(address: string, attempt: object = {}, sinceMs = performance.now()): Promise<void> {
     if (parseIpv4(address) === undefined) return
-    looks.set(address, look)
+    attempts.set(address, attempt)
     const reservation = await readIfThere(join(addressFolder, address))
     const [id, device] = reservation?.split(/\s+/) ?? []
     const sandbox =
       id && device ? sandboxOf(address, await readIfThere(cniResultFile(id, device))) : undefined
-    if (looks.get(address) !== look) return
+    if (attempts.get(address) !== attempt) return
     if (sandbox) known.set(address, sandbox)
     if (sandbox || known.delete(address)) onChange()
     if (sandbox || reservation === undefined) return
     setTimeout(
       () => {
-        if (looks.get(address) === look && !signal.aborted) learn(address, look, sinceMs).catch(report)
+        if (attempts.get(address) === attempt && !signal.aborted)
+          learn(address, attempt, sinceMs).catch(report)
       },
-      performance.now() - sinceMs < eager.forMs ? eager.everyMs : patientMs,
+      performance.now() - sinceMs < fastPoll.forMs ? fastPoll.everyMs : slowPollMs,
     )
   }
 
@@ -78,7 +79,7 @@ export function watchSandboxes({
   const report = (error: unknown): void => reportWaiting(messageOf(error))
   void (async () => {
     while (!isRead && !signal.aborted)
-      await learnAll().catch((error: unknown) => sleep(patientMs, report(error)))
+      await learnAll().catch((error: unknown) => sleep(slowPollMs, report(error)))
   })()
   return () => (isRead ? [...known.values()] : undefined)
 }

@@ -45,7 +45,7 @@ const workloadsProcess: ProcessControl = {
   },
 }
 
-const usual: Supervision = {
+const defaults: Supervision = {
   control: workloadsProcess,
   socketPath: workloadsSocket,
   pollIntervalMs: reportEveryMs,
@@ -55,13 +55,13 @@ const usual: Supervision = {
 /** Gives the workloads process its orders, passes its reasons on to the heartbeat, and restarts it if it hangs. */
 export function superviseWorkloads(
   { identity, cluster, reportWaiting }: Pick<WorkloadsContext, 'identity' | 'cluster' | 'reportWaiting'>,
-  { control, socketPath, pollIntervalMs, now }: Supervision = usual,
+  { control, socketPath, pollIntervalMs, now }: Supervision = defaults,
 ): Workloads {
   let orders: Orders | undefined
   let peer: Socket | undefined
   let signs: Signs = { heardMs: 0, isConnected: false, endedMs: [] }
   let report: Report = { waiting: {} }
-  let said: Record<string, string> = {}
+  let reported: Record<string, string> = {}
   let startedMs = 0
   let notStarted: string | undefined
 
@@ -79,28 +79,28 @@ export function superviseWorkloads(
         signs = { ...signs, heardMs: now(), isConnected: true }
         notStarted = undefined
         send()
-        tell()
+        reportChanges()
       }
     } finally {
       if (peer === socket) {
         peer = undefined
         report = { waiting: {} }
         signs = { ...signs, isConnected: false, endedMs: [...signs.endedMs.slice(-1), now()] }
-        tell()
+        reportChanges()
       }
     }
   }
 
   /** Reports only changes, because each report makes the agent read the state store again. */
-  function tell(): void {
+  function reportChanges(): void {
     const trouble = notStarted ?? judge(signs, now()).trouble
     const next = Object.fromEntries([
       ...(trouble ? [[workloadsPart, trouble] as const] : []),
       ...Object.entries(report.waiting).map(([part, why]) => [`${workloadsPart}: ${part}`, why] as const),
     ])
-    for (const part of Object.keys({ ...said, ...next }))
-      if (said[part] !== next[part]) reportWaiting(part, next[part])
-    said = next
+    for (const part of Object.keys({ ...reported, ...next }))
+      if (reported[part] !== next[part]) reportWaiting(part, next[part])
+    reported = next
   }
 
   async function start({ kill = false } = {}): Promise<void> {
@@ -113,11 +113,11 @@ export function superviseWorkloads(
     )
   }
 
-  function look(): void {
+  function check(): void {
     // After a restart, the process gets the same time again.
     const { restart } = judge({ ...signs, heardMs: Math.max(signs.heardMs, startedMs) }, now())
     if (restart || notStarted) void start({ kill: restart })
-    tell()
+    reportChanges()
   }
 
   function begin(): void {
@@ -127,7 +127,7 @@ export function superviseWorkloads(
       .on('error', (error) => reportWaiting('socket for workloads', messageOf(error)))
       .listen(socketPath)
       .unref()
-    setInterval(look, pollIntervalMs).unref()
+    setInterval(check, pollIntervalMs).unref()
     void start()
   }
 

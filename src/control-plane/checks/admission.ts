@@ -50,18 +50,18 @@ export const nothingBlocks: ApiCheck = {
       ofPods(context),
       ofControllers(context),
     ])
-    const seen = outcome(describe(refusals.flat()), 'nothing is refused')
-    const exempting = seen.ok ? await withExemption(context) : []
+    const result = outcome(describe(refusals.flat()), 'nothing is refused')
+    const exempting = result.ok ? await withExemption(context) : []
     if (exempting.length > 0) {
       const reason = `machines join without the webhooks of ${exempting.join(', ')}. If no restore is running, remove their match condition ${exemptionName}`
       return { ok: true, reason, note: 'warning' }
     }
     // Apiservers with seats call Services at their pods' addresses; kubeadm's do not.
     const external =
-      seen.ok && definitionOf(context.declaration.cluster.spec).controlPlane === 'seats'
+      result.ok && definitionOf(context.declaration.cluster.spec).controlPlane === 'seats'
         ? await behindExternalNames(context)
         : []
-    if (external.length === 0) return seen
+    if (external.length === 0) return result
     const reason = `new masters cannot call ${external.join(', ')}: a Service of type ExternalName does not work for that. Use a \`url\`, or a Service with an EndpointSlice`
     return { ok: true, reason, note: 'warning' }
   },
@@ -105,11 +105,12 @@ async function ofKubelets(context: ApiContext): Promise<Refusal[]> {
     .filter(({ id, state }) => state === 'running' && !stopped.has(id))
     .map(async (machine) => {
       const node = nodes.find(({ metadata }) => metadata?.name === machine.id)
-      const isWell = isTrue(node, 'Ready') && (await context.kubeletHealth(machine.id).catch(() => '')) !== ''
-      return isWell ? [] : [{ machine, node }]
+      const isHealthy =
+        isTrue(node, 'Ready') && (await context.kubeletHealth(machine.id).catch(() => '')) !== ''
+      return isHealthy ? [] : [{ machine, node }]
     })
-  const unwell = (await Promise.all(asked)).flat().slice(0, mostMachines)
-  return (await Promise.all(unwell.map(({ machine, node }) => ofKubelet(context, machine, node)))).flat()
+  const unhealthy = (await Promise.all(asked)).flat().slice(0, mostMachines)
+  return (await Promise.all(unhealthy.map(({ machine, node }) => ofKubelet(context, machine, node)))).flat()
 }
 
 async function ofKubelet(context: ApiContext, machine: Machine, node: Node | undefined): Promise<Refusal[]> {
@@ -218,9 +219,9 @@ async function ofWorkload(context: ApiContext, { metadata, spec, status }: Workl
   const last = events.findLast(
     ({ involvedObject, reason }) => reason === 'FailedCreate' && involvedObject?.uid === metadata?.uid,
   )
-  return [last, ...(status?.conditions ?? [])].map((said) => [
+  return [last, ...(status?.conditions ?? [])].map((source) => [
     `${what}, when their controller last tried`,
-    said?.message ?? '',
+    source?.message ?? '',
   ])
 }
 

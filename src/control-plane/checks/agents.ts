@@ -61,7 +61,7 @@ export const workloadsRun: Check = {
   async run(context) {
     const machines = (await context.inventory()).machines.filter(({ state }) => state === 'running')
     const reports = await Promise.all(machines.map(({ id }) => context.heartbeat(id)))
-    const said = reports.flatMap((report) =>
+    const problems = reports.flatMap((report) =>
       Object.entries(report?.waiting ?? {})
         .filter(([part]) => part === workloadsPart || part.startsWith(prefix))
         .map(([part, why]) => ({
@@ -70,10 +70,10 @@ export const workloadsRun: Check = {
           isFailure: part === workloadsPart || part.startsWith(`${prefix}${policiesPart}`),
         })),
     )
-    const failure = said.find(({ isFailure }) => isFailure)
-    const first = failure ?? said[0]
+    const failure = problems.find(({ isFailure }) => isFailure)
+    const first = failure ?? problems[0]
     if (!first) return passed('no machine reports a problem')
-    const reasons = said.map(({ machine, text }) => `${machine}: ${text}`).join('; ')
+    const reasons = problems.map(({ machine, text }) => `${machine}: ${text}`).join('; ')
     const reason = `${reasons}. See \`holdfast logs ${first.machine} --component workloads\``
     return failure ? failed(reason) : { ok: true, reason, note: 'warning' }
   },

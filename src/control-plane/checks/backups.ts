@@ -17,11 +17,11 @@ export const recentBackups: Check = {
     const backups = all.filter((backup) => backup.uuid === uuid)
     const masters = machines.filter(({ role }) => role === 'master')
     const bootedMs = Math.min(...masters.map(({ bootedAt }) => Date.parse(bootedAt)))
-    const faults = backupErrors(context.declaration.cluster, backups, bootedMs, Date.now())
-    if (faults.length === 0)
+    const problems = backupErrors(context.declaration.cluster, backups, bootedMs, Date.now())
+    if (problems.length === 0)
       return outcome([], backups.length === 0 ? 'the first backup follows soon' : `${backups.length} backups`)
     const heartbeats = await Promise.all(masters.map(({ id }) => context.heartbeat(id)))
-    return outcome([...faults, ...heartbeats.flatMap((one) => one?.waiting['backups'] ?? [])], '')
+    return outcome([...problems, ...heartbeats.flatMap((one) => one?.waiting['backups'] ?? [])], '')
   },
 }
 

@@ -18,8 +18,8 @@ export const passed = (reason: string): CheckOutcome => ({ ok: true, reason })
 export const failed = (reason: string): CheckOutcome => ({ ok: false, reason })
 
 /** Passes if nothing is missing. */
-export const outcome = (missing: readonly string[], well: string): CheckOutcome =>
-  missing.length > 0 ? failed(missing.join('; ')) : passed(well)
+export const outcome = (missing: readonly string[], summary: string): CheckOutcome =>
+  missing.length > 0 ? failed(missing.join('; ')) : passed(summary)
 
 export interface CheckOutcome {
   ok: boolean

@@ -40,9 +40,9 @@ export const kubeProxyPods: Check = {
     const having = others.filter(({ id }) => pods.some(({ spec }) => spec?.nodeName === id))
     if (having.length === others.length || !(await isKeptOffNodes(context)))
       return withStopped(onEach(others, pods), stopped)
-    const seen = onEach(having, pods)
-    const reason = `${seen.reason}; its edited DaemonSet leaves out ${others.length - having.length} of ${others.length} nodes`
-    return withStopped(seen.ok ? { ok: true, reason, note: 'warning' } : seen, stopped)
+    const result = onEach(having, pods)
+    const reason = `${result.reason}; its edited DaemonSet leaves out ${others.length - having.length} of ${others.length} nodes`
+    return withStopped(result.ok ? { ok: true, reason, note: 'warning' } : result, stopped)
   },
 }
 

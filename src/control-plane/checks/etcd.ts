@@ -34,8 +34,8 @@ export const etcdVoters = (name: EtcdName): Check => ({
       ...clusterErrors(view),
     ]
     const all = members.filter((member) => !member.isLearner).length
-    const well = `${voters.length} of ${wanted} voters, ${Math.max(0, mayLose(all, voters.length))} may fail`
-    return withStopped(outcome(missing, well), without)
+    const summary = `${voters.length} of ${wanted} voters, ${Math.max(0, mayLose(all, voters.length))} may fail`
+    return withStopped(outcome(missing, summary), without)
   },
 })
 
@@ -59,7 +59,7 @@ async function lostQuorum(context: CheckContext, name: EtcdName, view: EtcdView)
 const reported = (
   check: Pick<Check, 'name' | 'title'>,
   partOf: (etcd: EtcdName) => string,
-  well: string,
+  summary: string,
 ): Check => ({
   ...check,
   async run(context) {
@@ -68,11 +68,11 @@ const reported = (
     const reports = await Promise.all(masters.map(({ id }) => context.heartbeat(id)))
     const problems = ETCD_NAMES.flatMap((etcd) =>
       reports.flatMap((report) => {
-        const said = report?.waiting[partOf(etcd)]
-        return said === undefined ? [] : [`etcd ${etcd}: ${said}`]
+        const reason = report?.waiting[partOf(etcd)]
+        return reason === undefined ? [] : [`etcd ${etcd}: ${reason}`]
       }),
     )
-    return outcome(problems, well)
+    return outcome(problems, summary)
   },
 })
 

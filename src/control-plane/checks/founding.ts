@@ -48,6 +48,6 @@ async function lateMaster(
   const heartbeat = await context.heartbeat(machine.id)
   if (!heartbeat) return { seat, why: 'it has not reported yet', hasReported: false }
   const own = heartbeat.waiting[`etcd ${etcd}`]
-  const said = own === undefined ? heartbeat : { ...heartbeat, waiting: { [`etcd ${etcd}`]: own } }
-  return { seat, why: describeWaiting(said, Date.now()) ?? 'its etcd does not answer', hasReported: true }
+  const relevant = own === undefined ? heartbeat : { ...heartbeat, waiting: { [`etcd ${etcd}`]: own } }
+  return { seat, why: describeWaiting(relevant, Date.now()) ?? 'its etcd does not answer', hasReported: true }
 }

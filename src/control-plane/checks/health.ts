@@ -10,7 +10,7 @@ import type { CheckContext } from './context.ts'
 import { clusterChecks } from './list.ts'
 import { runChecks } from './run.ts'
 
-const longestFault = 300
+const longestProblem = 300
 
 /** Runs the checks once, and finds out which machines their failures are about. */
 export async function observeHealth(context: CheckContext): Promise<Health> {
@@ -21,9 +21,9 @@ export async function observeHealth(context: CheckContext): Promise<Health> {
     context.nodes().catch(messageOf),
     observeEtcd(context),
   ])
-  const seen: Seen = { failing, etcd, nodes: typeof nodes === 'string' ? undefined : nodes }
+  const observation: Observation = { failing, etcd, nodes: typeof nodes === 'string' ? undefined : nodes }
   const machines = inventory.machines.map(async (machine) =>
-    machineHealth(machine, seen, await context.heartbeat(machine.id)),
+    machineHealth(machine, observation, await context.heartbeat(machine.id)),
   )
   const counts = Map.groupBy(inventory.machines, ({ group }) => group)
   return {
@@ -37,7 +37,7 @@ export async function observeHealth(context: CheckContext): Promise<Health> {
   }
 }
 
-interface Seen {
+interface Observation {
   failing: readonly CheckResult[]
   etcd: Health['etcd']
   nodes: readonly Node[] | undefined
@@ -65,7 +65,7 @@ async function etcdHealth(context: CheckContext, name: EtcdName): Promise<EtcdHe
 
 function machineHealth(
   machine: Machine,
-  { failing, etcd, nodes }: Seen,
+  { failing, etcd, nodes }: Observation,
   heartbeat: Heartbeat | undefined,
 ): MachineHealth {
   const isStopped = stoppedOnPurpose(heartbeat).length > 0
@@ -74,7 +74,7 @@ function machineHealth(
   const silent = role === 'master' ? ETCD_NAMES.filter((name) => !etcd[name].working.includes(id)) : []
   const node = nodes?.find(({ metadata }) => metadata?.name === id)
   const isUnready = nodes !== undefined && !isTrue(node, 'Ready')
-  const [fault] = [
+  const [problem] = [
     ...(state === 'running' ? [] : [`it is ${state}`]),
     ...(crash === undefined ? [] : [crash]),
     ...silent.map((name) => `its member of etcd ${name} does not work`),
@@ -84,8 +84,8 @@ function machineHealth(
   const isIdle = role === 'master' ? silent.length === ETCD_NAMES.length : isUnready || state !== 'running'
   return {
     ...{ id, group, role },
-    ...(fault === undefined ? {} : { fault: fault.slice(0, longestFault) }),
-    ...(fault !== undefined && isIdle ? { isDown: true } : {}),
+    ...(problem === undefined ? {} : { fault: problem.slice(0, longestProblem) }),
+    ...(problem !== undefined && isIdle ? { isDown: true } : {}),
     ...(isStopped ? { isStopped } : {}),
     ...(crash === undefined ? {} : { crash }),
     ...(starts === undefined ? {} : { starts }),

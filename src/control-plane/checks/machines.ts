@@ -49,8 +49,8 @@ export const balancerTargets: Check = {
     const expected = targets.filter(({ name }) => !stopped.has(name))
     const down = expected.filter((target) => !target.up).map((target) => target.name)
     const up = expected.length - down.length
-    const well = up === wanted && down.length === 0
+    const isHealthy = up === wanted && down.length === 0
     const reason = `${up} of ${masters} up${down.length > 0 ? `, down: ${down.join(', ')}` : ''}`
-    return withStopped(well ? passed(reason) : failed(reason), stopped)
+    return withStopped(isHealthy ? passed(reason) : failed(reason), stopped)
   },
 }

@@ -42,8 +42,8 @@ export const mastersReady: Check = {
     })
     const also = keepPodsAway === false ? '; they also run your pods, as no workers are declared' : ''
     const few = tooFew(context, 'master', machines.length + stopped.size)
-    const seen = outcome([...missing, ...few], `${machines.length} Ready${also}`)
-    return withStopped(seen, stopped)
+    const result = outcome([...missing, ...few], `${machines.length} Ready${also}`)
+    return withStopped(result, stopped)
   },
 }
 
@@ -99,8 +99,8 @@ async function pairs(context: CheckContext, role: Role): Promise<Pairs> {
   const nodes = new Map(listed.map((node) => [node.metadata?.name ?? '', node]))
   const waiting = new Map<string, string>()
   for (const { id } of machines) {
-    const words = nodes.has(id) ? undefined : describeWaiting(await context.heartbeat(id), Date.now())
-    if (words) waiting.set(id, words)
+    const reason = nodes.has(id) ? undefined : describeWaiting(await context.heartbeat(id), Date.now())
+    if (reason) waiting.set(id, reason)
   }
   const awaitsNetwork =
     isPlugin(context.declaration.cluster.spec.networking.kind) &&
@@ -112,8 +112,8 @@ async function pairs(context: CheckContext, role: Role): Promise<Pairs> {
 function readiness(machine: Machine, { nodes, waiting, awaitsNetwork }: Pairs): string | undefined {
   const node = nodes.get(machine.id)
   if (!node) {
-    const words = waiting.get(machine.id)
-    return `${machine.id} has not joined yet${words ? `: it waits for ${words}` : ''}`
+    const reason = waiting.get(machine.id)
+    return `${machine.id} has not joined yet${reason ? `: it waits for ${reason}` : ''}`
   }
   if (isTrue(node, 'Ready')) return undefined
   const ready = condition(node, 'Ready')

@@ -59,13 +59,13 @@ export async function waitForChecks(
 
 /** Like `waitForChecks`, for checks that all run at once. */
 export async function waitForResults(
-  look: () => Promise<CheckResult[]>,
+  check: () => Promise<CheckResult[]>,
   { timeoutMs, pauseMs = pollMs, report, mustPass, between }: Waiting,
 ): Promise<CheckResult[]> {
   return asWait(report, async (progress) => {
     let results: CheckResult[] = []
     const obstacle = async (): Promise<string | undefined> => {
-      results = await look()
+      results = await check()
       const first = results.find(isMissing)
       if (first) await between?.()
       return first && `${first.title}: ${inOneLine(first.reason)}`

@@ -12,11 +12,11 @@ export const fingerprintFormat: Format<{ fingerprint: Fingerprint }> = jsonForma
   object<{ fingerprint: Fingerprint }>({ fingerprint: mapOf(string) }),
 )
 
-/** @param faults what does not work with the former settings either */
-export const settingsFailed = (reason: string, faults: readonly string[]): HoldfastError =>
+/** @param problems what does not work with the former settings either */
+export const settingsFailed = (reason: string, problems: readonly string[]): HoldfastError =>
   new HoldfastError(
     'settings-failed',
-    `${reason}\nThe former settings are back${faults.length > 0 ? `, but ${faults.join('; ')}` : '.'}`,
+    `${reason}\nThe former settings are back${problems.length > 0 ? `, but ${problems.join('; ')}` : '.'}`,
     { remedy: 'Correct or revert the declaration, then run the same command again.' },
   )
 
@@ -32,10 +32,10 @@ export function kubeletFlagsDropIn(unit: string, flags: Record<string, string>):
   const lines = others.join('').replaceAll('\\\n', ' ')
   const start = [...lines.matchAll(/^[ \t]*ExecStart[ \t]*=[ \t]*(\S.*)$/gm)].at(-1)?.[1]
   if (!start) throw new Error("kubelet's unit has no ExecStart")
-  const words = Object.entries(flags).map(([name, value]) => quoted(`--${name}=${value}`))
+  const message = Object.entries(flags).map(([name, value]) => quoted(`--${name}=${value}`))
   return {
     path: kubeletFlagsFile,
-    content: `[Service]\nExecStart=\nExecStart=${[start.trim(), ...words].join(' ')}\n`,
+    content: `[Service]\nExecStart=\nExecStart=${[start.trim(), ...message].join(' ')}\n`,
     mode: 0o644,
   }
 }
@@ -58,10 +58,10 @@ export function readsRegistriesFolder(dump: string): boolean {
 /** Why kubelet has not admitted the static pod of one of these components, according to its log. */
 export function rejectionIn(log: string, components: readonly string[]): string | undefined {
   for (const line of log.split('\n')) {
-    const words = /(Failed to admit pod|Pod admission denied).*/.exec(line)?.[0]
-    const component = words && components.find((one) => words.includes(`"kube-system/${one}-`))
+    const message = /(Failed to admit pod|Pod admission denied).*/.exec(line)?.[0]
+    const component = message && components.find((one) => message.includes(`"kube-system/${one}-`))
     if (component)
-      return `kubelet rejects ${component}: ${/\b(?:err|message)="(.*)"/.exec(words)?.[1] ?? words}`
+      return `kubelet rejects ${component}: ${/\b(?:err|message)="(.*)"/.exec(message)?.[1] ?? message}`
   }
   return undefined
 }

@@ -25,7 +25,7 @@ export interface KubeadmCluster {
   context: StepContext
   declaration: Declaration
   /** Access with short timeouts, for checks. */
-  impatient: Access
+  fastAccess: Access
   home: Home
   report: Report
 }
@@ -34,7 +34,7 @@ export interface KubeadmCluster {
 export function kubeadmControlPlane({
   context,
   declaration,
-  impatient,
+  fastAccess,
   home,
   report,
 }: KubeadmCluster): ControlPlane {
@@ -81,8 +81,8 @@ export function kubeadmControlPlane({
     },
     createKeys,
     check({ isThorough, waiting }) {
-      const look = () => checkHosts(impatient, declaration, isThorough)
-      return waiting ? waitForResults(look, waiting) : look()
+      const runOnce = () => checkHosts(fastAccess, declaration, isThorough)
+      return waiting ? waitForResults(runOnce, waiting) : runOnce()
     },
     // An administrator may have installed any version, and the plan checks the rest.
     checkUpgrade: async () => {},

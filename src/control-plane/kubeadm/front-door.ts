@@ -73,17 +73,19 @@ export async function observeDoorHost(host: Host, shared: string): Promise<DoorH
       timeoutMs: 15_000,
     },
   )
-  const said = parsePrinted(stdout)
-  const addresses = [...(said.get('addresses') ?? '').matchAll(/^\d+: (\S+) +inet ([\d.]+)\/(\d+)/gm)].map(
+  const printed = parsePrinted(stdout)
+  const addresses = [...(printed.get('addresses') ?? '').matchAll(/^\d+: (\S+) +inet ([\d.]+)\/(\d+)/gm)].map(
     ([, device = '', address = '', prefix]) => ({ device, address, range: `${address}/${prefix}` }),
   )
   const own = addresses.find(({ address, range }) => address !== shared && sharesNetwork(shared, range))
   const running = ({ unit }: RootedService, file: string): string | undefined =>
-    said.get(unit) === 'active' && said.get(file) === said.get(loaded(file)) ? said.get(file) : undefined
+    printed.get(unit) === 'active' && printed.get(file) === printed.get(loaded(file))
+      ? printed.get(file)
+      : undefined
   return {
     own: own && { address: own.address, device: own.device },
     hasAddress: addresses.some(({ address }) => address === shared),
-    listening: (said.get('listening') ?? '').split('\n'),
+    listening: (printed.get('listening') ?? '').split('\n'),
     haproxy: running(haproxy, files.haproxy),
     keepalived: running(keepalived, files.keepalived),
   }
@@ -119,19 +121,23 @@ const closedPort = ({ listening }: DoorHost, { address, doors }: SharedDoor): nu
   doors.find(({ frontPort }) => !listening.includes(`${address}:${frontPort}`))?.frontPort
 
 /** Pure. */
-export function isCurrentOn(seen: DoorHost, door: SharedDoor): boolean {
-  const wanted = configsOf(seen, door)
-  return seen.haproxy === wanted.haproxy && seen.keepalived === wanted.keepalived && !closedPort(seen, door)
+export function isCurrentOn(observed: DoorHost, door: SharedDoor): boolean {
+  const wanted = configsOf(observed, door)
+  return (
+    observed.haproxy === wanted.haproxy &&
+    observed.keepalived === wanted.keepalived &&
+    !closedPort(observed, door)
+  )
 }
 
 /** @throws HoldfastError `balancer-not-started` */
 export async function startDoor(
   host: Host,
   software: Software<Host>,
-  seen: DoorHost,
+  observed: DoorHost,
   door: SharedDoor,
 ): Promise<void> {
-  const wanted = configsOf(seen, door)
+  const wanted = configsOf(observed, door)
   await provideRoot(host, haproxy.folder, () => software.haproxy(host), probes.haproxy)
   await provideRoot(host, keepalived.folder, () => software.gateway(host), probes.gateway)
   await host.writeFile(files.haproxy, wanted.haproxy, { mode: 0o644 })
@@ -146,7 +152,7 @@ export async function startDoor(
       },
     )
   await host.writeFile(loaded(files.haproxy), wanted.haproxy)
-  if (seen.keepalived === wanted.keepalived) return
+  if (observed.keepalived === wanted.keepalived) return
   await host.writeFile(`${keepalived.folder}${check}`, checkScript(healthPort), { mode: 0o755 })
   await host.writeFile(files.keepalived, wanted.keepalived, { mode: 0o644 })
   await startService(host, keepalived)

@@ -61,9 +61,9 @@ export async function downloadPackages(host: Host, wanted: WantedPackages): Prom
     await host.run([...installCommand(wanted), only], { env, timeoutMs })
     return undefined
   } catch (error) {
-    const said = error instanceof HostCommandError ? error.stderr.trim() : ''
+    const stderr = error instanceof HostCommandError ? error.stderr.trim() : ''
     return (
-      said
+      stderr
         .split('\n')
         .filter((line) => !line.includes('versionlock'))
         .slice(-3)

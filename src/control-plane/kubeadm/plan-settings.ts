@@ -33,12 +33,12 @@ export const editsFileOn = (own: Pick<HostFacts, 'files'> | undefined): string |
 export function withSettings(
   { upgrade, others }: Record<'upgrade' | 'others', readonly ConvertStep[]>,
   declared: Declared,
-  seen: ObservedCluster | undefined,
+  observed: ObservedCluster | undefined,
   facts: ReadonlyMap<string, HostFacts>,
 ): ConvertStep[] {
   const hosts = (declared.cluster.spec.hosts ?? []).filter(({ name }) => facts.has(name))
   if (!hosts.some(({ role }) => role === 'master')) return [...upgrade, ...others]
-  const voters = seen?.nodes.filter(({ member }) => member === 'voter').length ?? 0
+  const voters = observed?.nodes.filter(({ member }) => member === 'voter').length ?? 0
   const votersAfter = others.at(-1)?.votersAfter ?? voters
   const joining = nodesIn(others, 'add-members', 'start-masters')
   const changing = [...joining, ...nodesIn(others, 'found-cluster', 'join-hosts', 'retire-master')]
@@ -65,7 +65,7 @@ export function withSettings(
         return [{ action: 'configure-host', nodes: [name], where, reason, votersAfter: count, ...meanwhile }]
       })
   }
-  const { kubeadm, kubeProxy } = clusterSteps(declared, seen, upgrade.length > 0 ? voters : votersAfter)
+  const { kubeadm, kubeProxy } = clusterSteps(declared, observed, upgrade.length > 0 ? voters : votersAfter)
   const phase = (early: boolean): ConvertStep[] => {
     const isTurn = early === upgrade.length > 0
     return [
@@ -80,13 +80,13 @@ export function withSettings(
 
 function clusterSteps(
   declared: Declared,
-  seen: ObservedCluster | undefined,
+  observed: ObservedCluster | undefined,
   votersAfter: number,
 ): Record<'kubeadm' | 'kubeProxy', ConvertStep[]> {
-  const { controlPlane, kubeProxy } = seen?.recorded ?? {}
+  const { controlPlane, kubeProxy } = observed?.recorded ?? {}
   const digest = controlPlaneDigest(fingerprintOf(declared, groupOf(declared.cluster, 'master')))
   const fields = kubeProxySettings(declared.cluster)
-  const hasProxy = !seen || 'config.conf' in seen.configMaps['kube-proxy']
+  const hasProxy = !observed || 'config.conf' in observed.configMaps['kube-proxy']
   const names = Object.keys({ ...fields, ...kubeProxy?.fields }).filter(
     (name) => JSON.stringify(fields[name]) !== JSON.stringify(kubeProxy?.fields[name]),
   )

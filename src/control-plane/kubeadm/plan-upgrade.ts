@@ -37,10 +37,10 @@ type Hosts = Pick<Access, 'hostOf' | 'api'>
 const plans = new WeakMap<ObservedCluster, Map<string, Promise<UpgradePlan>>>()
 
 /** The steps to this version, and what prevents them. On hosts, it only fills the package managers' caches. */
-export function upgradePlan(hosts: Hosts, seen: ObservedCluster, version: string): Promise<UpgradePlan> {
-  const known = plans.get(seen) ?? new Map<string, Promise<UpgradePlan>>()
-  const plan = known.get(version) ?? examineUpgrade(hosts, seen, version)
-  plans.set(seen, known.set(version, plan))
+export function upgradePlan(hosts: Hosts, observed: ObservedCluster, version: string): Promise<UpgradePlan> {
+  const known = plans.get(observed) ?? new Map<string, Promise<UpgradePlan>>()
+  const plan = known.get(version) ?? examineUpgrade(hosts, observed, version)
+  plans.set(observed, known.set(version, plan))
   return plan
 }
 
@@ -48,23 +48,29 @@ export function upgradePlan(hosts: Hosts, seen: ObservedCluster, version: string
  * A node may stay behind the cluster's version for as long as its administrator likes. So once the cluster has the version, a
  * node that lacks the new programs is left out with a warning.
  */
-async function examineUpgrade(hosts: Hosts, seen: ObservedCluster, version: string): Promise<UpgradePlan> {
-  const planned = planUpgrade(seen, version, unfinishedNodes(seen))
-  if (planned.length === 0) return { steps: [], problems: skewProblems(seen) }
-  const lostData = lostDataProblems(seen, version)
+async function examineUpgrade(
+  hosts: Hosts,
+  observed: ObservedCluster,
+  version: string,
+): Promise<UpgradePlan> {
+  const planned = planUpgrade(observed, version, unfinishedNodes(observed))
+  if (planned.length === 0) return { steps: [], problems: skewProblems(observed) }
+  const lostData = lostDataProblems(observed, version)
   if (lostData.length > 0) return { steps: [], problems: lostData }
   const api = await hosts.api()
   const shared = await readSharedKubeletConfig(api)
   const names = nodesIn(planned, 'upgrade-node')
-  const nodes = names.flatMap((name) => seen.nodes.filter((node) => node.name === name && !node.unreachable))
+  const nodes = names.flatMap((name) =>
+    observed.nodes.filter((node) => node.name === name && !node.unreachable),
+  )
   const found = await inBatches(nodes, hostsAtOnce, (node) =>
-    examineNode(hosts.hostOf(node.name, node.internalIp), node, seen, {
+    examineNode(hosts.hostOf(node.name, node.internalIp), node, observed, {
       version,
       shared: shared ?? {},
       isFirst: node === nodes[0],
     }),
   )
-  const isBehind = compareVersions(seen.version, version) < 0
+  const isBehind = compareVersions(observed.version, version) < 0
   const unable = isBehind ? [] : found.filter(({ lacking }) => lacking.length > 0)
   // No kubelet may get ahead of an apiserver.
   const waitsForMaster = unable.some(({ node }) => isMaster(node))
@@ -79,7 +85,7 @@ async function examineUpgrade(hosts: Hosts, seen: ObservedCluster, version: stri
   return {
     steps,
     problems: [
-      ...upgradeHostsProblems(seen, version),
+      ...upgradeHostsProblems(observed, version),
       ...(upgraded.some(({ isOwn }) => isOwn) ? unsupported(version) : []),
       ...(shared ? [] : [noSharedConfig]),
       ...upgraded.flatMap(({ lacking, problems }) => [...lacking, ...problems]),
@@ -111,24 +117,24 @@ interface ExaminedNode {
 async function examineNode(
   host: Host,
   node: HostNode,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   { version, shared, isFirst }: { version: string; shared: KubeletConfig; isFirst: boolean },
 ): Promise<ExaminedNode> {
-  const { name, versions: [from = seen.version, ...controlPlane] = [] } = node
+  const { name, versions: [from = observed.version, ...controlPlane] = [] } = node
   const installation = await readInstallation(
     host,
-    isMaster(node) ? dataFolderIn(seen.facts.get(name)?.pods ?? {}) : '',
+    isMaster(node) ? dataFolderIn(observed.facts.get(name)?.pods ?? {}) : '',
   )
   const { isOwn } = installation
   const lacking = isOwn ? [] : await lackingPrograms(host, installation, version)
   const canAsk = !isOwn && programProblems(name, installation, version).length === 0
   // The checks of `apply` are for a control plane that has not begun to change.
   const verb =
-    isFirst && seen.version !== version && controlPlane.every((one) => one === seen.version)
+    isFirst && observed.version !== version && controlPlane.every((one) => one === observed.version)
       ? 'apply'
       : 'node'
   const etcd =
-    isMaster(node) && (isOwn || canAsk) ? await nextEtcd(host, node, seen, version, isOwn) : undefined
+    isMaster(node) && (isOwn || canAsk) ? await nextEtcd(host, node, observed, version, isOwn) : undefined
   return {
     node,
     isOwn,
@@ -137,7 +143,7 @@ async function examineNode(
       ...readinessProblems(node, installation, version),
       ...kubeletProblems({ name, installation, from, to: version, shared }),
       ...roomProblems(name, installation),
-      ...(etcd ? etcdProblems(name, seen.etcd, etcd) : []),
+      ...(etcd ? etcdProblems(name, observed.etcd, etcd) : []),
       ...(canAsk ? await upgradePreflight(host, verb, version) : []),
     ],
   }
@@ -160,12 +166,12 @@ function readinessProblems(node: HostNode, { programs }: Installation, version: 
 async function lackingPrograms(host: Host, installation: Installation, version: string): Promise<Problem[]> {
   const problems = programProblems(host.name, installation, version)
   const packages = outdatedPackages(installation, version)
-  const fault = problems.length === 0 && packages ? await downloadPackages(host, packages) : undefined
-  if (!fault || !packages) return problems
+  const problem = problems.length === 0 && packages ? await downloadPackages(host, packages) : undefined
+  if (!problem || !packages) return problems
   return [
     error(
       'packages',
-      `${packages.manager} on ${host.name} cannot get ${packages.names.join(' and ')} ${version}: ${fault}`,
+      `${packages.manager} on ${host.name} cannot get ${packages.names.join(' and ')} ${version}: ${problem}`,
       'Add the repository of that minor version there, and update the lists of packages.',
     ),
   ]
@@ -175,23 +181,23 @@ async function lackingPrograms(host: Host, installation: Installation, version: 
 async function nextEtcd(
   host: Host,
   { name, address }: HostNode,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   version: string,
   isOwn: boolean,
 ): Promise<string | undefined> {
-  const configuration = { ...withEtcdImage(seen, version), kubernetesVersion: `v${version}` }
+  const configuration = { ...withEtcdImage(observed, version), kubernetesVersion: `v${version}` }
   const pinned = configuration.etcd?.local?.imageTag
   const listed = async (): Promise<string | undefined> => {
     const input = nodeConfiguration(configuration, {
       name,
       address,
-      port: seen.endpoint.port,
+      port: observed.endpoint.port,
       criSocket: 'unix:///unused',
     })
-    const said = await host.run(['sh', '-c', 'cat | kubeadm config images list --config=/dev/stdin'], {
+    const { stdout } = await host.run(['sh', '-c', 'cat | kubeadm config images list --config=/dev/stdin'], {
       input,
     })
-    return /\/etcd:(\S+)/.exec(said.stdout)?.[1]
+    return /\/etcd:(\S+)/.exec(stdout)?.[1]
   }
   const tag = pinned ?? (isOwn ? etcdImageTag(version) : await listed().catch(() => undefined))
   return /\d+\.\d+\.\d+/.exec(tag ?? '')?.[0]

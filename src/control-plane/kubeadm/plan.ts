@@ -13,7 +13,7 @@ import type { HostFacts } from './observe/host-facts.ts'
  */
 export function planHosts(
   { metadata, spec }: ClusterSpec,
-  seen: HostsCluster | undefined,
+  observed: HostsCluster | undefined,
   facts: ReadonlyMap<string, HostFacts>,
 ): ConvertStep[] {
   const hosts = spec.hosts ?? []
@@ -21,10 +21,10 @@ export function planHosts(
   const wanted = masters.map(({ name }) => name)
   const [first] = masters
   if (!first) return []
-  const present = seen?.nodes.map(({ name }) => name) ?? []
+  const present = observed?.nodes.map(({ name }) => name) ?? []
   const missing = hosts.filter(({ name }) => !present.includes(name))
   const steps: ConvertStep[] = []
-  const voters = seen?.nodes.filter(({ member }) => member === 'voter').length ?? 0
+  const voters = observed?.nodes.filter(({ member }) => member === 'voter').length ?? 0
   const bare = missing.filter(({ name }) => !facts.get(name)?.hasKubeadm)
   const add = (
     action: ConvertStep['action'],
@@ -41,11 +41,11 @@ export function planHosts(
     `containerd, kubelet and images of Kubernetes ${spec.kubernetesVersion}`,
     voters,
   )
-  const founder = seen ? [] : [first]
+  const founder = observed ? [] : [first]
   add('found-cluster', founder, 'the first master, with kubeadm', Math.max(1, voters))
   const joining = missing.filter((host) => !founder.includes(host))
   add('join-hosts', joining, 'become nodes', Math.max(1, voters))
-  const later = seen ?? founded(metadata.name, spec, first)
+  const later = observed ?? founded(metadata.name, spec, first)
   const nodes = [...later.nodes, ...joining.map((host) => newNode(host))]
   return [...steps, ...planConversion({ ...later, nodes }, wanted, spec.balancer)]
 }
@@ -58,12 +58,12 @@ export function planHosts(
 export function withAgents(
   steps: readonly ConvertStep[],
   desired: DesiredAgentSettings,
-  seen: HostsCluster | undefined,
+  observed: HostsCluster | undefined,
   facts: ReadonlyMap<string, HostFacts>,
 ): ConvertStep[] {
   const hosts = (desired.cluster.spec.hosts ?? []).filter(({ name }) => facts.has(name))
   const behind = hosts.filter(({ name, role }) => {
-    const internalIp = seen?.nodes.find((node) => node.name === name)?.internalIp ?? ''
+    const internalIp = observed?.nodes.find((node) => node.name === name)?.internalIp ?? ''
     const { settings, waiting } = facts.get(name) ?? {}
     const lacksKey = role === 'master' && desired.backupKey === undefined
     return (
@@ -73,7 +73,7 @@ export function withAgents(
     )
   })
   const lacking = hosts.filter(({ name }) => !facts.get(name)?.hasAgentFiles)
-  const voters = seen?.nodes.filter(({ member }) => member === 'voter').length ?? 0
+  const voters = observed?.nodes.filter(({ member }) => member === 'voter').length ?? 0
   const step = (
     action: ConvertStep['action'],
     some: readonly HostSpec[],

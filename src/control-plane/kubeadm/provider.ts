@@ -51,7 +51,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
   const agents = openAgents(software, agentBundle(context, 'control-plane/kubeadm/agent/main'))
   const accesses = new Map<string, Access>()
   /** A plan needs the same observation twice. */
-  const looks = new WeakMap<ClusterSpec, Promise<HostsObservation>>()
+  const observations = new WeakMap<ClusterSpec, Promise<HostsObservation>>()
 
   function access({ metadata, spec }: ClusterSpec, failsFast = false): Access {
     const options = cloud.ssh?.(metadata.name) ?? context
@@ -85,31 +85,35 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
 
   async function planOf(
     declaration: Declaration,
-  ): Promise<{ look: HostsObservation; steps: ConvertStep[]; problems: Problem[] }> {
+  ): Promise<{ observation: HostsObservation; steps: ConvertStep[]; problems: Problem[] }> {
     const { cluster } = declaration
     const { kubernetesVersion: wanted, hosts = [] } = cluster.spec
-    const looking = looks.get(cluster) ?? observeHosts(access(cluster), hosts)
-    looks.set(cluster, looking)
-    const look = await looking
-    const { seen, facts } = look
-    const upgrade = seen ? await upgradePlan(access(cluster), seen, wanted) : { steps: [], problems: [] }
+    const observing = observations.get(cluster) ?? observeHosts(access(cluster), hosts)
+    observations.set(cluster, observing)
+    const observation = await observing
+    const { observed, facts } = observation
+    const upgrade = observed
+      ? await upgradePlan(access(cluster), observed, wanted)
+      : { steps: [], problems: [] }
     const steps = [
-      ...planUncordonHosts(seen?.nodes ?? [], upgrade.steps),
+      ...planUncordonHosts(observed?.nodes ?? [], upgrade.steps),
       ...withSettings(
-        { upgrade: upgrade.steps, others: planHosts(cluster, seen, facts) },
+        { upgrade: upgrade.steps, others: planHosts(cluster, observed, facts) },
         declaration,
-        seen,
+        observed,
         facts,
       ),
     ]
     const before = (await declared(cluster.metadata.name))?.cluster.spec.kubernetesVersion
     // After `kubeadm upgrade`, the cluster may be newer than declared. That is fine unless a downgrade is requested.
     const downgrade =
-      seen && upgrade.steps.length === 0 && before !== wanted ? versionProblems(wanted, [seen.version]) : []
+      observed && upgrade.steps.length === 0 && before !== wanted
+        ? versionProblems(wanted, [observed.version])
+        : []
     const desired = await desiredAgentSettings(store, cluster, await agents.sha256())
     return {
-      look,
-      steps: withAgents(steps, desired, seen, facts),
+      observation,
+      steps: withAgents(steps, desired, observed, facts),
       problems: [...downgrade, ...upgrade.problems],
     }
   }
@@ -122,7 +126,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
       return kubeadmControlPlane({
         context: contextOf(cluster),
         declaration,
-        impatient: access(cluster, true),
+        fastAccess: access(cluster, true),
         home,
         report,
       })
@@ -130,25 +134,25 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
     async check(declaration) {
       const { cluster } = declaration
       if (!cluster.spec.hosts) return [noHosts]
-      const { look, steps, problems } = await planOf(declaration)
-      const { seen, unreachable } = look
+      const { observation, steps, problems } = await planOf(declaration)
+      const { observed, unreachable } = observation
       const isNew =
         nodesIn(steps, 'found-cluster').length > 0 &&
         !(await store.get(keys.masterFiles(cluster.metadata.name)))
-      const severity = seen ? 'warning' : 'error'
+      const severity = observed ? 'warning' : 'error'
       return [
         ...[...unreachable].map(([path, message]): Problem => ({ severity, path, message })),
-        ...(seen ? await refusals(access(cluster), cluster, seen, steps) : []),
+        ...(observed ? await refusals(access(cluster), cluster, observed, steps) : []),
         ...problems,
-        ...(seen ? earlyKubeletProblems(seen, steps) : []),
-        ...(await settingsProblems(access(cluster), cluster, look, steps)),
+        ...(observed ? earlyKubeletProblems(observed, steps) : []),
+        ...(await settingsProblems(access(cluster), cluster, observation, steps)),
         ...(isNew ? foundingProblems(cluster.spec.kubernetesVersion) : []),
-        ...takeoverProblems(cluster, look),
-        ...(await examineNewcomers(access(cluster), cluster, look, steps)),
+        ...takeoverProblems(cluster, observation),
+        ...(await examineNewcomers(access(cluster), cluster, observation, steps)),
         ...(steps.some(({ action }) => action === 'install-programs')
           ? unsupported(cluster.spec.kubernetesVersion)
           : []),
-        ...(await balancerProblems(access(cluster), cluster, seen)),
+        ...(await balancerProblems(access(cluster), cluster, observed)),
       ]
     },
     plan: async (_, _steps, declaration) => (await planOf(declaration)).steps,

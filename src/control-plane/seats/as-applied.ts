@@ -50,9 +50,9 @@ export async function checksAsApplied(
     inventory.machines.some(({ id, group }) => id === machine && leaving.includes(group))
   const without = (context: CheckContext): Partial<CheckContext> => ({
     inventory: () =>
-      context.inventory().then((seen) => ({
-        ...seen,
-        machines: seen.machines.filter(({ group }) => !leaving.includes(group)),
+      context.inventory().then((observed) => ({
+        ...observed,
+        machines: observed.machines.filter(({ group }) => !leaving.includes(group)),
       })),
     endpointTargets: async () => (await context.endpointTargets())?.filter(({ name }) => !isGone(name)),
   })

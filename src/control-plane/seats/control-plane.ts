@@ -75,8 +75,8 @@ export function seatControlPlane(at: SeatCluster): ControlPlane {
     openCheckContext: () => openCheckContext(at),
     check: (options) => checkSeats(at, options),
     async checkUpgrade(version) {
-      const fault = versionError(version)
-      if (fault) throw new InvalidInputError(fault.message, [], fault.remedy)
+      const problem = versionError(version)
+      if (problem) throw new InvalidInputError(problem.message, [], problem.remedy)
       await checkReleased({ kubernetesVersion: version, cache: home.cache, stop })
       const machines = await running()
       if (machines.length > 0) await refuseOldEtcd(await accessTo(machines), version)
@@ -127,8 +127,8 @@ async function createBackupKey({ home, store, report, cloud, cluster }: SeatClus
 async function refuseOldEtcd(access: EtcdAccess, version: string): Promise<void> {
   const etcd = etcdMembers(access)
   for (const { machine, version: runs } of await etcd.versions().finally(() => etcd.close())) {
-    const fault = etcdUpgradeError(runs, componentVersions(version).etcd)
-    if (fault)
-      throw new InvalidInputError(`${machine}: ${fault}`, [], 'Upgrade to an older Kubernetes first.')
+    const problem = etcdUpgradeError(runs, componentVersions(version).etcd)
+    if (problem)
+      throw new InvalidInputError(`${machine}: ${problem}`, [], 'Upgrade to an older Kubernetes first.')
   }
 }

@@ -40,9 +40,9 @@ export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Pr
   ): Promise<ObservedSeats | undefined> => {
     context.nextRound()
     try {
-      const seen = await look(at, context, question)
-      const why = await whyNotYet(context, seen)
-      if (why === undefined || isLast) return seen
+      const observed = await observeSeats(at, context, question)
+      const why = await whyNotYet(context, observed)
+      if (why === undefined || isLast) return observed
       progress(why)
     } catch (error) {
       // A member or machine that is starting may answer once and then be gone again.
@@ -51,23 +51,24 @@ export async function surveySeats(at: SeatCluster, question: SurveyQuestion): Pr
     }
     return undefined
   }
-  const patience = { timeoutMs: cloud.limits.returnsWithinMs, everyMs: pollIntervalMs }
-  const seen = (await question
-    .asStep((progress) => until((isLast) => judge(isLast, progress), patience))
+  const waitOptions = { timeoutMs: cloud.limits.returnsWithinMs, everyMs: pollIntervalMs }
+  const observed = (await question
+    .asStep((progress) => until((isLast) => judge(isLast, progress), waitOptions))
     .finally(() => context.close())) as ObservedSeats
-  warnOfOlder(at, seen)
+  warnOfOlder(at, observed)
   return {
     cluster,
-    masters: versionsOf(seen.masters),
-    etcds: seen.etcds,
+    masters: versionsOf(observed.masters),
+    etcds: observed.etcds,
     // The cloud proves that a machine is dead.
     rivals: [],
     isPlaceholder: false,
     // It loads parts of the agent, which other commands do not need.
-    checkRoom: async (sizeBytes, etcd) => (await import('./room.ts')).checkRoom(at, seen, etcd, sizeBytes),
+    checkRoom: async (sizeBytes, etcd) =>
+      (await import('./room.ts')).checkRoom(at, observed, etcd, sizeBytes),
     canPreviewRoom: true,
-    rebuild: (etcds, means) => nextGeneration(at, seen, etcds, means),
-    resume: () => resumeAgents(seen),
+    rebuild: (etcds, means) => nextGeneration(at, observed, etcds, means),
+    resume: () => resumeAgents(observed),
   }
 }
 
@@ -85,7 +86,7 @@ const versionsOf = (masters: readonly Machine[]): MasterVersion[] =>
     return versionError(version) ? [] : { id, etcdVersion: componentVersions(version).etcd }
   })
 
-async function look(
+async function observeSeats(
   { cloud, cluster, store }: SeatCluster,
   context: CheckContext,
   { chosen, backups: backupsOf }: SurveyQuestion,

@@ -43,11 +43,11 @@ test('adopt needs a master that it reaches, with its keys and a recent version',
 })
 
 test('a silent master among others is adopted as a master', () => {
-  const seen = seenWith({ nodes: { b: master, c: { member: 'voter', unreachable: 'no route' } } })
+  const observed = seenWith({ nodes: { b: master, c: { member: 'voter', unreachable: 'no route' } } })
 
-  const { hosts } = declarationOf('shop', seen, logins).spec
+  const { hosts } = declarationOf('shop', observed, logins).spec
 
-  expect(adoptionProblems(seen).map(({ severity }) => severity)).toEqual(['warning'])
+  expect(adoptionProblems(observed).map(({ severity }) => severity)).toEqual(['warning'])
   expect(hosts?.map(({ role }) => role)).toEqual(['master', 'master', 'master', 'node'])
 })
 

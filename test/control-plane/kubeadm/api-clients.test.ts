@@ -65,20 +65,23 @@ function accessTo({ objects, outputs = {} }: World) {
 function converted({ nodes: changes = {}, facts, balancer }: World) {
   const masters = [...'abc']
   const nodes = Object.fromEntries(masters.map((one) => [one, { ...master, isGuarded: true }]))
-  const seen = seenWith({ nodes, facts, usingOldAddress: [] })
-  const names = [...certificateNames(seen, masters, balancer), 'k8s.example.com']
-  const routed = seen.nodes.map((node) => {
-    const { address, ...route } = apiRoute(node, seen.nodes, masters, balancer)
+  const observed = seenWith({ nodes, facts, usingOldAddress: [] })
+  const names = [...certificateNames(observed, masters, balancer), 'k8s.example.com']
+  const routed = observed.nodes.map((node) => {
+    const { address, ...route } = apiRoute(node, observed.nodes, masters, balancer)
     return { ...node, ...route, endpointAddress: address, certificateNames: names, ...changes[node.name] }
   })
-  return { ...seen, nodes: routed }
+  return { ...observed, nodes: routed }
 }
 
 async function converting(world: World, masters: string, balancer?: object): Promise<string> {
-  const seen = converted(world)
-  const hosts = seen.nodes.map((node) => ({ ...node, role: masters.includes(node.name) ? 'master' : 'node' }))
-  const steps = planConversion(seen, [...masters], balancer)
-  return said(await refusals(accessTo(world), { spec: { hosts, balancer } }, seen, steps))
+  const observed = converted(world)
+  const hosts = observed.nodes.map((node) => ({
+    ...node,
+    role: masters.includes(node.name) ? 'master' : 'node',
+  }))
+  const steps = planConversion(observed, [...masters], balancer)
+  return said(await refusals(accessTo(world), { spec: { hosts, balancer } }, observed, steps))
 }
 
 const secret = (data: Record<string, string>) => ({

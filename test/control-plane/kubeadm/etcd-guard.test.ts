@@ -79,13 +79,13 @@ test('a master that would drop new members at its next start restarts before the
 describe('in a converted cluster', () => {
   function converted(wanted: string[], changes: Shape['nodes']) {
     const nodes = Object.fromEntries(wanted.map((name) => [name, { ...master, isGuarded: true }]))
-    const seen = seenWith({ nodes, usingOldAddress: [] })
-    const routed = seen.nodes.map((node) => {
-      const { address, targets } = apiRoute(node, seen.nodes, wanted)
-      const names = certificateNames(seen, wanted)
+    const observed = seenWith({ nodes, usingOldAddress: [] })
+    const routed = observed.nodes.map((node) => {
+      const { address, targets } = apiRoute(node, observed.nodes, wanted)
+      const names = certificateNames(observed, wanted)
       return { ...node, endpointAddress: address, targets, certificateNames: names, ...changes[node.name] }
     })
-    return { ...seen, nodes: routed }
+    return { ...observed, nodes: routed }
   }
   const three = [...'abc']
 
@@ -102,9 +102,9 @@ describe('in a converted cluster', () => {
   })
 
   test('that restart is refused while another member is silent', () => {
-    const seen = converted(three, { a: { canFoundEtcd: true }, c: { memberError: 'c hangs' } })
+    const observed = converted(three, { a: { canFoundEtcd: true }, c: { memberError: 'c hangs' } })
 
-    expect(said(conversionProblems(seen, three))).toMatch(/^error c: /)
+    expect(said(conversionProblems(observed, three))).toMatch(/^error c: /)
   })
 
   test.each([
@@ -116,10 +116,10 @@ describe('in a converted cluster', () => {
     ['with a file that overrides its flags', etcdWith({ 'config-file': '/etc/etcd.yaml' })],
   ])('a manifest that starts etcd %s is refused, and a recovery leaves it as it is', async (_, etcd) => {
     const refused = async (text: string) => {
-      const seen = converted(['a'], { a: { canFoundEtcd: true } })
-      seen.facts.get('a').pods = { etcd: text }
+      const observed = converted(['a'], { a: { canFoundEtcd: true } })
+      observed.facts.get('a').pods = { etcd: text }
       const hosts = [{ name: 'a', role: 'master' }]
-      return said(await refusals({}, { spec: { hosts } }, seen, planConversion(seen, ['a'])))
+      return said(await refusals({}, { spec: { hosts } }, observed, planConversion(observed, ['a'])))
     }
 
     expect(withoutFounding(etcd)).toBe(etcd)
@@ -129,9 +129,9 @@ describe('in a converted cluster', () => {
 
   test('the plan warns that the address of a kube-vip may be away during the restart', async () => {
     const warned = async (a: object) => {
-      const seen = converted(three, { a: { manifests: [...master.manifests, 'kube-vip'], ...a } })
+      const observed = converted(three, { a: { manifests: [...master.manifests, 'kube-vip'], ...a } })
       const hosts = three.map((name) => ({ name, role: 'master' }))
-      return said(await refusals({}, { spec: { hosts } }, seen, planConversion(seen, three)))
+      return said(await refusals({}, { spec: { hosts } }, observed, planConversion(observed, three)))
     }
 
     expect(await warned({ canFoundEtcd: true })).toMatch(/^warning nodes.a: kube-vip[^\n]*$/)
@@ -150,10 +150,10 @@ describe('in a converted cluster', () => {
     const folder = mkdtempSync(join(tmpdir(), 'hf-lost-'))
     onTestFinished(() => rmSync(folder, { recursive: true }))
     const pods = { etcd: manifest('etcd').replaceAll('/var/lib/etcd', folder) }
-    const seen = converted(three, { a: { memberError: 'a is silent' } })
+    const observed = converted(three, { a: { memberError: 'a is silent' } })
     const actions = async () => {
-      const nodes = await Promise.all(seen.nodes.map((node) => noticeLostData(node, pods, localHost)))
-      return planConversion({ ...seen, nodes }, three).map(({ action, nodes }) => `${action} ${nodes}`)
+      const nodes = await Promise.all(observed.nodes.map((node) => noticeLostData(node, pods, localHost)))
+      return planConversion({ ...observed, nodes }, three).map(({ action, nodes }) => `${action} ${nodes}`)
     }
 
     mkdirSync(join(folder, 'member/snap'), { recursive: true })

@@ -204,8 +204,8 @@ test('SELinux is only a warning if a load balancer runs with it on another host'
 
 test('`validate` fails where the built-in network lacks the filter of bridges', () => {
   const filtering = { filtersBridges: true }
-  const seen = seenWith({ facts: { a: filtering, b: filtering, d: filtering } })
-  const results = (kind: string) => unfilteredBridges(seen, { spec: { networking: { kind } } } as never)
+  const observed = seenWith({ facts: { a: filtering, b: filtering, d: filtering } })
+  const results = (kind: string) => unfilteredBridges(observed, { spec: { networking: { kind } } } as never)
 
   expect(results('vxlan')).toMatchObject([{ ok: false, reason: expect.stringContaining(' on c.') }])
   expect(results('cni')).toEqual([])

@@ -41,12 +41,12 @@ const step = (action: ConvertStep['action'], node: string): ConvertStep[] => [
 
 function plan(settings: ClusterSettings, shape: Shape = {}, steps: object = {}): ConvertStep[] {
   const configMaps = { 'cluster-info': {}, 'kube-proxy': { 'config.conf': '' } }
-  const seen = seenWith({ nodes: { b: master, c: master }, configMaps, ...shape })
+  const observed = seenWith({ nodes: { b: master, c: master }, configMaps, ...shape })
   return withSettings(
     { upgrade: [], others: [], ...steps },
     { cluster: clusterWith(settings) },
-    seen,
-    seen.facts,
+    observed,
+    observed.facts,
   )
 }
 

@@ -52,13 +52,13 @@ async function planWith({
   })
   const all = { 'kubelet-config': { data: { kubelet: shared } }, ...objects } as Record<string, object>
   const api = async () => ({ tryGet: async (path: string) => all[path.split('/').at(-1) ?? ''] })
-  const seen = seenWith({
+  const observed = seenWith({
     version: from,
     nodes: Object.fromEntries([...'abcd'].map((name) => [name, { versions: [from], ...nodes[name] }])),
     etcd: { members: [], statuses: [{ machine: { id: 'a' }, status: { version: etcdVersion } } as never] },
     ...shape,
   })
-  const { steps, problems } = await upgradePlan({ hostOf, api } as never, seen, to)
+  const { steps, problems } = await upgradePlan({ hostOf, api } as never, observed, to)
   return { upgraded: steps.flatMap(({ nodes }) => nodes).join(''), problems: said(problems), commands }
 }
 
@@ -282,7 +282,7 @@ test("a node's values win over the ConfigMap's, except those that kubeadm writes
 })
 
 test("a kubelet that was installed early is not restarted before its node's upgrade", () => {
-  const seen = seenWith({
+  const observed = seenWith({
     version: from,
     nodes: { b: { versions: [from] } },
     facts: { b: { kubeletVersion: to } },
@@ -290,7 +290,7 @@ test("a kubelet that was installed early is not restarted before its node's upgr
   const problems = (...actions: ConvertStep['action'][]) =>
     said(
       earlyKubeletProblems(
-        seen,
+        observed,
         actions.map((action) => ({ action, nodes: ['b'], where: '', reason: '', votersAfter: 1 })),
       ),
     )

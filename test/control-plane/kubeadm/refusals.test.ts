@@ -126,8 +126,8 @@ test('a master needs its label but no taint, and a label makes no master of a wo
 
 describe('only what a plan touches is a reason to refuse it', () => {
   const joining = (shape: Shape, wanted: string[]) => {
-    const seen = seenWith(shape)
-    return scopeOf(seen, planConversion(seen, wanted)).joining
+    const observed = seenWith(shape)
+    return scopeOf(observed, planConversion(observed, wanted)).joining
   }
   /** Every command on every host fails. */
   const access = {
@@ -135,13 +135,13 @@ describe('only what a plan touches is a reason to refuse it', () => {
     api: async () => ({ each: async () => {}, get: async () => ({}) }),
   }
   async function refused(shape: Shape, wanted: string[]): Promise<string> {
-    const seen = seenWith({ facts: { a: { pods: pristine } }, ...shape })
-    const hosts = seen.nodes.map(({ name, address }) => ({
+    const observed = seenWith({ facts: { a: { pods: pristine } }, ...shape })
+    const hosts = observed.nodes.map(({ name, address }) => ({
       name,
       address,
       role: wanted.includes(name) ? 'master' : 'node',
     }))
-    const problems = await refusals(access, { spec: { hosts } }, seen, planConversion(seen, wanted))
+    const problems = await refusals(access, { spec: { hosts } }, observed, planConversion(observed, wanted))
     return said(problems.filter(({ severity }) => severity === 'error'))
   }
   const withPeer = (peer: string): Shape => ({

@@ -52,10 +52,12 @@ test('a kubelet behind a proxy is refused until it makes an exception', () => {
 
 test("an administrator's load balancer must not have our ports", () => {
   const { ports } = factsWith({ ports: '127.0.0.1:6443\n*:16443' })
-  const seen = seenWith({ facts: { a: { ports }, b: { ports }, d: { ports } } })
+  const observed = seenWith({ facts: { a: { ports }, b: { ports }, d: { ports } } })
 
-  expect(said(portProblems(seen, [...'abc']))).toMatch(/on a .* 16443.*\n.*on b .* 6443.*\n.*on d .* 6443/)
-  expect(portProblems(seen, [...'abc'], { kind: 'external', address: '10.0.0.9' })).toHaveLength(2)
+  expect(said(portProblems(observed, [...'abc']))).toMatch(
+    /on a .* 16443.*\n.*on b .* 6443.*\n.*on d .* 6443/,
+  )
+  expect(portProblems(observed, [...'abc'], { kind: 'external', address: '10.0.0.9' })).toHaveLength(2)
   expect(portProblems(seenWith({ facts: { a: { ports: [6443] } } }), [...'abc'])).toEqual([])
 })
 
@@ -88,12 +90,12 @@ test('in a routed private network, a new master uses the address that it reaches
 })
 
 test('neither a node of another cluster nor a pod network is taken over', () => {
-  const seen = seenWith({ facts: { a: { authority: 'ours', cniFiles: ['10-calico.conflist'] } } })
+  const observed = seenWith({ facts: { a: { authority: 'ours', cniFiles: ['10-calico.conflist'] } } })
   const found = (kind: string, own: object) =>
     pathsOf(
       takeoverProblems(
         { spec: { networking: { kind } } },
-        { seen, facts: new Map([['e', { ...parseHostFacts(''), ...own }]]) },
+        { observed, facts: new Map([['e', { ...parseHostFacts(''), ...own }]]) },
       ),
     )
   const files = ['kubelet.conf']
@@ -136,9 +138,9 @@ test('policies that allow only the old master, and volumes on a new one, are nam
     claimRef: { namespace: 'db', name },
     nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions: [{ values: [name] }] }] } },
   })
-  const seen = seenWith()
+  const observed = seenWith()
 
-  expect(pathsOf(await policyProblems(policies, seen, seen.nodes.slice(1, 3)))).toEqual([
+  expect(pathsOf(await policyProblems(policies, observed, observed.nodes.slice(1, 3)))).toEqual([
     'warning kube-system/one',
   ])
   expect(

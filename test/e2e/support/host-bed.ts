@@ -100,7 +100,7 @@ export const convertTo = (letters: string): string[] => [
 ]
 
 /** On a starved host, answers take seconds. A request that is refused or dropped still fails. */
-const patienceMs = 20_000
+const restartKubeletAfterMs = 20_000
 const longestPauseMs = 3_000
 
 /**
@@ -109,7 +109,7 @@ const longestPauseMs = 3_000
  */
 export async function watchForOutage(target: Target): Promise<() => Promise<void>> {
   const [writer, endDisk, endProcessors] = [
-    await startWriter(target, patienceMs),
+    await startWriter(target, restartKubeletAfterMs),
     await watchDisk(),
     watchProcessors(),
   ]

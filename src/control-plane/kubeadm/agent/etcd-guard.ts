@@ -37,7 +37,7 @@ export async function restoreEtcdManifest(): Promise<void> {
   await rm(originalEtcdManifest, { force: true })
 }
 
-const patience = { timeoutMs: 2 * 60_000, everyMs: 200 }
+const waitOptions = { timeoutMs: 2 * 60_000, everyMs: 200 }
 
 /**
  * The apiserver only uses its own member, so it completes its requests first. No manifest is ever missing, so kubelet
@@ -48,9 +48,9 @@ async function restartEtcd(manifest: string): Promise<void> {
   const runsAgain = (): boolean => ![old, undefined].includes(processOf('etcd'))
   await restartApiserver()
   await writeManifest('etcd', manifest)
-  if (await until(runsAgain, patience)) return
+  if (await until(runsAgain, waitOptions)) return
   // kubelet keeps a former pod until it has reached an apiserver once.
   await command('systemctl', ['restart', 'kubelet'])
-  if (!(await until(runsAgain, patience)))
+  if (!(await until(runsAgain, waitOptions)))
     throw new Error(`kubelet does not start etcd again. Its manifest was ${originalEtcdManifest}`)
 }

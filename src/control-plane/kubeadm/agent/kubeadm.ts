@@ -27,12 +27,12 @@ export async function criSocket(): Promise<string | undefined> {
 
 /** Runs kubeadm with a configuration, so that it asks neither the cluster nor the internet. */
 export async function kubeadm(
-  words: readonly string[],
+  args: readonly string[],
   { configuration, identity }: KubeadmInput,
 ): Promise<string> {
   const file = `/run/holdfast/kubeadm-${process.pid}.yaml`
   await writeDurably(file, nodeConfiguration(configuration, { ...identity, criSocket: await criSocket() }))
-  return command('kubeadm', [...words, `--config=${file}`], { timeoutMs }).finally(() =>
+  return command('kubeadm', [...args, `--config=${file}`], { timeoutMs }).finally(() =>
     rm(file, { force: true }),
   )
 }
@@ -50,8 +50,8 @@ export async function pullImages({
   const listed = images ?? (await kubeadm(['config', 'images', 'list'], input)).split('\n')
   const wanted = listed.filter((image) => image !== '' && !image.includes('/pause:'))
   const socket = await criSocket()
-  const crictl = (...words: string[]): Promise<string> =>
-    command('crictl', [...(socket ? [`--runtime-endpoint=${socket}`] : []), ...words], {
+  const crictl = (...args: string[]): Promise<string> =>
+    command('crictl', [...(socket ? [`--runtime-endpoint=${socket}`] : []), ...args], {
       timeoutMs: pullTimeoutMs,
     })
   if (await crictl('version').catch(() => undefined)) {

@@ -38,16 +38,16 @@ export const needsRestart = ({ hasStarted, failures }: Liveness, limits: Limits)
 /** Kills an apiserver that stays unhealthy. kubelet starts it again. */
 export function livenessKeeper(): () => Promise<void> {
   const unknown: Liveness = { hasStarted: false, failures: 0 }
-  let seen: { pid?: number | undefined; liveness: Liveness } = { liveness: unknown }
+  let last: { pid?: number | undefined; liveness: Liveness } = { liveness: unknown }
   return async () => {
     const pid = processOf('kube-apiserver')
     if (pid === undefined) return
-    seen = { pid, liveness: afterProbe(pid === seen.pid ? seen.liveness : unknown, await isAlive()) }
-    if (seen.liveness.failures === 0) return
-    if (!needsRestart(seen.liveness, limitsIn(ownManifests())) || processOf('kube-apiserver') !== pid) return
+    last = { pid, liveness: afterProbe(pid === last.pid ? last.liveness : unknown, await isAlive()) }
+    if (last.liveness.failures === 0) return
+    if (!needsRestart(last.liveness, limitsIn(ownManifests())) || processOf('kube-apiserver') !== pid) return
     recordEvent(
       'ApiserverRestarted',
-      `restarted the apiserver: it failed ${seen.liveness.failures} probes in a row`,
+      `restarted the apiserver: it failed ${last.liveness.failures} probes in a row`,
     )
     signal('kube-apiserver', 'SIGKILL')
   }

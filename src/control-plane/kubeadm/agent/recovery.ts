@@ -81,9 +81,9 @@ async function revisionIn(folder: string, isRunning: boolean): Promise<number> {
   try {
     makeFolder(paths.stateFolder)
     if (isRunning) await copyFile(file, copy)
-    const words = ['snapshot', 'status', isRunning ? copy : file, '--write-out=json']
-    const said = await command('etcdutl', words, { timeoutMs: timeLimitMs(statSync(file).size) })
-    return (JSON.parse(said) as { revision: number }).revision
+    const args = ['snapshot', 'status', isRunning ? copy : file, '--write-out=json']
+    const stdout = await command('etcdutl', args, { timeoutMs: timeLimitMs(statSync(file).size) })
+    return (JSON.parse(stdout) as { revision: number }).revision
   } catch {
     return 0
   } finally {

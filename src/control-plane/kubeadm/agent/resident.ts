@@ -175,8 +175,8 @@ function spaceKeeper(): () => Promise<void> {
     if (!leads) return
     const tls = await readEtcdClientPki()
     const clients = urls.map((url) => etcdClient({ ...tls, endpoints: [url] }))
-    const tell = (what: string): void => recordEvent('EtcdDefragmented', `etcd main: ${what}`)
-    const reason = await freeSpace(clients, quotaIn(ownManifests()), last, tell).finally(() => {
+    const record = (what: string): void => recordEvent('EtcdDefragmented', `etcd main: ${what}`)
+    const reason = await freeSpace(clients, quotaIn(ownManifests()), last, record).finally(() => {
       for (const client of clients) client.close()
     })
     if (reason) throw new Error(reason)

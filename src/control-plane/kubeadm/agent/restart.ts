@@ -16,7 +16,7 @@ import { endPod, ownManifests, processOf, writeManifest } from './static-pods.ts
 
 /** Restarts this host's components, and waits until they work. */
 
-const patience = { timeoutMs: 4 * 60_000, everyMs: 500 }
+const waitOptions = { timeoutMs: 4 * 60_000, everyMs: 500 }
 /** Some components answer before they have read all of their settings. Load balancers notice an apiserver in this time. */
 const settleMs = 6_000
 /** kubelet has started a static pod by then, unless something is in the way. */
@@ -26,29 +26,29 @@ interface Watched {
   name: string
   pid(): Promise<number | undefined> | number | undefined
   /** Undefined if it is healthy. */
-  fault(): Promise<string | undefined>
+  problem(): Promise<string | undefined>
   /** Its last log message, once waiting is pointless. */
   crash(isLast: boolean): Promise<string | undefined>
 }
 
 /** @throws Error with the component's last log message */
-async function untilWorking({ name, pid, fault, crash }: Watched): Promise<void> {
+async function untilWorking({ name, pid, problem, crash }: Watched): Promise<void> {
   let healthy: { pid: number; sinceMs: number } | undefined
   await until(async (isLast) => {
     const now = await pid()
-    const why = now === undefined ? 'it does not run' : await fault()
+    const why = now === undefined ? 'it does not run' : await problem()
     if (now !== undefined && why === undefined) {
       if (healthy?.pid !== now) healthy = { pid: now, sinceMs: performance.now() }
       return isLast || performance.now() - healthy.sinceMs >= settleMs
     }
     healthy = undefined
-    const words = await crash(isLast).catch(() => undefined)
-    if (words ?? isLast) throw new Error(`${name} does not work: ${words ?? why}`)
+    const message = await crash(isLast).catch(() => undefined)
+    if (message ?? isLast) throw new Error(`${name} does not work: ${message ?? why}`)
     return false
-  }, patience)
+  }, waitOptions)
 }
 
-const faultAt = async (url: string | undefined): Promise<string | undefined> =>
+const problemAt = async (url: string | undefined): Promise<string | undefined> =>
   url === undefined || (await isHealthy(url)) ? undefined : `${url} does not report that it is healthy`
 
 /** An apiserver may be ready and yet refuse its administrators, who could then not repair it. */
@@ -75,19 +75,19 @@ async function apiserverError(): Promise<string | undefined> {
 }
 
 /** Undefined if it works. */
-async function faultOf(
+async function problemOf(
   component: Component,
   manifest = ownManifests()[component],
 ): Promise<string | undefined> {
   if (manifest === undefined || processOf(component) === undefined) return 'it does not run'
   return component === 'kube-apiserver'
     ? apiserverError().catch(messageOf)
-    : faultAt(probeUrlIn(manifest, component))
+    : problemAt(probeUrlIn(manifest, component))
 }
 
 export async function workingComponents(): Promise<Component[]> {
-  const faults = await Promise.all(masterManifests.map((component) => faultOf(component)))
-  return masterManifests.filter((_, at) => faults[at] === undefined)
+  const problems = await Promise.all(masterManifests.map((component) => problemOf(component)))
+  return masterManifests.filter((_, at) => problems[at] === undefined)
 }
 
 /** Waits until all of them have worked for a while. @throws Error with the first that does not */
@@ -96,15 +96,15 @@ export async function stillWorks(components: readonly Component[]): Promise<void
   let sinceMs = performance.now()
   await until(async (isLast) => {
     for (const component of components) {
-      const fault = await faultOf(component)
-      if (fault === undefined) continue
+      const problem = await problemOf(component)
+      if (problem === undefined) continue
       const rejection = await whyRejected([component])
-      if (rejection ?? isLast) throw new Error(rejection ?? `${component} does not work: ${fault}`)
+      if (rejection ?? isLast) throw new Error(rejection ?? `${component} does not work: ${problem}`)
       sinceMs = performance.now()
       return false
     }
     return isLast || performance.now() - sinceMs >= settleMs
-  }, patience)
+  }, waitOptions)
 }
 
 /**
@@ -118,7 +118,7 @@ export async function replacePod(component: Component, manifest: string, isTrial
   await untilWorking({
     name: component,
     pid: () => processOf(component),
-    fault: () => faultOf(component, manifest),
+    problem: () => problemOf(component, manifest),
     async crash(isLast) {
       if (!isTrial && !isLast) return undefined
       const runs = await runsOf(component)
@@ -154,7 +154,7 @@ export async function restartKubelet(): Promise<void> {
   await untilWorking({
     name: 'kubelet',
     pid,
-    fault: () => faultAt(url),
+    problem: () => problemAt(url),
     // While kubelet runs again, its last log message is not the reason.
     crash: async (isLast) =>
       (isLast || (await kubeletProperty('NRestarts')) > 0) && (await pid()) === undefined

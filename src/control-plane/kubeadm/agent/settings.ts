@@ -155,8 +155,8 @@ async function takeBack(): Promise<string[]> {
   const journal = journalFormat.parse(text, paths.settingsJournal)
   const { files, manifests, units } = journal
   const working = workedBefore(journal)
-  const faults: string[] = []
-  const attempt = (work: Promise<unknown>) => work.catch((error: unknown) => faults.push(messageOf(error)))
+  const problems: string[] = []
+  const attempt = (work: Promise<unknown>) => work.catch((error: unknown) => problems.push(messageOf(error)))
   const record = files[paths.appliedFile]
   if (record) await place(paths.appliedFile, record.text)
   const applied = await readApplied()
@@ -173,16 +173,16 @@ async function takeBack(): Promise<string[]> {
     const manifest = manifests[component]
     if (manifest !== undefined) await attempt(replacePod(component, manifest, false))
   }
-  if (units.length > 0 && faults.length === 0) await attempt(stillWorks(working))
+  if (units.length > 0 && problems.length === 0) await attempt(stillWorks(working))
   await rm(paths.settingsJournal)
-  return faults
+  return problems
 }
 
 /** The task of the guard. */
 export async function takeBackSettings(): Promise<string[]> {
-  const faults = await takeBack()
+  const problems = await takeBack()
   await removeGuard()
-  return faults
+  return problems
 }
 
 /** For a host that leaves the cluster. */

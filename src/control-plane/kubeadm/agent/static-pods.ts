@@ -47,8 +47,8 @@ export function processOf(component: Component): number | undefined {
   const found = readdirSync('/proc').find((pid) => {
     try {
       const read = (name: string): string => readFileSync(`/proc/${pid}/${name}`, 'utf8')
-      const seen = /^\d+$/.test(pid) && { words: read('cmdline').split('\0'), cgroup: read('cgroup') }
-      return seen && isComponent(component, seen) && readlinkSync(`/proc/${pid}/ns/net`) === hostNetwork
+      const info = /^\d+$/.test(pid) && { words: read('cmdline').split('\0'), cgroup: read('cgroup') }
+      return info && isComponent(component, info) && readlinkSync(`/proc/${pid}/ns/net`) === hostNetwork
     } catch {
       // It has just ended.
       return false
@@ -115,12 +115,12 @@ export async function restartApiserver(): Promise<void> {
  * Kills components whose manifests are gone. kubelet may be just starting one, so they must stay stopped for `quietMs`.
  */
 export async function killPods(components: readonly Component[], quietMs = 0): Promise<void> {
-  let seenMs = performance.now()
+  let lastRunningMs = performance.now()
   const haveEnded = (): boolean => {
     const running = components.filter((component) => processOf(component) !== undefined)
     for (const component of running) signal(component, 'SIGKILL')
-    if (running.length > 0) seenMs = performance.now()
-    return running.length === 0 && performance.now() - seenMs >= quietMs
+    if (running.length > 0) lastRunningMs = performance.now()
+    return running.length === 0 && performance.now() - lastRunningMs >= quietMs
   }
   if (!(await until(haveEnded, { timeoutMs: 60_000, everyMs })))
     throw new Error(`${components.join(' or ')} does not stop`)

@@ -19,7 +19,7 @@ import { gatewayUnit } from '../paths.ts'
 import { connected, type StepContext } from '../steps/step-context.ts'
 
 /** keepalived needs a few seconds until a master has the address. */
-const patienceMs = { gateway: 15_000, external: 3_000 }
+const timeoutsMs = { gateway: 15_000, external: 3_000 }
 
 /** Why this host does not reach the API at an address; undefined if it does. Uses the balancers' health check. */
 async function balancerError(
@@ -53,20 +53,20 @@ const remedyFor = (
 /** Asks for the API through the shared load balancer. @throws HoldfastError `balancer-not-ready`. */
 export async function checkBalancer(
   context: StepContext,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   host: SshHost,
 ): Promise<void> {
   const { cluster, wanted } = context
   const { balancer } = cluster.spec
-  const address = sharedAddress(balancer, seen.nodes)
+  const address = sharedAddress(balancer, observed.nodes)
   if (!balancer || !address) return
-  const timeoutMs = patienceMs[balancer.kind === 'external' ? 'external' : 'gateway']
-  const fault = await balancerError(context, host, address, seen.endpoint.port, timeoutMs)
-  if (fault)
+  const timeoutMs = timeoutsMs[balancer.kind === 'external' ? 'external' : 'gateway']
+  const reason = await balancerError(context, host, address, observed.endpoint.port, timeoutMs)
+  if (reason)
     throw new HoldfastError(
       'balancer-not-ready',
-      `${address} does not lead from ${host.name} to the API of ${cluster.metadata.name}: ${fault}`,
-      { remedy: remedyFor(balancer, seen, wanted) },
+      `${address} does not lead from ${host.name} to the API of ${cluster.metadata.name}: ${reason}`,
+      { remedy: remedyFor(balancer, observed, wanted) },
     )
 }
 
@@ -83,20 +83,20 @@ export async function sharedAddressErrors(
     ]
   const worker = nodes.find((node) => !isMaster(node) && !node.unreachable)
   if (!worker) return []
-  const fault = await balancerError(
+  const reason = await balancerError(
     access,
     access.hostOf(worker.name, worker.address),
     address,
     endpoint.port,
   )
-  return fault ? [`${address}, from ${worker.name}: ${fault}`] : []
+  return reason ? [`${address}, from ${worker.name}: ${reason}`] : []
 }
 
 /** Workers must still reach the API after the masters changed. Nothing on masters uses the load balancer. */
 export async function checkBalancers(context: StepContext): Promise<void> {
-  const seen = await context.observe()
-  const workers = seen.nodes.filter((node) => !isMaster(node) && !node.unreachable)
-  await Promise.all(workers.map((node) => checkBalancer(context, seen, connected(context, node).host)))
+  const observed = await context.observe()
+  const workers = observed.nodes.filter((node) => !isMaster(node) && !node.unreachable)
+  await Promise.all(workers.map((node) => checkBalancer(context, observed, connected(context, node).host)))
 }
 
 /**
@@ -106,7 +106,7 @@ export async function checkBalancers(context: StepContext): Promise<void> {
 export async function balancerProblems(
   access: Access,
   { metadata, spec }: ClusterSpec,
-  seen: HostsCluster | undefined,
+  observed: HostsCluster | undefined,
 ): Promise<Problem[]> {
   const { balancer, hosts = [] } = spec
   const address = balancer?.address
@@ -120,20 +120,20 @@ export async function balancerProblems(
     remedy,
   })
   if (balancer.kind === 'vip') {
-    if (seen?.nodes.some(({ gateway }) => gateway?.address === address)) return []
+    if (observed?.nodes.some(({ gateway }) => gateway?.address === address)) return []
     const found = mastersAmong(hosts).map((host) =>
       // One that cannot be reached is reported elsewhere.
       vipError(access.hostOf(host.name, host.address), address).catch(() => undefined),
     )
-    const faults = (await Promise.all(found)).flatMap((fault, index) =>
-      fault ? [`${address} ${fault} ${wanted[index]}`] : [],
+    const reasons = (await Promise.all(found)).flatMap((reason, index) =>
+      reason ? [`${address} ${reason} ${wanted[index]}`] : [],
     )
-    return faults
+    return reasons
       .slice(0, 1)
-      .map((fault) => error(fault, 'Choose a free address in the network of the masters.'))
+      .map((reason) => error(reason, 'Choose a free address in the network of the masters.'))
   }
-  if (!seen) return []
-  const { nodes, endpoint } = seen
+  if (!observed) return []
+  const { nodes, endpoint } = observed
   const switching = nodes.filter(
     (node) =>
       !node.unreachable &&
@@ -141,9 +141,9 @@ export async function balancerProblems(
       apiRoute(node, nodes, wanted, balancer).address === address,
   )
   const asked = switching.map(async ({ name, address: own }) => {
-    const fault = await balancerError(access, access.hostOf(name, own), address, endpoint.port)
-    const message = `${address} does not lead from ${name} to the API of ${metadata.name}: ${fault}`
-    return fault ? [error(message, remedyFor(balancer, seen, wanted))] : []
+    const reason = await balancerError(access, access.hostOf(name, own), address, endpoint.port)
+    const message = `${address} does not lead from ${name} to the API of ${metadata.name}: ${reason}`
+    return reason ? [error(message, remedyFor(balancer, observed, wanted))] : []
   })
   return (await Promise.all(asked)).flat()
 }

@@ -20,7 +20,7 @@ import { driverIn, driverOf, readRuntime, runtimeProblems } from './runtime.ts'
 /** What is known about the hosts of one cluster. */
 export interface HostsObservation {
   /** Undefined until the cluster has been founded. */
-  seen: ObservedCluster | undefined
+  observed: ObservedCluster | undefined
   /** Of every host that answers, also if it is no node yet. */
   facts: ReadonlyMap<string, HostFacts>
   unreachable: ReadonlyMap<string, string>
@@ -33,17 +33,17 @@ export async function observeHosts(
   { needsApi = true } = {},
 ): Promise<HostsObservation> {
   let failure: unknown
-  const looked = await access.observe().catch((error: unknown) => {
+  const cluster = await access.observe().catch((error: unknown) => {
     failure = error
     return undefined
   })
-  const isHalf = (own: HostFacts): boolean => own.files.includes('holdfast-founding')
-  const seen = looked && [...looked.facts.values()].some(isHalf) ? undefined : looked
-  const facts = new Map(seen?.facts)
+  const isHalfFounded = (own: HostFacts): boolean => own.files.includes('holdfast-founding')
+  const observed = cluster && [...cluster.facts.values()].some(isHalfFounded) ? undefined : cluster
+  const facts = new Map(observed?.facts)
   const unreachable = new Map(
-    seen?.nodes.flatMap(({ name, unreachable: why }) => (why ? [[name, why] as const] : [])),
+    observed?.nodes.flatMap(({ name, unreachable: why }) => (why ? [[name, why] as const] : [])),
   )
-  const others = hosts.filter(({ name }) => !seen?.nodes.some((node) => node.name === name))
+  const others = hosts.filter(({ name }) => !observed?.nodes.some((node) => node.name === name))
   await Promise.all(
     others.map(({ name, address }) =>
       readHostFacts(access.hostOf(name, address)).then(
@@ -52,9 +52,13 @@ export async function observeHosts(
       ),
     ),
   )
-  if (needsApi && !looked && [...facts.values()].some((own) => own.pods['kube-apiserver'] && !isHalf(own)))
+  if (
+    needsApi &&
+    !cluster &&
+    [...facts.values()].some((own) => own.pods['kube-apiserver'] && !isHalfFounded(own))
+  )
     throw failure
-  return { seen, facts, unreachable }
+  return { observed, facts, unreachable }
 }
 
 /**
@@ -64,7 +68,7 @@ export async function observeHosts(
 async function examine(
   access: Access,
   { spec }: ClusterSpec,
-  { seen, facts }: HostsObservation,
+  { observed, facts }: HostsObservation,
   names: readonly string[],
   routed: readonly string[] = [],
 ): Promise<Problem[]> {
@@ -72,7 +76,7 @@ async function examine(
   const peers = await Promise.all(
     hosts.map(async ({ name, address: login, role }): Promise<Peer> => {
       const host = access.hostOf(name, login)
-      const node = seen?.nodes.find((one) => one.name === name)
+      const node = observed?.nodes.find((one) => one.name === name)
       const address = node?.address ?? (await ownAddress(host, login))
       return {
         host,
@@ -93,15 +97,15 @@ async function examine(
         name: host.name,
         willBeMaster: role === 'master',
         isNew: !files.includes('kubelet.conf'),
-        isFounder: !seen && host.name === mastersAmong(spec.hosts ?? [])[0]?.name,
+        isFounder: !observed && host.name === mastersAmong(spec.hosts ?? [])[0]?.name,
       })
       // A master's own components may listen on the ports that they need.
       return masterManifests.some((one) => manifests.includes(one)) ? { ...found, ports: [] } : found
     })
-  const apiPort = seen?.endpoint.port ?? spec.api.port
+  const apiPort = observed?.endpoint.port ?? spec.api.port
   const problems = hostProblems(await Promise.all(examined), {
     ...spec,
-    clusterVersion: seen?.version,
+    clusterVersion: observed?.version,
     apiPort,
   })
   const connections = neededConnections(peers, apiPort, spec.networking.kind === 'vxlan')
@@ -111,7 +115,7 @@ async function examine(
   })
   return [
     ...problems,
-    ...(await installedProblems(access, spec, seen, installed)),
+    ...(await installedProblems(access, spec, observed, installed)),
     ...(await connectionProblems(connections)),
   ]
 }
@@ -120,20 +124,20 @@ async function examine(
 async function installedProblems(
   access: Access,
   { hosts = [], networking, kubernetesVersion }: ClusterSpec['spec'],
-  seen: ObservedCluster | undefined,
+  observed: ObservedCluster | undefined,
   peers: readonly Peer[],
 ): Promise<Problem[]> {
   const [founder] = mastersAmong(hosts)
   if (!founder || peers.length === 0) return []
-  const shared = seen && (await readSharedKubeletConfig(await access.api()))
+  const shared = observed && (await readSharedKubeletConfig(await access.api()))
   // A founder that does not answer is reported elsewhere.
-  const first = seen
+  const first = observed
     ? undefined
     : await readRuntime(access.hostOf(founder.name, founder.address)).catch(() => undefined)
   const found = await Promise.all(
     peers.map(async ({ host, address }) => {
       const runtime = await readRuntime(host)
-      const driver = seen ? driverIn(shared) : driverOf(first ?? runtime)
+      const driver = observed ? driverIn(shared) : driverOf(first ?? runtime)
       return [
         ...(await initPreflight(host, address, kubernetesVersion)),
         ...runtimeProblems(host.name, runtime, { driver, hasPodNetwork: !isPlugin(networking.kind) }),
@@ -147,18 +151,18 @@ async function installedProblems(
 export async function examineNewcomers(
   access: Access,
   cluster: ClusterSpec,
-  look: HostsObservation,
+  observation: HostsObservation,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {
   const names = nodesIn(steps, 'found-cluster', 'join-hosts', 'add-members', 'start-masters')
   // With a shared address, the load balancer is checked instead.
   const routed = cluster.spec.balancer?.address ? [] : nodesIn(steps, 'name-endpoint')
-  const selinux = selinuxProblems(cluster, look.facts, [...names, ...nodesIn(steps, 'name-endpoint')])
+  const selinux = selinuxProblems(cluster, observation.facts, [...names, ...nodesIn(steps, 'name-endpoint')])
   if (names.length + routed.length === 0) return selinux
   return [
     ...selinux,
-    ...(await examine(access, cluster, look, names, routed)),
-    ...kubeProxyProblems(look.seen, nodesIn(steps, 'install-programs')),
+    ...(await examine(access, cluster, observation, names, routed)),
+    ...kubeProxyProblems(observation.observed, nodesIn(steps, 'install-programs')),
   ]
 }
 
@@ -205,16 +209,16 @@ export function selinuxProblems(
 }
 
 /** Whether the host is a node of another cluster, or a different node of this one. Pure. */
-export function isForeign(name: string, own: HostFacts, seen: ObservedCluster | undefined): boolean {
+export function isForeign(name: string, own: HostFacts, observed: ObservedCluster | undefined): boolean {
   if (!own.files.includes('kubelet.conf') || own.files.includes('holdfast-founding')) return false
-  const isOurs = [...(seen?.facts.values() ?? [])].some(({ authority }) => authority === own.authority)
+  const isOurs = [...(observed?.facts.values() ?? [])].some(({ authority }) => authority === own.authority)
   return !isOurs || (own.nodeName ?? name) !== name
 }
 
 /** Declared hosts that Holdfast must not take over. Pure. */
-export function takeoverProblems({ spec }: ClusterSpec, { seen, facts }: HostsObservation): Problem[] {
-  const foreign = [...facts].filter(([name, own]) => isForeign(name, own, seen))
-  const files = [...(seen?.facts.values() ?? [])].flatMap(({ cniFiles }) => cniFiles)
+export function takeoverProblems({ spec }: ClusterSpec, { observed, facts }: HostsObservation): Problem[] {
+  const foreign = [...facts].filter(([name, own]) => isForeign(name, own, observed))
+  const files = [...(observed?.facts.values() ?? [])].flatMap(({ cniFiles }) => cniFiles)
   const hasAgent = [...facts.values()].some(({ settings }) => settings)
   const hasOtherNetwork =
     spec.networking.kind !== 'cni' &&
@@ -242,8 +246,8 @@ export function takeoverProblems({ spec }: ClusterSpec, { seen, facts }: HostsOb
 }
 
 /** The image of kube-proxy that bare hosts get has no iptables. Pure. */
-function kubeProxyProblems(seen: ObservedCluster | undefined, bare: readonly string[]): Problem[] {
-  const settings = seen?.configMaps['kube-proxy']['config.conf']
+function kubeProxyProblems(observed: ObservedCluster | undefined, bare: readonly string[]): Problem[] {
+  const settings = observed?.configMaps['kube-proxy']['config.conf']
   if (settings === undefined || /^mode: *"?nftables/m.test(settings)) return []
   return bare.map((name) =>
     error(
@@ -257,11 +261,11 @@ function kubeProxyProblems(seen: ObservedCluster | undefined, bare: readonly str
 /** Everything that is wrong with the hosts of a cluster, or of one that does not exist yet. */
 export async function examineHosts(access: Access, cluster: ClusterSpec): Promise<Problem[]> {
   const names = (cluster.spec.hosts ?? []).map(({ name }) => name)
-  const look = await observeHosts(access, cluster.spec.hosts ?? [], { needsApi: false })
+  const observation = await observeHosts(access, cluster.spec.hosts ?? [], { needsApi: false })
   const found = [
-    ...[...look.unreachable].map(([path, message]): Problem => ({ severity: 'error', path, message })),
-    ...selinuxProblems(cluster, look.facts, names),
-    ...(await examine(access, cluster, look, names)),
+    ...[...observation.unreachable].map(([path, message]): Problem => ({ severity: 'error', path, message })),
+    ...selinuxProblems(cluster, observation.facts, names),
+    ...(await examine(access, cluster, observation, names)),
   ]
   return names.flatMap((name) => found.filter(({ path }) => path === name))
 }

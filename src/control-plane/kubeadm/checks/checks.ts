@@ -37,17 +37,17 @@ export async function checkHosts(
 ): Promise<CheckResult[]> {
   const { balancer } = declaration.cluster.spec
   const apiservers = new Map(access.masters.map((host) => [host.name, apiserverError(access, host)]))
-  let seen: ObservedCluster
+  let observed: ObservedCluster
   try {
-    seen = await access.observe()
+    observed = await access.observe()
   } catch (error) {
     return [{ name: 'api', title: 'The API answers', ok: false, reason: messageOf(error) }]
   }
-  const { nodes } = seen
+  const { nodes } = observed
   const shared = sharedAddress(balancer, nodes)
   const masters = nodes.filter(({ member }) => member !== undefined)
   const workers = nodes.filter((node) => !masters.includes(node))
-  const faults = (some: readonly HostNode[]) =>
+  const problems = (some: readonly HostNode[]) =>
     some.flatMap(({ name, unreachable, notReady, stopped = [] }) => {
       const isMeant = stopped.some((component) => reporting.includes(component))
       const why = unreachable ? `${unreachable}. ${ifLost(name)}` : isMeant ? undefined : notReady
@@ -61,35 +61,35 @@ export async function checkHosts(
     names.length > 0 ? [`stopped on purpose on ${name}: ${names.join(', ')}`] : [],
   )
   return [
-    result('api', 'The API answers', [], `through ${seen.server}`),
+    result('api', 'The API answers', [], `through ${observed.server}`),
     result(
       'masters-ready',
       'Masters are ready',
-      [...faults(masters), ...unready],
+      [...problems(masters), ...unready],
       masters.map(({ name }) => name).join(', '),
     ),
     // Kubernetes moves the pods of a lost worker. Nothing proves that it will come back.
-    asWarning(result('workers-ready', 'Workers are ready', faults(workers), `${workers.length} workers`)),
-    result('etcd', 'Every member of etcd votes', etcdErrors(seen), voters(masters)),
-    conversion(seen, masters, balancer),
+    asWarning(result('workers-ready', 'Workers are ready', problems(workers), `${workers.length} workers`)),
+    result('etcd', 'Every member of etcd votes', etcdErrors(observed), voters(masters)),
+    conversion(observed, masters, balancer),
     ...(shared
       ? [
           result(
             'balancer',
             'The load balancer leads to the API',
-            await sharedAddressErrors(access, seen, shared),
+            await sharedAddressErrors(access, observed, shared),
             shared,
           ),
         ]
       : []),
     ...(stopped.length > 0 ? [asWarning(result('stopped', 'Every component runs', stopped, ''))] : []),
     ...unfinished(nodes),
-    ...unfilteredBridges(seen, declaration.cluster),
+    ...unfilteredBridges(observed, declaration.cluster),
     // A restore waits for the other checks, and takes a backup afterwards.
-    isThorough ? backups(seen, declaration.cluster) : asWarning(backups(seen, declaration.cluster)),
+    isThorough ? backups(observed, declaration.cluster) : asWarning(backups(observed, declaration.cluster)),
     result('certificates', 'Certificates are valid for 30 more days', expiring(nodes), 'none expires soon'),
-    ...agents(seen),
-    ...(isThorough ? await commonChecks(access, declaration, seen) : []),
+    ...agents(observed),
+    ...(isThorough ? await commonChecks(access, declaration, observed) : []),
   ]
 }
 
@@ -112,8 +112,8 @@ const failedChecksIn = (text: string): string => text.match(/(?<=\[-\])\S+/g)?.j
 function unfinished(nodes: readonly HostNode[]): CheckResult[] {
   const names = nodes.flatMap(({ name, isDrained }) => (isDrained ? [name] : []))
   if (names.length === 0) return []
-  const fault = `Holdfast cordoned ${names.join(', ')}. If no command is at work, repeat the last one, or run \`holdfast update cluster\``
-  return [asWarning(result('unfinished', 'No change is left unfinished', [fault], ''))]
+  const problem = `Holdfast cordoned ${names.join(', ')}. If no command is at work, repeat the last one, or run \`holdfast update cluster\``
+  return [asWarning(result('unfinished', 'No change is left unfinished', [problem], ''))]
 }
 
 /** Without the filter, pods cannot use a Service on their own node, and no NetworkPolicy holds between them. Pure. */
@@ -123,8 +123,8 @@ export function unfilteredBridges(
 ): CheckResult[] {
   const names = [...facts].flatMap(([name, { filtersBridges }]) => (filtersBridges ? [] : name))
   if (isPlugin(spec.networking.kind) || names.length === 0) return []
-  const fault = `${bridgeFilterModule} is not loaded or turned off on ${names.join(', ')}. Run \`holdfast update cluster\`; the agent then loads it`
-  return [result('bridge-filter', 'Services and policies work within a node', [fault], '')]
+  const problem = `${bridgeFilterModule} is not loaded or turned off on ${names.join(', ')}. Run \`holdfast update cluster\`; the agent then loads it`
+  return [result('bridge-filter', 'Services and policies work within a node', [problem], '')]
 }
 
 const ifLost = (host: string): string =>
@@ -133,10 +133,10 @@ const ifLost = (host: string): string =>
 /** kubelet needs them to report. */
 const reporting = ['containerd', 'kubelet']
 
-const result = (name: string, title: string, faults: readonly string[], well: string): CheckResult => ({
+const result = (name: string, title: string, problems: readonly string[], summary: string): CheckResult => ({
   name,
   title,
-  ...outcome(faults, well),
+  ...outcome(problems, summary),
 })
 
 const asWarning = (found: CheckResult): CheckResult =>
@@ -149,25 +149,25 @@ const expiring = (nodes: readonly HostNode[]): string[] =>
 
 /** A member that an operator stopped may be silent. */
 function etcdErrors({ etcd, nodes }: ObservedCluster): string[] {
-  const faults = etcd.members.flatMap((member) => {
+  const problems = etcd.members.flatMap((member) => {
     const node = nodes.find(({ memberId }) => memberId === member.id)
     if (node?.stopped?.includes('etcd-main')) return []
     if (node && !node.unreachable && !member.isLearner && !node.manifests.includes('etcd'))
       return `${node.name} lost its data`
     return memberError(member, etcd) ?? []
   })
-  return [...faults, ...clusterErrors(etcd)]
+  return [...problems, ...clusterErrors(etcd)]
 }
 
 /** Only a warning, because the cluster works without them. */
 function agents({ nodes, facts }: ObservedCluster): CheckResult[] {
   if (!isManaged(nodes)) return []
-  const faults = [...facts].flatMap(([name, { settings, waiting }]) => {
+  const problems = [...facts].flatMap(([name, { settings, waiting }]) => {
     if (!waiting)
       return `${name} ${settings ? 'has stopped its agent' : 'has no agent'}. Run \`holdfast update cluster\``
     return Object.entries(waiting).map(([part, why]) => `${name}: ${part}: ${why}`)
   })
-  return [asWarning(result('agents', 'Agents work', faults, `${facts.size} agents`))]
+  return [asWarning(result('agents', 'Agents work', problems, `${facts.size} agents`))]
 }
 
 /** The checks that every control plane runs. */
@@ -229,31 +229,31 @@ function backups({ facts }: ObservedCluster, { spec }: ClusterSpec): CheckResult
   const everyMs = backupIntervalMs(spec)
   const minutes = Math.round(Math.min(...ages) / 60_000)
   const isOld = minutes * 60_000 > everyMs + Math.max(everyMs, backupIntervalMs({}))
-  const faults = [...facts].flatMap(([name, { waiting }]) =>
+  const problems = [...facts].flatMap(([name, { waiting }]) =>
     waiting?.['backups'] ? [`${name}: ${waiting['backups']}`] : [],
   )
-  const fault = `the newest backup is ${minutes} minutes old. See \`holdfast logs MASTER\``
+  const problem = `the newest backup is ${minutes} minutes old. See \`holdfast logs MASTER\``
   return result(
     'backups',
     title,
-    isOld ? [fault, ...faults] : [],
+    isOld ? [problem, ...problems] : [],
     `every ${everyMs / 60_000} minutes, on the masters`,
   )
 }
 
 /** An interrupted conversion leaves steps to do. A cluster that was never converted passes. */
 function conversion(
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   masters: readonly HostNode[],
   balancer?: BalancerSpec,
 ): CheckResult {
   const title = 'Masters are complete'
   const names = masters.map(({ name }) => name)
   // The state of an unreachable master is unknown.
-  const begun = !masters.some(({ unreachable }) => unreachable) && isManaged(seen.nodes)
+  const begun = !masters.some(({ unreachable }) => unreachable) && isManaged(observed.nodes)
   // A cluster of an earlier release is complete although its first master could found etcd.
-  const nodes = seen.nodes.map(({ canFoundEtcd: _, ...node }) => node)
-  const [next] = begun ? planConversion({ ...seen, nodes }, names, balancer) : []
+  const nodes = observed.nodes.map(({ canFoundEtcd: _, ...node }) => node)
+  const [next] = begun ? planConversion({ ...observed, nodes }, names, balancer) : []
   const founders = masters
     .filter(({ canFoundEtcd }) => begun && canFoundEtcd)
     .map(

@@ -69,16 +69,17 @@ interface Hosts {
 /** Changes nothing. */
 export async function clientProblems(
   access: Hosts,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   change: ApiChange,
 ): Promise<Problem[]> {
-  const losesAny = lossesOf(seen, change).size > 0 || seen.nodes.some((node) => losesLoopback(node, change))
+  const losesAny =
+    lossesOf(observed, change).size > 0 || observed.nodes.some((node) => losesLoopback(node, change))
   if (!losesAny && !change.kubeconfigs && !change.grows) return []
   try {
-    const declared = await readApiClients(await access.api(), seen.endpoint.port)
-    const clients = losesAny ? await withRunning(access, seen, declared) : declared
-    const names = losesAny ? await resolveNames(access, seen, change, clients) : new Map()
-    return judgeClients(seen, change, clients, names)
+    const declared = await readApiClients(await access.api(), observed.endpoint.port)
+    const clients = losesAny ? await withRunning(access, observed, declared) : declared
+    const names = losesAny ? await resolveNames(access, observed, change, clients) : new Map()
+    return judgeClients(observed, change, clients, names)
   } catch (failure) {
     return [
       error(
@@ -167,13 +168,13 @@ const losesLoopback = ({ name, targets, manifests }: HostNode, { masters, balanc
 
 /** Pure. */
 function judgeClients(
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   change: ApiChange,
   clients: readonly ApiClient[],
   names: ReadonlyMap<string, Resolved>,
 ): Problem[] {
-  const { nodes, endpoint } = seen
-  const losses = lossesOf(seen, change)
+  const { nodes, endpoint } = observed
+  const losses = lossesOf(observed, change)
   const masters = nodes
     .filter(isMaster)
     .flatMap(({ name, address, internalIp }) => [name, address, internalIp])

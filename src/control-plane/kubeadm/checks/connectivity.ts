@@ -76,15 +76,15 @@ async function listenOn(
   host: SshHost,
   addresses: readonly string[],
 ): Promise<{ stop(): Promise<unknown>; listens: boolean }> {
-  const [program, ...words] = host.command(['sh', '-c', listenScript, 'sh', ...addresses])
-  const child = spawn(program, words, { stdio: ['pipe', 'pipe', 'ignore'], timeout: 150_000 })
+  const [program, ...args] = host.command(['sh', '-c', listenScript, 'sh', ...addresses])
+  const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'ignore'], timeout: 150_000 })
   const ended = once(child, 'close').catch(() => {})
-  let said = ''
+  let stdout = ''
   child.stdin.on('error', () => {})
   child.stdout.on('data', (text: Buffer) => {
-    said += text
+    stdout += text
   })
-  const count = (pattern: RegExp): number => said.match(pattern)?.length ?? 0
+  const count = (pattern: RegExp): number => stdout.match(pattern)?.length ?? 0
   await until(
     () => count(/Listening on|Failed to|not found/g) >= addresses.length || child.exitCode !== null,
     { timeoutMs: listenTimeoutMs, everyMs: 20 },

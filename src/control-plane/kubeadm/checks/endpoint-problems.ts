@@ -12,10 +12,10 @@ import { addressIn } from '../observe/hosts-file.ts'
 import type { ObservedCluster } from '../observe/observe.ts'
 import { masterPort } from '../steps/balancer.ts'
 
-type Seen = Pick<ObservedCluster, 'endpoint' | 'nodes' | 'facts' | 'usingOldAddress'>
+type Observed = Pick<ObservedCluster, 'endpoint' | 'nodes' | 'facts' | 'usingOldAddress'>
 
 /** A master's balancer reaches the apiserver next to it over loopback. Pure. */
-export const bindingProblems = ({ nodes, facts }: Seen): Problem[] =>
+export const bindingProblems = ({ nodes, facts }: Observed): Problem[] =>
   nodes.filter(isMaster).flatMap(({ name }) => {
     const bound = flagIn(facts.get(name)?.pods ?? {}, 'kube-apiserver', 'bind-address') ?? '0.0.0.0'
     if (['0.0.0.0', '::'].includes(bound)) return []
@@ -27,7 +27,7 @@ export const bindingProblems = ({ nodes, facts }: Seen): Problem[] =>
   })
 
 /** kube-proxy restarts with the endpoint's name on every node, so every node that works must learn it first. Pure. */
-export const unreachedProblems = ({ endpoint, nodes, usingOldAddress }: Seen): Problem[] =>
+export const unreachedProblems = ({ endpoint, nodes, usingOldAddress }: Observed): Problem[] =>
   nodes
     .filter(({ unreachable, notReady }) => unreachable && !notReady && usingOldAddress.includes('kube-proxy'))
     .map(({ name, address }) =>
@@ -45,7 +45,7 @@ const canCertify = (name: string): boolean =>
   isIP(name) !== 0 || /^(\*\.)?[a-z\d]([a-z\d-]*[a-z\d])?(\.[a-z\d]([a-z\d-]*[a-z\d])?)*$/i.test(name)
 
 /** kubeadm issues the certificates of these masters again. Clients must accept the new ones. Pure. */
-export function certificateProblems({ nodes, facts }: Seen, certified: readonly string[]): Problem[] {
+export function certificateProblems({ nodes, facts }: Observed, certified: readonly string[]): Problem[] {
   const reissue = `move apiserver.crt and apiserver.key away, and run \`kubeadm init phase certs apiserver\` with the cluster's configuration`
   const useSni = `Serve your own certificate with the apiserver's \`--tls-sni-cert-key\` instead`
   return nodes
@@ -77,7 +77,7 @@ export function certificateProblems({ nodes, facts }: Seen, certified: readonly 
 }
 
 /** Whether kubelet asks a load balancer of the administrator on its own host. */
-function usesOwnListener({ name, address }: HostNode, facts: Seen['facts']): boolean {
+function usesOwnListener({ name, address }: HostNode, facts: Observed['facts']): boolean {
   const { servers = {}, hostsFile = '', networks = [] } = facts.get(name) ?? {}
   const host = hostIn(servers['kubelet.conf'])
   const target = addressIn(hostsFile, host) ?? host
@@ -89,7 +89,7 @@ function usesOwnListener({ name, address }: HostNode, facts: Seen['facts']): boo
 
 /** The ports that load balancers and new apiservers take. Pure. */
 export function portProblems(
-  { endpoint, nodes, facts }: Seen,
+  { endpoint, nodes, facts }: Observed,
   wanted: readonly string[],
   balancer?: BalancerSpec,
 ): Problem[] {
@@ -111,7 +111,7 @@ export function portProblems(
 }
 
 /** kubelets that are about to use the endpoint's name. Pure. */
-export const kubeletProxyProblems = ({ endpoint, facts, usingOldAddress }: Seen): Problem[] =>
+export const kubeletProxyProblems = ({ endpoint, facts, usingOldAddress }: Observed): Problem[] =>
   [...facts]
     .filter(([name, { noProxy }]) => usingOldAddress.includes(name) && usesProxy(noProxy, endpoint.name))
     .map(([name]) =>

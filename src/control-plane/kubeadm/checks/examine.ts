@@ -195,14 +195,14 @@ export function hostProblems(
   return hosts.flatMap((host) => {
     const { name, willBeMaster, isNew } = host
     const problems: Problem[] = []
-    const say = (severity: Problem['severity'], message: string, remedy: string) =>
+    const addProblem = (severity: Problem['severity'], message: string, remedy: string) =>
       problems.push({ severity, path: name, message: `${name} ${message}`, remedy })
 
     if (host.missingTools.length > 0)
-      say('error', `lacks ${host.missingTools.join(', ')}`, 'Install them, then try again.')
+      addProblem('error', `lacks ${host.missingTools.join(', ')}`, 'Install them, then try again.')
     const others = host.installed.filter((version) => minorOf(version) !== minorOf(kubernetesVersion))
     if (isNew && others.length > 0)
-      say(
+      addProblem(
         'error',
         `has kubeadm and kubelet ${others[0]}, but the cluster gets Kubernetes ${kubernetesVersion}`,
         `Install their packages of version ${kubernetesVersion} there, or change kubernetesVersion.`,
@@ -213,13 +213,13 @@ export function hostProblems(
       !isNew &&
       (host.installed.length < 2 || host.installed.some((one) => !versions.includes(minorOf(one))))
     )
-      say(
+      addProblem(
         'error',
         `needs kubeadm and kubelet ${minorOf(clusterVersion)} to become a master, but has ${host.installed.join(' and ') || 'none'}`,
         'Upgrade this node first, or choose another one.',
       )
     if (willBeMaster && host.ignoresManifests)
-      say(
+      addProblem(
         'error',
         `does not run the static pods in ${manifestsFolder}`,
         'Set `staticPodPath` to that folder in /var/lib/kubelet/config.yaml, and restart kubelet.',
@@ -233,7 +233,7 @@ export function hostProblems(
     ]
     const taken = needed.filter((port) => host.ports.includes(port))
     if (taken.length > 0)
-      say(
+      addProblem(
         'error',
         `already uses the ports ${taken.join(', ')}, which Kubernetes needs`,
         'Stop the programs that listen there. `ss -ltnp` lists them.',
@@ -245,38 +245,38 @@ export function hostProblems(
       })) {
         const route = host.routes.find((one) => overlaps(one, range))
         if (route)
-          say(
+          addProblem(
             'error',
             `has a route to ${route}, which overlaps the range of ${what} ${range}`,
             'Choose another range.',
           )
       }
     if (Math.abs(host.clockMs) > largestClockMs)
-      say(
+      addProblem(
         'error',
         `has a clock that is ${Math.round(Math.abs(host.clockMs) / 1000)} s ${host.clockMs > 0 ? 'ahead' : 'behind'}`,
         'Synchronize it, for example with chrony.',
       )
     if (host.hasSwap && isNew)
-      say(
+      addProblem(
         'error',
         'has swap enabled, which prevents kubelet from starting',
         'Turn it off with `swapoff -a`, and in /etc/fstab.',
       )
     if (host.processors < least.processors && willBeMaster)
-      say(
+      addProblem(
         'warning',
         `has ${host.processors} processor; masters need ${least.processors}`,
         'Use a larger host.',
       )
     if (host.memoryMib < least.memoryMib && willBeMaster)
-      say(
+      addProblem(
         'warning',
         `has ${host.memoryMib} MiB of memory; masters need ${least.memoryMib}`,
         'Use a larger host.',
       )
     if (host.syncMs > slowestSyncMs && willBeMaster)
-      say(
+      addProblem(
         'warning',
         `needs ${Math.round(host.syncMs)} ms to write to its disk; etcd should have ${slowestSyncMs} ms`,
         'Use a faster disk for /var/lib/etcd.',

@@ -29,21 +29,21 @@ const unremarkable = /kernel config|cgroups? v1|missing optional/i
 
 /** What kubeadm wrote to its standard error, as problems of a host. Pure. */
 export function preflightProblems(name: string, output: string, hasFailed: boolean): Problem[] {
-  const said = output.replace(new RegExp(`.*${noRuntime}`), '[ERROR CRI]:')
+  const log = output.replace(new RegExp(`.*${noRuntime}`), '[ERROR CRI]:')
   const found = [
-    ...said.matchAll(/^\s*\[(ERROR|WARNING) ([^\]]+)\]: (.*(?:\n(?![\t[]|error|[IWE]\d{4} |To see).+)*)/gm),
+    ...log.matchAll(/^\s*\[(ERROR|WARNING) ([^\]]+)\]: (.*(?:\n(?![\t[]|error|[IWE]\d{4} |To see).+)*)/gm),
   ]
   const problems = found.flatMap(([, level, check = '', lines = '']) => {
     const text = lines.replaceAll(/\s+/g, ' ').trim()
     const isTolerated = tolerated.includes(check)
-    const isRepeated = check === 'ContainerRuntimeVersion' && said.includes('[ERROR CRI]')
+    const isRepeated = check === 'ContainerRuntimeVersion' && log.includes('[ERROR CRI]')
     if (isRepeated || examined.test(check) || (isTolerated ? unremarkable.test(text) : level !== 'ERROR'))
       return []
     const report = isTolerated && !text.includes('missing required cgroups') ? warning : error
     return report(name, `kubeadm's check ${check} fails on ${name}: ${text}`, remedyFor(check))
   })
   if (!hasFailed || found.some(([, level]) => level === 'ERROR')) return problems
-  const reason = said
+  const reason = log
     .split('\n')
     .filter((line) => line.trim() && !/^(\s*\[WARNING|[IW]\d{4} |To see the stack)/.test(line))
   return [
@@ -62,7 +62,7 @@ function remedyFor(check: string): string {
 /** Lets the host's own kubeadm run a phase `preflight`. Changes nothing. */
 async function askKubeadm(
   host: Host,
-  words: readonly string[],
+  args: readonly string[],
   documents: readonly object[],
 ): Promise<Problem[]> {
   const input = documents
@@ -73,7 +73,7 @@ async function askKubeadm(
     '-c',
     script,
     'sh',
-    ...words,
+    ...args,
     'phase',
     'preflight',
     `--ignore-preflight-errors=${tolerated}`,

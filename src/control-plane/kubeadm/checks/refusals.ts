@@ -71,45 +71,48 @@ export function scopeOf({ nodes }: Pick<ObservedCluster, 'nodes'>, steps: readon
 export async function refusals(
   access: Hosts,
   { spec }: ClusterSpec,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {
   const wanted = mastersAmong(spec.hosts ?? []).map(({ name }) => name)
   // The remedies of other problems would break such a cluster.
-  const unsupported = steps.length > 0 && !isManaged(seen.nodes) ? kubesprayProblems(seen, 'error') : []
+  const unsupported =
+    steps.length > 0 && !isManaged(observed.nodes) ? kubesprayProblems(observed, 'error') : []
   if (unsupported.length > 0) return unsupported
-  const scope = scopeOf(seen, steps)
-  const model = scope.joining.length > 0 ? modelAmong(seen.nodes, wanted) : undefined
-  const compared = seen.nodes.filter(
+  const scope = scopeOf(observed, steps)
+  const model = scope.joining.length > 0 ? modelAmong(observed.nodes, wanted) : undefined
+  const compared = observed.nodes.filter(
     (node) => node === model || (isMaster(node) && !node.unreachable && scope.upgraded.includes(node.name)),
   )
   const changesEndpoint = steps.some(({ action }) => action === 'use-endpoint')
   const restarts =
-    nodesIn(steps, 'upgrade-node', 'configure-host').length > 0 || restartsEtcd(seen.nodes, steps)
+    nodesIn(steps, 'upgrade-node', 'configure-host').length > 0 || restartsEtcd(observed.nodes, steps)
   const asked = await Promise.all([
-    ...compared.map((node) => driftOn(access, seen, node, scope)),
+    ...compared.map((node) => driftOn(access, observed, node, scope)),
     ...(model
-      ? [copyProblems(access, { spec }, seen, model, scope), roomProblems(access, seen, model, scope)]
+      ? [copyProblems(access, { spec }, observed, model, scope), roomProblems(access, observed, model, scope)]
       : []),
-    ...(model || changesEndpoint ? [objectProblems(access, seen, wanted, scope)] : []),
-    ...(steps.length > 0 ? [clientProblems(access, seen, changeOf(seen, wanted, spec.balancer, steps))] : []),
-    retirementProblems(access.hostOf, seen, nodesIn(steps, 'retire-master')),
+    ...(model || changesEndpoint ? [objectProblems(access, observed, wanted, scope)] : []),
+    ...(steps.length > 0
+      ? [clientProblems(access, observed, changeOf(observed, wanted, spec.balancer, steps))]
+      : []),
+    retirementProblems(access.hostOf, observed, nodesIn(steps, 'retire-master')),
   ])
   return [
-    ...conversionProblems(seen, wanted, spec.balancer),
-    ...unreachedProblems(seen),
-    ...certificateProblems(seen, scope.certified),
+    ...conversionProblems(observed, wanted, spec.balancer),
+    ...unreachedProblems(observed),
+    ...certificateProblems(observed, scope.certified),
     ...(scope.routed.length > 0
-      ? [...bindingProblems(seen), ...portProblems(seen, wanted, spec.balancer)]
+      ? [...bindingProblems(observed), ...portProblems(observed, wanted, spec.balancer)]
       : []),
-    ...kubeletProxyProblems(seen),
-    ...guardProblems(seen, nodesIn(steps, 'guard-etcd')),
-    ...(model || restarts ? copiedManifests(seen) : []),
+    ...kubeletProxyProblems(observed),
+    ...guardProblems(observed, nodesIn(steps, 'guard-etcd')),
+    ...(model || restarts ? copiedManifests(observed) : []),
     ...(model
       ? [
-          ...hostSpecificProblems(seen),
-          ...memberProblems(seen),
-          ...keyFolderProblems(seen),
+          ...hostSpecificProblems(observed),
+          ...memberProblems(observed),
+          ...keyFolderProblems(observed),
           ...otherStaticPods(model),
         ]
       : []),
@@ -201,32 +204,32 @@ async function driftOn(
 async function copyProblems(
   { hostOf }: Hosts,
   { spec }: Pick<ClusterSpec, 'spec'>,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   model: HostNode,
   scope: Scope,
 ): Promise<Problem[]> {
-  const source = masterHost(seen, model)
-  const nodes = seen.nodes.filter(({ name, unreachable }) => scope.joining.includes(name) && !unreachable)
+  const source = masterHost(observed, model)
+  const nodes = observed.nodes.filter(({ name, unreachable }) => scope.joining.includes(name) && !unreachable)
   const unfit = modelProblems(
     source,
-    nodes.map((node) => masterHost(seen, node)),
+    nodes.map((node) => masterHost(observed, node)),
   )
   if (unfit.length > 0) return unfit
   const hosts = (spec.hosts ?? []).filter(
     ({ name }) =>
-      scope.joining.includes(name) && !seen.nodes.some((node) => node.name === name && node.unreachable),
+      scope.joining.includes(name) && !observed.nodes.some((node) => node.name === name && node.unreachable),
   )
   try {
     const host = hostOf(model.name, model.internalIp)
-    const needs = await readNeeds(host, source.pods, editsFileOn(seen.facts.get(model.name)))
+    const needs = await readNeeds(host, source.pods, editsFileOn(observed.facts.get(model.name)))
     const master = { name: model.name, host, files: await listNeeded(host, needs) }
     const compared = hosts.map(({ name, address }) =>
-      compareFiles(needs, master, hostOf(name, address), seen.facts.get(name)?.copied ?? []),
+      compareFiles(needs, master, hostOf(name, address), observed.facts.get(name)?.copied ?? []),
     )
     return [
       ...(await Promise.all(compared)).flatMap(({ problems }) => problems),
       ...(await localServiceProblems(
-        seen,
+        observed,
         master,
         hosts.map(({ name }) => name),
       )),
@@ -245,30 +248,30 @@ async function copyProblems(
 
 async function roomProblems(
   access: Hosts,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   model: HostNode,
   { joining }: Scope,
 ): Promise<Problem[]> {
-  const [api, { pods }] = [await access.api(), masterHost(seen, model)]
-  const nodes = seen.nodes.filter(({ name }) => joining.includes(name))
+  const [api, { pods }] = [await access.api(), masterHost(observed, model)]
+  const nodes = observed.nodes.filter(({ name }) => joining.includes(name))
   return (await Promise.all(nodes.map(({ name }) => capacityProblems(api, name, pods)))).flat()
 }
 
 async function objectProblems(
   access: Hosts,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   wanted: readonly string[],
   { joining }: Scope,
 ): Promise<Problem[]> {
   const api = await access.api()
   const found = await Promise.all([
-    kubeProxyProblems(api, seen),
+    kubeProxyProblems(api, observed),
     policyProblems(
       api,
-      seen,
-      seen.nodes.filter(({ name }) => joining.includes(name)),
+      observed,
+      observed.nodes.filter(({ name }) => joining.includes(name)),
     ),
-    taintsNewMasters(seen.nodes, wanted) ? volumeProblems(api, joining) : [],
+    taintsNewMasters(observed.nodes, wanted) ? volumeProblems(api, joining) : [],
   ])
   return found.flat()
 }

@@ -49,10 +49,10 @@ export const readRuntime = async (host: Host): Promise<Runtime> =>
   parseRuntime((await host.run(['sh', '-c', script])).stdout)
 
 export function parseRuntime(output: string): Runtime {
-  const said = parsePrinted(output)
-  const lines = (name: string): string[] => (said.get(name) ?? '').split('\n').filter(Boolean)
-  const isActive = (unit: string): boolean => said.get(`active:${unit}`) === 'active'
-  const dump = said.get('dump') ?? ''
+  const printed = parsePrinted(output)
+  const lines = (name: string): string[] => (printed.get(name) ?? '').split('\n').filter(Boolean)
+  const isActive = (unit: string): boolean => printed.get(`active:${unit}`) === 'active'
+  const dump = printed.get('dump') ?? ''
   const values = (key: string): string[] =>
     [...dump.matchAll(new RegExp(`^ *(?:${key}) = (.*)`, 'gm'))].flatMap(
       ([, value]) => value?.match(/[^\s"'[\],]+/g) ?? [],
@@ -66,16 +66,16 @@ export function parseRuntime(output: string): Runtime {
   const containerd: Containerd = {
     driver: table('.options').includes('SystemdCgroup = true') ? 'systemd' : 'cgroupfs',
     lacksType: /runtime_type = $/m.test(table('')),
-    tellsDriver: !/ v?1\.\d+\.\d+/.test(said.get('version') ?? ''),
+    tellsDriver: !/ v?1\.\d+\.\d+/.test(printed.get('version') ?? ''),
     pluginFolders: values('bin_dirs?'),
     plugins: lines('plugins'),
     sandboxImage: values('sandbox|sandbox_image')[0] ?? '',
     images: lines('images'),
   }
   return {
-    cgroupVersion: said.get('cgroups') === 'cgroup2fs' ? 2 : 1,
+    cgroupVersion: printed.get('cgroups') === 'cgroup2fs' ? 2 : 1,
     disabled: ['kubelet', ...['containerd', 'crio'].filter(isActive)].filter((unit) =>
-      /^(disabled|masked.*|not-found|enabled-runtime|)$/.test(said.get(`enabled:${unit}`) ?? ''),
+      /^(disabled|masked.*|not-found|enabled-runtime|)$/.test(printed.get(`enabled:${unit}`) ?? ''),
     ),
     containerd:
       isActive('containerd') && !isActive('crio') && containerd.pluginFolders.length > 0

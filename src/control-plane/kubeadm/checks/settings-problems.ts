@@ -34,7 +34,7 @@ text dump "$(containerd config dump 2>/dev/null | tables)"
 export async function settingsProblems(
   { hostOf }: Pick<Access, 'hostOf'>,
   cluster: ClusterSpec,
-  { seen, facts }: HostsObservation,
+  { observed, facts }: HostsObservation,
   steps: readonly ConvertStep[],
 ): Promise<Problem[]> {
   const names = nodesIn(steps, 'configure-host')
@@ -43,17 +43,18 @@ export async function settingsProblems(
   const found = await inBatches(hosts, hostsAtOnce, async ({ name, address, role }) => {
     const settings = settingsOfGroup(cluster, groupOf(cluster, role))
     const isAsked = !bare.includes(name) && (runtimeFields(settings).length > 0 || hasDropIn(settings))
-    const said = isAsked && parsePrinted((await hostOf(name, address).run(['sh', '-c', script])).stdout)
+    const printed = isAsked && parsePrinted((await hostOf(name, address).run(['sh', '-c', script])).stdout)
     return [
-      ...(said ? machineProblems(name, settings, said) : []),
+      ...(printed ? machineProblems(name, settings, printed) : []),
       ...(role === 'master' ? manifestProblems(name, settings, facts.get(name)?.pods ?? {}) : []),
     ]
   })
-  const nodes = seen?.nodes ?? []
+  const nodes = observed?.nodes ?? []
   // Those steps remove the members that do not work, or let them join again.
   const staying = nodes.filter(({ name }) => !nodesIn(steps, 'retire-master', 'add-members').includes(name))
   const [risk] = hosts.flatMap(({ name, role }) => (role === 'master' && whyNotRestart(staying, name)) || [])
-  const lacksProxy = seen && cluster.spec.kubeProxy && !('config.conf' in seen.configMaps['kube-proxy'])
+  const lacksProxy =
+    observed && cluster.spec.kubeProxy && !('config.conf' in observed.configMaps['kube-proxy'])
   return withoutRepeats([
     ...unfinishedProblems(nodes, facts),
     ...found.flat(),
@@ -93,12 +94,12 @@ const hasDropIn = (settings: GroupSettings): boolean => 'config-dir' in declared
 export function machineProblems(
   name: string,
   settings: GroupSettings,
-  said: ReadonlyMap<string, string>,
+  printed: ReadonlyMap<string, string>,
 ): Problem[] {
   const problems: Problem[] = []
-  const [flags = '', sockets = '', own] = ['kubelet', 'sockets', 'own'].map((key) => said.get(key))
+  const [flags = '', sockets = '', own] = ['kubelet', 'sockets', 'own'].map((key) => printed.get(key))
   const socket = /runtime-?endpoint[=:\s"]+(unix:[^\s"]+)/i.exec(`${flags}\n${sockets}`)?.[1] ?? 'containerd'
-  const isContainerd = said.get('containerd') === 'active' && socket.includes('containerd')
+  const isContainerd = printed.get('containerd') === 'active' && socket.includes('containerd')
   for (const field of isContainerd ? [] : runtimeFields(settings))
     problems.push(
       error(
@@ -107,7 +108,7 @@ export function machineProblems(
         'Remove it, and configure the runtime yourself, for example with `files` and `bootScripts`.',
       ),
     )
-  const canRead = readsRegistriesFolder(said.get('dump') ?? '') || (own && withRegistriesFolder(own))
+  const canRead = readsRegistriesFolder(printed.get('dump') ?? '') || (own && withRegistriesFolder(own))
   if (settings.registries && isContainerd && !canRead)
     problems.push(
       error(

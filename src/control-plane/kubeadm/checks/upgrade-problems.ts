@@ -12,8 +12,8 @@ import { kubernetesFolder } from '../paths.ts'
 
 /** Programs that Holdfast installs exist for supported versions only. */
 export function unsupported(version: string): Problem[] {
-  const fault = versionError(version)
-  return fault ? [{ severity: 'error', path: 'cluster.spec.kubernetesVersion', ...fault }] : []
+  const problem = versionError(version)
+  return problem ? [{ severity: 'error', path: 'cluster.spec.kubernetesVersion', ...problem }] : []
 }
 
 /** What an administrator has to install first, on a node whose Kubernetes Holdfast did not install. Pure. */
@@ -44,12 +44,12 @@ export function programProblems(
 /** kubeadm leaves a member alone that is newer than its own choice. Pure. */
 export function etcdProblems(name: string, { statuses }: EtcdView, next: string): Problem[] {
   const runs = statuses.find(({ machine }) => machine.id === name)?.status?.version
-  const fault = runs && compareVersions(runs, next) < 0 ? etcdUpgradeError(runs, next) : undefined
-  if (!fault) return []
+  const problem = runs && compareVersions(runs, next) < 0 ? etcdUpgradeError(runs, next) : undefined
+  if (!problem) return []
   return [
     error(
       `nodes.${name}`,
-      `on ${name}, ${fault}`,
+      `on ${name}, ${problem}`,
       `Set \`etcd.local.imageTag\` to that version, such as 3.5.26-0, with ${editCommand}, so that this upgrade stops there. Remove it again before the next one.`,
     ),
   ]

@@ -48,12 +48,12 @@ export async function issuePair(
   host: Host,
   { name, group, lastsMs }: { name: string; group?: string; lastsMs: number },
 ): Promise<CertificatePair> {
-  const words = [
+  const args = [
     `--client-name=${name}`,
     ...(group ? [`--org=${group}`] : []),
     `--validity-period=${lastsMs}ms`,
   ]
-  const { stdout } = await host.run(['kubeadm', 'kubeconfig', 'user', ...words], { timeoutMs: 2 * 60_000 })
+  const { stdout } = await host.run(['kubeadm', 'kubeconfig', 'user', ...args], { timeoutMs: 2 * 60_000 })
   const { cert, key } = parseKubeconfig(stdout, 'the output of `kubeadm kubeconfig user`')
   if (!cert || !key) throw new Error("kubeadm's kubeconfig contains no client certificate")
   return { certPem: cert, keyPem: key }

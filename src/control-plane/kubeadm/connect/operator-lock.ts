@@ -59,11 +59,11 @@ async function lock(master: SshHost, holder: string): Promise<Lock | undefined> 
   } catch {
     return undefined
   }
-  const [program, ...words] = master.command(['sh', '-c', script, 'sh', holder])
-  const child = spawn(program, words, { stdio: ['pipe', 'pipe', 'ignore'] })
+  const [program, ...args] = master.command(['sh', '-c', script, 'sh', holder])
+  const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'ignore'] })
   // It may end at any time.
   child.stdin.on('error', () => {})
-  let said = ''
+  let stdout = ''
   return new Promise((resolve) => {
     const timer = setTimeout(() => resolve({ child }), answerTimeoutMs)
     const settle = (heldBy?: string): void => {
@@ -71,11 +71,11 @@ async function lock(master: SshHost, holder: string): Promise<Lock | undefined> 
       resolve({ child, ...(heldBy ? { heldBy } : {}) })
     }
     child.stdout.setEncoding('utf8').on('data', (text: string) => {
-      said += text
-      if (said.endsWith('held\n')) settle()
+      stdout += text
+      if (stdout.endsWith('held\n')) settle()
     })
     child.once('error', () => settle())
-    child.once('close', (code) => settle(code === isBusy ? said.trim() : undefined))
+    child.once('close', (code) => settle(code === isBusy ? stdout.trim() : undefined))
   })
 }
 

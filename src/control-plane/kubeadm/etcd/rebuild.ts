@@ -151,14 +151,14 @@ const startControlPlanes = ({ context, report }: Rebuilding, hosts: readonly Ssh
 const completeMasters = ({ context, report, survivors }: Rebuilding): Promise<void> =>
   asStep(report, 'complete', 'Compare and complete the masters', async (progress) => {
     const wanted = survivors.map(({ host }) => host.name)
-    const seen = await retry(async (): Promise<ObservedCluster> => {
+    const observed = await retry(async (): Promise<ObservedCluster> => {
       const now = await context.observe()
       const missing = wanted.filter((name) => !now.nodes.some((node) => node.name === name))
       if (missing.length > 0) throw new Error(`${missing.join(', ')} did not register again`)
       return now
     }, starting)
-    const isConverted = seen.nodes.some(({ targets }) => targets.length > 0)
-    const steps = isConverted ? planConversion(seen, wanted, context.cluster.spec.balancer) : []
+    const isConverted = observed.nodes.some(({ targets }) => targets.length > 0)
+    const steps = isConverted ? planConversion(observed, wanted, context.cluster.spec.balancer) : []
     for (const next of steps) {
       progress(next.where)
       await changeHosts({ ...context, wanted, progress }, next)

@@ -89,7 +89,7 @@ export function withoutSettings(present: string, component: Component, edit?: Ma
   })
 }
 
-export interface Surrounding {
+export interface ManifestContext {
   kubernetesVersion: string
   /** The text of the file that the manifest names in `--authentication-config`. */
   authentication?: string | undefined
@@ -100,9 +100,9 @@ export const changeOf = (
   base: string,
   component: Component,
   record: SettingsRecord,
-  surrounding: Surrounding,
+  context: ManifestContext,
 ): ComponentChange =>
-  componentChange(fieldOf[component], record, { ...flagsAndMounts(podIn(base, component)), ...surrounding })
+  componentChange(fieldOf[component], record, { ...flagsAndMounts(podIn(base, component)), ...context })
 
 /**
  * @returns the present text if it is equivalent, so that the component need not restart. `edit` is undefined if the

@@ -38,8 +38,8 @@ export async function readManifests(
   const { stdout } = await host
     .run(['sh', '-c', script, 'sh', ...masterManifests], { input })
     .catch((error: unknown) => {
-      const said = error instanceof HostCommandError ? error.stderr.trim() : ''
-      throw said ? new Error(said, { cause: error }) : error
+      const stderr = error instanceof HostCommandError ? error.stderr.trim() : ''
+      throw stderr ? new Error(stderr, { cause: error }) : error
     })
   const lines = stdout.split('\n').map((line) => line.split(' '))
   const text = (encoded = '') => Buffer.from(encoded, 'base64').toString('utf8')

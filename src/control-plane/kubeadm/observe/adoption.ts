@@ -90,10 +90,10 @@ const ipv4Range = (ranges = ''): string | undefined =>
 /** Derives the declaration of a cluster that kubeadm made from an observation. */
 export function declarationOf(
   cluster: string,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   logins: readonly HostSpec[],
 ): ClusterSpec {
-  const { configuration, nodes } = seen
+  const { configuration, nodes } = observed
   const { podSubnet, serviceSubnet, dnsDomain } = configuration.networking ?? {}
   const [podCidr, serviceCidr] = [ipv4Range(podSubnet), ipv4Range(serviceSubnet)]
   const hosts = logins.map((login): HostSpec => {
@@ -102,8 +102,8 @@ export function declarationOf(
     const isOne = node && (isMaster(node) || (node.member === 'voter' && node.unreachable))
     return { ...login, role: isOne ? 'master' : 'node' }
   })
-  const told = settingsIn(seen)
-  const { balancer: _, ...declared } = told ? clusterIn(told).spec : { balancer: undefined }
+  const settings = settingsIn(observed)
+  const { balancer: _, ...declared } = settings ? clusterIn(settings).spec : { balancer: undefined }
   return clusterWithDefaults({
     apiVersion: API_VERSION,
     kind: 'Cluster',

@@ -121,23 +121,23 @@ export async function readHostFacts(host: Host): Promise<HostFacts> {
 }
 
 export function parseHostFacts(output: string, host = 'a host'): HostFacts {
-  const said = parsePrinted(output)
-  const lines = (name: string): string[] => (said.get(name) ?? '').split('\n').filter(Boolean)
+  const printed = parsePrinted(output)
+  const lines = (name: string): string[] => (printed.get(name) ?? '').split('\n').filter(Boolean)
   const whileActive = (unit: string, file: string): string | undefined =>
-    said.get(unit) === 'active' ? (said.get(file) ?? '') : undefined
+    printed.get(unit) === 'active' ? (printed.get(file) ?? '') : undefined
   const files = lines('files')
-  const pods = manifestsIn(said)
-  const nowMs = Number(said.get('clock')) * 1000
-  const certificates = masterCertificates((file) => said.get(file))
+  const pods = manifestsIn(printed)
+  const nowMs = Number(printed.get('clock')) * 1000
+  const certificates = masterCertificates((file) => printed.get(file))
   const expiringBy = (ms: number): string[] =>
     certificates.filter(({ expiresMs }) => expiresMs < ms).map(({ file }) => file.replace('pki/', ''))
   const served = certificates.find(({ name }) => name === 'apiserver')
   const kubelet =
-    certificateIn(said.get('kubelet.conf')) ?? certificateIn(said.get('kubelet-client-current.pem'))
-  const isGuarded = said.get(paths.guardFile)?.includes(`[ -d ${dataFolderIn(pods)}/member ]`) ?? false
-  const [settings, status] = [said.get(paths.settingsFile), whileActive(paths.agentUnit, paths.statusFile)]
+    certificateIn(printed.get('kubelet.conf')) ?? certificateIn(printed.get('kubelet-client-current.pem'))
+  const isGuarded = printed.get(paths.guardFile)?.includes(`[ -d ${dataFolderIn(pods)}/member ]`) ?? false
+  const [settings, status] = [printed.get(paths.settingsFile), whileActive(paths.agentUnit, paths.statusFile)]
   const waiting = parseJson(status || '{}')
-  const applied = said.get(paths.fingerprintFile)
+  const applied = printed.get(paths.fingerprintFile)
   return {
     nodeName: files.includes('kubelet.conf')
       ? /^CN=system:node:(.+)$/m.exec(kubelet?.subject ?? '')?.[1]
@@ -152,15 +152,15 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     ),
     files,
     copied: lines(paths.copiedList),
-    hasKubeadm: said.has('kubeadm'),
-    kubeletVersion: /v(\d+\.\d+\.\d+)/.exec(said.get('kubelet') ?? '')?.[1],
-    enforcesSelinux: said.get('selinux') === '1',
-    filtersBridges: said.get('bridges') === '1',
+    hasKubeadm: printed.has('kubeadm'),
+    kubeletVersion: /v(\d+\.\d+\.\d+)/.exec(printed.get('kubelet') ?? '')?.[1],
+    enforcesSelinux: printed.get('selinux') === '1',
+    filtersBridges: printed.get('bridges') === '1',
     servers: Object.fromEntries(
-      kubeconfigs.flatMap((file) => (serverIn(said.get(file)) ?? []).map((server) => [file, server])),
+      kubeconfigs.flatMap((file) => (serverIn(printed.get(file)) ?? []).map((server) => [file, server])),
     ),
-    hostname: said.get('hostname') ?? '',
-    hostsFile: said.get('/etc/hosts') ?? '',
+    hostname: printed.get('hostname') ?? '',
+    hostsFile: printed.get('/etc/hosts') ?? '',
     networks: lines('networks'),
     routes: routesIn(lines('routes')),
     ports: lines('ports').map((address) => Number(address.replace(/.*:/, ''))),
@@ -170,7 +170,7 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
         .map((line) => line.split('='))
         .map(([name = '', value]) => ({ name, value })),
     ),
-    authority: certificateIn(said.get('pki/ca.crt'))?.fingerprint256,
+    authority: certificateIn(printed.get('pki/ca.crt'))?.fingerprint256,
     certificateNames: served ? namesIn(served.certificate) : [],
     foreignIssuer: served && !served.isOwn ? served.certificate.issuer.replaceAll('\n', ', ') : undefined,
     expiring: expiringBy(nowMs + soonMs),
@@ -181,7 +181,7 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     backupAgeMs: isGuarded
       ? nowMs - 1000 * Math.max(...[...lines('backups'), ...lines('since')].map(Number))
       : undefined,
-    hasAgentFiles: said.has(paths.installedFile),
+    hasAgentFiles: printed.has(paths.installedFile),
     settings:
       settings === undefined
         ? undefined
@@ -189,7 +189,7 @@ export function parseHostFacts(output: string, host = 'a host'): HostFacts {
     fingerprint: applied
       ? fingerprintFormat.parse(applied, `${paths.fingerprintFile} on ${host}`).fingerprint
       : undefined,
-    isConfiguring: said.has('configuring'),
+    isConfiguring: printed.has('configuring'),
     waiting: status !== undefined && isObject(waiting) ? waiting : undefined,
   }
 }

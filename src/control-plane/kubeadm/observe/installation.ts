@@ -78,24 +78,25 @@ export async function readInstallation(host: Host, etcdFolder = ''): Promise<Ins
 }
 
 function parseInstallation(output: string): Installation {
-  const said = parsePrinted(output)
-  const lines = (name: string): string[] => (said.get(name) ?? '').split('\n').filter(Boolean)
-  const versionOf = (name: string): string | undefined => /v(\d+\.\d+\.\d+)/.exec(said.get(name) ?? '')?.[1]
+  const printed = parsePrinted(output)
+  const lines = (name: string): string[] => (printed.get(name) ?? '').split('\n').filter(Boolean)
+  const versionOf = (name: string): string | undefined =>
+    /v(\d+\.\d+\.\d+)/.exec(printed.get(name) ?? '')?.[1]
   const manager = (['apt', 'dnf'] as const).find((one) => lines(one).includes('kubelet'))
   return {
-    isOwn: said.has('own'),
+    isOwn: printed.has('own'),
     programs: { kubeadm: versionOf('kubeadm'), kubelet: versionOf('kubelet'), kubectl: versionOf('kubectl') },
     manager,
     packages: ['kubelet', 'kubectl'].filter((name) => manager && lines(manager).includes(name)),
-    config: parseKubeletConfig(said.get(kubeletFiles.config)),
-    instance: parseKubeletConfig(said.get(kubeletFiles.instance)),
-    flagsFile: said.get(kubeletFiles.flags) ?? '',
+    config: parseKubeletConfig(printed.get(kubeletFiles.config)),
+    instance: parseKubeletConfig(printed.get(kubeletFiles.instance)),
+    flagsFile: printed.get(kubeletFiles.flags) ?? '',
     flags: lines('flags'),
-    dropIns: [...said].flatMap(([name, text]) =>
+    dropIns: [...printed].flatMap(([name, text]) =>
       name.startsWith('dropIn:') ? [parseKubeletConfig(text) ?? {}] : [],
     ),
-    cgroupVersion: said.get('cgroups') === 'cgroup2fs' ? 2 : 1,
-    etcdKib: Number.parseInt(said.get('etcd') ?? '0', 10),
-    freeKib: Number(said.get('free') ?? 0),
+    cgroupVersion: printed.get('cgroups') === 'cgroup2fs' ? 2 : 1,
+    etcdKib: Number.parseInt(printed.get('etcd') ?? '0', 10),
+    freeKib: Number(printed.get('free') ?? 0),
   }
 }

@@ -56,14 +56,14 @@ export const configMapPath = (name: string): string =>
 const readConfigMap = async (api: KubeApi, name: string): Promise<Record<string, string>> =>
   (await api.tryGet<ConfigMap>(configMapPath(name)))?.data ?? {}
 
-const impatienceMs = 3_000
+const minimumWaitMs = 3_000
 
 /** @throws HoldfastError `cluster-not-supported`, `no-master` */
-export async function observeCluster(lookout: ObserveOptions): Promise<ObservedCluster> {
-  const viewing = lookout.etcd().then(({ clients, masters }) => viewEtcd(clients, masters, 'main'))
-  const patience = sleep(impatienceMs, undefined, { ref: false })
+export async function observeCluster(options: ObserveOptions): Promise<ObservedCluster> {
+  const viewing = options.etcd().then(({ clients, masters }) => viewEtcd(clients, masters, 'main'))
+  const minimumWait = sleep(minimumWaitMs, undefined, { ref: false })
   viewing.catch(() => {})
-  const [objects, kubeadm, info, proxy] = await lookout.readApi((api) =>
+  const [objects, kubeadm, info, proxy] = await options.readApi((api) =>
     Promise.all([
       listNodes(api),
       readConfigMap(api, 'kubeadm-config'),
@@ -73,26 +73,30 @@ export async function observeCluster(lookout: ObserveOptions): Promise<ObservedC
   )
   const configuration = parseClusterConfiguration(kubeadm['ClusterConfiguration'])
   if (configuration.etcd?.external) throw externalEtcd()
-  const asked = objects.map((object) => askHost(lookout, object))
+  const asked = objects.map((object) => askHost(options, object))
   const downIn = (view: EtcdView): boolean[] => objects.map((object) => isDown(object, view))
-  const answers = await (lookout.failsFast
-    ? withoutStragglers(asked, viewing.then(downIn), patience)
+  const answers = await (options.failsFast
+    ? withoutStragglers(asked, viewing.then(downIn), minimumWait)
     : Promise.all(asked))
   const hosts = objects.map((object, at) => ({ object, answer: answers[at] ?? '' }))
   const recorded = kubeadm[recordedKey]
-  const seen = describeCluster(
-    lookout.cluster,
+  const observed = describeCluster(
+    options.cluster,
     { configuration, configMaps: { 'cluster-info': info, 'kube-proxy': proxy }, etcd: await viewing },
     hosts,
   )
   const nodes = await Promise.all(
-    seen.nodes.map((node) =>
-      noticeLostData(node, seen.facts.get(node.name)?.pods ?? {}, () =>
-        lookout.hostOf(node.name, node.internalIp),
+    observed.nodes.map((node) =>
+      noticeLostData(node, observed.facts.get(node.name)?.pods ?? {}, () =>
+        options.hostOf(node.name, node.internalIp),
       ),
     ),
   )
-  return { ...seen, nodes, ...(recorded && { recorded: recordedFormat.parse(recorded, 'kubeadm-config') }) }
+  return {
+    ...observed,
+    nodes,
+    ...(recorded && { recorded: recordedFormat.parse(recorded, 'kubeadm-config') }),
+  }
 }
 
 const externalEtcd = (): HoldfastError =>
@@ -166,7 +170,7 @@ function describeNode({ object, answer }: AskedHost, etcd: EtcdView, endpoint: s
   const own = typeof answer === 'string' ? undefined : answer
   const internalIp = addressOfType(object, 'InternalIP') ?? ''
   const member = memberOf(nameOf(object), own ? addressesOf(own) : [internalIp], etcd.members)
-  const fault = member && !member.isLearner ? memberError(member, etcd) : undefined
+  const problem = member && !member.isLearner ? memberError(member, etcd) : undefined
   const [notReady, gateway] = [whyNotReady(object), gatewayIn(own?.gateway)]
   const endpointAddress = own && addressIn(own.hostsFile, endpoint)
   return {
@@ -194,7 +198,7 @@ function describeNode({ object, answer }: AskedHost, etcd: EtcdView, endpoint: s
       member: member.name === '' ? 'unstarted' : member.isLearner ? 'learner' : 'voter',
       memberId: member.id,
     }),
-    ...(fault && { memberError: fault }),
+    ...(problem && { memberError: problem }),
     ...(endpointAddress && { endpointAddress }),
   }
 }
@@ -285,7 +289,7 @@ const leastGraceMs = 500
 export function withoutStragglers<T>(
   asked: readonly Promise<T>[],
   isDown: Promise<readonly boolean[]>,
-  patience: Promise<unknown>,
+  minimumWait: Promise<unknown>,
 ): Promise<(T | string)[]> {
   const beganMs = performance.now()
   const tookMs = asked.map((one) =>
@@ -297,7 +301,7 @@ export function withoutStragglers<T>(
   const givenUp = isDown.then(async (down) => {
     const slowestMs = Math.max(0, ...(await Promise.all(tookMs.filter((_, at) => !down[at]))))
     const leftMs = beganMs + slowestMs + Math.max(leastGraceMs, slowestMs) - performance.now()
-    await Promise.all([patience, sleep(Math.max(0, leftMs), undefined, { ref: false })])
+    await Promise.all([minimumWait, sleep(Math.max(0, leftMs), undefined, { ref: false })])
     return down
   })
   return Promise.all(

@@ -68,8 +68,8 @@ export async function installPrograms(context: StepContext, names: readonly stri
     const { path, sha256 } = await context.programs(host, kubernetesVersion)
     context.progress(`copying to ${name}`)
     await host.upload(path, archive)
-    const words = [archive, sha256, kubernetesVersion]
-    await host.run(['sh', '-c', installScript, 'sh', ...words], { timeoutMs: installTimeoutMs })
+    const args = [archive, sha256, kubernetesVersion]
+    await host.run(['sh', '-c', installScript, 'sh', ...args], { timeoutMs: installTimeoutMs })
     await host.writeFile('/etc/containerd/config.toml', containerdConfig(await cgroupVersion(host)))
     // Unlike on other clouds, no agent starts it.
     const unit = `${kubeletUnit}\n[Install]\nWantedBy=multi-user.target\n`
@@ -214,14 +214,14 @@ const discoveryFile = '/etc/kubernetes/holdfast-discovery.conf'
 
 /** Joins hosts to the cluster. The token is deleted afterwards. */
 export async function joinHosts(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
-  const { host: master, node } = workingMaster(context, seen)
+  const observed = await context.observe()
+  const { host: master, node } = workingMaster(context, observed)
   const { stdout } = await master.run(['kubeadm', 'token', 'create', '--ttl=15m'], { timeoutMs: 60_000 })
   const token = stdout.trim()
   try {
     await Promise.all(
       hostsNamed(context, names).map(({ name, address, host }) =>
-        joinHost(context, host, { name, address, token, seen, via: node.address }),
+        joinHost(context, host, { name, address, token, observed, via: node.address }),
       ),
     )
   } finally {
@@ -254,7 +254,7 @@ interface Join {
   name: string
   address: string
   token: string
-  seen: ObservedCluster
+  observed: ObservedCluster
   /** The address of a master. */
   via: string
 }
@@ -262,13 +262,13 @@ interface Join {
 async function joinHost(
   { agents }: StepContext,
   host: Host,
-  { name, address, token, seen, via }: Join,
+  { name, address, token, observed, via }: Join,
 ): Promise<void> {
-  await agents.run(host, 'name-endpoint', { name: seen.endpoint.name, address: via })
+  await agents.run(host, 'name-endpoint', { name: observed.endpoint.name, address: via })
   const own = await ownAddress(host, address)
-  await host.writeFile(discoveryFile, discoveryWith(seen, token))
+  await host.writeFile(discoveryFile, discoveryWith(observed, token))
   const configuration = {
-    apiVersion: seen.configuration.apiVersion,
+    apiVersion: observed.configuration.apiVersion,
     kind: 'JoinConfiguration',
     discovery: { file: { kubeConfigPath: discoveryFile }, tlsBootstrapToken: token },
     nodeRegistration: await registration(host, name, own),

@@ -59,27 +59,27 @@ export async function restartKubeProxies(api: KubeApi, { nodes }: ObservedCluste
  * @throws HoldfastError `balancer-not-ready`. No worker was changed then.
  */
 export async function nameEndpoints(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
+  const observed = await context.observe()
   const { balancer } = context.cluster.spec
-  const shared = sharedAddress(balancer, seen.nodes)
-  await stopLeavingGateways(context, seen)
-  const changing = nodesNamed(context, seen, names)
-    .map((one) => ({ ...one, route: apiRoute(one.node, seen.nodes, context.wanted, balancer) }))
+  const shared = sharedAddress(balancer, observed.nodes)
+  await stopLeavingGateways(context, observed)
+  const changing = nodesNamed(context, observed, names)
+    .map((one) => ({ ...one, route: apiRoute(one.node, observed.nodes, context.wanted, balancer) }))
     .filter(({ node, route }) => !hasRoute(node, route))
   for (const turn of turns) {
     const next = changing.filter(({ node, route }) => turnOf(node, route) === turn)
     const led = next.filter(({ route }) => route.address === shared && !route.gateway)
-    await Promise.all(led.map(({ host }) => checkBalancer(context, seen, host)))
+    await Promise.all(led.map(({ host }) => checkBalancer(context, observed, host)))
     const reroute = async (one: (typeof next)[number]): Promise<void> => {
       const { node, route } = one
-      await routeApi(context, one, seen, route)
-      const usesName = !seen.usingOldAddress.includes('kube-proxy')
+      await routeApi(context, one, observed, route)
+      const usesName = !observed.usingOldAddress.includes('kube-proxy')
       if (usesName && node.endpointAddress !== route.address)
         await restartKubeProxy(await context.api(), node.name)
-      if (needsNewConnections(seen, node, route)) await restartKubelet(context, one)
+      if (needsNewConnections(observed, node, route)) await restartKubelet(context, one)
     }
     const inTurns = next.filter(
-      ({ node, route }) => forgetsReadiness(node) && needsNewConnections(seen, node, route),
+      ({ node, route }) => forgetsReadiness(node) && needsNewConnections(observed, node, route),
     )
     await Promise.all(next.filter((one) => !inTurns.includes(one)).map(reroute))
     for (const one of inTurns) await reroute(one)
@@ -90,9 +90,9 @@ export async function nameEndpoints(context: StepContext, names: readonly string
  * Whether kubelet must restart, because its connections would bypass a new balancer or use one that has just stopped.
  * Pure.
  */
-function needsNewConnections(seen: ObservedCluster, node: HostNode, route: ApiRoute): boolean {
-  const server = seen.facts.get(node.name)?.servers['kubelet.conf']
-  const isPointedNext = seen.usingOldAddress.includes(node.name) && server !== urlOf(seen.endpoint)
+function needsNewConnections(observed: ObservedCluster, node: HostNode, route: ApiRoute): boolean {
+  const server = observed.facts.get(node.name)?.servers['kubelet.conf']
+  const isPointedNext = observed.usingOldAddress.includes(node.name) && server !== urlOf(observed.endpoint)
   const isMoved = node.endpointAddress !== undefined && node.endpointAddress !== route.address
   const keepsBalancer = (route.targets.length === 0) === (node.targets.length === 0)
   return !isPointedNext && (isMoved || !keepsBalancer)
@@ -135,26 +135,26 @@ export async function routeApi(
 
 /** Replaces the old address wherever nodes and new nodes look for the API. Clients outside may keep using it. */
 export async function useEndpoint(context: StepContext): Promise<void> {
-  const seen = await context.observe()
-  const { endpoint, configuration, usingOldAddress } = seen
+  const observed = await context.observe()
+  const { endpoint, configuration, usingOldAddress } = observed
   const api = await context.api()
   const server = urlOf(endpoint)
-  await setServers(api, seen, { 'cluster-info': server, 'kube-proxy': server })
+  await setServers(api, observed, { 'cluster-info': server, 'kube-proxy': server })
   const isNewName = configuration.controlPlaneEndpoint !== `${endpoint.name}:${endpoint.port}`
   if (usingOldAddress.includes('kube-proxy') || isNewName) {
     context.progress('kube-proxy restarts')
-    await restartKubeProxies(api, seen)
+    await restartKubeProxies(api, observed)
   }
-  for (const node of seen.nodes) {
+  for (const node of observed.nodes) {
     // A master may keep its own address, but not a former endpoint.
     if (node.unreachable || !usingOldAddress.includes(node.name)) continue
     context.progress(`kubelet on ${node.name}`)
     await pointKubelet(context, connected(context, node), server)
   }
   if (isNewName || usingOldAddress.some((user) => user !== 'kubeadm'))
-    await restartBorrowers(api, seen.nodes, context.progress)
+    await restartBorrowers(api, observed.nodes, context.progress)
   // Last, so that an interrupted command repeats all of this.
-  const names = namesToCertify(seen, context.wanted, context.cluster.spec.balancer)
+  const names = namesToCertify(observed, context.wanted, context.cluster.spec.balancer)
   await writeConfiguration(api, withMasters(configuration, endpoint, names))
 }
 

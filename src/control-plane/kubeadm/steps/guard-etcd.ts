@@ -23,17 +23,17 @@ async function restartMember(
   name: string,
   task: 'forbid-founding' | 'restore-etcd-manifest',
 ): Promise<void> {
-  const seen = await untilOthersWork(context, name)
+  const observed = await untilOthersWork(context, name)
   context.progress(`etcd and the apiserver restart on ${name}`)
-  for (const { node, host } of nodesNamed(context, seen, [name])) {
+  for (const { node, host } of nodesNamed(context, observed, [name])) {
     const restart = async (): Promise<void> => {
       await context.agents.run(host, task)
       await untilReady(context, host)
     }
-    const hasPeers = seen.nodes.some((other) => other !== node && isMaster(other))
+    const hasPeers = observed.nodes.some((other) => other !== node && isMaster(other))
     if (hasPeers && node.endpointAddress && node.targets.length > 0 && !(await takesAllAddresses(host)))
-      await routeApi(context, { node, host }, seen, { ...node, address: node.endpointAddress })
-    if (hasPeers) await handOver(context, seen, node)
-    await (hasPeers ? whileDrained(context, seen, node, restart) : restart())
+      await routeApi(context, { node, host }, observed, { ...node, address: node.endpointAddress })
+    if (hasPeers) await handOver(context, observed, node)
+    await (hasPeers ? whileDrained(context, observed, node, restart) : restart())
   }
 }

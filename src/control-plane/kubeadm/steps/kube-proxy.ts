@@ -25,7 +25,7 @@ export const recordedData = (recorded: RecordedSettings): Record<string, string 
 
 /** kube-proxy has no probes. With a wrong configuration, it ends within this time. */
 const settleMs = 5_000
-const patience = { timeoutMs: 3 * 60_000, everyMs: 500 }
+const waitOptions = { timeoutMs: 3 * 60_000, everyMs: 500 }
 
 /**
  * Puts the declared fields into kube-proxy's ConfigMap, and restarts it on one node after the other. Its rules stay
@@ -56,13 +56,13 @@ export async function configureKubeProxy(context: StepContext): Promise<void> {
   for (const { name } of nodes.filter(({ notReady }) => !notReady)) {
     context.progress(name)
     restarted.unshift(name)
-    const fault = await restartOn(api, name)
-    if (fault === undefined) continue
+    const problem = await restartOn(api, name)
+    if (problem === undefined) continue
     await move(trial, good.recorded, good.text)
-    const faults: string[] = []
-    for (const node of restarted) faults.push(...[(await restartOn(api, node)) ?? []].flat())
+    const problems: string[] = []
+    for (const node of restarted) problems.push(...[(await restartOn(api, node)) ?? []].flat())
     await record(good.recorded)
-    throw settingsFailed(fault, faults)
+    throw settingsFailed(problem, problems)
   }
   await recordProxyConfig(api)
   const digest = kubeProxyDigest(fields)
@@ -76,7 +76,7 @@ async function restartOn(api: KubeApi, node: string): Promise<string | undefined
   if (before.length === 0) return undefined
   await restartKubeProxy(api, node)
   let sinceMs: number | undefined
-  let words: string | undefined
+  let message: string | undefined
   const obstacle = async (): Promise<string | undefined> => {
     const pod = (await pods()).find(({ metadata }) => !before.includes(metadata?.uid))
     const [status] = pod?.status?.containerStatuses ?? []
@@ -86,9 +86,9 @@ async function restartOn(api: KubeApi, node: string): Promise<string | undefined
     }
     if (!status?.restartCount) return 'it does not start'
     const log = `/api/v1/namespaces/kube-system/pods/${pod?.metadata?.name}/log?tailLines=50&previous=true`
-    words = decisiveLine((await api.rawGet(log)).split('\n')) || 'it keeps ending'
+    message = decisiveLine((await api.rawGet(log)).split('\n')) || 'it keeps ending'
     return undefined
   }
-  const fault = (await untilClear(() => obstacle().catch(messageOf), patience)) ?? words
-  return fault && `kube-proxy on ${node} does not work: ${fault}`
+  const problem = (await untilClear(() => obstacle().catch(messageOf), waitOptions)) ?? message
+  return problem && `kube-proxy on ${node} does not work: ${problem}`
 }

@@ -26,7 +26,7 @@ export function pointKubelet(
 
 /** kubelet's first reports about its pods follow its lease within this time. */
 const reportsWithinMs = 5_000
-const patience = { timeoutMs: 3 * 60_000, everyMs: 500 }
+const waitOptions = { timeoutMs: 3 * 60_000, everyMs: 500 }
 
 /** Before 1.35, a kubelet that starts reports pods as not ready until they pass their next probe (kubernetes/kubernetes#100277). */
 export const forgetsReadiness = ({ notReady, versions }: HostNode): boolean =>
@@ -50,14 +50,14 @@ export async function keepingPodsReady(
       ?.metadata?.resourceVersion
   const first = await renewal()
   // If the lease is unchanged after a whole period, it was renewed before the first read.
-  await until(async () => (await renewal()) !== first, { ...patience, timeoutMs: 10_000 })
+  await until(async () => (await renewal()) !== first, { ...waitOptions, timeoutMs: 10_000 })
   await sleep(reportsWithinMs)
   const unready = async (): Promise<string | undefined> => {
     const pods = await probedPods(api, node.name)
     const waiting = pods.find(({ name, isReady }) => !isReady && before.includes(name))
     return waiting && `waiting for the pod ${waiting.name} on ${node.name}`
   }
-  await untilClear(unready, { ...patience, progress: context.progress })
+  await untilClear(unready, { ...waitOptions, progress: context.progress })
 }
 
 /** Static pods belong to no Service. */

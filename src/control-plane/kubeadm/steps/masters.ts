@@ -25,28 +25,28 @@ import {
 
 function kubeadmInput(
   { wanted, cluster }: StepContext,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   { name, address }: HostNode,
 ): KubeadmInput {
-  const names = namesToCertify(seen, wanted, cluster.spec.balancer)
+  const names = namesToCertify(observed, wanted, cluster.spec.balancer)
   return {
-    configuration: withMasters(seen.configuration, seen.endpoint, names),
-    identity: { name, address, port: seen.endpoint.port },
+    configuration: withMasters(observed.configuration, observed.endpoint, names),
+    identity: { name, address, port: observed.endpoint.port },
   }
 }
 
 /** Gives future masters the images and the cluster's keys, and makes their own certificates and kubeconfigs. Starts nothing. */
 export async function prepareMasters(context: StepContext, names: readonly string[]): Promise<void> {
   const { agents } = context
-  const seen = await context.observe()
-  const model = workingMaster(context, seen)
-  const { pods } = masterHost(seen, model.node)
+  const observed = await context.observe()
+  const model = workingMaster(context, observed)
+  const { pods } = masterHost(observed, model.node)
   const images = Object.values(pods).flatMap((text) =>
     containersOf(parsePod(text)).flatMap(({ image }) => image ?? []),
   )
-  const joining = nodesNamed(context, seen, names).map(({ node, host }) => ({
+  const joining = nodesNamed(context, observed, names).map(({ node, host }) => ({
     host,
-    input: kubeadmInput(context, seen, node),
+    input: kubeadmInput(context, observed, node),
   }))
   // First, so that no host gets keys unless all can run a control plane.
   await Promise.all(joining.map(({ host, input }) => agents.run(host, 'pull-images', { ...input, images })))
@@ -60,21 +60,21 @@ export async function prepareMasters(context: StepContext, names: readonly strin
  */
 export async function followModel(
   context: StepContext,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   { node, host }: ConnectedNode,
   initialCluster?: string,
 ): Promise<Required<Manifests>> {
   const { agents } = context
-  const model = workingMaster(context, seen, node.name)
-  const source = masterHost(seen, model.node)
-  const edits = editsFileOn(seen.facts.get(source.name))
+  const model = workingMaster(context, observed, node.name)
+  const source = masterHost(observed, model.node)
+  const edits = editsFileOn(observed.facts.get(source.name))
   const needs = await readNeeds(model.host, source.pods, edits)
   const master = { name: source.name, host: model.host, files: await listNeeded(model.host, needs) }
   const { copies, blanks, problems } = await compareFiles(
     needs,
     master,
     host,
-    seen.facts.get(node.name)?.copied ?? [],
+    observed.facts.get(node.name)?.copied ?? [],
   )
   if (problems.length > 0) throw new InvalidInputError(`${node.name} cannot become a master`, problems)
   if (copies.length > 0)
@@ -88,15 +88,15 @@ export async function followModel(
       files: files.map((file) => ({ ...file, path: inheritedEditsFile })),
     })
   }
-  return manifestsFor(source, masterHost(seen, node), initialCluster)
+  return manifestsFor(source, masterHost(observed, node), initialCluster)
 }
 
 /** Gives the apiservers certificates with the endpoint's name and the address of every master. */
 export async function certifyMasters(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
-  for (const { node, host } of nodesNamed(context, seen, names)) {
-    await context.agents.run(host, 'certify', kubeadmInput(context, seen, node))
-    await untilServed(context, host, seen.endpoint.name)
+  const observed = await context.observe()
+  for (const { node, host } of nodesNamed(context, observed, names)) {
+    await context.agents.run(host, 'certify', kubeadmInput(context, observed, node))
+    await untilServed(context, host, observed.endpoint.name)
   }
 }
 
@@ -114,16 +114,16 @@ async function untilServed(
 
 /** One after the other, because each apiserver that starts keeps the others busy. */
 export async function startMasters(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
-  for (const next of nodesNamed(context, seen, names)) {
+  const observed = await context.observe()
+  for (const next of nodesNamed(context, observed, names)) {
     context.progress(next.node.name)
-    await startMaster(context, seen, next)
+    await startMaster(context, observed, next)
   }
 }
 
 async function startMaster(
   context: StepContext,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   { node, host }: ConnectedNode,
 ): Promise<void> {
   // One that only lacks its label keeps its manifests, and may be the only master.
@@ -132,17 +132,20 @@ async function startMaster(
     etcd: _,
     'kube-apiserver': apiserver,
     ...controllers
-  }: Manifests = isComplete ? {} : await followModel(context, seen, { node, host })
+  }: Manifests = isComplete ? {} : await followModel(context, observed, { node, host })
   if (apiserver) await context.agents.run(host, 'start-pods', { manifests: { 'kube-apiserver': apiserver } })
   await untilReady(context, host)
-  const nodes = seen.nodes.map((other) => (other.name === node.name ? asMaster(other) : other))
-  await routeApi(context, { node, host }, seen, apiRoute(asMaster(node), nodes, context.wanted))
+  const nodes = observed.nodes.map((other) => (other.name === node.name ? asMaster(other) : other))
+  await routeApi(context, { node, host }, observed, apiRoute(asMaster(node), nodes, context.wanted))
   await restartKubelet(context, { node, host })
   await context.agents.run(host, 'start-pods', { manifests: controllers })
   const api = await context.api()
   // The label comes last, because it says that the master is complete.
   await restartKubeProxy(api, node.name)
-  await markNode(api, node.name, { isMaster: true, isTainted: taintsNewMasters(seen.nodes, context.wanted) })
+  await markNode(api, node.name, {
+    isMaster: true,
+    isTainted: taintsNewMasters(observed.nodes, context.wanted),
+  })
   // Without a pod network, no node is ready.
   if (node.notReady) return
   const reason = await untilClear(async () => whyNotReady(await api.get<Node>(nodePath(node.name))), {

@@ -21,8 +21,12 @@ const joining = { timeoutMs: 10 * 60_000, everyMs: 200 }
 const settleMs = 6_000
 
 /** The member of a master that works, other than this node's. */
-async function otherMember(context: StepContext, seen: ObservedCluster, node: HostNode): Promise<EtcdClient> {
-  const { memberId } = workingMaster(context, seen, node.name).node
+async function otherMember(
+  context: StepContext,
+  observed: ObservedCluster,
+  node: HostNode,
+): Promise<EtcdClient> {
+  const { memberId } = workingMaster(context, observed, node.name).node
   const { clients, masters, members } = await context.etcd()
   const name = members.find(({ id }) => id === memberId)?.name
   return clients.of(masters.find(({ seat }) => seat === name) ?? { address: '' }, 'main')
@@ -30,27 +34,27 @@ async function otherMember(context: StepContext, seen: ObservedCluster, node: Ho
 
 /** Adds one member after the other: as a learner that copies the data first, then with a vote. */
 export async function addMembers(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
-  const nodes = nodesNamed(context, seen, names)
+  const observed = await context.observe()
+  const nodes = nodesNamed(context, observed, names)
   // A learner of an interrupted command comes first, because etcd takes only one at a time.
   nodes.sort((one, other) => Number(!!other.node.member) - Number(!!one.node.member))
-  for (const next of nodes) await addMember(context, seen, next, next === nodes.at(-1) ? 0 : settleMs)
+  for (const next of nodes) await addMember(context, observed, next, next === nodes.at(-1) ? 0 : settleMs)
 }
 
 async function addMember(
   context: StepContext,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   { node, host }: ConnectedNode,
   pauseMs: number,
 ): Promise<void> {
   context.progress(`${node.name} copies the data`)
-  const etcd = await otherMember(context, seen, node)
+  const etcd = await otherMember(context, observed, node)
   const list = async (): Promise<EtcdMember[]> => (await etcd.memberList()).members
   const own = async (): Promise<EtcdMember | undefined> =>
     (await list()).find(({ peerUrls }) => peerUrls.includes(peerUrl(node)))
   // A member without a manifest has lost its data, and must not come back under the same ID.
   if (node.member && node.member !== 'unstarted' && !node.manifests.includes('etcd'))
-    await removeMember(context, seen, node)
+    await removeMember(context, observed, node)
   const { id, name } = await retry(
     async () => (await own()) ?? etcd.memberAdd({ peerUrls: [peerUrl(node)], isLearner: true }),
     changing,
@@ -59,7 +63,7 @@ async function addMember(
     const peers = (await retry(list, changing)).flatMap((member) =>
       member.peerUrls.map((url) => `${member.name || node.name}=${url}`),
     )
-    const { etcd: manifest } = await followModel(context, seen, { node, host }, peers.join(','))
+    const { etcd: manifest } = await followModel(context, observed, { node, host }, peers.join(','))
     await context.agents.run(host, 'start-member', { manifest })
   }
   await retry(async () => {
@@ -73,9 +77,13 @@ async function addMember(
 }
 
 /** If the leader left, writes would wait for an election. */
-export async function handOver(context: StepContext, seen: ObservedCluster, node: HostNode): Promise<void> {
-  const own = seen.etcd.statuses.find(({ status }) => status && status.memberId === node.memberId)
-  const { memberId } = workingMaster(context, seen, node.name).node
+export async function handOver(
+  context: StepContext,
+  observed: ObservedCluster,
+  node: HostNode,
+): Promise<void> {
+  const own = observed.etcd.statuses.find(({ status }) => status && status.memberId === node.memberId)
+  const { memberId } = workingMaster(context, observed, node.name).node
   if (!own || !memberId) return
   const client = (await context.etcd()).clients.of(own.machine, 'main')
   await retry(
@@ -86,14 +94,14 @@ export async function handOver(context: StepContext, seen: ObservedCluster, node
 
 export async function removeMember(
   context: StepContext,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   node: HostNode,
 ): Promise<void> {
   const { memberId } = node
   if (!memberId) return
-  const etcd = await otherMember(context, seen, node)
-  const leaderId = seen.etcd.statuses.find(({ serves }) => serves)?.status?.leaderId
-  const leader = seen.nodes.find((one) => one.memberId === leaderId && !one.unreachable)
+  const etcd = await otherMember(context, observed, node)
+  const leaderId = observed.etcd.statuses.find(({ serves }) => serves)?.status?.leaderId
+  const leader = observed.nodes.find((one) => one.memberId === leaderId && !one.unreachable)
   // Not every kernel can close these connections, and doing so only saves seconds.
   if (node.memberError && leader)
     await endConnections(connected(context, leader).host, 'main', node.address).catch(() => {})

@@ -19,23 +19,23 @@ const resetTimeoutMs = 10 * 60_000
 
 /** Removes workers from the cluster. A dead one only loses its Node; one that answers is also reset. */
 export async function removeHosts(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
+  const observed = await context.observe()
   for (const { name, host } of hostsNamed(context, names)) {
-    const node = seen.nodes.find((one) => one.name === name)
-    for (const last of mastersToUntaint(seen.nodes, names)) {
+    const node = observed.nodes.find((one) => one.name === name)
+    for (const last of mastersToUntaint(observed.nodes, names)) {
       context.progress(`no worker remains, so ${last.name} runs pods from now on`)
       await markNode(await context.api(), last.name, { isMaster: true, isTainted: false })
     }
     if (node && !node.unreachable) await drain(context, name)
-    const isOurs = (own: HostFacts): boolean => !isForeign(name, own, seen)
+    const isOurs = (own: HostFacts): boolean => !isForeign(name, own, observed)
     if (node ? !node.unreachable : await readHostFacts(host).then(isOurs, () => false)) {
       context.progress('kubeadm resets it')
       await context.agents.run(host, 'name-endpoint', {
-        name: seen.endpoint.name,
+        name: observed.endpoint.name,
         address: undefined,
         isReleased: true,
       })
-      if (seen.facts.get(name)?.fingerprint) await context.agents.run(host, 'forget-settings')
+      if (observed.facts.get(name)?.fingerprint) await context.agents.run(host, 'forget-settings')
       await removeAgent(context, host)
       await host.run(['sh', '-c', resetScript, 'sh', context.cluster.spec.networking.serviceCidr], {
         timeoutMs: resetTimeoutMs,

@@ -5,7 +5,7 @@ import type { KubeApi } from '../../../kube/api/api.ts'
 import { isReady, type Pod } from '../../../kube/api/objects.ts'
 import { borrowsKubeconfig, hasEnded, isOfDaemonSet, workloadName } from '../observe/pod-clients.ts'
 
-const patience = { timeoutMs: 5 * 60_000, everyMs: 500 }
+const waitOptions = { timeoutMs: 5 * 60_000, everyMs: 500 }
 
 /**
  * Restarts the pods of DaemonSets that use a kubeconfig of kube-proxy or of their node, one at a time. They would keep its
@@ -34,7 +34,7 @@ export async function restartBorrowers(
     }
     progress(`${name} restarts on ${node}`)
     await api.delete(`${folder}/${pod.metadata?.name}`)
-    const reason = isReady(pod) ? await untilClear(() => obstacle().catch(messageOf), patience) : undefined
+    const reason = isReady(pod) ? await untilClear(() => obstacle().catch(messageOf), waitOptions) : undefined
     if (reason) throw new Error(`${name} does not work again on ${node}: ${reason}`)
   }
 }

@@ -10,57 +10,57 @@ import { type ConnectedNode, nodesNamed, type StepContext, workingMaster } from 
 
 /** Turns masters into workers while their pods keep running. Of a dead one, only the member is removed. */
 export async function retireMasters(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
-  const { name } = seen.endpoint
-  for (const leaving of nodesNamed(context, seen, names)) {
+  const observed = await context.observe()
+  const { name } = observed.endpoint
+  for (const leaving of nodesNamed(context, observed, names)) {
     const { node, host } = leaving
     if (node.unreachable) {
-      await removeMember(context, seen, node)
+      await removeMember(context, observed, node)
       continue
     }
     await context.agents.run(host, 'name-endpoint', {
       name,
-      address: workingMaster(context, seen, node.name).node.address,
+      address: workingMaster(context, observed, node.name).node.address,
     })
-    await pointKubelet(context, leaving, urlOf(seen.endpoint))
-    await leaveControlPlane(context, seen, leaving, { keepsData: true })
-    await becomeWorker(context, seen, leaving)
+    await pointKubelet(context, leaving, urlOf(observed.endpoint))
+    await leaveControlPlane(context, observed, leaving, { keepsData: true })
+    await becomeWorker(context, observed, leaving)
   }
 }
 
 /** Ends a master's components and takes its keys away. Its kubelet must already use another master. */
 export async function leaveControlPlane(
   context: StepContext,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   { node, host }: ConnectedNode,
   { keepsData, forgetsSettings = false }: { keepsData: boolean; forgetsSettings?: boolean },
 ): Promise<void> {
-  await handOver(context, seen, node)
+  await handOver(context, observed, node)
   context.progress('its apiserver stops')
   await context.agents.run(host, 'end-apiserver')
   context.progress('its member leaves etcd')
   // A member that stops before it has left counts as lost.
-  await removeMember(context, seen, node)
+  await removeMember(context, observed, node)
   // While its manifest of etcd exists, an interrupted command finds it again.
   await markNode(await context.api(), node.name, { isMaster: false, isTainted: false })
-  if (forgetsSettings && seen.facts.get(node.name)?.fingerprint)
+  if (forgetsSettings && observed.facts.get(node.name)?.fingerprint)
     await context.agents.run(host, 'forget-settings')
   await context.agents.run(host, 'forget-master', { keepsData })
 }
 
 async function becomeWorker(
   context: StepContext,
-  seen: ObservedCluster,
+  observed: ObservedCluster,
   { node, host }: ConnectedNode,
 ): Promise<void> {
   const { member: _, gateway: _gateway, wasPromoted: _promoted, ...rest } = node
   const worker = { ...rest, manifests: [], isMarked: false }
-  const nodes = seen.nodes.map((other) => (other.name === node.name ? worker : other))
+  const nodes = observed.nodes.map((other) => (other.name === node.name ? worker : other))
   await stopBalancer(host)
   await routeApi(
     context,
     { node, host },
-    seen,
+    observed,
     apiRoute(worker, nodes, context.wanted, context.cluster.spec.balancer),
   )
   await restartKubelet(context, { node, host })

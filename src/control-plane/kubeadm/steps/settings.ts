@@ -50,24 +50,25 @@ async function storedSettings(
 export async function configureHosts(context: StepContext, names: readonly string[]): Promise<void> {
   for (const name of names) {
     const role = context.wanted.includes(name) ? 'master' : 'node'
-    const seen = role === 'master' ? await untilOthersWork(context, name) : await context.observe()
+    const observed = role === 'master' ? await untilOthersWork(context, name) : await context.observe()
     const stored = await storedSettings(context, role)
-    const fields = changedSettings(seen.facts.get(name)?.fingerprint, stored.fingerprint)
+    const fields = changedSettings(observed.facts.get(name)?.fingerprint, stored.fingerprint)
     const changes = (...some: string[]): boolean => some.some((field) => fields.includes(field))
-    for (const one of nodesNamed(context, seen, [name])) {
-      const hasPeers = isMaster(one.node) && seen.nodes.some((node) => node !== one.node && isMaster(node))
-      if (hasPeers && changes('etcd')) await handOver(context, seen, one.node)
+    for (const one of nodesNamed(context, observed, [name])) {
+      const hasPeers =
+        isMaster(one.node) && observed.nodes.some((node) => node !== one.node && isMaster(node))
+      if (hasPeers && changes('etcd')) await handOver(context, observed, one.node)
       context.progress('its components restart if their settings change')
       const { networking } = context.cluster.spec
       const apply = () =>
         context.agents.run(one.host, 'apply-settings', {
           ...stored,
           networking,
-          kubernetesVersion: seen.version,
+          kubernetesVersion: observed.version,
         })
       const mayRestartKubelet = changes('kubelet', 'kubeletExtraArgs', 'featureGates', 'files')
-      const gently = hasPeers ? () => whileDrained(context, seen, one.node, apply) : apply
-      await (mayRestartKubelet ? keepingPodsReady(context, one, gently) : gently())
+      const applyDrained = hasPeers ? () => whileDrained(context, observed, one.node, apply) : apply
+      await (mayRestartKubelet ? keepingPodsReady(context, one, applyDrained) : applyDrained())
     }
   }
 }
@@ -86,15 +87,15 @@ export async function whileDrained(
   action: () => Promise<unknown>,
 ): Promise<void> {
   const balancers = nodes.filter(({ targets, unreachable }) => targets.length > 0 && !unreachable)
-  const tell = (task: (one: ConnectedNode) => Promise<unknown>) =>
+  const onBalancers = (task: (one: ConnectedNode) => Promise<unknown>) =>
     inBatches(balancers, hostsAtOnce, (node) =>
       task(connected(context, node)).catch((error: unknown) => context.progress(messageOf(error))),
     )
-  await tell(({ node, host }) =>
+  await onBalancers(({ node, host }) =>
     context.agents.run(host, 'drain-apiserver', { address: node === master ? ownApiserver : master.address }),
   )
   await sleep(lastRequestsMs)
-  await action().finally(() => tell(({ host }) => context.agents.run(host, 'end-drain')))
+  await action().finally(() => onBalancers(({ host }) => context.agents.run(host, 'end-drain')))
 }
 
 async function askIfReady(context: StepContext, node: HostNode): Promise<void> {
@@ -104,17 +105,17 @@ async function askIfReady(context: StepContext, node: HostNode): Promise<void> {
 
 /** Waits until this master may restart. @throws HoldfastError `cluster-incomplete` */
 export async function untilOthersWork(context: StepContext, name: string): Promise<ObservedCluster> {
-  let seen: ObservedCluster | undefined
+  let observed: ObservedCluster | undefined
   const obstacle = async (): Promise<string | undefined> => {
-    seen = await context.observe()
+    observed = await context.observe()
     // The task of a killed command may still be restarting its control plane.
-    const busy = seen.nodes.find(
-      (node) => node.name !== name && node.member && seen?.facts.get(node.name)?.isConfiguring,
+    const busy = observed.nodes.find(
+      (node) => node.name !== name && node.member && observed?.facts.get(node.name)?.isConfiguring,
     )
     if (busy) return `the settings of ${busy.name} are still changing`
     return (
-      whyNotRestart(seen.nodes, name) ??
-      whyNoOtherApiserver(seen.nodes, name, (node) => askIfReady(context, node))
+      whyNotRestart(observed.nodes, name) ??
+      whyNoOtherApiserver(observed.nodes, name, (node) => askIfReady(context, node))
     )
   }
   const reason = await untilClear(() => obstacle().catch(messageOf), {
@@ -122,7 +123,7 @@ export async function untilOthersWork(context: StepContext, name: string): Promi
     everyMs: 2_000,
     progress: context.progress,
   })
-  if (seen && reason === undefined) return seen
+  if (observed && reason === undefined) return observed
   throw new HoldfastError('cluster-incomplete', `${name} was not changed: ${reason}`, {
     remedy: 'Once that is fixed, run the same command again to continue.',
     exitCode: 3,
@@ -131,10 +132,10 @@ export async function untilOthersWork(context: StepContext, name: string): Promi
 
 /** Writes the settings that the masters have into kubeadm's configuration. */
 export async function recordSettings(context: StepContext): Promise<void> {
-  const seen = await context.observe()
+  const observed = await context.observe()
   const { record, fingerprint } = await storedSettings(context, 'master')
-  const model = seen.nodes.find((node) => {
-    const own = seen.facts.get(node.name)
+  const model = observed.nodes.find((node) => {
+    const own = observed.facts.get(node.name)
     return own && isMaster(node) && changedSettings(own.fingerprint, fingerprint).length === 0
   })
   if (!model) throw new Error('No master has the declared settings')
@@ -142,15 +143,17 @@ export async function recordSettings(context: StepContext): Promise<void> {
   const manifests = text === undefined ? {} : editsFormat.parse(text, editsFile).manifests
   const changes = masterManifests.flatMap((component) => {
     const base = manifests[component]?.before
-    return base ? [[component, changeOf(base, component, record, { kubernetesVersion: seen.version })]] : []
+    return base
+      ? [[component, changeOf(base, component, record, { kubernetesVersion: observed.version })]]
+      : []
   })
-  const former = seen.recorded?.controlPlane?.edits ?? {}
-  const { configuration, edits } = withChanges(seen.configuration, former, Object.fromEntries(changes))
+  const former = observed.recorded?.controlPlane?.edits ?? {}
+  const { configuration, edits } = withChanges(observed.configuration, former, Object.fromEntries(changes))
   const digest = controlPlaneDigest(fingerprint)
   await (await context.api()).patch(configMapPath('kubeadm-config'), {
     data: {
       ClusterConfiguration: writeClusterConfiguration(configuration),
-      ...recordedData({ ...seen.recorded, controlPlane: digest ? { digest, edits } : undefined }),
+      ...recordedData({ ...observed.recorded, controlPlane: digest ? { digest, edits } : undefined }),
     },
   })
 }

@@ -57,7 +57,7 @@ export async function copyAgents(context: StepContext, names: readonly string[])
 /** Starts the resident agents, or restarts them with new settings. Pods keep running. */
 export async function startAgents(context: StepContext, names: readonly string[]): Promise<void> {
   const { cluster, agents } = context
-  const seen = await context.observe()
+  const observed = await context.observe()
   const desired = await desiredAgentSettings(context.store, cluster, await agents.sha256())
   const hasPodNetwork = !isPlugin(cluster.spec.networking.kind)
   const api = await context.api()
@@ -66,13 +66,17 @@ export async function startAgents(context: StepContext, names: readonly string[]
     ...(hasPodNetwork ? ofPolicies : []),
   ])
     await api.patch(pathOf(right), right, { type: 'apply' })
-  await inBatches(nodesNamed(context, seen, names), hostsAtOnce, async ({ node, host }) => {
-    const settings = settingsFor(desired, { ...node, role: isMaster(node) ? 'master' : 'node' }, seen.facts)
+  await inBatches(nodesNamed(context, observed, names), hostsAtOnce, async ({ node, host }) => {
+    const settings = settingsFor(
+      desired,
+      { ...node, role: isMaster(node) ? 'master' : 'node' },
+      observed.facts,
+    )
     await agents.install(host)
     if (node.endpointAddress)
-      await agents.run(host, 'name-endpoint', { name: seen.endpoint.name, address: node.endpointAddress })
-    if (node.endpointAddress && isOutdated(seen.facts.get(node.name)?.balancer))
-      await routeApi(context, { node, host }, seen, { ...node, address: node.endpointAddress })
+      await agents.run(host, 'name-endpoint', { name: observed.endpoint.name, address: node.endpointAddress })
+    if (node.endpointAddress && isOutdated(observed.facts.get(node.name)?.balancer))
+      await routeApi(context, { node, host }, observed, { ...node, address: node.endpointAddress })
     if (node.isGuarded) await agents.run(host, 'guard-etcd')
     if (isMaster(node)) await provideEtcdutl(context, host)
     await host.writeFile(unitFile(agentUnit), unit, { mode: 0o644 })

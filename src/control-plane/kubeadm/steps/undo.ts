@@ -79,8 +79,8 @@ export async function readConversion(store: StateStore, cluster: string): Promis
 }
 
 /** Undefined if Holdfast has changed the cluster already. Pure. */
-export function originalOf(seen: ObservedCluster): Original | undefined {
-  const { nodes, facts, configuration, endpoint } = seen
+export function originalOf(observed: ObservedCluster): Original | undefined {
+  const { nodes, facts, configuration, endpoint } = observed
   if (isManaged(nodes) || isForMasters(configuration, endpoint)) return undefined
   const entries = nodes.flatMap(({ name, endpointAddress }) => {
     const servers = facts.get(name)?.servers
@@ -89,7 +89,7 @@ export function originalOf(seen: ObservedCluster): Original | undefined {
   return {
     endpoint: endpoint.name,
     fields: endpointFieldsOf(configuration),
-    servers: serversIn(seen),
+    servers: serversIn(observed),
     nodes: Object.fromEntries(entries),
   }
 }
@@ -98,15 +98,15 @@ export function originalOf(seen: ObservedCluster): Original | undefined {
 export async function restoreEndpoint(context: StepContext, names: readonly string[]): Promise<void> {
   const original = (await readConversion(context.store, context.cluster.metadata.name))?.original
   if (!original) throw new Error('there is no record of the cluster before its conversion')
-  const seen = await context.observe()
+  const observed = await context.observe()
   const api = await context.api()
-  const nodes = nodesNamed(context, seen, names)
-  await setServers(api, seen, original.servers)
+  const nodes = nodesNamed(context, observed, names)
+  await setServers(api, observed, original.servers)
   for (const { node, host } of nodes) {
     context.progress(node.name)
     // A node that joined later uses what a new one would have got.
     const { servers, endpointAddress } = original.nodes[node.name] ?? {
-      servers: { 'kubelet.conf': original.servers['cluster-info'] ?? seen.server },
+      servers: { 'kubelet.conf': original.servers['cluster-info'] ?? observed.server },
     }
     await pointKubelet(context, { node, host }, servers)
     await context.agents.run(host, 'name-endpoint', {
@@ -115,12 +115,12 @@ export async function restoreEndpoint(context: StepContext, names: readonly stri
       isReleased: true,
     })
   }
-  if (seen.nodes.some(({ targets, gateway }) => targets.length > 0 || gateway)) {
-    await Promise.all([restartKubeProxies(api, seen), sleep(hostsFileCacheMs)])
-    await restartBorrowers(api, seen.nodes, context.progress)
+  if (observed.nodes.some(({ targets, gateway }) => targets.length > 0 || gateway)) {
+    await Promise.all([restartKubeProxies(api, observed), sleep(hostsFileCacheMs)])
+    await restartBorrowers(api, observed.nodes, context.progress)
   }
-  const configuration = withEndpointFields(seen.configuration, original.fields)
-  if (isForMasters(seen.configuration, seen.endpoint)) await writeConfiguration(api, configuration)
+  const configuration = withEndpointFields(observed.configuration, original.fields)
+  if (isForMasters(observed.configuration, observed.endpoint)) await writeConfiguration(api, configuration)
   for (const { host } of nodes) {
     await stopGateway(host)
     await stopBalancer(host)
@@ -132,17 +132,17 @@ export async function restoreEndpoint(context: StepContext, names: readonly stri
  * worker's settings.
  */
 export async function undoMasters(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
-  for (const one of nodesNamed(context, seen, names))
+  const observed = await context.observe()
+  for (const one of nodesNamed(context, observed, names))
     await (one.node.unreachable
-      ? removeMember(context, seen, one.node)
-      : leaveControlPlane(context, seen, one, { keepsData: false, forgetsSettings: true }))
+      ? removeMember(context, observed, one.node)
+      : leaveControlPlane(context, observed, one, { keepsData: false, forgetsSettings: true }))
 }
 
 /** Backups that the agents took stay. */
 export async function restoreHosts(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
-  for (const { node, host } of nodesNamed(context, seen, names)) {
+  const observed = await context.observe()
+  for (const { node, host } of nodesNamed(context, observed, names)) {
     if (node.wasPromoted) await context.agents.run(host, 'restore-certificate')
     await removeUnits(host, { stop: [agentUnit], files: [guardFile, originalEtcdManifest, eventsFile] })
     await removeAgent(context, host)

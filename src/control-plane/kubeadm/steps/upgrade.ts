@@ -49,28 +49,32 @@ export const unfinishedNodes = ({ facts }: Pick<ObservedCluster, 'facts'>): stri
 
 /** kubeadm's documented way: https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-upgrade/ */
 export async function upgradeNodes(context: StepContext, names: readonly string[]): Promise<void> {
-  const seen = await context.observe()
-  for (const next of nodesNamed(context, seen, names)) await upgradeNode(context, seen, next)
+  const observed = await context.observe()
+  for (const next of nodesNamed(context, observed, names)) await upgradeNode(context, observed, next)
 }
 
-async function upgradeNode(context: StepContext, seen: ObservedCluster, one: ConnectedNode): Promise<void> {
+async function upgradeNode(
+  context: StepContext,
+  observed: ObservedCluster,
+  one: ConnectedNode,
+): Promise<void> {
   const { node, host } = one
   const version = context.cluster.spec.kubernetesVersion
-  const configuration = withEtcdImage(seen, version)
-  const isFirst = isMaster(node) && seen.version !== version
+  const configuration = withEtcdImage(observed, version)
+  const isFirst = isMaster(node) && observed.version !== version
   const addons = await readAddons(await context.api())
   const upgraded = { ...configuration, kubernetesVersion: `v${version}` }
   const prepare = (other: ConnectedNode): Promise<void> =>
-    prepareNode(context, seen, other, upgraded, !!addons['kube-proxy'])
+    prepareNode(context, observed, other, upgraded, !!addons['kube-proxy'])
   // Everything that may fail on any node runs before the first change.
-  const prepared = isFirst ? seen.nodes.filter(({ unreachable }) => !unreachable) : [node]
+  const prepared = isFirst ? observed.nodes.filter(({ unreachable }) => !unreachable) : [node]
   for (const other of prepared) await prepare(connected(context, other))
 
   const installation = await readInstallation(host)
   await host.writeFile(patchFile, JSON.stringify(keepingPatch(installation.config ?? {})))
   if (installation.isOwn) await copyPrograms(context, host, version, ['kubeadm', 'kubectl'])
   context.progress(isMaster(node) ? 'its control plane restarts' : 'its configuration')
-  if (isFirst && configuration !== seen.configuration)
+  if (isFirst && configuration !== observed.configuration)
     await writeConfiguration(await context.api(), configuration)
   const verb = isFirst ? ['apply', `v${version}`, '--yes'] : ['node']
   // The plan has run the preflight.
@@ -209,9 +213,9 @@ async function untilSteady(
   const api = kubeApi(await apiserverOn(host))
   let since = Date.now()
   const obstacle = async (): Promise<string | undefined> => {
-    const fault = await api.rawGet('/readyz', { timeoutMs: 5_000 }).then(() => undefined, messageOf)
-    if (fault) since = Date.now()
-    return fault ?? (Date.now() - since < steadyMs ? 'it keeps restarting' : undefined)
+    const problem = await api.rawGet('/readyz', { timeoutMs: 5_000 }).then(() => undefined, messageOf)
+    if (problem) since = Date.now()
+    return problem ?? (Date.now() - since < steadyMs ? 'it keeps restarting' : undefined)
   }
   const reason = await untilClear(obstacle, { timeoutMs: returnTimeoutMs, everyMs: 500 }).finally(() =>
     api.close(),
