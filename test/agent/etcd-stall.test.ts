@@ -10,9 +10,9 @@ function member() {
     async () => progress,
     () => nowMs,
   )
-  const observe = (seconds: number, seen: Partial<Parameters<typeof watch.observe>[0]> = {}) => {
+  const observe = (seconds: number, health: Partial<Parameters<typeof watch.observe>[0]> = {}) => {
     nowMs = seconds * 1000
-    return watch.observe({ healthy: false, quorum: true, others: 7, ...seen })
+    return watch.observe({ healthy: false, quorum: true, others: 7, ...health })
   }
   return {
     observe,
@@ -34,12 +34,12 @@ test.each<[string, Parameters<ReturnType<typeof member>['observe']>[1], Progress
   ['serves', { healthy: true, quorum: true }, { applied: 7, busy: false }],
   ['has nobody to follow', { healthy: false, quorum: false }, { applied: 7, busy: false }],
   ['takes over a snapshot, or defragments', undefined, { applied: 7, busy: true }],
-])('one that %s is not stalled, and time counts from anew', async (_, seen, said) => {
+])('one that %s is not stalled, and time counts from anew', async (_, health, said) => {
   const { observe, says } = member()
   await observe(0)
   says(said)
 
-  expect(await observe(60, seen)).toBeUndefined()
+  expect(await observe(60, health)).toBeUndefined()
 
   says({ applied: 7, busy: false })
   expect(await observe(61)).toEqual({ ms: 0, restarts: 0, silent: false, follows: false })

@@ -13,18 +13,18 @@ test('a master reports a component that stays unhealthy, and its recovery, once 
   }
   let isWell = false
   const api = async () => ({ patch }) as Pick<KubeApi, 'patch'>
-  const look = ownHealth(
+  const check = ownHealth(
     'a',
     api,
     () => essence(own),
     async (url) => isWell || !url.includes(':10259'),
   )
 
-  for (let count = 0; count < 2; count += 1) await look()
+  for (let count = 0; count < 2; count += 1) await check()
   expect(written).toEqual([])
-  for (let count = 0; count < 3; count += 1) await look()
+  for (let count = 0; count < 3; count += 1) await check()
   isWell = true
-  for (let count = 0; count < 3; count += 1) await look()
+  for (let count = 0; count < 3; count += 1) await check()
 
   expect(written).toEqual(['True: kube-scheduler', expect.stringMatching(/^False/)])
 })

@@ -1,4 +1,5 @@
-import type { KubeApi } from '../../kube/api/api.ts'
+import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
+import { createWarningEvent } from '../../kube/api/kubernetes-event.ts'
 import type { ClusterSpec } from '../../spec/types.ts'
 import type { Duty } from '../controller.ts'
 import type { Manifest } from '../installed/manifest.ts'
@@ -20,4 +21,21 @@ export interface Addon {
   serve?(duty: Duty): void
   /** Removes what it added to users' objects. Called repeatedly while the add-on is disabled. */
   withdraw?(api: KubeApi): Promise<void>
+}
+
+/**
+ * Tells users why their objects are waiting. Each reason is reported once as an event, which `kubectl describe`
+ * shows.
+ */
+export function warningEvents(
+  { api }: Duty,
+  reason: string,
+): (kind: string, object: KubeObject, message: string) => Promise<void> {
+  const reported = new Map<string, string>()
+  return async (kind, { metadata }, message) => {
+    const { namespace, name = '', uid = '' } = metadata ?? {}
+    if (reported.get(uid) === message) return
+    await createWarningEvent(await api(), { about: { kind, namespace, name, uid }, reason, message })
+    reported.set(uid, message)
+  }
 }

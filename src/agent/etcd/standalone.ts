@@ -13,8 +13,7 @@ import { commitWholeLog } from '../../kube/etcd/wal.ts'
 import { command, toolsPath } from '../command.ts'
 import { folders } from '../context.ts'
 import { longestTaskMs } from '../tasks/protocol.ts'
-import { readEtcdClientPki } from './pki.ts'
-import { saveSnapshot } from './snapshot.ts'
+import { etcdFiles, readEtcdClientPki } from './pki.ts'
 
 /** The first two ports that no member uses. */
 const [peerUrl, clientUrl] = ['https://127.0.0.1:2384', 'https://127.0.0.1:2385']
@@ -125,4 +124,23 @@ function aloneFlags(dir: string): string[] {
     '--quota-backend-bytes=-1',
     '--log-level=error',
   ]
+}
+
+/**
+ * Saves a member's snapshot. It ends with a checksum, which `etcdutl snapshot restore` verifies. etcd's JSON gateway would
+ * take four times as long.
+ * @throws HostCommandError; the file does not exist then
+ */
+export async function saveSnapshot(url: string, file: string, timeoutMs: number): Promise<void> {
+  const flags = [
+    `--endpoints=${url}`,
+    `--cacert=${etcdFiles.ca}`,
+    `--cert=${etcdFiles.clientCert}`,
+    `--key=${etcdFiles.clientKey}`,
+    '--dial-timeout=20s',
+  ]
+  await rm(file, { force: true })
+  await command('etcdctl', [...flags, 'snapshot', 'save', file], { timeoutMs }).finally(() =>
+    rm(`${file}.part`, { force: true }),
+  )
 }

@@ -14,9 +14,9 @@ import {
   probes,
   provideRoot,
   type RootedService,
+  removeUnits,
   startService,
 } from './steps/rooted-service.ts'
-import { removeUnits } from './steps/units.ts'
 
 /** A fleet's front door on one host: HAProxy, and keepalived for the address that several such hosts share. */
 

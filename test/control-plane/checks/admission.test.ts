@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { nothingBlocks } from '../../../src/control-plane/checks/admission.ts'
 import { blockerIn } from '../../../src/kube/api/admission.ts'
-import { contextOf, healthy, type Seen } from './support.ts'
+import { contextOf, healthy, type Observed } from './support.ts'
 
 const down =
   'Internal error occurred: failed calling webhook "policy.example.com": failed to call webhook: Post "https://hook.a.svc:443/?timeout=5s": no endpoints available for service "hook"'
@@ -31,11 +31,11 @@ test.each([
 })
 
 /** Dry runs whose path matches are refused with `message`. */
-function run(seen: Seen, refused = /^$/, message = down) {
+function run(observed: Observed, refused = /^$/, message = down) {
   const dryRun = vi.fn(async (_: string, path: string) => {
     if (refused.test(path)) throw new Error(message)
   })
-  return { dryRun, outcome: nothingBlocks.run({ ...contextOf(seen), dryRun }) }
+  return { dryRun, outcome: nothingBlocks.run({ ...contextOf(observed), dryRun }) }
 }
 
 const daemonSets = '/apis/apps/v1/namespaces/kube-system/daemonsets'
@@ -57,26 +57,26 @@ test.each([
   [/leases/, 'the Lease of nodes-1'],
   [/certificatesigningrequests/, 'certificates for nodes-1'],
 ])('a webhook for %s is named while a node is not Ready', async (path, what) => {
-  const seen = healthy()
-  seen.nodes = seen.nodes.filter(({ metadata }) => metadata?.name !== 'nodes-1')
+  const observed = healthy()
+  observed.nodes = observed.nodes.filter(({ metadata }) => metadata?.name !== 'nodes-1')
 
-  expect(await run(seen).outcome).toMatchObject({ ok: true })
-  expect(await run(seen, path).outcome).toEqual({
+  expect(await run(observed).outcome).toMatchObject({ ok: true })
+  expect(await run(observed, path).outcome).toEqual({
     ok: false,
     reason: expect.stringContaining(`webhook "policy.example.com" blocks ${what} (`),
   })
 })
 
 test('a quota that keeps kube-proxy from a node is named, also if only its controller is refused', async () => {
-  const seen: Seen = { ...healthy(), objects: { [daemonSets]: [lacking('kube-proxy')] } }
+  const observed: Observed = { ...healthy(), objects: { [daemonSets]: [lacking('kube-proxy')] } }
   const named = { ok: false, reason: expect.stringContaining('quota "few" blocks the pods of kube-proxy') }
 
-  expect(await run(seen, /pods$/, quota).outcome).toEqual(named)
-  expect(await run(seen).outcome).toMatchObject({ ok: true })
-  seen.objects['/api/v1/namespaces/kube-system/events'] = [
+  expect(await run(observed, /pods$/, quota).outcome).toEqual(named)
+  expect(await run(observed).outcome).toMatchObject({ ok: true })
+  observed.objects['/api/v1/namespaces/kube-system/events'] = [
     { reason: 'FailedCreate', involvedObject: { uid: 'kube-proxy' }, message: quota },
   ]
-  expect(await run(seen).outcome).toEqual(named)
+  expect(await run(observed).outcome).toEqual(named)
 })
 
 test('what refuses an agent is named once, with everything it blocks', async () => {
@@ -90,7 +90,7 @@ test('what refuses an agent is named once, with everything it blocks', async () 
 })
 
 test('a webhook that keeps the controllers from leading is named, although nothing else is missing', async () => {
-  const renewed = (at: Date): Seen => {
+  const renewed = (at: Date): Observed => {
     const lease = { metadata: { name: 'kube-scheduler' }, spec: { renewTime: at.toISOString() } }
     return {
       ...healthy(),
@@ -132,7 +132,7 @@ test('a webhook that fails open is named if it is too slow for the controllers',
 
 test('a webhook behind an ExternalName Service gets a warning', async () => {
   const service = { namespace: 'a', name: 'hook' }
-  const behind = (type: string): Seen => ({
+  const behind = (type: string): Observed => ({
     ...healthy(),
     objects: {
       '/api/v1/services': [{ metadata: service, spec: { type } }],

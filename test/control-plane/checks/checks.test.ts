@@ -3,12 +3,12 @@ import { kubernetes } from '../../../src/base/constants.ts'
 import { clusterChecks } from '../../../src/control-plane/checks/list.ts'
 import { runChecks } from '../../../src/control-plane/checks/run.ts'
 import { declare } from '../../operations/support.ts'
-import { contextOf, healthy, type Seen } from './support.ts'
+import { contextOf, healthy, type Observed } from './support.ts'
 
-const results = (seen: Seen) => runChecks(clusterChecks, contextOf(seen))
+const results = (observed: Observed) => runChecks(clusterChecks, contextOf(observed))
 /** Names and reasons of the checks that did not pass. */
-const missing = async (seen: Seen) =>
-  (await results(seen)).filter((result) => !result.ok).map(({ name, reason }) => [name, reason])
+const missing = async (observed: Observed) =>
+  (await results(observed)).filter((result) => !result.ok).map(({ name, reason }) => [name, reason])
 
 describe('a healthy cluster', () => {
   test('passes every check, each with a reason', async () => {
@@ -21,36 +21,37 @@ describe('a healthy cluster', () => {
 })
 
 test('without declared workers masters need no taint, and the answer says that they run pods', async () => {
-  const seen = healthy()
-  seen.declaration = declare({ workers: 0 })
-  seen.inventory.machines.pop()
-  for (const node of seen.nodes) node.spec = {}
+  const observed = healthy()
+  observed.declaration = declare({ workers: 0 })
+  observed.inventory.machines.pop()
+  for (const node of observed.nodes) node.spec = {}
 
-  const masters = (await results(seen)).find(({ name }) => name === 'masters')
+  const masters = (await results(observed)).find(({ name }) => name === 'masters')
 
   expect(masters).toMatchObject({ ok: true, reason: expect.stringContaining('run your pods') })
 })
 
 test('masters take no taint before a worker that is declared later is ready', async () => {
-  const seen = healthy()
-  for (const node of seen.nodes) node.spec = {}
-  seen.nodes.pop()
+  const observed = healthy()
+  for (const node of observed.nodes) node.spec = {}
+  observed.nodes.pop()
 
-  expect((await missing(seen)).map(([name]) => name)).toEqual(['workers'])
+  expect((await missing(observed)).map(([name]) => name)).toEqual(['workers'])
 })
 
 test('what an operator stopped is no fault, and is named wherever something is missing because of it', async () => {
-  const seen = healthy()
+  const observed = healthy()
   const waiting = { 'stopped on purpose': 'etcd-main, kubelet' }
-  seen.heartbeats['master-b-1'] = { machine: 'master-b-1', at: '2026-01-01T00:00:00Z', waiting }
-  const [, target] = seen.targets ?? []
+  observed.heartbeats['master-b-1'] = { machine: 'master-b-1', at: '2026-01-01T00:00:00Z', waiting }
+  const [, target] = observed.targets ?? []
   if (target) target.up = false
-  seen.main.statuses = seen.main.statuses.filter(({ machine }) => machine.id !== 'master-b-1')
-  seen.silentApiservers['master-b-1'] = 'connect ECONNREFUSED'
-  seen.silentKubelets['master-b-1'] = 'connect ECONNREFUSED'
-  for (const object of [seen.nodes[1], seen.pods[1]]) if (object?.status) object.status.conditions = []
+  observed.main.statuses = observed.main.statuses.filter(({ machine }) => machine.id !== 'master-b-1')
+  observed.silentApiservers['master-b-1'] = 'connect ECONNREFUSED'
+  observed.silentKubelets['master-b-1'] = 'connect ECONNREFUSED'
+  for (const object of [observed.nodes[1], observed.pods[1]])
+    if (object?.status) object.status.conditions = []
 
-  const all = await results(seen)
+  const all = await results(observed)
 
   expect(all.filter(({ ok }) => !ok)).toEqual([])
   expect(all.filter(({ note }) => note === 'warning').map(({ name }) => name)).toEqual([
@@ -66,15 +67,15 @@ test('what an operator stopped is no fault, and is named wherever something is m
   )
 
   // Others that fail are still named.
-  seen.silentApiservers['master-c-1'] = 'connect ECONNREFUSED'
-  expect((await missing(seen)).map(([name]) => name)).toEqual(['apiservers'])
+  observed.silentApiservers['master-c-1'] = 'connect ECONNREFUSED'
+  expect((await missing(observed)).map(([name]) => name)).toEqual(['apiservers'])
 })
 
 describe('each fault is named by its own check', () => {
-  const faults: [string, (seen: Seen) => void, string[][]][] = [
+  const faults: [string, (observed: Observed) => void, string[][]][] = [
     [
       'a machine that is gone',
-      (seen) => seen.inventory.machines.pop(),
+      (observed) => observed.inventory.machines.pop(),
       [
         ['machines', 'nodes: 0 of 1 runs'],
         ['workers', '0 of 1 machines exist'],
@@ -82,46 +83,46 @@ describe('each fault is named by its own check', () => {
     ],
     [
       'an apiserver that is not ready',
-      (seen) => {
-        seen.readyz = '[-]etcd failed'
+      (observed) => {
+        observed.readyz = '[-]etcd failed'
       },
       [['endpoint', '[-]etcd failed']],
     ],
     [
       'one master whose apiserver does not answer',
-      (seen) => {
-        seen.silentApiservers['master-b-1'] = 'connect ECONNREFUSED'
+      (observed) => {
+        observed.silentApiservers['master-b-1'] = 'connect ECONNREFUSED'
       },
       [['apiservers', 'master-b-1: connect ECONNREFUSED']],
     ],
     [
       'a kubelet whose certificate is not signed yet',
-      (seen) => {
-        seen.silentKubelets['nodes-1'] = 'remote error: tls: internal error'
+      (observed) => {
+        observed.silentKubelets['nodes-1'] = 'remote error: tls: internal error'
       },
       [['kubelets', 'nodes-1: remote error: tls: internal error']],
     ],
     [
       'a balancer that misses a master',
-      (seen) => {
-        const target = seen.targets?.[1]
+      (observed) => {
+        const target = observed.targets?.[1]
         if (target) target.up = false
       },
       [['balancer', '2 of 3 up, down: master-b-1']],
     ],
     [
       'a master without its taint',
-      (seen) => {
-        const node = seen.nodes[0]
+      (observed) => {
+        const node = observed.nodes[0]
         if (node) node.spec = {}
       },
       [['masters', 'master-a-1 lacks its taint']],
     ],
     [
       'a master that keeps pods away although nobody else runs them',
-      (seen) => {
-        seen.declaration = declare({ workers: 0 })
-        seen.inventory.machines.pop()
+      (observed) => {
+        observed.declaration = declare({ workers: 0 })
+        observed.inventory.machines.pop()
       },
       [
         [
@@ -134,16 +135,16 @@ describe('each fault is named by its own check', () => {
     ],
     [
       'a master without its label',
-      (seen) => {
-        const node = seen.nodes[2]
+      (observed) => {
+        const node = observed.nodes[2]
         if (node) node.metadata = { name: 'master-c-1' }
       },
       [['masters', 'master-c-1 lacks its label']],
     ],
     [
       'a worker that is not Ready',
-      (seen) => {
-        const node = seen.nodes[3]
+      (observed) => {
+        const node = observed.nodes[3]
         if (node) {
           node.status = { conditions: [{ type: 'Ready', status: 'Unknown', message: 'kubelet is silent' }] }
         }
@@ -152,121 +153,129 @@ describe('each fault is named by its own check', () => {
     ],
     [
       'a machine that has not joined yet',
-      (seen) => seen.nodes.pop(),
+      (observed) => observed.nodes.pop(),
       [['workers', 'nodes-1 has not joined yet']],
     ],
     [
       'a learner',
-      (seen) => {
-        const member = seen.main.members[1]
+      (observed) => {
+        const member = observed.main.members[1]
         if (member) member.isLearner = true
       },
       [['etcd-main', 'b is still a learner; 2 of 3 voters']],
     ],
     [
       'a member that does not answer',
-      (seen) => {
-        const status = seen.events.statuses[2]
+      (observed) => {
+        const status = observed.events.statuses[2]
         if (status) status.status = undefined
       },
       [['etcd-events', 'c does not answer']],
     ],
     [
       'a member that hears its leader, but is not heard',
-      (seen) => {
-        const status = seen.main.statuses[1]
+      (observed) => {
+        const status = observed.main.statuses[1]
         if (status) status.serves = false
       },
       [['etcd-main', 'b answers, but serves no linearizable reads']],
     ],
     [
       'a member that was added and never started',
-      (seen) => {
-        const member = seen.main.members[0]
+      (observed) => {
+        const member = observed.main.members[0]
         if (member) member.name = ''
       },
       [['etcd-main', '0000000000000001 has not started']],
     ],
     [
       'an alarm',
-      (seen) => seen.main.statuses[0]?.status?.errors.push('NOSPACE'),
+      (observed) => observed.main.statuses[0]?.status?.errors.push('NOSPACE'),
       [['etcd-main', 'master-a-1: NOSPACE']],
     ],
     [
       'no leader',
-      (seen) => {
-        for (const { status } of seen.main.statuses) if (status) status.leaderId = '0000000000000000'
+      (observed) => {
+        for (const { status } of observed.main.statuses) if (status) status.leaderId = '0000000000000000'
       },
       [['etcd-main', 'no leader']],
     ],
     [
       'a member too many',
-      (seen) => {
-        const member = seen.main.members[0]
-        if (member) seen.main.members.push({ ...member, id: '0000000000000009', name: 'd' })
+      (observed) => {
+        const member = observed.main.members[0]
+        if (member) observed.main.members.push({ ...member, id: '0000000000000009', name: 'd' })
       },
       [['etcd-main', 'd does not answer; 4 of 3 voters']],
     ],
     [
       'a silent etcd',
-      (seen) => {
-        seen.events = { members: [], statuses: [] }
+      (observed) => {
+        observed.events = { members: [], statuses: [] }
       },
       [['etcd-events', 'no member answers']],
     ],
-    ['a kube-proxy that is missing', (seen) => seen.pods.pop(), [['kube-proxy', 'nodes-1: no pod yet']]],
+    [
+      'a kube-proxy that is missing',
+      (observed) => observed.pods.pop(),
+      [['kube-proxy', 'nodes-1: no pod yet']],
+    ],
     [
       'CoreDNS that is not Available',
-      (seen) => {
-        seen.coredns = undefined
+      (observed) => {
+        observed.coredns = undefined
       },
       [['coredns', 'it is not installed yet']],
     ],
     [
       'CoreDNS of the former version, though all machines are upgraded',
-      (seen) => {
-        seen.installedVersion = '1.30.0'
+      (observed) => {
+        observed.installedVersion = '1.30.0'
         const nodeInfo = { kubeletVersion: `v${kubernetes.defaultVersion}` }
-        for (const node of seen.nodes) node.status = { ...node.status, nodeInfo }
+        for (const node of observed.nodes) node.status = { ...node.status, nodeInfo }
       },
       [['coredns', 'it is still from Kubernetes 1.30.0']],
     ],
   ]
 
   test.each(faults)('%s', async (_, spoil, expected) => {
-    const seen = healthy()
-    spoil(seen)
+    const observed = healthy()
+    spoil(observed)
 
-    expect(await missing(seen)).toEqual(expected)
+    expect(await missing(observed)).toEqual(expected)
   })
 
   test('a machine that has not joined yet says what it waits for', async () => {
-    const seen = healthy()
-    seen.nodes.pop()
+    const observed = healthy()
+    observed.nodes.pop()
     const at = new Date(Date.now() - 12_000).toISOString()
-    seen.heartbeats['nodes-1'] = { machine: 'nodes-1', at, waiting: { join: 'there is no join token' } }
+    observed.heartbeats['nodes-1'] = { machine: 'nodes-1', at, waiting: { join: 'there is no join token' } }
 
-    expect(await missing(seen)).toEqual([
+    expect(await missing(observed)).toEqual([
       ['workers', 'nodes-1 has not joined yet: it waits for join: there is no join token (12 s ago)'],
     ])
   })
 
   test('founders that the others wait for', async () => {
-    const seen = healthy()
-    const { main } = seen.genesis
-    if (main) seen.genesis.main = { ...main, phase: 'forming' }
-    seen.inventory.machines = seen.inventory.machines.filter(({ id }) => id !== 'master-c-1')
-    for (const one of seen.main.statuses) one.status = undefined
+    const observed = healthy()
+    const { main } = observed.genesis
+    if (main) observed.genesis.main = { ...main, phase: 'forming' }
+    observed.inventory.machines = observed.inventory.machines.filter(({ id }) => id !== 'master-c-1')
+    for (const one of observed.main.statuses) one.status = undefined
     const at = new Date().toISOString()
-    seen.heartbeats['master-a-1'] = { machine: 'master-a-1', at, waiting: { 'etcd main': 'wait: b and c' } }
-    const reason = async () => (await results(seen)).find(({ name }) => name === 'founding')?.reason
+    observed.heartbeats['master-a-1'] = {
+      machine: 'master-a-1',
+      at,
+      waiting: { 'etcd main': 'wait: b and c' },
+    }
+    const reason = async () => (await results(observed)).find(({ name }) => name === 'founding')?.reason
 
     expect(await reason()).toBe(
       'waiting for master b: it has not reported yet; master c: its machine is not running',
     )
 
     const status = healthy().main.statuses[0]?.status
-    for (const one of seen.main.statuses.slice(0, 2)) one.status = status
+    for (const one of observed.main.statuses.slice(0, 2)) one.status = status
     expect(await reason()).toBe('waiting for master c: its machine is not running')
   })
 
@@ -285,32 +294,33 @@ describe('each fault is named by its own check', () => {
 
 describe('what is not asked for', () => {
   test('with a pod network of one’s own, nodes and CoreDNS may wait for it', async () => {
-    const seen = healthy()
-    seen.declaration = declare({ networking: 'cni' })
+    const observed = healthy()
+    observed.declaration = declare({ networking: 'cni' })
     const message = 'container runtime network not ready: cni plugin not initialized'
-    for (const node of seen.nodes) node.status = { conditions: [{ type: 'Ready', status: 'False', message }] }
-    seen.coredns = { status: { conditions: [{ type: 'Available', status: 'False' }] } }
+    for (const node of observed.nodes)
+      node.status = { conditions: [{ type: 'Ready', status: 'False', message }] }
+    observed.coredns = { status: { conditions: [{ type: 'Available', status: 'False' }] } }
 
-    expect(await missing(seen)).toEqual([])
-    seen.nodes.splice(0, 1, ...healthy().nodes.slice(0, 1))
-    expect(await missing(seen)).toEqual([
+    expect(await missing(observed)).toEqual([])
+    observed.nodes.splice(0, 1, ...healthy().nodes.slice(0, 1))
+    expect(await missing(observed)).toEqual([
       ['masters', expect.stringContaining('master-b-1 is not Ready')],
       ['coredns', expect.any(String)],
     ])
   })
 
   test('a master that is meant to be stopped', async () => {
-    const seen = healthy()
-    const group = seen.declaration.groups[2]
+    const observed = healthy()
+    const group = observed.declaration.groups[2]
     if (group) group.spec.size = 0
-    seen.inventory.machines = seen.inventory.machines.filter(({ id }) => id !== 'master-c-1')
-    seen.targets = seen.targets?.slice(0, 2)
+    observed.inventory.machines = observed.inventory.machines.filter(({ id }) => id !== 'master-c-1')
+    observed.targets = observed.targets?.slice(0, 2)
 
-    const silent = seen.main.statuses[2]
+    const silent = observed.main.statuses[2]
     if (silent) silent.status = undefined
 
-    expect(await missing(seen)).toEqual([])
-    const main = (await results(seen)).find(({ name }) => name === 'etcd-main')
+    expect(await missing(observed)).toEqual([])
+    const main = (await results(observed)).find(({ name }) => name === 'etcd-main')
     expect(main?.reason).toBe('2 of 2 voters, 0 may fail')
   })
 })

@@ -5,10 +5,10 @@ import { loadDeclaration } from '../../../src/spec/load.ts'
 import { validateDeclaration } from '../../../src/spec/validate.ts'
 import { writeDeclaration } from '../../../src/spec/write.ts'
 import { declare } from '../../operations/support.ts'
-import { contextOf, healthy, type Seen } from './support.ts'
+import { contextOf, healthy, type Observed } from './support.ts'
 
-const failing = async (seen: Seen): Promise<string[]> =>
-  (await runChecks(clusterChecks, contextOf(seen))).flatMap(({ ok, name }) => (ok ? [] : [name]))
+const failing = async (observed: Observed): Promise<string[]> =>
+  (await runChecks(clusterChecks, contextOf(observed))).flatMap(({ ok, name }) => (ok ? [] : [name]))
 
 test.each([
   [{}, ['kube-proxy', 'coredns']],
@@ -16,19 +16,19 @@ test.each([
   [{ kubeProxy: false }, ['coredns']],
   [{ kubeProxy: false, coreDns: false }, []],
 ])('with %o, a cluster without both fails %o', async (addons, names) => {
-  const seen = { ...healthy(), pods: [], coredns: undefined }
-  Object.assign(seen.declaration.cluster.spec.addons, addons)
+  const observed = { ...healthy(), pods: [], coredns: undefined }
+  Object.assign(observed.declaration.cluster.spec.addons, addons)
 
-  expect(await failing(seen)).toEqual(names)
+  expect(await failing(observed)).toEqual(names)
 })
 
 test('CoreDNS may wait for a replacement of kube-proxy', async () => {
-  const seen = { ...healthy(), coredns: { status: { conditions: [] } } }
-  expect(await failing(seen)).toEqual(['coredns'])
+  const observed = { ...healthy(), coredns: { status: { conditions: [] } } }
+  expect(await failing(observed)).toEqual(['coredns'])
 
-  seen.declaration.cluster.spec.addons.kubeProxy = false
+  observed.declaration.cluster.spec.addons.kubeProxy = false
 
-  expect(await failing(seen)).toEqual([])
+  expect(await failing(observed)).toEqual([])
 })
 
 const everything = [{ operator: 'Exists' }]
@@ -38,16 +38,16 @@ test.each([
   [{ tolerations: everything, nodeSelector: { proxy: 'yes' } }, []],
   [{ tolerations: [{ key: 'dedicated', operator: 'Exists' }] }, []],
 ])('a node may lack kube-proxy only if a user keeps it away: %j', async (pod, names) => {
-  const seen = healthy()
-  seen.pods.pop()
+  const observed = healthy()
+  observed.pods.pop()
   const status = { desiredNumberScheduled: 3, currentNumberScheduled: 3 }
   const path = '/apis/apps/v1/namespaces/kube-system/daemonsets'
-  seen.objects[path] = [
+  observed.objects[path] = [
     { metadata: { name: 'logs' }, spec: { template: { spec: { tolerations: [] } } }, status },
     { metadata: { name: 'kube-proxy' }, spec: { template: { spec: pod } }, status },
   ]
 
-  expect(await failing(seen)).toEqual(names)
+  expect(await failing(observed)).toEqual(names)
 })
 
 test('the fields are stored only if they were declared, so that earlier releases can read the others', () => {

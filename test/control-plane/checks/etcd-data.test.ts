@@ -7,11 +7,11 @@ test.each([
   [sameData, dataPart('main'), 'etcd main', 'b has different data from a, c'],
   [roomOnDisks, diskPart('events'), 'etcd events', 'master-a-1 has only 5 MiB left on its disk'],
 ])('validate says what the masters found out: $title', async (check, part, etcd, problem) => {
-  const seen = healthy()
-  expect(await check.run(contextOf(seen))).toMatchObject({ ok: true })
+  const observed = healthy()
+  expect(await check.run(contextOf(observed))).toMatchObject({ ok: true })
 
   const waiting = { [part]: problem }
-  seen.heartbeats['master-a-1'] = { machine: 'master-a-1', at: '2026-01-01T00:00:00Z', waiting }
+  observed.heartbeats['master-a-1'] = { machine: 'master-a-1', at: '2026-01-01T00:00:00Z', waiting }
 
-  expect(await check.run(contextOf(seen))).toEqual({ ok: false, reason: `${etcd}: ${problem}` })
+  expect(await check.run(contextOf(observed))).toEqual({ ok: false, reason: `${etcd}: ${problem}` })
 })

@@ -6,19 +6,19 @@ import {
 } from '../../../src/control-plane/checks/context.ts'
 import { clusterChecks } from '../../../src/control-plane/checks/list.ts'
 import { runChecks } from '../../../src/control-plane/checks/run.ts'
-import { contextOf, healthy, type Seen } from './support.ts'
+import { contextOf, healthy, type Observed } from './support.ts'
 
 /** One of three members answers. */
-function withoutQuorum(revision: number): Seen {
-  const seen = healthy()
-  for (const view of [seen.main, seen.events]) {
+function withoutQuorum(revision: number): Observed {
+  const observed = healthy()
+  for (const view of [observed.main, observed.events]) {
     view.statuses = view.statuses.map(({ machine, status }, index) => ({
       machine,
       status: index === 0 && status ? { ...status, revision } : undefined,
       serves: false,
     }))
   }
-  return seen
+  return observed
 }
 
 const reasons = async (context: CheckContext): Promise<string> =>
@@ -36,14 +36,14 @@ test('founders that restart before anything was written are not', async () => {
 })
 
 test('nor are busy masters of a cluster that was founded during this wait', async () => {
-  const seen = withoutQuorum(500)
+  const observed = withoutQuorum(500)
   const answers = [undefined]
   const { genesis, sawFounding } = createCheckContext({
-    declaration: seen.declaration,
+    declaration: observed.declaration,
     credentials: { etcd: {} },
-    genesis: async (name) => (answers.length > 0 ? answers.pop() : seen.genesis[name]),
+    genesis: async (name) => (answers.length > 0 ? answers.pop() : observed.genesis[name]),
   } as CheckSubject)
-  const context = { ...contextOf(seen), genesis, sawFounding }
+  const context = { ...contextOf(observed), genesis, sawFounding }
 
   await reasons(context)
 

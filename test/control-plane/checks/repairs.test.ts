@@ -4,17 +4,17 @@ import { repairPart } from '../../../src/state/store/heartbeats.ts'
 import { contextOf, healthy } from './support.ts'
 
 test('validate warns with what the newest master says about machines that exist', async () => {
-  const seen = healthy()
-  expect(await noRepairs.run(contextOf(seen))).not.toHaveProperty('note')
+  const observed = healthy()
+  expect(await noRepairs.run(contextOf(observed))).not.toHaveProperty('note')
   const says = (machine: string, at: string, words: string) => {
     const waiting = { [repairPart('master-c-1')]: words, [repairPart('gone')]: words }
-    seen.heartbeats[machine] = { machine, at, waiting }
+    observed.heartbeats[machine] = { machine, at, waiting }
   }
 
   says('master-a-1', '2026-01-01T00:10:00Z', 'it will be replaced')
   says('master-b-1', '2026-01-01T00:00:00Z', 'it will be restarted')
 
-  expect(await noRepairs.run(contextOf(seen))).toEqual({
+  expect(await noRepairs.run(contextOf(observed))).toEqual({
     ok: true,
     note: 'warning',
     reason: 'master-c-1: it will be replaced',

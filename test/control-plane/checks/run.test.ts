@@ -6,14 +6,14 @@ import { contextOf, healthy } from './support.ts'
 
 describe('waiting', () => {
   test('ends as soon as all pass', async () => {
-    const seen = healthy()
-    const coredns = seen.coredns
-    seen.coredns = undefined
+    const observed = healthy()
+    const coredns = observed.coredns
+    observed.coredns = undefined
     setTimeout(() => {
-      seen.coredns = coredns
+      observed.coredns = coredns
     }, 100)
 
-    const found = await waitForChecks(clusterChecks, contextOf(seen), {
+    const found = await waitForChecks(clusterChecks, contextOf(observed), {
       timeoutMs: 5000,
       report: silent,
       mustPass: true,
@@ -23,10 +23,10 @@ describe('waiting', () => {
   })
 
   test('is bounded and ends with the last reasons', async () => {
-    const seen = healthy()
-    seen.coredns = undefined
+    const observed = healthy()
+    observed.coredns = undefined
 
-    const waiting = waitForChecks(clusterChecks, contextOf(seen), {
+    const waiting = waitForChecks(clusterChecks, contextOf(observed), {
       timeoutMs: 300,
       report: silent,
       mustPass: true,

@@ -11,7 +11,7 @@ import type { Heartbeat } from '../../../src/state/store/heartbeats.ts'
 import { declare } from '../../operations/support.ts'
 
 /** What a round of checks sees; change one thing and the checks must name it. */
-export interface Seen {
+export interface Observed {
   declaration: Declaration
   inventory: Inventory
   readyz: string
@@ -46,7 +46,7 @@ const formed: Genesis = {
 }
 
 /** Three masters and a worker, all well. */
-export function healthy(): Seen {
+export function healthy(): Observed {
   const machines = [
     machine('master', 'a'),
     machine('master', 'b'),
@@ -135,24 +135,24 @@ function etcdView(masters: readonly Machine[]): EtcdView {
   }
 }
 
-export const contextOf = (seen: Seen): CheckContext => ({
-  declaration: seen.declaration,
-  inventory: async () => seen.inventory,
-  readyz: async () => seen.readyz,
-  readyzOf: async ({ id }) => seen.silentApiservers[id] ?? 'ok',
-  nodes: async () => seen.nodes,
-  kubeletHealth: async (node) => seen.silentKubelets[node] ?? 'ok',
-  heartbeat: async (machine) => seen.heartbeats[machine],
-  genesis: async (name) => seen.genesis[name],
+export const contextOf = (observed: Observed): CheckContext => ({
+  declaration: observed.declaration,
+  inventory: async () => observed.inventory,
+  readyz: async () => observed.readyz,
+  readyzOf: async ({ id }) => observed.silentApiservers[id] ?? 'ok',
+  nodes: async () => observed.nodes,
+  kubeletHealth: async (node) => observed.silentKubelets[node] ?? 'ok',
+  heartbeat: async (machine) => observed.heartbeats[machine],
+  genesis: async (name) => observed.genesis[name],
   sawFounding: () => false,
-  backups: async () => seen.backups,
-  systemPods: async () => seen.pods,
-  coredns: async () => seen.coredns,
-  installedVersion: async () => seen.installedVersion,
-  objects: async <T>(path: string) => (seen.objects[path] ?? []) as T[],
+  backups: async () => observed.backups,
+  systemPods: async () => observed.pods,
+  coredns: async () => observed.coredns,
+  installedVersion: async () => observed.installedVersion,
+  objects: async <T>(path: string) => (observed.objects[path] ?? []) as T[],
   dryRun: async () => {},
-  etcd: async (name) => seen[name],
-  endpointTargets: async () => seen.targets,
+  etcd: async (name) => observed[name],
+  endpointTargets: async () => observed.targets,
   nextRound: () => {},
   close: () => {},
 })

@@ -8,10 +8,10 @@ test.each<[string, Record<string, string>, string]>([
   ['cannot enforce policies', { 'workloads: network policies: pods': 'forbidden' }, 'failed'],
   ['cannot serve one claim', { 'workloads: storage: persistentvolumeclaims': 'no such class' }, 'warning'],
 ])('the workloads process of a machine that %s', async (_, waiting, expected) => {
-  const seen = healthy()
-  const context = contextOf(seen)
+  const observed = healthy()
+  const context = contextOf(observed)
   const machine = (await context.inventory()).machines[0]?.id ?? ''
-  seen.heartbeats[machine] = { machine, at: new Date().toISOString(), waiting }
+  observed.heartbeats[machine] = { machine, at: new Date().toISOString(), waiting }
 
   const { ok, note, reason } = await workloadsRun.run(context)
 

@@ -4,8 +4,7 @@ import { type Duty, forEach, runController } from '../../controller.ts'
 import { allow, nodes } from '../../installed/access.ts'
 import { ownNetwork } from '../../node/own-network.ts'
 import type { WorkloadsContext } from '../../workloads/context.ts'
-import type { Addon } from '../addon.ts'
-import { warningEvents } from '../warning-events.ts'
+import { type Addon, warningEvents } from '../addon.ts'
 import {
   type Assignment,
   addressAnnotation,

@@ -7,8 +7,7 @@ import { createWarningEvent } from '../../../kube/api/kubernetes-event.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../../kube/api/objects.ts'
 import { command } from '../../command.ts'
 import { type Duty, forEach, runController } from '../../controller.ts'
-import type { Addon, Manifest } from '../addon.ts'
-import { warningEvents } from '../warning-events.ts'
+import { type Addon, type Manifest, warningEvents } from '../addon.ts'
 import { sharedFolder } from './claim-folder.ts'
 import {
   dataLost,

@@ -19,9 +19,8 @@ import {
   unitFile,
 } from '../paths.ts'
 import { healthPort } from './gateway.ts'
-import { probes, provideRoot } from './rooted-service.ts'
+import { probes, provideRoot, removeUnits } from './rooted-service.ts'
 import type { StepContext } from './step-context.ts'
-import { removeUnits } from './units.ts'
 
 /** Each worker has a balancer, so their checks add up. */
 const checkIntervalMs = 2_000

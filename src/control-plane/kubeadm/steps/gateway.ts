@@ -3,8 +3,14 @@ import type { Gateway } from '../../../core/plan/host-node.ts'
 import { renderKeepalived } from '../../../kube/balancer/keepalived.ts'
 import { renderNginx } from '../../../kube/balancer/nginx.ts'
 import { gatewayFolder as folder, gatewayConfig, gatewayUnit as unit } from '../paths.ts'
-import { checkScript, keepalivedCommand, probes, provideRoot, startService } from './rooted-service.ts'
-import { removeUnits } from './units.ts'
+import {
+  checkScript,
+  keepalivedCommand,
+  probes,
+  provideRoot,
+  removeUnits,
+  startService,
+} from './rooted-service.ts'
 
 /** Where HAProxy tells whether the apiserver next to it is ready. */
 export const healthPort = 16444

@@ -24,8 +24,8 @@ import {
 import { hasAddons, settingsFormat } from '../settings.ts'
 import { isOutdated } from './balancer.ts'
 import { routeApi } from './endpoint.ts'
+import { removeUnits } from './rooted-service.ts'
 import { hostsNamed, nodesNamed, type StepContext } from './step-context.ts'
-import { removeUnits } from './units.ts'
 
 /** After a boot, kubelet starts pods only once the agent has closed their network. It waits half a minute at most. */
 const unit = `[Unit]

@@ -27,9 +27,9 @@ import { pointKubelet } from './kubelet.ts'
 import { removeMember } from './members.ts'
 import { restartBorrowers } from './restart-borrowers.ts'
 import { leaveControlPlane } from './retire-master.ts'
+import { removeUnits } from './rooted-service.ts'
 import { removeAgent } from './start-agents.ts'
 import { nodesNamed, type StepContext } from './step-context.ts'
-import { removeUnits } from './units.ts'
 
 /** How a cluster was before a `convert`. */
 export interface Conversion {
