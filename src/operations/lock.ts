@@ -62,7 +62,7 @@ export async function withUpLock<T>(
 }
 
 async function held<T>(lock: HeldLock, action: (lock: HeldLock) => Promise<T>): Promise<T> {
-  // A lost lock is noticed at the next renewal before a step.
+  // A lost lock is noticed when it is renewed before the next step.
   const renewal = setInterval(() => void lock.renew().catch(() => {}), renewMs).unref()
   try {
     return await action(lock)

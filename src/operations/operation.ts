@@ -21,9 +21,9 @@ export interface Operation extends OperatorContext {
 
 /** Lets features keep a cluster from acting on older data. */
 export interface RestoreHooks {
-  /** @param mayAnswer whether the cluster's API may still run */
+  /** @param mayAnswer whether the cluster's API may still be running */
   beforeOlderData(operation: Operation, cluster: Cluster, mayAnswer: boolean): Promise<void>
-  /** As soon as the API has that data. */
+  /** Called as soon as the API serves the older data. */
   afterOlderData(operation: Operation, cluster: Cluster, api: KubeApi): Promise<void>
 }
 

@@ -87,7 +87,7 @@ export async function tryService(subject: Subject): Promise<void> {
     if (found) return found
     throw testFailed(`the Service has no load balancer${await lastWarnings(api, [service])}`)
   })
-  // From the master, because a company's proxy may be in this computer's way. A machine has curl.
+  // The request comes from the master, because a company's proxy may block it on this computer. Every machine has curl.
   const { cloud } = await openCluster(subject.operation, subject.cluster)
   await waitFor(subject, async () => {
     const master = (await cloud.observe(subject.cluster)).machines.find(({ role }) => role === 'master')
@@ -115,7 +115,7 @@ async function requireReady(api: KubeApi, pod: Manifest, used: readonly Manifest
   throw testFailed(`the pod ${pod.name} is not Ready${await lastWarnings(api, [...used, pod])}`)
 }
 
-/** The add-ons tell in events what AWS refused. */
+/** The add-ons report AWS's errors in events. */
 async function lastWarnings(api: KubeApi, objects: readonly Manifest[]): Promise<string> {
   const texts = objects.map(async ({ kind, name }) => {
     const selector = encodeURIComponent(

@@ -21,7 +21,7 @@ export interface SelfTestReport {
   cluster: string
   zone: string
   kubernetesVersion: string
-  /** Whether `AWS_ENDPOINT_URL` led somewhere else than to AWS's usual endpoints. */
+  /** Whether `AWS_ENDPOINT_URL` replaced AWS's usual endpoints. */
   customEndpoint: boolean
   steps: StepResult[]
   warnings: string[]

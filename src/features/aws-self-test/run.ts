@@ -19,7 +19,7 @@ export interface SelfTest {
   site: Site
   declaration: Declaration
   steps: readonly TestStep[]
-  /** For each thing that a step waits for. */
+  /** The timeout for each wait of a step. */
   waitMs: number
   reportFile: string
   bundleFile: string
@@ -108,7 +108,7 @@ async function runStep(
   }
 }
 
-/** The logs are gone once the machines are. */
+/** Runs before the deletion, because the logs are deleted with the machines. */
 async function collectLogs(
   operation: Operation,
   { bundleFile }: SelfTest,

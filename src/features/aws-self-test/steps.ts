@@ -57,7 +57,7 @@ async function tryShell({ operation, cluster }: Subject): Promise<void> {
   }
 }
 
-/** Without notice, as if its hardware had failed. Ends once its group has started another one. */
+/** Powers the master off, as if its hardware had failed. Returns once its group has started another one. */
 async function terminateMaster(subject: Subject): Promise<void> {
   const { operation, cluster } = subject
   const { cloud } = await openCluster(operation, cluster)

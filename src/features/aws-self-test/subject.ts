@@ -8,7 +8,7 @@ export interface Subject {
   operation: Operation
   cluster: string
   declaration: Declaration
-  /** For each thing that a step waits for. */
+  /** The timeout for each wait of a step. */
   waitMs: number
   progress: (detail: string) => void
 }

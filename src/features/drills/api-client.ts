@@ -87,7 +87,7 @@ export function apiClient(target: ApiTarget, connections: Connections = 'new'): 
   const agent = new Agent({
     keepAlive: connections === 'reused',
     maxCachedSessions: 0,
-    // Node reuses no connection of a request that brings its own check.
+    // Node does not reuse the connection of a request that has its own identity check, so the agent has it.
     checkServerIdentity: (_host: string, certificate: PeerCertificate) =>
       checkServerIdentity(target.serverName, certificate),
     ...(target.proxy ? { proxyEnv: { HTTPS_PROXY: target.proxy } } : {}),

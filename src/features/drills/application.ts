@@ -7,7 +7,7 @@ import type { MasterReadBack } from './readback.ts'
 import { type Verdict, verdict } from './verdict.ts'
 import { runSchedule, type Writer } from './workload.ts'
 
-/** Clients of an application in the cluster, which speaks like assets/guestbook.yaml. They never use the API. */
+/** The result for clients of an application with the protocol of assets/guestbook.yaml. They never use the Kubernetes API. */
 
 export interface ApplicationReport {
   url: string
@@ -74,7 +74,7 @@ async function readEntries(url: string, timeoutMs: number): Promise<MasterReadBa
   }))
 }
 
-/** One sentence for each way in which the application was harmed for good. Failed requests have no limit. Pure. */
+/** One sentence for each kind of lasting harm to the application. Failed requests have no limit. Pure. */
 export function harmTo({ lost, unread, recovered }: Verdict): string[] {
   return [
     ...(lost.length > 0 ? [`the application lost ${lost.length} acknowledged entries`] : []),

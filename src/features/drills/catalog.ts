@@ -5,14 +5,14 @@ import type { Bounds } from './verdict.ts'
 /** What a drill hits unless the user says otherwise. */
 export type Target = 'follower' | 'leader' | 'worker' | 'zone' | 'masters'
 
-/** One kind of fault, and what the cluster should make of it. */
+/** One kind of fault, and how the cluster should respond to it. */
 export interface Drill {
   name: string
   summary: string
   target: Target
   /** `kill` pulls a machine's plug. */
   fault: 'kill' | 'kill-with-volumes' | ((place: Place) => MachineFault)
-  /** How long the fault lasts by default. Missing if it is over at once. */
+  /** How long the fault lasts by default. Missing if it is instantaneous. */
   forMs?: number
   /** What must happen to the leadership of etcd `main`: it `stays` if a follower is hit, or `moves` if the leader is. */
   leader?: 'stays' | 'moves'
@@ -184,14 +184,14 @@ export const drills: readonly Drill[] = [
   },
 ]
 
-/** It chooses among the others again and again. */
+/** Injects one randomly chosen drill after another. */
 export const randomDrill = {
   name: 'random',
   summary: 'Inject random faults, one after the other; some kill machines or delete volumes',
   forMs: 180_000,
 } as const
 
-/** It hits a member of a fleet, so it is no drill of a single cluster. */
+/** It hits a member of a fleet, so it is not among the drills for a single cluster. */
 export const killCluster = {
   name: 'kill-cluster',
   summary: "Cut a fleet's member off until its applications have moved; needs a fleet",

@@ -9,7 +9,7 @@ import { mayLoseMore } from './strength.ts'
 /** Returns a number from 0 to 1. */
 export type Random = () => number
 
-/** By machine: the data that a kill would delete, in words. Machines without any are missing. */
+/** Describes, for each machine, the data that a kill would delete. Machines without such data are left out. */
 export type Losses = ReadonlyMap<string, string>
 
 export interface Choice {
@@ -51,7 +51,7 @@ export function chooseVictims(
   const leader = observation.etcd.main?.leaderMachine
   const validate = `Check \`holdfast validate cluster ${cluster}\` and try again.`
   if (!leader) throw noVictim(drill, 'no master says that it leads etcd main', validate)
-  // By group, so that a seed chooses the same seat again after its machine was replaced.
+  // Sorted by group, so that a seed chooses the same seat again after its machine was replaced.
   const machines = observation.inventory.machines
     .filter(({ state }) => state === 'running')
     .sort((a, b) => `${a.role} ${a.group} ${a.id}`.localeCompare(`${b.role} ${b.group} ${b.id}`))

@@ -39,9 +39,9 @@ export interface DrillContext {
   nodeAddresses?: () => Promise<Record<string, string[]>>
   /** What a kill would delete, in words, for each of these machines that has such data. */
   lossesOn?: (machines: readonly Machine[]) => Promise<Losses>
-  /** Default: the one of pace.ts. */
+  /** Default: the function in pace.ts. */
   measureCapacity?: typeof measureCapacity
-  /** For the workload. Default: a new name. */
+  /** The load generator's namespace. Default: a new name. */
   namespace?: string
   /** Saves which machines may have a fault. It is called before they get one. */
   remember?: (machines: string[]) => Promise<void>
@@ -58,7 +58,7 @@ export interface DrillContext {
   timing?: Partial<DrillTiming>
   /** Called with each observation, for a live view. Must not throw. */
   watch?: (moment: DrillMoment) => void
-  /** Ends the drill early. The fault is undone, the workload stops and its namespace is deleted. */
+  /** Ends the drill early. The fault is undone, the load generator stops and its namespace is deleted. */
   signal?: AbortSignal
 }
 
@@ -71,18 +71,18 @@ export interface DrillTiming {
   steadyWrites: number
   steadyTimeoutMs: number
   observeEveryMs: number
-  /** After a process was killed, the cluster may look whole for this long. */
+  /** After a process was killed, the cluster may look healthy for this long. */
   noticeMs: number
   /** A fault ends early after so long without a successful request, unless the limit for the gap is larger. */
   longestOutageMs: number
   fullStrengthTimeoutMs: number
   /** Requests for the user's URL that must succeed in a row once the cluster has healed. */
   steadyProbes: number
-  /** How long the workload continues after full strength, to detect failures caused by the machine's return. */
+  /** How long the load continues after full strength, to detect failures caused by the machine's return. */
   afterwardsMs: number
   /**
-   * The workload runs at least this long after a machine was killed, so that failure rates can be compared however fast the
-   * recovery was.
+   * The load continues at least this long after a machine was killed, so that failure rates can be compared however
+   * fast the recovery was.
    */
   atLeastMs: number
 }

@@ -17,7 +17,7 @@ import { acknowledged, type LoadGenerator, type WriteRecord, type Writer } from 
 export interface Episode {
   drill: Drill
   victims: Victims
-  /** What the victims were chosen from. */
+  /** The observation from which the victims were chosen. */
   before: Observation
   /** Missing for a fault that is over at once. */
   forMs: number | undefined
@@ -57,7 +57,7 @@ export async function play(
   const [machine] = victims.hit
   const title = titleOf(episode)
   const kills = isKill(drill)
-  // `drill stop` may have come since the last look at its record, and a kill cannot be undone.
+  // `drill stop` may have run since the drill's record was last read, and a kill cannot be undone.
   if (kills) await context.remember?.([])
   stopWhenAsked(context)
   const fault = { machine: machine.id, atMs: nowMs(), title, kills }
@@ -109,7 +109,7 @@ async function kill({ cloud, cluster }: DrillContext, { drill, victims, before }
 }
 
 /**
- * Injects the fault, watches it and takes it back. Sets `fault.atMs`.
+ * Injects the fault, observes the cluster and undoes the fault. Sets `fault.atMs`.
  * @returns why it was ended early
  */
 async function hold(

@@ -12,7 +12,7 @@ export interface EtcdMember {
   machine?: string
   /** Number of log entries applied; undefined if it did not answer. */
   appliedIndex?: number
-  /** It answers, but hears no leader. */
+  /** It answers, but is not connected to a leader. */
   isCutOff?: boolean
 }
 

@@ -122,7 +122,7 @@ function faultReport(played: Played, samples: readonly Sample[]): FaultReport {
   }
 }
 
-/** One sentence for each way in which the cluster did not take a fault as it should. */
+/** One sentence for each way in which the cluster responded wrongly to a fault. */
 function surprisesOf(
   played: Played,
   report: FaultReport | undefined,

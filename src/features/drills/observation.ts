@@ -47,8 +47,8 @@ const leasesSchema = z.object({
 const limitFor = ({ proxy }: { proxy?: string | undefined }): number => (proxy ? 3000 : 1000)
 
 /**
- * Observes a cluster from outside: the cloud, its etcd clusters, the API and the load balancer. If the balancer does not
- * tell what it sees, the apiservers are asked whether they are ready.
+ * Observes a cluster from outside: the cloud, its etcd clusters, the API and the load balancer. If the balancer does
+ * not report its targets, the apiservers are asked whether they are ready.
  */
 export async function createObserver(options: ObserverOptions): Promise<Observer> {
   const { cloud, cluster, etcds, ownApiserver } = options

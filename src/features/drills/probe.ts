@@ -21,7 +21,7 @@ const steadyTimeoutMs = 10_000
 
 export const shownUrl = ({ origin, pathname }: URL): string => origin + pathname
 
-/** As for Kubernetes' probes, any status below 400 is a success. The schedule knows a success as 201. */
+/** As in Kubernetes' probes, any status below 400 is a success. `runSchedule` counts status 201 as one. */
 async function ask(url: URL): Promise<HttpAnswer> {
   const signal = AbortSignal.timeout(timeoutMs)
   try {

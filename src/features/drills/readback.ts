@@ -5,7 +5,7 @@ import type { ApiTarget } from './api-client.ts'
 import { type ApiClient, apiClient } from './api-client.ts'
 import { drillNamespacePrefix } from './workload.ts'
 
-/** The way to one master's own apiserver. On existing hosts, a master's address leads to a load balancer instead. */
+/** How to reach one master's own apiserver. On existing hosts, a master's address leads to a load balancer instead. */
 export interface OwnApiserver {
   address: string
   port: number

@@ -24,7 +24,7 @@ export function weaknessOf(observation: Observation): string | undefined {
   return missing.length > 0 ? `it is not at full strength (${missing.join('; ')})` : undefined
 }
 
-/** The first look also opens every connection, and one late answer is no weakness. */
+/** The first observation also opens every connection, and one late answer does not make a cluster weak. */
 const leastLooks = 3
 
 /**
@@ -47,7 +47,7 @@ export async function refuseWhenWeak(context: DrillContext, request: DrillReques
 }
 
 /**
- * The next fault and its victims. Pure but for `request.random`.
+ * Chooses the next fault and its victims. Pure except for `request.random`.
  * @param spared see `Choice`
  * @throws HoldfastError `drill-refused`, `drill-no-victim`
  */

@@ -27,7 +27,7 @@ export interface StrengthExpectation {
 const caughtUpLagEntries = 100
 /** kubelet renews its lease every 10 s. An older lease means that it has stopped. */
 export const leaseStaleMs = 45_000
-/** A host tells the time of its boot in whole seconds. */
+/** A host reports its boot time in whole seconds. */
 const bootRoundingMs = 1_000
 const leases = 'kubelets'
 
@@ -96,7 +96,7 @@ const running = ({ inventory }: Observation, replaced: StrengthExpectation['repl
       state === 'running' && (role === 'master' || group === replaced?.machine.group),
   )
 
-/** A host keeps its name. Its clock is not ours, so only its own former boot tells whether it has restarted. */
+/** A host keeps its name after a restart. Its clock differs from ours, so its boot time is compared with its previous one. */
 function isSuccessor(machine: Machine, replaced: StrengthExpectation['replaced']): boolean {
   if (machine.group !== replaced?.machine.group || replaced.siblings?.includes(machine.id)) return false
   return (

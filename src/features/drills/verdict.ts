@@ -4,7 +4,7 @@ import { acknowledged, type WriteRecord } from './workload.ts'
 
 export interface VerdictInput {
   records: readonly WriteRecord[]
-  /** When the workload stopped sending requests. */
+  /** When the load generator stopped sending requests. */
   endedMs: number
   faultMs: number
   readBack: readonly MasterReadBack[]
@@ -42,8 +42,8 @@ export interface Verdict {
   /** Writes that were not acknowledged but exist anyway, because the response was lost. They also count as failed. */
   ambiguous: number
   /**
-   * The longest time without a successful write: the longest interval between two completed writes, starting with the
-   * last one before the fault and ending with the workload.
+   * The longest time without a successful write: the longest interval between two completed writes, from the last one
+   * before the fault until the load generator stopped.
    */
   longestGapMs: number
   /** Whether any write succeeded after the fault. If not, `longestGapMs` is only a lower bound. */

@@ -11,9 +11,9 @@ export interface LoadOptions {
   ratePerSecond?: number
   /** Limit for one request, including the connection; default 1,000. */
   timeoutMs?: number
-  /** The workload stops after this many requests; default 12,000 (ten minutes). */
+  /** It stops after this many requests; default 12,000 (ten minutes). */
   maxRequests?: number
-  /** Default: a new name. */
+  /** An existing namespace. By default, a new one is created. */
   namespace?: string
 }
 

@@ -33,7 +33,7 @@ export function balancerBackends(member: string, { status }: Service, kind: Door
   return address ? [{ member, address }] : []
 }
 
-/** Any node passes a connection on, unless the Service's policy is `Local`. */
+/** Any node forwards a connection, unless the Service's policy is `Local`. */
 const mostNodes = { any: 5, local: 64 }
 
 /** Masters come first, because they change least often. */

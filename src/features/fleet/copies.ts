@@ -3,7 +3,7 @@ import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
 import type { Placement } from './decide.ts'
 import { marks } from './engine-api.ts'
 
-/** What a member has of an application. */
+/** The state of an application on one member. */
 export interface Copy {
   /** Some workload is there, and has the application's label. */
   exists: boolean
@@ -11,11 +11,11 @@ export interface Copy {
   isComplete: boolean
   /** Some workload wants pods, and has none that is ready. */
   isDown: boolean
-  /** Undefined if it serves. */
+  /** Why it does not serve; undefined if it does. */
   fault: string | undefined
 }
 
-/** @param version if given, a copy of another version has a fault */
+/** @param version if given, a copy of another version does not count as serving */
 export async function observeCopy(
   member: KubeApi,
   workloads: readonly string[],
@@ -56,8 +56,8 @@ export function describeCopy(
 }
 
 /**
- * The engine applies an application only when it changes. So it never notices a workload that someone deleted, or a
- * copy that it did not make. Pure.
+ * Describes how the members have drifted from the placement. The engine applies an application only when it changes, so
+ * it never notices a workload that someone deleted, or a copy that it did not make. Pure.
  * @param copies of the members that answer
  */
 export function whyAstray(
@@ -72,7 +72,7 @@ export function whyAstray(
 }
 
 /**
- * A new hub has to choose the copies that really run. Another member would start from its own, older data. Pure.
+ * A new hub has to select the copies that are running. Another member would start from its own, older data. Pure.
  * @param empty the members that answer and have no copy
  * @returns the given lists if they need no change
  */

@@ -4,12 +4,12 @@ export type MemberState = 'up' | 'down' | 'drained'
 
 export interface Member {
   name: string
-  /** What the engine was last told. */
+  /** The state that was last written for the engine. */
   state: MemberState
   isDrained: boolean
-  /** Since its API last answered. */
+  /** Time since its API last answered. */
   silentMs: number
-  /** Since its API last failed to answer. */
+  /** Time since its API last failed to answer. */
   steadyMs: number
 }
 
@@ -27,7 +27,7 @@ export interface Placement {
 /** One probe may take two seconds, and the next begins a second after the last. */
 const answeringMs = 3_500
 const upAfterMs = 5_000
-/** After a return, a member calls its dead pods ready for up to 17 s. */
+/** After a member returns, it reports its dead pods as ready for up to 17 s. */
 const trustedAfterMs = 30_000
 
 const isTrusted = (member: Member | undefined): boolean =>
@@ -37,8 +37,8 @@ export const someoneAnswers = (members: readonly Pick<Member, 'silentMs'>[]): bo
   members.some(({ silentMs }) => silentMs <= answeringMs)
 
 /**
- * @param witnessedMs for how long some member has answered without a pause. Silence counts only meanwhile: if nobody
- * answers, it is more likely the hub that is cut off.
+ * @param witnessedMs how long some member has answered without a pause. A member's silence counts only during that
+ * time: if no member answers, it is more likely that the hub is cut off.
  */
 export function decideState(member: Member, witnessedMs: number, downAfterMs: number): MemberState {
   const { state, silentMs, steadyMs, isDrained } = member
@@ -51,8 +51,9 @@ export function decideState(member: Member, witnessedMs: number, downAfterMs: nu
 }
 
 /**
- * The engine removes a copy as soon as it deselects its member, so every selected member is held. One is let go only when
- * enough others serve, and never while it is down or silent: the removal would happen whenever it returns.
+ * The engine removes a copy as soon as it deselects its member, so every selected member is held. A member is released
+ * only when enough others serve, and never while it is down or unreachable, because the copy would be removed whenever
+ * it returns.
  * @param serving the selected members on which the application is ready
  * @returns the members to hold, sorted
  */
@@ -73,8 +74,8 @@ export function decideHold(
 
 /**
  * A member whose API answers may still be unable to run pods. Its copy is then replaced, and held until the new one
- * serves. Each member is tried once, so a version that starts nowhere does not circle.
- * @param outageMs by member, for how long its copy has had no ready pod. 0 for one that serves.
+ * serves. Each member is tried once, so a version that starts nowhere does not move in circles.
+ * @param outageMs by member, how long its copy has had no ready pod. 0 for one that serves.
  * @returns the members to select
  */
 export function decideReplacement(

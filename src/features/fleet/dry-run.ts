@@ -68,7 +68,10 @@ const dataKinds = {
   CustomResourceDefinition: '/apis/apiextensions.k8s.io/v1/customresourcedefinitions',
 }
 
-/** The engine knows an application only by its name. It would delete what one of that name left in an earlier fleet. */
+/**
+ * The engine knows an application only by its name. It would delete the objects that an application of that name left
+ * in an earlier fleet.
+ */
 async function forgottenData(api: KubeApi, member: string, { name, objects }: App): Promise<Problem[]> {
   const problems: Problem[] = []
   for (const [kind, path] of Object.entries(dataKinds)) {

@@ -10,11 +10,11 @@ export const marks = {
   app: 'holdfast.dev/app',
   /** The loop's label on a member. The engine selects by it, and ignores a member's status. */
   state: 'holdfast.dev/state',
-  /** The operator's wish, which the loop turns into a state. */
+  /** The operator's request to drain a member, which the loop turns into a state. */
   drained: 'holdfast.dev/drained',
-  /** The loop has had no answer for a while. Unlike the state, it says so even if no member answers. */
+  /** The loop has had no answer for a while. Unlike the state, this is set even if no member answers. */
   unreached: 'holdfast.dev/unreached',
-  /** What an object was last made from. */
+  /** The digest of the input from which an object was last made. */
   digest: 'holdfast.dev/digest',
   /** On the hub's nodes: which images of the engine and the loop they have. */
   images: 'holdfast.dev/fleet-images',

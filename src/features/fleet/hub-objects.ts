@@ -123,7 +123,7 @@ function deployment(
 }
 
 const engineFlags = [
-  // Both would call out.
+  // Telemetry and update checks would contact the internet.
   '--disable-telemetry',
   '--helm-chart-update-check-interval=0',
   '--auto-deploy-dependencies=false',
@@ -131,7 +131,7 @@ const engineFlags = [
   '--health-addr=:9440',
 ]
 
-/** The engine comes last, and its digest stands for all. */
+/** The engine is applied last, so its digest shows that everything is current. */
 export function hubPrograms(fleet: Fleet, programs: Programs): { digest: string; objects: Manifest[] } {
   const engine = {
     image: programs.engineImage,

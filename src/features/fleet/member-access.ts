@@ -2,12 +2,12 @@ import { type KubeApi, kubeApi } from '../../kube/api/api.ts'
 import { accessSecret, hubPaths, watchedSecret } from './engine-api.ts'
 import type { Endpoint } from './membership.ts'
 
-/** How the hub reaches a member: as a service account there, with a token that ends. */
+/** How the hub reaches a member: as a service account there, with a token that expires. */
 export interface MemberAccess extends Endpoint {
   token: string
 }
 
-/** A hub that is away for longer needs `update fleet`. */
+/** A hub that is down for longer needs `update fleet`. */
 export const tokenLifeMs = 24 * 3_600_000
 const accounts = '/api/v1/namespaces/kube-system/serviceaccounts'
 const bindings = '/apis/rbac.authorization.k8s.io/v1/clusterrolebindings'
@@ -51,7 +51,7 @@ export async function admitHub(member: KubeApi, fleet: string): Promise<void> {
 export const revokeRights = (member: KubeApi, fleet: string): Promise<void> =>
   member.delete(`${bindings}/${accountOf(fleet)}`)
 
-/** Its tokens stop working. */
+/** Deletes the hub's service account, so that its tokens stop working. */
 export async function dismissHub(member: KubeApi, fleet: string): Promise<void> {
   await revokeRights(member, fleet)
   await member.delete(`${accounts}/${accountOf(fleet)}`)

@@ -75,7 +75,7 @@ function doorProblems(wanted: DeclaredFleet, former: DeclaredFleet | undefined, 
     .flatMap((name) => refuse(`${doorNames[kind]} cannot lead to ${name}`, `Leave it out. ${choices}`))
 }
 
-/** As the hub has to reach a member's API. */
+/** How the hub reaches a member's API. */
 export interface Endpoint {
   server: string
   /** The name in the server's certificate, if it is not the host in `server`. */

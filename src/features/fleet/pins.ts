@@ -73,7 +73,7 @@ export function pinApps(
   return { fleet: { ...wanted, apps }, problems }
 }
 
-/** The hub and the members count for more than the declaration, which may come from a backup. */
+/** The hub and the members take precedence over the declaration, which may come from a backup. */
 function placesOf(
   name: string,
   old: App | undefined,
@@ -137,7 +137,7 @@ function separations(old: App, app: App, change: Change, { leaveDataBehind }: Co
     fresh.length > 0 && `start on ${andList(fresh)}`,
   ].filter(Boolean)
   const message = `it would ${what.join(' and ')}, and its data does not move: ${data}`
-  // To remove a member is to ask for the end of its copy.
+  // Removing a member implies that its copy should go too.
   const isAccepted = leaveDataBehind || app.allowsMoves || (isEverywhere && fresh.length === 0)
   return [
     isAccepted
@@ -189,7 +189,7 @@ function deletions(old: App, app: App, change: Change, { deleteData }: Consent):
       const owners = objects.filter((one) => isCustom(one) && !staying.has(objectId(one)))
       const mayOwnData = dataLoss({ application: owners }).length > 0
       const claims = seen.claims.get(member) ?? (mayOwnData ? { unknown: `${member} does not answer` } : [])
-      // The engine takes back replicas that were added with kubectl or by an autoscaler.
+      // The engine reverts replicas that were added with kubectl or by an autoscaler.
       const scaled = (seen.scaled?.get(member) ?? []).filter((live) =>
         remaining.some((one) => isSameObject(live, one) && valueAt(one, ['spec', 'replicas']) !== undefined),
       )

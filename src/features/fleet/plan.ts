@@ -38,7 +38,7 @@ export interface ObservedFleet {
   registered: readonly { name: string; isDrained: boolean; accessError: string | undefined }[]
   /** The digest of each application on the hub. */
   apps: ReadonlyMap<string, string | undefined>
-  /** Why the members do not have an application as the hub believes. */
+  /** For each application, how the members differ from the hub's placement. */
   astray?: ReadonlyMap<string, string>
 }
 
@@ -114,7 +114,7 @@ export function planFleet(
   }
   for (const { name } of seen.registered)
     if (!members.includes(name)) add('remove-member', name, 'forget it; its claims stay')
-  // A new hub knows by now what really runs.
+  // The engine starts late, so that a new hub has already adopted the running copies.
   if (!seen.isEngineCurrent) add('start-engine', hub, 'run the engine and the loop')
   if (!seen.isFrontDoorCurrent) add('set-front-door', fleet.name, 'lead each address to every member')
   const problems = members

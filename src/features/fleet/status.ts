@@ -87,7 +87,7 @@ export function appStatus(
   }
 }
 
-/** What the hub leaves to the application's owner. */
+/** The problems that the application's owner has to resolve, because the hub does not. */
 function pinErrors({ name, drained }: DeclaredFleet, app: App, copies: ObservedApp['copies']): string[] {
   const pins = activePins(app, drained) ?? []
   const drain = (member: string): string => `\`holdfast fleet drain ${name} ${member} --leave-data-behind\``
@@ -170,7 +170,7 @@ export function fleetChecks(fleet: DeclaredFleet, facts: FleetFacts): CheckResul
 
 export const pinCheck = 'pins'
 
-/** A hub keeps what an earlier release has told it until the next change of the fleet. */
+/** A hub keeps the placement from an earlier release until the fleet is next changed. */
 function pinChecks({ name, apps }: DeclaredFleet, seen: readonly AppStatus[]): CheckResult[] {
   const names = apps.filter(needsPin).map((app) => app.name)
   const loose = seen.filter((app) => names.includes(app.name) && !app.pinnedTo).map((app) => app.name)
@@ -181,7 +181,7 @@ function pinChecks({ name, apps }: DeclaredFleet, seen: readonly AppStatus[]): C
   ]
 }
 
-/** How many more members may die before an application has no place. For one that cannot move, only its copies count. */
+/** How many more members may fail before an application has nowhere to run. For one that cannot move, only its copies count. */
 export function fleetMargin(
   { members, drained }: DeclaredFleet,
   { silent, hubError, registered, apps }: FleetFacts,

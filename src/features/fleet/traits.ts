@@ -12,7 +12,7 @@ export interface FleetTraits {
   isLocal: boolean
   /** Its machines may connect to others. */
   hasEgress: boolean
-  /** Those that can lead to its Services. */
+  /** The kinds of front door that can lead to its Services. */
   doors: readonly DoorKind[]
   /** Its masters, if they are existing hosts. */
   masters: readonly HostSpec[]

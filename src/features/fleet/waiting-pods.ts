@@ -12,7 +12,7 @@ function whyWaiting({
   const stuck = [...initContainerStatuses, ...containerStatuses].find(
     ({ state }) => state?.waiting?.reason && !usual.includes(state.waiting.reason),
   )
-  // The scheduler goes on about preemption.
+  // The rest of the scheduler's message is about preemption.
   return unplaced?.message?.split('. ')[0] ?? (stuck && `${stuck.name} is in ${stuck.state?.waiting?.reason}`)
 }
 

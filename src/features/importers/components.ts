@@ -49,7 +49,7 @@ const namesFile = ({ name, value }: Flag): boolean =>
 export const missingFile = (path: string): string => `it names ${path}, which new machines do not have`
 export const addLater = 'Add it to the translated declaration, and the file to `files` with `fromFile`.'
 
-/** The flags that can be declared. The user hears of the others. */
+/** Returns the flags that can be declared, and reports the others. */
 export function declarableFlags(
   flags: readonly Flag[],
   reserved: Reserved,
@@ -152,7 +152,7 @@ function withoutPsp(flag: Flag, context: Context): Flag[] {
   return value === '' ? [] : [{ ...flag, value }]
 }
 
-/** Without a volume, the audit log would end with the apiserver's container. */
+/** Without a volume, the audit log would be deleted with the apiserver's container. */
 function auditVolume({ flags, volumes = [] }: Component): Given<Record<string, unknown>>[] {
   const log = flags.findLast(({ name }) => name === 'audit-log-path')
   if (

@@ -18,7 +18,7 @@ type Type = 'text' | 'a number' | 'true or false' | 'a list' | 'a mapping'
 
 /** A place in a document. A reader returns undefined for a value of another type, which is then reported. */
 export interface Field {
-  /** Reading this does not use it. */
+  /** Reading this does not mark the field as used. */
   readonly value: unknown
   /** What `--ignore` takes: its path without `spec` and without indexes. */
   readonly name: string

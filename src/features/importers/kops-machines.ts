@@ -33,7 +33,7 @@ export function kopsMachines(
     const files = assets
       .get(root)
       ?.filter(({ name }) => !absorbed.has(name))
-      // kops gives such a file to every machine. For a secret, a declaration has to say so.
+      // kops gives such a file to every machine. A declaration has to name the roles that get a secret.
       .map((one) =>
         typeof one.value.content === 'string'
           ? one
@@ -63,7 +63,7 @@ export function kopsMachines(
   }
 }
 
-/** A warning about its secret says nothing about the entry's other fields, so it does not use them. */
+/** A warning about an entry's secret must not mark its other fields as used. */
 const entryCalled = (entry: Field, name: string): Field => ({ ...called(entry, name), use: () => {} })
 
 const everyRole: Role[] = ['master', 'node']

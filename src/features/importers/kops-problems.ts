@@ -6,7 +6,7 @@ import { roleNamed, roleNameOf } from './kops-groups.ts'
 
 /** What is wrong with kops' documents themselves. */
 
-/** What leaves nothing to translate. Further problems would only distract from it. */
+/** The problems that leave nothing to translate. Further problems would only distract from them. */
 export function kopsObstacles(roots: readonly Field[]): Problem[] {
   const kinds = roots.map((root) => root.at('kind'))
   const unknown = kinds.flatMap((kind) =>

@@ -100,7 +100,7 @@ function translateCluster(
     )
   const usualNetwork = present ? present.networking.machineCidr : usualRanges.machines
   const discoveryStore = spec.at('serviceAccountIssuerDiscovery.discoveryStore').text()
-  // A discovery store brings both with it.
+  // A discovery store enables both of these.
   for (const one of ['podIdentityWebhook.enabled', 'serviceAccountIssuerDiscovery.enableAWSOIDCProvider'])
     if (spec.at(one).value === (discoveryStore !== undefined)) spec.at(one).use()
   return clusterDocument(name, {

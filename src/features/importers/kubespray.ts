@@ -192,7 +192,7 @@ function bastionProblems(bastion: InventoryHost, hosts: readonly InventoryHost[]
     .map(([key, { path }]) => [warning(key, `${key} of the bastion is dropped`, remedy), path])
 }
 
-/** Hosts that are no part of the cluster, and the variables of groups without any of its hosts. */
+/** Hosts that are not part of the cluster, and the variables of groups that have none of its hosts. */
 function leftOut(inventory: unknown, all: readonly InventoryHost[], kept: readonly InventoryHost[]): Found[] {
   const remedy = 'Only the groups kube_control_plane, etcd and kube_node, and the first bastion, are used.'
   const others = all.filter((host) => !kept.includes(host))

@@ -70,7 +70,7 @@ const isUsual = (name: string, value: unknown, context: Context): boolean =>
     ? Object.entries(value).every(([key, inner]) => isUsual(`${name}.${key}`, inner, context))
     : value === null || value === '' || usualValues(name, context).includes(String(value))
 
-/** Leaves out what is reserved. The user hears of it unless it has the value that Holdfast uses anyway. */
+/** Leaves out reserved settings. Each is reported, unless it has the value that Holdfast uses anyway. */
 export function withoutReserved<Value>(
   given: readonly Given<Value>[],
   reserved: Reserved,

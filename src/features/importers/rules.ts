@@ -49,7 +49,7 @@ function unusedIn(root: Field, defaults: Rules['defaults']): Field[] {
     entryOf(defaults, name)?.some((one) => isDeepStrictEqual(one, value)) ?? false
   const isEmptySection = (field: Field): boolean =>
     isObject(field.value) && !field.expected() && !field.name.includes('.')
-  // These have chosen the translation.
+  // These fields were used to choose the translation.
   for (const name of ['apiVersion', 'kind']) root.at(name).use()
   // The other fields of a section that is turned off have no effect.
   const switches = root.unused().filter(isTurnedOff)

@@ -37,7 +37,7 @@ async function untilServing(
   async function serves(isLast: boolean): Promise<boolean> {
     if (operation.stop.aborted)
       throw new Error('Stopped waiting. The change is stored, and the hub carries it out.')
-    // A cluster may go down during a look.
+    // A cluster may go down during an observation.
     const [fault] = await observeHealth(operation, fleet).then(
       ({ apps }) => apps.flatMap(({ name, faults }) => faults.map((one) => `${name}: ${one}`)),
       (error: unknown) => [messageOf(error)],

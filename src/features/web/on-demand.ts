@@ -1,6 +1,6 @@
 import type { Operation } from '../../operations/operation.ts'
 
-/** What no page shows is no longer watched. */
+/** A watch stops once no page has asked for it for this long. */
 const idleMs = 10 * 60_000
 const retryMs = 5_000
 

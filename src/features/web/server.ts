@@ -13,7 +13,7 @@ import type { Fleets } from './fleets.ts'
 import type { Answer } from './status/status.ts'
 
 export interface PageServer {
-  /** With the token, in the part that browsers send to no server. */
+  /** Includes the token in the fragment, which browsers do not send to servers. */
   url: string
   close(): void
 }
@@ -30,7 +30,7 @@ const headers = {
   'cache-control': 'no-store',
 }
 
-/** Another name is a site that has pointed its own name here. A tunnel may change the port. */
+/** Rejects other host names, to prevent DNS rebinding. A tunnel may change the port. */
 const ownHost = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/
 const largestBodyBytes = 4096
 const statuses: Record<string, number> = {
@@ -41,8 +41,8 @@ const statuses: Record<string, number> = {
 }
 
 /**
- * Serves the page on loopback. Other users of this computer and other sites in the browser can reach that too, so the data
- * needs a token. It is no cookie, because browsers send those to every port.
+ * Serves the page on loopback. Other users of this computer and other sites in the browser can reach that too, so the
+ * data needs a token. It is not a cookie, because browsers send those to every port.
  * @param port 0 for any
  * @throws InvalidInputError if the port is taken
  */

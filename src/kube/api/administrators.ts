@@ -7,8 +7,8 @@ import { isKubeReason, type KubeApi } from './api.ts'
 import type { ClusterRoleBinding } from './objects.ts'
 
 /**
- * Certificates cannot be revoked, but their group can lose its rights. The binding is in etcd, where a restore takes it
- * back, so the state store has this record too.
+ * Certificates cannot be revoked, but their group can lose its rights. A restore rolls back the binding in etcd, so the
+ * state store keeps this record too.
  */
 interface Administrators {
   group: string
@@ -69,13 +69,16 @@ async function bind(place: AdministratorsOf, group: string): Promise<void> {
 /** Every kubeconfig that was exported until now stops working. */
 export const revokeAdministrators = (place: AdministratorsOf): Promise<void> => bind(place, newGroup())
 
-/** After a restore: kubeconfigs work as they did before it. */
+/** Call this after a restore, so that the same kubeconfigs work as before it. */
 export async function bindRecordedGroup(place: AdministratorsOf): Promise<void> {
   const known = await readAdministrators(place.store, place.cluster)
   if (known) await bind(place, known.group)
 }
 
-/** Records the group that has the rights now, because earlier releases record nothing. A revoked one loses them again. */
+/**
+ * Records the group that is bound now, because earlier releases record nothing. If that group was revoked, it loses its
+ * rights again.
+ */
 export async function recordBoundGroup(place: AdministratorsOf): Promise<void> {
   if (await boundGroup(place.api)) await record(place, await administratorsGroup(place))
 }

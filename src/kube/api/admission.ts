@@ -1,4 +1,7 @@
-/** An apiserver allows 34 s for a write, and a webhook may take 30 s. A client that gives up sooner never learns its name. */
+/**
+ * An apiserver allows 34 s for a write, and a webhook may take 30 s. A client that times out sooner never learns which
+ * webhook failed.
+ */
 export const admissionTimeoutMs = 35_000
 
 /** Where the API lists both kinds of webhooks. */
@@ -6,11 +9,11 @@ export const webhookPaths: readonly string[] = ['mutating', 'validating'].map(
   (kind) => `/apis/admissionregistration.k8s.io/v1/${kind}webhookconfigurations`,
 )
 
-/** Something that users put into the cluster, and that refuses a write. */
+/** A webhook, policy or quota that a user installed and that rejects a write. */
 export interface Blocker {
   /** Such as `webhook "policy.example.com"`. */
   name: string
-  /** The apiserver's words about it. */
+  /** The apiserver's message. */
   detail: string
   remedy: string
 }
@@ -63,7 +66,7 @@ const kinds: readonly { pattern: RegExp; kind: string; remedy: string }[] = [
   },
 ]
 
-/** Who refused, according to an apiserver's message; undefined if it is another kind of error. Pure. */
+/** Finds what rejected a write in an apiserver's message. Returns undefined for other kinds of errors. Pure. */
 export function blockerIn(message: string): Blocker | undefined {
   for (const { pattern, kind, remedy } of kinds) {
     const [, name, detail] = pattern.exec(message) ?? []

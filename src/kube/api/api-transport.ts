@@ -145,7 +145,7 @@ export const isKubeReason = (error: unknown, ...reasons: string[]): boolean =>
 /** From a Status object or any other response. */
 export function kubeApiError(status: number, text: string, where: string): KubeApiError {
   let reason = status === 404 ? 'NotFound' : `Http${status}`
-  // A health check lists the parts that work, too.
+  // The response of a health check also lists the checks that passed.
   const failed = text.match(/(?<=^\[-\])\S+/gm)
   let message = (failed ? `not ready: ${failed.join(', ')}` : text).slice(0, 500)
   try {

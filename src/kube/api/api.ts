@@ -49,7 +49,7 @@ export interface WatchOptions {
 }
 
 export interface EachOptions {
-  /** Ends after this many objects. */
+  /** Stops after this many objects. */
   most?: number
   signal?: AbortSignal
 }
@@ -94,7 +94,7 @@ const contentTypes: Record<NonNullable<PatchOptions['type']>, string> = {
   apply: 'application/apply-patch+yaml',
 }
 
-/** The apiserver gives up a request after a minute, so long lists come in pages. */
+/** The apiserver times a request out after a minute, so long lists are read in pages. */
 const page = { objects: 500, timeoutMs: 65_000, idleTimeoutMs: 10_000 }
 
 /** A thin client for the Kubernetes API: JSON over HTTPS, without a cache, every request with a time limit. */

@@ -33,7 +33,7 @@ export function rotatingAgent(
     return new Agent({
       ...tls,
       keepAlive: true,
-      // Each watch keeps one, and so does a write that waits for a webhook.
+      // Each watch holds a socket, and so does a write that waits for a webhook.
       maxSockets: 64,
       ...(proxy ? { proxyEnv: { HTTPS_PROXY: proxy } } : {}),
     })

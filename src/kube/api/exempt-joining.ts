@@ -20,8 +20,8 @@ const isExempting = ({ matchConditions = [] }: Webhook): boolean =>
 export const hasExemption = ({ webhooks = [] }: WebhookConfiguration): boolean => webhooks.some(isExempting)
 
 /**
- * Restored data may know none of today's nodes. A webhook that fails closed could then never run: its pods need a node,
- * and nodes need the webhook. Kubernetes calls no webhook for this change.
+ * Restored data may contain none of the current nodes. A webhook that fails closed could then never run: its pods need
+ * a node, and nodes need the webhook. Kubernetes calls no webhook for this change.
  * @returns the configurations that it changed
  */
 export const exemptJoining = (api: KubeApi): Promise<string[]> =>

@@ -13,8 +13,8 @@ const collectAfterChars = 1_000_000
 let largeCharsSince = 0
 
 /**
- * Parses one object of a list or watch. The remains of large ones outlive V8's young generation and would pile up to the
- * heap's limit, so a process that must stay small, and therefore has `gc`, collects them early.
+ * Parses one object of a list or watch. Garbage from large objects outlives V8's young generation and would pile up to
+ * the heap limit. A process that must stay small runs with `gc`, and collects it early.
  */
 export function parseObject(text: string): unknown {
   if (text.length > largeChars) largeCharsSince += text.length

@@ -58,7 +58,7 @@ async function ownersOf(claim: LiveObject, get: ReturnType<typeof objectGetter>)
   const chain = new Set([claim])
   for (const { metadata: { namespace = '', ownerReferences = [] } = {} } of chain)
     for (const { apiVersion, kind, name } of ownerReferences) {
-      // A pod's claim is an ephemeral volume, which is meant to end with it.
+      // A claim that a pod owns is an ephemeral volume, which is meant to be deleted with the pod.
       const owner =
         kind === 'Pod' ? undefined : await get({ apiVersion, kind, metadata: { namespace, name } })
       if (owner) chain.add(owner)

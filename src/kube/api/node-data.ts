@@ -15,7 +15,7 @@ interface Daemon extends KubeObject {
 
 const hostname = 'kubernetes.io/hostname'
 
-/** By name. A machine whose Node is gone may still have volumes. */
+/** Labels by node name. A machine whose Node is gone may still have volumes. */
 type Nodes = ReadonlyMap<string, Record<string, string>>
 
 /**
@@ -84,7 +84,7 @@ function volumeOf({ metadata, spec, status }: PersistentVolume, nodes: Nodes): S
   ]
 }
 
-/** After an eviction, only the successor that waits for the node shows that the node has its folders. */
+/** After an eviction, the only sign that a node has a pod's folders is the replacement pod that waits for this node. */
 function nodesOf({ nodeName, nodeSelector = {}, affinity }: PodSpec, nodes: Nodes): string[] {
   if (nodeName) return nodes.has(nodeName) ? [nodeName] : []
   const terms = termsOf(affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution)

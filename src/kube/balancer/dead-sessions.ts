@@ -7,15 +7,18 @@ import { backends, patientBackend } from './render.ts'
  * still, until none passes a check. So HAProxy never closes connections by itself.
  */
 
-/** For an apiserver that says that it is not ready. */
+/** The delay for an apiserver that reports that it is not ready. */
 const notReadySeconds = 1
-/** For one that does not answer its checks. */
+/** The delay for an apiserver that does not answer its checks. */
 const silentSeconds = 4
 
 /** How HAProxy reports a check that got a response other than 200. */
 const saysNotReady = (check: string): boolean => check.includes('L7STS')
 
-/** The servers whose clients are better off with another. A silent one needs another that has been well as long. Pure. */
+/**
+ * The servers whose clients should reconnect to another one. An unresponsive server is only given up if another has
+ * been up for as long as the delay. Pure.
+ */
 export function toAbandon(states: readonly SlotState[]): SlotState[] {
   const isOtherUp = (seconds: number): boolean =>
     states.some(({ state, sinceSeconds }) => state === 'up' && sinceSeconds >= seconds)
@@ -39,7 +42,7 @@ export async function closeSessions(
   await command(socket, commands)
 }
 
-/** The patient checks are seconds apart. They could miss an apiserver that restarts and is not ready yet. */
+/** The fallback backend's checks are seconds apart. They could miss an apiserver that has restarted and is not ready yet. */
 const isSurelyDown = ({ state, check }: SlotState): boolean =>
   state === 'down' && (saysNotReady(check) || check.includes('L4CON'))
 

@@ -24,20 +24,20 @@ export const doorShape: Shape<Door> = object<Door>({
 /** It is below the ports that the kernel gives to clients. */
 export const firstFrontPort = 18080
 
-/** For all doors together. keepalived's check must still get through. */
+/** The limit for all doors together. It leaves room for keepalived's check. */
 const mostConnections = 20_000
 /** The kernel also counts the time in which a healthy application does not read. */
 const unackedSeconds = 30
 
-/** An address that this host has only at times. keepalived asks `healthPort` whether HAProxy runs. */
+/** A virtual IP address, which this host does not always hold. keepalived checks `healthPort` to see whether HAProxy runs. */
 interface Shared {
   address: string
   healthPort: number
 }
 
 /**
- * haproxy.cfg for a fleet. A member without a copy refuses connections, and a refused connection is tried on another member,
- * so it needs no news from the hub. While a busy host lets every check fail, it tries all members with more patience.
+ * haproxy.cfg for a fleet. A member without a copy refuses connections, and HAProxy retries them on another member, so
+ * it needs no updates from the hub. If a busy host makes every check fail, it tries all members with longer timeouts.
  * @param shared default: it listens on loopback
  */
 export function renderFrontDoor(doors: readonly Door[], shared?: Shared): string {
@@ -80,7 +80,8 @@ frontend health
 function section({ frontPort, port, backends }: Door, most: number, shared: Shared | undefined): string {
   const name = `door-${frontPort}`
   const common = `tcp-ut ${unackedSeconds}s`
-  // Only checks take a server out. Two slow connections on a busy host would take out the only one with a copy.
+  // Only checks mark a server as down. Otherwise two slow connections on a busy host could remove the only member with
+  // a copy.
   const checked = `check inter ${times.checkIntervalMs}ms fastinter ${times.fastCheckIntervalMs}ms fall ${times.fall} rise ${times.rise}`
   const servers = (options: string): string =>
     backends

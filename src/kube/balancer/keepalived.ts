@@ -11,13 +11,13 @@ export interface KeepalivedConfig {
   check: string
 }
 
-/** Between those of two masters, so that they never claim the address at the same moment. */
+/** The difference between the priorities of two masters, so that they never claim the address at the same moment. */
 const priorityStep = 20
 
 /**
- * keepalived.conf for a master. The address leaves a master whose apiserver has failed its patient checks for two seconds, and does not
- * return on its own. Masters send their messages to each other directly, because many networks drop multicast.
- * After a partition, neighbours may have learned the wrong host, so the one that keeps the address announces it again.
+ * keepalived.conf for a master. The address leaves a master whose apiserver has failed the fallback checks for two
+ * seconds, and does not return on its own. Masters use unicast, because many networks drop multicast. After a
+ * partition, neighbours may have learned the wrong host, so the master that keeps the address announces it again.
  */
 export function renderKeepalived({ address, device, own, masters, check }: KeepalivedConfig): string {
   const place = [own, ...masters].sort().indexOf(own)

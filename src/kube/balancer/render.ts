@@ -27,8 +27,8 @@ export interface BalancerConfig {
   /** Also accepts connections to other ports that the kernel hands over with `tproxy`. */
   isTransparent?: boolean
   /**
-   * For apiservers that their administrator may close to anonymous requests. Checks show this file, a certificate with its
-   * key. One that is not let in counts as a success, because it would take out all servers at once.
+   * For apiservers on which the administrator may disable anonymous requests. Checks present this file, a certificate
+   * with its key. Status 401 counts as a success, because it would otherwise remove all servers at once.
    */
   checkIdentity?: { file: string | undefined }
   /** Relative to the balancer's own root folder. */
@@ -78,7 +78,7 @@ export const balancerTimes = {
    * send it all of them at once, because the others hold the watches.
    */
   slowStartSeconds: 60,
-  /** After a reload, the former process keeps its connections for this long. Nothing checks their apiservers. */
+  /** After a reload, the old process keeps its connections for this long. Their apiservers are no longer checked. */
   afterReload: '15m',
   /** Failed checks in a row that take a server out. Two, so that one slow response does not. */
   fall: 2,

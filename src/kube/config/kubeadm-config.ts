@@ -71,7 +71,7 @@ const apiserverVolumes = [
 const kubeletHardening = {
   tlsCipherSuites: cipherSuites,
   seccompDefault: true,
-  // A pod that starts processes without end must not take all that the machine, or this host, can have.
+  // Keeps a pod that forks endlessly from using up the PIDs of the machine, or of the local cloud's host.
   podPidsLimit: 4096,
 }
 
@@ -226,7 +226,7 @@ export function kubeletConfiguration(facts: MasterFacts): object {
     kind: 'KubeletConfiguration',
     cgroupDriver: facts.cgroupDriver,
     failCgroupV1: false,
-    // Pods get no swap either way, and a master whose kubelet refuses to start helps no one.
+    // Pods get no swap either way, so swap is no reason to keep kubelet from starting.
     failSwapOn: false,
     rotateCertificates: true,
     serverTLSBootstrap: true,

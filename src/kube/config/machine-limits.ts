@@ -1,4 +1,4 @@
-/** What decides how much of a machine its pods may use. */
+/** The facts that decide how much of a machine its pods may use. */
 export interface MachineKind {
   /** It shares the kernel, memory and disk of a host with other machines, as those of the local cloud do. */
   isContainer: boolean

@@ -10,7 +10,7 @@ import { findHolds, findServedWebhooks, type ServedWebhook, serves } from './web
 export interface DrainOptions {
   /** Default: 15 minutes, as in kops. */
   timeoutMs?: number | undefined
-  /** The machine was broken before the drain, so a node that is not ready is given no time to recover. */
+  /** The machine was broken before the drain, so the drain does not wait for its node to become ready. */
   isBroken?: boolean
   /** Ends the drain early. */
   stop?: AbortSignal | undefined
@@ -30,7 +30,7 @@ const stuckAfterMs = 30_000
 const webhookPatienceMs = 60_000
 const evictionsAtOnce = 8
 
-/** What a drain knows so far. */
+/** The state of a running drain. */
 interface Drain {
   api: DrainApi
   node: string
@@ -126,8 +126,8 @@ function isLost(drain: Drain, node: Node): boolean {
 }
 
 /**
- * Kubernetes has taken the pods of this node out of their Services, so a budget has nothing left to protect. Evictions
- * only let their successors start earlier, and nothing depends on them.
+ * Kubernetes has removed this node's pods from their Services, so a budget has nothing left to protect. Evictions only
+ * let the replacement pods start earlier, so they may fail.
  */
 async function abandon(drain: Drain, node: Node): Promise<undefined> {
   const ignore = (error: unknown): void => {
@@ -183,7 +183,7 @@ async function evict(api: DrainApi, pod: LeavingPod): Promise<string | undefined
   }
 }
 
-/** Asks for one pod after the other until one is still there, so that large pods are not read again and again. */
+/** Checks the pods in order and stops at the first that still exists, so that large pods are not read repeatedly. */
 async function stillTerminating({ api, terminating, nowMs }: Drain): Promise<Waiting | undefined> {
   for (const [pod, stuckAtMs] of terminating) {
     if (nowMs() < stuckAtMs && !(await hasLeft(api, pod)))

@@ -5,7 +5,7 @@ import { isReady } from '../api/objects.ts'
 /** The requests that a drain makes. */
 export type DrainApi = Pick<KubeApi, 'tryGet' | 'list' | 'patch' | 'create'>
 
-/** What a drain keeps of a pod. The whole object can have a megabyte. */
+/** The fields of a pod that a drain needs. The whole object can be a megabyte. */
 export interface LeavingPod {
   name: string
   namespace: string

@@ -25,7 +25,7 @@ export interface ServedWebhook {
 
 /**
  * Why a pod has to stay for now. `courtesy`: evicting it only interrupts the webhook. `needed`: the webhook might never
- * return, but another pod can take over. `hopeless`: as things are, none can.
+ * return, but another pod can take over. `hopeless`: no other pod can take over at present.
  */
 export interface Hold {
   kind: 'courtesy' | 'needed' | 'hopeless'
@@ -61,7 +61,7 @@ export async function findServedWebhooks(
   return found
 }
 
-/** Conditions in CEL are not evaluated, so a webhook that has them gets the benefit of the doubt. */
+/** CEL conditions are not evaluated, so a webhook that has any is assumed not to match. */
 const covers = ({ rules = [], matchConditions = [] }: Webhook, resource: string): boolean =>
   matchConditions.length === 0 &&
   rules.some(

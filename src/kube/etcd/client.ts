@@ -186,7 +186,7 @@ function maintenance(gateway: Gateway) {
       }>('/v3/maintenance/hashkv', { revision: String(revision) }, timeoutMs)
       return {
         hash: answer.hash ?? 0,
-        // etcd 3.5 does not repeat it.
+        // etcd 3.5 does not return the revision that it hashed.
         hashRevision: Number(answer.hash_revision ?? (revision || answer.header?.revision) ?? 0),
         compactRevision: Number(answer.compact_revision ?? 0),
       }

@@ -19,7 +19,7 @@ export interface EtcdConnection extends EtcdIdentity {
   endpoints: readonly string[]
   /** Limit for the whole call. Default 5,000. */
   timeoutMs?: number
-  /** Resolves names that DNS does not know: the seats' names. */
+  /** Resolves the names of seats, which are not in DNS. */
   lookup?: (host: string) => string | undefined
   /** URL of an HTTPS proxy. */
   proxy?: string | undefined
@@ -33,7 +33,10 @@ const proxiedTimeoutMs = 10_000
 export interface Gateway {
   /** @throws EtcdError */
   call<T>(path: string, body?: object, timeoutMs?: number): Promise<T>
-  /** A page of the first endpoint that is not JSON. @throws EtcdError */
+  /**
+   * Gets a path from the first endpoint as plain text.
+   * @throws EtcdError
+   */
   text(path: string): Promise<string>
   close(): void
 }

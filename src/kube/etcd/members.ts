@@ -32,9 +32,10 @@ export interface EtcdMembers {
    */
   lead(etcd: EtcdName, seat: string): Promise<void>
   /**
-   * Gives unused space of every member's file back to the disk, one member after the other. Each serves nothing
-   * meanwhile, so a leader hands over first.
-   * @throws HoldfastError `not-defragmented` if a member does not answer: then the next one could cost the quorum.
+   * Returns the unused space in each member's database to the disk, one member at a time. A member serves no requests
+   * meanwhile, so the leader transfers its leadership first.
+   * @throws HoldfastError `not-defragmented` if a member does not answer, because blocking another could cost the
+   * quorum.
    */
   defragment(etcd: EtcdName, progress: (detail: string) => void): Promise<Defragmented[]>
   /**
@@ -48,7 +49,7 @@ export interface EtcdMembers {
     hostOf: (machine: string) => Promise<Host>,
     progress: (detail: string) => void,
   ): Promise<void>
-  /** Ends the alarm `NOSPACE` if every master's quota has room for its database, as after the quota was raised. */
+  /** Disarms the `NOSPACE` alarm if every master's database is well below its quota, for example after the quota was raised. */
   disarmIfRoomy(): Promise<void>
   close(): void
 }
@@ -114,7 +115,7 @@ export function etcdMembers({ names, identity, masters }: EtcdAccess): EtcdMembe
       for (const etcd of names) {
         const answers = await ask(etcd)
         const leader = answers.find(leads)
-        // Masters are replaced in order, so the last one can lead for the longest time.
+        // Masters are replaced in order, so the last one can stay the leader longest.
         const next = answers.findLast(({ status }) => status !== leader?.status && !status.isLearner)
         if (leader?.machine.id === machineId && next) await leader.client.moveLeader(next.status.memberId)
       }

@@ -2,12 +2,12 @@ import { timeLimitMs } from '../../base/time-limit.ts'
 import { isNearlyFull, toDefragment } from '../../core/quorum/space.ts'
 import { type EtcdClient, EtcdError } from './client.ts'
 
-/** etcd's own default. Version 3.5 does not tell its quota. */
+/** etcd's default. Version 3.5 does not report its quota. */
 export const defaultQuotaBytes = 2 * 2 ** 30
 
 const mebibytes = (bytes: number): number => Math.round(bytes / 2 ** 20)
 
-/** Seats keep their records after they were removed, and other parts report members that are silent. */
+/** Skips members that do not answer: removed seats keep their records, and other duties report unreachable members. */
 async function answeringAmong(clients: readonly EtcdClient[]) {
   const answers = await Promise.allSettled(
     clients.map(async (client) => ({ client, ...(await client.status()) })),
@@ -24,7 +24,7 @@ async function answeringAmong(clients: readonly EtcdClient[]) {
     }))
 }
 
-/** Filled in while an etcd is full of data. */
+/** The last failed attempt to free space. It is filled in while live data fills the quota. */
 export interface LastAttempt {
   revision?: number
   quotaBytes?: number
@@ -32,10 +32,10 @@ export interface LastAttempt {
 }
 
 /**
- * Defragments the members that need it. etcd refuses writes once a member's file reaches the quota, until the alarm is
- * disarmed. Then this also compacts old revisions first.
+ * Defragments the members that need it. Once a member's file reaches the quota, etcd refuses writes until the alarm is
+ * disarmed. In that case, this compacts old revisions first.
  * @param last a member serves nothing while it is defragmented, so a failed attempt is repeated only after a change
- * @param tell is called after each member that was defragmented
+ * @param report is called after each member that was defragmented
  * @returns why it is still full, if nothing could be freed.
  */
 export async function freeSpace(
@@ -61,7 +61,8 @@ export async function freeSpace(
     isFull,
   })) {
     if (!isFull && (await answeringAmong(clients)).length < members.length) return undefined
-    // Writes would wait for the leader. If it has lost the lead meanwhile, this fails and the next look continues.
+    // Writes would wait while the leader is defragmented. If it has lost its leadership meanwhile, this fails and the
+    // next call continues.
     if (!isFull && leads && follower) await client.moveLeader(follower.memberId)
     await client.defragment(timeLimitMs(sizeBytes))
     const { dbSizeBytes } = await client.status()

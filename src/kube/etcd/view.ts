@@ -73,7 +73,7 @@ export async function viewEtcd<Master extends EtcdMaster>(
   return { members, statuses }
 }
 
-/** Why a member is no working voter; undefined if it is one. Pure. */
+/** Why a member is not a working voter; undefined if it is one. Pure. */
 export function memberError(member: EtcdMember, { statuses }: EtcdView): string | undefined {
   const name = member.name || member.id
   if (member.isLearner) return `${name} is still a learner`

@@ -24,7 +24,7 @@ const certificateDays = 21
 /** The backup itself, and the age of an agent's list of backups. */
 const backupSlackSeconds = 15 * 60
 
-/** A master that is cut off sees less than the others, so the best view counts. */
+/** A partitioned master sees fewer members than the others, so the rules use the best view. */
 function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
   const own = `cluster="${name}"`
   const etcd = `${own},job=~"etcd-main|etcd-events"`
@@ -81,7 +81,7 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
       section: 'a-master-is-down',
     },
     {
-      // A replacement can take less time than two scrapes, so no gauge needs to have seen it.
+      // A replacement can take less time than two scrapes, so the other gauges may never show it.
       alert: 'HoldfastMasterReplaced',
       severity: 'info',
       expr: `${machinesOfSeatWithin('10m')} > 1`,
@@ -138,7 +138,8 @@ function alertsOf({ name, backupIntervalMs }: AlertedCluster): Alert[] {
       section: 'backups-are-missing',
     },
     {
-      // The cluster's own backup is recent even if its copy failed. The window bridges a change of the coordinating master.
+      // The cluster's own backup is recent even if its copy failed. The window spans a change of the coordinating
+      // master.
       alert: 'HoldfastBackupFails',
       severity: 'warning',
       expr: `max(max_over_time(holdfast_agent_waiting{${own},part="backups"}[${backupIntervalMs / 1000}s]))`,

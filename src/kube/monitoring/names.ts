@@ -1,4 +1,4 @@
-/** What agents, exported files and docs/monitoring.md agree on. */
+/** The names that agents, exported files and docs/monitoring.md share. */
 
 /** A client certificate of the cluster's authority needs this organization. */
 export const monitoringGroup = 'holdfast:monitoring'

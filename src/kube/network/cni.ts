@@ -5,9 +5,9 @@ export const cniConfigFile = '/etc/cni/net.d/10-holdfast.conflist'
 export const podBridge = 'cni0'
 const network = 'holdfast'
 const ipamFolder = '/run/cni-ipam'
-/** The plugin for addresses keeps a file here for each address of a pod. It begins with the ID of the pod's sandbox. */
+/** The IPAM plugin keeps a file here for each pod address. The file begins with the ID of the pod's sandbox. */
 export const addressFolder = `${ipamFolder}/${network}`
-/** Where containerd keeps what the plugins answered for a sandbox. Source: `cacheAdd` in libcni. */
+/** Where containerd caches the CNI result for a sandbox. Source: `cacheAdd` in libcni. */
 export const cniResultFile = (sandbox: string, device: string): string =>
   `/var/lib/cni/results/${network}-${sandbox}-${device}`
 /** Without this setting, the kernel passes packets between pods of the same node on without filtering them. */

@@ -52,14 +52,15 @@ export function macOf(uid: string): string {
 
 const firstAddress = (cidr: string): string => cidr.split('/')[0] ?? cidr
 
-/** A node's network, and since when no Node has it. */
+/** A node's network, and the time at which its Node disappeared. */
 export interface KnownNetwork extends NodeNetwork {
   goneMs?: number
 }
 
 /**
- * The networks of the nodes, and for `lingerMs` those of deleted ones whose range no one else has. The Node may have been
- * deleted by mistake, and the webhook that must admit it again may run there, or be called from there.
+ * Returns the networks of the nodes. Those of deleted nodes stay for `lingerMs`, unless another node has their range:
+ * the Node may have been deleted by mistake, and the webhook that must admit it again may run there or be called from
+ * there.
  */
 export function withDeparted(
   before: readonly KnownNetwork[],

@@ -19,7 +19,7 @@ export interface Undeclared {
   authentication?: string | undefined
 }
 
-/** What the settings make of a component. Flags replace all others of their name. */
+/** How the settings change a component. A flag replaces all others with the same name. */
 export interface ComponentChange {
   args: Arg[]
   /** Flags that contradict `args`. */
@@ -83,7 +83,7 @@ const mountOf = (
   pathType,
 })
 
-/** Those of the component's own flag win. */
+/** Gates in the component's own flag override the cluster's. */
 function featureGates({ settings }: SettingsRecord, base: readonly Arg[], extra: readonly Arg[]): Arg[] {
   const name = 'feature-gates'
   const declared = [
@@ -173,7 +173,7 @@ function authentication(record: SettingsRecord, oidc: Oidc, base: Undeclared): o
       username: { claim: usernameClaim, prefix: usernamePrefix === '-' ? '' : usernamePrefix },
       groups: groupsClaim && { claim: groupsClaim, prefix: groupsPrefix },
     },
-    // Without a prefix, whoever can name a group at the provider could choose system:masters.
+    // Without a prefix, anyone who can name a group at the identity provider could choose system:masters.
     userValidationRules: [
       { expression: "!user.username.startsWith('system:')", message: 'a user cannot begin with system:' },
       {

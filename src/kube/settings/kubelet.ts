@@ -15,7 +15,7 @@ export function kubeletDropIn({ kubelet, featureGates }: GroupSettings): object 
   }
 }
 
-/** @param reserve the flag `--kube-reserved` that the machine has without settings. It would win over the file. Pure. */
+/** @param reserve the machine's default `--kube-reserved` flag. It would override the file. Pure. */
 export function declaredKubeletFlags(settings: GroupSettings, reserve = ''): Record<string, string> {
   const declared = settings.kubelet?.kubeReserved
   const present = Object.fromEntries(

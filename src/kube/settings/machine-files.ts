@@ -12,7 +12,7 @@ export interface MachineFile {
 
 /** The files of a machine, by what has to happen when they change. */
 export interface MachineFiles {
-  /** Nothing, or their component restarts anyway. */
+  /** Nothing has to restart, or their component restarts anyway. */
   plain: MachineFile[]
   /** containerd restarts. */
   runtime: MachineFile[]
@@ -56,7 +56,7 @@ export function machineFiles(record: SettingsRecord, networking: Networking): Ma
   }
 }
 
-/** Editors and `echo` end a file with a line break, which is no part of the password. */
+/** Editors and `echo` end a file with a line break, which is not part of the password. */
 const passwordOf = (record: SettingsRecord, { password }: Login): string =>
   password ? textOf(record, password).replace(/\r?\n$/, '') : ''
 
@@ -122,7 +122,7 @@ function bootFiles(record: SettingsRecord): MachineFile[] {
     'RemainAfterExit=yes',
     `TimeoutStartSec=${bootScriptsTimeoutMs / 1000}`,
     `EnvironmentFile=-${proxyFile}`,
-    // Once more, because modules with sysctls of their own are loaded by now.
+    // Applies them again, because kernel modules with their own sysctls are loaded by now.
     ...(sysctls ? [`ExecStart=-/lib/systemd/systemd-sysctl ${sysctlsFile}`] : []),
     ...scripts.map(({ path }) => `ExecStart=${path}`),
     '[Install]',

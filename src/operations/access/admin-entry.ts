@@ -9,14 +9,14 @@ export const validForMs = 18 * 3600 * 1000
 
 type AdminEntry = KubeconfigInput & Administrator
 
-/** Holdfast's own way to the API. */
+/** The kubeconfig entry that Holdfast itself uses. */
 export async function adminEntry(cluster: Cluster): Promise<AdminEntry> {
   const name = kubeconfigEntryName(cluster.name)
   const administrator = await (await cluster.controlPlane()).administrator()
   return { cluster: name, user: name, context: name, ...administrator }
 }
 
-/** How clients of the API present themselves. */
+/** The TLS credentials for a client of the API. */
 export const identityOf = ({ caPem, certPem, keyPem, certificateName }: Administrator) => ({
   ca: caPem,
   cert: certPem,
@@ -45,7 +45,7 @@ async function withApi<T>(
   }
 }
 
-/** For people: works for a limited time, and can be revoked. */
+/** The kubeconfig entry for users. It expires, and can be revoked. */
 export async function exportedEntry(
   operation: Operation,
   cluster: Cluster,

@@ -44,7 +44,7 @@ function warnOfProxy(
 }
 
 /**
- * Finds out in advance whether the user's kubeconfig can be changed. Only here is a broken file bad input.
+ * Checks in advance that the user's kubeconfig can be changed. A broken file counts as bad input only at this point.
  * @param removed the cluster whose context will be removed from every file; otherwise one will be added.
  * @throws HoldfastError `kubeconfig-broken`, `kubeconfig-not-writable`, `kubeconfig-locked`.
  */

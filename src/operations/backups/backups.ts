@@ -34,8 +34,8 @@ export async function takeBackups(
 }
 
 /**
- * After a restore, a rotation or a revocation. Until then the newest backup has data or keys that were given up, and
- * `restore` would take it. A failure is only a warning.
+ * Takes a backup after a restore, a rotation or a revocation. Otherwise `restore` would use the newest backup, which
+ * has discarded data or keys. A failure is only a warning.
  */
 export async function backUpAfter(operation: Operation, cluster: Cluster, warning: string): Promise<void> {
   try {

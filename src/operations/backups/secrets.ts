@@ -23,8 +23,8 @@ export interface BackupAccess {
 }
 
 /**
- * The keys for a backup's Secrets that the cluster lacks: the backup may be older than a rotation, or of an earlier
- * cluster. One Secret that cannot be read keeps every apiserver from becoming ready. Changes nothing.
+ * Returns the encryption keys that a backup needs and the cluster lacks: the backup may predate a rotation, or belong
+ * to an earlier cluster. A single unreadable Secret keeps every apiserver from becoming ready. Changes nothing.
  * @throws HoldfastError `backup-key-missing`, `backup-key-wrong`, `backup-damaged`, `secrets-key-damaged`
  */
 export async function lackingSecretsKeys(
@@ -82,7 +82,7 @@ async function keysOf(
   )
 }
 
-/** For backups whose record does not say. Free pages of the file may name keys that are no longer needed. */
+/** For backups whose record does not list the keys. Free pages of the file may name keys that are no longer needed. */
 async function keyNamesIn(snapshot: string): Promise<string[]> {
   const prefix = /k8s:enc:secretbox:v1:(key-[0-9a-f]{16}):/g
   const longestPrefix = 64

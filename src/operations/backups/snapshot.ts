@@ -26,7 +26,7 @@ export async function snapshotKey(
   const own = keys.find(({ name }) => name === encrypted.secretsKey)
   if (own) return derivedKey(own.secret)
   const key = await backupPrivateKey(operation.home, keyFile)
-  // This proves the key without a download of the snapshot.
+  // This verifies the key without downloading the snapshot.
   const sealed = await source.state(backup)
   if (sealed !== undefined) await unsealState(sealed, backup, key)
   return key
@@ -42,7 +42,7 @@ export async function withPlainSnapshot<T>(
 ): Promise<T> {
   const key = await snapshotKey(operation, cluster, backup, access)
   if (key === undefined) return access.source.withSnapshot(backup, use)
-  // With a fixed name, the next attempt removes what a killed one left.
+  // The name is fixed, so that the next attempt removes the file of one that was killed.
   const file = join(operation.home.dir, `restoring-${backup.cluster}.db`)
   const failure = (error: unknown): HoldfastError =>
     noRoom(operation.home.dir, error) ??

@@ -18,7 +18,7 @@ export async function backupsByName(operation: Operation, name: string): Promise
   return withCopies(operation, name, await backupsOfDeleted(operation, name))
 }
 
-/** It may have been on any cloud. Masters on AWS keep their backups in the state store's bucket. */
+/** The cluster may have been on any cloud. Masters on AWS keep their backups in the state store's bucket. */
 async function backupsOfDeleted(operation: Operation, name: string): Promise<BackupStore> {
   const { home, store } = operation
   const bucket = store.location.startsWith('s3:')
@@ -29,7 +29,7 @@ async function backupsOfDeleted(operation: Operation, name: string): Promise<Bac
   return bucket && listed.length + newer.length > 0 ? bucket : backupFolder(home)
 }
 
-/** Masters do this too, but not those of earlier releases on AWS. */
+/** Masters prune too, except those of earlier releases on AWS. */
 export async function pruneBackups(operation: Operation, cluster: Cluster): Promise<void> {
   try {
     await (await backupsOf(operation, cluster)).prune(cluster.name)

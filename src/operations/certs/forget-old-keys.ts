@@ -3,11 +3,11 @@ import type { Secret } from '../../kube/api/objects.ts'
 import type { ClusterPki } from '../../state/pki/cluster-pki.ts'
 import { keyIdIn, keyIdOf } from '../../state/pki/token-keys.ts'
 
-/* What etcd keeps of keys that were replaced. A restore brings it back, so both a rotation and a restore remove it. */
+/* Removes the traces of replaced keys from etcd. A restore brings them back, so both rotations and restores call this. */
 
 /**
- * Aggregated APIs and the scheduler read from this ConfigMap whom they trust. Apiservers only add authorities to it, so
- * call this once all of them run with these.
+ * Aggregated APIs and the scheduler read their trusted authorities from this ConfigMap. Apiservers only ever add to it,
+ * so call this once all of them run with the given authorities.
  */
 export async function forgetOldAuthorities(api: KubeApi, { ca, frontProxyCa }: ClusterPki): Promise<void> {
   const path = '/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication'
@@ -33,12 +33,12 @@ export async function replaceOldTokens(api: KubeApi, { serviceAccount }: Cluster
     })
 }
 
-/** It connects to kubelets, and reads their authority only when it starts. */
+/** metrics-server connects to kubelets, and reads their authority only when it starts. */
 export async function restartMetricsServer(api: KubeApi): Promise<void> {
   const path = '/apis/apps/v1/namespaces/kube-system/deployments/metrics-server'
   if (!(await api.tryGet(path))) return
   const annotations = { 'kubectl.kubernetes.io/restartedAt': new Date().toISOString() }
-  // Under Holdfast's usual name, a Deployment that a user created would look as if agents had installed it.
+  // With Holdfast's usual field manager, a Deployment that a user created would look as if agents had installed it.
   const options = { fieldManager: 'holdfast-rotation' }
   await api.patch(path, { spec: { template: { metadata: { annotations } } } }, options)
 }

@@ -26,14 +26,14 @@ import { refuseLostLock, withLockedCluster } from '../lock.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
 
-/** What each stage does, for people. */
+/** The title of each stage. */
 export const stageWords: Record<RotationStage, string> = {
   trust: 'Create new authorities and trust them, too',
   sign: 'Reissue all certificates with the new authorities',
   retire: 'Stop accepting the old authorities',
 }
 
-/** They read the authorities only when they start. */
+/** These components read the authorities only when they start. */
 const restarted: readonly ComponentName[] = [
   'etcd-main',
   'etcd-events',
@@ -149,11 +149,11 @@ async function publish(store: StateStore, cluster: string, pki: ClusterPki): Pro
 const kubernetes = '/etc/kubernetes'
 const authorityFiles = [`${kubernetes}/pki/ca.crt`, `${kubernetes}/pki/etcd/ca.crt`]
 
-/** When the machine last got other authorities. */
+/** When the authorities on the machine last changed. */
 const changedMs = (files: readonly CertificateFile[]): number =>
   Math.max(...files.filter(({ path }) => authorityFiles.includes(path)).map((file) => file.changedMs))
 
-/** What a machine has not taken over yet. Pure. */
+/** Names a file that the machine has not updated yet. Pure. */
 function missingOn(
   { role }: Pick<Machine, 'role'>,
   files: readonly CertificateFile[],
@@ -181,7 +181,7 @@ function missingOn(
     return !first || !isIssuedBy(first, certPem)
   })
   if (old) return `${old[0]} is not renewed yet`
-  // Clients that only know an authority from before need them.
+  // Clients that only trust an earlier authority need the cross-signed certificates.
   const [, ...bridges] = certificatesIn('pki/apiserver.crt')
   return bridges.join('') === ca.bridgesPem ? undefined : 'pki/apiserver.crt lacks certificates'
 }

@@ -59,12 +59,12 @@ const rotate = (operation: Operation, name: string): Promise<{ cluster: Cluster;
     await asStep(report, 'write', 'Encrypt all Secrets with the new key', async (progress) => {
       written = await withAdminApi(cluster, (api) => writeAgain(api, progress))
     })
-    // Apiservers that still know the old key do no harm. Their agents follow within minutes.
+    // Apiservers that still accept the old key do no harm. Their agents remove it within minutes.
     await advance(record)
     return { cluster, written }
   })
 
-/** Until every apiserver runs with these keys. */
+/** Waits until every apiserver runs with these keys. */
 async function useKeys(operation: Operation, cluster: Cluster, record: SecretsKeys): Promise<void> {
   const { declaration } = cluster
   const text = renderApiserverFiles(declaration.cluster, record)['encryption.json']

@@ -57,7 +57,7 @@ export async function rotateTokenKey(operation: Operation, name: string): Promis
   await backUpAfter(operation, rotated, 'The newest backup still has the old key')
 }
 
-/** Until every master runs with these keys. AWS learns of them first. */
+/** Waits until every master runs with these keys. They are published to AWS first. */
 async function useKeys(
   operation: Operation,
   cluster: Cluster,

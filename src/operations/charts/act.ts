@@ -18,11 +18,11 @@ export type ActOnChart = (step: ChartStep, progress: (detail: string) => void) =
 const apiWaitMs = 15 * 60_000
 const requestTimeoutMs = 35_000
 const attempts = 3
-/** An apiserver that starts or stops in the meantime, as in a new cluster. */
+/** Transient errors from an apiserver that is starting or stopping, as in a new cluster. */
 const passing =
   /cluster unreachable|connection (reset|refused)|unexpected EOF|: EOF|GOAWAY|etcdserver: |apiserver is shutting down/i
 
-/** Returns what carries out the steps for charts. It gets Helm now, unless the steps may turn out to do nothing. */
+/** Returns a function that carries out chart steps. It fetches Helm now, unless the steps may turn out to do nothing. */
 export async function openCharts(
   operation: Operation,
   cluster: Cluster,

@@ -78,7 +78,10 @@ function saidBy(error: unknown): string {
   return /^Error: ([\s\S]*)/m.exec(written)?.[1] ?? (written || messageOf(error))
 }
 
-/** Logs in where necessary. @returns the words that name the chart */
+/**
+ * Logs in where necessary.
+ * @returns Helm's arguments that name the chart
+ */
 async function sourceOf(helm: Helm, folder: string, { chart, password }: ResolvedChart): Promise<string[]> {
   const { repository, username, version, plainHttp } = chart
   if (repository === undefined) return [chart.folder ?? '']
@@ -163,8 +166,8 @@ export const removeRelease = (place: HelmPlace, namespace: string, name: string)
   })
 
 /**
- * The objects of a chart without its hooks, as YAML. It asks no cluster.
- * @param source the words that name the chart
+ * Renders the objects of a chart as YAML, without its hooks. It contacts no cluster.
+ * @param source Helm's arguments that name the chart
  * @throws HelmError
  */
 export const renderChart = (

@@ -123,7 +123,10 @@ export function withoutSecrets(output: string, secrets: readonly string[]): stri
     .reduce((text, form) => text.replaceAll(form, '***'), output)
 }
 
-/** Of the names and contents of its files, so it is the same on every computer. Undefined if there is no chart. */
+/**
+ * A digest of the names and contents of the chart's files, so it is the same on every computer. Undefined if there is
+ * no chart.
+ */
 export async function digestOfFolder(folder: string): Promise<string | undefined> {
   const chartFile = await stat(join(folder, 'Chart.yaml')).catch((error: unknown) =>
     isErrno(error, 'ENOENT', 'ENOTDIR') ? undefined : Promise.reject(error),

@@ -26,7 +26,7 @@ const requestsAtOnce = 10
 const isKept = ({ metadata }: NamedObject): boolean =>
   metadata?.annotations?.['helm.sh/resource-policy'] === 'keep'
 
-/** Warns of the data that goes with a release. */
+/** Warns of the data that is deleted with a release. */
 export async function removalLosses(api: KubeApi, release: Named): Promise<Problem[]> {
   const { namespace, name } = release
   const stored = await readRendered(api, release, 'newest')
@@ -66,7 +66,7 @@ export async function upgradeLosses(
     api,
     before.filter((object) => !remains(object)),
   )
-  // Helm takes back replicas that were added with kubectl or by an autoscaler, unless the chart leaves their number open.
+  // Helm reverts replicas that were added with kubectl or by an autoscaler, unless the chart does not set their number.
   const isCounted = (object: NamedObject): boolean =>
     object.kind === 'StatefulSet' &&
     [object, ...remaining].some(
@@ -93,7 +93,7 @@ const deletedHooks = ({ hooks }: Rendered, namespace: string): NamedObject[] =>
     .flatMap(({ manifest }) => objectsIn(manifest, namespace))
     .filter(({ kind }) => kind !== 'CustomResourceDefinition')
 
-/** As they are now, without those that are gone. */
+/** Returns the live versions of the objects that still exist. */
 async function liveOf(api: KubeApi, objects: readonly NamedObject[]): Promise<NamedObject[]> {
   const get = objectGetter(api)
   const live: (NamedObject | undefined)[] = []
@@ -102,7 +102,7 @@ async function liveOf(api: KubeApi, objects: readonly NamedObject[]): Promise<Na
   return live.filter((object) => object !== undefined)
 }
 
-/** Helm has accepted this text, so a complaint of our parser is no reason to leave an object out. */
+/** Helm has accepted this text, so an error from our parser is no reason to skip an object. */
 function objectsIn(manifest: string | undefined, namespace: string): NamedObject[] {
   const flatten = (value: unknown): NamedObject[] => {
     if (!isObject(value)) return []

@@ -14,7 +14,7 @@ const labels = {
   chart: 'holdfast.dev/chart',
   values: 'holdfast.dev/values',
   position: 'holdfast.dev/position',
-  /** Helm copies labels to the next revision. This one then no longer matches. */
+  /** Helm copies labels to the next revision, so a mismatch shows that someone else made that revision. */
   revision: 'holdfast.dev/revision',
 } as const
 
@@ -65,7 +65,7 @@ function revisionOf({ metadata }: KubeObject): Release {
     name: label('name'),
     revision: Number(label('version')),
     status: label('status'),
-    // A failed rollback, or an upgrade that is killed at its end, leaves no revision that says `deployed`.
+    // After a failed rollback, or an upgrade that is killed at its end, no revision has the status `deployed`.
     isDeployed: ['deployed', 'superseded'].includes(label('status')),
     ...(label(managedLabel) === 'true' && { own }),
   }

@@ -23,7 +23,7 @@ import { withEtcdMembers } from '../etcd-members.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { untilSpare } from './health.ts'
 
-/** What steps change. */
+/** The cluster that steps act on, and what they need from the plan. */
 export interface Subject {
   operation: Operation
   cluster: Cluster
@@ -44,7 +44,7 @@ type Progress = (detail: string) => void
 const drainRequestTimeoutMs = 35_000
 const quorumWaitMs = 60_000
 
-/** Carries out one step of a plan. A step that is already true does nothing. */
+/** Carries out one step of a plan. A step that is already done does nothing. */
 export async function actOn(at: Subject, step: PlanStep, progress: Progress = () => {}): Promise<void> {
   const { operation, cluster } = at
   if (step.action === 'set-group') await removeSurplus(at, step, progress)
@@ -61,7 +61,7 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
       return replaceMachine(at, step, progress)
     case 'remove-member': {
       const { where, reason, machine, seat, voters } = step
-      // The drain comes first, because it can take long and is easy to take back.
+      // The drain comes first, because it can take long and is easy to undo.
       if (machine !== undefined) await drain(at, machine, progress)
       await changeSeat(at, seat, (record) => ({ ...record, leaving: true }))
       if (machine !== undefined) {
@@ -97,7 +97,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
   const { role, group: _group, ...words } = step
   const { machines, groups } = await cluster.cloud.observe(cluster.name)
   if (!machines.some(({ id }) => id === step.machine)) {
-    // It ended by itself, and its group has replaced it instead of getting smaller.
+    // The machine has terminated by itself, and its group has replaced it instead of shrinking.
     const group = groups.find(({ name }) => name === step.group)
     if (step.shrink && group) await removeSurplus(at, { group: { ...group, size: group.size - 1 } }, progress)
     return
@@ -126,7 +126,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
   )
 }
 
-/** A group of workers gets smaller after the pods have left the machines that go. */
+/** Drains and terminates the surplus workers before their group shrinks. */
 async function removeSurplus(
   at: Subject,
   { group, removes }: { group: ObservedGroup; removes?: readonly string[] },

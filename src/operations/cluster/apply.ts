@@ -37,12 +37,12 @@ export interface ApplyOptions
 }
 
 export interface Applied extends Plan {
-  /** Set if checks that failed before still fail, or if they were not asked. */
+  /** Set if checks that failed before still fail, or if no checks were run. */
   mayBeIncomplete?: boolean
 }
 
 const completeWithinMs = 10 * 60_000
-/** How long a plan waits for what is in the way of its first replacement, unless it has started workers. */
+/** How long a plan waits for the checks before its first replacement, unless it has started workers. */
 const completeAtStartMs = 60_000
 
 /**
@@ -78,7 +78,10 @@ export async function applyCluster(
   })
 }
 
-/** Masters may reach a new destination in another way than the operator. A new cluster takes its first backup soon. */
+/**
+ * Tests a new destination with a backup, because masters may reach it differently than the operator. A new cluster
+ * takes its first backup soon anyway.
+ */
 async function tryDestination(operation: Operation, { declared: cluster, steps }: Plan): Promise<void> {
   const isNew = steps.some(({ action }) => action === 'set-backup-destination')
   if (!isNew || !destinationOf(cluster.declaration.cluster.spec)) return

@@ -156,8 +156,8 @@ const markDeletion = ({ store }: Operation, cluster: string): Promise<unknown> =
   store.put(keys.deletion(cluster), deletionFormat.write({}))
 
 /**
- * The cluster's own document is deleted late, its mark last, and the lock ends after that. Until then, the deletion
- * can be repeated.
+ * Deletes the cluster's declaration second to last and the deletion mark last; the lock is released after that. Until
+ * then, the deletion can be repeated.
  */
 async function removeFromStore(operation: Operation, cluster: string): Promise<void> {
   const { store } = operation
@@ -172,7 +172,7 @@ async function removeFromStore(operation: Operation, cluster: string): Promise<v
 async function cloudOf(operation: Operation, cluster: string): Promise<Cloud> {
   const kind = await declaredKind(operation, cluster)
   if (kind !== undefined) return operation.cloud(kind)
-  // Not declared (any more). Whatever an earlier deletion left is found by its name.
+  // The cluster is not declared, or no longer. Leftovers of an earlier deletion are found by its name.
   const local = await operation.cloud('local')
   if (isKey(keys.clusterSpec(cluster))) {
     // An interrupted `up` may have left its lock, and an interrupted declaration its groups.

@@ -23,7 +23,7 @@ export const defragment = (operation: Operation, name: string): Promise<Defragme
     return done
   })
 
-/** Makes the master in this seat the leader of these etcd clusters. Returns those that have their data. */
+/** Makes the master in this seat the leader of these etcd clusters. Returns the clusters whose leader was set. */
 export const moveLeader = (
   operation: Operation,
   name: string,

@@ -21,7 +21,7 @@ import { withEtcdMembers } from '../etcd-members.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { tryControllers } from './try-controllers.ts'
 
-/** Each look runs every check, while new machines need the processors. */
+/** Each poll runs every check, and new machines need the processors too. */
 const pauseMs = 1_000
 const slowPauseMs = 2_000
 /** How long checks that failed before may take to pass once the broken machines are gone. They may have another cause. */
@@ -81,14 +81,14 @@ const cannotStart = (cluster: Cluster, { title, reason }: Obstacle): HoldfastErr
     exitCode: 3,
   })
 
-/** Stands between the steps of a plan that replaces machines. */
+/** Checks the cluster's health between the steps of a plan that replaces machines. */
 export interface Gate {
   /**
-   * Waits until nothing is in the way of these steps.
-   * @throws HoldfastError `checks-not-passed`, with what is.
+   * Waits until these steps can begin safely.
+   * @throws HoldfastError `checks-not-passed`, with the obstacles.
    */
   pass(next: readonly PlanStep[] | 'end', timeoutMs: number): Promise<void>
-  /** The look that let the last steps begin. */
+  /** The observation that let the last steps begin. */
   seen(): Health | undefined
 }
 
@@ -102,8 +102,8 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
     if (typeof health === 'string') return [{ title: 'The cloud answers', reason: health }]
     seen = health
     roll = afterObservation(roll, health)
-    // Agents cannot be relied on for this, because no new master becomes a node during the alarm. If it fails, the
-    // alarm is still there at the next look.
+    // Agents cannot be relied on for this, because no new master becomes a node during the alarm. If it fails, the next
+    // poll tries again.
     if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))
       await withEtcdMembers(cluster, (etcd) => etcd.disarmIfRoomy()).catch(() => {})
     return obstacles(roll, health, next)

@@ -52,7 +52,7 @@ export async function listGroups(store: StateStore, cluster: string): Promise<In
   return (await readDeclared(store, cluster)).declaration.groups
 }
 
-/** What the cloud has of this cluster. */
+/** The cluster's resources in its cloud. */
 export async function listInventory(cluster: Cluster): Promise<Inventory> {
   const { cloud } = cluster
   return cloud.observe(cluster.name)

@@ -13,7 +13,7 @@ const answerTimeoutMs = 10_000
 
 type Doomed = Pick<Machine, 'id' | 'userData'> & { group?: string }
 
-/** By machine: what its termination would delete, in words. Machines without such data are missing. */
+/** Describes, for each machine, the data that its termination would delete. Machines without such data are left out. */
 export async function readLosses(
   cluster: Cluster,
   machines: readonly Doomed[],
@@ -31,7 +31,7 @@ export async function readLosses(
   return new Map(losses.filter(([, lost]) => lost !== ''))
 }
 
-/** Names the data that goes with these machines. The user asked for their end, so these are only warnings. */
+/** Names the data that is deleted with these machines. The user asked to remove them, so these are only warnings. */
 export async function lossWarnings(
   cluster: Cluster,
   machines: readonly Doomed[],

@@ -34,7 +34,7 @@ export interface Plan {
   /** etcd after each step. */
   quorum: readonly QuorumLine[]
   problems: readonly Problem[]
-  /** The data that goes with the machines that it ends. `problems` has these too. */
+  /** The data that is deleted with the machines that the plan removes. `problems` has these too. */
   losses: readonly Problem[]
   /** Machines that will still have old settings after this plan. */
   outdated: readonly OutdatedMachine[]
@@ -50,7 +50,7 @@ export interface PlanOptions {
   /** The declaration before a change that is stored already. It knows the groups that were removed. */
   former?: Declaration | undefined
   drain?: DrainSettings | undefined
-  /** Does not look into the running cluster. Its state changes the steps, but causes no error. */
+  /** Does not query the running cluster. Its state can change the steps, but never causes an error. */
   errorsOnly?: boolean
   /** Leaves out the problems that the cloud and the programs would find. Their checks open ports on hosts. */
   stepsOnly?: boolean

@@ -75,7 +75,7 @@ export async function replaceDeclared(
       )
     }
     const second = secondNetworkProblems(declared.declaration.cluster, wanted.cluster)
-    // Existing hosts have no network of Holdfast's that would tell whether the cluster exists.
+    // Holdfast creates no network on existing hosts, so only the journal shows whether the cluster exists.
     if (second.length > 0 && (await journaledKinds(operation.store, cluster)).includes('update'))
       throwOnErrors(second, file)
     await writeDeclared(operation, declared, wanted)

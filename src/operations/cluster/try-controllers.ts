@@ -16,7 +16,7 @@ const mark = `${stoppedFolder}/${component}`
 /** Removes the mark if this command is killed. */
 const timer = 'holdfast-controllers-later'
 const timeoutMs = 90_000
-/** It builds and starts all controllers within this time. */
+/** A new leader builds and starts all controllers within this time. */
 const provenAfterMs = 8_000
 
 /** The masters whose controller-manager has other settings than their group, and those that have the group's. Pure. */

@@ -14,7 +14,7 @@ import { writeDeclared } from './replace.ts'
 import { validateCluster } from './validate.ts'
 
 /**
- * What `up` will declare, given the existing declaration.
+ * Returns the declaration that `up` should store, given the existing one.
  * @throws InvalidInputError if `up` may not make this change.
  */
 export type Wanted = (existing: Declaration | undefined) => Promise<Declaration>
@@ -81,11 +81,11 @@ const withoutMetricsServer =
     return { ...declaration, cluster: { ...cluster, spec: { ...cluster.spec, addons } } }
   }
 
-/** Adds to an error what is left and how to continue. Bad input and interruptions already say that. */
+/** Adds to an error what was kept and how to continue. Errors for bad input and interruptions already say that. */
 async function withWhatIsKept(operation: Operation, cluster: string, error: unknown): Promise<unknown> {
   const known = error instanceof HoldfastError ? error : undefined
   if (known?.code === 'cluster-deleted') return error
-  // It was declared a moment ago.
+  // The cluster was declared a moment ago, so someone has deleted it.
   if (known?.code === 'cluster-not-found') return clusterDeleted(cluster)
   if (known?.exitCode === 2 || known?.exitCode === 130) return error
   const notReady = known?.code === 'checks-not-passed'
@@ -112,7 +112,7 @@ async function keptText(operation: Operation, cluster: string): Promise<string> 
 }
 
 /**
- * Preparing this machine may take long, and the declaration may have changed since. The one under the lock counts.
+ * Preparing this machine may take long, so the declaration is read again under the lock.
  * @returns whether anything was written.
  */
 async function declare(

@@ -30,8 +30,8 @@ const readyTimeoutMs = 120_000
 const isUnit = (name: ComponentName): boolean => unitNames.includes(name)
 
 /**
- * Leaves marks on the machine and waits for their effect. The machine itself follows them, so the change is
- * completed even if this process is killed.
+ * Writes marker files on the machine and waits for their effect. The machine acts on them itself, so the change
+ * completes even if this process is killed.
  * @throws HoldfastError `component-not-changed`.
  */
 export async function changeMachine(

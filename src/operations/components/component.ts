@@ -62,7 +62,7 @@ async function changeInTurn(
   return changed
 }
 
-/** While a leader restarts, every write waits for an election. If it cannot hand over, it restarts nevertheless. */
+/** While a leader restarts, every write waits for an election. If it cannot transfer its leadership, it restarts anyway. */
 async function handOver(
   operation: Operation,
   { cluster }: Place,
@@ -111,7 +111,7 @@ async function changeRound(
         action === 'stop' ? [...stopped, ...wanted] : stopped.filter((one) => !unmark.includes(one))
       const note = (): Promise<void> => noteStopped(operation.store, cluster, machine, after)
       return asStep(operation.report, `${action} ${machine}`, title, async () => {
-        // In doubt, a component counts as stopped: from before its stop until after its start.
+        // To be safe, a component is recorded as stopped from before it stops until after it has started.
         const [done] = await Promise.all([
           changeMachine({ cloud, agents }, action, change),
           action === 'stop' && note(),
@@ -136,7 +136,7 @@ const refused = (action: 'stop' | 'restart', reason: string, several: boolean): 
     },
   )
 
-/** The next master's turn comes once the load balancer uses this one again. */
+/** Waits until the load balancer uses these apiservers again, before the next master is restarted. */
 async function untilBalanced({ cloud, cluster }: Place, changed: readonly ChangedComponent[]): Promise<void> {
   const apiservers = changed.filter(({ component }) => component === 'kube-apiserver')
   const names = await untilClear(
@@ -182,8 +182,9 @@ export async function restartOlder(
 }
 
 /**
- * Writes into a machine's heartbeat what is stopped on purpose there. Its agent does that too, but it may be silent, and
- * the machine would then be repaired. Never fails: components must also stop and start without the state store.
+ * Records in a machine's heartbeat which components were stopped on purpose. Its agent does that too, but it may be
+ * unresponsive, and the machine would then be repaired. Never fails: components must also stop and start without the
+ * state store.
  */
 export async function noteStopped(
   store: StateStore,

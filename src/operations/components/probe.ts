@@ -14,7 +14,7 @@ import type { ComponentFacts, Probed, ProbeRequest } from './protocol.ts'
  */
 
 const pollMs = 100
-/** A busy apiserver may take seconds. Who waits for it asks again. */
+/** A busy apiserver may take seconds. A poll uses the shorter timeout, because it asks again. */
 const answerTimeoutMs = 5_000
 const pollTimeoutMs = 1_500
 

@@ -2,7 +2,10 @@
 export interface ProbeRequest {
   stoppedFolder: string
   components: ComponentFacts[]
-  /** Waits until every component is in this state, or until the time is up. Without it, takes one thorough look. */
+  /**
+   * Waits until every component is in this state, or until the time is up. Without it, the probe runs once and collects
+   * all details.
+   */
   until?: { state: 'ended' | 'ready'; timeoutMs: number /** Processes that do not count. */; not: number[] }
 }
 

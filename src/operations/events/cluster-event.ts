@@ -1,6 +1,6 @@
 /** Something that an agent or an operator's command did to a cluster. */
 export interface ClusterEvent {
-  /** RFC 3339 in UTC with milliseconds, by the clock of whoever did it. */
+  /** RFC 3339 in UTC with milliseconds, by the clock of the agent or operator. */
   at: string
   source: 'agent' | 'operator'
   /** The machine whose agent did it, or that a command's step was about. */

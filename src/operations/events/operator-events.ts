@@ -44,7 +44,7 @@ function eventsOfStep({ step, state, startedAt, endedAt }: JournalStep): Cluster
   ]
 }
 
-/** None for what has not happened yet. */
+/** Returns no event if the time is missing, because it has not happened yet. */
 function event(
   at: string | undefined,
   reason: string,

@@ -32,7 +32,7 @@ export interface AdoptOptions {
 }
 
 /**
- * Looks at a cluster that kubeadm made and records how to reach its hosts. Changes nothing on them, so it can be
+ * Inspects a cluster that kubeadm made and records how to reach its hosts. Changes nothing on them, so it can be
  * repeated at any time, also from another computer.
  * @throws InvalidInputError with everything that keeps Holdfast from managing it. Nothing was recorded then.
  */

@@ -42,7 +42,7 @@ export async function convertCluster(
     ...options,
     async beforeChange({ declared, steps }) {
       const { hosts = [], balancer } = declared.declaration.cluster.spec
-      // One that stopped is continued, even with other masters.
+      // An unfinished conversion keeps its record, even if it continues with other masters.
       if (steps.length === 0 || (await readConversion(store, cluster))?.isFinished === false) return
       const seen = await (await kubeadmOnHosts(operation))
         .access(declared.declaration.cluster)
@@ -79,7 +79,7 @@ export async function undoConversion(
   const shown = record.original
     ? await undoFirst(operation, cluster, change, options)
     : await changeCluster(operation, cluster, change, options)
-  // A host that was away still has to follow.
+  // The record stays while a host that was unreachable still has to be reverted.
   const isHost = (path: string): boolean =>
     !!declaration.cluster.spec.hosts?.some(({ name }) => name === path)
   const isDone = options.carryOut && (!record.original || !shown.problems.some(({ path }) => isHost(path)))

@@ -34,7 +34,7 @@ function hostsOf({ metadata, spec }: ClusterSpec) {
 
 export interface RemoveOptions {
   cluster: string | undefined
-  /** true: the host must be silent. false: it must answer. A host that answers is cleaned up. */
+  /** If true, the host must not answer. If false, it must. A host that answers is cleaned up. */
   isGone: boolean | undefined
   /** The worker that becomes a master in its place. Default: the first one that answers. */
   successor?: string | undefined
@@ -143,7 +143,7 @@ const isStillMaster = async ({ observe }: Access, name: string): Promise<boolean
     (node) => node.name === name && (node.unreachable ? node.member !== undefined : hasTraces(node)),
   )
 
-/** The masters once this one has left; undefined if it is none. Their number stays odd. */
+/** The masters after this host has left; undefined if it is not a master. Their number stays odd. */
 async function mastersWithout(
   access: Access,
   cluster: string,
@@ -152,7 +152,7 @@ async function mastersWithout(
   successor: string | undefined,
 ): Promise<string[] | undefined> {
   const masters = mastersAmong(hosts).map((host) => host.name)
-  // An interrupted command has declared the new masters already, but may not have made them.
+  // An interrupted command has already declared the new masters, but may not have set them up.
   if (!masters.includes(name))
     return successor !== undefined || (await isStillMaster(access, name)) ? masters : undefined
   const staying = masters.filter((one) => one !== name)

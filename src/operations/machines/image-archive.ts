@@ -86,7 +86,7 @@ export function reasonOf(error: unknown): string {
 
 /**
  * An image's name as containerd and kubelet know it: `app` is `docker.io/library/app:latest`.
- * @throws InvalidInputError where it is no name.
+ * @throws InvalidInputError if the name is not valid.
  */
 export function fullImageName(name: string): string {
   if (!/^[a-z0-9][\w.:/@-]*$/i.test(name)) {

@@ -21,7 +21,7 @@ export interface ImageSource {
   path: string
   /** The image's name, for an archive that does not contain it. */
   tag?: string | undefined
-  /** Holdfast's own, which no registry has. kubelet must never remove it. */
+  /** The image is Holdfast's own and is in no registry, so kubelet must never remove it. */
   isOwn?: boolean
   onImported?: (machineId: string) => void
 }
@@ -140,9 +140,7 @@ async function importInto(
   })
 }
 
-/**
- * A file that machines do not see yet. Its name contains the process that writes it, so that leftovers can be found.
- */
+/** Returns a temporary path that machines ignore. Its name identifies this process, so that leftovers can be found. */
 async function newDraft(folder: string): Promise<string> {
   await mkdir(folder, { recursive: true, mode: 0o700 })
   for (const name of await readdir(folder)) {

@@ -13,8 +13,8 @@ export interface LogsOptions {
 }
 
 /**
- * A shell script that ends as `tail` of a pod's logs: `sh -c SCRIPT logs COMPONENT LINES [-F]`. It uses the newest
- * file of each container, because kubelet keeps one per restart.
+ * A shell script that tails a pod's logs: `sh -c SCRIPT logs COMPONENT LINES [-F]`. It uses the newest file of each
+ * container, because kubelet keeps one per restart.
  */
 export const podLogScript = (folder = '/var/log/pods'): string => `
 # On existing hosts, kubeadm's only etcd is called \`etcd\`.

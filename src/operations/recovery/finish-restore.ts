@@ -23,7 +23,8 @@ const etcdTimeoutMs = 10_000
 const webhooksWithinMs = 5 * 60_000
 
 /**
- * What follows `rebuildEtcd`: fits the data to today's keys and machines, waits until the cluster works, and backs it up.
+ * Runs after `rebuildEtcd`: adapts the data to the current keys and machines, waits until the cluster works, and backs
+ * it up.
  * @throws HoldfastError `cluster-incomplete`, `checks-not-passed`
  */
 export async function finishRestore(
@@ -36,7 +37,7 @@ export async function finishRestore(
     withAdminApi(cluster, action).catch((error: unknown) =>
       report({ type: 'warning', message: `${warning}. ${messageOf(error)}` }),
     )
-  // At once, because until then the restored data decides which kubeconfigs and authorities work.
+  // This comes first, because until then the restored data decides which kubeconfigs and authorities work.
   await asStep(report, 'revoked', 'Wait for the API, and keep out what was revoked', () =>
     onceItAnswers(operation, cluster, restored, async (api) => {
       await makeWritable(cluster)
@@ -65,7 +66,10 @@ export async function finishRestore(
   await store.delete(keys.rebuilt(cluster.name))
 }
 
-/** A snapshot of a full etcd has its alarm. @throws Error if the data itself fills the quota */
+/**
+ * A snapshot of a full etcd contains its NOSPACE alarm.
+ * @throws Error if the data itself fills the quota
+ */
 async function makeWritable(cluster: Cluster): Promise<void> {
   const { identity, masters } = await (await cluster.controlPlane()).etcdAccess()
   const clients = etcdClients(identity, etcdTimeoutMs)
@@ -94,7 +98,7 @@ async function keepRevoked(
   api: KubeApi,
   { isCurrent }: Restored,
 ): Promise<void> {
-  // A member's data may have a revocation by an earlier release, which the record lacks.
+  // A member's data may contain a revocation by an earlier release, which the record lacks.
   if (await readAdministrators(store, cluster.name))
     await (isCurrent ? recordBoundGroup : bindRecordedGroup)({ api, store, cluster: cluster.name })
   if (await readRotation(store, cluster.name))

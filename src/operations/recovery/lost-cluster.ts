@@ -46,13 +46,13 @@ interface Chosen extends FoundBackup {
   newer: FoundBackup[]
 }
 
-/** A cluster as a backup has it. */
+/** A cluster as it is recorded in a backup. */
 export interface LostCluster extends FoundBackup {
   state: ClusterState
   declaration: Declaration
   privateKey: string
   keyFile: string | undefined
-  /** Of all its backups. If the cluster counted to it again, a recovery could take them for its own. */
+  /** The highest generation among all its backups. If the new cluster reused it, a recovery could mistake them for its own. */
   newestGeneration: number
 }
 
@@ -97,7 +97,7 @@ async function warnOfOtherKey({ home, report }: Operation, privateKey: string): 
   report({ type: 'warning', message })
 }
 
-/** Keys do not go back in time: what was rotated or revoked before the newest backup stays so. */
+/** Takes the keys from the newest backup, so that rotations and revocations before it stay in effect. */
 async function newerKeys(
   { report }: Operation,
   newer: readonly FoundBackup[],

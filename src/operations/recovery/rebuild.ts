@@ -97,7 +97,7 @@ export async function rebuildEtcd(
   const sizes = survey.etcds.flatMap(({ copies }) => copies.map(({ backup }) => backup?.sizeBytes ?? 0))
   const restored = { isCurrent, sizeBytes: Math.max(0, ...sizes) }
   if (lost.length > 0) {
-    // An earlier attempt stays unfinished even if this one exchanges nothing.
+    // An earlier attempt stays unfinished even if this one replaces no data.
     const own = generationsOf(survey)
     const generations = earlier ? earlier.generations && { ...own, ...earlier.generations } : own
     await operation.store.put(keys.rebuilt(cluster.name), rebuiltFormat.write({ ...restored, generations }))

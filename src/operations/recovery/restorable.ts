@@ -11,7 +11,10 @@ import type { Cluster, Operation } from '../operation.ts'
 
 const etcdOf = (kubernetesVersion: string): string => minorOf(componentVersions(kubernetesVersion).etcd)
 
-/** Older backups do not say. Their data is no newer than the member that it came from, or the master that took it. */
+/**
+ * Older backups do not record their storage version. Their data is no newer than the member that it came from, or the
+ * master that took it.
+ */
 function storageOf({ storageVersion, etcdVersion, kubernetesVersion }: Backup): string {
   if (storageVersion) return minorOf(storageVersion)
   const member = minorOf(etcdVersion)

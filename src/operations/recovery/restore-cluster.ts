@@ -88,8 +88,9 @@ async function withAssets(operation: Operation, declaration: Declaration): Promi
 }
 
 /**
- * The cluster's own document is written last: without it, nothing else counts. Machines and volumes are gone, so masters
- * claim their seats as in a new cluster. `events` has only what Kubernetes forgets after an hour: it is founded anew.
+ * Writes the cluster's declaration last, because the other records are ignored without it. Machines and volumes are
+ * gone, so masters claim their seats as in a new cluster. `events` is founded anew, because Kubernetes discards events
+ * after an hour anyway.
  */
 async function writeState(operation: Operation, { backup, state, declaration }: LostCluster): Promise<void> {
   const { store } = operation
@@ -125,7 +126,7 @@ function formerRange(state: ClusterState): string | undefined {
   return seat && seatFormat.parse(seat[1], seat[0]).address.replace(/\.\d+$/, '.0/24')
 }
 
-/** In the same range, the endpoint has the same address, so that former kubeconfigs find it. */
+/** In the same range, the endpoint gets the same address, so existing kubeconfigs keep working. */
 async function isFreeHere({ report }: Operation, cidr: string): Promise<boolean> {
   const { hostRoutes, overlaps } = await import('../../clouds/local/network/routes.ts')
   const taken = (await hostRoutes()).find((route) => overlaps(route.cidr, cidr))

@@ -121,8 +121,9 @@ const restoreCommand = (cluster: string, id: string): string =>
   `holdfast etcd restore ${id} --name ${cluster} --yes`
 
 /**
- * After an interrupted restore, the present data may be the backup's already. Then the first attempt's record counts.
- * Otherwise `forgetFailedAttempt` has removed it.
+ * Backs up the current data, so that the restore can be undone. After an interrupted restore, the current data may
+ * already be the backup's, so the first attempt's record is used. If no data was replaced, `forgetFailedAttempt` has
+ * removed that record.
  * @returns the backup that undoes the restore
  */
 async function rememberPresent(
@@ -142,7 +143,7 @@ async function rememberPresent(
     hasQuorum && options.backUpFirst !== false
       ? await backUpFirst(operation, cluster, backup.etcd)
       : undefined
-  // The API may be the reason for this restore. The record then has the last revocation.
+  // The API may be down, which may be the reason for this restore. The record then has the last revocation.
   if (hasQuorum && !begun) await withAdministrators(operation, cluster, recordBoundGroup).catch(() => {})
   if (begun?.backup === backup.id) return begun.before
   await store.put(
@@ -152,7 +153,7 @@ async function rememberPresent(
   return taken
 }
 
-/** It names the command at once, because the restore may fail or be killed. */
+/** Reports the undo command at once, because the restore may fail or be killed. */
 async function backUpFirst(operation: Operation, cluster: Cluster, etcd: EtcdName): Promise<string> {
   const [taken] = await takeBackups(operation, cluster, [etcd]).catch((error: unknown) => {
     throw new HoldfastError(

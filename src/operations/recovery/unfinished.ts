@@ -22,7 +22,7 @@ export const generationsOf = ({ etcds }: DataSurvey): Generations =>
       ]),
   )
 
-/** Undefined unless a restore or recovery may have exchanged data and has not finished. Changes nothing. */
+/** Undefined unless a restore or recovery may have replaced data and has not finished. Changes nothing. */
 export async function readUnfinished(
   { store }: Operation,
   survey: DataSurvey,
@@ -34,8 +34,8 @@ export async function readUnfinished(
 }
 
 /**
- * Removes the marks of an attempt that failed or was killed before it exchanged any data. Call it under the cluster's lock
- * before another attempt, which may found a generation with the same number.
+ * Removes the records of an attempt that failed or was killed before it replaced any data. Call it under the cluster's
+ * lock before another attempt, which may found a generation with the same number.
  */
 export async function forgetFailedAttempt({ store }: Operation, survey: DataSurvey): Promise<void> {
   const marks: [string, Pick<Format<Attempt>, 'parse'>][] = [
@@ -59,7 +59,7 @@ function mayHaveExchanged({ generations }: Attempt, { etcds }: DataSurvey): bool
 
 function mayHaveReached({ genesis, copies, quorum }: EtcdSurvey, generation: number): boolean {
   const onMasters = copies.filter(({ kind }) => kind !== 'backup')
-  // The state store learns of a generation last, and the only volume that has it may be out of reach.
+  // A new generation is written to the state store last, and the only volume that has it may be unreachable.
   const isUnknown = !quorum && !onMasters.some(({ kind }) => kind === 'member')
   return isUnknown || [genesis, ...onMasters].some((one) => one.generation >= generation)
 }

@@ -17,18 +17,18 @@ import { settingsProblems } from '../../spec/settings/validate.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { Operation } from '../operation.ts'
 
-/** Something that a real program can judge without starting. */
+/** A flag or configuration that a component's binary can validate without starting. */
 type Question = { path: string; program: string } & ({ flag: Arg } | { document: object })
 
 const atOnce = 4
 const timeoutMs = 30_000
 
 /**
- * Lets the components' own programs judge flags, feature gates and fields. Each parses its flags, prints its version
- * and ends, so this finds unknown names and values of the wrong type, but not flags that contradict each other.
- * Settings that are in use are judged too, because a new version may have dropped a flag.
+ * Lets the components' own binaries validate flags, feature gates and fields. Each parses its flags, prints its version
+ * and exits, so this finds unknown names and values of the wrong type, but not flags that contradict each other.
+ * Settings that are in use are validated too, because a new version may have dropped a flag.
  * @param running the versions of the machines. Until an upgrade ends, kube-proxy and new workers have the old one.
- * @param isNew the settings have changed, so it is worth a warning if they cannot be judged
+ * @param isNew the settings have changed, so it is worth a warning if they cannot be validated
  */
 export async function askPrograms(
   operation: Operation,
@@ -36,7 +36,7 @@ export async function askPrograms(
   { isNew, running }: { isNew: boolean; running: readonly string[] },
 ): Promise<Problem[]> {
   const questions = questionsOf(declaration)
-  // A program must not get a flag that was refused.
+  // A flag that Holdfast has rejected must not be passed to a program.
   if (questions.length === 0 || settingsProblems(declaration).some(({ severity }) => severity === 'error'))
     return []
   const version = declaration.cluster.spec.kubernetesVersion
@@ -160,7 +160,7 @@ interface Refusal {
   remedy: string
 }
 
-/** @returns what it wrote, if it ended with an error of its own */
+/** @returns the program's stderr, if it exited with an error */
 async function complaintOf(words: readonly [string, ...string[]]): Promise<string | undefined> {
   try {
     await localHost().run(words, { timeoutMs })

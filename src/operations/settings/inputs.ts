@@ -70,8 +70,8 @@ export async function readReferences(
 }
 
 /**
- * The same text keeps its version, so neither another checkout's path nor the return to a former text replaces machines.
- * A former text stays under the name `#VERSION` until no machine has it.
+ * The same text keeps its version, so machines are not replaced when only the path differs or an earlier text returns.
+ * An earlier text stays under the name `#VERSION` until no machine uses it.
  */
 function withText(inputs: Record<string, Input>, key: string, text: string): Record<string, Input> {
   const [all, before] = [Object.values(inputs), inputs[key]]
@@ -80,7 +80,10 @@ function withText(inputs: Record<string, Input>, key: string, text: string): Rec
   return { ...inputs, ...(before && { [`#${before.version}`]: before }), [key]: { text, version } }
 }
 
-/** Undefined if this computer does not have it. An empty variable is one that a CI job failed to fill. */
+/**
+ * Undefined if this computer does not have it. An empty variable counts as unset, because a CI job may have failed to
+ * fill it.
+ */
 async function textAt(reference: Reference): Promise<string | undefined> {
   if ('fromEnv' in reference) return process.env[reference.fromEnv] || undefined
   const path = reference.fromFile

@@ -42,8 +42,8 @@ function settingsOf({ cluster: { spec }, groups }: Declaration): Omit<Proven, 'i
 }
 
 /**
- * Ends an update. Deletes the records that neither a machine nor a group has. Once all have the declared settings, it
- * notes them as proven and forgets former texts, which may be secrets.
+ * Runs at the end of an update. Deletes the records that no machine or group uses. Once all have the declared settings,
+ * it records them as proven and deletes earlier texts, which may be secrets.
  */
 export async function pruneSettings(
   store: StateStore,
@@ -74,7 +74,7 @@ export async function pruneSettings(
     await store.put(keys.inputs(cluster), inputsFormat.write({ inputs }))
 }
 
-/** The highest version stays without its text, so that no later text gets it again. */
+/** The highest version is kept without its text, so that its number is never reused. */
 function usedInputs(
   declaration: Declaration,
   stored: Record<string, Input>,
@@ -91,8 +91,8 @@ function usedInputs(
 }
 
 /**
- * A backup has the declaration as it was, with settings that were never rolled out, or that crashed the first master.
- * `restore` starts all masters at once, so it gives them the proven ones.
+ * A backup's declaration may have settings that were never rolled out, or that crashed the first master. `restore`
+ * starts all masters at once, so it gives them the proven settings.
  * @returns undefined if those are the declared ones
  */
 export function withProvenSettings(

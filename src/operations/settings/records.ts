@@ -56,7 +56,7 @@ export async function planSettings(
   const fields = kubeProxySettings(declaration.cluster)
   const isProxyDue = !isDeepStrictEqual(fields, await readKubeProxy(store, cluster))
   const writes = new Map([
-    // First, so that a version never stands for two texts.
+    // The texts are written first, so that a version never stands for two texts.
     ...(changed.length > 0 ? [[keys.inputs(cluster), inputsFormat.write({ inputs })] as const] : []),
     ...records.map(({ key, text }) => [key, text] as const),
     ...(isProxyDue ? [[keys.kubeProxy(cluster), kubeProxyFormat.write({ fields })] as const] : []),

@@ -39,7 +39,7 @@ const limitMs = 60_000
 const machinesAtOnce = 4
 
 /**
- * Collects what helps to explain a fault. It changes nothing, and goes on without whatever is down. It never writes keys,
+ * Collects what helps to diagnose a problem. It changes nothing, and skips whatever is down. It never writes keys,
  * Secrets, ConfigMaps or the specs of pods.
  */
 export async function writeSupportBundle(
@@ -118,7 +118,7 @@ function makeRoomFor(file: string): void {
   }
 }
 
-/** Without them, no bundle is written. */
+/** If these cannot be read, they cannot be redacted, so no bundle is written. */
 async function knownSecrets({ store }: Operation, cluster: Cluster): Promise<string[]> {
   const [inputs, destination] = await Promise.all([
     readInputs(store, cluster.name),

@@ -44,7 +44,7 @@ export function redactor(known: readonly string[]): (text: string) => string {
     .filter((part) => !/^-----.*-----$/.test(part))
     .sort((a, b) => b.length - a.length)
   return (text) => {
-    // First, because a shape may match only a part of one.
+    // Known secrets are removed first, because a pattern may match only a part of one.
     const plain = secrets.reduce((left, secret) => left.replaceAll(secret, removed), text)
     return shapes.reduce((left, shape) => left.replaceAll(shape, `$1${removed}`), plain)
   }

@@ -33,7 +33,7 @@ export interface Consistency {
 }
 
 export interface ConsistencyClients {
-  /** @param creates the workload's records. Only the first call counts. */
+  /** @param creates the load generator's records. Only the first call counts. */
   stop(creates: readonly WriteRecord[]): Promise<{ consistency: Consistency; history: Attempt[] }>
 }
 

@@ -26,9 +26,9 @@ export interface Operation extends Pick<Attempt, 'register' | 'client' | 'expect
 export type Linearizable = 'yes' | 'no' | 'unknown'
 
 /**
- * Decides the swaps without an answer, each of which would double porcupine's search. A value can only be replaced by
- * a client that has seen it. So a swap took effect if its value was seen, provided that each register was read after
- * its last conflict. Later conflicts are left out. Pure.
+ * Resolves the swaps that got no answer, because each would double porcupine's search. Only a client that has read a
+ * value can replace it. So a swap took effect if its value was read, provided that each register was read after its
+ * last conflict. Later conflicts are left out. Pure.
  */
 function operationsOf(attempts: readonly Attempt[]): Operation[] {
   const reads = attempts.filter(({ kind }) => kind === 'read')

@@ -81,7 +81,8 @@ export interface Expected {
 }
 
 /**
- * What is wrong with a watch. One that has expired owes only the writes that came before one that it saw.
+ * Finds missed and reordered events. An expired watch only has to contain the writes that ended before one that it
+ * reported.
  * @param expected acknowledged writes that began after the watch. Pure.
  */
 export function watchErrors(

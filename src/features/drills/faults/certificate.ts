@@ -11,13 +11,16 @@ import { type FileContent, putFiles, saveUndo } from './undo.ts'
 const pki = '/etc/kubernetes/pki'
 const validMs = 1000
 
-/** Prepares an expired certificate with the apiserver's names. @returns what puts it in place */
+/**
+ * Prepares an expired certificate with the apiserver's names.
+ * @returns a function that installs it
+ */
 export async function expiredCertificate(): Promise<() => Promise<void>> {
   if (!existsSync(join(pki, 'ca.key'))) throw cannotInject("the CA's key is not on this machine")
   const [ca, served] = [await certificateIn('ca.crt'), await certificateIn('apiserver.crt')]
   if (!served.verify(ca.publicKey))
     throw cannotInject("another CA signed the apiserver's certificate, so a renewal would lose it")
-  // Only the agent renews it if the machine loses its power meanwhile.
+  // If the machine loses power during the fault, only the agent can renew the certificate.
   await command('systemctl', ['is-active', 'holdfast-agent']).catch(() => {
     throw cannotInject('no agent runs that could renew the certificate')
   })

@@ -42,7 +42,7 @@ export async function fillDisk(isOnVolume: boolean): Promise<void> {
   const { bfree, bavail, bsize } = await statfs(dataDir)
   const allocate = (blocks: number) =>
     command('fallocate', [`--length=${blocks * bsize - leftBytes}`, `/proc/${process.pid}/fd/${filler}`])
-  // A file system keeps a few of its free blocks for itself, but fallocate takes the others before it fails.
+  // A file system reserves a few of its free blocks, but fallocate takes all others before it fails.
   await allocate(bfree).catch(() => allocate(bavail))
   signal(pid, 'SIGKILL')
 }

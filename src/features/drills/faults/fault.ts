@@ -1,7 +1,7 @@
-/** A fault that a small program keeps up on one machine; see `main.ts`. */
+/** A fault that a small program maintains on one machine; see `main.ts`. */
 export type MachineFault =
   | { kind: 'kill' | 'hang'; component: Component }
-  /** Stops the processes of Kubernetes, its pods and Holdfast. The kernel and SSH go on. */
+  /** Stops the processes of Kubernetes, its pods and Holdfast. The kernel and SSH keep running. */
   | { kind: 'hang-machine' }
   | DropPackets
   /** Holdfast's volumes hold nothing but etcd's data. */
@@ -21,7 +21,10 @@ export interface DropPackets {
   /** Default: all. */
   percent?: number
   largerThanBytes?: number
-  /** It stops meanwhile, if it runs. keepalived's announcements would pass the rules, and take an address from its holder. */
+  /**
+   * A unit to stop during the fault, if it runs. keepalived's announcements would bypass the rules and take the address
+   * from its holder.
+   */
   silences?: string | undefined
 }
 

@@ -2,7 +2,7 @@ import { isIPv4 } from 'node:net'
 import type { DropPackets } from './fault.ts'
 
 export const dropTable = 'holdfast_drill'
-/** On AWS, sshd asks it for the operator's key. */
+/** On AWS, sshd gets the operator's key from the metadata service. */
 const metadataAddress = '169.254.169.254'
 
 /** Port 22, and wherever sshd listens according to `ss -ltnp`. Pure. */

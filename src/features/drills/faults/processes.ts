@@ -30,7 +30,10 @@ const isOfCluster = (cgroups: string): boolean =>
   /\/(kubepods|(kubelet|containerd|crio|holdfast-[a-z-]+)\.service)/.test(cgroups) &&
   !cgroups.includes(`/${faultUnit}`)
 
-/** Returns what hangs the cluster's processes on this machine. Call it again and again, because systemd starts new ones. */
+/**
+ * Returns a function that suspends the cluster's processes on this machine. Call it repeatedly, because systemd starts
+ * new ones.
+ */
 export function machineHanger(): () => Promise<void> {
   const hung = new Set<number>()
   return async () => {

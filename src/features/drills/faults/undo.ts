@@ -5,7 +5,7 @@ import { isErrno, messageOf } from '../../../base/errors.ts'
 import { readIfThere, writeDurably } from '../../../base/system/files.ts'
 import { faultFiles } from './fault.ts'
 
-/** Takes one change back. It does no harm if the change was never made. */
+/** Undoes one change. It does no harm if the change was never made. */
 export type UndoStep =
   | { do: 'continue'; pids: number[] }
   | { do: 'delete-table'; table: string }
@@ -30,7 +30,7 @@ export async function saveUndo(step: UndoStep): Promise<void> {
   await writeDurably(undoFile, JSON.stringify([...(await readSteps()), step]))
 }
 
-/** Takes back everything that was saved, the last change first. The steps are kept if one fails. */
+/** Undoes all saved changes, the last one first. The steps are kept if one fails. */
 export async function undoAll(): Promise<void> {
   const failures: string[] = []
   for (const step of (await readSteps()).reverse())

@@ -75,7 +75,10 @@ export async function holdFault(): Promise<void> {
   }
 }
 
-/** Does what takes time and changes nothing. @returns what injects the fault */
+/**
+ * Does the slow preparations, which change nothing.
+ * @returns a function that injects the fault
+ */
 async function prepare(fault: MachineFault): Promise<() => Promise<unknown>> {
   switch (fault.kind) {
     case 'kill':

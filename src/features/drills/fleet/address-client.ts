@@ -32,7 +32,7 @@ const attempts: Record<Protocol, (url: URL, signal: AbortSignal) => Promise<void
   async http(url, signal) {
     const response = await sendRequest(url, { agent: false, signal })
     response.destroy()
-    // Many applications have nothing at `/`, and say so.
+    // Many applications answer `/` with a client error.
     if ((response.statusCode ?? 0) >= 500) throw new Error(`status ${response.statusCode}`)
   },
 }
@@ -78,7 +78,7 @@ export function startAddressClient(address: string, protocol: Protocol, atMostMs
       retried += 1
       return ask(address, protocol)
     })
-    // The schedule knows a success as 201.
+    // `runSchedule` counts status 201 as a success.
     return { status: 201, body: '' }
   }
   const maxRequests = Math.ceil((atMostMs / 1000) * ratePerSecond)

@@ -20,7 +20,7 @@ export function whyToEndEarly(plan: KillPlan, now: FleetSituation): string | und
       state === 'down' && name !== member ? `${name} went down too` : [],
     ),
   ]
-  // One late answer is no failure.
+  // A problem counts only if two observations in a row show it, because an answer may just be late.
   const [last = [], previous = []] = now.looks.slice(-2).map(troubles)
   const trouble = last.find((one) => previous.includes(one) && !troubles(before).includes(one))
   if (trouble) return trouble

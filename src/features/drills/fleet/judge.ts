@@ -25,7 +25,10 @@ export interface FleetDrillReport {
   apps: AppReport[]
   probe?: ProbeReport
   bounds: FleetBounds
-  /** The fault hit and ran its course, every application served without the member or waited for it, and all came back. */
+  /**
+   * The fault was injected and ran to its end, every application served without the member or waited for it, and all
+   * recovered.
+   */
   survived: boolean
   judgement: Judgement
   seed?: number
@@ -38,7 +41,7 @@ export interface AppReport {
   hadToMove: boolean
   /** It was pinned to that member, so it only had to come back with it. */
   waited?: boolean
-  /** The data that it went on without. */
+  /** The data that stayed on the member when the application moved. */
   leftBehind?: string
   /** The other members on which it served during the fault. */
   servedOn: string[]
@@ -49,7 +52,7 @@ export interface AppReport {
 
 export interface AddressReport {
   address: string
-  /** Missing if the application speaks nothing that the client knows. */
+  /** Missing if the application speaks none of the client's protocols. */
   measured?: {
     protocol: Protocol
     verdict: Verdict
@@ -137,10 +140,13 @@ export function fleetReportOf(plan: KillPlan, recorded: Recorded): FleetDrillRep
   }
 }
 
-/** A busy host may cost the very last request. */
+/** On a busy host, the very last request may fail. */
 const lastRequests = 5
 
-/** The fleet's checks cannot tell: they know only readiness, and those that failed before the fault are excused. */
+/**
+ * Finds what did not recover. The fleet's checks cannot tell: they only test readiness, and those that failed before
+ * the fault are ignored.
+ */
 function notBack({ before }: KillPlan, { afterwards, clients, probe, endedMs }: Recorded): string[] {
   const isBack = ({ records }: LoadResult): boolean =>
     records
@@ -172,7 +178,7 @@ function appReport(
     apps.flatMap((app) => (app.name === name ? servingOn(app) : [])).filter((one) => one !== member)
   const own = clients.filter(({ app }) => app === name)
   const seen = during.find((look) => elsewhere(look).length > 0)
-  // A look takes seconds while a member is silent. A client notices sooner.
+  // An observation takes seconds while a member does not answer. A client notices the move sooner.
   const answers = own.flatMap((client) => answersWithout(client, recorded))
   const firstMs = answers.reduce((first, one) => Math.min(first, one.endedMs), seen?.atMs ?? 0)
   const hadToMove = moving.includes(name)
@@ -197,10 +203,10 @@ function appReport(
   }
 }
 
-/** A busy host may cost a few requests at any time. */
+/** On a busy host, a few requests may fail at any time. */
 const lateShare = 0.05
 
-/** A front door that keeps using the member fails a part of the requests, and the others keep the gap small. */
+/** If the front door keeps using the member, some requests fail while the others keep the gap small. */
 function lateFailures(
   plan: KillPlan,
   { app, address, records }: ClientResult,
@@ -209,7 +215,7 @@ function lateFailures(
   const fromMs = cutOffMs + gapLimitOf(plan, app)
   const late = records.filter(({ startedMs }) => startedMs > fromMs && startedMs < endedMs)
   const failed = late.filter((one) => !acknowledged(one)).length
-  // Without any answer, the gap has said it all.
+  // If all requests failed, the limit for the gap already reports it.
   if (failed <= late.length * lateShare || failed === late.length) return []
   return [`${failed} of ${late.length} requests for ${app} at ${address} still failed after the failover`]
 }

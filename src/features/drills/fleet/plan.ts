@@ -78,7 +78,7 @@ const separatedBy = ({ apps, members }: FleetObservation, member: string): Obser
   )
 
 /**
- * Refuses what is wrong whatever state the fleet is in.
+ * Rejects options that are wrong regardless of the fleet's state.
  * @param managed the members whose machines Holdfast can reach
  */
 export function refuseTarget(

@@ -31,7 +31,7 @@ export interface FleetDrillContext {
 const usualTiming = {
   pollIntervalMs: 1000,
   returnWithinMs: 5 * 60_000,
-  /** The pods of a removed copy end after its workload is gone, so the clients go on for a while. */
+  /** The pods of a removed copy terminate after its workload is deleted, so the clients continue for a while. */
   afterwardsMs: 5000,
 }
 
@@ -73,7 +73,7 @@ export async function cutOffMember(
   }
 }
 
-/** Injects the fault, watches it and takes it back. */
+/** Injects the fault, observes the fleet and undoes the fault. */
 async function hold(
   context: FleetDrillContext,
   plan: KillPlan,
@@ -110,7 +110,11 @@ async function hold(
   }
 }
 
-/** A look waits for the silent member, and the end of the fault must not wait for a look. @returns a growing list */
+/**
+ * Observes in the background, because an observation waits for the unreachable member and must not delay the end of the
+ * fault.
+ * @returns a growing list
+ */
 function keepLooking(
   { look, timing = usualTiming }: FleetDrillContext,
   over: AbortSignal,

@@ -28,8 +28,8 @@ export interface KillClusterOptions
 }
 
 /**
- * Changes nothing.
- * @returns the seed too, if it has decided
+ * Chooses the member to cut off. Changes nothing.
+ * @returns the seed too, if the choice was random
  * @throws InvalidInputError; HoldfastError `drill-refused`, `drill-no-victim`
  */
 export async function chooseMemberOf(
@@ -53,7 +53,7 @@ export async function runKillCluster(
 ): Promise<FleetDrillReport> {
   const { on: member, seed } = options
   const look = () => observeHealth(operation, name)
-  // The fleet's lock keeps drains and other drills away, and the member's makes its repairs wait.
+  // The fleet's lock excludes drains and other drills, and the member's lock makes its repairs wait.
   const { timeline, ...outcome } = await withFleetLock(operation, name, () =>
     withOperationLock(operation, member, async () => {
       // The hosts of different clusters may have the same names, so each gets an operation of its own.
@@ -83,7 +83,7 @@ async function machinesOf(operation: Operation, member: string, { force }: KillC
     throw new HoldfastError('drill-no-victim', `No machine of ${member} runs`, {
       remedy: `Check \`holdfast get machines ${member}\`, or name another member with --on.`,
     })
-  // It would get no fault, and might begin to serve.
+  // A machine that is not running gets no fault, and might begin to serve during the drill.
   const missed = machines.find((one) => !running.includes(one))
   if (missed && !force) throw refusal(member, killCluster, `${missed.id} is ${missed.state}`)
   const ofNodes = (await nodeAddresses?.()) ?? {}

@@ -33,7 +33,7 @@ export const allDrills = (): DrillOffer[] => [
 /** The duration is that for a fleet with the usual wait. */
 export const fleetDrillOffer: DrillOffer = { ...killCluster, target: 'member', forMs: 60_000 }
 
-/** Changes nothing. A few refusals, such as that of a disk which etcd shares, come only from the machine itself. */
+/** Changes nothing. Only the machine itself can give a few refusals, for example if etcd shares its disk. */
 export async function listDrills(operation: Operation, cluster: string): Promise<DrillOffer[]> {
   const site = await openCluster(operation, cluster)
     .then((opened) => openDrillSite(operation, opened))

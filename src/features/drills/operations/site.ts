@@ -17,7 +17,7 @@ const observeEveryMs = 2_000
 /** Each connection through a tunnel starts a process. */
 const proxied = { ratePerSecond: 5, steadyWrites: 15 }
 
-/** The ways into a cluster that a drill needs. */
+/** Opens the connections to a cluster that a drill needs. */
 export async function openDrillSite(
   operation: Operation,
   cluster: Cluster,
@@ -94,7 +94,7 @@ async function masterToSpare(
   })
 }
 
-/** A cloud's own tunnel leads through one master. Through the victim, every other machine would look down. */
+/** A cloud's tunnel leads through one master. If that were the victim, every other machine would look down. */
 async function tunnelPastVictim(
   masters: Masters,
   request: DrillRequest | undefined,
@@ -108,8 +108,8 @@ async function tunnelPastVictim(
 }
 
 /**
- * Where masters share no address, a client has that of one master. It must not be the victim's, or the drill would only
- * measure how long that machine is gone. The same goes for the master that SSH leads through.
+ * If masters share no address, a client connects to one master. That must not be the victim, or the drill would only
+ * measure how long that machine is down. The same applies to the master that SSH connects through.
  */
 async function pastVictim(usual: Way, masters: Masters, request: DrillRequest): Promise<Way> {
   const { cloud, cluster, controlPlane, logins } = masters

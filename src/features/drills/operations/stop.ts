@@ -56,8 +56,8 @@ export async function withDrillRecord<T>(
 }
 
 /**
- * Undoes the fault of a drill that runs or was killed, and deletes its namespace. It takes no lock, because the drill
- * has that.
+ * Undoes the fault of a drill that is running or was killed, and deletes its namespace. It takes no lock, because the
+ * drill holds it.
  * @returns undefined if there is no drill
  */
 export async function stopDrills(operation: Operation, cluster: string): Promise<RunningDrill | undefined> {
@@ -68,7 +68,7 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
   const opened = await openCluster(operation, cluster)
   const { cloud, provider } = opened
   const injector = openInjector(provider, operation.home.cache)
-  // The fault of a machine that was replaced has gone with it. A host that does not answer may still have its own.
+  // A fault disappears with a machine that was replaced. A host that does not answer may still have its fault.
   const { machines } = await cloud.observe(cluster)
   const hit = machines.filter(
     ({ id, state, trouble }) =>
@@ -79,7 +79,7 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
   )
   await Promise.allSettled(undone)
   await Promise.all(undone)
-  // Its clients never use the API.
+  // The clients of `kill-cluster` never use the API, so it has no namespace.
   if (record.drill !== killCluster.name)
     await asStep(report, 'drill-namespace', `Delete the namespace ${record.namespace}`, async () => {
       const entry = await adminEntry(opened)
@@ -114,7 +114,7 @@ async function markStopped(
   }
 }
 
-/** Call this under the operation lock, where any drill with a record was killed. */
+/** Cleans up after a killed drill. Call this under the operation lock, where any drill that has a record is dead. */
 export async function endLeftDrill(operation: Operation, cluster: string): Promise<void> {
   await stopDrills(operation, cluster).catch((error: unknown) => {
     throw new HoldfastError(

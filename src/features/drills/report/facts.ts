@@ -18,7 +18,7 @@ export const gradeWords: Record<ClusterGrade, string> = {
   failed: 'Failed',
 }
 
-/** Lost data first, then the time. */
+/** Grades by lost data first, and then by time. */
 export function gradeOf({
   verdict,
   judgement,

@@ -19,9 +19,9 @@ export interface FrontDoor {
   ): Promise<number>
   /** Only clients inside a network use it, so the members' load balancers should not be public. */
   isPrivate?(fleet: DeclaredFleet): Promise<boolean>
-  /** @param isQuick only whether it works, and not what is left to clean up */
+  /** @param isQuick only checks whether it works, and not what is left to clean up */
   look(site: Site, fleet: DeclaredFleet, isQuick?: boolean): Promise<DoorState>
-  /** Makes it as declared. Nothing is left of it if nothing is exposed. It can be repeated. */
+  /** Makes the front door match the declaration, or removes it if nothing is exposed. It can be repeated. */
   set(site: Site, fleet: DeclaredFleet): Promise<void>
 }
 
@@ -37,7 +37,10 @@ export interface DoorState {
 export const exposedOf = ({ apps }: DeclaredFleet): Exposed[] =>
   apps.flatMap(({ exposed }) => exposed).toSorted((one, other) => one.frontPort - other.frontPort)
 
-/** The ways to one port of a Service on each member. Undefined for a member that does not answer. */
+/**
+ * Returns a function that finds a member's backends for one port of a Service. It gives undefined for a member that
+ * does not answer.
+ */
 export function backendsFinder(
   { reached, traits }: Site,
   fleet: DeclaredFleet,

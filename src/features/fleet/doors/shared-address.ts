@@ -26,7 +26,10 @@ import { exposedOf, type FrontDoor, wantedDoors } from './door.ts'
 
 /** keepalived's priorities leave room for this many. */
 const mostHosts = 7
-/** Until then, a host that left while it was down still gets the others' messages, so that it does not claim the address. */
+/**
+ * A host that was removed while it was down gets the others' VRRP messages for this long, so that it does not claim the
+ * address.
+ */
 const forgetAfterMs = 7 * 86_400_000
 
 interface Keeper {
@@ -39,7 +42,7 @@ interface Keeper {
   leftAt?: string | undefined
 }
 
-/** Where the front door may run, and what it was last told. */
+/** The hosts that may run the front door, and its last configuration. */
 interface Recorded {
   keepers: Keeper[]
   doors: Door[]
@@ -72,8 +75,9 @@ const asRecorded = (some: readonly Visited[]): Keeper[] =>
   some.map(({ member, host, own, leftAt }) => ({ member, host, own, leftAt }))
 
 /**
- * The first two masters of each member, if they are in the address's network. One that does not answer stays what it was.
- * @param isQuick hosts that left while they were down are neither asked nor forgotten
+ * Visits the first two masters of each member, if they are in the address's network. A host that does not answer keeps
+ * its recorded state.
+ * @param isQuick hosts that were removed while they were down are neither contacted nor forgotten
  */
 async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = false) {
   const key = keys.frontDoor(fleet.name)
@@ -126,7 +130,7 @@ export const sharedAddressDoor: FrontDoor = {
     return [warning('front door', `${address} would be lost with ${first.member}`, remedy)]
   },
 
-  /** The Service's own, if it is free. */
+  /** Prefers the Service's own port, if it is free. */
   async choosePort(operation, fleet, port, taken) {
     const listening = (await visitHosts(operation, fleet)).usable.flatMap(({ seen }) => seen?.listening ?? [])
     const isFree = (one: number): boolean =>
@@ -163,7 +167,7 @@ export const sharedAddressDoor: FrontDoor = {
     const { doors } = await wantedDoors(site, fleet, recorded.doors)
     const door = { address: fleet.address ?? '', hosts, doors }
     const software = softwareOfHosts(remoteSoftware({ cache: home.cache, report, stop }))
-    // First, so that whatever an interrupted command has started is found again.
+    // The record is written first, so that whatever an interrupted command has started is found again.
     await store.put(key, recordFormat.write({ keepers: asRecorded([...staying, ...leaving]), doors }))
     for (const { ssh, seen } of staying)
       if (seen && !isCurrentOn(seen, door)) await startDoor(ssh, software, seen, door)

@@ -55,7 +55,7 @@ export function openLoop({
   const outagesOf = watchOutages((member) => probes.get(member)?.api(), replaceAfterMs / 20)
   let [unwitnessedAt, answeredAt] = [performance.now(), performance.now()]
 
-  /** No round may have seen the silence that this answer ends, for example if the hub's machine was frozen. */
+  /** The loop may have missed the silence that this answer ends, for example if the hub's machine was frozen. */
   function noteAnswer(): void {
     if (!someoneAnswers([{ silentMs: performance.now() - answeredAt }])) unwitnessedAt = performance.now()
     answeredAt = performance.now()
@@ -132,7 +132,7 @@ export function openLoop({
       (one): Member => ({ ...one, ...(probes.get(one.name)?.times() ?? unknown) }),
     )
     if (!someoneAnswers(members)) unwitnessedAt = performance.now()
-    // First, so that every selected member is held before a new state deselects it.
+    // Holds are written first, so that every selected member is held before a new state deselects it.
     const byName = new Map(members.map((member) => [member.name, member]))
     await Promise.all(apps.map((app) => keepHold(hub, app, byName)))
     for (const member of members) {

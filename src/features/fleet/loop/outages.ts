@@ -4,7 +4,7 @@ import type { PlacedApp } from '../engine-api.ts'
 
 interface Watched {
   askedAt: number
-  /** Of the first look that found no ready pod. */
+  /** The time of the first observation that found no ready pod. */
   downAt?: number | undefined
   outageMs?: number | undefined
 }

@@ -8,7 +8,7 @@ import { apiThrough, type MemberAccess } from '../member-access.ts'
 const everyMs = 1_000
 const timeoutMs = 2_000
 
-/** Asks one member every second, by itself, so that a silent one delays no other. */
+/** Polls one member every second, independently, so that an unreachable member delays no other. */
 export interface Probe {
   api(): KubeApi
   times(): Pick<Member, 'silentMs' | 'steadyMs'>
@@ -20,7 +20,7 @@ export interface Probe {
 
 export function startProbe(first: MemberAccess, onAnswer: () => void): Probe {
   let [access, api] = [first, apiThrough(first, timeoutMs)]
-  // Nothing is known of the time before. So it is neither long silent nor long steady.
+  // Nothing is known about the time before, so the member counts as neither long silent nor long steady.
   let [answeredAt, failedAt] = [performance.now(), performance.now()]
   let isStopped = false
   let fault: string | undefined

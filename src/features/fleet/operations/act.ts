@@ -76,11 +76,11 @@ async function register(site: Site, fleet: DeclaredFleet, name: string): Promise
   const metadata = { name, labels, annotations: { [marks.drained]: String(isDrained) } }
   if (!isKnown)
     await hub.create(hubPaths.members, { apiVersion: libApi, kind: 'SveltosCluster', metadata, spec: {} })
-  // Never false again: the engine would remove everything from the member.
+  // This is never set to false again, because the engine would then remove everything from the member.
   await hub.patch(`${path}/status`, { status: { ready: true } })
 }
 
-/** Takes over the copies that really run, so that a new hub restarts none. */
+/** Adopts the copies that are running, so that a new hub restarts none. */
 async function applyApp(site: Site, fleet: DeclaredFleet, app: App): Promise<void> {
   const { api: hub } = reach(site, fleet.hub)
   const known = (await registeredMembers(hub))

@@ -109,7 +109,10 @@ async function withFrontPorts(
   return found
 }
 
-/** Once and here, so that a move needs no repository, and a chart's claims and Services stay like any others. */
+/**
+ * The chart is rendered once, on this computer. So a move needs no repository, and the chart's claims and Services are
+ * kept like any others.
+ */
 async function render(
   operation: Operation,
   { members: [first = ''] }: DeclaredFleet,

@@ -26,7 +26,7 @@ export interface FleetPlan {
 export interface FleetChange {
   /** @param former undefined for a new fleet */
   change(former: DeclaredFleet | undefined): Promise<DeclaredFleet>
-  /** What only the clusters can tell. */
+  /** Finds the problems that need the running clusters. */
   check?(site: Site, wanted: DeclaredFleet): Promise<Problem[]>
   consent?: Consent | undefined
   /** Otherwise the change is only planned, and nothing is stored. */
@@ -34,7 +34,7 @@ export interface FleetChange {
 }
 
 /**
- * Changes a fleet's declaration and makes it true. If it is interrupted, the same command continues.
+ * Changes a fleet's declaration and applies it. If it is interrupted, the same command continues.
  * @throws InvalidInputError with all problems. Nothing was changed then.
  */
 export async function changeFleet(

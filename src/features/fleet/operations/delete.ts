@@ -46,7 +46,7 @@ export async function dataOfApp(operation: Operation, fleetName: string, name: s
   return [...new Set(losses.map((loss) => describeLoss([loss])))]
 }
 
-/** @throws HoldfastError `fleet-not-ready` while a member is down, because the engine would wait for it without end */
+/** @throws HoldfastError `fleet-not-ready` while a member is down, because the engine would wait for it forever */
 export function deleteApp(operation: Operation, fleetName: string, name: string): Promise<void> {
   return withFleetLock(operation, fleetName, async () => {
     const fleet = await readFleet(operation.store, fleetName)

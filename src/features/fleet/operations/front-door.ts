@@ -22,7 +22,7 @@ const doors: Record<DoorKind, FrontDoor> = {
 
 export const frontDoorOf = (fleet: DeclaredFleet): FrontDoor => doors[doorKindOf(fleet)]
 
-/** Waits a while for the members' addresses, and then uses those that there are. */
+/** Waits a while for the members' addresses, and then uses those that exist. */
 export async function setFrontDoor(
   site: Site,
   fleet: DeclaredFleet,
@@ -53,7 +53,7 @@ export async function doorProblems(site: Site, fleet: DeclaredFleet, isStrict: b
   return found.map((problem) => ({ ...problem, severity: 'warning' }))
 }
 
-/** If it cannot be looked at, its own step fails with the reason, after all others. */
+/** If the front door cannot be observed, its own step fails with the reason, after all other steps. */
 export const isDoorCurrent = (site: Site, fleet: DeclaredFleet): Promise<boolean> =>
   frontDoorOf(fleet)
     .look(site, fleet)

@@ -73,7 +73,7 @@ export async function programsOf(site: Site, fleet: Fleet): Promise<Programs> {
 export async function loadImages(site: Site, fleet: Fleet): Promise<Manifest[]> {
   const { context, engine, node, cloud, label } = await recipesOf(site, fleet)
   const assets = [await obtain(node, context), await obtain(engine, context)] as const
-  // First, so that a master that starts meanwhile gets them in one way or the other.
+  // The upload comes first, so that a master that starts meanwhile gets the images either at boot or from the import.
   if (cloud.upload) {
     const archives: string[] = []
     for (const path of assets.map(({ dir }) => join(dir, 'image.tar'))) {

@@ -23,7 +23,7 @@ export const installedDigest = async (hub: KubeApi): Promise<string | undefined>
 export const whyNotRunning = async (hub: KubeApi): Promise<string | undefined> =>
   (await observeCopy(hub, programPaths)).fault
 
-/** Whether the cluster has Sveltos, or a namespace of our name, that is not this fleet's. */
+/** Whether the cluster has a Sveltos installation or our namespace, and it does not belong to this fleet. */
 export async function isTaken(hub: KubeApi, fleet: string): Promise<boolean> {
   const paths = [`/api/v1/namespaces/${hubNamespace}`, `${crdsPath}/clusterprofiles.config.projectsveltos.io`]
   const found = await Promise.all(paths.map((path) => hub.tryGet(path)))
@@ -75,7 +75,7 @@ export async function stopEngine(hub: KubeApi): Promise<void> {
   for (const path of programPaths) await hub.delete(path)
 }
 
-/** The engine ends first, so that it removes nothing from the members. */
+/** Stops the engine first, so that it removes nothing from the members. */
 export async function clearHub(site: Site, fleet: Fleet, progress: (detail: string) => void): Promise<void> {
   const { api } = reach(site, fleet.hub)
   await stopEngine(api)

@@ -15,7 +15,7 @@ export interface GivenFleet {
   /** Of members that Holdfast did not create. */
   kubeconfigs?: ForeignMember[] | undefined
   downAfterMs?: number | undefined
-  /** `none` ends these two. */
+  /** The value `none` removes the address or the zone. */
   address?: string | undefined
   dnsZone?: string | undefined
 }
@@ -72,7 +72,7 @@ export function updateFleet(
   return changeDeclaredFleet(operation, name, (former) => changed(former, given), { carryOut, consent })
 }
 
-/** A drain of the user's stays, even if an upgrade that has stopped had drained the same member. */
+/** A member that the user drains stays drained, even if an interrupted upgrade had drained it before. */
 export async function setDrained(
   operation: Operation,
   name: string,

@@ -7,7 +7,7 @@ import type { Operation } from '../../../operations/operation.ts'
 import type { Fleet } from '../records.ts'
 import type { Site } from './site.ts'
 
-/** A local hub's way to the members, which its firewall has to allow. */
+/** The connections from a local hub to the members, which its firewall has to allow. */
 
 /** A member that does not answer keeps its recorded address. One with a name in DNS is reached through the hub's egress. */
 const peersOf = ({ reached }: Site, { members }: Fleet, recorded: readonly Peer[] = []): Peer[] =>

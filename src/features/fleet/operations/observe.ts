@@ -143,7 +143,7 @@ export async function observeFleet(site: Site, fleet: DeclaredFleet): Promise<Ob
     hub !== undefined &&
     (await installedDigest(hub)) === hubPrograms(fleet, await programsOf(site, fleet)).digest &&
     (await nodesWithoutImages(site, fleet)).length === 0 &&
-    // Elsewhere, its images may be gone, as after a restore.
+    // On a hub that is not local, the images may be gone, for example after a restore.
     (site.traits.get(fleet.hub)?.isLocal === true || (await whyNotRunning(hub)) === undefined)
   return {
     silent: site.silent,
@@ -165,7 +165,7 @@ async function accessError(
   if (!member) return undefined
   if (access.server !== member.server || access.caPem !== member.caPem)
     return 'its endpoint or its CA has changed'
-  // Through the operator's way, which may be a tunnel.
+  // The token is tested over the operator's connection, which may be a tunnel.
   const api = kubeApi({ ...member.way, token: access.token, timeoutMs: 10_000 })
   return api
     .get('/api/v1/namespaces/kube-system')

@@ -21,8 +21,8 @@ import { stopEngine } from './hub.ts'
 import { withSite } from './site.ts'
 
 /**
- * A hub that gets older data would act on it at once: it would finish removing a copy that has since become the only one,
- * or apply a version without the newer claims. So it first loses its rights, and `update fleet` then starts it anew.
+ * A hub that gets older data would act on it at once: it would finish removing a copy that has since become the only
+ * one, or apply a version without the newer claims. So its rights are revoked first, and `update fleet` then resets it.
  */
 
 type Accesses = ReadonlyMap<string, MemberAccess>
@@ -40,8 +40,8 @@ export async function isHubRestored({ store }: Operation, { name, hub }: Fleet):
 export const hubFence: RestoreHooks = { beforeOlderData: fenceHub, afterOlderData: fenceRestoredHub }
 
 /**
- * Before a cluster gets older data. Does nothing for one that is no hub. It only warns, because nothing may hold up a
- * restore.
+ * Runs before a cluster gets older data, and does nothing unless it is a hub. It only warns, because nothing may block
+ * a restore.
  * @param mayAnswer whether to ask the cluster itself, because a new state store may not know its fleet
  */
 async function fenceHub(operation: Operation, cluster: Cluster, mayAnswer: boolean): Promise<void> {
@@ -53,7 +53,7 @@ async function fenceHub(operation: Operation, cluster: Cluster, mayAnswer: boole
   if (fleet) await dismiss(operation, fleet, accesses)
 }
 
-/** As soon as the API has the older data, which alone may tell that the cluster is a hub. */
+/** Runs as soon as the API has the older data, which may be the only evidence that the cluster is a hub. */
 async function fenceRestoredHub(
   operation: Operation,
   { name: cluster }: Cluster,

@@ -20,7 +20,7 @@ export interface Reached extends Endpoint {
   way: KubeConnection
 }
 
-/** The clusters of a fleet as their administrator. Any of them may be down. */
+/** An administrator's connections to the clusters of a fleet. Any of them may be down. */
 export interface Site {
   operation: Operation
   traits: Traits
@@ -50,7 +50,7 @@ export async function readTraits({ store }: Operation, fleets: readonly Fleet[])
   return new Map((await Promise.all(found)).flat())
 }
 
-/** The operator may have a tunnel, or use whichever master answers. The hub needs an address that lasts. */
+/** The operator may use a tunnel, or whichever master answers. The hub needs a stable address. */
 async function ownConnection(
   operation: Operation,
   name: string,

@@ -82,8 +82,8 @@ export async function observeHealth(operation: Operation, name: string): Promise
 }
 
 /**
- * Looks until these checks pass, or the time is over.
- * @returns the last look
+ * Polls until these checks pass, or the time is over.
+ * @returns the last observation
  */
 export async function waitForFleet(
   operation: Operation,
@@ -95,7 +95,7 @@ export async function waitForFleet(
   return asStep(operation.report, 'wait', `Wait for the fleet ${name}`, async (progress) => {
     const look = async (isLast: boolean): Promise<FleetHealth | undefined> => {
       throwIfInterrupted(operation)
-      // A cluster may go down during a look.
+      // A cluster may go down during an observation.
       const health = await observeHealth(operation, name).catch((error: unknown) =>
         error instanceof KubeApiError && !isLast ? undefined : Promise.reject(error),
       )

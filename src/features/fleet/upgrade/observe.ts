@@ -19,7 +19,7 @@ export interface ClusterUpgrade {
   problems: Problem[]
 }
 
-/** Changes nothing. Whatever is in the way becomes a problem, so that one run names those of all clusters. */
+/** Changes nothing. Errors are returned as problems, so that one run reports those of all clusters. */
 export async function observeCluster(
   operation: Operation,
   cluster: string,

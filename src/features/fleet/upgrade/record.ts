@@ -6,7 +6,7 @@ import type { StateStore } from '../../../state/store/store.ts'
 /** One cluster's part of a fleet's upgrade. It is stored from before its first step until after its last. */
 export interface Turn {
   cluster: string
-  /** The upgrade drains this member, so it also undrains it. A drain of the user's stays. */
+  /** The upgrade drains this member, so it also undrains it. A member that the user drained stays drained. */
   isOwnDrain: boolean
 }
 

@@ -38,7 +38,7 @@ export async function takeTurn(
       // Hosts of different clusters may have the same names.
       await act(operation.fork({}), fleet, step, options)
       if (step.action !== 'undrain-member') continue
-      // A drain from now on is the user's.
+      // If the member is drained again from now on, the user did it.
       turn = { ...turn, isOwnDrain: false }
       await writeTurn(store, fleet, turn)
     }
@@ -69,7 +69,7 @@ async function act(
       // A group without machines gets the version only from a plan that is made once the masters have it. Otherwise the
       // next run would drain the member again for that.
       await upgrade()
-      // A change waits for nothing if an earlier run took its last step, or with `--cloudonly`.
+      // `changeCluster` does not wait if an earlier run took its last step, or with `--cloudonly`.
       return validateCluster(operation, await openCluster(operation, name), {
         waitMs: completeWithinMs,
         mustPass: true,

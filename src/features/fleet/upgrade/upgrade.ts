@@ -75,7 +75,8 @@ export async function upgradeFleet(
       problems: checked.problems,
     }
   }
-  // Not the fleet's own lock: each drain takes that, and applications may change during an upgrade of hours.
+  // This is not the fleet's own lock: each drain takes that one, and applications may change during an upgrade that
+  // takes hours.
   return options.carryOut ? withOperationLock(operation, keys.fleetUpgrade(name), run) : run()
 }
 

@@ -19,14 +19,14 @@ export interface DeclaredFleets {
 export interface FleetWatch {
   summary(): FleetSummary
   status(): FleetStatus
-  /** Looks again, after a change. */
+  /** Observes the fleet again, after a change. */
   refresh(): void
 }
 
 const listEveryMs = 5_000
-/** Each look connects to every cluster. Elsewhere than on this host, it may also run commands or a credential plugin. */
+/** Each observation connects to every cluster. For remote clusters, it may also run commands or a credential plugin. */
 const pause = { localMs: 1_500, remoteMs: 10_000, perMemberMs: 100 }
-/** A look waits five seconds for a cluster that is silent. */
+/** An observation waits five seconds for a cluster that does not answer. */
 const lookMs = 15_000
 const mostLevels = 200
 
@@ -34,7 +34,7 @@ const mostLevels = 200
 const storeOf = ({ store }: Operation): ReturnType<typeof lastingStore> =>
   lastingStore(store, store.location.startsWith('s3://') ? 15_000 : 0)
 
-/** @returns a function that gives what the store last said. A fleet that cannot be read hides no other. */
+/** @returns a function that gives the last result from the store. A fleet that cannot be read does not hide the others. */
 export async function declaredFleets(operation: Operation): Promise<() => DeclaredFleets> {
   const store = storeOf(operation)
   const readOne = (name: string): Promise<[string, Known<DeclaredFleet>]> =>
@@ -60,7 +60,10 @@ async function isAllLocal(
   return found.every((one) => !one || runsOnThisHost(one.declaration.cluster.spec))
 }
 
-/** Keeps the status of a fleet up to date until the operation is stopped. Until the first look ends, it has the declaration. */
+/**
+ * Keeps the status of a fleet up to date until the operation is stopped. Until the first observation ends, it shows
+ * only the declaration.
+ */
 export function watchFleet(given: Operation, name: string, declared: () => DeclaredFleets): FleetWatch {
   const store = storeOf(given)
   const operation = given.fork({ store, report: silent, stop: given.stop })

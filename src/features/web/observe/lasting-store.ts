@@ -4,8 +4,8 @@ import { type StateStore, StoreUnavailableError } from '../../../state/store/sto
 const patienceMs = 3_000
 
 /**
- * For a process that only watches. It repeats an answer for `restMs`, because requests may cost money, and for as long as
- * the store is down.
+ * A caching store for a process that only watches. It reuses an answer for `restMs`, because requests may cost money,
+ * and for as long as the store is down.
  */
 export function lastingStore(
   store: StateStore,

@@ -14,7 +14,7 @@ import { poll } from './poll.ts'
 const apiTimeoutMs = 3_000
 /** Keys are rotated, and a cluster may be created again. */
 const renewMs = { well: 10 * 60_000, silent: 30_000 }
-/** On existing hosts, each look at the machines runs a command on every one. */
+/** On existing hosts, each inventory runs a command on every machine. */
 const inventoryMsPerMachine = 500
 
 /**

@@ -6,7 +6,7 @@ import { Margin } from './margin.tsx'
 import { Alert, Card, duration, Mark, Words } from './parts.tsx'
 import { linkTo, useLive } from './session.ts'
 
-/** With more members, those that are well are folded away. */
+/** With more members than this, the healthy ones are collapsed. */
 const mostListed = 8
 /** A longer reason is folded away. */
 const mostLetters = 240

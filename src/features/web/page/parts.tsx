@@ -3,7 +3,7 @@ import type { Headline, Known, Level } from '../status/status.ts'
 
 /** Small parts that several views share. */
 
-/** Even slow clouds are observed more often. */
+/** An observation counts as old after this time. Even slow clouds are observed more often. */
 export const oldMs = 15_000
 
 export function duration(ms: number): string {
@@ -15,7 +15,7 @@ export function duration(ms: number): string {
 
 const unbroken = (text: string): string => text.replace(' ', '\u00a0')
 
-/** How long it has been so. */
+/** How long the headline has had its level. */
 export const lasting = ({ level, sinceMs }: Headline, nowMs: number): string =>
   sinceMs === undefined
     ? ''
@@ -48,7 +48,7 @@ interface FactProps<T> {
   children(value: T): ComponentChildren
 }
 
-/** A fact whose source may be slow or fail. An old one says how old it is. */
+/** A fact whose source may be slow or fail. An outdated one shows its age. */
 export function Fact<T>({ known: { value, atMs = 0, error }, nowMs, children }: FactProps<T>): JSX.Element {
   const age = value === undefined ? 'Unknown' : `That was ${duration(nowMs - atMs)} ago`
   return (

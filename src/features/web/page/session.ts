@@ -1,7 +1,7 @@
 import { useEffect, useState } from 'preact/hooks'
 import type { Answer } from '../status/status.ts'
 
-/** The page's way to its server. */
+/** The page's client for its server. */
 
 const everyMs = 250
 const limitMs = 15_000
@@ -48,7 +48,7 @@ export interface Live<T> {
   error?: string | undefined
 }
 
-/** Asks again and again while the page can be seen. The last answer stays after an error. */
+/** Polls while the page is visible. The last answer stays after an error. */
 export function useLive<T>(path: string): Live<T> {
   const [live, setLive] = useState<Live<T>>({})
   useEffect(() => {

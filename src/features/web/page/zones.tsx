@@ -9,7 +9,7 @@ interface Props extends Pick<ClusterStatus, 'zones' | 'machines'> {
   choose: Choose
 }
 
-/** With more workers in a zone, those that are well are folded away. */
+/** With more workers than this in a zone, the healthy ones are collapsed. */
 const mostListed = 6
 
 export function Zones({ zones, machines, offers, choose }: Props): JSX.Element {

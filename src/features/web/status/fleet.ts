@@ -33,7 +33,7 @@ const named = (names: readonly string[], noun: string): string =>
   names.length > mostNamed ? counted(names.length, noun) : andList(names)
 
 /**
- * @param health undefined before the first look
+ * @param health undefined before the first observation
  * @param clusters those that have a view of their own
  */
 export function describeFleet(

@@ -7,7 +7,7 @@ export interface Situation {
   cluster: string
   observation: Observation
   machines: readonly MachineStatus[]
-  /** The headline of the observation before. Its time goes on while the level stays. */
+  /** The headline of the previous observation. Its start time is kept while the level stays the same. */
   before: Headline | undefined
   /** How long a dead master or its successor may take to return. */
   returnsWithinMs: number
@@ -79,7 +79,7 @@ function awaitedIn(
   masters: readonly MachineStatus[],
 ): string | undefined {
   const groups = inventory.groups.filter(({ role }) => role === 'master')
-  // The groups of existing hosts have other names than their machines say, but are always complete.
+  // On existing hosts, the machines' group names differ from the declared ones, but the groups are always complete.
   const isShort = masters.length < groups.reduce((sum, { size }) => sum + size, 0)
   const empty = groups.find(({ name, size }) => masters.filter(({ group }) => group === name).length < size)
   if (isShort && empty) return `a new machine in ${empty.name}`

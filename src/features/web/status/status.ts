@@ -100,7 +100,7 @@ export interface ClusterStatus extends Summary {
   pending: Known<string[]>
   /** Newest first. */
   timeline: TimelineEntry[]
-  /** Sources that fail now, and that have no place of their own. */
+  /** The errors of sources that have no card of their own on the page. */
   troubles: string[]
   offers: Offer[]
 }
@@ -133,7 +133,7 @@ export interface ClusterView extends ClusterStatus {
 export interface FleetSummary {
   name: string
   headline: Headline
-  /** The last look failed, or takes too long. This is what an earlier one found. */
+  /** The last observation failed or is taking too long, so this is the result of an earlier one. */
   isOld: boolean
   /** Its members and applications, in a few words. */
   counts: string
@@ -166,7 +166,7 @@ export interface FleetApp {
 }
 
 export interface FleetStatus extends FleetSummary, Pick<ClusterStatus, 'levels' | 'troubles'> {
-  /** When the last look ended. */
+  /** When the last observation ended. */
   seenMs?: number | undefined
   /** Missing if the declaration cannot be read. */
   hub?: FleetCluster

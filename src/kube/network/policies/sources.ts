@@ -1,8 +1,8 @@
 import { block, replacing } from './table.ts'
 
-/** A pod's place on the bridge. */
+/** A pod's port on the bridge. */
 export interface BridgePort {
-  /** The node's end of the pod's cable. */
+  /** The node's end of the pod's veth pair. */
   device: string
   mac: string
   address: string

@@ -24,8 +24,8 @@ const fromPods = `iifname "${podBridge}"`
 const toPods = `oifname "${podBridge}"`
 const replies = 'ct state established,related accept'
 /**
- * The tunnel believes the inner packet's source, so only nodes may send into it. The network's ID follows the UDP header
- * and four bytes of flags (RFC 7348); pods may still use VXLAN with other IDs.
+ * The tunnel trusts the inner packet's source, so only nodes may send into it. The VXLAN ID follows the UDP header and
+ * four bytes of flags (RFC 7348); pods may still use VXLAN with other IDs.
  */
 const intoTunnel = `udp dport ${vxlan.port} @th,96,24 ${vxlan.id} drop`
 
@@ -40,7 +40,7 @@ function render(first: readonly string[], forward: readonly string[], input: rea
   return `${block(`table ${policyTable}`, body).join('\n')}\n`
 }
 
-/** For the time between a boot and the first look at the policies. Loading it fails if the table exists. */
+/** Blocks pod traffic from boot until the policies are first read. Loading it fails if the table exists. */
 export const closedTable = `create table ${policyTable}\n${render(
   [],
   [`${fromPods} drop`, `${toPods} drop`],
@@ -71,7 +71,7 @@ export function renderPolicies(pods: readonly LocalPod[], limitsEgress: boolean)
   const known = pods.map(({ address }) => address).join(', ')
   const unlessKnown = (field: string) => (known ? `ip ${field} != { ${known} } drop` : 'drop')
   const first = [
-    // Pods have IPv6 addresses on their bridge that no policy knows.
+    // Pods have IPv6 addresses on their bridge, which no policy covers.
     `${fromPods} meta nfproto ipv6 drop`,
     replies,
     ...(limitsEgress ? [`${fromPods} ${unlessKnown('saddr')}`] : []),
@@ -111,7 +111,7 @@ function rulesFor(allowances: readonly Allowance[], field: string, sets: NamedSe
 }
 
 interface NamedSets {
-  /** What stands for these ranges in a rule. */
+  /** The expression for these ranges in a rule. */
   of(ranges: Ranges, type: 'ipv4_addr' | 'inet_service'): string
   declarations(): string[]
 }
