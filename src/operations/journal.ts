@@ -113,11 +113,11 @@ export async function journalled<T>(
   store: StateStore,
   cluster: string,
   kind: OperationKind,
-  action: () => Promise<T>,
+  action: (journal: Journal) => Promise<T>,
 ): Promise<T> {
   const journal = await openJournal(store, cluster, kind)
   try {
-    const result = await action()
+    const result = await action(journal)
     await journal.end()
     return result
   } catch (error) {

@@ -7,9 +7,8 @@ import { tryReadDeclared } from '../state/declared.ts'
 import { keys } from '../state/store/keys.ts'
 import { type HeldLock, openLock } from '../state/store/lock.ts'
 import { StoreConflictError } from '../state/store/store.ts'
-import { refuseNewerRecords } from './newer-records.ts'
-import type { Cluster } from './operation.ts'
-import { clusterOf, type Operation, openCluster, throwIfStopped } from './operation.ts'
+import { type Cluster, clusterOf, type Operation, openCluster, throwIfStopped } from './operation.ts'
+import { refuseNewerRecords } from './records.ts'
 
 const termMs = 30_000
 const renewMs = 10_000

@@ -1,7 +1,7 @@
 import { Option } from 'commander'
 import { stringify } from 'yaml'
 import { timestamp } from '../../base/time-limit.ts'
-import type { ClusterEvent } from '../../operations/events/cluster-event.ts'
+import type { ClusterEvent } from '../../operations/events/operator-events.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli, CommonOptions } from '../context.ts'
 import { durationMs } from '../options.ts'

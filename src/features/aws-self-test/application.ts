@@ -7,7 +7,6 @@ import type { KubeEvent, Pod, Service } from '../../kube/api/objects.ts'
 import { isReady } from '../../kube/api/objects.ts'
 import { withAdminApi } from '../../operations/access/admin-entry.ts'
 import { loadImage } from '../../operations/machines/load-image.ts'
-import { openCluster } from '../../operations/operation.ts'
 import { type Subject, testFailed, waitFor } from './subject.ts'
 
 /** The objects with which the self-test tries the add-ons for disks and load balancers. */
@@ -68,17 +67,17 @@ export async function loadTestImage({ operation, cluster }: Subject): Promise<vo
   const { home, report, stop } = operation
   const context = await assetContext({ cache: home.cache, report, stop })
   const path = busyboxArchive((await obtain(busyboxRecipe(architectureOf()), context)).dir)
-  await loadImage(operation, await openCluster(operation, cluster), { source: path, path, isOwn: true })
+  await loadImage(operation, cluster, { source: path, path, isOwn: true })
 }
 
 export async function tryClaim(subject: Subject): Promise<void> {
-  const pod = webServer('writer', subject.cluster, { persistentVolumeClaim: { claimName: claim.name } })
+  const pod = webServer('writer', subject.cluster.name, { persistentVolumeClaim: { claimName: claim.name } })
   await apply(subject, [claim, pod])
   await waitForApi(subject, (api) => requireReady(api, pod, [claim]))
 }
 
 export async function tryService(subject: Subject): Promise<void> {
-  const pod = webServer('web', subject.cluster, { emptyDir: {} })
+  const pod = webServer('web', subject.cluster.name, { emptyDir: {} })
   await apply(subject, [service, pod])
   await waitForApi(subject, (api) => requireReady(api, pod))
   const address = await waitForApi(subject, async (api) => {
@@ -88,18 +87,18 @@ export async function tryService(subject: Subject): Promise<void> {
     throw testFailed(`the Service has no load balancer${await lastWarnings(api, [service])}`)
   })
   // The request comes from the master, because a company's proxy may block it on this computer. Every machine has curl.
-  const { cloud } = await openCluster(subject.operation, subject.cluster)
+  const { cloud, name } = subject.cluster
   await waitFor(subject, async () => {
-    const master = (await cloud.observe(subject.cluster)).machines.find(({ role }) => role === 'master')
+    const master = (await cloud.observe(name)).machines.find(({ role }) => role === 'master')
     if (!master) throw testFailed('there is no master')
     const url = `http://${address}/index.html`
     const { stdout } = await (await cloud.host(master.id)).run(['curl', '-fsS', '--max-time', '10', url])
-    if (stdout.trim() !== subject.cluster) throw testFailed(`${url} does not answer with the pod's page`)
+    if (stdout.trim() !== name) throw testFailed(`${url} does not answer with the pod's page`)
   })
 }
 
 export const waitForApi = <T>(subject: Subject, attempt: (api: KubeApi) => Promise<T>): Promise<T> =>
-  waitFor(subject, async () => withAdminApi(await openCluster(subject.operation, subject.cluster), attempt))
+  waitFor(subject, () => withAdminApi(subject.cluster, attempt))
 
 /** A new cluster refuses pods until their namespace has its service account. */
 const apply = (subject: Subject, manifests: readonly Manifest[]): Promise<void> =>

@@ -13,7 +13,7 @@ import { asOnlyTest, deleteEverything, deleteTestClusters, type Leftover } from 
 import { reportWriter, resultOf, type SelfTestReport, type StepResult } from './report.ts'
 import { operationAt, type Site } from './site.ts'
 import type { TestStep } from './steps.ts'
-import type { Subject } from './subject.ts'
+import type { StepInput } from './subject.ts'
 
 export interface SelfTest {
   site: Site
@@ -62,7 +62,7 @@ export async function runSelfTest(users: Operation, test: SelfTest): Promise<Sel
     try {
       for (const [at, step] of test.steps.entries()) {
         if (!mayRun(step, report.steps) || users.stop.aborted) continue
-        report.steps[at] = await runStep(step, { operation, cluster, declaration, waitMs })
+        report.steps[at] = await runStep(step, { operation, declaration, waitMs })
         await save()
       }
       if (resultOf(report) === 'failed' && !users.stop.aborted)
@@ -92,13 +92,13 @@ const mayRun = ({ needs }: TestStep, results: readonly StepResult[]): boolean =>
 
 async function runStep(
   { name, title, run }: TestStep,
-  subject: Omit<Subject, 'progress'>,
+  input: Omit<StepInput, 'progress'>,
 ): Promise<StepResult> {
-  const { report, stop } = subject.operation
+  const { report, stop } = input.operation
   const beganMs = performance.now()
   const ended = () => ({ name, title, seconds: Math.round((performance.now() - beganMs) / 1000) })
   try {
-    await asStep(report, `self-test ${name}`, title, (progress) => run({ ...subject, progress }))
+    await asStep(report, `self-test ${name}`, title, (progress) => run({ ...input, progress }))
     return { ...ended(), result: 'passed' }
   } catch (error) {
     if (stop.aborted) return { ...ended(), result: 'interrupted' }

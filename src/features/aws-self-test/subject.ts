@@ -1,17 +1,19 @@
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { retry } from '../../base/until.ts'
-import type { Operation } from '../../operations/operation.ts'
+import type { Cluster, Operation } from '../../operations/operation.ts'
 import type { Declaration } from '../../spec/types.ts'
 
 /** The cluster under test, as each step gets it. */
 export interface Subject {
   operation: Operation
-  cluster: string
-  declaration: Declaration
+  cluster: Cluster
   /** The timeout for each wait of a step. */
   waitMs: number
   progress: (detail: string) => void
 }
+
+/** The same before the cluster is opened, or even created. */
+export type StepInput = Omit<Subject, 'cluster'> & { declaration: Declaration }
 
 const pauseMs = 3_000
 

@@ -105,9 +105,10 @@ async function chooseEpisode(
   request: DrillRequest,
   target: ApiTarget,
 ): Promise<Episode> {
-  const { observer, lossesOn, spared = target.host } = context
+  const { cloud, cluster, observer, lossesOn, spared = target.host } = context
   const mayKill = request.drill === 'random' || isKill(request.drill)
-  const losses = mayKill ? await lossesOn?.((await observer.observe()).inventory.machines) : undefined
+  const losses = mayKill ? await lossesOn?.((await cloud.observe(cluster)).machines) : undefined
+  // Finding the losses may take seconds, so the leader is observed afterwards.
   return nextEpisode({ ...context, losses }, request, await observer.observe(), spared)
 }
 

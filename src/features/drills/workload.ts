@@ -75,7 +75,7 @@ const setupTimeoutMs = 15_000
 export async function startLoadGenerator(options: LoadOptions): Promise<LoadGenerator> {
   const client = apiClient(await apiTarget(options.kubeconfig, options.context))
   const { namespace = newNamespace() } = options
-  await createNamespace(client, namespace)
+  if (options.namespace === undefined) await createNamespace(client, namespace)
   const create = (name: string): Promise<HttpAnswer> =>
     createConfigMap(client, namespace, name, options.timeoutMs ?? 1000)
   const { snapshot, stop } = runSchedule(create, { ...options, prefix: 'w' })

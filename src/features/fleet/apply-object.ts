@@ -1,11 +1,6 @@
 import type { KubeApi } from '../../kube/api/api.ts'
+import type { Resource } from '../../kube/api/live-objects.ts'
 import { type Manifest, namespaceOf } from './manifest.ts'
-
-interface Resource {
-  name: string
-  kind: string
-  namespaced: boolean
-}
 
 const groupPath = (apiVersion: string): string => `${apiVersion === 'v1' ? '/api' : '/apis'}/${apiVersion}`
 

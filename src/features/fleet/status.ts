@@ -1,4 +1,5 @@
 import type { CheckResult } from '../../control-plane/checks/check.ts'
+import { outcome } from '../../control-plane/checks/check.ts'
 import { describeLoss } from '../../core/plan/data-loss.ts'
 import { andList } from '../../spec/nearest.ts'
 import { addressOf } from './addresses.ts'
@@ -118,8 +119,7 @@ export interface FleetFacts {
 const result = (name: string, title: string, faults: readonly string[], otherwise: string): CheckResult => ({
   name,
   title,
-  ok: faults.length === 0,
-  reason: faults.length === 0 ? otherwise : faults.join('; '),
+  ...outcome(faults, otherwise),
 })
 
 export interface MemberStatus {

@@ -76,3 +76,7 @@ export function blockerIn(message: string): Blocker | undefined {
 }
 
 export const isWebhookUnreachable = (message: string): boolean => unreachable.test(message)
+
+/** Where to list the endpoints of a webhook's Service. */
+export const endpointSlicesPath = ({ namespace, name }: { namespace: string; name: string }): string =>
+  `/apis/discovery.k8s.io/v1/namespaces/${namespace}/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3D${name}`

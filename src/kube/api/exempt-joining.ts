@@ -1,4 +1,4 @@
-import { webhookPaths } from './admission.ts'
+import { endpointSlicesPath, webhookPaths } from './admission.ts'
 import type { KubeApi } from './api.ts'
 import type { EndpointSlice, Webhook, WebhookConfiguration } from './objects.ts'
 
@@ -39,7 +39,7 @@ export async function unreadyWebhooks(api: KubeApi): Promise<string[]> {
       for (const { namespace, name } of webhooks
         .filter(isExempting)
         .flatMap((one) => one.clientConfig?.service ?? [])) {
-        const slices = `/apis/discovery.k8s.io/v1/namespaces/${namespace}/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3D${name}`
+        const slices = endpointSlicesPath({ namespace, name })
         const endpoints = (await api.list<EndpointSlice>(slices)).items.flatMap(
           (slice) => slice.endpoints ?? [],
         )

@@ -4,7 +4,7 @@ import type { KubeApi } from './api.ts'
 
 type Reader = Pick<KubeApi, 'each' | 'tryGet'>
 
-interface Resource {
+export interface Resource {
   name: string
   kind: string
   namespaced: boolean

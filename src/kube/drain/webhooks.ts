@@ -1,4 +1,4 @@
-import { webhookPaths } from '../api/admission.ts'
+import { endpointSlicesPath, webhookPaths } from '../api/admission.ts'
 import type { KubeObject } from '../api/api.ts'
 import { matches } from '../api/label-selector.ts'
 import type { EndpointSlice, Node, Webhook, WebhookConfiguration } from '../api/objects.ts'
@@ -46,8 +46,7 @@ export async function findServedWebhooks(
     const { service } = webhook.clientConfig ?? {}
     if (webhook.failurePolicy === 'Ignore' || !service) continue
     if (!pods.some(({ namespace }) => namespace === service.namespace)) continue
-    const selector = encodeURIComponent(`kubernetes.io/service-name=${service.name}`)
-    const slices = `/apis/discovery.k8s.io/v1/namespaces/${service.namespace}/endpointslices?labelSelector=${selector}`
+    const slices = endpointSlicesPath(service)
     const servers = await serversIn(api, slices)
     const own = pods.find(({ uid }) => servers.some((server) => server.uid === uid))
     if (!own) continue

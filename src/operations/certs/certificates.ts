@@ -1,6 +1,8 @@
 import { asStep } from '../../base/events.ts'
+import type { Cloud } from '../../clouds/cloud.ts'
 import { certificatesOn } from '../../control-plane/certificate-files.ts'
 import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
+import type { Machine } from '../../core/inventory.ts'
 import { revokeAdministrators } from '../../kube/api/administrators.ts'
 import { clusterNotMade } from '../../state/declared.ts'
 import { type CertificateInfo, certificateInfo } from '../../state/pki/certificates.ts'
@@ -53,4 +55,20 @@ export const renewCertificates = (operation: Operation, name: string): Promise<v
 export async function revokeExported(operation: Operation, cluster: Cluster): Promise<void> {
   await withAdministrators(operation, cluster, revokeAdministrators)
   await backUpAfter(operation, cluster, 'The kubeconfigs are revoked, but not in the newest backup')
+}
+
+/** @throws HoldfastError `cluster-not-made`, or `cloud-not-there` if kubeadm keeps its keys. */
+export async function clusterMachines(
+  cluster: Cluster,
+): Promise<{ cloud: Cloud; masters: Machine[]; workers: Machine[] }> {
+  const { cloud } = cluster
+  const controlPlane = await cluster.controlPlane()
+  controlPlane.checkRotation()
+  const { machines } = await cloud.observe(cluster.name)
+  if (machines.length === 0) throw clusterNotMade(cluster.name)
+  return {
+    cloud,
+    masters: machines.filter(({ role }) => role === 'master'),
+    workers: machines.filter(({ role }) => role !== 'master'),
+  }
 }

@@ -20,10 +20,10 @@ import type { StateStore } from '../../state/store/store.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { untilComplete } from '../cluster/validate.ts'
-import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/component.ts'
 import { refuseLostLock, withLockedCluster } from '../lock.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
+import { clusterMachines } from './certificates.ts'
 import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
 
 /** The title of each stage. */

@@ -12,10 +12,10 @@ import { keys } from '../../state/store/keys.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { untilComplete } from '../cluster/validate.ts'
-import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/component.ts'
 import { refuseLostLock, withLockedCluster } from '../lock.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
+import { clusterMachines } from './certificates.ts'
 
 const pageSize = 500
 const file = `${apiserverFolder}/encryption.json`

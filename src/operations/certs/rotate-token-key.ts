@@ -10,10 +10,10 @@ import { keys } from '../../state/store/keys.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { backUpAfter } from '../backups/backups.ts'
 import { untilComplete } from '../cluster/validate.ts'
-import { clusterMachines } from '../cluster-machines.ts'
 import { restartOlder } from '../components/component.ts'
 import { refuseLostLock, withLockedCluster } from '../lock.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
+import { clusterMachines } from './certificates.ts'
 import { replaceOldTokens } from './forget-old-keys.ts'
 
 /** Kubernetes' client libraries read a pod's token again once a minute. */

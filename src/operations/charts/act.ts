@@ -1,14 +1,14 @@
 import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
 import { retry, untilClear } from '../../base/until.ts'
 import type { ChartStep } from '../../core/steps.ts'
+import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { type KubeApi, KubeApiError } from '../../kube/api/api.ts'
 import { releaseId } from '../../spec/charts/types.ts'
 import { refuseDeleted } from '../../state/declared.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { ensureRelease, ensureRemoved } from './apply.ts'
-import { HelmError } from './helm.ts'
-import { helmBinary, helmPlace } from './helm-place.ts'
+import { HelmError, helmBinary, helmPlace } from './helm.ts'
 import type { PlannedCharts } from './plan.ts'
 import { refuseLosses } from './refuse-losses.ts'
 
@@ -16,7 +16,6 @@ export type ActOnChart = (step: ChartStep, progress: (detail: string) => void) =
 
 /** The machines of a new cluster on AWS take minutes. */
 const apiWaitMs = 15 * 60_000
-const requestTimeoutMs = 35_000
 const attempts = 3
 /** Transient errors from an apiserver that is starting or stopping, as in a new cluster. */
 const passing =
@@ -45,7 +44,7 @@ export async function openCharts(
       const resolved = charts[position]
       if (resolved) await ensureRelease(api, place, resolved, position, refuse)
     }
-    await withAdminApi(cluster, act, { timeoutMs: requestTimeoutMs })
+    await withAdminApi(cluster, act, { timeoutMs: admissionTimeoutMs })
   }
 
   return async (step, progress) => {

@@ -1,9 +1,14 @@
 import { type Check, type CheckResult, outcome } from '../../control-plane/checks/check.ts'
 import { runCheck } from '../../control-plane/checks/run.ts'
+import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
+import type { Node } from '../../kube/api/objects.ts'
+import { isTrue } from '../../kube/api/objects.ts'
+import { type Workload, whyUnready } from '../../kube/api/rollout.ts'
+import { rookClusterRelease } from '../../spec/charts/presets.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import type { Cluster } from '../operation.ts'
-import { chartErrors } from './objects.ts'
+import { readReleases } from './releases.ts'
 
 /** Whether the declared releases are deployed, and their workloads ready. Needs no Helm. */
 export function checkCharts(cluster: Cluster, charts: readonly Chart[]): Promise<CheckResult> {
@@ -17,4 +22,70 @@ export function checkCharts(cluster: Cluster, charts: readonly Chart[]): Promise
       ),
   }
   return runCheck(check, undefined)
+}
+
+/** Helm puts this label and two annotations on every object of a release. */
+const byHelm = 'app.kubernetes.io/managed-by=Helm'
+
+type Named = { namespace: string; name: string }
+
+const belongsTo = (release: Named, { metadata }: KubeObject): boolean =>
+  metadata?.annotations?.['meta.helm.sh/release-name'] === release.name &&
+  metadata.annotations['meta.helm.sh/release-namespace'] === release.namespace
+
+const workloadKinds = ['Deployment', 'StatefulSet', 'DaemonSet'] as const
+
+async function workloadsOf(api: KubeApi, kind: (typeof workloadKinds)[number]): Promise<Workload[]> {
+  const path = `/apis/apps/v1/${kind.toLowerCase()}s?labelSelector=${encodeURIComponent(byHelm)}`
+  return (await api.list<Workload>(path)).items.map((one) => ({ ...one, kind }))
+}
+
+/** What keeps the declared releases from working, one sentence each. */
+async function chartErrors(api: KubeApi, charts: readonly Chart[]): Promise<string[]> {
+  const [releases, ...workloads] = await Promise.all([
+    readReleases(api),
+    ...workloadKinds.map((kind) => workloadsOf(api, kind)),
+  ])
+  const faults = await Promise.all(
+    charts.map(async (chart) => {
+      const release = releases.find((one) => releaseId(one) === releaseId(chart))
+      const update = 'Run `holdfast update cluster`'
+      if (!release?.own) return [`${releaseId(chart)} is not installed by Holdfast. ${update}`]
+      if (release.status !== 'deployed')
+        return [`${releaseId(chart)} has the status ${release.status}. ${update}`]
+      const own = workloads.flat().filter((one) => belongsTo(chart, one))
+      const isCeph = chart.preset && chart.name === rookClusterRelease
+      const reasons = [
+        ...own.flatMap((one) => whyUnready(one) ?? []),
+        ...(isCeph ? await cephErrors(api, chart) : []),
+      ]
+      return reasons.map((reason) => `${releaseId(chart)}: ${reason}`)
+    }),
+  )
+  const hasNetwork = charts.some(({ preset }) => preset?.isPodNetwork)
+  return [...faults.flat(), ...(hasNetwork ? await nodesWithoutNetwork(api) : [])]
+}
+
+/** Calico's pods belong to its operator, not to the release. */
+async function nodesWithoutNetwork(api: KubeApi): Promise<string[]> {
+  const { items } = await api.list<Node>('/api/v1/nodes?resourceVersion=0')
+  const lacking = items.filter(
+    (node) =>
+      !isTrue(node, 'Ready') &&
+      node.status?.conditions?.some(({ message }) => /network plugin|cni/i.test(message ?? '')),
+  )
+  return lacking.map(({ metadata }) => `${metadata?.name} has no pod network yet`)
+}
+
+/** The chart has no pods. Rook's operator starts them. */
+async function cephErrors(api: KubeApi, chart: Chart): Promise<string[]> {
+  type CephCluster = KubeObject & {
+    status?: { phase?: string; message?: string; ceph?: { health?: string } }
+  }
+  const path = `/apis/ceph.rook.io/v1/namespaces/${chart.namespace}/cephclusters`
+  return (await api.list<CephCluster>(path)).items.flatMap(({ status: { phase, message, ceph } = {} }) => {
+    if (phase !== 'Ready' && phase !== 'Connected')
+      return `Ceph is not ready: ${message ?? 'it has not reported yet'}`
+    return ceph?.health === 'HEALTH_ERR' ? 'Ceph reports HEALTH_ERR' : []
+  })
 }

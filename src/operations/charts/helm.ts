@@ -1,11 +1,19 @@
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { helmRecipe } from '../../assets/catalog.ts'
 import { runCommand } from '../../assets/command.ts'
+import { obtain } from '../../assets/recipe.ts'
+import { assetContext } from '../../assets/resolve.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { isObject } from '../../base/shape.ts'
 import { withoutPasswords } from '../../base/system/proxy.ts'
 import { defaultChartTimeout } from '../../spec/charts/types.ts'
 import { durationMs } from '../../spec/repair.ts'
+import { credentialsFolder } from '../../state/pki/credentials.ts'
+import { renderKubeconfig } from '../../state/pki/kubeconfig.ts'
+import { adminEntry } from '../access/admin-entry.ts'
+import { pastProxy } from '../access/proxy.ts'
+import type { Cluster, Operation } from '../operation.ts'
 import { type ResolvedChart, withoutSecrets } from './inputs.ts'
 
 export interface HelmPlace {
@@ -186,3 +194,22 @@ export const renderChart = (
       release.values,
     )
   })
+
+/** @param folder its name. The holder of the operation lock uses `helm`; a plan needs one of its own. */
+export async function helmPlace(operation: Operation, cluster: Cluster, folder: string): Promise<HelmPlace> {
+  const entry = await adminEntry(cluster)
+  return {
+    binary: () => helmBinary(operation),
+    folder: join(credentialsFolder(operation.home, cluster.name), folder),
+    // The tunnel is in the kubeconfig, so that charts are still downloaded through the user's own proxy.
+    kubeconfig: renderKubeconfig({ ...entry, proxyUrl: entry.proxy }),
+    env: entry.proxy ? {} : pastProxy(process.env, entry.server),
+    stop: operation.stop,
+  }
+}
+
+/** Downloads or builds Helm the first time. */
+export async function helmBinary({ home, report, stop }: Operation): Promise<string> {
+  const { dir } = await obtain(helmRecipe(), await assetContext({ cache: home.cache, report, stop }))
+  return join(dir, 'helm')
+}

@@ -1,4 +1,5 @@
 import { parseAllDocuments } from 'yaml'
+import { inBatches } from '../../base/batches.ts'
 import type { Problem } from '../../base/errors.ts'
 import { warning } from '../../base/problems.ts'
 import { isObject } from '../../base/shape.ts'
@@ -95,10 +96,7 @@ const deletedHooks = ({ hooks }: Rendered, namespace: string): NamedObject[] =>
 
 /** Returns the live versions of the objects that still exist. */
 async function liveOf(api: KubeApi, objects: readonly NamedObject[]): Promise<NamedObject[]> {
-  const get = objectGetter(api)
-  const live: (NamedObject | undefined)[] = []
-  for (let at = 0; at < objects.length; at += requestsAtOnce)
-    live.push(...(await Promise.all(objects.slice(at, at + requestsAtOnce).map(get))))
+  const live = await inBatches(objects, requestsAtOnce, objectGetter(api))
   return live.filter((object) => object !== undefined)
 }
 

@@ -10,17 +10,18 @@ import {
   type NodeStep,
   type PlanStep,
 } from '../../core/steps.ts'
+import { admissionTimeoutMs } from '../../kube/api/admission.ts'
 import { KubeApiError } from '../../kube/api/api.ts'
 import { uncordon } from '../../kube/drain/cordon.ts'
 import { drainNode } from '../../kube/drain/drain.ts'
 import { seatFormat } from '../../state/store/etcd-records.ts'
 import { keys } from '../../state/store/keys.ts'
-import { StoreConflictError } from '../../state/store/store.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { setDestination } from '../backups/destination.ts'
 import type { ActOnChart } from '../charts/act.ts'
-import { withEtcdMembers } from '../etcd-members.ts'
 import type { Cluster, Operation } from '../operation.ts'
+import { changeIfPresent } from '../records.ts'
+import { withEtcdMembers } from './etcd.ts'
 import { untilSpare } from './health.ts'
 
 /** The cluster that steps act on, and what they need from the plan. */
@@ -40,8 +41,6 @@ export interface Subject {
 
 type Progress = (detail: string) => void
 
-/** A webhook may take 30 s, and only the apiserver's answer names it. */
-const drainRequestTimeoutMs = 35_000
 const quorumWaitMs = 60_000
 
 /** Carries out one step of a plan. A step that is already done does nothing. */
@@ -83,7 +82,7 @@ export async function actOn(at: Subject, step: PlanStep, progress: Progress = ()
 
 async function uncordonNode({ operation, cluster, steps = [] }: Subject, node: string): Promise<void> {
   try {
-    await withAdminApi(cluster, (api) => uncordon(api, node), { timeoutMs: drainRequestTimeoutMs })
+    await withAdminApi(cluster, (api) => uncordon(api, node), { timeoutMs: admissionTimeoutMs })
   } catch (error) {
     // The other steps may remove the reason: a full etcd, or a broken machine that served a webhook.
     if (steps.every(({ action }) => action === 'uncordon-node') || !(error instanceof KubeApiError))
@@ -153,11 +152,9 @@ async function drain(at: Subject, machine: string, progress: Progress): Promise<
   if (!endpoint || machines.length < 2) return
   const isBroken = at.broken?.includes(machine) ?? false
   await withAdminApi(cluster, (api) => drainNode(api, machine, { ...settings, isBroken, progress }), {
-    timeoutMs: drainRequestTimeoutMs,
+    timeoutMs: admissionTimeoutMs,
   })
 }
-
-const attempts = 10
 
 /** Uses compare-and-swap, because the seat's master writes to the record too. */
 async function changeSeat(
@@ -165,16 +162,5 @@ async function changeSeat(
   seat: string,
   change: (record: SeatRecord) => SeatRecord,
 ): Promise<void> {
-  const key = keys.seat(cluster.name, seat)
-  for (let attempt = 1; ; attempt++) {
-    const stored = await store.get(key)
-    if (!stored) return
-    const record = change(seatFormat.parse(stored.value, key))
-    try {
-      await store.put(key, seatFormat.write(record), { ifRevision: stored.revision })
-      return
-    } catch (error) {
-      if (!(error instanceof StoreConflictError) || attempt === attempts) throw error
-    }
-  }
+  await changeIfPresent(store, keys.seat(cluster.name, seat), seatFormat, change, 10)
 }

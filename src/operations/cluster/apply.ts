@@ -11,7 +11,7 @@ import { backUpAfter } from '../backups/backups.ts'
 import { backupsOf, pruneBackups } from '../backups/store.ts'
 import { carryOutSteps } from '../carry-out.ts'
 import { refuseLosses } from '../charts/refuse-losses.ts'
-import { openJournal } from '../journal.ts'
+import { journalled } from '../journal.ts'
 import { refuseLostLock, withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
 import { clusterOf } from '../operation.ts'
@@ -119,8 +119,7 @@ async function carryOut(
     hasCharts && plan.charts
       ? await (await import('../charts/act.ts')).openCharts(operation, cluster, plan.charts, options)
       : undefined
-  const journal = await openJournal(store, cluster.name, 'update')
-  try {
+  return journalled(store, cluster.name, 'update', async (journal) => {
     await journal.planned(plan.steps)
     const timeoutMs = options.completeWithinMs ?? completeWithinMs
     const gate = openGate(operation, cluster, plan.roll)
@@ -156,12 +155,8 @@ async function carryOut(
         validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true, withCharts: hasCharts }),
       )
     await pruneSettings(store, plan.settings.declaration, () => cloud.observe(cluster.name))
-    await journal.end()
     return drain.cloudOnly === true || (gate.seen()?.failing.length ?? 0) > 0
-  } catch (error) {
-    await journal.end(error).catch(() => {})
-    throw error
-  }
+  })
 }
 
 /** @throws StoreConflictError if a document has changed since the plan was made. */

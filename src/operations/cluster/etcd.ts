@@ -1,8 +1,7 @@
 import { asStep } from '../../base/events.ts'
-import type { Defragmented, EtcdMembers } from '../../kube/etcd/members.ts'
+import { type Defragmented, type EtcdMembers, etcdMembers } from '../../kube/etcd/members.ts'
 import type { MemberStatus } from '../../kube/etcd/view.ts'
 import type { EtcdName } from '../../spec/types.ts'
-import { withEtcdMembers } from '../etcd-members.ts'
 import { withLockedCluster } from '../lock.ts'
 import type { Cluster, Operation } from '../operation.ts'
 
@@ -47,3 +46,16 @@ const withMembers = <T>(
     const { etcdNames } = await cluster.controlPlane()
     return withEtcdMembers(cluster, (members) => action(members, etcdNames))
   })
+
+/** Lets `action` change the members of etcd. */
+export async function withEtcdMembers<T>(
+  cluster: Cluster,
+  action: (members: EtcdMembers) => Promise<T>,
+): Promise<T> {
+  const members = etcdMembers(await (await cluster.controlPlane()).etcdAccess())
+  try {
+    return await action(members)
+  } finally {
+    members.close()
+  }
+}

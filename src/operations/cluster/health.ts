@@ -17,8 +17,8 @@ import {
 } from '../../core/plan/roll.ts'
 import type { PlanStep } from '../../core/steps.ts'
 import { refuseDeleted } from '../../state/declared.ts'
-import { withEtcdMembers } from '../etcd-members.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
+import { withEtcdMembers } from './etcd.ts'
 import { tryControllers } from './try-controllers.ts'
 
 /** Each poll runs every check, and new machines need the processors too. */

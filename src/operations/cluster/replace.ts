@@ -23,7 +23,7 @@ import {
 } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { StoreConflictError } from '../../state/store/store.ts'
-import { journaledKinds, openJournal } from '../journal.ts'
+import { journaledKinds, journalled } from '../journal.ts'
 import { withOperationLock } from '../lock.ts'
 import type { Operation } from '../operation.ts'
 
@@ -101,12 +101,11 @@ export async function writeDeclared(
   )
   if (changed.size === 0) return false
   await refuseUnfinishedDeletion(store, cluster)
-  const journal = await openJournal(store, cluster, 'replace')
   const put = (key: string, text: string) => {
     const revision = declared.revisions[key]
     return store.put(key, text, revision === undefined ? { ifAbsent: true } : { ifRevision: revision })
   }
-  try {
+  await journalled(store, cluster, 'replace', async () => {
     for (const group of declaredGroups(wanted)) {
       const { name } = group.metadata
       if (changed.has(name)) await put(keys.group(cluster, name), writeGroup(group))
@@ -118,16 +117,14 @@ export async function writeDeclared(
       if (!kept.has(key) && revision !== undefined) await store.delete(key, { ifRevision: revision })
     }
     if (changed.has('')) await put(keys.clusterSpec(cluster), writeCluster(wanted.cluster))
-  } catch (error) {
-    await journal.end(error)
+  }).catch((error: unknown) => {
     if (!(error instanceof StoreConflictError)) throw error
     throw new HoldfastError('declaration-conflict', `Someone else changed ${cluster} at the same time`, {
       remedy: `Check \`holdfast get cluster ${cluster} -o yaml\`, and repeat your change.`,
       exitCode: 4,
       cause: error,
     })
-  }
-  await journal.end()
+  })
   return true
 }
 

@@ -1,8 +1,8 @@
 import type { CheckResult } from '../../control-plane/checks/check.ts'
 import { chartsOf } from '../../spec/charts/presets.ts'
 import { refuseDeleted } from '../../state/declared.ts'
-import { refuseNewerRecords } from '../newer-records.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
+import { refuseNewerRecords } from '../records.ts'
 
 const chartsPauseMs = 1_000
 

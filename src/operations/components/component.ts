@@ -5,12 +5,14 @@ import { refuseLegacyAgents } from '../../control-plane/seats/machine-task.ts'
 import type { Machine } from '../../core/inventory.ts'
 import { type ComponentName, componentNames, planChange } from '../../core/quorum/components.ts'
 import { mayStop } from '../../core/quorum/may-stop.ts'
+import type { Heartbeat } from '../../state/store/heartbeats.ts'
 import { heartbeatFormat, stoppedPart } from '../../state/store/heartbeats.ts'
 import { keys } from '../../state/store/keys.ts'
 import type { StateStore } from '../../state/store/store.ts'
-import { withEtcdMembers } from '../etcd-members.ts'
+import { withEtcdMembers } from '../cluster/etcd.ts'
 import { withOperationLock } from '../lock.ts'
 import { type Cluster, type Operation, openCluster, throwIfStopped } from '../operation.ts'
+import { changeIfPresent } from '../records.ts'
 import { type ChangedComponent, type ComponentAction, changeMachine } from './change.ts'
 import { componentsOf, observeComponents, observedMasters } from './observe.ts'
 import type { Place } from './place.ts'
@@ -192,16 +194,11 @@ export async function noteStopped(
   machine: string,
   stopped: readonly ComponentName[],
 ): Promise<void> {
-  const key = keys.machine(cluster, machine)
-  try {
-    const stored = await store.get(key)
-    if (!stored) return
-    const heartbeat = heartbeatFormat.parse(stored.value, key)
+  const names = componentNames.filter((name) => stopped.includes(name)).join(', ')
+  const change = (heartbeat: Heartbeat): Heartbeat => {
     const { [stoppedPart]: _before, ...others } = heartbeat.waiting
-    const names = componentNames.filter((name) => stopped.includes(name)).join(', ')
-    const waiting = names === '' ? others : { ...others, [stoppedPart]: names }
-    await store.put(key, heartbeatFormat.write({ ...heartbeat, waiting }), { ifRevision: stored.revision })
-  } catch {
-    // After a conflict, the agent is alive and reports it.
+    return { ...heartbeat, waiting: names === '' ? others : { ...others, [stoppedPart]: names } }
   }
+  // After a conflict, the agent is alive and reports it.
+  await changeIfPresent(store, keys.machine(cluster, machine), heartbeatFormat, change, 1).catch(() => {})
 }

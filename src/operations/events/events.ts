@@ -3,8 +3,7 @@ import { within } from '../../base/time-limit.ts'
 import { StoreUnavailableError } from '../../state/store/store.ts'
 import { readJournals } from '../journal.ts'
 import { type Operation, openCluster } from '../operation.ts'
-import type { ClusterEvent } from './cluster-event.ts'
-import { eventsOfJournal } from './operator-events.ts'
+import { type ClusterEvent, eventsOfJournal } from './operator-events.ts'
 
 export type { ClusterEvent }
 

@@ -1,6 +1,5 @@
 import { asMessage } from '../../state/store/events.ts'
 import type { JournalRecord, JournalStep, OperationKind } from '../journal.ts'
-import type { ClusterEvent } from './cluster-event.ts'
 
 const doing: Record<OperationKind, string> = {
   create: 'declaring the cluster',
@@ -63,4 +62,18 @@ function event(
       ...rest,
     },
   ]
+}
+
+/** Something that an agent or an operator's command did to a cluster. */
+export interface ClusterEvent {
+  /** RFC 3339 in UTC with milliseconds, by the clock of the agent or operator. */
+  at: string
+  source: 'agent' | 'operator'
+  /** The machine whose agent did it, or that a command's step was about. */
+  machine?: string
+  /** CamelCase. docs/events.md lists them. */
+  reason: string
+  severity: 'normal' | 'warning'
+  /** One line. It may contain text from machines, so show it only as text. */
+  message: string
 }

@@ -1,8 +1,7 @@
 import { HoldfastError, InvalidInputError, messageOf } from '../../base/errors.ts'
 import { asStep } from '../../base/events.ts'
 import { connectTo } from '../../clouds/ssh.ts'
-import type { SshSettings } from '../../control-plane/kubeadm/connect/access.ts'
-import { openAccess } from '../../control-plane/kubeadm/connect/access.ts'
+import { openAccess, type SshSettings } from '../../control-plane/kubeadm/connect/access.ts'
 import { findLogins } from '../../control-plane/kubeadm/connect/find-logins.ts'
 import { adoptionProblems, declarationOf, settingsIn } from '../../control-plane/kubeadm/observe/adoption.ts'
 import { type HostFacts, readHostFacts } from '../../control-plane/kubeadm/observe/host-facts.ts'
@@ -18,7 +17,7 @@ import { readDeclared, tryReadDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
 import { checkWritable } from '../../state/store/open.ts'
 import type { Operation } from '../operation.ts'
-import { kubeadmOnHosts } from './provider.ts'
+import { kubeadmOnHosts } from './hosts.ts'
 
 export interface AdoptOptions {
   /** Default: the name that the cluster's agents know, or `kubernetes`. */

@@ -24,9 +24,8 @@ import { throwOnProblems } from '../cluster/create.ts'
 import { writeDeclared } from '../cluster/replace.ts'
 import { validateCluster } from '../cluster/validate.ts'
 import { withOperationLock } from '../lock.ts'
-import type { Operation } from '../operation.ts'
-import { openCluster } from '../operation.ts'
-import { kubeadmOnHosts } from './provider.ts'
+import { type Operation, openCluster } from '../operation.ts'
+import { kubeadmOnHosts } from './hosts.ts'
 
 /** Changes the masters or the load balancer of a cluster on hosts, after recording how to undo that. */
 export async function convertCluster(

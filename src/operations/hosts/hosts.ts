@@ -1,6 +1,7 @@
 import { HoldfastError, messageOf, type Problem } from '../../base/errors.ts'
 import { examineHosts } from '../../control-plane/kubeadm/checks/check-hosts.ts'
 import { type Access, openAccess } from '../../control-plane/kubeadm/connect/access.ts'
+import type { KubeadmProvider } from '../../control-plane/kubeadm/provider.ts'
 import { hasTraces } from '../../core/plan/host-node.ts'
 import type { ChangeHosts, DrainSettings, StepDescription } from '../../core/steps.ts'
 import { withHostMasters, withoutHost } from '../../spec/change.ts'
@@ -15,8 +16,7 @@ import type { Plan } from '../cluster/plan.ts'
 import { writeDeclared } from '../cluster/replace.ts'
 import { withLockedCluster } from '../lock.ts'
 import { machineNotFound } from '../machines/machines.ts'
-import type { Operation } from '../operation.ts'
-import { openCluster } from '../operation.ts'
+import { type Operation, openCluster } from '../operation.ts'
 
 /** @throws HoldfastError `not-on-hosts`. */
 export async function checkHosts(operation: Operation, cluster: ClusterSpec): Promise<Problem[]> {
@@ -173,3 +173,7 @@ async function mastersWithout(
     exitCode: 2,
   })
 }
+
+/** For the commands that only existing hosts have. */
+export const kubeadmOnHosts = async (operation: Operation): Promise<KubeadmProvider> =>
+  (await operation.controlPlaneProvider('hosts')) as KubeadmProvider

@@ -18,8 +18,8 @@ import { restoringFormat } from '../../state/store/marks.ts'
 import { openMemoryStore } from '../../state/store/memory.ts'
 import type { StateStore } from '../../state/store/store.ts'
 import { backupsByName } from '../backups/store.ts'
-import { refuseNewerRecords } from '../newer-records.ts'
 import type { Operation } from '../operation.ts'
+import { refuseNewerRecords } from '../records.ts'
 
 export interface RestoreOptions {
   /** A folder with backups at any level, or `s3://BUCKET/FOLDER`. Default: where the cluster kept them. */

@@ -3,6 +3,7 @@ import { asStep } from '../../../base/events.ts'
 import { adminEntry } from '../../../operations/access/admin-entry.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { openCluster } from '../../../operations/operation.ts'
+import { changeIfPresent } from '../../../operations/records.ts'
 import { renderKubeconfig } from '../../../state/pki/kubeconfig.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { drillFormat, type RunningDrill } from '../../../state/store/marks.ts'
@@ -10,6 +11,7 @@ import { StoreConflictError } from '../../../state/store/store.ts'
 import { apiTarget } from '../api-client.ts'
 import { killCluster } from '../catalog.ts'
 import type { DrillContext } from '../drill.ts'
+import { all } from '../episode.ts'
 import { openInjector } from '../injector.ts'
 import { deleteNamespace } from '../readback.ts'
 import { newNamespace } from '../workload.ts'
@@ -63,7 +65,8 @@ export async function withDrillRecord<T>(
 export async function stopDrills(operation: Operation, cluster: string): Promise<RunningDrill | undefined> {
   const { store, report } = operation
   const key = keys.drill(cluster)
-  const record = await markStopped(operation, key)
+  // From then on, the drill cannot name another machine, so it injects no other fault.
+  const record = await changeIfPresent(store, key, drillFormat, (now) => ({ ...now, isStopped: true }), 5)
   if (!record) return undefined
   const opened = await openCluster(operation, cluster)
   const { cloud, provider } = opened
@@ -74,11 +77,11 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
     ({ id, state, trouble }) =>
       record.machines.includes(id) && (state === 'running' || (trouble && !cloud.faults.hasVolumes)),
   )
-  const undone = hit.map(({ id }) =>
-    asStep(report, `drill-undo-${id}`, `Undo the fault on ${id}`, () => injector.stop(id)),
+  await all(
+    hit.map(({ id }) =>
+      asStep(report, `drill-undo-${id}`, `Undo the fault on ${id}`, () => injector.stop(id)),
+    ),
   )
-  await Promise.allSettled(undone)
-  await Promise.all(undone)
   // The clients of `kill-cluster` never use the API, so it has no namespace.
   if (record.drill !== killCluster.name)
     await asStep(report, 'drill-namespace', `Delete the namespace ${record.namespace}`, async () => {
@@ -91,27 +94,6 @@ export async function stopDrills(operation: Operation, cluster: string): Promise
   if (now && drillFormat.parse(now.value, key).namespace === record.namespace)
     await store.delete(key, { ifRevision: now.revision })
   return record
-}
-
-/** From then on, the drill cannot name another machine, and so injects no other fault. */
-async function markStopped(
-  { store }: Operation,
-  key: string,
-  attempts = 5,
-): Promise<RunningDrill | undefined> {
-  for (let attempt = 1; ; attempt++) {
-    const stored = await store.get(key)
-    if (!stored) return undefined
-    const record = drillFormat.parse(stored.value, key)
-    try {
-      await store.put(key, drillFormat.write({ ...record, isStopped: true }), {
-        ifRevision: stored.revision,
-      })
-      return record
-    } catch (error) {
-      if (!(error instanceof StoreConflictError) || attempt === attempts) throw error
-    }
-  }
 }
 
 /** Cleans up after a killed drill. Call this under the operation lock, where any drill that has a record is dead. */

@@ -46,32 +46,33 @@ async function recipesOf(site: Site, fleet: Fleet) {
     )
   const context = await assetContext({ cache: home.cache, report, stop })
   const [engine, node] = [engineRecipe(architecture(kind)), nodeImageRecipe(architecture(kind), context)]
-  const { cloud } = await openCluster(site.operation, fleet.hub)
-  const isKept = isLocal(site, fleet) || cloud.upload !== undefined
+  const cluster = await openCluster(site.operation, fleet.hub)
+  const isKept = isLocal(site, fleet) || cluster.cloud.upload !== undefined
   return {
     context,
     engine,
     node,
-    cloud,
+    cluster,
     label: isKept ? undefined : digestOf([imageOf(engine), imageOf(node)]),
   }
 }
 
 /** Builds no image. */
 export async function programsOf(site: Site, fleet: Fleet): Promise<Programs> {
-  const [{ engine, node, cloud, label }, { path }] = await Promise.all([
+  const [{ engine, node, cluster, label }, { path }] = await Promise.all([
     recipesOf(site, fleet),
     bundleAgent(loopEntry, site.operation.home.cache),
   ])
   const loop = await readFile(path, 'utf8')
-  const masters = cloud.upload && { 'node-role.kubernetes.io/control-plane': '' }
+  const masters = cluster.cloud.upload && { 'node-role.kubernetes.io/control-plane': '' }
   const nodeSelector = label ? { [marks.images]: label } : masters
   return { engineImage: imageOf(engine), nodeImage: imageOf(node), loop, nodeSelector }
 }
 
 /** @returns the engine's CRDs */
 export async function loadImages(site: Site, fleet: Fleet): Promise<Manifest[]> {
-  const { context, engine, node, cloud, label } = await recipesOf(site, fleet)
+  const { context, engine, node, cluster, label } = await recipesOf(site, fleet)
+  const { cloud } = cluster
   const assets = [await obtain(node, context), await obtain(engine, context)] as const
   // The upload comes first, so that a master that starts meanwhile gets the images either at boot or from the import.
   if (cloud.upload) {
@@ -86,15 +87,11 @@ export async function loadImages(site: Site, fleet: Fleet): Promise<Manifest[]> 
   const nodes = label ? await readyNodes(site, fleet) : []
   // Members may have hosts of the same names as the hub's.
   const operation = label ? site.operation.fork({}) : site.operation
+  const hub = label ? await openCluster(operation, fleet.hub) : cluster
   const imports: string[] = []
   const onImported = (id: string): number => imports.push(id)
   for (const { dir, name } of assets)
-    await loadImage(operation, await openCluster(operation, fleet.hub), {
-      source: name,
-      path: join(dir, 'image.tar'),
-      isOwn: true,
-      onImported,
-    })
+    await loadImage(operation, hub, { source: name, path: join(dir, 'image.tar'), isOwn: true, onImported })
   for (const { metadata: { name } = {} } of nodes)
     if (imports.filter((id) => id === name).length === assets.length)
       await labelNode(site, fleet, name, label)

@@ -5,7 +5,6 @@ import type { PlanStep } from '../../../core/steps.ts'
 import { planCluster } from '../../../operations/cluster/plan.ts'
 import { refuseUnsafeUpgrade } from '../../../operations/cluster/upgrade-check.ts'
 import type { Operation } from '../../../operations/operation.ts'
-import { openCluster } from '../../../operations/operation.ts'
 import { withVersion } from '../../../spec/change.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
 import { tryReadDeclared } from '../../../state/declared.ts'
@@ -33,14 +32,13 @@ export async function observeCluster(
   const named = (problems: readonly Problem[]): Problem[] =>
     problems.map((one) => ({ ...one, path: one.path ? `${cluster}: ${one.path}` : cluster }))
   try {
-    const { steps, problems } = await planCluster(operation, cluster, {
+    const { declared, steps, problems } = await planCluster(operation, cluster, {
       change: (former) => withVersion(former, version),
       replace: {},
       keepsCharts: true,
     })
     const isPossible = problems.every(({ severity }) => severity !== 'error')
-    if (steps.length > 0 && isPossible && !hasBegun)
-      await refuseUnsafeUpgrade(await openCluster(operation, cluster), version, { force })
+    if (steps.length > 0 && isPossible && !hasBegun) await refuseUnsafeUpgrade(declared, version, { force })
     return { cluster, wanted, steps, problems: named(problems) }
   } catch (refusal) {
     rethrowTooNew(refusal)

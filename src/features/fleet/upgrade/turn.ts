@@ -2,7 +2,7 @@ import { HoldfastError, InvalidInputError, messageOf } from '../../../base/error
 import type { CheckResult } from '../../../control-plane/checks/check.ts'
 import { type ChangeOptions, changeCluster } from '../../../operations/cluster/change.ts'
 import { validateCluster } from '../../../operations/cluster/validate.ts'
-import { type Operation, openCluster } from '../../../operations/operation.ts'
+import type { Operation } from '../../../operations/operation.ts'
 import { withVersion } from '../../../spec/change.ts'
 import { setDrained, updateFleet } from '../operations/members.ts'
 import { waitForFleet } from '../operations/status.ts'
@@ -68,12 +68,9 @@ async function act(
       await upgrade()
       // A group without machines gets the version only from a plan that is made once the masters have it. Otherwise the
       // next run would drain the member again for that.
-      await upgrade()
+      const { declared } = await upgrade()
       // `changeCluster` does not wait if an earlier run took its last step, or with `--cloudonly`.
-      return validateCluster(operation, await openCluster(operation, name), {
-        waitMs: completeWithinMs,
-        mustPass: true,
-      })
+      return validateCluster(operation, declared, { waitMs: completeWithinMs, mustPass: true })
     }
     case 'wait-for-fleet':
       return untilPassing(operation, fleet, completeWithinMs, () => true)

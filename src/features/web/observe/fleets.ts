@@ -1,8 +1,8 @@
 import { messageOf } from '../../../base/errors.ts'
 import { silent } from '../../../base/events.ts'
-import { runsOnThisHost } from '../../../clouds/registry.ts'
 import type { Operation } from '../../../operations/operation.ts'
-import { declaredClusters, tryReadDeclared } from '../../../state/declared.ts'
+import { declaredClusters } from '../../../state/declared.ts'
+import { readTraits } from '../../fleet/operations/site.ts'
 import { observeHealth } from '../../fleet/operations/status.ts'
 import { type DeclaredFleet, fleetNames, readFleet } from '../../fleet/records.ts'
 import { describeFleet } from '../status/fleet.ts'
@@ -51,15 +51,6 @@ export async function declaredFleets(operation: Operation): Promise<() => Declar
   return () => later.known.value ?? first
 }
 
-async function isAllLocal(
-  { store }: Operation,
-  { hub, members, kubeconfigs = [] }: DeclaredFleet,
-): Promise<boolean> {
-  if (kubeconfigs.length > 0) return false
-  const found = await Promise.all([hub, ...members].map((name) => tryReadDeclared(store, name)))
-  return found.every((one) => !one || runsOnThisHost(one.declaration.cluster.spec))
-}
-
 /**
  * Keeps the status of a fleet up to date until the operation is stopped. Until the first observation ends, it shows
  * only the declaration.
@@ -84,7 +75,7 @@ export function watchFleet(given: Operation, name: string, declared: () => Decla
   async function look(): Promise<ReturnType<typeof describeFleet>> {
     try {
       const fleet = await readFleet(store, name)
-      isLocal = await isAllLocal(operation, fleet)
+      isLocal = [...(await readTraits(operation, [fleet])).values()].every((one) => one.isLocal)
       const health = await observeHealth(operation, name)
       const described = describeFleet(fleet, health, declared().clusters)
       remember(described.headline.level)

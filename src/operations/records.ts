@@ -14,6 +14,7 @@ import {
   undoFormat,
 } from '../state/store/marks.ts'
 import type { StateStore } from '../state/store/store.ts'
+import { StoreConflictError } from '../state/store/store.ts'
 
 /**
  * Call this before a cluster is changed, so that a change does not stop halfway at a record that it cannot read.
@@ -39,4 +40,29 @@ export async function refuseNewerRecords(store: StateStore, cluster: string): Pr
     look(keys.localHome(cluster), localHomeFormat),
   ]
   await Promise.all(looks.map((one) => one.catch(rethrowTooNew)))
+}
+
+/**
+ * Changes a record by compare-and-swap, and tries again if someone else changed it first.
+ * @returns the record before the change; undefined if there is none
+ * @throws StoreConflictError after the last attempt
+ */
+export async function changeIfPresent<T>(
+  store: StateStore,
+  key: string,
+  format: Format<T>,
+  change: (record: T) => NoInfer<T>,
+  attempts: number,
+): Promise<T | undefined> {
+  for (let attempt = 1; ; attempt++) {
+    const stored = await store.get(key)
+    if (!stored) return undefined
+    const record = format.parse(stored.value, key)
+    try {
+      await store.put(key, format.write(change(record)), { ifRevision: stored.revision })
+      return record
+    } catch (error) {
+      if (!(error instanceof StoreConflictError) || attempt === attempts) throw error
+    }
+  }
 }
