@@ -19,7 +19,7 @@ const integration = [
 
 /** They measure short times, so nothing may run beside them. */
 const timed = [
-  'test/features/drills/{application,faults,kill-master,workload}.test.ts',
+  'test/features/drills/{application,faults,kill-master,load-generator}.test.ts',
   'test/kube/etcd/client.test.ts',
   'test/base/system/host-lock.test.ts',
 ]

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { acknowledged, startLoadGenerator, type WriteRecord } from '../src/features/drills/workload.ts'
+import { acknowledged, startLoadGenerator, type WriteRecord } from '../src/features/drills/load-generator.ts'
 import type { Bench, Measurement } from './measurement.ts'
 
 /** All masters replaced one after the other, while an independent client writes. */
@@ -64,13 +64,13 @@ export const components: Measurement = {
 async function whileWriting(bench: Bench, rounds: number, command: (round: number) => string[]) {
   const runs: { seconds: number; gap: number; records: WriteRecord[] }[] = []
   for (let round = 0; round < rounds; round += 1) {
-    const workload = await startLoadGenerator({
+    const load = await startLoadGenerator({
       kubeconfig: { path: join(bench.folder, 'kubeconfig') },
       context: `holdfast-${bench.cluster}`,
     })
     const { seconds } = await bench.holdfast(command(round))
-    const gap = workload.snapshot().longestGapMs / 1000
-    runs.push({ seconds, gap, records: (await workload.stop()).records })
+    const gap = load.snapshot().longestGapMs / 1000
+    runs.push({ seconds, gap, records: (await load.stop()).records })
   }
   return runs
 }

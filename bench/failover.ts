@@ -1,7 +1,6 @@
 import { join } from 'node:path'
+import { type LoadGenerator, startLoadGenerator } from '../src/features/drills/load-generator.ts'
 import { type Verdict, verdict } from '../src/features/drills/verdict.ts'
-import { startLoadGenerator } from '../src/features/drills/workload.ts'
-import type { Workload } from '../src/kube/api/rollout.ts'
 import { pemsOf, readKubeconfig, renderKubeconfig } from '../src/state/pki/kubeconfig.ts'
 import { drill } from './kills.ts'
 import { mastersOf } from './masters.ts'
@@ -37,7 +36,7 @@ export const failover: Measurement = {
 async function throughOneKill(bench: Bench): Promise<Verdict[]> {
   const masters = (await mastersOf(bench)).map(({ address }) => address)
   const stops: (() => Promise<void>)[] = []
-  const clients: Workload[] = []
+  const clients: LoadGenerator[] = []
   try {
     for (const other of otherBalancers)
       stops.push(await startOther(other, join(bench.folder, `balancer-${other.port}`), masters))
@@ -53,7 +52,7 @@ async function throughOneKill(bench: Bench): Promise<Verdict[]> {
 }
 
 /** @param port on loopback. Without one, the client uses the cluster's own endpoint. */
-async function startClient(bench: Bench, port: number | undefined): Promise<Workload> {
+async function startClient(bench: Bench, port: number | undefined): Promise<LoadGenerator> {
   const entry = await readKubeconfig(join(bench.folder, 'kubeconfig'), `holdfast-${bench.cluster}`)
   const server = port ? `https://127.0.0.1:${port}` : entry.server
   const { ca: caPem = '', cert: certPem = '', key: keyPem = '' } = await pemsOf(entry)

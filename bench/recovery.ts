@@ -4,10 +4,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { resolveHome } from '../src/base/system/home.ts'
 import { openLocalCloud } from '../src/clouds/local/cloud.ts'
 import { apiTarget } from '../src/features/drills/api-client.ts'
+import {
+  acknowledged,
+  type LoadGenerator,
+  startLoadGenerator,
+} from '../src/features/drills/load-generator.ts'
 import { loseVolumes } from '../src/features/drills/lose-volumes.ts'
 import { readBack } from '../src/features/drills/readback.ts'
-import { acknowledged, startLoadGenerator } from '../src/features/drills/workload.ts'
-import type { Workload } from '../src/kube/api/rollout.ts'
 import type { MemberStatus } from '../src/kube/etcd/view.ts'
 import type { Backup } from '../src/state/backups/backup.ts'
 import type { Bench, Measurement } from './measurement.ts'
@@ -34,10 +37,10 @@ export const recovery: Measurement = {
       shares.push(share)
       delays.push(delayMs)
       restored.push((await bench.holdfast(['etcd', 'restore', id, '--name', bench.cluster, '--yes'])).seconds)
-      const workload = await write(bench)
+      const load = await write(bench)
       await loseTwoMasters(bench)
       recovered.push((await bench.holdfast(['recover', bench.cluster, '--yes'])).seconds)
-      lost.push(await countLost(bench, workload))
+      lost.push(await countLost(bench, load))
       bench.say(
         `round ${round}: restore ${restored.at(-1)?.toFixed(1)} s, recover ${recovered.at(-1)?.toFixed(1)} s, ${lost.at(-1)} lost`,
       )
@@ -89,21 +92,21 @@ async function fill(bench: Bench): Promise<void> {
   await bench.holdfast(['--name', bench.cluster, 'kubectl', 'apply', '--server-side', '-f', file])
 }
 
-const write = (bench: Bench): Promise<Workload> =>
+const write = (bench: Bench): Promise<LoadGenerator> =>
   startLoadGenerator({
     kubeconfig: { path: join(bench.folder, 'kubeconfig') },
     context: `holdfast-${bench.cluster}`,
   })
 
 async function backUp(bench: Bench): Promise<{ share: number; delayMs: number; id: string }> {
-  const workload = await write(bench)
+  const load = await write(bench)
   const began = [performance.now(), processorSeconds()] as const
   await sleep(restMs)
   const before = [performance.now(), processorSeconds()] as const
   const since = performance.timeOrigin + before[0]
   const { stdout } = await bench.holdfast(['etcd', 'backup', 'now', bench.cluster, '--output', 'json'])
   const after = [performance.now(), processorSeconds()] as const
-  const { records } = await workload.stop()
+  const { records } = await load.stop()
   const idle = (before[1] - began[1]) / (before[0] - began[0])
   const work = after[1] - before[1] - idle * (after[0] - before[0])
   const slowest = (during: boolean): number =>
@@ -142,8 +145,8 @@ async function loseTwoMasters(bench: Bench): Promise<void> {
   )
 }
 
-async function countLost(bench: Bench, workload: Workload): Promise<number> {
-  const { namespace, records } = await workload.stop()
+async function countLost(bench: Bench, load: LoadGenerator): Promise<number> {
+  const { namespace, records } = await load.stop()
   const target = await apiTarget({ path: join(bench.folder, 'kubeconfig') }, `holdfast-${bench.cluster}`)
   const [read] = await readBack(
     target,

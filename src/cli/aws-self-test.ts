@@ -5,7 +5,7 @@ import { HoldfastError, InvalidInputError } from '../base/errors.ts'
 import type { Leftover } from '../features/aws-self-test/clean-up.ts'
 import type { SelfTestReport } from '../features/aws-self-test/report.ts'
 import { cleanUpSelfTests, runSelfTest, type SelfTest } from '../features/aws-self-test/run.ts'
-import { findSite, type Site, smallestCluster } from '../features/aws-self-test/site.ts'
+import { findSandbox, type Sandbox, smallestCluster } from '../features/aws-self-test/sandbox.ts'
 import { testSteps } from '../features/aws-self-test/steps.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { exitCodes } from './exit-codes.ts'
@@ -24,16 +24,16 @@ const cost = 'It costs about 0.25 USD for each started hour in us-east-1, and up
 
 export async function selfTest(cli: Cli, options: SelfTestOptions): Promise<void> {
   const store = await cli.store(options)
-  const site = await findSite(store)
+  const sandbox = await findSandbox(store)
   const cleanUpCommand = `holdfast aws self-test --clean-up --state ${store.location}`
-  if (options.cleanUp) return cleanUp(cli, options, site, cleanUpCommand)
+  if (options.cleanUp) return cleanUp(cli, options, sandbox, cleanUpCommand)
 
-  const declaration = await smallestCluster(site, options.zone)
+  const declaration = await smallestCluster(sandbox, options.zone)
   const reportFile = resolve(cli.io.cwd, options.file ?? `${declaration.cluster.metadata.name}.json`)
   const bundleFile = `${reportFile.replace(/\.json$/, '')}-support.tar.gz`
   const taken = [reportFile, bundleFile].find((file) => existsSync(file))
   if (taken) throw new InvalidInputError(`${taken} exists`, [], 'Remove it, or name another --file.')
-  const test = { site, declaration, steps: testSteps, waitMs: options.wait, reportFile, bundleFile }
+  const test = { sandbox, declaration, steps: testSteps, waitMs: options.wait, reportFile, bundleFile }
   cli.io.err(announcement(test, cleanUpCommand))
   if (!options.yes && !(await cli.io.confirm?.('Run the self-test?'))) {
     throw new HoldfastError('self-test-not-confirmed', 'The self-test was not run', {
@@ -47,7 +47,7 @@ export async function selfTest(cli: Cli, options: SelfTestOptions): Promise<void
   cli.io.out(summary(report, files))
   const { caller } = cli.io
   if (caller) for (const file of files) await chown(file, caller.uid, caller.gid)
-  refuseLeftovers(report.notDeleted, site, cleanUpCommand)
+  refuseLeftovers(report.notDeleted, sandbox, cleanUpCommand)
   cli.io.out('The cluster and its files were deleted.\n')
   if (report.result === 'interrupted') cli.exitCode = exitCodes.interrupted
   if (report.result !== 'failed') return
@@ -58,20 +58,27 @@ export async function selfTest(cli: Cli, options: SelfTestOptions): Promise<void
   })
 }
 
-async function cleanUp(cli: Cli, options: SelfTestOptions, site: Site, command: string): Promise<void> {
-  refuseLeftovers(await cli.operate(options, (operation) => cleanUpSelfTests(operation, site)), site, command)
-  cli.io.out(`Nothing of a self-test in ${site.store.location} is left.\n`)
+async function cleanUp(cli: Cli, options: SelfTestOptions, sandbox: Sandbox, command: string): Promise<void> {
+  refuseLeftovers(
+    await cli.operate(options, (operation) => cleanUpSelfTests(operation, sandbox)),
+    sandbox,
+    command,
+  )
+  cli.io.out(`Nothing of a self-test in ${sandbox.store.location} is left.\n`)
 }
 
-function announcement({ site, declaration: { cluster }, steps }: SelfTest, cleanUpCommand: string): string {
+function announcement(
+  { sandbox, declaration: { cluster }, steps }: SelfTest,
+  cleanUpCommand: string,
+): string {
   const titles = [
-    ...site.earlier.map((name) => `Delete ${name}, which an earlier self-test left`),
+    ...sandbox.earlier.map((name) => `Delete ${name}, which an earlier self-test left`),
     ...steps.map(({ title }) => title),
     'Delete everything that it created, also after a failure or Ctrl-C',
   ]
   return [
     `The self-test creates the cluster ${cluster.metadata.name} in ${cluster.spec.zones.join()}, in a new VPC.`,
-    `It keeps its files in ${site.store.location}.`,
+    `It keeps its files in ${sandbox.store.location}.`,
     '',
     ...titles.map((title, at) => `  ${at + 1}. ${title}`),
     '',
@@ -97,7 +104,7 @@ function summary({ steps, result, keptRoles }: SelfTestReport, files: readonly s
   ].join('')
 }
 
-function refuseLeftovers(left: readonly Leftover[], { api }: Site, cleanUpCommand: string): void {
+function refuseLeftovers(left: readonly Leftover[], { api }: Sandbox, cleanUpCommand: string): void {
   if (left.length === 0) return
   const lines = left.flatMap(({ resources, reason }) => [...resources.map((one) => `  ${one}`), reason])
   throw new HoldfastError(

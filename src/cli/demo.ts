@@ -58,7 +58,7 @@ export async function runDemo(cli: Cli, name: string, options: DemoOptions): Pro
       application,
       timing,
       isPlain: true,
-      isPatient: true,
+      waitsForStrength: true,
     })
   print(`\n${bold('3.')} Kill a master that does not lead etcd\n`)
   const follower = await kill('follower')

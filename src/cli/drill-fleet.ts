@@ -5,7 +5,7 @@ import {
   type KillClusterOptions,
   runKillCluster,
 } from '../features/drills/operations/kill-cluster.ts'
-import { fleetWords } from '../features/drills/report/fleet.ts'
+import { describeFleetDrill } from '../features/drills/report/fleet.ts'
 import { onlyFleet } from './commands/fleet-verbs.ts'
 import type { Cli, CommonOptions } from './context.ts'
 import { resultLines } from './drill-report.ts'
@@ -29,7 +29,7 @@ export async function drillFleet(
     runKillCluster(operation, fleet, { ...request, ...chosen, leaveDataBehind: options.leaveDataBehind }),
   )
   const run = { cluster: report.cluster, passed: report.judgement.passed, reports: [report], skipped: [] }
-  const { title, ...words } = fleetWords(report)
+  const { title, ...words } = describeFleetDrill(report)
   const lines = resultLines(report, { ...words, headline: cli.colours.bold(title) }, cli.colours)
   printResult(cli, options, run, asText(lines))
   return run

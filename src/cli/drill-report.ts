@@ -4,7 +4,7 @@ import {
   type Fact,
   factsOf,
   gradeOf,
-  gradeWords,
+  gradeTexts,
 } from '../features/drills/report/facts.ts'
 import type { Colours } from './colours.ts'
 
@@ -14,7 +14,7 @@ export function drillReportLines(report: DrillReport, colours: Colours): string[
   const words = {
     headline: headline(report, colours),
     grade,
-    verdict: gradeWords[grade],
+    verdict: gradeTexts[grade],
     facts: factsOf(report),
   }
   return resultLines(report, words, colours)

@@ -63,7 +63,7 @@ export async function runDrills(
       const report = await watchDrill(cli, cluster, options, {
         ...series.each,
         name,
-        isPatient: run.reports.length > 0,
+        waitsForStrength: run.reports.length > 0,
       })
       run.reports.push(report)
       run.passed &&= report.judgement.passed

@@ -22,24 +22,24 @@ import { StoreConflictError } from '../state/store/store.ts'
  * @throws HoldfastError `format-too-new`
  */
 export async function refuseNewerRecords(store: StateStore, cluster: string): Promise<void> {
-  const look = async (key: string, format: Pick<Format<unknown>, 'parse'>): Promise<void> => {
+  const read = async (key: string, format: Pick<Format<unknown>, 'parse'>): Promise<void> => {
     const stored = await store.get(key)
     if (stored) format.parse(stored.value, key)
   }
-  const looks = [
+  const reads = [
     readSeatRecords(store, cluster),
-    ...ETCD_NAMES.map((etcd) => look(keys.genesis(cluster, etcd), genesisFormat)),
-    look(keys.rotation(cluster), rotationFormat),
-    look(keys.secretsKeys(cluster), secretsKeysFormat),
-    look(keys.deletion(cluster), deletionFormat),
-    look(keys.restoring(cluster), restoringFormat),
-    look(keys.rebuilt(cluster), rebuiltFormat),
-    look(keys.undo(cluster), undoFormat),
-    look(keys.backupDestination(cluster), destinationFormat),
+    ...ETCD_NAMES.map((etcd) => read(keys.genesis(cluster, etcd), genesisFormat)),
+    read(keys.rotation(cluster), rotationFormat),
+    read(keys.secretsKeys(cluster), secretsKeysFormat),
+    read(keys.deletion(cluster), deletionFormat),
+    read(keys.restoring(cluster), restoringFormat),
+    read(keys.rebuilt(cluster), rebuiltFormat),
+    read(keys.undo(cluster), undoFormat),
+    read(keys.backupDestination(cluster), destinationFormat),
     readAdministrators(store, cluster),
-    look(keys.localHome(cluster), localHomeFormat),
+    read(keys.localHome(cluster), localHomeFormat),
   ]
-  await Promise.all(looks.map((one) => one.catch(rethrowTooNew)))
+  await Promise.all(reads.map((one) => one.catch(rethrowTooNew)))
 }
 
 /**

@@ -13,13 +13,13 @@ import {
   renderMasquerade,
 } from '../../kube/network/cni.ts'
 import {
+  desiredRoutes,
   type Kernel,
   type KnownNetwork,
   type PodRoutes,
   podNetworkCommands,
   routeProtocol,
   type Uplink,
-  wantedRoutes,
   withDeparted,
 } from '../../kube/network/pod-network.ts'
 import { parseIpv4, tryRange } from '../../spec/cidr.ts'
@@ -69,7 +69,7 @@ export function keepPodNetwork(
       context.reportWaiting('pod network', 'this node has no pod range yet')
       return
     }
-    const next = wantedRoutes(
+    const next = desiredRoutes(
       kind,
       { ...self, address: context.identity.address },
       known.filter(({ name }) => name !== self.name),

@@ -3,13 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { KubeApi, KubeObject } from '../../kube/api/api.ts'
 import { bridgeFilter } from '../../kube/network/cni.ts'
 import { isolate } from '../../kube/network/policies/isolation.ts'
-import {
-  essenceOfNamespace,
-  essenceOfPod,
-  essenceOfPolicy,
-  type Pod,
-  typesOf,
-} from '../../kube/network/policies/objects.ts'
+import { type Pod, trimNamespace, trimPod, trimPolicy, typesOf } from '../../kube/network/policies/objects.ts'
 import { renderSources, sourceTable } from '../../kube/network/policies/sources.ts'
 import { openTable, policyTable, renderPolicies } from '../../kube/network/policies/table.ts'
 import { isPlugin } from '../../spec/networking.ts'
@@ -66,8 +60,8 @@ export function enforceNetworkPolicies(
         reportWaiting: (why) => reportWaiting(`${policiesPart}: sandboxes`, why),
         signal,
       }),
-      pods: watch<Pod>('/api/v1/pods', (pod) => (pod.spec?.nodeName ? essenceOfPod(pod) : undefined), signal),
-      namespaces: watch('/api/v1/namespaces', essenceOfNamespace, signal),
+      pods: watch<Pod>('/api/v1/pods', (pod) => (pod.spec?.nodeName ? trimPod(pod) : undefined), signal),
+      namespaces: watch('/api/v1/namespaces', trimNamespace, signal),
       end: () => ending.abort(),
     }
   }
@@ -118,7 +112,7 @@ export function enforceNetworkPolicies(
   }
 
   const nudge = nudged(enforce, (reason) => reportWaiting(policiesPart, reason))
-  const policies = watch('/apis/networking.k8s.io/v1/networkpolicies', essenceOfPolicy)
+  const policies = watch('/apis/networking.k8s.io/v1/networkpolicies', trimPolicy)
   setInterval(() => {
     mustCheck = true
     nudge()

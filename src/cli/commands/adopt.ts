@@ -46,7 +46,7 @@ export function registerAdopt(parent: CliCommand, cli: Cli): void {
         ...(options.jump ? { jump: options.jump } : {}),
       }
       const { adoptCluster } = await import('../../operations/hosts/adopt.ts')
-      const { cluster, seen: observed } = await cli.operate(options, (operation) =>
+      const { cluster, observed } = await cli.operate(options, (operation) =>
         adoptCluster(operation, {
           cluster: cli.givenName(undefined, options),
           address,

@@ -46,12 +46,12 @@ ${examples}`,
     )
     .option('-y, --yes', 'do it')
     .runOnCluster(async (name, options: RotateOptions) => {
-      const { rotateAuthorities, stagesLeft, stageWords } = await import(
+      const { rotateAuthorities, stagesLeft, stageTitles } = await import(
         '../../operations/certs/rotate-authorities.ts'
       )
       if (!options.yes) {
         const stages = await cli.operateOnRunning(options, name, stagesLeft)
-        for (const [index, stage] of stages.entries()) cli.io.out(`  ${index + 1}. ${stageWords[stage]}\n`)
+        for (const [index, stage] of stages.entries()) cli.io.out(`  ${index + 1}. ${stageTitles[stage]}\n`)
         cli.io.out(`Carry out the plan with \`holdfast certs rotate-ca ${name} --yes\`.\n`)
         return
       }

@@ -40,12 +40,12 @@ export function registerComponent(program: CliCommand, cli: Cli): void {
   verb(component, 'status', 'Show the components of each machine.').run(
     async (options: ComponentOptions, words: string[]) => {
       const { names, cluster } = await parseWords(cli, words, options)
-      const [{ findPlace }, { observeComponents }] = await Promise.all([
-        import('../../operations/components/place.ts'),
+      const [{ findTargets }, { observeComponents }] = await Promise.all([
+        import('../../operations/components/targets.ts'),
         import('../../operations/components/observe.ts'),
       ])
       const observed = await cli.operate(options, async (operation) => {
-        const { agents, chosen } = await findPlace(operation, cluster, options.on ?? [])
+        const { agents, chosen } = await findTargets(operation, cluster, options.on ?? [])
         return observeComponents(agents, chosen)
       })
       const shown = observed.filter((one) => names.length === 0 || names.includes(one.component))
@@ -114,12 +114,12 @@ async function change(
   cluster: string | undefined,
   options: ComponentOptions,
 ): Promise<void> {
-  const [{ findPlace }, { changeComponents }] = await Promise.all([
-    import('../../operations/components/place.ts'),
+  const [{ findTargets }, { changeComponents }] = await Promise.all([
+    import('../../operations/components/targets.ts'),
     import('../../operations/components/component.ts'),
   ])
   const changed = await cli.operate(options, async (operation) => {
-    const place = await findPlace(operation, cluster, options.on ?? [])
+    const place = await findTargets(operation, cluster, options.on ?? [])
     const { force = false, rolling = false } = options
     return changeComponents(operation, place, action, { names, force, rolling })
   })

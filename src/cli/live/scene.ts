@@ -1,7 +1,7 @@
 import type { DrillMoment } from '../../features/drills/drill.ts'
+import type { LoadSnapshot } from '../../features/drills/load-generator.ts'
 import { healthyVoters, mayLoseMore } from '../../features/drills/strength.ts'
 import { type Strip, stripOf } from '../../features/drills/strip.ts'
-import type { LoadSnapshot } from '../../features/drills/workload.ts'
 import type { EtcdName } from '../../spec/types.ts'
 
 /** Everything the live view shows at one moment, as plain data. */
@@ -67,7 +67,7 @@ export function sceneOf(
   nowMs: number,
   { title, cells, cellMs }: SceneOptions,
 ): Scene {
-  const { observation, workload, fault, application } = moment
+  const { observation, load, fault, application } = moment
   if (fault && !memory.faultsMs.includes(fault.atMs)) memory.faultsMs.push(fault.atMs)
   const etcd: Scene['etcd'] = {}
   for (const name of observation.etcds) {
@@ -83,8 +83,8 @@ export function sceneOf(
     title,
     phase: moment.phase,
     elapsedMs: nowMs - memory.startedMs,
-    ...clients(workload, moment.lost),
-    ...(application ? { application: clients(application.workload, application.lost) } : {}),
+    ...clients(load, moment.lost),
+    ...(application ? { application: clients(application.load, application.lost) } : {}),
     etcds: observation.etcds,
     etcd,
     mayLose: mayLoseMore(observation),

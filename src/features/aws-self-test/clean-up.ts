@@ -8,7 +8,7 @@ import { withUpLock } from '../../operations/lock.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { declaredClusters, readDeclared } from '../../state/declared.ts'
 import { keys } from '../../state/store/keys.ts'
-import { isTestCluster, reservedName, type Site } from './site.ts'
+import { isTestCluster, reservedName, type Sandbox } from './sandbox.ts'
 
 /** What could not be deleted, and why. */
 export interface Leftover {
@@ -20,7 +20,11 @@ const requestsAtOnce = 16
 const lockKey = keys.lock(reservedName, 'up')
 
 /** Runs `action` as the only self-test in this folder. So any other test cluster there has been abandoned. */
-export async function asOnlyTest<T>(operation: Operation, site: Site, action: () => Promise<T>): Promise<T> {
+export async function asOnlyTest<T>(
+  operation: Operation,
+  sandbox: Sandbox,
+  action: () => Promise<T>,
+): Promise<T> {
   let hasBegun = false
   try {
     return await withUpLock(operation, reservedName, () => {
@@ -31,11 +35,11 @@ export async function asOnlyTest<T>(operation: Operation, site: Site, action: ()
     throw !hasBegun && operation.stop.aborted ? interrupted('This self-test created nothing.') : error
   } finally {
     // A released lock leaves a few bytes.
-    if (hasBegun) await removeFreeLock(site).catch(() => {})
+    if (hasBegun) await removeFreeLock(sandbox).catch(() => {})
   }
 }
 
-async function removeFreeLock({ store, objects }: Site): Promise<void> {
+async function removeFreeLock({ store, objects }: Sandbox): Promise<void> {
   if (!(await store.get(lockKey))) await objects.remove(lockKey)
 }
 
@@ -83,7 +87,7 @@ const possibleResources = (cluster: string): string[] => [
 /** Deletes the clusters, and then their programs, backups and records. The records stay while anything else does. */
 export async function deleteEverything(
   operation: Operation,
-  { objects }: Site,
+  { objects }: Sandbox,
   begun?: string,
 ): Promise<Leftover[]> {
   const left = await deleteTestClusters(operation, begun)

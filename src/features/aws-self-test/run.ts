@@ -11,12 +11,12 @@ import { writeSupportBundle } from '../../operations/support/bundle.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { asOnlyTest, deleteEverything, deleteTestClusters, type Leftover } from './clean-up.ts'
 import { reportWriter, resultOf, type SelfTestReport, type StepResult } from './report.ts'
-import { operationAt, type Site } from './site.ts'
+import { operationAt, type Sandbox } from './sandbox.ts'
 import type { TestStep } from './steps.ts'
 import type { StepInput } from './subject.ts'
 
 export interface SelfTest {
-  site: Site
+  sandbox: Sandbox
   declaration: Declaration
   steps: readonly TestStep[]
   /** The timeout for each wait of a step. */
@@ -33,7 +33,7 @@ const logLines = 2_000
  * @throws InvalidInputError if that file cannot be written. Nothing was created then.
  */
 export async function runSelfTest(users: Operation, test: SelfTest): Promise<SelfTestReport> {
-  const { site, declaration, waitMs, reportFile } = test
+  const { sandbox, declaration, waitMs, reportFile } = test
   const report = emptyReport(test)
   const { cluster } = report
   const write = reportWriter(reportFile)
@@ -52,13 +52,13 @@ export async function runSelfTest(users: Operation, test: SelfTest): Promise<Sel
   const warnOf = (what: string) => (error: unknown) =>
     noting({ type: 'warning', message: `${what}: ${messageOf(error)}` })
   const save = () => write(report).catch(warnOf(`${reportFile} was not written`))
-  const operation = operationAt(users, site, { report: noting })
-  const deleting = operationAt(users, site, { report: noting, stop: neverStopped() })
+  const operation = operationAt(users, sandbox, { report: noting })
+  const deleting = operationAt(users, sandbox, { report: noting, stop: neverStopped() })
 
-  await asOnlyTest(operation, site, async () => {
+  await asOnlyTest(operation, sandbox, async () => {
     report.notDeleted = await deleteTestClusters(deleting)
     if (report.notDeleted.length > 0) return
-    const lacking = await missingLinkedRoles(site.api, declaration)
+    const lacking = await missingLinkedRoles(sandbox.api, declaration)
     try {
       for (const [at, step] of test.steps.entries()) {
         if (!mayRun(step, report.steps) || users.stop.aborted) continue
@@ -68,9 +68,9 @@ export async function runSelfTest(users: Operation, test: SelfTest): Promise<Sel
       if (resultOf(report) === 'failed' && !users.stop.aborted)
         await collectLogs(operation, test, report).catch(warnOf('There is no support bundle'))
     } finally {
-      report.notDeleted = await deleteEverything(deleting, site, cluster)
+      report.notDeleted = await deleteEverything(deleting, sandbox, cluster)
     }
-    const stillLacking = (await missingLinkedRoles(site.api, declaration)).map(({ name }) => name)
+    const stillLacking = (await missingLinkedRoles(sandbox.api, declaration)).map(({ name }) => name)
     report.keptRoles = lacking.map(({ name }) => name).filter((name) => !stillLacking.includes(name))
   })
   report.result = resultOf(report)
@@ -79,9 +79,9 @@ export async function runSelfTest(users: Operation, test: SelfTest): Promise<Sel
 }
 
 /** Deletes what earlier self-tests left, and creates nothing. */
-export const cleanUpSelfTests = (users: Operation, site: Site): Promise<Leftover[]> =>
-  asOnlyTest(operationAt(users, site), site, () =>
-    deleteEverything(operationAt(users, site, { stop: neverStopped() }), site),
+export const cleanUpSelfTests = (users: Operation, sandbox: Sandbox): Promise<Leftover[]> =>
+  asOnlyTest(operationAt(users, sandbox), sandbox, () =>
+    deleteEverything(operationAt(users, sandbox, { stop: neverStopped() }), sandbox),
   )
 
 /** The first Ctrl-C must not stop the deletion. The second one ends the process. */

@@ -30,8 +30,8 @@ export async function waitFor<T>(
       progress(messageOf(error))
       throw error
     })
-  const patience = { timeoutMs: waitMs, everyMs: pauseMs, wakeOn: stop }
-  return retry(shown, patience, () => stop.aborted).catch((error: unknown) => {
+  const waitOptions = { timeoutMs: waitMs, everyMs: pauseMs, wakeOn: stop }
+  return retry(shown, waitOptions, () => stop.aborted).catch((error: unknown) => {
     throw testFailed(stop.aborted ? 'Stopped.' : `After ${waitMs / 1000} s, ${messageOf(error)}`, error)
   })
 }

@@ -3,9 +3,9 @@ import { messageOf } from '../../base/errors.ts'
 import { readText, sendRequest } from '../../base/system/http.ts'
 import { retry } from '../../base/until.ts'
 import type { HttpAnswer } from './api-client.ts'
+import { runSchedule, type Writer } from './load-generator.ts'
 import type { MasterReadBack } from './readback.ts'
 import { type Verdict, verdict } from './verdict.ts'
-import { runSchedule, type Writer } from './workload.ts'
 
 /** The result for clients of an application with the protocol of assets/guestbook.yaml. They never use the Kubernetes API. */
 
@@ -17,7 +17,7 @@ export interface ApplicationReport {
 
 /** Each request starts a process, and the cluster needs the same processors to heal. */
 const usualRatePerSecond = 5
-const leastRatePerSecond = 2
+const minRatePerSecond = 2
 const writeTimeoutMs = 1000
 const readTimeoutMs = 5000
 const maxBodyBytes = 16 * 1024 * 1024
@@ -44,12 +44,12 @@ export async function askApplication(
  */
 export const startClients = (url: string, slowdown = 1): Writer =>
   runSchedule((name) => askApplication(url, 'POST', name), {
-    ratePerSecond: Math.max(leastRatePerSecond, usualRatePerSecond / slowdown),
+    ratePerSecond: Math.max(minRatePerSecond, usualRatePerSecond / slowdown),
     prefix: randomBytes(4).toString('hex'),
   })
 
 /** Stops the clients, reads every entry back, and compares. */
-export async function whatClientsNoticed(
+export async function judgeApplication(
   url: string,
   clients: Writer,
   faultMs: number,

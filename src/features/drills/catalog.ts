@@ -11,7 +11,7 @@ export interface Drill {
   summary: string
   target: Target
   /** `kill` pulls a machine's plug. */
-  fault: 'kill' | 'kill-with-volumes' | ((place: Place) => MachineFault)
+  fault: 'kill' | 'kill-with-volumes' | ((scope: FaultScope) => MachineFault)
   /** How long the fault lasts by default. Missing if it is instantaneous. */
   forMs?: number
   /** What must happen to the leadership of etcd `main`: it `stays` if a follower is hit, or `moves` if the leader is. */
@@ -25,7 +25,7 @@ export interface Drill {
 /** Whether it pulls a machine's plug. */
 export const isKill = ({ fault }: Drill): boolean => typeof fault === 'string'
 
-export interface Place {
+export interface FaultScope {
   /** The addresses of the machines that get the fault, and of the cluster's others. */
   hit: readonly string[]
   others: readonly string[]
@@ -48,7 +48,7 @@ const forMs = 20_000
 /** The load balancer and clients still reach the machine, which is the harder case. */
 const dropBetweenMachines =
   (which: Omit<DropPackets, 'kind' | 'peers'>) =>
-  ({ others }: Place): DropPackets => ({ kind: 'drop-packets', peers: { only: others }, ...which })
+  ({ others }: FaultScope): DropPackets => ({ kind: 'drop-packets', peers: { only: others }, ...which })
 
 const killMaster: Drill = {
   name: 'kill-master',

@@ -6,11 +6,11 @@ import type { Drill } from './catalog.ts'
 import type { Losses, Random } from './choose-victim.ts'
 import type { Consistency, ConsistencyOptions } from './consistency/consistency.ts'
 import type { Injector } from './injector.ts'
+import type { LoadSnapshot } from './load-generator.ts'
 import type { Observation, Observer } from './observation.ts'
 import type { measureCapacity, Pace } from './pace.ts'
 import type { ProbeReport } from './probe.ts'
 import type { Bounds, Judgement, Verdict } from './verdict.ts'
-import type { LoadSnapshot } from './workload.ts'
 
 /** Which drill to run. */
 export interface DrillRequest {
@@ -21,7 +21,7 @@ export interface DrillRequest {
   forMs?: number | undefined
   random?: Random | undefined
   /** Wait a moment for full strength, as after another drill. */
-  isPatient?: boolean | undefined
+  waitsForStrength?: boolean | undefined
 }
 
 /** What every drill needs. */
@@ -111,7 +111,7 @@ export type DrillPhase = 'warming up' | 'fault active' | 'healing' | 'whole agai
 export interface DrillMoment {
   phase: DrillPhase
   observation: Observation
-  workload: LoadSnapshot
+  load: LoadSnapshot
   /** `kills`: the machine's plug was pulled. */
   fault?: { machine: string; atMs: number; title: string; kills: boolean }
   /** What is missing for full strength. */
@@ -119,7 +119,7 @@ export interface DrillMoment {
   /** Known after all writes were read back. */
   lost?: number
   /** The same for the application's clients, if there are any. */
-  application?: { workload: LoadSnapshot; lost: number | undefined }
+  application?: { load: LoadSnapshot; lost: number | undefined }
 }
 
 export interface FaultReport {

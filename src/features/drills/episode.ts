@@ -6,11 +6,11 @@ import type { Victims } from './choose-victim.ts'
 import { nowMs, seconds } from './clock.ts'
 import { type DrillContext, type DrillMoment, type FaultReport, timingOf } from './drill.ts'
 import { waitForStrength } from './heal.ts'
+import { acknowledged, type LoadGenerator, type WriteRecord, type Writer } from './load-generator.ts'
 import { loseVolumes } from './lose-volumes.ts'
 import type { Observation } from './observation.ts'
 import { keepObserving, stopWhenAsked } from './observe.ts'
 import type { Bounds } from './verdict.ts'
-import { acknowledged, type LoadGenerator, type WriteRecord, type Writer } from './workload.ts'
 
 /** One fault, from its injection until the cluster is at full strength again. */
 
@@ -24,7 +24,7 @@ export interface Episode {
   bounds: Bounds
 }
 
-export interface Played
+export interface EpisodeResult
   extends Pick<FaultReport, 'fullStrengthMs' | 'missing' | 'milestones' | 'isProbeDown'> {
   episode: Episode
   fault: NonNullable<DrillMoment['fault']>
@@ -35,7 +35,7 @@ export interface Played
 }
 
 export interface Clients {
-  workload: LoadGenerator
+  load: LoadGenerator
   probe: Writer | undefined
 }
 
@@ -47,12 +47,12 @@ function titleOf({ drill, victims: { hit, leader } }: Pick<Episode, 'drill' | 'v
   return isKill(drill) ? `Kill the machine ${id}, ${which}` : `${drill.name} on ${id}, ${which}`
 }
 
-export async function play(
+export async function runEpisode(
   context: DrillContext,
   clients: Clients,
   episode: Episode,
   report: Report,
-): Promise<Played> {
+): Promise<EpisodeResult> {
   const { drill, victims } = episode
   const [machine] = victims.hit
   const title = titleOf(episode)
@@ -68,7 +68,7 @@ export async function play(
   const siblings = victims.others.filter(({ group }) => group === machine.group).map(({ id }) => id)
   const expected = kills ? { replaced: { machine, sinceMs: fault.atMs, siblings } } : {}
   const healed = await asStep(report, 'drill-heal', 'Full strength again', (progress) =>
-    waitForStrength(context, clients.workload, { fault, sinceMs: endedMs, expected }, progress),
+    waitForStrength(context, clients.load, { fault, sinceMs: endedMs, expected }, progress),
   )
   return { episode, fault, endedMs, ...healed, ...(stoppedEarly ? { stoppedEarly } : {}) }
 }
@@ -79,8 +79,8 @@ export async function play(
  */
 export async function waitForProbe(
   context: DrillContext,
-  { workload, probe }: Clients,
-  { fault, episode, stoppedEarly, missing }: Played,
+  { load, probe }: Clients,
+  { fault, episode, stoppedEarly, missing }: EpisodeResult,
   report: Report,
 ): Promise<boolean> {
   if (!probe) return true
@@ -96,7 +96,7 @@ export async function waitForProbe(
     return inARow >= steadyProbes && (records.at(-1)?.startedMs ?? 0) > sinceMs ? 'steady' : undefined
   }
   const reason = await asStep(report, 'drill-probe', 'Wait until the probe is steady', () =>
-    keepObserving(context, workload, { phase: 'whole again', fault }, limitMs, ifSteady),
+    keepObserving(context, load, { phase: 'whole again', fault }, limitMs, ifSteady),
   )
   return reason !== undefined
 }
@@ -114,9 +114,9 @@ async function kill({ cloud, cluster }: DrillContext, { drill, victims, before }
  */
 async function hold(
   context: DrillContext,
-  { workload, probe }: Clients,
+  { load, probe }: Clients,
   { drill, victims: { hit, others }, forMs, bounds }: Episode,
-  fault: Played['fault'],
+  fault: EpisodeResult['fault'],
 ): Promise<string | undefined> {
   if (typeof drill.fault === 'string') return undefined
   const { injector, cloud } = context
@@ -135,7 +135,7 @@ async function hold(
     fault.atMs = Math.min(...(await all(ids.map((id) => injector.start(id, order)))))
     const bystanders = others.filter(({ role }) => role === 'master').map(({ id }) => id)
     const isWorse = (observation: Observation): string | undefined => {
-      const records = { writes: workload.snapshot().records, probe: probe?.snapshot().records }
+      const records = { writes: load.snapshot().records, probe: probe?.snapshot().records }
       return whyToStop(
         { nowMs: nowMs(), faultMs: fault.atMs, ...records, bystanders, observation },
         bounds,
@@ -143,7 +143,7 @@ async function hold(
       )
     }
     const leftMs = fault.atMs + order.forMs - nowMs()
-    return await keepObserving(context, workload, { phase: 'fault active', fault }, leftMs, isWorse)
+    return await keepObserving(context, load, { phase: 'fault active', fault }, leftMs, isWorse)
   } finally {
     await all(ids.map((id) => injector.stop(id)))
     await context.remember?.([])

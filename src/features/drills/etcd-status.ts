@@ -79,9 +79,9 @@ async function combine(answers: readonly Answer[]): Promise<EtcdStatus | undefin
     return {
       members: list.members.map(({ id, name, isLearner }) => {
         const own = answers.find(({ status }) => status.memberId === id)
-        const said = own && { machine: own.machine, appliedIndex: own.status.raftAppliedIndex }
+        const reported = own && { machine: own.machine, appliedIndex: own.status.raftAppliedIndex }
         const isCutOff = leader !== undefined && own !== undefined && !isMember(own.status.leaderId)
-        return { id, name, voter: !isLearner, ...said, ...(isCutOff ? { isCutOff } : {}) }
+        return { id, name, voter: !isLearner, ...reported, ...(isCutOff ? { isCutOff } : {}) }
       }),
       ...(leader ? { leaderMachine: leader.machine } : {}),
       ...(!leader && answers.some(({ status }) => isMember(status.leaderId))

@@ -1,9 +1,9 @@
 import { cpus } from 'node:os'
 import { nowMs, sleep } from './clock.ts'
 import { type DrillContext, type DrillMoment, type DrillReport, timingOf } from './drill.ts'
-import { look, stopWhenAsked } from './observe.ts'
+import type { LoadGenerator } from './load-generator.ts'
+import { observeAndReport, stopWhenAsked } from './observe.ts'
 import type { StrengthCondition, StrengthExpectation } from './strength.ts'
-import type { LoadGenerator } from './workload.ts'
 
 interface Healing {
   fault: NonNullable<DrillMoment['fault']>
@@ -18,7 +18,7 @@ interface Healing {
  */
 export async function waitForStrength(
   context: DrillContext,
-  workload: LoadGenerator,
+  load: LoadGenerator,
   { fault, sinceMs, expected }: Healing,
   progress: (detail: string) => void,
 ): Promise<Pick<DrillReport, 'fullStrengthMs' | 'milestones' | 'missing' | 'cpuBusy'>> {
@@ -31,16 +31,20 @@ export async function waitForStrength(
     [...metSince].map(([name, atMs]) => ({ name, afterMs: Math.round(atMs - sinceMs) }))
   while (nowMs() < deadline) {
     stopWhenAsked(context)
-    const { observation, conditions, missing } = await look(
+    const { observation, conditions, missing } = await observeAndReport(
       context,
-      workload,
+      load,
       { phase: 'healing', fault },
       expected,
     )
-    const seenMs = nowMs()
-    for (const condition of conditions) note(metSince, condition, seenMs)
+    const observedMs = nowMs()
+    for (const condition of conditions) note(metSince, condition, observedMs)
     if (missing.length === 0)
-      return { fullStrengthMs: Math.round(seenMs - sinceMs), milestones: milestones(), cpuBusy: cpuBusy() }
+      return {
+        fullStrengthMs: Math.round(observedMs - sinceMs),
+        milestones: milestones(),
+        cpuBusy: cpuBusy(),
+      }
     last = missing
     progress(missing.join('; '))
     await sleep(observation.atMs + observeEveryMs - nowMs(), context.signal)

@@ -31,16 +31,16 @@ export function openInjector(agents: Pick<MachineAgents, 'agentHost'>, cache: st
     await host.upload((await bundle).path, faultFiles.program)
     const input = JSON.stringify(order ?? null)
     const { stdout } = await host.run([agentFiles.node, faultFiles.program, task], { input, timeoutMs })
-    const said = parseTaskAnswer(stdout, `the fault on ${machine}`)
-    if ('answer' in said) return said.answer
-    if (said.error.code === 'drill-refused') {
-      throw new HoldfastError('drill-refused', `${machine} cannot have this fault: ${said.error.message}`, {
+    const reply = parseTaskAnswer(stdout, `the fault on ${machine}`)
+    if ('answer' in reply) return reply.answer
+    if (reply.error.code === 'drill-refused') {
+      throw new HoldfastError('drill-refused', `${machine} cannot have this fault: ${reply.error.message}`, {
         remedy: 'Nothing was changed. Choose another drill or machine.',
       })
     }
     throw new HoldfastError(
       'fault-failed',
-      `The fault on ${machine} did not ${task}: ${said.error.message}`,
+      `The fault on ${machine} did not ${task}: ${reply.error.message}`,
       {
         remedy: `Run \`holdfast drill stop\`, and see \`journalctl -u holdfast-drill\` in \`holdfast shell ${machine}\`.`,
       },

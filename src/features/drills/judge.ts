@@ -3,7 +3,8 @@ import { seconds } from './clock.ts'
 import { type Consistency, violationsOf } from './consistency/consistency.ts'
 import type { Attempt } from './consistency/history.ts'
 import type { DrillReport, DrillRequest, FaultReport } from './drill.ts'
-import type { Played } from './episode.ts'
+import type { EpisodeResult } from './episode.ts'
+import type { LoadResult } from './load-generator.ts'
 import type { Observation } from './observation.ts'
 import type { Pace } from './pace.ts'
 import { probeErrors } from './probe.ts'
@@ -19,11 +20,10 @@ import {
   withoutRepeats,
 } from './timeline.ts'
 import { judge, type Verdict, verdict } from './verdict.ts'
-import type { LoadResult } from './workload.ts'
 
 /** Everything that a drill recorded. Times come from `nowMs`. */
 export interface Measured {
-  played: readonly [Played, ...Played[]]
+  injected: readonly [EpisodeResult, ...EpisodeResult[]]
   pace: Pace
   writes: LoadResult
   verdict: Verdict
@@ -44,11 +44,11 @@ export interface Outcome {
 
 /** Pure. */
 export function outcomeOf(cluster: string, request: DrillRequest, measured: Measured): Outcome {
-  const { played, application, consistency, history } = measured
-  const [{ episode, fault, cpuBusy }] = played
+  const { injected, application, consistency, history } = measured
+  const [{ episode, fault, cpuBusy }] = injected
   const { bounds, victims, before } = episode
   const [machine] = victims.hit
-  const faults = played.map((one, index) => faultReport(one, samplesOf(measured, index)))
+  const faults = injected.map((one, index) => faultReport(one, samplesOf(measured, index)))
   // One that never healed counts as the slowest.
   const slowest = faults.reduce((a, b) =>
     (b.fullStrengthMs ?? Infinity) > (a.fullStrengthMs ?? Infinity) ? b : a,
@@ -62,7 +62,7 @@ export function outcomeOf(cluster: string, request: DrillRequest, measured: Meas
     ...judge(measured.verdict, bounds, fullStrengthMs).reasons,
     ...(consistency ? violationsOf(consistency) : []),
     ...(consistency?.checkError ? [`the history could not be checked: ${consistency.checkError}`] : []),
-    ...played.flatMap((one, index) => surprisesOf(one, faults[index], measured, index)),
+    ...injected.flatMap((one, index) => unexpectedIn(one, faults[index], measured, index)),
     ...(application ? harmTo(application.verdict) : []),
     ...(probe ? probeErrors(probe, bounds) : []),
   ]
@@ -96,13 +96,13 @@ export function outcomeOf(cluster: string, request: DrillRequest, measured: Meas
 }
 
 /** From one fault until the next. */
-function samplesOf({ played, samples }: Measured, index: number): Sample[] {
-  const [fromMs = 0, toMs = Infinity] = [played[index]?.fault.atMs, played[index + 1]?.fault.atMs]
+function samplesOf({ injected, samples }: Measured, index: number): Sample[] {
+  const [fromMs = 0, toMs = Infinity] = [injected[index]?.fault.atMs, injected[index + 1]?.fault.atMs]
   return samples.filter(({ atMs }) => atMs >= fromMs && atMs < toMs)
 }
 
-function faultReport(played: Played, samples: readonly Sample[]): FaultReport {
-  const { episode, fault, endedMs, fullStrengthMs, milestones, missing, stoppedEarly, isProbeDown } = played
+function faultReport(injected: EpisodeResult, samples: readonly Sample[]): FaultReport {
+  const { episode, fault, endedMs, fullStrengthMs, milestones, missing, stoppedEarly, isProbeDown } = injected
   const { hit, leader } = episode.victims
   const machines = hit.map(({ id }) => id)
   const masters = hit.filter(({ role }) => role === 'master').map(({ id }) => id)
@@ -123,25 +123,25 @@ function faultReport(played: Played, samples: readonly Sample[]): FaultReport {
 }
 
 /** One sentence for each way in which the cluster responded wrongly to a fault. */
-function surprisesOf(
-  played: Played,
+function unexpectedIn(
+  injected: EpisodeResult,
   report: FaultReport | undefined,
   measured: Measured,
   index: number,
 ): string[] {
-  const { drill, victims, before, bounds } = played.episode
+  const { drill, victims, before, bounds } = injected.episode
   const leaders = samplesOf(measured, index).flatMap(({ atMs, leader }) => (leader ? [{ atMs, leader }] : []))
   const isHit = (machine: string | undefined): boolean => victims.hit.some(({ id }) => id === machine)
   const other = leaders.find(({ leader }) => leader !== victims.leader)
-  const hasMoved = other !== undefined && other.atMs <= played.endedMs
+  const hasMoved = other !== undefined && other.atMs <= injected.endedMs
   const members = ({ etcd }: Observation): string[] => etcd.main?.members.map(({ id }) => id) ?? []
-  const after = members(measured.played[index + 1]?.episode.before ?? measured.after)
+  const after = members(measured.injected[index + 1]?.episode.before ?? measured.after)
   const isReplaced = after.length > 0 && members(before).some((id) => !after.includes(id))
   const { detectedMs } = report ?? {}
   const isLate = bounds.detectMs !== undefined && (detectedMs ?? Infinity) > bounds.detectMs
   return [
-    played.stoppedEarly && `it was ended early, because ${played.stoppedEarly}`,
-    played.isProbeDown && `${measured.probe?.url} did not come back`,
+    injected.stoppedEarly && `it was ended early, because ${injected.stoppedEarly}`,
+    injected.isProbeDown && `${measured.probe?.url} did not come back`,
     drill.leader === 'stays' &&
       !isHit(victims.leader) &&
       other &&
@@ -158,12 +158,12 @@ function surprisesOf(
   ].flatMap((text) => (text ? [`${drill.name}: ${text}`] : []))
 }
 
-function timelineOf({ played, writes, probe, samples: all }: Measured): Timeline {
-  const zeroMs = played[0].fault.atMs
+function timelineOf({ injected, writes, probe, samples: all }: Measured): Timeline {
+  const zeroMs = injected[0].fault.atMs
   const since = (ms: number): number => Math.round(ms - zeroMs)
   const intervalMs = intervalFor(writes.endedMs - writes.startedMs)
   const samples = withoutRepeats(all).map((sample) => ({ ...sample, atMs: since(sample.atMs) }))
-  const own = played.flatMap(({ fault, endedMs, fullStrengthMs }): Happening[] => [
+  const own = injected.flatMap(({ fault, endedMs, fullStrengthMs }): Happening[] => [
     { atMs: since(fault.atMs), source: 'fault', text: fault.title },
     ...(endedMs > fault.atMs
       ? [{ atMs: since(endedMs), source: 'fault', text: 'The fault ends' } as const]

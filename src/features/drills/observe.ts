@@ -1,52 +1,48 @@
 import { HoldfastError } from '../../base/errors.ts'
 import { nowMs, sleep } from './clock.ts'
 import { type DrillContext, type DrillMoment, timingOf } from './drill.ts'
+import type { LoadGenerator } from './load-generator.ts'
 import type { Observation } from './observation.ts'
 import { type StrengthCondition, type StrengthExpectation, strengthConditions } from './strength.ts'
-import type { LoadGenerator } from './workload.ts'
 
-export interface Look {
+export interface StrengthObservation {
   observation: Observation
   conditions: StrengthCondition[]
   missing: string[]
 }
 
 /** Observes the cluster once, reports the observation to the watcher and returns it. */
-export async function look(
+export async function observeAndReport(
   context: DrillContext,
-  workload: LoadGenerator,
+  load: LoadGenerator,
   moment: Pick<DrillMoment, 'phase' | 'fault' | 'lost'>,
   expected: Omit<StrengthExpectation, 'masters'> = {},
-): Promise<Look> {
+): Promise<StrengthObservation> {
   const observation = await context.observer.observe()
-  const conditions = strengthConditions(observation, { masters: wantedMasters(observation), ...expected })
+  const conditions = strengthConditions(observation, { masters: desiredMasters(observation), ...expected })
   const missing = conditions.flatMap(({ name, missing }) => (missing ? [`${name}: ${missing}`] : []))
-  context.watch?.({ ...moment, observation, workload: workload.snapshot(), missing })
+  context.watch?.({ ...moment, observation, load: load.snapshot(), missing })
   return { observation, conditions, missing }
 }
 
 /** The declared number of masters. */
-export const wantedMasters = ({ inventory }: Observation): number =>
+export const desiredMasters = ({ inventory }: Observation): number =>
   inventory.groups.filter((group) => group.role === 'master').reduce((sum, group) => sum + group.size, 0)
 
 /**
  * Waits until enough writes in a row have succeeded.
  * @throws HoldfastError `drill-not-steady`
  */
-export async function untilSteady(
-  context: DrillContext,
-  workload: LoadGenerator,
-  writes: number,
-): Promise<void> {
+export async function untilSteady(context: DrillContext, load: LoadGenerator, writes: number): Promise<void> {
   const { steadyTimeoutMs, observeEveryMs } = timingOf(context)
   const deadline = nowMs() + steadyTimeoutMs
   while (nowMs() < deadline) {
-    const { observation } = await look(context, workload, { phase: 'warming up' })
-    if (workload.snapshot().inARow >= writes) return
+    const { observation } = await observeAndReport(context, load, { phase: 'warming up' })
+    if (load.snapshot().inARow >= writes) return
     stopWhenAsked(context)
     await sleep(observation.atMs + observeEveryMs - nowMs(), context.signal)
   }
-  const { records } = workload.snapshot()
+  const { records } = load.snapshot()
   const reason = records.findLast((record) => record.error)?.error ?? 'too few answers'
   throw new HoldfastError('drill-not-steady', `Writes do not succeed steadily before the fault: ${reason}`, {
     remedy: `Check the cluster with \`holdfast validate cluster ${context.cluster}\`.`,
@@ -56,7 +52,7 @@ export async function untilSteady(
 /** Keeps observing for a while. @returns the reason if `whyToEnd` gave one before that */
 export async function keepObserving(
   context: DrillContext,
-  workload: LoadGenerator,
+  load: LoadGenerator,
   moment: Pick<DrillMoment, 'phase' | 'fault'>,
   durationMs: number,
   whyToEnd: (observation: Observation) => string | undefined = () => undefined,
@@ -65,7 +61,7 @@ export async function keepObserving(
   const deadline = nowMs() + durationMs
   while (nowMs() < deadline) {
     stopWhenAsked(context)
-    const { observation } = await look(context, workload, moment)
+    const { observation } = await observeAndReport(context, load, moment)
     const reason = whyToEnd(observation)
     if (reason) return reason
     await sleep(Math.min(observation.atMs + observeEveryMs, deadline) - nowMs(), context.signal)

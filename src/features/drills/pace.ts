@@ -1,6 +1,6 @@
 import { type ApiTarget, apiClient } from './api-client.ts'
 import { nowMs } from './clock.ts'
-import { createConfigMap } from './workload.ts'
+import { createConfigMap } from './load-generator.ts'
 
 /** How fast a drill's clients send. Both numbers are creates per second. */
 export interface Pace {
@@ -12,16 +12,16 @@ export interface Pace {
 /** Enough to keep a distant cluster busy, so that the result is its capacity and not its round-trip time. */
 const writers = 6
 const measureMs = 2000
-const mostWrites = 300
+const maxWrites = 300
 const requestTimeoutMs = 3000
 /** A fault takes a master away, and its successor's boot may need the same processors. */
 const shareOfCapacity = 1 / 8
 /** With fewer requests, the time between two of them would look like an outage. */
-const leastRatePerSecond = 2
+const minRatePerSecond = 2
 
 /** Pure. */
 export function paceFor(capacityPerSecond: number, mostPerSecond: number): Pace {
-  const affordable = Math.max(leastRatePerSecond, Math.floor(capacityPerSecond * shareOfCapacity))
+  const affordable = Math.max(minRatePerSecond, Math.floor(capacityPerSecond * shareOfCapacity))
   return {
     capacityPerSecond: Math.round(capacityPerSecond),
     ratePerSecond: Math.min(mostPerSecond, affordable),
@@ -34,7 +34,7 @@ export async function measureCapacity(target: ApiTarget, namespace: string): Pro
   const startedMs = nowMs()
   let [sent, created] = [0, 0]
   const write = async (): Promise<void> => {
-    while (sent < mostWrites && nowMs() < startedMs + measureMs) {
+    while (sent < maxWrites && nowMs() < startedMs + measureMs) {
       const name = `pace-${sent++}`
       const answer = await createConfigMap(client, namespace, name, requestTimeoutMs).catch(() => undefined)
       if (answer?.status === 201) created += 1

@@ -3,8 +3,8 @@ import { sendRequest } from '../../base/system/http.ts'
 import { until } from '../../base/until.ts'
 import type { HttpAnswer } from './api-client.ts'
 import { seconds } from './clock.ts'
+import { runSchedule, type Writer } from './load-generator.ts'
 import { type Bounds, tooManyFailed, type Verdict } from './verdict.ts'
-import { runSchedule, type Writer } from './workload.ts'
 
 /** A client of the user's own URL. */
 

@@ -3,7 +3,7 @@ import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { retry, untilClear } from '../../base/until.ts'
 import type { ApiTarget } from './api-client.ts'
 import { type ApiClient, apiClient } from './api-client.ts'
-import { drillNamespacePrefix } from './workload.ts'
+import { drillNamespacePrefix } from './load-generator.ts'
 
 /** How to reach one master's own apiserver. On existing hosts, a master's address leads to a load balancer instead. */
 export interface OwnApiserver {

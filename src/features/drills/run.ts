@@ -1,21 +1,21 @@
 import { messageOf } from '../../base/errors.ts'
 import { asStep, type Report } from '../../base/events.ts'
 import { type ApiTarget, apiClient, apiTarget } from './api-client.ts'
-import { startClients, whatClientsNoticed } from './application.ts'
+import { judgeApplication, startClients } from './application.ts'
 import { isKill } from './catalog.ts'
 import { nowMs } from './clock.ts'
 import { type ConsistencyClients, startConsistencyClients } from './consistency/consistency.ts'
 import { type DrillContext, type DrillMoment, type DrillRequest, timingOf } from './drill.ts'
-import { type Clients, type Episode, type Played, play, waitForProbe } from './episode.ts'
+import { type Clients, type Episode, type EpisodeResult, runEpisode, waitForProbe } from './episode.ts'
 import { type Measured, type Outcome, outcomeOf } from './judge.ts'
-import { keepObserving, look, untilSteady } from './observe.ts'
+import { createNamespace, type LoadGenerator, newNamespace, startLoadGenerator } from './load-generator.ts'
+import { keepObserving, observeAndReport, untilSteady } from './observe.ts'
 import { measureCapacity, paceFor } from './pace.ts'
 import { shownUrl, startProbe } from './probe.ts'
 import { deleteNamespace, type MasterReadBack, readBack } from './readback.ts'
 import { isRefusal, nextEpisode, refuseWhenWeak } from './schedule.ts'
 import { type Sample, sampleOf } from './timeline.ts'
 import { verdict } from './verdict.ts'
-import { createNamespace, type LoadGenerator, newNamespace, startLoadGenerator } from './workload.ts'
 
 /** Enough for the longest drill at the usual rate. */
 const maxRequests = 40_000
@@ -51,47 +51,47 @@ export async function runDrill(given: DrillContext, request: DrillRequest, repor
     let lostEntries: number | undefined
     const watch = (moment: DrillMoment): void => {
       samples.push(sampleOf(moment.observation))
-      const clients = application && { application: { workload: application.snapshot(), lost: lostEntries } }
+      const clients = application && { application: { load: application.snapshot(), lost: lostEntries } }
       given.watch?.({ ...moment, ...clients })
     }
     const context = { ...given, watch }
     const names = { ...(name ? { context: name } : {}), namespace }
-    const workload = await startLoadGenerator({ kubeconfig, ratePerSecond, maxRequests, ...names })
-    cleanUps.push(workload.stop)
+    const load = await startLoadGenerator({ kubeconfig, ratePerSecond, maxRequests, ...names })
+    cleanUps.push(load.stop)
     const { consistency } = context
     const slowed = consistency && { ...consistency, pauseMs: consistency.pauseMs * slowdown }
     const checked = slowed && (await startConsistencyClients(target, namespace, slowed))
     if (checked) cleanUps.push(() => checked.stop([]))
 
     await asStep(report, 'drill-steady', `Write ${ratePerSecond} times a second until it is steady`, () =>
-      untilSteady(context, workload, Math.ceil(timing.steadyWrites / slowdown)),
+      untilSteady(context, load, Math.ceil(timing.steadyWrites / slowdown)),
     )
-    const played = await playAll(context, request, { workload, probe }, target, report)
-    const faultMs = played[0].fault.atMs
-    const [writes, probed, noticed] = await Promise.all([
-      workload.stop(),
+    const injected = await runEpisodes(context, request, { load, probe }, target, report)
+    const faultMs = injected[0].fault.atMs
+    const [writes, probed, applicationReport] = await Promise.all([
+      load.stop(),
       probe?.stop(),
-      application && whatClientsNoticed(given.application ?? '', application, faultMs),
+      application && judgeApplication(given.application ?? '', application, faultMs),
     ])
-    if (noticed?.verdict.unread.length === 0) lostEntries = noticed.verdict.lost.length
-    const found = await examine(context, workload, checked, target, report)
-    const seen = verdict({ ...writes, faultMs, readBack: found.read })
-    const last = played.at(-1) ?? played[0]
-    const { observation } = await look(context, workload, {
+    if (applicationReport?.verdict.unread.length === 0) lostEntries = applicationReport.verdict.lost.length
+    const found = await examine(context, load, checked, target, report)
+    const result = verdict({ ...writes, faultMs, readBack: found.read })
+    const last = injected.at(-1) ?? injected[0]
+    const { observation } = await observeAndReport(context, load, {
       phase: 'done',
       fault: last.fault,
-      lost: seen.lost.length,
+      lost: result.lost.length,
     })
     const measured: Measured = {
-      played,
+      injected,
       pace,
       writes,
-      verdict: seen,
+      verdict: result,
       samples,
       after: observation,
       ...found.checked,
     }
-    if (noticed) measured.application = noticed
+    if (applicationReport) measured.application = applicationReport
     if (probed && given.probe) measured.probe = { url: shownUrl(given.probe), ...probed }
     return outcomeOf(context.cluster, request, measured)
   } finally {
@@ -113,50 +113,52 @@ async function chooseEpisode(
 }
 
 /** One fault, or with `random` one after the other until the time is over or the cluster does not heal. */
-async function playAll(
+async function runEpisodes(
   context: DrillContext,
   request: DrillRequest,
   clients: Clients,
   target: ApiTarget,
   report: Report,
-): Promise<[Played, ...Played[]]> {
+): Promise<[EpisodeResult, ...EpisodeResult[]]> {
   const { afterwardsMs, atLeastMs } = timingOf(context)
-  const one = async (): Promise<Played> => {
-    const played = await play(context, clients, await chooseEpisode(context, request, target), report)
-    const { fault } = played
+  const one = async (): Promise<EpisodeResult> => {
+    const injected = await runEpisode(context, clients, await chooseEpisode(context, request, target), report)
+    const { fault } = injected
     const rest = Math.max(afterwardsMs, fault.kills ? fault.atMs + atLeastMs - nowMs() : 0)
-    await keepObserving(context, clients.workload, { phase: 'whole again', fault }, rest)
-    return (await waitForProbe(context, clients, played, report)) ? played : { ...played, isProbeDown: true }
+    await keepObserving(context, clients.load, { phase: 'whole again', fault }, rest)
+    return (await waitForProbe(context, clients, injected, report))
+      ? injected
+      : { ...injected, isProbeDown: true }
   }
   if (request.drill !== 'random') return [await one()]
   const endMs = nowMs() + (request.forMs ?? 0)
-  const all: Played[] = []
-  const mayGoOn = (last: Played): boolean =>
+  const all: EpisodeResult[] = []
+  const mayGoOn = (last: EpisodeResult): boolean =>
     nowMs() < endMs && !last.stoppedEarly && !last.missing && !last.isProbeDown
-  for (let last: Played | undefined, refusals = 0; !last || mayGoOn(last); last = all.at(-1)) {
+  for (let last: EpisodeResult | undefined, refusals = 0; !last || mayGoOn(last); last = all.at(-1)) {
     // A machine may refuse a fault, and the cluster may look weak for a moment.
     await one().then(
-      (played) => all.push(played),
+      (injected) => all.push(injected),
       async (error: unknown) => {
         if (!isRefusal(error) || (all.length === 0 && ++refusals > 10)) throw error
         report({ type: 'note', message: messageOf(error) })
-        await keepObserving(context, clients.workload, { phase: 'whole again' }, afterwardsMs)
+        await keepObserving(context, clients.load, { phase: 'whole again' }, afterwardsMs)
       },
     )
   }
-  return all as [Played, ...Played[]]
+  return all as [EpisodeResult, ...EpisodeResult[]]
 }
 
 async function examine(
   { cloud, cluster, observer }: DrillContext,
-  workload: LoadGenerator,
+  load: LoadGenerator,
   clients: ConsistencyClients | undefined,
   target: ApiTarget,
   report: Report,
 ): Promise<{ read: MasterReadBack[]; checked: Pick<Measured, 'consistency' | 'history'> }> {
   const checked = clients
     ? await asStep(report, 'drill-history', 'Check the history and the watches', () =>
-        clients.stop(workload.snapshot().records),
+        clients.stop(load.snapshot().records),
       )
     : {}
   const read = await asStep(
@@ -170,7 +172,7 @@ async function examine(
         const own = await observer.ownApiserver(master).catch((error: unknown) => {
           read.push({ master: master.id, error: messageOf(error) })
         })
-        if (own) read.push(...(await readBack(target, [{ name: master.id, ...own }], workload.namespace)))
+        if (own) read.push(...(await readBack(target, [{ name: master.id, ...own }], load.namespace)))
       }
       return read
     },

@@ -5,7 +5,7 @@ import { type Choice, chooseVictims, pick, refusal } from './choose-victim.ts'
 import { type DrillContext, type DrillRequest, timingOf } from './drill.ts'
 import type { Episode } from './episode.ts'
 import type { Observation } from './observation.ts'
-import { wantedMasters } from './observe.ts'
+import { desiredMasters } from './observe.ts'
 import { lacksOnlyLeases, missingStrength } from './strength.ts'
 import type { Bounds } from './verdict.ts'
 
@@ -20,12 +20,12 @@ export const isRefusal = (error: unknown): error is HoldfastError =>
 
 /** What keeps a cluster from full strength, in words. Pure. */
 export function weaknessOf(observation: Observation): string | undefined {
-  const missing = missingStrength(observation, { masters: wantedMasters(observation) })
+  const missing = missingStrength(observation, { masters: desiredMasters(observation) })
   return missing.length > 0 ? `it is not at full strength (${missing.join('; ')})` : undefined
 }
 
 /** The first observation also opens every connection, and one late answer does not make a cluster weak. */
-const leastLooks = 3
+const minObservations = 3
 
 /**
  * Refuses a fault that could cost the quorum or would measure nothing.
@@ -34,13 +34,14 @@ const leastLooks = 3
 export async function refuseWhenWeak(context: DrillContext, request: DrillRequest): Promise<void> {
   if (context.force) return
   const { leasesTimeoutMs, observeEveryMs } = timingOf(context)
-  let looks = 0
+  let attempts = 0
   const isStrong = async (isLast: boolean): Promise<boolean> => {
     const observation = await context.observer.observe()
     const weakness = weaknessOf(observation)
     if (!weakness) return true
-    const mayWait = request.isPatient || lacksOnlyLeases(observation, { masters: wantedMasters(observation) })
-    if ((mayWait || ++looks < leastLooks) && !isLast) return false
+    const mayWait =
+      request.waitsForStrength || lacksOnlyLeases(observation, { masters: desiredMasters(observation) })
+    if ((mayWait || ++attempts < minObservations) && !isLast) return false
     throw refusal(context.cluster, { name: nameOf(request) }, weakness)
   }
   await until(isStrong, { timeoutMs: leasesTimeoutMs, everyMs: observeEveryMs })

@@ -43,8 +43,8 @@ export const healthyVoters = (etcd: EtcdStatus): number =>
  * reaches members that did not answer this computer in time, and the result is not negative.
  */
 export function marginOfEtcd(etcd: EtcdStatus): number {
-  const seen = mayLose(etcd.members.filter(({ voter }) => voter).length, healthyVoters(etcd))
-  return etcd.leaderMachine || etcd.hasSilentLeader ? Math.max(0, seen) : seen
+  const margin = mayLose(etcd.members.filter(({ voter }) => voter).length, healthyVoters(etcd))
+  return etcd.leaderMachine || etcd.hasSilentLeader ? Math.max(0, margin) : margin
 }
 
 /**

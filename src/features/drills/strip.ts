@@ -1,4 +1,4 @@
-import { acknowledged, type WriteRecord } from './workload.ts'
+import { acknowledged, type WriteRecord } from './load-generator.ts'
 
 /** Recent writes, for live views. */
 export interface Strip {

@@ -1,6 +1,6 @@
+import { acknowledged, type WriteRecord } from './load-generator.ts'
 import type { Observation } from './observation.ts'
 import { healthyVoters } from './strength.ts'
-import { acknowledged, type WriteRecord } from './workload.ts'
 
 /** What an observer saw. All times in this file are milliseconds after the first fault. */
 export interface Sample {
@@ -71,10 +71,10 @@ export const withoutRepeats = (samples: readonly Sample[]): Sample[] =>
   )
 
 /** A report's chart has room for about this many intervals. */
-const mostIntervals = 240
+const maxIntervals = 240
 
 /** The length of an interval in a drill of this duration. */
-export const intervalFor = (durationMs: number): number => 500 * Math.ceil(durationMs / 500 / mostIntervals)
+export const intervalFor = (durationMs: number): number => 500 * Math.ceil(durationMs / 500 / maxIntervals)
 
 /** Pure. */
 export function intervalsOf(records: readonly WriteRecord[], zeroMs: number, intervalMs: number): Interval[] {

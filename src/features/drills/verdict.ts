@@ -1,6 +1,6 @@
 import { seconds } from './clock.ts'
+import { acknowledged, type WriteRecord } from './load-generator.ts'
 import type { MasterReadBack } from './readback.ts'
-import { acknowledged, type WriteRecord } from './workload.ts'
 
 export interface VerdictInput {
   records: readonly WriteRecord[]

@@ -34,7 +34,7 @@ export function balancerBackends(member: string, { status }: Service, kind: Door
 }
 
 /** Any node forwards a connection, unless the Service's policy is `Local`. */
-const mostNodes = { any: 5, local: 64 }
+const maxNodes = { any: 5, local: 64 }
 
 /** Masters come first, because they change least often. */
 export function nodeBackends(
@@ -55,6 +55,6 @@ export function nodeBackends(
       ({ status }) =>
         status?.addresses?.find(({ type, address }) => type === 'InternalIP' && isIPv4(address)) ?? [],
     )
-    .slice(0, spec?.externalTrafficPolicy === 'Local' ? mostNodes.local : mostNodes.any)
+    .slice(0, spec?.externalTrafficPolicy === 'Local' ? maxNodes.local : maxNodes.any)
     .map(({ address }) => ({ member, address, port }))
 }

@@ -12,7 +12,7 @@ export interface Copy {
   /** Some workload wants pods, and has none that is ready. */
   isDown: boolean
   /** Why it does not serve; undefined if it does. */
-  fault: string | undefined
+  problem: string | undefined
 }
 
 /** @param version if given, a copy of another version does not count as serving */
@@ -44,14 +44,14 @@ export function describeCopy(
     const isOutdated = version !== undefined && one.metadata?.annotations?.[marks.digest] !== version
     return isOutdated ? `${one.kind} ${one.metadata?.name} has another version` : undefined
   })
-  const faults = found.map((one, at) => gaps[at] ?? (one && whyUnready(one)))
+  const problems = found.map((one, at) => gaps[at] ?? (one && whyUnready(one)))
   // A DaemonSet that fits no node has finished its rollout.
   const isEmpty = found.every((one) => one?.kind === 'DaemonSet' && !one.status?.['numberReady'])
   return {
     exists: found.some((one) => one?.metadata?.labels?.[marks.app] !== undefined),
     isComplete: !gaps.some(Boolean),
     isDown: found.some((one) => one && hasNoPod(one)),
-    fault: faults.find(Boolean) ?? (isEmpty ? 'no node runs its pods' : undefined),
+    problem: problems.find(Boolean) ?? (isEmpty ? 'no node runs its pods' : undefined),
   }
 }
 
@@ -60,12 +60,12 @@ export function describeCopy(
  * it never notices a workload that someone deleted, or a copy that it did not make. Pure.
  * @param copies of the members that answer
  */
-export function whyAstray(
+export function whyDrifted(
   { selected, held }: Placement,
   copies: ReadonlyMap<string, Copy>,
 ): string | undefined {
-  const reasons = [...copies].map(([member, { exists, isComplete, fault }]) => {
-    if (selected.includes(member)) return isComplete ? undefined : `on ${member}, ${fault}`
+  const reasons = [...copies].map(([member, { exists, isComplete, problem }]) => {
+    if (selected.includes(member)) return isComplete ? undefined : `on ${member}, ${problem}`
     return exists && !held.includes(member) ? `${member} has a copy that the hub does not hold` : undefined
   })
   return reasons.find(Boolean)

@@ -22,7 +22,7 @@ export async function dryRun(
 ): Promise<Problem[]> {
   const known = new Set(former?.objects.map(objectId))
   const ownKinds = definedKinds(app.objects)
-  const faultOf = async (object: Manifest): Promise<[message: string, remedy: string] | undefined> => {
+  const problemOf = async (object: Manifest): Promise<[message: string, remedy: string] | undefined> => {
     const resource = await resourceOf(api, object)
     if (!resource)
       return ownKinds.includes(object.kind)
@@ -55,8 +55,8 @@ export async function dryRun(
   }
   const problems = await forgottenData(api, member, app)
   for (const object of app.objects) {
-    const fault = await faultOf(object)
-    if (fault) problems.push(error(describeObject(object), ...fault))
+    const problem = await problemOf(object)
+    if (problem) problems.push(error(describeObject(object), ...problem))
   }
   return problems
 }

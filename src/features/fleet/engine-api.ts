@@ -111,13 +111,13 @@ export const select = (hub: KubeApi, app: string, members: readonly string[]): P
   })
 
 /** One write, because the engine would wait for a member that is down but not paused. */
-export const tellState = (hub: KubeApi, member: string, state: MemberState): Promise<unknown> =>
+export const setMemberState = (hub: KubeApi, member: string, state: MemberState): Promise<unknown> =>
   hub.patch(`${hubPaths.members}/${member}`, {
     metadata: { labels: { [marks.state]: state } },
     spec: { paused: state === 'down' },
   })
 
-export const tellReach = (hub: KubeApi, member: string, isReached: boolean): Promise<unknown> =>
+export const setMemberReachable = (hub: KubeApi, member: string, isReached: boolean): Promise<unknown> =>
   hub.patch(`${hubPaths.members}/${member}`, {
     metadata: { annotations: { [marks.unreached]: String(!isReached) } },
   })

@@ -18,7 +18,7 @@ export interface Consent {
   deleteData?: boolean | undefined
 }
 
-export interface Whereabouts {
+export interface AppLocations {
   /** The members that answer, and their claims that have owners. */
   claims: ReadonlyMap<string, readonly OwnedClaim[] | Unknown>
   /** By member: new versions' StatefulSets that delete claims when they shrink, as they run there now. */
@@ -44,7 +44,7 @@ const without = (names: readonly string[], ...others: (readonly string[])[]): st
 interface Change {
   former: DeclaredFleet
   wanted: DeclaredFleet
-  seen: Whereabouts
+  observed: AppLocations
   /** Undefined for a new application. */
   old: App | undefined
   /** The members that have a copy. */
@@ -57,13 +57,13 @@ interface Change {
 export function pinApps(
   former: DeclaredFleet,
   wanted: DeclaredFleet,
-  seen: Whereabouts,
+  observed: AppLocations,
   consent: Consent,
 ): { fleet: DeclaredFleet; problems: Problem[] } {
   const [apps, problems]: [App[], Problem[]] = [[], []]
   for (const { pinnedTo: _, ...declared } of wanted.apps) {
     const old = former.apps.find(({ name }) => name === declared.name)
-    const change = { former, wanted, seen, old, ...placesOf(declared.name, old, former, seen) }
+    const change = { former, wanted, observed, old, ...placesOf(declared.name, old, former, observed) }
     const app = needsPin(declared) ? { ...declared, pinnedTo: choosePins(declared, change, apps) } : declared
     apps.push(app)
     if (!old) continue
@@ -78,7 +78,7 @@ function placesOf(
   name: string,
   old: App | undefined,
   { members, drained }: DeclaredFleet,
-  { apps, claims }: Whereabouts,
+  { apps, claims }: AppLocations,
 ): Pick<Change, 'known' | 'possible'> {
   const { running = [], placement } = apps.get(name) ?? {}
   const silent = without(members, [...claims.keys()], drained)
@@ -92,9 +92,9 @@ function placesOf(
 
 /** @param others the applications that have their pins, so that new ones spread over the members */
 function choosePins({ clusters = 1 }: App, change: Change, others: readonly App[]): string[] {
-  const { wanted, seen, old, known, possible } = change
+  const { wanted, observed, old, known, possible } = change
   const { members, drained } = wanted
-  const isSilent = (member: string): number => Number(!seen.claims.has(member))
+  const isSilent = (member: string): number => Number(!observed.claims.has(member))
   const load = (member: string): number => others.filter(({ pinnedTo }) => pinnedTo?.includes(member)).length
   const inService = without(members, drained)
   const had = [...known, ...possible]
@@ -176,7 +176,7 @@ function unusedData(old: App, app: App, { leaveDataBehind, deleteData }: Consent
 
 /** The engine deletes the objects of a copy that goes, and those that a new version lacks. The base stays. */
 function deletions(old: App, app: App, change: Change, { deleteData }: Consent): Problem[] {
-  const { wanted, seen, known, possible } = change
+  const { wanted, observed, known, possible } = change
   const objects = old.objects.filter((one) => !isBase(one))
   const places = activePins(app, wanted.drained) ?? without(wanted.members, wanted.drained)
   // The engine chooses which copies go.
@@ -188,9 +188,10 @@ function deletions(old: App, app: App, change: Change, { deleteData }: Consent):
       const staying = new Set(remaining.map(objectId))
       const owners = objects.filter((one) => isCustom(one) && !staying.has(objectId(one)))
       const mayOwnData = dataLoss({ application: owners }).length > 0
-      const claims = seen.claims.get(member) ?? (mayOwnData ? { unknown: `${member} does not answer` } : [])
+      const claims =
+        observed.claims.get(member) ?? (mayOwnData ? { unknown: `${member} does not answer` } : [])
       // The engine reverts replicas that were added with kubectl or by an autoscaler.
-      const scaled = (seen.scaled?.get(member) ?? []).filter((live) =>
+      const scaled = (observed.scaled?.get(member) ?? []).filter((live) =>
         remaining.some((one) => isSameObject(live, one) && valueAt(one, ['spec', 'replicas']) !== undefined),
       )
       const asRunning = objects.map((one) => scaled.find((live) => isSameObject(live, one)) ?? one)

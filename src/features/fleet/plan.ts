@@ -39,7 +39,7 @@ export interface ObservedFleet {
   /** The digest of each application on the hub. */
   apps: ReadonlyMap<string, string | undefined>
   /** For each application, how the members differ from the hub's placement. */
-  astray?: ReadonlyMap<string, string>
+  drifted?: ReadonlyMap<string, string>
 }
 
 /** Names of the engine's objects contain two of these, and must fit into labels. */
@@ -47,8 +47,8 @@ export const nameError = (name: string): string | undefined => labelError(name, 
 
 export function fleetProblems({ name, hub, members, drained, apps }: DeclaredFleet): Problem[] {
   const names = [name, ...members, ...apps.map((app) => app.name)].flatMap((one) => {
-    const fault = nameError(one)
-    return fault ? error('name', `${JSON.stringify(one)} ${fault}`, 'Choose another name.') : []
+    const problem = nameError(one)
+    return problem ? error('name', `${JSON.stringify(one)} ${problem}`, 'Choose another name.') : []
   })
   const found: (Problem | false)[] = [
     members.length === 0 && error('members', 'the fleet has no members', 'Name some with --members.'),
@@ -78,23 +78,23 @@ export function fleetProblems({ name, hub, members, drained, apps }: DeclaredFle
 
 export function planFleet(
   fleet: DeclaredFleet,
-  seen: ObservedFleet,
+  observed: ObservedFleet,
 ): { steps: FleetStep[]; problems: Problem[] } {
   const { hub, members, drained } = fleet
   const steps: FleetStep[] = []
   const add = (action: FleetStep['action'], name: string, reason: string): number =>
     steps.push({ action, name, reason })
-  if (seen.silent.has(hub)) {
+  if (observed.silent.has(hub)) {
     const remedy = `Repair it, or name another cluster with \`holdfast update fleet ${fleet.name} --hub NAME\`.`
-    return { steps, problems: [error('hub', `${hub} does not answer: ${seen.silent.get(hub)}`, remedy)] }
+    return { steps, problems: [error('hub', `${hub} does not answer: ${observed.silent.get(hub)}`, remedy)] }
   }
-  if (!seen.isNetworkOpen) add('open-network', hub, 'let it connect to the members')
-  if (seen.isHubRestored) add('reset-hub', hub, 'forget what it knew when it was backed up')
-  if (!seen.isEngineCurrent) add('prepare-hub', hub, 'load the engine and its CRDs')
+  if (!observed.isNetworkOpen) add('open-network', hub, 'let it connect to the members')
+  if (observed.isHubRestored) add('reset-hub', hub, 'forget what it knew when it was backed up')
+  if (!observed.isEngineCurrent) add('prepare-hub', hub, 'load the engine and its CRDs')
   const known = members.filter((name) => {
-    const registered = seen.registered.find((one) => one.name === name)
+    const registered = observed.registered.find((one) => one.name === name)
     const why = registered ? registered.accessError : 'make the hub its administrator'
-    const isRegistering = why !== undefined && !seen.silent.has(name)
+    const isRegistering = why !== undefined && !observed.silent.has(name)
     if (isRegistering) add('register-member', name, why)
     if (registered && registered.isDrained !== drained.includes(name))
       if (registered.isDrained) add('undrain-member', name, 'let it run applications again')
@@ -107,26 +107,26 @@ export function planFleet(
       ? `${andList(pins)}, pinned to its data`
       : `${app.clusters} of ${members.length} members`
     const copies = app.clusters === undefined ? 'every member' : some
-    if (seen.apps.get(app.name) !== appOnHub(fleet, app, known).digest)
+    if (observed.apps.get(app.name) !== appOnHub(fleet, app, known).digest)
       add('apply-app', app.name, `${app.objects.length} objects, on ${copies}`)
-    else if (seen.astray?.has(app.name))
-      add('apply-app', app.name, `again, because ${seen.astray.get(app.name)}`)
+    else if (observed.drifted?.has(app.name))
+      add('apply-app', app.name, `again, because ${observed.drifted.get(app.name)}`)
   }
-  for (const { name } of seen.registered)
+  for (const { name } of observed.registered)
     if (!members.includes(name)) add('remove-member', name, 'forget it; its claims stay')
   // The engine starts late, so that a new hub has already adopted the running copies.
-  if (!seen.isEngineCurrent) add('start-engine', hub, 'run the engine and the loop')
-  if (!seen.isFrontDoorCurrent) add('set-front-door', fleet.name, 'lead each address to every member')
+  if (!observed.isEngineCurrent) add('start-engine', hub, 'run the engine and the loop')
+  if (!observed.isFrontDoorCurrent) add('set-front-door', fleet.name, 'lead each address to every member')
   const problems = members
-    .filter((name) => seen.silent.has(name))
+    .filter((name) => observed.silent.has(name))
     .map((name) =>
       warning(
         `member ${name}`,
-        `it does not answer: ${seen.silent.get(name)}`,
+        `it does not answer: ${observed.silent.get(name)}`,
         `Once it does, run \`holdfast update fleet ${fleet.name} --yes\`.`,
       ),
     )
-  for (const name of [...seen.apps.keys()].filter((one) => !fleet.apps.some((app) => app.name === one))) {
+  for (const name of [...observed.apps.keys()].filter((one) => !fleet.apps.some((app) => app.name === one))) {
     const remedy =
       'The state store may be older than the hub. Apply it again, and delete it then if you do not want it.'
     problems.push(warning(`app ${name}`, 'the hub has it, but it is not declared', remedy))

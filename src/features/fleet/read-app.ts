@@ -23,7 +23,7 @@ export function readManifests(sources: readonly Source[]): { objects: Manifest[]
   for (const { text, file } of sources) {
     const documents = parseAllDocuments(text, kubernetesYaml)
     for (const document of documents) {
-      const fault = (offset: number, message: string, remedy: string): number =>
+      const addProblem = (offset: number, message: string, remedy: string): number =>
         problems.push({
           ...error('', message, remedy),
           file,
@@ -37,13 +37,13 @@ export function readManifests(sources: readonly Source[]): { objects: Manifest[]
           isObject(value) && value['kind'] === 'List' ? [value['items'] ?? []].flat() : [value ?? []].flat()
         if (items.every(isManifest)) objects.push(...items)
         else
-          fault(
+          addProblem(
             document.range[0],
             'this is no object of Kubernetes',
             'Give it apiVersion, kind and metadata.name.',
           )
       } catch (thrown) {
-        fault(
+        addProblem(
           document.errors[0]?.pos[0] ?? document.range[0],
           `invalid YAML: ${messageOf(thrown)}`,
           'Check the indentation, colons and quotes.',
@@ -96,11 +96,11 @@ export function objectProblems(objects: readonly Manifest[], others: readonly Ap
   const owners = new Map(
     others.flatMap((app) => app.objects.map((one) => [objectId(one), app.name] as const)),
   )
-  const seen = new Set<string>()
+  const ids = new Set<string>()
   const own = objects.flatMap((one): Problem[] => {
     const [id, path] = [objectId(one), describeObject(one)]
-    if (seen.has(id)) return [error(path, 'it is given twice', 'Keep one of them.')]
-    seen.add(id)
+    if (ids.has(id)) return [error(path, 'it is given twice', 'Keep one of them.')]
+    ids.add(id)
     if (owners.has(id))
       return [error(path, `it belongs to the application ${owners.get(id)}`, 'Leave it out, or rename it.')]
     if (valueAt(one, ['spec', 'persistentVolumeClaimRetentionPolicy', 'whenDeleted']) === 'Delete')

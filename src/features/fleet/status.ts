@@ -56,8 +56,8 @@ export function appStatus(
         : held.includes(member)
           ? 'held until others serve'
           : 'being removed'
-    const why = copy ? [role, copy.fault].filter(Boolean).join('; ') : 'the member does not answer'
-    return { member, serves: copy !== undefined && copy.fault === undefined, why }
+    const why = copy ? [role, copy.problem].filter(Boolean).join('; ') : 'the member does not answer'
+    return { member, serves: copy !== undefined && copy.problem === undefined, why }
   })
   const wanted =
     activePins(app, drained)?.length ??
@@ -102,7 +102,7 @@ function pinErrors({ name, drained }: DeclaredFleet, app: App, copies: ObservedA
 export const servingOn = ({ copies }: { copies: readonly { member: string; serves: boolean }[] }): string[] =>
   copies.filter(({ serves }) => serves).map(({ member }) => member)
 
-export const faultsOf = (checks: readonly CheckResult[]): string[] =>
+export const failingChecks = (checks: readonly CheckResult[]): string[] =>
   checks.filter(({ ok }) => !ok).map(({ title, reason }) => `"${title}" fails: ${reason}`)
 
 export interface FleetFacts {
@@ -133,7 +133,7 @@ export function memberStatuses(
   { name, members, drained }: DeclaredFleet,
   { silent, hubError, registered }: FleetFacts,
 ): MemberStatus[] {
-  const faultOf = (member: string): string => {
+  const problemOf = (member: string): string => {
     const known = registered.find((one) => one.name === member)
     if (silent.has(member)) return `${member} does not answer: ${silent.get(member)}`
     if (hubError) return ''
@@ -141,7 +141,7 @@ export function memberStatuses(
     return known.state === 'down' || !known.isReached ? `the hub does not reach ${member}` : ''
   }
   return members.map((member) => {
-    const reason = faultOf(member)
+    const reason = problemOf(member)
     return { name: member, state: reason ? 'down' : drained.includes(member) ? 'drained' : 'up', reason }
   })
 }
@@ -171,13 +171,13 @@ export function fleetChecks(fleet: DeclaredFleet, facts: FleetFacts): CheckResul
 export const pinCheck = 'pins'
 
 /** A hub keeps the placement from an earlier release until the fleet is next changed. */
-function pinChecks({ name, apps }: DeclaredFleet, seen: readonly AppStatus[]): CheckResult[] {
+function pinChecks({ name, apps }: DeclaredFleet, observed: readonly AppStatus[]): CheckResult[] {
   const names = apps.filter(needsPin).map((app) => app.name)
-  const loose = seen.filter((app) => names.includes(app.name) && !app.pinnedTo).map((app) => app.name)
-  const fault = `the hub may move ${andList(loose)} onto empty volumes. Run \`holdfast update fleet ${name} --yes\``
+  const loose = observed.filter((app) => names.includes(app.name) && !app.pinnedTo).map((app) => app.name)
+  const problem = `the hub may move ${andList(loose)} onto empty volumes. Run \`holdfast update fleet ${name} --yes\``
   if (names.length === 0) return []
   return [
-    result(pinCheck, 'Applications stay with their data', loose.length > 0 ? [fault] : [], andList(names)),
+    result(pinCheck, 'Applications stay with their data', loose.length > 0 ? [problem] : [], andList(names)),
   ]
 }
 

@@ -2,7 +2,7 @@ import type { KubeApi } from '../../kube/api/api.ts'
 import type { Deployment, Pod } from '../../kube/api/objects.ts'
 
 const usual = ['ContainerCreating', 'PodInitializing']
-const mostPods = 20
+const maxPods = 20
 
 /** Pure. */
 function whyWaiting({
@@ -27,7 +27,7 @@ export async function whyPodsWait(
       .map((pair) => pair.join('='))
       .join()
     if (!workload || !labelSelector) continue
-    const query = new URLSearchParams({ labelSelector, limit: String(mostPods) })
+    const query = new URLSearchParams({ labelSelector, limit: String(maxPods) })
     const { items } = await member.list<Pod>(
       `/api/v1/namespaces/${workload.metadata?.namespace}/pods?${query}`,
     )

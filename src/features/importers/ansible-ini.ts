@@ -8,7 +8,7 @@ import { type Position, readYaml, type YamlDocument } from '../../spec/yaml-sour
 type Variables = Record<string, unknown>
 
 /** The entry of one line, or what is wrong with it. */
-type Entry = { name: string; value: unknown } | { fault: string }
+type Entry = { name: string; value: unknown } | { problem: string }
 
 /** Reads the INI form into the YAML one. Undefined for any other file. */
 export function readIniInventory({
@@ -39,8 +39,8 @@ export function readIniInventory({
     groups.set(group, parts.set(part, entries))
     if (heading) continue
     const entry = entryIn(line, part, entries)
-    if ('fault' in entry)
-      problems.push({ ...error('', 'Ansible cannot read this line', entry.fault), ...at(number) })
+    if ('problem' in entry)
+      problems.push({ ...error('', 'Ansible cannot read this line', entry.problem), ...at(number) })
     else {
       entries.set(entry.name, entry.value)
       numbers.set([group, part, entry.name].join(' '), number)
@@ -56,15 +56,15 @@ export function readIniInventory({
 }
 
 function entryIn(line: string, part: string, former: ReadonlyMap<string, unknown>): Entry {
-  if (/^\[.*\]$/.test(line)) return { fault: 'Write [GROUP], [GROUP:vars] or [GROUP:children].' }
-  if (part === 'vars') return variableIn(line) ?? { fault: 'Write NAME=VALUE.' }
+  if (/^\[.*\]$/.test(line)) return { problem: 'Write [GROUP], [GROUP:vars] or [GROUP:children].' }
+  if (part === 'vars') return variableIn(line) ?? { problem: 'Write NAME=VALUE.' }
   const [host, ...rest] = wordsIn(line) ?? []
-  if (host === undefined) return { fault: 'Close the quotes.' }
+  if (host === undefined) return { problem: 'Close the quotes.' }
   if (part === 'children')
-    return rest.length > 0 ? { fault: 'Write one group a line.' } : { name: host, value: null }
+    return rest.length > 0 ? { problem: 'Write one group a line.' } : { name: host, value: null }
   const variables = rest.flatMap((word) => variableIn(word) ?? [])
   if (variables.length < rest.length)
-    return { fault: 'After the host, write NAME=VALUE. Put quotes around a value with spaces.' }
+    return { problem: 'After the host, write NAME=VALUE. Put quotes around a value with spaces.' }
   const [, name = host, port] = /^([^:]+):(\d+)$/.exec(host) ?? []
   const own = Object.fromEntries(variables.map((one) => [one.name, one.value]))
   return { name, value: { ...(former.get(name) as Variables), ...(port && { ansible_port: port }), ...own } }

@@ -33,10 +33,10 @@ export function versionIn(field: Field, problems: Problem[]): string | undefined
   if (text === undefined) return undefined
   const version = /(?:^|[v:/-])(1\.\d+(?:\.\d+)?)/.exec(text)?.[1] ?? text
   const pinned = kubernetes.supportedVersions.find((one) => minorOf(one) === version)
-  const fault = versionError(pinned ?? version)
-  if (!fault) return pinned ?? version
+  const problem = versionError(pinned ?? version)
+  if (!problem) return pinned ?? version
   const remedy = `A new cluster gets ${kubernetes.defaultVersion}. Check that your manifests work with it.`
-  problems.push(field.problem('warning', fault.message, remedy))
+  problems.push(field.problem('warning', problem.message, remedy))
   return undefined
 }
 

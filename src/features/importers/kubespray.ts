@@ -128,8 +128,8 @@ function loginProblems(host: InventoryHost): Found[] {
 }
 
 function roleProblems(hosts: readonly InventoryHost[]): Found[] {
-  const about = (some: readonly InventoryHost[], say: (names: string) => Problem): Found[] =>
-    some.slice(0, 1).map(({ path }) => [say(andList(some.map(({ name }) => name))), path])
+  const about = (some: readonly InventoryHost[], describe: (names: string) => Problem): Found[] =>
+    some.slice(0, 1).map(({ path }) => [describe(andList(some.map(({ name }) => name))), path])
   const masters = hosts.filter(isMaster)
   const hasEtcd = masters.some((host) => isIn(host, 'etcd'))
   const remedy = 'To avoid that, change the group etcd.'

@@ -75,12 +75,12 @@ export function typeProblem(field: Field): Problem | undefined {
 }
 
 /** More than any real file has. */
-const mostNamed = 100
+const maxNamed = 100
 
 function listed(names: readonly string[]): string {
   const all = [...new Set(names)]
-  const more = all.length > mostNamed ? ` and ${all.length - mostNamed} more` : ''
-  return `${all.slice(0, mostNamed).join(', ')}${more}`
+  const more = all.length > maxNamed ? ` and ${all.length - maxNamed} more` : ''
+  return `${all.slice(0, maxNamed).join(', ')}${more}`
 }
 
 function needlessProblems(fields: readonly Field[]): Problem[] {

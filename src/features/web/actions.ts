@@ -3,7 +3,7 @@ import { componentNames } from '../../core/quorum/components.ts'
 import { backupNow } from '../../operations/backups/backups.ts'
 import { moveLeader } from '../../operations/cluster/etcd.ts'
 import { changeComponents } from '../../operations/components/component.ts'
-import { findPlace } from '../../operations/components/place.ts'
+import { findTargets } from '../../operations/components/targets.ts'
 import type { Operation } from '../../operations/operation.ts'
 import { openCluster } from '../../operations/operation.ts'
 import { ETCD_NAMES } from '../../spec/types.ts'
@@ -11,7 +11,7 @@ import { drillNames } from '../drills/catalog.ts'
 import { nowMs } from '../drills/clock.ts'
 import type { DrillMoment } from '../drills/drill.ts'
 import { runDrill } from '../drills/operations/run.ts'
-import { factsOf, gradeOf, gradeWords } from '../drills/report/facts.ts'
+import { factsOf, gradeOf, gradeTexts } from '../drills/report/facts.ts'
 import { stripOf } from '../drills/strip.ts'
 import type { Task } from './jobs.ts'
 import type { Action, Job } from './status/status.ts'
@@ -54,8 +54,8 @@ async function run(
     )
   else if (action.kind === 'move-leader') await moveLeader(operation, cluster, action.seat, ETCD_NAMES)
   else {
-    const place = await findPlace(operation, cluster, [action.machine])
-    await changeComponents(operation, place, action.kind, {
+    const targets = await findTargets(operation, cluster, [action.machine])
+    await changeComponents(operation, targets, action.kind, {
       names: [action.component],
       force: false,
       rolling: false,
@@ -67,7 +67,7 @@ async function run(
 const strip = { cells: 90, cellMs: 500 }
 
 async function drill(operation: Operation, cluster: string, name: string, job: Job): Promise<Job['state']> {
-  function watch({ phase, workload: { sent, failed, longestGapMs, records } }: DrillMoment): void {
+  function watch({ phase, load: { sent, failed, longestGapMs, records } }: DrillMoment): void {
     // The clients have stopped by then, which would look like an outage.
     const cells =
       phase === 'done' ? job.drill?.cells : stripOf(records, [], nowMs(), strip.cells, strip.cellMs).cells
@@ -76,11 +76,11 @@ async function drill(operation: Operation, cluster: string, name: string, job: J
   const report = await runDrill(
     operation,
     cluster,
-    { name, isPatient: true },
+    { name, waitsForStrength: true },
     { watch, report: operation.report },
   )
   const grade = gradeOf(report)
-  job.lines.push(gradeWords[grade], ...report.judgement.reasons)
+  job.lines.push(gradeTexts[grade], ...report.judgement.reasons)
   job.facts = factsOf(report)
   if (report.files) job.facts.push(['report', report.files.html])
   return ({ passed: 'done', unchecked: 'missed', missed: 'missed', failed: 'failed' } as const)[grade]

@@ -38,14 +38,14 @@ async function untilServing(
     if (operation.stop.aborted)
       throw new Error('Stopped waiting. The change is stored, and the hub carries it out.')
     // A cluster may go down during an observation.
-    const [fault] = await observeHealth(operation, fleet).then(
+    const [problem] = await observeHealth(operation, fleet).then(
       ({ apps }) => apps.flatMap(({ name, faults }) => faults.map((one) => `${name}: ${one}`)),
       (error: unknown) => [messageOf(error)],
     )
-    if (fault === undefined) return true
+    if (problem === undefined) return true
     if (isLast)
-      throw new Error(`The change is stored, but the applications do not serve as declared. ${fault}`)
-    progress(fault)
+      throw new Error(`The change is stored, but the applications do not serve as declared. ${problem}`)
+    progress(problem)
     return false
   }
   await until(serves, { timeoutMs: servingWithinMs, everyMs: 1_000, wakeOn: operation.stop })

@@ -19,7 +19,7 @@ const format: Format<Administrators> = jsonFormat(
   object<Administrators>({ group: string, revoked: listOf(string) }),
 )
 
-export interface AdministratorsOf {
+export interface AdministratorsScope {
   api: KubeApi
   store: StateStore
   cluster: string
@@ -52,43 +52,43 @@ export async function readAdministrators(
 }
 
 /** Records that only this group has rights. */
-async function record({ store, cluster }: AdministratorsOf, group: string, bound?: string): Promise<void> {
+async function record({ store, cluster }: AdministratorsScope, group: string, bound?: string): Promise<void> {
   const known = await readAdministrators(store, cluster)
   const former = [...(known?.revoked ?? []), known?.group, bound]
   const revoked = [...new Set(former.flatMap((one) => (one === undefined || one === group ? [] : [one])))]
   await store.put(keys.administrators(cluster), format.write({ group, revoked }))
 }
 
-async function bind(place: AdministratorsOf, group: string): Promise<void> {
-  const bound = await boundGroup(place.api)
+async function bind(scope: AdministratorsScope, group: string): Promise<void> {
+  const bound = await boundGroup(scope.api)
   if (bound === group) return
-  await record(place, group, bound)
-  await place.api.patch(`${bindings}/${bindingName}`, bindingOf(group), { type: 'apply' })
+  await record(scope, group, bound)
+  await scope.api.patch(`${bindings}/${bindingName}`, bindingOf(group), { type: 'apply' })
 }
 
 /** Every kubeconfig that was exported until now stops working. */
-export const revokeAdministrators = (place: AdministratorsOf): Promise<void> => bind(place, newGroup())
+export const revokeAdministrators = (scope: AdministratorsScope): Promise<void> => bind(scope, newGroup())
 
 /** Call this after a restore, so that the same kubeconfigs work as before it. */
-export async function bindRecordedGroup(place: AdministratorsOf): Promise<void> {
-  const known = await readAdministrators(place.store, place.cluster)
-  if (known) await bind(place, known.group)
+export async function bindRecordedGroup(scope: AdministratorsScope): Promise<void> {
+  const known = await readAdministrators(scope.store, scope.cluster)
+  if (known) await bind(scope, known.group)
 }
 
 /**
  * Records the group that is bound now, because earlier releases record nothing. If that group was revoked, it loses its
  * rights again.
  */
-export async function recordBoundGroup(place: AdministratorsOf): Promise<void> {
-  if (await boundGroup(place.api)) await record(place, await administratorsGroup(place))
+export async function recordBoundGroup(scope: AdministratorsScope): Promise<void> {
+  if (await boundGroup(scope.api)) await record(scope, await administratorsGroup(scope))
 }
 
 /** The group of exported kubeconfigs. It is created if there is none. */
-export async function administratorsGroup(place: AdministratorsOf): Promise<string> {
-  const { api, store, cluster } = place
+export async function administratorsGroup(scope: AdministratorsScope): Promise<string> {
+  const { api, store, cluster } = scope
   const [bound, known] = await Promise.all([boundGroup(api), readAdministrators(store, cluster)])
   if (bound && known?.revoked.includes(bound)) {
-    await bind(place, known.group)
+    await bind(scope, known.group)
     return known.group
   }
   if (bound) return bound
@@ -100,6 +100,6 @@ export async function administratorsGroup(place: AdministratorsOf): Promise<stri
     if (winner) return winner
     throw error
   }
-  if (known) await record(place, group)
+  if (known) await record(scope, group)
   return group
 }

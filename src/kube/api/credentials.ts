@@ -18,7 +18,7 @@ export function rotatingAgent(
     (file) => file !== undefined,
   )
   let agent: Agent | undefined
-  let seen = ''
+  let loadedState = ''
 
   const load = (): Agent => {
     const text = (value: string | undefined, file: string | undefined) =>
@@ -42,12 +42,12 @@ export function rotatingAgent(
   return {
     current() {
       const state = files.map(stateOf).join(' ')
-      if (agent && state === seen) return agent
+      if (agent && state === loadedState) return agent
       try {
         const fresh = load()
         if (agent) retire(agent)
         agent = fresh
-        seen = state
+        loadedState = state
       } catch (error) {
         // The rotation may be in progress. Keep the old credentials and try again next time.
         if (!agent) throw error

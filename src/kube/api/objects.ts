@@ -54,5 +54,4 @@ export const isTrue = (
 ): boolean => condition(object, type)?.status === 'True'
 
 /** Whether a Node or a Pod has the condition `Ready`. */
-export const isReady = (object: Node | Pod | undefined): boolean =>
-  object?.status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'True') ?? false
+export const isReady = (object: Node | Pod | undefined): boolean => isTrue(object, 'Ready')

@@ -1,5 +1,5 @@
 import { command, type SlotState, slotStates } from './haproxy-admin.ts'
-import { backends, patientBackend } from './render.ts'
+import { backends, fallbackBackend } from './render.ts'
 
 /*
  * A client that keeps its connection, such as kubelet, would wait for minutes on an apiserver whose etcd is down. But every
@@ -13,7 +13,7 @@ const notReadySeconds = 1
 const silentSeconds = 4
 
 /** How HAProxy reports a check that got a response other than 200. */
-const saysNotReady = (check: string): boolean => check.includes('L7STS')
+const reportsNotReady = (check: string): boolean => check.includes('L7STS')
 
 /**
  * The servers whose clients should reconnect to another one. An unresponsive server is only given up if another has
@@ -26,7 +26,7 @@ export function toAbandon(states: readonly SlotState[]): SlotState[] {
     ({ state, sessions, sinceSeconds, check }) =>
       state === 'down' &&
       sessions > 0 &&
-      (saysNotReady(check)
+      (reportsNotReady(check)
         ? sinceSeconds >= notReadySeconds && isOtherUp(0)
         : sinceSeconds >= silentSeconds && isOtherUp(silentSeconds)),
   )
@@ -44,7 +44,7 @@ export async function closeSessions(
 
 /** The fallback backend's checks are seconds apart. They could miss an apiserver that has restarted and is not ready yet. */
 const isSurelyDown = ({ state, check }: SlotState): boolean =>
-  state === 'down' && (saysNotReady(check) || check.includes('L4CON'))
+  state === 'down' && (reportsNotReady(check) || check.includes('L4CON'))
 
 /** Cheap enough to call in a loop. @throws if the balancer does not run */
 export async function closeDeadSessionsAt(socket: string): Promise<void> {
@@ -52,6 +52,6 @@ export async function closeDeadSessionsAt(socket: string): Promise<void> {
   await closeSessions(socket, toAbandon(states))
   await command(
     socket,
-    states.filter(isSurelyDown).map(({ slot }) => `set server ${patientBackend}/${slot} health down`),
+    states.filter(isSurelyDown).map(({ slot }) => `set server ${fallbackBackend}/${slot} health down`),
   )
 }

@@ -25,7 +25,7 @@ export const doorShape: Shape<Door> = object<Door>({
 export const firstFrontPort = 18080
 
 /** The limit for all doors together. It leaves room for keepalived's check. */
-const mostConnections = 20_000
+const maxConnections = 20_000
 /** The kernel also counts the time in which a healthy application does not read. */
 const unackedSeconds = 30
 
@@ -46,7 +46,7 @@ export function renderFrontDoor(doors: readonly Door[], shared?: Shared): string
   chroot /empty
   uid ${unprivilegedId}
   gid ${unprivilegedId}
-  maxconn ${mostConnections + 100}
+  maxconn ${maxConnections + 100}
   no strict-limits
   nbthread 1
   hard-stop-after ${times.afterReload}
@@ -67,7 +67,7 @@ defaults
   srvtcpka-cnt 2
   timeout client ${times.idleTimeout}
   timeout server ${times.idleTimeout}
-${shared ? healthSection(shared) : ''}${doors.map((door) => section(door, Math.floor(mostConnections / doors.length), shared)).join('')}`
+${shared ? healthSection(shared) : ''}${doors.map((door) => section(door, Math.floor(maxConnections / doors.length), shared)).join('')}`
 }
 
 const healthSection = ({ healthPort }: Shared): string => `

@@ -2,7 +2,7 @@ import { open } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { basename, dirname } from 'node:path'
 import { HoldfastError } from '../../base/errors.ts'
-import { backend, backends, patientBackend, type Slot, slots } from './render.ts'
+import { backend, backends, fallbackBackend, type Slot, slots } from './render.ts'
 
 const answerTimeoutMs = 2_000
 
@@ -89,7 +89,7 @@ export function parseStates(csv: string): SlotState[] {
         address: field('addr').replace(/:\d+$/, ''),
         state: stateOf(field('status')),
         sinceSeconds: Number(field('lastchg')),
-        sessions: Number(field('scur')) + Number(find(patientBackend, slot)?.('scur') ?? 0),
+        sessions: Number(field('scur')) + Number(find(fallbackBackend, slot)?.('scur') ?? 0),
         check: [field('check_status'), field('check_code')].filter(Boolean).join('/'),
       },
     ]

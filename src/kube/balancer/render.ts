@@ -47,8 +47,8 @@ export const backend = 'apiservers'
  * busy machine may fail its checks but still answer, which is better than no answer. Neither backend uses an
  * apiserver that is not ready: before it has loaded its RBAC rules, it would forbid everything.
  */
-export const patientBackend = 'apiservers-patient'
-export const backends = [backend, patientBackend] as const
+export const fallbackBackend = 'apiservers-patient'
+export const backends = [backend, fallbackBackend] as const
 
 /** The address of an empty slot. Nothing listens there. */
 const emptySlotAddress = '127.0.0.1'
@@ -60,13 +60,13 @@ export const balancerTimes = {
   fastCheckIntervalMs: 50,
   checkTimeoutMs: 500,
   /** For a server that is down. */
-  patientRetryIntervalMs: 2_000,
-  patientCheckTimeoutMs: 10_000,
+  fallbackRetryIntervalMs: 2_000,
+  fallbackCheckTimeoutMs: 10_000,
   /**
    * HAProxy counts a check's TLS handshake as part of the connection, and the apiserver has to process it. It is also the
    * interval between checks, because HAProxy waits no longer than that. `unackedTimeoutMs` finds a dead machine sooner.
    */
-  patientConnectTimeoutMs: 5_000,
+  fallbackConnectTimeoutMs: 5_000,
   connectTimeoutMs: 300,
   /** A machine that was switched off acknowledges nothing. Its connections end after this time. */
   unackedTimeoutMs: 1_500,
@@ -135,7 +135,7 @@ defaults
 frontend endpoint
   bind ${endpoint.address}:${endpoint.port}${config.isTransparent ? ' transparent' : ''}
   option clitcpka
-  use_backend ${patientBackend} if { nbsrv(${backend}) eq 0 } { nbsrv(${patientBackend}) gt 0 }
+  use_backend ${fallbackBackend} if { nbsrv(${backend}) eq 0 } { nbsrv(${fallbackBackend}) gt 0 }
   default_backend ${backend}
 
 ${healthSection(config)}${backendSection(config, {
@@ -146,10 +146,10 @@ ${healthSection(config)}${backendSection(config, {
 })}
 
 ${backendSection(config, {
-  name: patientBackend,
-  connectMs: times.patientConnectTimeoutMs,
-  checkMs: times.patientCheckTimeoutMs,
-  check: `inter ${times.patientConnectTimeoutMs}ms fastinter ${times.fastCheckIntervalMs}ms downinter ${times.patientRetryIntervalMs}ms fall ${times.fall} rise 1`,
+  name: fallbackBackend,
+  connectMs: times.fallbackConnectTimeoutMs,
+  checkMs: times.fallbackCheckTimeoutMs,
+  check: `inter ${times.fallbackConnectTimeoutMs}ms fastinter ${times.fastCheckIntervalMs}ms downinter ${times.fallbackRetryIntervalMs}ms fall ${times.fall} rise 1`,
 })}
 `
 }

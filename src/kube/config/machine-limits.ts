@@ -7,17 +7,17 @@ export interface MachineKind {
 
 const mib = 1024 ** 2
 /** The system, kubelet, containerd and the agent need about this much with a few pods. */
-const leastReservedMib = 300
+const minReservedMib = 300
 /** Each pod adds a shim and some of kubelet's memory, and larger machines run more pods. */
 const reservedShare = 0.05
-const mostReservedMib = 4096
+const maxReservedMib = 4096
 
 /**
  * kubelet's flag that keeps pods from starving the machine's own services. It is a flag because machines differ in
  * size, and kubelet's configuration is the same for the whole cluster. Pure.
  */
 export function reservedResources(memoryBytes: number): Record<string, string> {
-  const memory = Math.min(mostReservedMib, leastReservedMib + Math.round((reservedShare * memoryBytes) / mib))
+  const memory = Math.min(maxReservedMib, minReservedMib + Math.round((reservedShare * memoryBytes) / mib))
   return { 'kube-reserved': `cpu=100m,memory=${memory}Mi` }
 }
 

@@ -23,11 +23,11 @@ const defaultTimeoutMs = 15 * 60_000
 const pollMs = 500
 const refusedPauseMs = 2_000
 /** A node is not ready for a moment when its kubelet or its apiserver restarts. That must not override a budget. */
-const notReadyPatienceMs = 60_000
+const notReadyTimeoutMs = 60_000
 /** A pod that is still there this long after its grace period is stuck. */
 const stuckAfterMs = 30_000
 /** How long a webhook's last pod waits for another node or pod, unless the webhook depends on that pod's successor. */
-const webhookPatienceMs = 60_000
+const webhookTimeoutMs = 60_000
 const evictionsAtOnce = 8
 
 /** The state of a running drain. */
@@ -93,7 +93,7 @@ async function advance(drain: Drain): Promise<Waiting | undefined> {
   const ordinary = staying.filter((pod) => !webhooks.some((webhook) => serves(pod, webhook)))
   const holds = await findHolds(api, staying, webhooks)
   const hopeless = [...holds.values()].find(({ kind }) => kind === 'hopeless')
-  if (hopeless) return { reason: hopeless.reason, pauseMs: refusedPauseMs, isFinal: isPatienceOver(drain) }
+  if (hopeless) return { reason: hopeless.reason, pauseMs: refusedPauseMs, isFinal: hasHoldTimedOut(drain) }
 
   // The successors of the other pods need the webhooks.
   const refused = await evictAll(drain, ordinary)
@@ -103,16 +103,16 @@ async function advance(drain: Drain): Promise<Waiting | undefined> {
     return waiting
   }
   const isFree = (pod: LeavingPod): boolean =>
-    !holds.has(pod) || (holds.get(pod)?.kind === 'courtesy' && isPatienceOver(drain))
+    !holds.has(pod) || (holds.get(pod)?.kind === 'courtesy' && hasHoldTimedOut(drain))
   const free = drain.pods.staying.filter(isFree)
   const [hold] = holds.values()
   if (hold && free.length === 0) return { reason: hold.reason }
   return (await evictAll(drain, free)) ?? (await stillTerminating(drain)) ?? hold
 }
 
-function isPatienceOver(drain: Drain): boolean {
+function hasHoldTimedOut(drain: Drain): boolean {
   drain.heldSinceMs ??= drain.nowMs()
-  return drain.nowMs() - drain.heldSinceMs >= webhookPatienceMs
+  return drain.nowMs() - drain.heldSinceMs >= webhookTimeoutMs
 }
 
 /** Whether its kubelet cannot be expected to stop pods. */
@@ -121,7 +121,7 @@ function isLost(drain: Drain, node: Node): boolean {
   drain.unreadySinceMs = isReady(node) ? undefined : (drain.unreadySinceMs ?? nowMs)
   return (
     drain.unreadySinceMs !== undefined &&
-    (drain.isBroken || nowMs - drain.unreadySinceMs >= notReadyPatienceMs)
+    (drain.isBroken || nowMs - drain.unreadySinceMs >= notReadyTimeoutMs)
   )
 }
 
@@ -195,16 +195,16 @@ async function stillTerminating({ api, terminating, nowMs }: Drain): Promise<Wai
 
 const andMore = (count: number): string => (count > 0 ? ` (and ${count} more)` : '')
 
-const takeBack = '`holdfast update cluster` uncordons a node that is meant to stay.'
+const uncordonHint = '`holdfast update cluster` uncordons a node that is meant to stay.'
 
 const notFinished = (node: string, reason: string): HoldfastError =>
   new HoldfastError('drain-not-finished', `Pods are still on ${node}: ${reason}`, {
-    remedy: `Fix that and run the same command again. --drain-timeout allows more time, and --cloudonly skips the drain. ${takeBack}`,
+    remedy: `Fix that and run the same command again. --drain-timeout allows more time, and --cloudonly skips the drain. ${uncordonHint}`,
   })
 
 const interrupted = (node: string, reason: string): HoldfastError =>
   new HoldfastError('interrupted', `Stopped while draining ${node}: ${reason}`, {
-    remedy: `Run the same command again to continue. ${takeBack}`,
+    remedy: `Run the same command again to continue. ${uncordonHint}`,
     exitCode: 130,
   })
 

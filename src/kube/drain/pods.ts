@@ -30,7 +30,7 @@ export async function listLeavingPods(api: DrainApi, node: string): Promise<Leav
   const query = new URLSearchParams({ fieldSelector: `spec.nodeName=${node}`, limit: String(pageSize) })
   for (;;) {
     const { items, next } = await api.list<Pod>(`/api/v1/pods?${query}`)
-    pods.push(...items.filter(hasToLeave).map(essence))
+    pods.push(...items.filter(hasToLeave).map(toLeavingPod))
     if (next === undefined) return pods
     query.set('continue', next)
   }
@@ -51,7 +51,7 @@ const hasToLeave = (pod: Pod): boolean =>
   !pod.metadata?.ownerReferences?.some(({ kind }) => kind === 'DaemonSet') &&
   !hasEnded(pod)
 
-const essence = ({ metadata, spec }: Pod): LeavingPod => ({
+const toLeavingPod = ({ metadata, spec }: Pod): LeavingPod => ({
   name: metadata?.name ?? '',
   namespace: metadata?.namespace ?? '',
   uid: metadata?.uid ?? '',

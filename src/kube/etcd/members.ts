@@ -50,7 +50,7 @@ export interface EtcdMembers {
     progress: (detail: string) => void,
   ): Promise<void>
   /** Disarms the `NOSPACE` alarm if every master's database is well below its quota, for example after the quota was raised. */
-  disarmIfRoomy(): Promise<void>
+  disarmIfBelowQuota(): Promise<void>
   close(): void
 }
 
@@ -175,14 +175,14 @@ export function etcdMembers({ names, identity, masters }: EtcdAccess): EtcdMembe
         if (reason !== undefined) throw notRemoved(seat, reason)
       }
     },
-    async disarmIfRoomy() {
+    async disarmIfBelowQuota() {
       for (const etcd of names) {
         const answers = await ask(etcd)
-        const roomy = answers.filter(
+        const belowQuota = answers.filter(
           ({ machine, status }) => !isNearlyFull(status.dbSizeBytes, machine.quotaBytes?.[etcd] ?? 0),
         )
         const leader = answers.find(leads)?.client
-        if (!leader || roomy.length < (await leader.memberList()).members.length) continue
+        if (!leader || belowQuota.length < (await leader.memberList()).members.length) continue
         await disarmNoSpace(leader)
       }
     },

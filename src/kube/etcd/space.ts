@@ -42,7 +42,7 @@ export async function freeSpace(
   clients: readonly EtcdClient[],
   quotaBytes: number,
   last: LastAttempt = {},
-  tell: (what: string) => void = () => {},
+  report: (what: string) => void = () => {},
 ): Promise<string | undefined> {
   const answering = await answeringAmong(clients)
   const leader = answering.find(({ leads }) => leads)
@@ -67,7 +67,7 @@ export async function freeSpace(
     await client.defragment(timeLimitMs(sizeBytes))
     const { dbSizeBytes } = await client.status()
     const why = isFull ? 'it was full' : 'much of its file was unused'
-    tell(
+    report(
       `defragmented member ${memberId} from ${mebibytes(sizeBytes)} to ${mebibytes(dbSizeBytes)} MiB: ${why}`,
     )
     if (isFull && isNearlyFull(dbSizeBytes, quotaBytes)) {

@@ -78,10 +78,10 @@ export function memberError(member: EtcdMember, { statuses }: EtcdView): string 
   const name = member.name || member.id
   if (member.isLearner) return `${name} is still a learner`
   if (member.name === '') return `${name} has not started`
-  const said = statuses.find(({ status }) => status?.memberId === member.id)
-  if (!said) return `${name} does not answer`
+  const reported = statuses.find(({ status }) => status?.memberId === member.id)
+  if (!reported) return `${name} does not answer`
   // A member can receive from its leader while the leader cannot receive from it.
-  const isAlone = !said.serves && statuses.some(({ serves }) => serves)
+  const isAlone = !reported.serves && statuses.some(({ serves }) => serves)
   return isAlone ? `${name} answers, but serves no linearizable reads` : undefined
 }
 
@@ -118,9 +118,9 @@ export const memberStatuses = (
 ): MemberStatus[] =>
   members.map(({ id, name: seat, isLearner }) => {
     const common = { etcd, seat, id, quotaBytes }
-    const said = statuses.find(({ status }) => status?.memberId === id)
-    if (!said?.status) return { ...common, state: 'silent', errors: [] }
-    const { leaderId, dbSizeBytes: sizeBytes, revision, errors } = said.status
-    const state = isLearner ? 'learner' : !said.serves ? 'stuck' : leaderId === id ? 'leader' : 'follower'
-    return { ...common, state, machine: said.machine.id, sizeBytes, revision, errors }
+    const reported = statuses.find(({ status }) => status?.memberId === id)
+    if (!reported?.status) return { ...common, state: 'silent', errors: [] }
+    const { leaderId, dbSizeBytes: sizeBytes, revision, errors } = reported.status
+    const state = isLearner ? 'learner' : !reported.serves ? 'stuck' : leaderId === id ? 'leader' : 'follower'
+    return { ...common, state, machine: reported.machine.id, sizeBytes, revision, errors }
   })

@@ -79,7 +79,7 @@ export function withDeparted(
 /**
  * Nodes that have no pod range or address yet are left out. If two nodes claim the same range, neither gets a route.
  */
-export function wantedRoutes(
+export function desiredRoutes(
   kind: 'vxlan' | 'routed',
   self: NodeNetwork,
   nodes: readonly NodeNetwork[],
@@ -141,17 +141,17 @@ export interface Uplink {
  */
 export function podNetworkCommands(
   kernel: Kernel,
-  wanted: PodRoutes,
+  desired: PodRoutes,
   uplink: Uplink,
 ): { ip: string[]; bridge: string[] } {
-  const { device } = wanted
+  const { device } = desired
   const found = device && kernel.devices.find(({ ifname }) => ifname === device.name)
   const kept = found && linkOf(found) === linkFor(device, uplink) ? found : undefined
-  const there = leftOf(kernel, device?.name, kept)
-  const entries = entriesFor(wanted, uplink)
-  const routes = difference(there.routes.map(routeLine), entries.routes.map(routeLine))
-  const neighbours = difference(there.neighbours.map(neighbourLine), entries.neighbours.map(neighbourLine))
-  const forwarding = difference(there.forwarding.map(forwardingLine), entries.forwarding.map(forwardingLine))
+  const actual = leftOf(kernel, device?.name, kept)
+  const entries = entriesFor(desired, uplink)
+  const routes = difference(actual.routes.map(routeLine), entries.routes.map(routeLine))
+  const neighbours = difference(actual.neighbours.map(neighbourLine), entries.neighbours.map(neighbourLine))
+  const forwarding = difference(actual.forwarding.map(forwardingLine), entries.forwarding.map(forwardingLine))
   return {
     ip: [
       ...(found && !kept ? [`link del ${found.ifname}`] : []),
@@ -230,12 +230,12 @@ const forwardingLine = ({ mac, ifname, dst }: Kernel['forwarding'][number]): str
 
 /** Compares entries by the commands that would create them. */
 function difference(
-  there: readonly string[],
-  wanted: readonly string[],
+  actual: readonly string[],
+  desired: readonly string[],
 ): { stale: string[]; fresh: string[] } {
-  const [have, want] = [new Set(there), new Set(wanted)]
+  const [have, want] = [new Set(actual), new Set(desired)]
   return {
-    stale: there.filter((line) => !want.has(line)),
-    fresh: wanted.filter((line) => !have.has(line)),
+    stale: actual.filter((line) => !want.has(line)),
+    fresh: desired.filter((line) => !have.has(line)),
   }
 }

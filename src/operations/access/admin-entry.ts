@@ -1,5 +1,5 @@
 import type { Administrator } from '../../control-plane/control-plane.ts'
-import { type AdministratorsOf, administratorsGroup } from '../../kube/api/administrators.ts'
+import { type AdministratorsScope, administratorsGroup } from '../../kube/api/administrators.ts'
 import type { KubeApi } from '../../kube/api/api.ts'
 import { type KubeconfigInput, kubeconfigEntryName } from '../../state/pki/kubeconfig.ts'
 import type { Cluster, Operation } from '../operation.ts'
@@ -66,6 +66,6 @@ export async function exportedEntry(
 export const withAdministrators = (
   operation: Operation,
   cluster: Cluster,
-  action: (place: AdministratorsOf) => Promise<void>,
+  action: (scope: AdministratorsScope) => Promise<void>,
 ): Promise<void> =>
   withAdminApi(cluster, (api) => action({ api, store: operation.store, cluster: cluster.name }))

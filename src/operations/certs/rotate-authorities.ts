@@ -27,7 +27,7 @@ import { clusterMachines } from './certificates.ts'
 import { forgetOldAuthorities, restartMetricsServer } from './forget-old-keys.ts'
 
 /** The title of each stage. */
-export const stageWords: Record<RotationStage, string> = {
+export const stageTitles: Record<RotationStage, string> = {
   trust: 'Create new authorities and trust them, too',
   sign: 'Reissue all certificates with the new authorities',
   retire: 'Stop accepting the old authorities',
@@ -67,7 +67,7 @@ export async function rotateAuthorities(operation: Operation, name: string): Pro
     }
     while (rotation.stage !== 'done') {
       const { stage } = rotation
-      await asStep(operation.report, stage, stageWords[stage], () => carryOut(operation, cluster, stage))
+      await asStep(operation.report, stage, stageTitles[stage], () => carryOut(operation, cluster, stage))
       await refuseLostLock(lock, cluster.name)
       await untilComplete(operation, cluster)
       rotation = await write(nextStage(rotation))
@@ -118,13 +118,13 @@ async function carryOut(operation: Operation, cluster: Cluster, stage: RotationS
     }
   }
   await each([...masters, ...workers], 'Certificates of', async (machine, progress) => {
-    const look = async () => {
+    const observe = async () => {
       const files = await certificatesOn(cloud, machine.id)
       return { missing: missingOn(machine, files, pki), changedMs: changedMs(files) }
     }
-    await follow(cloud, machine, async () => (await look()).missing, progress)
+    await follow(cloud, machine, async () => (await observe()).missing, progress)
     if (machine.role === 'master' && stage !== 'sign') {
-      await restartOlder({ operation, cluster, masters }, machine, restarted, (await look()).changedMs)
+      await restartOlder({ operation, cluster, masters }, machine, restarted, (await observe()).changedMs)
     }
   })
   // Only now do all masters sign with the new authority.
@@ -182,6 +182,6 @@ function missingOn(
   })
   if (old) return `${old[0]} is not renewed yet`
   // Clients that only trust an earlier authority need the cross-signed certificates.
-  const [, ...bridges] = certificatesIn('pki/apiserver.crt')
-  return bridges.join('') === ca.bridgesPem ? undefined : 'pki/apiserver.crt lacks certificates'
+  const [, ...crossSigned] = certificatesIn('pki/apiserver.crt')
+  return crossSigned.join('') === ca.bridgesPem ? undefined : 'pki/apiserver.crt lacks certificates'
 }

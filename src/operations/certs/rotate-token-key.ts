@@ -71,11 +71,11 @@ async function useKeys(
   for (const master of masters) {
     throwIfStopped(operation, cluster.name)
     await asStep(report, master.id, `Keys of ${master.id}`, async (progress) => {
-      const look = () => runTask(cloud, master, 'token-keys')
+      const observe = () => runTask(cloud, master, 'token-keys')
       const missing = async () =>
-        (await look()).publicPem === publicPem ? undefined : 'sa.pub is not written yet'
+        (await observe()).publicPem === publicPem ? undefined : 'sa.pub is not written yet'
       await follow(cloud, master, missing, progress)
-      await restartOlder({ operation, cluster, masters }, master, restarted, (await look()).changedMs)
+      await restartOlder({ operation, cluster, masters }, master, restarted, (await observe()).changedMs)
     })
   }
 }

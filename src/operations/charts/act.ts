@@ -8,7 +8,7 @@ import { refuseDeleted } from '../../state/declared.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { ensureRelease, ensureRemoved } from './apply.ts'
-import { HelmError, helmBinary, helmPlace } from './helm.ts'
+import { HelmError, helmBinary, helmContext } from './helm.ts'
 import type { PlannedCharts } from './plan.ts'
 import { refuseLosses } from './refuse-losses.ts'
 
@@ -18,7 +18,7 @@ export type ActOnChart = (step: ChartStep, progress: (detail: string) => void) =
 const apiWaitMs = 15 * 60_000
 const attempts = 3
 /** Transient errors from an apiserver that is starting or stopping, as in a new cluster. */
-const passing =
+const transient =
   /cluster unreachable|connection (reset|refused)|unexpected EOF|: EOF|GOAWAY|etcdserver: |apiserver is shutting down/i
 
 /** Returns a function that carries out chart steps. It fetches Helm now, unless the steps may turn out to do nothing. */
@@ -29,20 +29,20 @@ export async function openCharts(
   { deletesData }: { deletesData?: boolean | undefined },
 ): Promise<ActOnChart> {
   const { stop } = operation
-  if (!planned.isBlind) await helmBinary(operation)
+  if (!planned.isUnobserved) await helmBinary(operation)
   // The plan may not have reached the API or rendered the chart, and earlier steps change what it renders.
   const refuse = deletesData
     ? undefined
     : (losses: Problem[]): void => refuseLosses(cluster.name, losses, 'That chart was not changed.')
 
   async function attempt({ action, namespace, release: name }: ChartStep): Promise<void> {
-    const place = await helmPlace(operation, cluster, 'helm')
+    const context = await helmContext(operation, cluster, 'helm')
     const act = async (api: KubeApi): Promise<void> => {
-      if (action === 'remove-chart') return ensureRemoved(api, place, namespace, name, refuse)
+      if (action === 'remove-chart') return ensureRemoved(api, context, namespace, name, refuse)
       const charts = planned.resolve((await cluster.cloud.observe(cluster.name)).endpoint)
       const position = charts.findIndex(({ chart }) => releaseId(chart) === releaseId({ namespace, name }))
       const resolved = charts[position]
-      if (resolved) await ensureRelease(api, place, resolved, position, refuse)
+      if (resolved) await ensureRelease(api, context, resolved, position, refuse)
     }
     await withAdminApi(cluster, act, { timeoutMs: admissionTimeoutMs })
   }
@@ -52,7 +52,7 @@ export async function openCharts(
     const isFinal = (error: unknown): boolean =>
       --left === 0 ||
       stop.aborted ||
-      !(error instanceof KubeApiError || (error instanceof HelmError && passing.test(error.message)))
+      !(error instanceof KubeApiError || (error instanceof HelmError && transient.test(error.message)))
     const once = async (): Promise<void> => {
       await untilApiAnswers(operation, cluster, progress)
       progress('Helm is running')

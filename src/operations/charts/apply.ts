@@ -2,7 +2,7 @@ import { HoldfastError, type Problem } from '../../base/errors.ts'
 import { foreignRelease, isUnfinished, type Release, whyOutdated } from '../../core/plan/charts.ts'
 import { isKubeReason, type KubeApi } from '../../kube/api/api.ts'
 import { type Chart, releaseId } from '../../spec/charts/types.ts'
-import { deployRelease, type HelmPlace, removeRelease } from './helm.ts'
+import { deployRelease, type HelmContext, removeRelease } from './helm.ts'
 import type { ResolvedChart } from './inputs.ts'
 import { removalLosses, upgradeLosses } from './losses.ts'
 import { labelsFor, markFailed, readReleases } from './releases.ts'
@@ -20,7 +20,7 @@ const releaseNamed = async (api: KubeApi, id: string): Promise<Release | undefin
  */
 export async function ensureRelease(
   api: KubeApi,
-  place: HelmPlace,
+  context: HelmContext,
   resolved: ResolvedChart,
   position: number,
   refuse: RefuseLosses,
@@ -37,16 +37,16 @@ export async function ensureRelease(
       remedy: 'Name the folder that has Chart.yaml.',
     })
   if (release && isUnfinished(release)) await markFailed(api, release)
-  if (release?.isDeployed) refuse?.(await upgradeLosses(api, place, resolved))
+  if (release?.isDeployed) refuse?.(await upgradeLosses(api, context, resolved))
   await ensureNamespace(api, chart)
   const labels = labelsFor(wanted, position, (release?.revision ?? 0) + 1)
-  await deployRelease(place, resolved, { isDeployed: release?.isDeployed ?? false, labels })
+  await deployRelease(context, resolved, { isDeployed: release?.isDeployed ?? false, labels })
 }
 
 /** Removes a release if it is Holdfast's. Its namespace stays. @throws HelmError */
 export async function ensureRemoved(
   api: KubeApi,
-  place: HelmPlace,
+  context: HelmContext,
   namespace: string,
   name: string,
   refuse: RefuseLosses,
@@ -54,7 +54,7 @@ export async function ensureRemoved(
   const release = await releaseNamed(api, releaseId({ namespace, name }))
   if (!release?.own) return
   refuse?.(await removalLosses(api, release))
-  await removeRelease(place, namespace, name)
+  await removeRelease(context, namespace, name)
 }
 
 /** The pods of presets need the host, which `podSecurity` may forbid elsewhere. */

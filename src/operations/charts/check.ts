@@ -46,7 +46,7 @@ async function chartErrors(api: KubeApi, charts: readonly Chart[]): Promise<stri
     readReleases(api),
     ...workloadKinds.map((kind) => workloadsOf(api, kind)),
   ])
-  const faults = await Promise.all(
+  const problems = await Promise.all(
     charts.map(async (chart) => {
       const release = releases.find((one) => releaseId(one) === releaseId(chart))
       const update = 'Run `holdfast update cluster`'
@@ -63,7 +63,7 @@ async function chartErrors(api: KubeApi, charts: readonly Chart[]): Promise<stri
     }),
   )
   const hasNetwork = charts.some(({ preset }) => preset?.isPodNetwork)
-  return [...faults.flat(), ...(hasNetwork ? await nodesWithoutNetwork(api) : [])]
+  return [...problems.flat(), ...(hasNetwork ? await nodesWithoutNetwork(api) : [])]
 }
 
 /** Calico's pods belong to its operator, not to the release. */

@@ -16,7 +16,7 @@ import { pastProxy } from '../access/proxy.ts'
 import type { Cluster, Operation } from '../operation.ts'
 import { type ResolvedChart, withoutSecrets } from './inputs.ts'
 
-export interface HelmPlace {
+export interface HelmContext {
   /** Fetches Helm if necessary. */
   binary: () => Promise<string>
   /** For the kubeconfig, logins and downloads. It is emptied before and after each use. */
@@ -39,7 +39,7 @@ type Helm = (words: readonly string[], input?: string) => Promise<string>
 
 /** The user's own repositories, plugins and `HELM_` variables have no effect, so every operator gets the same result. */
 async function withHelm<T>(
-  { binary, folder, kubeconfig, env, stop }: HelmPlace,
+  { binary, folder, kubeconfig, env, stop }: HelmContext,
   { timeout, secrets }: { timeout: string; secrets: readonly string[] },
   action: (helm: Helm) => Promise<T>,
 ): Promise<T> {
@@ -68,7 +68,7 @@ async function withHelm<T>(
     return await action((words, input = '') => {
       return runCommand(program, words, { ...options, input }).catch((error: unknown) => {
         throw new HelmError(
-          withoutPasswords(withoutSecrets(saidBy(error), secrets)).slice(0, longestErrorChars),
+          withoutPasswords(withoutSecrets(helmMessage(error), secrets)).slice(0, longestErrorChars),
         )
       })
     })
@@ -78,7 +78,7 @@ async function withHelm<T>(
 }
 
 /** Warnings come before the error. */
-function saidBy(error: unknown): string {
+function helmMessage(error: unknown): string {
   const result = error instanceof HoldfastError && isObject(error.cause) ? error.cause : undefined
   if (!result) return messageOf(error)
   if (result['timedOut']) return 'it did not finish in time'
@@ -117,16 +117,16 @@ async function sourceOf(helm: Helm, folder: string, { chart, password }: Resolve
  * @throws HelmError
  */
 export function deployRelease(
-  place: HelmPlace,
+  context: HelmContext,
   resolved: ResolvedChart,
   { isDeployed, labels }: { isDeployed: boolean; labels: Record<string, string> },
 ): Promise<void> {
   const { name, namespace, wait, timeout = defaultChartTimeout } = resolved.chart
-  return withHelm(place, { timeout, secrets: resolved.secrets }, async (helm) => {
+  return withHelm(context, { timeout, secrets: resolved.secrets }, async (helm) => {
     const words = [
       ...(isDeployed ? ['upgrade', '--reset-values'] : ['install', '--replace']),
       name,
-      ...(await sourceOf(helm, place.folder, resolved)),
+      ...(await sourceOf(helm, context.folder, resolved)),
       `--namespace=${namespace}`,
       `--labels=${Object.entries(labels).map((label) => label.join('='))}`,
       '--values=-',
@@ -150,10 +150,10 @@ export interface Rendered {
  * What an upgrade would apply. The templates can ask the cluster as they would then, but nothing changes.
  * @throws HelmError
  */
-export function renderUpgrade(place: HelmPlace, resolved: ResolvedChart): Promise<Rendered> {
+export function renderUpgrade(context: HelmContext, resolved: ResolvedChart): Promise<Rendered> {
   const { name, namespace } = resolved.chart
-  return withHelm(place, { timeout: defaultChartTimeout, secrets: resolved.secrets }, async (helm) => {
-    const source = await sourceOf(helm, place.folder, resolved)
+  return withHelm(context, { timeout: defaultChartTimeout, secrets: resolved.secrets }, async (helm) => {
+    const source = await sourceOf(helm, context.folder, resolved)
     const flags = [`--namespace=${namespace}`, '--values=-', '--dry-run=server', '--output=json']
     const output = await helm(['upgrade', '--reset-values', name, ...source, ...flags], resolved.values)
     try {
@@ -167,8 +167,8 @@ export function renderUpgrade(place: HelmPlace, resolved: ResolvedChart): Promis
 }
 
 /** @throws HelmError */
-export const removeRelease = (place: HelmPlace, namespace: string, name: string): Promise<void> =>
-  withHelm(place, { timeout: defaultChartTimeout, secrets: [] }, async (helm) => {
+export const removeRelease = (context: HelmContext, namespace: string, name: string): Promise<void> =>
+  withHelm(context, { timeout: defaultChartTimeout, secrets: [] }, async (helm) => {
     // It waits, because an operator that is removed next may have to release finalizers first.
     await helm(['uninstall', name, `--namespace=${namespace}`, '--wait', `--timeout=${defaultChartTimeout}`])
   })
@@ -179,11 +179,11 @@ export const removeRelease = (place: HelmPlace, namespace: string, name: string)
  * @throws HelmError
  */
 export const renderChart = (
-  place: HelmPlace,
+  context: HelmContext,
   release: { name: string; namespace: string; kubernetesVersion: string; values: string },
   source: readonly string[],
 ): Promise<string> =>
-  withHelm(place, { timeout: defaultChartTimeout, secrets: [] }, (helm) => {
+  withHelm(context, { timeout: defaultChartTimeout, secrets: [] }, (helm) => {
     const flags = [
       `--namespace=${release.namespace}`,
       `--kube-version=${release.kubernetesVersion}`,
@@ -196,7 +196,11 @@ export const renderChart = (
   })
 
 /** @param folder its name. The holder of the operation lock uses `helm`; a plan needs one of its own. */
-export async function helmPlace(operation: Operation, cluster: Cluster, folder: string): Promise<HelmPlace> {
+export async function helmContext(
+  operation: Operation,
+  cluster: Cluster,
+  folder: string,
+): Promise<HelmContext> {
   const entry = await adminEntry(cluster)
   return {
     binary: () => helmBinary(operation),

@@ -10,7 +10,7 @@ import { objectGetter, readOwnedClaims } from '../../kube/api/live-objects.ts'
 import { releaseId } from '../../spec/charts/types.ts'
 import { isNetworkPreset } from '../../spec/networking.ts'
 import { valueAt } from '../../spec/value-at.ts'
-import { type HelmPlace, type Rendered, renderUpgrade } from './helm.ts'
+import { type HelmContext, type Rendered, renderUpgrade } from './helm.ts'
 import type { ResolvedChart } from './inputs.ts'
 import { readRendered } from './releases.ts'
 
@@ -45,7 +45,7 @@ export async function removalLosses(api: KubeApi, release: Named): Promise<Probl
  */
 export async function upgradeLosses(
   api: KubeApi,
-  place: HelmPlace,
+  context: HelmContext,
   resolved: ResolvedChart,
 ): Promise<Problem[]> {
   const { chart } = resolved
@@ -60,7 +60,7 @@ export async function upgradeLosses(
   const hasData =
     dataLoss({ objects: all, claims }).length > 0 || all.some(({ kind }) => kind === 'StatefulSet')
   if (!hasData) return []
-  const rendered = await renderUpgrade(place, resolved)
+  const rendered = await renderUpgrade(context, resolved)
   const remaining = objectsIn(rendered.manifest, chart.namespace)
   const remains = (object: NamedObject): boolean => remaining.some((other) => isSameObject(object, other))
   const dropped = await liveOf(

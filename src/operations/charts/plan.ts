@@ -14,7 +14,7 @@ import { readInputs } from '../../state/store/settings.ts'
 import { withAdminApi } from '../access/admin-entry.ts'
 import { type Cluster, type Operation, throwIfStopped } from '../operation.ts'
 import { readReferences } from '../settings/inputs.ts'
-import { helmPlace } from './helm.ts'
+import { helmContext } from './helm.ts'
 import { digestOfFolder, type ResolvedChart, resolveChart } from './inputs.ts'
 import { removalLosses, upgradeLosses } from './losses.ts'
 import { readReleases } from './releases.ts'
@@ -23,7 +23,7 @@ const answerTimeoutMs = 10_000
 
 export interface PlannedCharts extends ChartsPlan {
   /** The API did not answer, so there is a step for every declared chart. */
-  isBlind?: boolean
+  isUnobserved?: boolean
   /** The data that its removals and upgrades delete. `problems` has these too. */
   losses?: Problem[]
   /** With the texts that the plan has read. A new cluster gets its endpoint only after the plan. */
@@ -69,13 +69,13 @@ export async function planCharts(
   ).catch((error: unknown) => {
     if (isTooNew(error)) throw error
     throwIfStopped(operation, cluster.name)
-    const blind = planReleases(wanted, undefined)
+    const unobserved = planReleases(wanted, undefined)
     const unknown = warning(
       'cluster.spec.charts',
       `the releases are unknown, because the API does not answer: ${messageOf(error).split('\n')[0]}`,
       'Charts are installed or upgraded where necessary once it does. None is removed.',
     )
-    return { ...blind, isBlind: true, problems: [...blind.problems, unknown] }
+    return { ...unobserved, isUnobserved: true, problems: [...unobserved.problems, unknown] }
   })
   return { ...plan, problems: [...problems, ...plan.problems], resolve }
 }
@@ -94,8 +94,8 @@ async function findLosses(
     try {
       if (action === 'remove-chart') losses.push(...(await removalLosses(api, { namespace, name })))
       if (action !== 'upgrade-chart' || resolved?.wanted.chartDigest === undefined) continue
-      const place = await helmPlace(operation, cluster, `helm-${randomUUID()}`)
-      losses.push(...(await upgradeLosses(api, place, resolved)))
+      const context = await helmContext(operation, cluster, `helm-${randomUUID()}`)
+      losses.push(...(await upgradeLosses(api, context, resolved)))
     } catch (error) {
       throwIfStopped(operation, cluster.name)
       unchecked.push(

@@ -30,7 +30,7 @@ export interface Subject {
   cluster: Cluster
   drain?: DrainSettings | undefined
   /** The cluster's health when the step was allowed to begin. */
-  seen?: () => Health | undefined
+  lastHealth?: () => Health | undefined
   /** The machines that were broken when the plan was made. */
   broken?: readonly string[]
   /** The whole plan. */
@@ -101,7 +101,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
     if (step.shrink && group) await removeSurplus(at, { group: { ...group, size: group.size - 1 } }, progress)
     return
   }
-  const health = at.seen?.()
+  const health = at.lastHealth?.()
   const { fault, isDown } = health?.machines.find(({ id }) => id === step.machine) ?? {}
   const obstacle = health && whyNoDrain(health)
   if (obstacle === undefined) await drain(at, step.machine, progress)

@@ -128,7 +128,7 @@ async function carryOut(
       operation,
       cluster,
       drain,
-      seen: gate.seen,
+      lastHealth: gate.lastHealth,
       broken: plan.roll.broken,
       steps: plan.steps,
       storeSettings: plan.settings.store,
@@ -155,7 +155,7 @@ async function carryOut(
         validateCluster(operation, cluster, { waitMs: timeoutMs, mustPass: true, withCharts: hasCharts }),
       )
     await pruneSettings(store, plan.settings.declaration, () => cloud.observe(cluster.name))
-    return drain.cloudOnly === true || (gate.seen()?.failing.length ?? 0) > 0
+    return drain.cloudOnly === true || (gate.lastHealth()?.failing.length ?? 0) > 0
   })
 }
 

@@ -48,10 +48,10 @@ export async function unkeptData(operation: Operation, cluster: string): Promise
   })
   // Existing hosts keep their disks.
   if (!declared || declared.declaration.cluster.spec.hosts) return []
-  const seen = await observeOrRefusal(await cloudOf(operation, cluster), cluster)
-  return seen instanceof HoldfastError
+  const observed = await observeOrRefusal(await cloudOf(operation, cluster), cluster)
+  return observed instanceof HoldfastError
     ? []
-    : lossWarnings(await clusterOf(operation, declared), seen.machines)
+    : lossWarnings(await clusterOf(operation, declared), observed.machines)
 }
 
 async function deletionSteps(
@@ -107,9 +107,9 @@ async function observeOwn(
   cloud: Cloud,
   cluster: string,
 ): Promise<Inventory | undefined> {
-  const seen = await observeOrRefusal(cloud, cluster)
-  if (!(seen instanceof HoldfastError)) return seen
-  const message = `${seen.message}: they stay, and only the declaration of ${cluster} in this store is deleted`
+  const observed = await observeOrRefusal(cloud, cluster)
+  if (!(observed instanceof HoldfastError)) return observed
+  const message = `${observed.message}: they stay, and only the declaration of ${cluster} in this store is deleted`
   operation.report({ type: 'note', message })
   return undefined
 }

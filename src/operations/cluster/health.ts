@@ -89,42 +89,42 @@ export interface Gate {
    */
   pass(next: readonly PlanStep[] | 'end', timeoutMs: number): Promise<void>
   /** The observation that let the last steps begin. */
-  seen(): Health | undefined
+  lastHealth(): Health | undefined
 }
 
 export function openGate(operation: Operation, cluster: Cluster, begun: Roll): Gate {
   const { cloud } = cluster
   let roll = begun
-  let seen: Health | undefined
+  let lastHealth: Health | undefined
 
-  async function look(context: CheckContext, next: readonly PlanStep[] | 'end'): Promise<Obstacle[]> {
+  async function observe(context: CheckContext, next: readonly PlanStep[] | 'end'): Promise<Obstacle[]> {
     const health = await observeHealth(context).catch(messageOf)
     if (typeof health === 'string') return [{ title: 'The cloud answers', reason: health }]
-    seen = health
+    lastHealth = health
     roll = afterObservation(roll, health)
     // Agents cannot be relied on for this, because no new master becomes a node during the alarm. If it fails, the next
     // poll tries again.
     if (roll.tookMaster && Object.values(health.etcd).some(({ alarm }) => alarm === 'NOSPACE'))
-      await withEtcdMembers(cluster, (etcd) => etcd.disarmIfRoomy()).catch(() => {})
+      await withEtcdMembers(cluster, (etcd) => etcd.disarmIfBelowQuota()).catch(() => {})
     return obstacles(roll, health, next)
   }
 
   return {
-    seen: () => seen,
+    lastHealth: () => lastHealth,
     async pass(next, timeoutMs) {
       const deadline = performance.now() + timeoutMs
       let healedByMs: number | undefined
       const isHealing = (): boolean => {
-        if (next !== 'end' || !seen || !mayHeal(roll, seen)) return false
+        if (next !== 'end' || !lastHealth || !mayHeal(roll, lastHealth)) return false
         healedByMs ??= Math.min(performance.now() + healWithinMs, deadline - slowPauseMs)
         return performance.now() < healedByMs
       }
       await withContext(cluster, async (context) => {
         const results = async (): Promise<CheckResult[]> => {
-          const found = await look(context, next)
+          const found = await observe(context, next)
           const final = found.find(({ isFinal }) => isFinal)
           if (final) throw cannotStart(cluster, final)
-          const awaited = found.length === 0 && isHealing() ? (seen?.failing ?? []) : found
+          const awaited = found.length === 0 && isHealing() ? (lastHealth?.failing ?? []) : found
           return awaited.map((one) => ({ name: 'roll', ...one, ok: false }))
         }
         await waitForResults(results, {
@@ -143,8 +143,9 @@ export function openGate(operation: Operation, cluster: Cluster, begun: Roll): G
             : next.flatMap((step) =>
                 step.action === 'replace-machine' && step.role === 'master' ? step.machine : [],
               )
-        if (!seen || !roll.isTrial || roll.cloudOnly || taken.every((id) => roll.broken.includes(id))) return
-        const failure = await tryControllers({ cloud, report: operation.report }, context, seen)
+        if (!lastHealth || !roll.isTrial || roll.cloudOnly || taken.every((id) => roll.broken.includes(id)))
+          return
+        const failure = await tryControllers({ cloud, report: operation.report }, context, lastHealth)
         if (failure)
           throw cannotStart(cluster, { title: `Machine ${failure.machine} does not work`, ...failure })
       })

@@ -11,12 +11,12 @@ import type { Cluster } from '../operation.ts'
 
 const answerTimeoutMs = 10_000
 
-type Doomed = Pick<Machine, 'id' | 'userData'> & { group?: string }
+type RemovedMachine = Pick<Machine, 'id' | 'userData'> & { group?: string }
 
 /** Describes, for each machine, the data that its termination would delete. Machines without such data are left out. */
 export async function readLosses(
   cluster: Cluster,
-  machines: readonly Doomed[],
+  machines: readonly RemovedMachine[],
   groups: readonly InstanceGroupSpec[] = cluster.declaration.groups,
 ): Promise<Map<string, string>> {
   if (machines.length === 0) return new Map()
@@ -34,7 +34,7 @@ export async function readLosses(
 /** Names the data that is deleted with these machines. The user asked to remove them, so these are only warnings. */
 export async function lossWarnings(
   cluster: Cluster,
-  machines: readonly Doomed[],
+  machines: readonly RemovedMachine[],
   groups?: readonly InstanceGroupSpec[],
 ): Promise<Problem[]> {
   const losses = await readLosses(cluster, machines, groups)

@@ -86,7 +86,7 @@ async function resume(host: Host): Promise<void> {
 /** Each process holds the Lease under a new name that begins with its host's. */
 async function leads(context: CheckContext, hostname: string): Promise<boolean> {
   const holders = new Set<string>()
-  const look = async (): Promise<'leads' | 'crashed' | undefined> => {
+  const observe = async (): Promise<'leads' | 'crashed' | undefined> => {
     context.nextRound()
     const leases = await context.objects<Lease>(systemLeases).catch(() => [])
     const {
@@ -98,5 +98,5 @@ async function leads(context: CheckContext, hostname: string): Promise<boolean> 
     if (holders.add(holderIdentity).size > 1) return 'crashed'
     return Date.parse(renewTime) - Date.parse(acquireTime) >= provenAfterMs ? 'leads' : undefined
   }
-  return (await until(look, { timeoutMs, everyMs: 1_000 })) === 'leads'
+  return (await until(observe, { timeoutMs, everyMs: 1_000 })) === 'leads'
 }

@@ -39,7 +39,7 @@ export async function up(
   await checkKubeconfig(operation)
   await checkWritable(operation.store)
   let wasDeclared = existing !== undefined
-  const look = async () => {
+  const onPoll = async () => {
     wasDeclared ||= (await operation.store.get(keys.clusterSpec(cluster))) !== undefined
   }
   const bringUp = async () => {
@@ -60,7 +60,7 @@ export async function up(
       throw await withWhatIsKept(operation, cluster, error)
     }
   }
-  return withUpLock(operation, cluster, bringUp, look)
+  return withUpLock(operation, cluster, bringUp, onPoll)
 }
 
 /**

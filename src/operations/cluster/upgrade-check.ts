@@ -24,7 +24,7 @@ const deprecatedApis = (metrics: string): DeprecatedApi[] =>
   })
 
 /** A few examples are enough. */
-const mostNames = 5
+const maxNames = 5
 
 /**
  * Finds reasons against an upgrade: clients of APIs that the new version removes, unless `force` is set, and etcd
@@ -82,5 +82,5 @@ async function writtenThrough(api: KubeApi, version: string, resource: string): 
       const name = [metadata?.namespace, metadata?.name].filter(Boolean).join('/')
       return entry ? [`${name} (${entry.manager ?? 'unknown client'})`] : []
     })
-    .slice(0, mostNames)
+    .slice(0, maxNames)
 }

@@ -48,11 +48,11 @@ export async function validateCluster(
   const charts = (options.withCharts ?? options.withAddons) ? chartsOf(declaration) : []
   if (charts.length === 0) return results
   const { checkCharts } = await import('../charts/check.ts')
-  const look = async () => [await checkCharts(cluster, charts)]
-  const first = await look()
+  const runChartsCheck = async () => [await checkCharts(cluster, charts)]
+  const first = await runChartsCheck()
   if (isOnce || first.every(({ ok }) => ok)) return [...results, ...first]
   const { waitForResults } = await import('../../control-plane/checks/run.ts')
-  const last = await waitForResults(look, { ...rest(), pauseMs: chartsPauseMs })
+  const last = await waitForResults(runChartsCheck, { ...rest(), pauseMs: chartsPauseMs })
   // Some checks pass while there is no pod network.
   const hasNewNetwork = last.every(({ ok }) => ok) && charts.some(({ preset }) => preset?.isPodNetwork)
   return [...(hasNewNetwork ? await check(rest()) : results), ...last]

@@ -2,7 +2,7 @@ import { stoppedFolder } from '../../base/constants.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { type ComponentName, planChange, unitNames } from '../../core/quorum/components.ts'
 import { type ComponentStatus, probeMachine } from './observe.ts'
-import type { Place } from './place.ts'
+import type { Targets } from './targets.ts'
 
 export type ComponentAction = 'stop' | 'start' | 'restart'
 
@@ -35,12 +35,12 @@ const isUnit = (name: ComponentName): boolean => unitNames.includes(name)
  * @throws HoldfastError `component-not-changed`.
  */
 export async function changeMachine(
-  place: Pick<Place, 'cloud' | 'agents'>,
+  targets: Pick<Targets, 'cloud' | 'agents'>,
   action: ComponentAction,
   change: MachineChange,
 ): Promise<ChangedComponent[]> {
   const { machine, own, wanted } = change
-  if (action !== 'stop') return changeTogether(place, action, change)
+  if (action !== 'stop') return changeTogether(targets, action, change)
   const pods = wanted.filter((name) => !isUnit(name))
   const units = wanted.filter(isUnit)
   if (pods.length > 0 && !own.some(({ component, ready }) => component === 'containerd' && ready)) {
@@ -53,9 +53,9 @@ export async function changeMachine(
     )
   }
   // Containers stop before the programs that run them.
-  const ended = pods.length > 0 ? await changeTogether(place, action, { ...change, wanted: pods }) : []
+  const ended = pods.length > 0 ? await changeTogether(targets, action, { ...change, wanted: pods }) : []
   return units.length > 0
-    ? [...ended, ...(await changeTogether(place, action, { ...change, wanted: units }))]
+    ? [...ended, ...(await changeTogether(targets, action, { ...change, wanted: units }))]
     : ended
 }
 
@@ -69,7 +69,7 @@ sync .
 [ -z "$5" ] || systemctl "$4" $5`
 
 async function changeTogether(
-  place: Pick<Place, 'cloud' | 'agents'>,
+  targets: Pick<Targets, 'cloud' | 'agents'>,
   action: ComponentAction,
   { machine, own, stopped, wanted }: MachineChange,
 ): Promise<ChangedComponent[]> {
@@ -79,10 +79,10 @@ async function changeTogether(
   if (action === 'start' && units.includes('containerd')) units.push('kubelet')
   const restarts = action === 'restart'
   const marks = restarts ? mark.filter((name) => !isUnit(name)).map((name) => `${name}.restart`) : mark
-  const host = await place.cloud.host(machine)
+  const host = await targets.cloud.host(machine)
   const words = [stoppedFolder, unmark.join(' '), marks.join(' '), action, units.join(' ')]
   await host.run(['sh', '-c', changeScript, 'sh', ...words])
-  await place.agents.followMarks(machine)
+  await targets.agents.followMarks(machine)
 
   const former = own.filter(({ component }) => restarts && awaited.includes(component))
   const until = {
@@ -90,7 +90,7 @@ async function changeTogether(
     timeoutMs: action === 'stop' ? endTimeoutMs : readyTimeoutMs,
     not: former.flatMap(({ pid }) => pid ?? []),
   }
-  const probed = await probeMachine(place.agents, machine, awaited, until)
+  const probed = await probeMachine(targets.agents, machine, awaited, until)
   const late = probed.find(({ ms }) => ms === undefined)
   if (late) {
     const what = action === 'stop' ? 'still runs' : `is not ready${late.why ? ` (${late.why})` : ''}`

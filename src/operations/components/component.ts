@@ -15,7 +15,7 @@ import { type Cluster, type Operation, openCluster, throwIfStopped } from '../op
 import { changeIfPresent } from '../records.ts'
 import { type ChangedComponent, type ComponentAction, changeMachine } from './change.ts'
 import { componentsOf, observeComponents, observedMasters } from './observe.ts'
-import type { Place } from './place.ts'
+import type { Targets } from './targets.ts'
 
 export interface ChangeOptions {
   /** If empty: everything that was stopped on purpose. */
@@ -34,32 +34,32 @@ const balancedTimeoutMs = 30_000
  */
 export async function changeComponents(
   operation: Operation,
-  place: Place,
+  targets: Targets,
   action: ComponentAction,
   options: ChangeOptions,
 ): Promise<ChangedComponent[]> {
-  refuseLegacyAgents(place.chosen, 'stop and start components')
-  const run = () => changeInTurn(operation, place, action, options)
+  refuseLegacyAgents(targets.chosen, 'stop and start components')
+  const run = () => changeInTurn(operation, targets, action, options)
   // Two commands at once could each stop a member. Starting is harmless, and must work without the state store.
-  return action === 'start' || options.force ? run() : withOperationLock(operation, place.cluster, run)
+  return action === 'start' || options.force ? run() : withOperationLock(operation, targets.cluster, run)
 }
 
 /** The same for an operation that holds the lock already. */
 async function changeInTurn(
   operation: Operation,
-  place: Place,
+  targets: Targets,
   action: ComponentAction,
   options: ChangeOptions,
 ): Promise<ChangedComponent[]> {
-  const { cluster, chosen } = place
+  const { cluster, chosen } = targets
   const rounds = options.rolling ? chosen.map((machine) => [machine]) : [chosen]
   const changed: ChangedComponent[] = []
   for (const machines of rounds) {
     throwIfStopped(operation, cluster)
-    if (options.rolling && action === 'restart') await handOver(operation, place, machines, options.names)
-    const now = await changeRound(operation, place, machines, action, options)
+    if (options.rolling && action === 'restart') await handOver(operation, targets, machines, options.names)
+    const now = await changeRound(operation, targets, machines, action, options)
     changed.push(...now)
-    if (options.rolling) await untilBalanced(place, now)
+    if (options.rolling) await untilBalanced(targets, now)
   }
   return changed
 }
@@ -67,7 +67,7 @@ async function changeInTurn(
 /** While a leader restarts, every write waits for an election. If it cannot transfer its leadership, it restarts anyway. */
 async function handOver(
   operation: Operation,
-  { cluster }: Place,
+  { cluster }: Targets,
   machines: readonly Machine[],
   names: readonly ComponentName[],
 ): Promise<void> {
@@ -82,15 +82,15 @@ async function handOver(
 /** Changes all of these machines at the same time. */
 async function changeRound(
   operation: Operation,
-  { cloud, agents, cluster, masters }: Place,
+  { cloud, agents, cluster, masters }: Targets,
   machines: readonly Machine[],
   action: ComponentAction,
   { names, force }: ChangeOptions,
 ): Promise<ChangedComponent[]> {
   const workers = machines.filter(({ role }) => role !== 'master')
-  const seen = await observeComponents(agents, [...masters, ...workers])
+  const observed = await observeComponents(agents, [...masters, ...workers])
   const changes = machines.flatMap((machine) => {
-    const own = seen.filter((one) => one.machine === machine.id)
+    const own = observed.filter((one) => one.machine === machine.id)
     const stopped = own.filter(({ isStopped }) => isStopped).map(({ component }) => component)
     const wanted =
       names.length > 0 ? componentsOf(agents, machine).filter((name) => names.includes(name)) : stopped
@@ -100,7 +100,7 @@ async function changeRound(
     const stops = changes.flatMap(({ machine, wanted }) =>
       wanted.map((component) => ({ machine, component })),
     )
-    const answer = mayStop(observedMasters(masters, seen), stops)
+    const answer = mayStop(observedMasters(masters, observed), stops)
     if (!answer.may) throw refused(action, answer.reason, changes.length > 1)
   }
   const changed = await Promise.all(
@@ -139,7 +139,10 @@ const refused = (action: 'stop' | 'restart', reason: string, several: boolean): 
   )
 
 /** Waits until the load balancer uses these apiservers again, before the next master is restarted. */
-async function untilBalanced({ cloud, cluster }: Place, changed: readonly ChangedComponent[]): Promise<void> {
+async function untilBalanced(
+  { cloud, cluster }: Targets,
+  changed: readonly ChangedComponent[],
+): Promise<void> {
   const apiservers = changed.filter(({ component }) => component === 'kube-apiserver')
   const names = await untilClear(
     async () => {
@@ -162,12 +165,12 @@ export async function restartOlder(
   names: readonly ComponentName[],
   changedMs: number,
 ): Promise<void> {
-  const seen = await observeComponents(cluster.provider, [master])
-  const older = seen.filter(
+  const observed = await observeComponents(cluster.provider, [master])
+  const older = observed.filter(
     ({ component, since }) => names.includes(component) && since && Date.parse(since) < changedMs,
   )
   if (older.length === 0) return
-  const place = {
+  const targets = {
     cloud: cluster.cloud,
     agents: cluster.provider,
     cluster: cluster.name,
@@ -176,7 +179,7 @@ export async function restartOlder(
   }
   // With fewer masters, nothing can restart without an interruption.
   const force = masters.length < 3
-  await changeInTurn(operation, place, 'restart', {
+  await changeInTurn(operation, targets, 'restart', {
     names: older.map(({ component }) => component),
     rolling: true,
     force,

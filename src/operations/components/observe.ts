@@ -95,7 +95,7 @@ export async function observeComponents(
   agents: MachineAgents,
   machines: readonly Machine[],
 ): Promise<ComponentStatus[]> {
-  const seen = await Promise.all(
+  const observed = await Promise.all(
     machines.map(async (machine) => {
       const components = componentsOf(agents, machine)
       try {
@@ -114,7 +114,7 @@ export async function observeComponents(
       }
     }),
   )
-  return seen.flat()
+  return observed.flat()
 }
 
 function statusOf(

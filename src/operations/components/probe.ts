@@ -149,14 +149,14 @@ async function describeUnit({ name }: ComponentFacts): Promise<Partial<Probed>> 
 async function describePod({ name, metrics }: ComponentFacts): Promise<Partial<Probed>> {
   const log = newestLog(podOf(name))
   const version = /image"?: "?[^\s"]+:v?(\d+\.\d+\.\d+)/.exec(manifestOf(podOf(name)))?.[1]
-  const said = metrics ? (await ask(metrics)).text : undefined
+  const metricsText = metrics ? (await ask(metrics)).text : undefined
   const elects = name !== 'kube-apiserver'
-  const leads = said === undefined ? /successfully acquired lease/i.test(log?.text() ?? '') : undefined
+  const leads = metricsText === undefined ? /successfully acquired lease/i.test(log?.text() ?? '') : undefined
   return {
     ...(log ? { restarts: log.restarts } : {}),
     ...(version ? { version } : {}),
-    ...(elects ? { leads: leads ?? /^etcd_server_is_leader 1$/m.test(said ?? '') } : {}),
-    ...(said ? membership(said) : {}),
+    ...(elects ? { leads: leads ?? /^etcd_server_is_leader 1$/m.test(metricsText ?? '') } : {}),
+    ...(metricsText ? membership(metricsText) : {}),
   }
 }
 

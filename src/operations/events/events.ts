@@ -58,19 +58,19 @@ export async function* followEvents(
 ): AsyncGenerator<ClusterEvent[]> {
   const { cloud } = await openCluster(operation, cluster)
   const pauseMs = cloud.limits.isSlow ? everyMs.slow : everyMs.fast
-  let seen = new Set<string>()
-  let isAway = false
+  let yielded = new Set<string>()
+  let isStoreDown = false
   while (!operation.stop.aborted) {
     try {
       const events = await listEvents(operation, cluster, options)
-      const news = events.filter((event) => !seen.has(JSON.stringify(event)))
-      seen = new Set(events.map((event) => JSON.stringify(event)))
-      isAway = false
+      const news = events.filter((event) => !yielded.has(JSON.stringify(event)))
+      yielded = new Set(events.map((event) => JSON.stringify(event)))
+      isStoreDown = false
       if (news.length > 0) yield news
     } catch (error) {
       if (!(error instanceof StoreUnavailableError)) throw error
-      if (!isAway) operation.report({ type: 'warning', message: `${error.message}. Trying again.` })
-      isAway = true
+      if (!isStoreDown) operation.report({ type: 'warning', message: `${error.message}. Trying again.` })
+      isStoreDown = true
     }
     await sleep(pauseMs, undefined, { signal: operation.stop }).catch(() => {})
   }

@@ -38,15 +38,15 @@ export interface AdoptOptions {
 export async function adoptCluster(
   operation: Operation,
   options: AdoptOptions,
-): Promise<{ cluster: string; seen: ObservedCluster }> {
+): Promise<{ cluster: string; observed: ObservedCluster }> {
   const { address, ssh, addresses: given = {} } = options
   const { store, report } = operation
   await checkWritable(store)
   if (options.cluster !== undefined) await refuseOtherCluster(operation, options.cluster)
   const entry: HostSpec = { name: address, address, role: 'master', ...ssh }
   const facts = await readMaster(operation, entry, options)
-  const told = facts.settings && clusterIn(facts.settings)
-  const cluster = options.cluster ?? told?.metadata.name ?? 'kubernetes'
+  const recorded = facts.settings && clusterIn(facts.settings)
+  const cluster = options.cluster ?? recorded?.metadata.name ?? 'kubernetes'
   await refuseOtherCluster(operation, cluster)
   const nodes = await listNodes(await openAccess(cluster, [entry], operation).api())
   const unknown = Object.keys(given).find((name) => !nodes.some((node) => nameOf(node) === name))
@@ -58,16 +58,16 @@ export async function adoptCluster(
     )
   const former = [
     ...((await tryReadDeclared(store, cluster).catch(() => undefined))?.declaration.cluster.spec.hosts ?? []),
-    ...(told?.spec.hosts ?? []),
+    ...(recorded?.spec.hosts ?? []),
   ]
   const entryNode = facts.nodeName ?? facts.hostname
   const logins = await findLogins(nodes, { entry: { address, ...ssh }, entryNode, given, former }, operation)
-  const seen = await openAccess(
+  const observed = await openAccess(
     cluster,
     logins.some(({ role }) => role === 'master') ? logins : [entry, ...logins],
     operation,
   ).observe()
-  const problems = adoptionProblems(seen)
+  const problems = adoptionProblems(observed)
   if (problems.some(({ severity }) => severity === 'error'))
     throw new InvalidInputError('Holdfast cannot manage this cluster', problems, 'Nothing was changed.')
   for (const { message, remedy } of problems) report({ type: 'warning', message: `${message}. ${remedy}` })
@@ -77,10 +77,10 @@ export async function adoptCluster(
       type: 'note',
       message: `SSH reaches ${detours.join(', ')} only through another host. While that is down, Holdfast cannot reach them.`,
     })
-  const destination = settingsIn(seen)?.destination
+  const destination = settingsIn(observed)?.destination
   if (destination) await store.put(keys.backupDestination(cluster), destination)
-  await store.put(keys.clusterSpec(cluster), writeCluster(declarationOf(cluster, seen, logins)))
-  return { cluster, seen }
+  await store.put(keys.clusterSpec(cluster), writeCluster(declarationOf(cluster, observed, logins)))
+  return { cluster, observed }
 }
 
 async function refuseOtherCluster({ store }: Operation, cluster: string): Promise<void> {

@@ -43,12 +43,12 @@ export async function convertCluster(
       const { hosts = [], balancer } = declared.declaration.cluster.spec
       // An unfinished conversion keeps its record, even if it continues with other masters.
       if (steps.length === 0 || (await readConversion(store, cluster))?.isFinished === false) return
-      const seen = await (await kubeadmOnHosts(operation))
+      const observed = await (await kubeadmOnHosts(operation))
         .access(declared.declaration.cluster)
         .observe()
         .catch(() => undefined)
       const masters = mastersAmong(hosts).map(({ name }) => name)
-      await write({ masters, balancer, isFinished: false, original: seen && originalOf(seen) })
+      await write({ masters, balancer, isFinished: false, original: observed && originalOf(observed) })
     },
   })
   const record = options.carryOut ? await readConversion(store, cluster) : undefined
@@ -105,8 +105,8 @@ async function undoFirst(
     const wanted = change(declaration).cluster
     const masters = mastersAmong(wanted.spec.hosts ?? []).map(({ name }) => name)
     const access = kubeadm.access(wanted)
-    const seen = await access.observe()
-    const { nodes } = seen
+    const observed = await access.observe()
+    const { nodes } = observed
     const steps = planUndo(nodes, masters)
     return {
       cluster,
@@ -114,14 +114,14 @@ async function undoFirst(
       quorum: simulateQuorum(steps, await cloud.observe(cluster)),
       problems: [
         ...undoProblems(nodes, masters),
-        ...(nodesIn(steps, 'restore-etcd').length > 0 ? copiedManifests(seen) : []),
-        ...(await clientProblems(access, seen, {
+        ...(nodesIn(steps, 'restore-etcd').length > 0 ? copiedManifests(observed) : []),
+        ...(await clientProblems(access, observed, {
           masters,
           shared: undefined,
           balanced: [],
           kubeconfigs: 'former',
         })),
-        ...(await retirementProblems(access.hostOf, seen, nodesIn(steps, 'undo-master'))),
+        ...(await retirementProblems(access.hostOf, observed, nodesIn(steps, 'undo-master'))),
       ],
     }
   }

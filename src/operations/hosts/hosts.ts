@@ -65,7 +65,7 @@ export async function removeHost(
       exitCode: 2,
     })
   const access = openAccess(cluster, hosts, operation)
-  const why = await silence(access, hosts, name)
+  const why = await whyUnreachable(access, hosts, name)
   if (isGone && why === undefined)
     throw new HoldfastError('host-answers', `${name} answers, so it is not gone`, {
       remedy: `Remove it with \`holdfast host reset ${name}\`.`,
@@ -124,7 +124,7 @@ async function clusterWith(
 }
 
 /** Why a host does not answer; undefined if it does. */
-async function silence(
+async function whyUnreachable(
   { hostOf }: Access,
   hosts: readonly HostSpec[],
   name: string,
@@ -164,7 +164,8 @@ async function mastersWithout(
   if (successor !== undefined) return [...staying, successor]
   if (staying.length % 2 === 1) return staying
   for (const { name: worker, role } of hosts)
-    if (role !== 'master' && (await silence(access, hosts, worker)) === undefined) return [...staying, worker]
+    if (role !== 'master' && (await whyUnreachable(access, hosts, worker)) === undefined)
+      return [...staying, worker]
   throw new HoldfastError('host-needed', `${name} is a master, and no worker can take its place`, {
     remedy:
       staying.length > 0

@@ -80,8 +80,8 @@ export async function exportImage(image: string, target: string): Promise<void> 
 
 /** The last output of a program, without its command line. */
 export function reasonOf(error: unknown): string {
-  const said = error instanceof HostCommandError ? error.stderr.trim().split('\n').at(-1) : undefined
-  return said?.replace(/^(ctr|Error): /, '') || messageOf(error)
+  const lastLine = error instanceof HostCommandError ? error.stderr.trim().split('\n').at(-1) : undefined
+  return lastLine?.replace(/^(ctr|Error): /, '') || messageOf(error)
 }
 
 /**

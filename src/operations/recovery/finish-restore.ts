@@ -140,10 +140,10 @@ async function onceItAnswers(
       await api.get('/api/v1/namespaces/kube-system')
       await action(api)
     })
-  const patience = { timeoutMs: 2 * timeLimitMs(sizeBytes), everyMs: askEveryMs }
+  const waitOptions = { timeoutMs: 2 * timeLimitMs(sizeBytes), everyMs: askEveryMs }
   const isFinal = (error: unknown): boolean =>
     operation.stop.aborted || (error instanceof HoldfastError && error.code === 'cluster-incomplete')
-  await retry(attempt, patience, isFinal).catch((error: unknown) => {
+  await retry(attempt, waitOptions, isFinal).catch((error: unknown) => {
     throwIfStopped(operation, cluster.name)
     if (isFinal(error)) throw error
     throw new HoldfastError(

@@ -123,12 +123,12 @@ function inVersion(declaration: Declaration, asked: string | undefined): Declara
   const wanted = asked ?? had
   const [major, minor] = versionNumbers(had)
   const fitting = [minorOf(had), `${major}.${minor + 1}`]
-  const fault = versionError(wanted)
-  if (!fault && fitting.includes(minorOf(wanted))) return withVersion(declaration, wanted)
+  const problem = versionError(wanted)
+  if (!problem && fitting.includes(minorOf(wanted))) return withVersion(declaration, wanted)
   const offered = fitting.filter((one) => !versionError(`${one}.0`))
   throw new HoldfastError(
     'kubernetes-version-unsupported',
-    `The backup is from Kubernetes ${had}, and ${fault?.message ?? `${wanted} cannot read its data`}`,
+    `The backup is from Kubernetes ${had}, and ${problem?.message ?? `${wanted} cannot read its data`}`,
     {
       remedy:
         offered.length > 0
@@ -154,10 +154,10 @@ function bucketOf(
   }
   if (cluster === undefined)
     throw new InvalidInputError(`${folder} may have several clusters`, [], 'Choose one with --name.')
-  const fault = endpoint === undefined ? undefined : endpointError(endpoint)
-  if (fault)
+  const problem = endpoint === undefined ? undefined : endpointError(endpoint)
+  if (problem)
     throw new InvalidInputError(
-      `--endpoint is wrong: ${fault}`,
+      `--endpoint is wrong: ${problem}`,
       [],
       'Write it like https://s3.example.com:9000.',
     )

@@ -29,7 +29,7 @@ export async function surveyData(
   return controlPlane.surveyData({
     ...question,
     backups,
-    asStep: (look) => asStep(operation.report, 'left', `Look for what is left of ${cluster.name}`, look),
+    asStep: (action) => asStep(operation.report, 'left', `Look for what is left of ${cluster.name}`, action),
   })
 }
 

@@ -20,25 +20,29 @@ export async function recoverCluster(
     from: string | undefined
     gone?: readonly string[] | undefined
     keyFile?: string | undefined
-    show: (left: DataSurvey) => void
+    show: (survey: DataSurvey) => void
   },
 ): Promise<void> {
   const { cluster, restored } = await withLockedCluster(operation, name, async (cluster, lock) => {
-    const left = await surveyData(operation, cluster, { chosen: options.from, gone: options.gone })
-    options.show(left)
+    const survey = await surveyData(operation, cluster, { chosen: options.from, gone: options.gone })
+    options.show(survey)
     // A restore that was killed early changed nothing, but left the agents paused.
-    if (!left.etcds.some(isLost)) await left.resume()
-    await forgetFailedAttempt(operation, left)
-    await refuseIfNeedless(operation, left, options.from)
-    const rebuild = () => rebuildEtcd(operation, cluster, left, lock, options)
+    if (!survey.etcds.some(isLost)) await survey.resume()
+    await forgetFailedAttempt(operation, survey)
+    await refuseIfNeedless(operation, survey, options.from)
+    const rebuild = () => rebuildEtcd(operation, cluster, survey, lock, options)
     return { cluster, restored: await journalled(operation.store, name, 'recover', rebuild) }
   })
   await finishRestore(operation, cluster, restored)
 }
 
 /** @throws HoldfastError if there is nothing to recover, or nothing to recover from. */
-export async function refuseIfNeedless(operation: Operation, left: DataSurvey, from?: string): Promise<void> {
-  const { cluster, etcds } = left
+export async function refuseIfNeedless(
+  operation: Operation,
+  survey: DataSurvey,
+  from?: string,
+): Promise<void> {
+  const { cluster, etcds } = survey
   if (from !== undefined && !etcds.some(({ copies }) => copies.some(({ where }) => where === from))) {
     throw new HoldfastError('copy-not-found', `Nothing of ${cluster} is left in ${from}`, {
       remedy: `\`holdfast recover ${cluster}\` lists what is left.`,
@@ -52,9 +56,9 @@ export async function refuseIfNeedless(operation: Operation, left: DataSurvey, f
         'Attach a volume of one of its masters again, or restore a backup with `holdfast etcd restore`.',
     })
   }
-  refuseRivals(left)
+  refuseRivals(survey)
   if (etcds.some(({ decision }) => decision.do === 'rebuild' || decision.do === 'finish')) return
-  if (from === undefined && (await readUnfinished(operation, left)))
+  if (from === undefined && (await readUnfinished(operation, survey)))
     return operation.report({
       type: 'note',
       message: 'etcd has a quorum, but the last restore or recovery has not finished.',

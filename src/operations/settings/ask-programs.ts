@@ -161,7 +161,7 @@ interface Refusal {
 }
 
 /** @returns the program's stderr, if it exited with an error */
-async function complaintOf(words: readonly [string, ...string[]]): Promise<string | undefined> {
+async function errorOutputOf(words: readonly [string, ...string[]]): Promise<string | undefined> {
   try {
     await localHost().run(words, { timeoutMs })
     return undefined
@@ -172,9 +172,9 @@ async function complaintOf(words: readonly [string, ...string[]]): Promise<strin
 }
 
 async function judgeFlag(program: string, { name, value }: Arg): Promise<Refusal | undefined> {
-  const complaint = await complaintOf([program, `--${name}=${value}`, '--version'])
-  if (complaint === undefined) return undefined
-  const words = decisiveLine(complaint.split('\n')).replace(/^Error: |^failed to parse kubelet flag: /, '')
+  const errorOutput = await errorOutputOf([program, `--${name}=${value}`, '--version'])
+  if (errorOutput === undefined) return undefined
+  const words = decisiveLine(errorOutput.split('\n')).replace(/^Error: |^failed to parse kubelet flag: /, '')
   const { stdout, stderr } = await localHost().run([program, '--help'], { timeoutMs })
   const [, gate] = /unrecognized feature gate: (\w+)/.exec(words) ?? []
   const known = [
@@ -208,15 +208,15 @@ async function judgeDocument(
       file,
       [...(isKubeadm ? own : []), document].map((one) => JSON.stringify(one)).join('\n---\n'),
     )
-    const complaint = await complaintOf([
+    const errorOutput = await errorOutputOf([
       program,
       ...(isKubeadm ? ['config', 'validate'] : [`--write-config-to=${file}.out`]),
       `--config=${file}`,
     ])
     const words =
-      complaint &&
-      (/\}: (?:strict decoding error: |json: )?(.*)/.exec(complaint)?.[1] ??
-        decisiveLine(complaint.split('\n')).replace('failed complete: ', ''))
+      errorOutput &&
+      (/\}: (?:strict decoding error: |json: )?(.*)/.exec(errorOutput)?.[1] ??
+        decisiveLine(errorOutput.split('\n')).replace('failed complete: ', ''))
     return words
       ? { words, remedy: "Compare it with the component's reference on kubernetes.io." }
       : undefined

@@ -57,8 +57,8 @@ export async function readReferences(
       }
       if (found === undefined) read.kept.push(key)
       if (text !== before?.text) read.inputs = withText(read.inputs, key, text)
-      const fault = faultIn(text, path)
-      if (fault) refuse(`${key} cannot be used: ${fault.message}`, fault.remedy)
+      const problem = problemIn(text, path)
+      if (problem) refuse(`${key} cannot be used: ${problem.message}`, problem.remedy)
     } catch (error) {
       refuse(
         `${key} cannot be read: ${messageOf(error)}`,
@@ -98,19 +98,19 @@ async function textAt(reference: Reference): Promise<string | undefined> {
   return isUtf8(bytes) && !bytes.includes(0) ? new TextDecoder().decode(bytes) : decodeInput(bytes, 'it').text
 }
 
-function faultIn(
+function problemIn(
   text: string,
   path: FoundReference['path'],
 ): { message: string; remedy: string } | undefined {
-  const said = (message: string | undefined, remedy: string) =>
+  const problemOf = (message: string | undefined, remedy: string) =>
     message === undefined ? undefined : { message, remedy }
-  if (path.includes('trustedCas') || path.at(-1) === 'ca') return said(certificatesError(text), caRemedy)
+  if (path.includes('trustedCas') || path.at(-1) === 'ca') return problemOf(certificatesError(text), caRemedy)
   if (path.at(-1) === 'password')
-    return said(/^.+\r?\n?$/.test(text) ? undefined : 'it is not one line', 'Give only the password.')
+    return problemOf(/^.+\r?\n?$/.test(text) ? undefined : 'it is not one line', 'Give only the password.')
   if (path.at(-1) !== 'auditPolicy') return undefined
   try {
-    return said(auditPolicyError(parseKubernetesYaml(text)), auditRemedy)
+    return problemOf(auditPolicyError(parseKubernetesYaml(text)), auditRemedy)
   } catch {
-    return said('it is not YAML', auditRemedy)
+    return problemOf('it is not YAML', auditRemedy)
   }
 }

@@ -57,16 +57,16 @@ export async function pruneSettings(
   const declared = declaration.groups.map(
     (group) => [group.metadata.name, fingerprintOf(declaration, group)] as const,
   )
-  const told = [...machines, ...groups].flatMap(({ userData }) =>
+  const actual = [...machines, ...groups].flatMap(({ userData }) =>
     userData ? [[userData.group, userData.settings?.fingerprint] as const] : [],
   )
-  const used = [...told, ...declared].flatMap(([group, fingerprint]) =>
+  const used = [...actual, ...declared].flatMap(([group, fingerprint]) =>
     fingerprint ? recordKey(cluster, group, fingerprint) : [],
   )
   for (const key of all)
     if (key.startsWith(keys.allGroupSettings(cluster)) && !used.includes(key)) await store.delete(key)
   const wanted = new Map(declared)
-  if (!told.every(([group, fingerprint]) => isDeepStrictEqual(fingerprint, wanted.get(group)))) return
+  if (!actual.every(([group, fingerprint]) => isDeepStrictEqual(fingerprint, wanted.get(group)))) return
   const stored = await readInputs(store, cluster)
   const inputs = usedInputs(declaration, stored)
   await store.put(keys.provenSettings(cluster), provenFormat.write({ ...settingsOf(declaration), inputs }))

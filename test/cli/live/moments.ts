@@ -1,7 +1,7 @@
 import type { Machine } from '../../../src/core/inventory.ts'
 import type { DrillMoment } from '../../../src/features/drills/drill.ts'
 import type { EtcdStatus } from '../../../src/features/drills/etcd-status.ts'
-import type { WriteRecord } from '../../../src/features/drills/workload.ts'
+import type { WriteRecord } from '../../../src/features/drills/load-generator.ts'
 import { ETCD_NAMES } from '../../../src/spec/types.ts'
 
 /** The moment at which the imagined drill begins; a whole number of strip cells. */
@@ -75,7 +75,7 @@ export function momentAt(stage: Stage, afterMs: number): DrillMoment {
       etcds: ETCD_NAMES,
       etcd: { main: etcd(members, leader), events: etcd(members, leader) },
     },
-    workload: {
+    load: {
       sent: records.length,
       acknowledged: records.length - failed,
       failed,

@@ -40,7 +40,7 @@ describe('live view', () => {
   })
 
   it('shows what the application’s clients notice apart from the API’s', async () => {
-    const application = { workload: momentAt('steady', 8000).workload, lost: undefined }
+    const application = { load: momentAt('steady', 8000).load, lost: undefined }
     const moment = { ...momentAt('replacing', 8000), application }
     const options = { title: 'holdfast demo', cells: 40, cellMs: 500 }
 

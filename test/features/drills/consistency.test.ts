@@ -111,7 +111,9 @@ test('a watch whose version expired is blamed for earlier writes, but not for la
     endedMs: 10 * index + 5,
   }))
 
-  expect(watchErrors({ seen: [{ write: 'b', version: 2n }], expired: true }, expected).missed).toEqual(['a'])
+  expect(watchErrors({ events: [{ write: 'b', version: 2n }], expired: true }, expected).missed).toEqual([
+    'a',
+  ])
 })
 
 test('a checker that crashes gives the reason', async () => {

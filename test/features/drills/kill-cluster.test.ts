@@ -10,7 +10,7 @@ import { whyToEndEarly } from '../../../src/features/drills/fleet/guard.ts'
 import { fleetReportOf } from '../../../src/features/drills/fleet/judge.ts'
 import { chooseMember, planKill, refuseTarget } from '../../../src/features/drills/fleet/plan.ts'
 import { cutOffMember } from '../../../src/features/drills/fleet/run.ts'
-import { fleetPage, fleetWords } from '../../../src/features/drills/report/fleet.ts'
+import { describeFleetDrill, fleetPage } from '../../../src/features/drills/report/fleet.ts'
 import { standInPki } from './stand-in.ts'
 
 const pki = await standInPki({ dnsNames: ['elsewhere'] })
@@ -70,8 +70,8 @@ describe('the plan', () => {
 
   test.each([lookOf(['a'], { down: ['c'] }), lookOf(['a'], { members: [{ name: 'a', state: 'up' }] })])(
     'a weak fleet needs force',
-    (look) => {
-      expect([false, true].map((force) => codeOf(() => planKill(fleet, look, 'a', { force })))).toEqual([
+    (observe) => {
+      expect([false, true].map((force) => codeOf(() => planKill(fleet, observe, 'a', { force })))).toEqual([
         'drill-refused',
         undefined,
       ])
@@ -131,8 +131,8 @@ describe('the fault ends early', () => {
     ['if an application with another copy is silent', lookOf(['a', 'b']), [away], 20_000, true],
     ['not while one is moving', lookOf(['a']), [away], 50_000, false],
     ['if it does not arrive', lookOf(['a']), [away], 70_000, true],
-  ])('%s', (_, before, looks, silentMs, ends) => {
-    const now = { nowMs: silentMs, faultMs: 0, looks, clients: [{ app: 'web', records: [] }] }
+  ])('%s', (_, before, observations, silentMs, ends) => {
+    const now = { nowMs: silentMs, faultMs: 0, observations, clients: [{ app: 'web', records: [] }] }
 
     expect(whyToEndEarly(planKill(fleet, before, 'a', { force: true }), now) !== undefined).toBe(ends)
   })
@@ -162,7 +162,7 @@ describe('the verdict', () => {
   const deadProbe = { url: 'http://web/', records: [{ startedMs: 90_000, endedMs: 90_001 }], endedMs: 98_000 }
 
   test('names the data that was left behind', () => {
-    expect(fleetWords(judged(['a'], moved, { app: withData })).verdict).toContain('The data of web')
+    expect(describeFleetDrill(judged(['a'], moved, { app: withData })).verdict).toContain('The data of web')
   })
 
   test('has the gap, the move and the return of an application', () => {
@@ -237,7 +237,7 @@ describe('a whole drill', () => {
         },
         stop: async (machine) => void calls.push(`stop ${machine}`),
       },
-      look: async () => lookOf(isMoving() ? [] : ['b'], { down: calls.includes('stop m1') ? [] : ['a'] }),
+      observe: async () => lookOf(isMoving() ? [] : ['b'], { down: calls.includes('stop m1') ? [] : ['a'] }),
       remember: async (machines) => void calls.push(`remember ${machines}`),
       signal: stop.signal,
       timing: { pollIntervalMs: 50, returnWithinMs: 10_000, afterwardsMs: 200 },

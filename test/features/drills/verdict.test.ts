@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import type { WriteRecord } from '../../../src/features/drills/load-generator.ts'
 import {
   hasHealed,
   judge,
@@ -7,7 +8,6 @@ import {
   type VerdictInput,
   verdict,
 } from '../../../src/features/drills/verdict.ts'
-import type { WriteRecord } from '../../../src/features/drills/workload.ts'
 
 const faultMs = 1000
 

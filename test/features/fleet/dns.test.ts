@@ -70,37 +70,37 @@ afterAll(async () => {
 })
 
 test('a Service gets one name that leads to each member whose load balancer is healthy', async () => {
-  const site = siteWith(balancers)
-  expect(await dnsDoor.check(site, fleet)).toEqual([])
-  expect(await dnsDoor.look(siteWith({ ...balancers, west: undefined }), fleet)).toMatchObject({
+  const session = siteWith(balancers)
+  expect(await dnsDoor.check(session, fleet)).toEqual([])
+  expect(await dnsDoor.observe(siteWith({ ...balancers, west: undefined }), fleet)).toMatchObject({
     isComplete: false,
   })
 
-  await dnsDoor.set(site, fleet)
+  await dnsDoor.set(session, fleet)
 
   expect(await records()).toEqual([alias('east', 1), alias('west', 1)].sort())
-  expect(await dnsDoor.look(site, fleet)).toMatchObject({ isComplete: true, isCurrent: true })
+  expect(await dnsDoor.observe(session, fleet)).toMatchObject({ isComplete: true, isCurrent: true })
 })
 
 test('a drained member is the last choice, a silent one stays, and one that left goes', async () => {
-  const site = siteWith({ east: balancers.east })
+  const session = siteWith({ east: balancers.east })
 
-  await dnsDoor.set(site, { ...fleet, drained: ['east'] })
+  await dnsDoor.set(session, { ...fleet, drained: ['east'] })
   expect(await records()).toEqual([alias('east', 0), alias('west', 1)])
 
-  await dnsDoor.set(site, { ...fleet, members: ['east'] })
+  await dnsDoor.set(session, { ...fleet, members: ['east'] })
   expect(await records()).toEqual([alias('east', 1)])
 })
 
 test('records of others are refused, and never deleted', async () => {
-  const site = siteWith(balancers)
+  const session = siteWith(balancers)
   const namesake = { ...fleet, dns: { ...fleet.dns, owner: 'ef01' } }
 
-  expect(await dnsDoor.check(site, namesake)).toMatchObject([{ severity: 'error' }])
-  await dnsDoor.set(site, { ...namesake, apps: [] })
+  expect(await dnsDoor.check(session, namesake)).toMatchObject([{ severity: 'error' }])
+  await dnsDoor.set(session, { ...namesake, apps: [] })
   expect(await records()).toHaveLength(1)
 
-  await dnsDoor.set(site, { ...fleet, apps: [] })
+  await dnsDoor.set(session, { ...fleet, apps: [] })
   expect(await records()).toEqual([])
 })
 
@@ -112,9 +112,9 @@ test('a missing zone is refused, but keeps no fleet from being deleted', async (
 })
 
 test('a load balancer of another account changes nothing', async () => {
-  const site = siteWith({ ...balancers, west: 'a-1.elb.us-east-1.amazonaws.com' })
+  const session = siteWith({ ...balancers, west: 'a-1.elb.us-east-1.amazonaws.com' })
 
-  await expect(dnsDoor.set(site, fleet)).rejects.toMatchObject({ code: 'balancer-not-ready' })
+  await expect(dnsDoor.set(session, fleet)).rejects.toMatchObject({ code: 'balancer-not-ready' })
   expect(await records()).toEqual([])
 })
 

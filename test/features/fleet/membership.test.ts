@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
 import { addressOf, nodeBackends } from '../../../src/features/fleet/addresses.ts'
-import { takeOver, whyAstray } from '../../../src/features/fleet/copies.ts'
+import { takeOver, whyDrifted } from '../../../src/features/fleet/copies.ts'
 import { expose } from '../../../src/features/fleet/expose.ts'
 import { foreignConnection, foreignMember } from '../../../src/features/fleet/foreign-access.ts'
 import { foreignProblems, membershipProblems } from '../../../src/features/fleet/membership.ts'
@@ -121,13 +121,13 @@ test('node ports are used on a few nodes, masters first, or on all if only those
   expect(nodeBackends('east', { spec: { ports, externalTrafficPolicy: 'Local' } }, 80, nodes)).toHaveLength(8)
 })
 
-test('a selected member without its copy, or a copy that is not held, is astray; a slow start is not', () => {
+test('a selected member without its copy, or a copy that is not held, is drift; a slow start is not', () => {
   const [starting, absent] = [
-    { exists: true, isComplete: true, fault: 'not ready' },
-    { exists: false, isComplete: false, fault: 'missing' },
+    { exists: true, isComplete: true, problem: 'not ready' },
+    { exists: false, isComplete: false, problem: 'missing' },
   ]
   const isAstray = (held: string[], copies: object) =>
-    whyAstray({ selected: ['a'], held }, new Map(Object.entries(copies))) !== undefined
+    whyDrifted({ selected: ['a'], held }, new Map(Object.entries(copies))) !== undefined
 
   expect(isAstray(['a'], { a: starting, b: absent })).toBe(false)
   expect(isAstray(['a', 'b'], { a: starting, b: starting })).toBe(false)

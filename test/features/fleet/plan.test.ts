@@ -73,8 +73,8 @@ test.each([
 })
 
 const [serves, absent] = [
-  { exists: true, fault: undefined },
-  { exists: false, fault: 'web is missing' },
+  { exists: true, problem: undefined },
+  { exists: false, problem: 'web is missing' },
 ]
 const statusOf = (placement, copies: object) =>
   appStatus(fleet, app, { placement, copies: new Map(Object.entries(copies)), failures: [] })
@@ -108,5 +108,5 @@ test('a restored hub is emptied first, and a deleted workload is applied again',
   const empty = { isHubRestored: true, isEngineCurrent: false, registered: [], apps: new Map() }
 
   expect(stepsOf({}, empty).slice(0, 3)).toEqual(['reset-hub hub', 'prepare-hub hub', 'register-member a'])
-  expect(stepsOf({}, { astray: new Map([['web', 'it is missing']]) })).toEqual(['apply-app web'])
+  expect(stepsOf({}, { drifted: new Map([['web', 'it is missing']]) })).toEqual(['apply-app web'])
 })

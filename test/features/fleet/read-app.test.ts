@@ -89,8 +89,8 @@ test('a stranger’s workload is no copy; neither an old version nor a DaemonSet
   }
   const copyOf = (workload: object, version?: string) => describeCopy(['web'], [workload], version)
 
-  expect(copyOf(ready, 'v1')).toEqual({ exists: true, isComplete: true, isDown: false, fault: undefined })
-  expect(copyOf(ready, 'v2').fault).toBeDefined()
+  expect(copyOf(ready, 'v1')).toEqual({ exists: true, isComplete: true, isDown: false, problem: undefined })
+  expect(copyOf(ready, 'v2').problem).toBeDefined()
   expect(copyOf({ ...ready, metadata: { name: 'web' } }).exists).toBe(false)
-  expect(copyOf({ kind: 'DaemonSet', metadata, status: {} }).fault).toBeDefined()
+  expect(copyOf({ kind: 'DaemonSet', metadata, status: {} }).problem).toBeDefined()
 })

@@ -58,11 +58,11 @@ test('the records of foreign members, front doors and hubs open', async () => {
   }
   for (const [name, value] of Object.entries(records))
     await store.put(`fleet_shop/${name}.json`, JSON.stringify({ version: 1, ...value }))
-  const site = { operation: { store, home: { dir: '/nowhere' } }, reached: new Map(), traits: new Map() }
+  const session = { operation: { store, home: { dir: '/nowhere' } }, reached: new Map(), traits: new Map() }
 
   expect(await readFleet(store, 'shop')).toEqual({ ...fleet, ...more, apps: [] })
-  expect(await isHubRestored(site.operation, fleet)).toBe(true)
-  expect(await sharedAddressDoor.look(site, { ...fleet, ...more, apps: [app] }, true)).toMatchObject({
+  expect(await isHubRestored(session.operation, fleet)).toBe(true)
+  expect(await sharedAddressDoor.observe(session, { ...fleet, ...more, apps: [app] }, true)).toMatchObject({
     isCurrent: true,
   })
   expect(masterImagesFormat.parse('{"version":1,"archives":["ab"]}', 'images')).toEqual({ archives: ['ab'] })

@@ -6,7 +6,7 @@ import { openMemoryStore } from '../../../src/state/store/memory.ts'
 function plan({ members = ['a', 'b'], drained = [], ...facts } = {}) {
   const { turns, problems } = planFleetUpgrade(
     { name: 'shop', hub: 'hub', members, drained },
-    { version: '1.37.3', outdated: ['hub', ...members], foreign: [], faults: [], ...facts },
+    { version: '1.37.3', outdated: ['hub', ...members], foreign: [], failing: [], ...facts },
   )
   return {
     turns: turns.map(({ cluster, steps }) => `${cluster}: ${steps.map(({ action }) => action).join(' ')}`),
@@ -23,7 +23,7 @@ describe('the plan', () => {
   test.each([
     ['members one at a time, then the hub', {}, [`a: ${whole}`, `b: ${whole}`, `hub: ${inPlace}`]],
     ['clusters that have the version are left alone', { outdated: ['b'] }, [`b: ${whole}`]],
-    ['without work, a broken fleet is no error', { outdated: [], faults: ['down'] }, []],
+    ['without work, a broken fleet is no error', { outdated: [], failing: ['down'] }, []],
     [
       'a member that the user drained goes first, and stays drained',
       { members: ['a', 'b', 'c'], drained: ['c'], outdated: ['a', 'c'] },
@@ -31,7 +31,7 @@ describe('the plan', () => {
     ],
     [
       'an unfinished member goes first, although the fleet does not work without it',
-      { ...ownDrainOf('b'), faults: ['b does not answer'] },
+      { ...ownDrainOf('b'), failing: ['b does not answer'] },
       [`b: ${whole}`, `a: ${whole}`, `hub: ${inPlace}`],
     ],
     [
@@ -66,10 +66,10 @@ describe('the plan', () => {
   })
 
   test.each([
-    ['a fleet that does not work', { faults: ['down'] }, 'error shop'],
+    ['a fleet that does not work', { failing: ['down'] }, 'error shop'],
     [
       'the same if the unfinished cluster has left',
-      { faults: ['down'], unfinished: { cluster: 'gone', isOwnDrain: true } },
+      { failing: ['down'], unfinished: { cluster: 'gone', isOwnDrain: true } },
       'error shop',
     ],
     ['the only member', { members: ['a'] }, 'error a'],

@@ -2,12 +2,12 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { renderCniConfig, renderMasquerade } from '../../../src/kube/network/cni.ts'
 import {
+  desiredRoutes,
   type Kernel,
   type KernelDevice,
   macOf,
   type NodeNetwork,
   podNetworkCommands,
-  wantedRoutes,
 } from '../../../src/kube/network/pod-network.ts'
 
 const node = (number: number, change: Partial<NodeNetwork> = {}): NodeNetwork => ({
@@ -20,7 +20,7 @@ const node = (number: number, change: Partial<NodeNetwork> = {}): NodeNetwork =>
 
 describe('routes to the other nodes', () => {
   test('vxlan: a device of its own, and each peer through the first address of its range', () => {
-    const wanted = wantedRoutes('vxlan', node(1), [node(3), node(1), node(2)])
+    const wanted = desiredRoutes('vxlan', node(1), [node(3), node(1), node(2)])
 
     expect(wanted.device).toEqual({
       name: 'hf-vxlan',
@@ -35,7 +35,7 @@ describe('routes to the other nodes', () => {
   })
 
   test('routed: the same peers and no device', () => {
-    const wanted = wantedRoutes('routed', node(1), [node(1), node(2)])
+    const wanted = desiredRoutes('routed', node(1), [node(1), node(2)])
 
     expect(wanted.device).toBeUndefined()
     expect(wanted.peers).toHaveLength(1)
@@ -44,13 +44,13 @@ describe('routes to the other nodes', () => {
   test('a node without a range or an address yet is left out', () => {
     const nodes = [node(1), node(2, { podCidr: '' }), node(3, { address: '' })]
 
-    expect(wantedRoutes('vxlan', node(1), nodes).peers).toEqual([])
+    expect(desiredRoutes('vxlan', node(1), nodes).peers).toEqual([])
   })
 
   test('of two that claim one range, none is routed', () => {
     const nodes = [node(1), node(2), node(3, { podCidr: '10.244.2.0/24' })]
 
-    expect(wantedRoutes('vxlan', node(1), nodes).peers).toEqual([])
+    expect(desiredRoutes('vxlan', node(1), nodes).peers).toEqual([])
   })
 
   test('a MAC address is a locally administered unicast one, made of the UID', () => {
@@ -101,7 +101,7 @@ const makeDevice = [
 ]
 
 describe('commands for the kernel', () => {
-  const vxlanTo = (...peers: NodeNetwork[]) => wantedRoutes('vxlan', node(1), peers)
+  const vxlanTo = (...peers: NodeNetwork[]) => desiredRoutes('vxlan', node(1), peers)
 
   test('from nothing', () => {
     expect(podNetworkCommands(nothing, vxlanTo(node(2)), uplink)).toEqual({
@@ -163,7 +163,7 @@ describe('commands for the kernel', () => {
   })
 
   test('routed goes through the peer itself; a node that died unseen leaves no route behind', () => {
-    const wanted = wantedRoutes('routed', node(1), [node(2)])
+    const wanted = desiredRoutes('routed', node(1), [node(2)])
     const kernel = { ...nothing, routes: [{ dst: '10.244.7.0/24', gateway: '10.0.0.7', dev: 'eth0' }] }
 
     expect(podNetworkCommands(kernel, wanted, uplink)).toEqual({
@@ -203,7 +203,7 @@ describe('commands for the kernel', () => {
     fc.assert(
       fc.property(kind, peers, kernels, (how, list, there) => {
         const nodes = list.map(({ uid, range }) => node(uid, { podCidr: `10.244.${range}.0/24` }))
-        const wanted = wantedRoutes(how, node(1), nodes)
+        const wanted = desiredRoutes(how, node(1), nodes)
 
         const before = there.devices.length > 0 ? there : withoutDevice(there, 'hf-vxlan')
 

@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { type Allowance, isolate } from '../../../src/kube/network/policies/isolation.ts'
-import { essenceOfPod, type NetworkPolicy, type Pod } from '../../../src/kube/network/policies/objects.ts'
+import { type NetworkPolicy, type Pod, trimPod } from '../../../src/kube/network/policies/objects.ts'
 import {
   allAddresses,
   allPorts,
@@ -27,7 +27,7 @@ interface PodFacts {
 const pod = (namespace: string, podIP: string, facts: PodFacts): Pod => {
   const { labels, serve, node = 'here', phase = 'Running', hostNetwork = false } = facts
   const ports = serve ? [{ name: 'serve', containerPort: serve }] : []
-  return essenceOfPod({
+  return trimPod({
     metadata: { namespace, labels },
     spec: { nodeName: node, hostNetwork, containers: [{ ports }] },
     status: { phase, podIP },

@@ -39,7 +39,6 @@ const run = (name: string): Promise<void> =>
     name,
   ).run({
     operation: { ...setup.operation, cloud: async () => cloud },
-    cluster: 'try',
     declaration: declare(),
     waitMs: 0,
     progress() {},

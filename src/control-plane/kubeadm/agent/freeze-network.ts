@@ -6,7 +6,7 @@ import { ownApi } from '../../../agent/node/own-api.ts'
 import { ownNetwork } from '../../../agent/node/own-network.ts'
 import type { Node } from '../../../kube/api/objects.ts'
 import { bridgeFilterModule, podNetworkSettings, renderMasquerade } from '../../../kube/network/cni.ts'
-import { type NodeNetwork, podNetworkCommands, wantedRoutes } from '../../../kube/network/pod-network.ts'
+import { desiredRoutes, type NodeNetwork, podNetworkCommands } from '../../../kube/network/pod-network.ts'
 import { sourceTable } from '../../../kube/network/policies/sources.ts'
 import { policyTable } from '../../../kube/network/policies/table.ts'
 import { isPlugin } from '../../../spec/networking.ts'
@@ -46,7 +46,7 @@ export async function freezePodNetwork(): Promise<void> {
   const { device } = ownNetwork(settings.address)
   const uplink = { name: device, mtu: Number(await readFile(`/sys/class/net/${device}/mtu`, 'utf8')) }
   const nothing = { devices: [], routes: [], neighbours: [], forwarding: [] }
-  const { ip, bridge } = podNetworkCommands(nothing, wantedRoutes(kind, own, nodes), uplink)
+  const { ip, bridge } = podNetworkCommands(nothing, desiredRoutes(kind, own, nodes), uplink)
   const script = `# Written by Holdfast.
 modprobe ${bridgeFilterModule}
 echo 1 | tee ${podNetworkSettings.join(' ')} >/dev/null

@@ -1,7 +1,7 @@
 import { messageOf } from '../../../base/errors.ts'
 import { type ApiTarget, apiClient } from '../api-client.ts'
 import { nowMs } from '../clock.ts'
-import { acknowledged, type WriteRecord } from '../workload.ts'
+import { acknowledged, type WriteRecord } from '../load-generator.ts'
 import { type Attempt, checkHistory, type Linearizable } from './history.ts'
 import { type RegisterResult, startRegisterClients } from './registers.ts'
 import { startWatcher, watchErrors } from './watcher.ts'
@@ -64,11 +64,11 @@ export async function startConsistencyClients(
         .map(({ value, callMs, returnMs }) => ({ write: value, startedMs: callMs, endedMs: returnMs })),
     ]
     const watched = await Promise.all(watchers.map((one) => one.stop(expected)))
-    const faults = watched.map((one) => watchErrors(one, expected))
+    const errors = watched.map((one) => watchErrors(one, expected))
     const watches = {
-      events: watched.reduce((sum, { seen }) => sum + seen.length, 0),
-      missed: [...new Set(faults.flatMap(({ missed }) => missed))],
-      outOfOrder: [...new Set(faults.flatMap(({ outOfOrder }) => outOfOrder))],
+      events: watched.reduce((sum, { events }) => sum + events.length, 0),
+      missed: [...new Set(errors.flatMap(({ missed }) => missed))],
+      outOfOrder: [...new Set(errors.flatMap(({ outOfOrder }) => outOfOrder))],
       expired: watched.filter(({ expired }) => expired).length,
     }
     return { consistency: { requests, ...(await check(checker, history)), watches }, history }

@@ -32,7 +32,7 @@ export type Linearizable = 'yes' | 'no' | 'unknown'
  */
 function operationsOf(attempts: readonly Attempt[]): Operation[] {
   const reads = attempts.filter(({ kind }) => kind === 'read')
-  const seen = new Set(reads.map(({ value }) => value))
+  const readValues = new Set(reads.map(({ value }) => value))
   const lastReadMs = new Map<string, number>()
   for (const { register, callMs } of reads)
     lastReadMs.set(register, Math.max(callMs, lastReadMs.get(register) ?? 0))
@@ -41,7 +41,7 @@ function operationsOf(attempts: readonly Attempt[]): Operation[] {
   return attempts.flatMap(({ kind, callMs, returnMs, ...rest }): Operation[] => {
     const callUs = us(callMs)
     if (kind === 'unknown')
-      return seen.has(rest.value) ? [{ ...rest, kind: 'swap', callUs, returnUs: us(endMs) }] : []
+      return readValues.has(rest.value) ? [{ ...rest, kind: 'swap', callUs, returnUs: us(endMs) }] : []
     if (kind === 'conflict' && returnMs > (lastReadMs.get(rest.register) ?? 0)) return []
     return [{ ...rest, kind, callUs, returnUs: us(returnMs) }]
   })

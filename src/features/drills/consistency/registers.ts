@@ -19,7 +19,7 @@ export interface RegisterResult {
 const registers = ['register-0', 'register-1'] as const
 const clients: readonly Connections[] = ['new', 'reused', 'reused']
 const requestTimeoutMs = 1000
-const patience = { timeoutMs: 15_000, everyMs: 250 }
+const waitOptions = { timeoutMs: 15_000, everyMs: 250 }
 
 export const configMapSchema = z.object({
   metadata: z.object({ name: z.string().default(''), resourceVersion: z.string() }),
@@ -47,7 +47,7 @@ export async function startRegisterClients(
     requests: { new: { sent: 0, failed: 0 }, reused: { sent: 0, failed: 0 } },
   }
   const own = apiClient(target)
-  for (const name of registers) await retry(() => create(own, path, name), patience)
+  for (const name of registers) await retry(() => create(own, path, name), waitOptions)
   const stopped = new AbortController()
 
   const run = async (connections: Connections, client: number): Promise<void> => {
@@ -75,7 +75,7 @@ export async function startRegisterClients(
     stopped.abort()
     await running
     const { read } = requestsOf(own, path, clients.length, result.attempts)
-    await Promise.allSettled(registers.map((name) => retry(() => read(name), patience)))
+    await Promise.allSettled(registers.map((name) => retry(() => read(name), waitOptions)))
     return result
   }
   return { stop: end }

@@ -5,13 +5,13 @@ import { sleep } from '../clock.ts'
 import { configMapSchema } from './registers.ts'
 
 /** A change, as a watch reported it. `write` is the name of a new ConfigMap, or a register's new value. */
-export interface Seen {
+export interface WatchedWrite {
   write: string
   version: bigint
 }
 
 export interface WatchResult {
-  seen: Seen[]
+  events: WatchedWrite[]
   /** The apiserver said that the watch's version has expired. A real client would list again, so later writes prove nothing. */
   expired: boolean
 }
@@ -34,7 +34,7 @@ export async function startWatcher(api: ApiClient, path: string, renewMs: number
     return listSchema.parse(JSON.parse(body)).metadata.resourceVersion
   }
   let from = await retry(list, { timeoutMs: 15_000, everyMs: 250 })
-  const result: WatchResult = { seen: [], expired: false }
+  const result: WatchResult = { events: [], expired: false }
   const stopped = new AbortController()
   const watchOnce = async (): Promise<void> => {
     const signal = AbortSignal.any([stopped.signal, AbortSignal.timeout(renewMs)])
@@ -50,7 +50,7 @@ export async function startWatcher(api: ApiClient, path: string, renewMs: number
       const { metadata, data } = event.object
       from = metadata.resourceVersion
       if (event.type !== 'BOOKMARK')
-        result.seen.push({ write: data?.value ?? metadata.name, version: BigInt(from) })
+        result.events.push({ write: data?.value ?? metadata.name, version: BigInt(from) })
     }
   }
   const run = async (): Promise<void> => {
@@ -86,20 +86,20 @@ export interface Expected {
  * @param expected acknowledged writes that began after the watch. Pure.
  */
 export function watchErrors(
-  { seen, expired }: WatchResult,
+  { events, expired }: WatchResult,
   expected: readonly Expected[],
 ): { missed: string[]; outOfOrder: string[] } {
-  const writes = new Set(seen.map(({ write }) => write))
-  const lastSeenMs = expected.reduce(
+  const writes = new Set(events.map(({ write }) => write))
+  const lastEventMs = expected.reduce(
     (last, one) => (writes.has(one.write) ? Math.max(last, one.startedMs) : last),
     0,
   )
-  const owed = expected.filter(({ endedMs }) => !expired || endedMs < lastSeenMs)
+  const owed = expected.filter(({ endedMs }) => !expired || endedMs < lastEventMs)
   return {
     missed: owed.map(({ write }) => write).filter((write) => !writes.has(write)),
     // Also an event that comes twice.
-    outOfOrder: seen
-      .filter(({ version }, index) => version <= (seen[index - 1]?.version ?? -1n))
+    outOfOrder: events
+      .filter(({ version }, index) => version <= (events[index - 1]?.version ?? -1n))
       .map(({ write }) => write),
   }
 }

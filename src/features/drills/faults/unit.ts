@@ -59,19 +59,19 @@ export async function stopFault(): Promise<void> {
 /** The unit's process. */
 export async function holdFault(): Promise<void> {
   const { fault, forMs }: FaultOrder = JSON.parse(await readFile(orderFile, 'utf8'))
-  const tell = (outcome: Outcome) => writeDurably(outcomeFile, JSON.stringify(outcome))
+  const report = (outcome: Outcome) => writeDurably(outcomeFile, JSON.stringify(outcome))
   try {
     const inject = await prepare(fault)
     const [atMs, endMs] = [Date.now(), performance.now() + forMs]
     await inject()
-    await tell({ atMs })
+    await report({ atMs })
     while (performance.now() < endMs) {
       await sleep(Math.min(repeatEveryMs, endMs - performance.now()))
       if (fault.kind === 'hang-machine') await inject()
     }
   } catch (error) {
     const isRefusal = error instanceof HoldfastError && error.code === 'drill-refused'
-    await tell({ code: isRefusal ? error.code : 'fault-failed', message: messageOf(error) })
+    await report({ code: isRefusal ? error.code : 'fault-failed', message: messageOf(error) })
   }
 }
 

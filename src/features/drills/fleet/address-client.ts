@@ -3,7 +3,7 @@ import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectSecurely } from 'node:tls'
 import { messageOf } from '../../../base/errors.ts'
 import { sendRequest } from '../../../base/system/http.ts'
-import { type LoadResult, runSchedule, type Writer } from '../workload.ts'
+import { type LoadResult, runSchedule, type Writer } from '../load-generator.ts'
 
 /**
  * A client of one address of a fleet. The front door accepts a connection even if no member has a copy, so only bytes

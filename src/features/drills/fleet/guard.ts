@@ -1,12 +1,12 @@
 import { seconds } from '../clock.ts'
-import { acknowledged, type WriteRecord } from '../workload.ts'
+import { acknowledged, type WriteRecord } from '../load-generator.ts'
 import { type FleetObservation, gapLimitOf, graceMs, type KillPlan } from './plan.ts'
 
 export interface FleetSituation {
   nowMs: number
   faultMs: number
   /** Since the fault began. */
-  looks: readonly FleetObservation[]
+  observations: readonly FleetObservation[]
   clients: readonly { app: string; records: readonly WriteRecord[] }[]
   probe: readonly WriteRecord[] | undefined
 }
@@ -21,7 +21,7 @@ export function whyToEndEarly(plan: KillPlan, now: FleetSituation): string | und
     ),
   ]
   // A problem counts only if two observations in a row show it, because an answer may just be late.
-  const [last = [], previous = []] = now.looks.slice(-2).map(troubles)
+  const [last = [], previous = []] = now.observations.slice(-2).map(troubles)
   const trouble = last.find((one) => previous.includes(one) && !troubles(before).includes(one))
   if (trouble) return trouble
   const outage = (what: string, records: readonly WriteRecord[], plannedMs: number): string[] => {

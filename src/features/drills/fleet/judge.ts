@@ -1,9 +1,9 @@
 import { servingOn } from '../../fleet/status.ts'
 import { killCluster } from '../catalog.ts'
 import { seconds } from '../clock.ts'
+import { acknowledged, type LoadResult, type WriteRecord } from '../load-generator.ts'
 import { type ProbeReport, probeErrors } from '../probe.ts'
 import { type Judgement, tooManyFailed, type Verdict, verdict } from '../verdict.ts'
-import { acknowledged, type LoadResult, type WriteRecord } from '../workload.ts'
 import type { Protocol } from './address-client.ts'
 import { type FleetBounds, type FleetObservation, gapLimitOf, type KillPlan } from './plan.ts'
 
@@ -177,10 +177,10 @@ function appReport(
   const elsewhere = ({ apps }: FleetObservation): string[] =>
     apps.flatMap((app) => (app.name === name ? servingOn(app) : [])).filter((one) => one !== member)
   const own = clients.filter(({ app }) => app === name)
-  const seen = during.find((look) => elsewhere(look).length > 0)
+  const served = during.find((observation) => elsewhere(observation).length > 0)
   // An observation takes seconds while a member does not answer. A client notices the move sooner.
   const answers = own.flatMap((client) => answersWithout(client, recorded))
-  const firstMs = answers.reduce((first, one) => Math.min(first, one.endedMs), seen?.atMs ?? 0)
+  const firstMs = answers.reduce((first, one) => Math.min(first, one.endedMs), served?.atMs ?? 0)
   const hadToMove = moving.includes(name)
   return {
     name,
@@ -188,7 +188,7 @@ function appReport(
     ...(waiting.includes(name) ? { waited: true } : {}),
     ...(data && separated.includes(name) ? { leftBehind: data } : {}),
     servedOn: [...new Set(during.flatMap(elsewhere))],
-    ...(seen ? { servedElsewhereMs: hadToMove ? Math.round(firstMs - faultMs) : 0 } : {}),
+    ...(served ? { servedElsewhereMs: hadToMove ? Math.round(firstMs - faultMs) : 0 } : {}),
     addresses: addresses.map(({ address }) => {
       const client = own.find((one) => one.address === address)
       if (!client) return { address }

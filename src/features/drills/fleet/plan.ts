@@ -2,7 +2,7 @@ import { HoldfastError, InvalidInputError } from '../../../base/errors.ts'
 import type { CheckResult } from '../../../control-plane/checks/check.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Fleet } from '../../fleet/records.ts'
-import { type AppStatus, faultsOf, servingOn } from '../../fleet/status.ts'
+import { type AppStatus, failingChecks, servingOn } from '../../fleet/status.ts'
 import { killCluster } from '../catalog.ts'
 import { pick, type Random, refusal } from '../choose-victim.ts'
 import type { Bounds } from '../verdict.ts'
@@ -111,12 +111,16 @@ export function refuseTarget(
 }
 
 /** Prefers a member on which no application depends for its data. @throws HoldfastError `drill-no-victim` */
-export function chooseMember(look: FleetObservation, managed: readonly string[], random: Random): string {
-  const { fleet, apps } = look
+export function chooseMember(
+  observation: FleetObservation,
+  managed: readonly string[],
+  random: Random,
+): string {
+  const { fleet, apps } = observation
   const withCopy = new Set(apps.flatMap(servingOn))
   const candidates = managed.filter((name) => withCopy.has(name)).sort()
   const harmless = candidates.filter(
-    (name) => waitingFor(look, name).length + separatedBy(look, name).length === 0,
+    (name) => waitingFor(observation, name).length + separatedBy(observation, name).length === 0,
   )
   const chosen = pick(harmless.length > 0 ? harmless : candidates, random)
   if (chosen) return chosen
@@ -144,7 +148,7 @@ export function planKill(
       remedy: `If that data may stay behind, add --leave-data-behind. Otherwise, name another member with --on, or pin the application: see docs/fleets.md, "Applications with data".`,
     })
   }
-  const failing = faultsOf(before.checks)
+  const failing = failingChecks(before.checks)
   if (failing.length > 0 && !force)
     throw refusal(
       name,

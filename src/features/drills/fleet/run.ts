@@ -19,7 +19,7 @@ export interface FleetDrillContext {
   /** The member's machines, and all their addresses. */
   machines: string[]
   addresses: readonly string[]
-  look(): Promise<FleetObservation>
+  observe(): Promise<FleetObservation>
   /** Stores which machines may have a fault. */
   remember(machines: string[]): Promise<void>
   signal: AbortSignal
@@ -93,13 +93,18 @@ async function hold(
   try {
     const began = await all(machines.map((id) => injector.start(id, { fault, forMs: plan.forMs })))
     const [faultMs, cutOffMs] = [Math.min(...began), Math.max(...began)]
-    const during = keepLooking(context, over.signal, progress)
+    const during = observeInBackground(context, over.signal, progress)
     for (;;) {
       stopWhenAsked(context, plan)
       const held = { faultMs, cutOffMs, during }
       const atMs = nowMs()
       if (atMs >= faultMs + plan.forMs) return { ...held, endedMs: faultMs + plan.forMs }
-      const stoppedEarly = whyToEndEarly(plan, { nowMs: atMs, faultMs, looks: during, ...clients.records() })
+      const stoppedEarly = whyToEndEarly(plan, {
+        nowMs: atMs,
+        faultMs,
+        observations: during,
+        ...clients.records(),
+      })
       if (stoppedEarly) return { ...held, endedMs: atMs, stoppedEarly }
       await sleep(Math.min(250, faultMs + plan.forMs - atMs), signal)
     }
@@ -115,25 +120,25 @@ async function hold(
  * fault.
  * @returns a growing list
  */
-function keepLooking(
-  { look, timing = usualTiming }: FleetDrillContext,
+function observeInBackground(
+  { observe, timing = usualTiming }: FleetDrillContext,
   over: AbortSignal,
   progress: Progress,
 ): TimedObservation[] {
-  const looks: TimedObservation[] = []
+  const observations: TimedObservation[] = []
   void (async () => {
     while (!over.aborted) {
-      const seen = await look().catch(() => undefined)
-      if (seen && !over.aborted) {
-        looks.push({ ...seen, atMs: nowMs() })
+      const observed = await observe().catch(() => undefined)
+      if (observed && !over.aborted) {
+        observations.push({ ...observed, atMs: nowMs() })
         progress(
-          seen.apps.map((app) => `${app.name} on ${servingOn(app).join(', ') || 'no member'}`).join('; '),
+          observed.apps.map((app) => `${app.name} on ${servingOn(app).join(', ') || 'no member'}`).join('; '),
         )
       }
       await sleep(timing.pollIntervalMs, over)
     }
   })()
-  return looks
+  return observations
 }
 
 /** Waits for the checks that passed before the fault. */
@@ -143,14 +148,14 @@ async function waitForReturn(
   { sinceMs, waitMs }: { sinceMs: number; waitMs: number },
   progress: Progress,
 ): Promise<Pick<Recorded, 'afterwards' | 'fullStrengthMs' | 'missing'>> {
-  const { look, signal, timing = usualTiming } = context
+  const { observe, signal, timing = usualTiming } = context
   const excused = plan.before.checks.filter(({ ok }) => !ok).map(({ name }) => name)
   const afterwards: TimedObservation[] = []
   let missing: string[] = []
   const lacking = async (): Promise<string[]> => {
-    const seen = await look()
-    afterwards.push({ ...seen, atMs: nowMs() })
-    return seen.checks
+    const observed = await observe()
+    afterwards.push({ ...observed, atMs: nowMs() })
+    return observed.checks
       .filter(({ name, ok }) => !ok && !excused.includes(name))
       .map(({ title, reason }) => `${title}: ${reason}`)
   }

@@ -7,7 +7,7 @@ import { declaredClusters } from '../../../state/declared.ts'
 import { keys } from '../../../state/store/keys.ts'
 import { drillFormat } from '../../../state/store/marks.ts'
 import type { StateStore } from '../../../state/store/store.ts'
-import { withFleetLock } from '../../fleet/operations/site.ts'
+import { withFleetLock } from '../../fleet/operations/session.ts'
 import { observeHealth } from '../../fleet/operations/status.ts'
 import { isForeign, readFleet } from '../../fleet/records.ts'
 import { killCluster } from '../catalog.ts'
@@ -16,8 +16,8 @@ import type { FleetDrillReport } from '../fleet/judge.ts'
 import { chooseMember, type FleetBounds, planKill, refuseTarget } from '../fleet/plan.ts'
 import { cutOffMember } from '../fleet/run.ts'
 import { fleetPage } from '../report/fleet.ts'
+import { openDrillContext } from './context.ts'
 import type { DrillOptions } from './run.ts'
-import { openDrillSite } from './site.ts'
 import { endLeftDrill, withDrillRecord } from './stop.ts'
 import { writeReportFiles } from './write-report.ts'
 
@@ -52,19 +52,19 @@ export async function runKillCluster(
   options: KillClusterOptions & { on: string },
 ): Promise<FleetDrillReport> {
   const { on: member, seed } = options
-  const look = () => observeHealth(operation, name)
+  const observe = () => observeHealth(operation, name)
   // The fleet's lock excludes drains and other drills, and the member's lock makes its repairs wait.
   const { timeline, ...outcome } = await withFleetLock(operation, name, () =>
     withOperationLock(operation, member, async () => {
       // The hosts of different clusters may have the same names, so each gets an operation of its own.
       const left = await memberUnderDrill(operation.store, name)
       for (const cluster of new Set([left ?? member, member])) await endLeftDrill(operation.fork({}), cluster)
-      const plan = planKill(await readFleet(operation.store, name), await look(), member, options)
+      const plan = planKill(await readFleet(operation.store, name), await observe(), member, options)
       for (const { name: app, data } of plan.before.apps.filter((one) => plan.separated.includes(one.name)))
         operation.report({ type: 'warning', message: `${app} leaves ${member} for good, without ${data}` })
-      const site = await machinesOf(operation.fork({}), member, options)
+      const victims = await machinesOf(operation.fork({}), member, options)
       return withDrillRecord(operation, member, killCluster.name, (own) =>
-        cutOffMember({ ...site, ...own, look, probe: options.probe }, plan, operation.report),
+        cutOffMember({ ...victims, ...own, observe, probe: options.probe }, plan, operation.report),
       )
     }),
   )
@@ -73,7 +73,7 @@ export async function runKillCluster(
 }
 
 async function machinesOf(operation: Operation, member: string, { force }: KillClusterOptions) {
-  const { cloud, injector, nodeAddresses } = await openDrillSite(
+  const { cloud, injector, nodeAddresses } = await openDrillContext(
     operation,
     await openCluster(operation, member),
   )

@@ -6,7 +6,7 @@ import type { Choice } from '../choose-victim.ts'
 import type { DrillContext } from '../drill.ts'
 import type { Observation } from '../observation.ts'
 import { isRefusal, nextEpisode, weaknessOf } from '../schedule.ts'
-import { openDrillSite } from './site.ts'
+import { openDrillContext } from './context.ts'
 
 export interface DrillOffer {
   name: string
@@ -35,26 +35,29 @@ export const fleetDrillOffer: DrillOffer = { ...killCluster, target: 'member', f
 
 /** Changes nothing. Only the machine itself can give a few refusals, for example if etcd shares its disk. */
 export async function listDrills(operation: Operation, cluster: string): Promise<DrillOffer[]> {
-  const site = await openCluster(operation, cluster)
-    .then((opened) => openDrillSite(operation, opened))
+  const context = await openCluster(operation, cluster)
+    .then((opened) => openDrillContext(operation, opened))
     .catch((error: unknown) => {
       if (!(error instanceof HoldfastError) || error.code !== 'cluster-not-made') throw error
     })
-  if (!site) return allDrills().map((offer) => ({ ...offer, refusal: `${cluster} is not created yet` }))
-  const observation = await site.observer.observe()
-  return drillOffers({ ...site, losses: await site.lossesOn?.(observation.inventory.machines) }, observation)
+  if (!context) return allDrills().map((offer) => ({ ...offer, refusal: `${cluster} is not created yet` }))
+  const observation = await context.observer.observe()
+  return drillOffers(
+    { ...context, losses: await context.lossesOn?.(observation.inventory.machines) },
+    observation,
+  )
 }
 
 /** Pure. */
 export function drillOffers(
-  site: Pick<DrillContext, 'cluster' | 'cloud'> & Pick<Choice, 'losses'>,
+  context: Pick<DrillContext, 'cluster' | 'cloud'> & Pick<Choice, 'losses'>,
   observation: Observation,
 ): DrillOffer[] {
   const refusalOf = (name: string): string | undefined => {
     const drill = drills.find((one) => one.name === name) ?? 'random'
-    const unsupported = drill === 'random' ? undefined : drill.unsupported?.(site.cloud.faults)
+    const unsupported = drill === 'random' ? undefined : drill.unsupported?.(context.cloud.faults)
     try {
-      return unsupported ?? weaknessOf(observation) ?? void nextEpisode(site, { drill }, observation)
+      return unsupported ?? weaknessOf(observation) ?? void nextEpisode(context, { drill }, observation)
     } catch (error) {
       if (!isRefusal(error)) throw error
       return messageOf(error).replace(/^[^:]*: /, '')

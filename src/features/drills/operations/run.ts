@@ -14,11 +14,11 @@ import type { DrillMoment, DrillReport, DrillRequest, DrillTiming } from '../dri
 import { runDrill as inject } from '../run.ts'
 import { nameOf } from '../schedule.ts'
 import type { Bounds } from '../verdict.ts'
-import { openDrillSite } from './site.ts'
+import { openDrillContext } from './context.ts'
 import { endLeftDrill, withDrillRecord } from './stop.ts'
 import { writeReport } from './write-report.ts'
 
-export interface DrillOptions extends Pick<DrillRequest, 'on' | 'forMs' | 'isPatient'> {
+export interface DrillOptions extends Pick<DrillRequest, 'on' | 'forMs' | 'waitsForStrength'> {
   name: string
   /** Default: a new one. */
   seed?: number | undefined
@@ -68,13 +68,15 @@ export async function runDrill(
     on: options.on,
     forMs: options.forMs ?? (drill === 'random' ? randomDrill.forMs : undefined),
     random: seed === undefined ? undefined : seededRandom(seed),
-    isPatient: options.isPatient,
+    waitsForStrength: options.waitsForStrength,
   }
-  const site = await openDrillSite(operation, await openCluster(operation, cluster), request)
-  const consistency = options.isPlain ? undefined : await consistencyOf(given, cluster, site.kubeconfig.proxy)
+  const opened = await openDrillContext(operation, await openCluster(operation, cluster), request)
+  const consistency = options.isPlain
+    ? undefined
+    : await consistencyOf(given, cluster, opened.kubeconfig.proxy)
   const { application, probe, bounds = {}, force = false } = options
-  const timing = { ...site.timing, ...options.timing }
-  const context = { ...site, timing, application, probe, bounds, force, consistency, watch: view.watch }
+  const timing = { ...opened.timing, ...options.timing }
+  const context = { ...opened, timing, application, probe, bounds, force, consistency, watch: view.watch }
   // Two drills at once could cost the quorum, and so could a drill during a change.
   const outcome = await withOperationLock(operation, cluster, async () => {
     await endLeftDrill(operation, cluster)

@@ -13,8 +13,8 @@ import { killCluster } from '../catalog.ts'
 import type { DrillContext } from '../drill.ts'
 import { all } from '../episode.ts'
 import { openInjector } from '../injector.ts'
+import { newNamespace } from '../load-generator.ts'
 import { deleteNamespace } from '../readback.ts'
-import { newNamespace } from '../workload.ts'
 
 /** A record in the state store says what a drill may have left. A drill whose record changes or disappears stops. */
 
@@ -31,11 +31,11 @@ export async function withDrillRecord<T>(
   let record: RunningDrill = { drill, namespace: newNamespace(), machines: [] }
   let revision = await store.put(key, drillFormat.write(record))
   const stopped = new AbortController()
-  const look = async (): Promise<void> => {
+  const checkRecord = async (): Promise<void> => {
     const stored = await store.get(key)
     if (!stored || drillFormat.parse(stored.value, key).isStopped) stopped.abort()
   }
-  const timer = setInterval(() => void look().catch(() => {}), pollIntervalMs)
+  const timer = setInterval(() => void checkRecord().catch(() => {}), pollIntervalMs)
   const remember = async (machines: string[]): Promise<void> => {
     record = { ...record, machines }
     try {

@@ -138,10 +138,10 @@ const share = (count: number, all: number, tooFew: number): Span => ({
   kind: count >= all ? 'good' : count > tooFew ? 'weak' : 'bad',
 })
 
-export function spanLane<Seen extends { atMs: number }>(
+export function spanLane<Timed extends { atMs: number }>(
   label: string,
-  samples: readonly Seen[],
-  describe: (sample: Seen) => Span,
+  samples: readonly Timed[],
+  describe: (sample: Timed) => Span,
   x: Axis,
   endMs: number,
 ): Lane {

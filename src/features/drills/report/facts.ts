@@ -11,7 +11,7 @@ export type Grade = 'passed' | 'missed' | 'failed'
 /** `unchecked`: nothing was found, but the history of reads and updates was not checked. */
 export type ClusterGrade = Grade | 'unchecked'
 
-export const gradeWords: Record<ClusterGrade, string> = {
+export const gradeTexts: Record<ClusterGrade, string> = {
   passed: 'Passed: healed without losing an acknowledged write',
   unchecked: 'Healed without losing an acknowledged write, but its history was not checked',
   missed: 'Healed without losing an acknowledged write, but missed a limit',

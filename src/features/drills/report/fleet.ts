@@ -18,7 +18,9 @@ function verdictOf(grade: Grade, apps: readonly AppReport[]): string {
   return grade === 'passed' ? `Passed: every ${all}${data}` : `Every ${all}, but a limit was missed${data}`
 }
 
-export function fleetWords(report: FleetDrillReport): Pick<Page, 'title' | 'grade' | 'verdict' | 'facts'> {
+export function describeFleetDrill(
+  report: FleetDrillReport,
+): Pick<Page, 'title' | 'grade' | 'verdict' | 'facts'> {
   const { drill, fleet, cluster, judgement, survived, apps, probe, lastedMs, fullStrengthMs } = report
   const grade = judgement.passed ? 'passed' : survived ? 'missed' : 'failed'
   const facts: Fact[] = [['cut off', `for ${seconds(lastedMs)}`], ...apps.flatMap(appFacts)]
@@ -67,7 +69,7 @@ export function fleetPage(report: FleetDrillReport, timeline: FleetTimeline): st
       .map((failure) => ({ ...failure, reason: `${name}: ${failure.reason}` })),
   )
   return renderPage({
-    ...fleetWords(report),
+    ...describeFleetDrill(report),
     subtitle: machines.join(', '),
     faultAt,
     seed,

@@ -3,7 +3,7 @@ import type { DrillReport } from '../drill.ts'
 import type { Happening, Timeline } from '../timeline.ts'
 import type { FailedRequest } from '../verdict.ts'
 import { timelineChart } from './chart.ts'
-import { type ClusterGrade, type Fact, factsOf, gradeOf, gradeWords } from './facts.ts'
+import { type ClusterGrade, type Fact, factsOf, gradeOf, gradeTexts } from './facts.ts'
 import { html, type Markup } from './markup.ts'
 
 const style = html`<style>
@@ -56,7 +56,7 @@ export function reportPage(report: DrillReport, timeline: Timeline): string {
     faultAt,
     seed,
     grade,
-    verdict: gradeWords[grade],
+    verdict: gradeTexts[grade],
     reasons: [...judgement.reasons, ...missing.map((one) => `still missing at the end: ${one}`)],
     facts: factsOf(report),
     chart: timelineChart(report, timeline),

@@ -6,7 +6,7 @@ import { type Alias, changeAliases, recordsBelow, regionOfBalancer } from '../..
 import { type AwsApi, awsApi } from '../../../clouds/aws/api.ts'
 import { type HostedZone, hostedZones } from '../../../clouds/aws/hosted-zone.ts'
 import { domainOf, hostOf } from '../addresses.ts'
-import type { Site } from '../operations/site.ts'
+import type { Session } from '../operations/session.ts'
 import type { DeclaredFleet } from '../records.ts'
 import { backendsFinder, exposedOf, type FrontDoor } from './door.ts'
 
@@ -32,12 +32,12 @@ async function findZone({ dns }: DeclaredFleet): Promise<HostedZone | undefined>
 }
 
 /** The records of a member that does not answer stay, because Route 53 checks its load balancer itself. */
-async function compare(site: Site, fleet: DeclaredFleet) {
+async function compare(session: Session, fleet: DeclaredFleet) {
   const zone = (await findZone(fleet))?.id
   const listed = zone ? await recordsBelow(route53(), zone, domainOf(fleet)) : []
   const prefix = `holdfast-${fleet.dns?.owner}-`
   const own = listed.filter(({ id }) => id.startsWith(prefix))
-  const backendsOn = backendsFinder(site, fleet)
+  const backendsOn = backendsFinder(session, fleet)
   const names = new Map(exposedOf(fleet).map((exposed) => [hostOf(fleet, exposed), exposed]))
   const isSame = (one: Pick<Alias, 'name' | 'id'>) => (other: Alias) =>
     one.name === other.name && one.id === other.id
@@ -63,8 +63,8 @@ async function compare(site: Site, fleet: DeclaredFleet) {
 
 /** One name in Route 53 for each exposed Service, which leads to the members' load balancers. */
 export const dnsDoor: FrontDoor = {
-  async check(site, fleet) {
-    const { zone, taken } = await compare(site, fleet)
+  async check(session, fleet) {
+    const { zone, taken } = await compare(session, fleet)
     const remedy = 'Check its name, and the account that your credentials belong to.'
     if (!zone) return [error('front door', `Route 53 has no zone ${fleet.dns?.zone}`, remedy)]
     return taken.map(({ name }) =>
@@ -73,12 +73,12 @@ export const dnsDoor: FrontDoor = {
   },
   isPrivate: async (fleet) => (await findZone(fleet))?.isPrivate ?? false,
   choosePort: async (_operation, _fleet, port) => port,
-  async look(site, fleet) {
-    const { set, remove, isComplete } = await compare(site, fleet)
-    return { isComplete, isCurrent: set.length + remove.length === 0, faults: [] }
+  async observe(session, fleet) {
+    const { set, remove, isComplete } = await compare(session, fleet)
+    return { isComplete, isCurrent: set.length + remove.length === 0, problems: [] }
   },
-  async set(site, fleet) {
-    const { zone, ...changes } = await compare(site, fleet)
+  async set(session, fleet) {
+    const { zone, ...changes } = await compare(session, fleet)
     if (zone) await changeAliases(route53(), apiIn, zone, changes)
   },
 }

@@ -3,13 +3,13 @@ import type { Node, Service } from '../../../kube/api/objects.ts'
 import type { Backend, Door } from '../../../kube/balancer/front-door.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { balancerBackends, doorKindOf, nodeBackends } from '../addresses.ts'
-import type { Site } from '../operations/site.ts'
+import type { Session } from '../operations/session.ts'
 import type { DeclaredFleet, Exposed } from '../records.ts'
 
 /** Gives each exposed Service one address. It leads to every member, so it works without the hub. */
 export interface FrontDoor {
   /** What would keep it from working. Changes nothing. */
-  check(site: Site, fleet: DeclaredFleet): Promise<Problem[]>
+  check(session: Session, fleet: DeclaredFleet): Promise<Problem[]>
   /** Where clients reach this port of a Service. */
   choosePort(
     operation: Operation,
@@ -20,9 +20,9 @@ export interface FrontDoor {
   /** Only clients inside a network use it, so the members' load balancers should not be public. */
   isPrivate?(fleet: DeclaredFleet): Promise<boolean>
   /** @param isQuick only checks whether it works, and not what is left to clean up */
-  look(site: Site, fleet: DeclaredFleet, isQuick?: boolean): Promise<DoorState>
+  observe(session: Session, fleet: DeclaredFleet, isQuick?: boolean): Promise<DoorState>
   /** Makes the front door match the declaration, or removes it if nothing is exposed. It can be repeated. */
-  set(site: Site, fleet: DeclaredFleet): Promise<void>
+  set(session: Session, fleet: DeclaredFleet): Promise<void>
 }
 
 export interface DoorState {
@@ -31,7 +31,7 @@ export interface DoorState {
   /** `set` would change nothing. */
   isCurrent: boolean
   /** What is wrong although it is current. */
-  faults: string[]
+  problems: string[]
 }
 
 export const exposedOf = ({ apps }: DeclaredFleet): Exposed[] =>
@@ -42,7 +42,7 @@ export const exposedOf = ({ apps }: DeclaredFleet): Exposed[] =>
  * does not answer.
  */
 export function backendsFinder(
-  { reached, traits }: Site,
+  { reached, traits }: Session,
   fleet: DeclaredFleet,
 ): (member: string, exposed: Exposed) => Promise<Backend[] | undefined> {
   const kind = doorKindOf(fleet)
@@ -59,12 +59,12 @@ export function backendsFinder(
 }
 
 /** For HAProxy. A member that does not answer keeps its recorded addresses. */
-export async function wantedDoors(
-  site: Site,
+export async function desiredDoors(
+  session: Session,
   fleet: DeclaredFleet,
   recorded: readonly Door[],
 ): Promise<{ doors: Door[]; isComplete: boolean }> {
-  const backendsOn = backendsFinder(site, fleet)
+  const backendsOn = backendsFinder(session, fleet)
   let isComplete = true
   const doors: Door[] = []
   for (const exposed of exposedOf(fleet)) {

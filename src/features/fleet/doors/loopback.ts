@@ -3,22 +3,22 @@ import { connect } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import { ensureFrontDoor, freeFrontPort } from '../../../clouds/local/network/front-door.ts'
 import { readFleetNetwork, writeFleetNetwork } from '../../../clouds/local/records/fleets.ts'
-import { type FrontDoor, wantedDoors } from './door.ts'
+import { desiredDoors, type FrontDoor } from './door.ts'
 
 /** HAProxy on this computer, which the local cloud keeps running. */
 export const loopbackDoor: FrontDoor = {
   check: async () => [],
   choosePort: ({ home }, _fleet, _port, taken) => freeFrontPort(home, taken),
-  async look(site, fleet) {
-    const { doors: recorded = [] } = (await readFleetNetwork(site.operation.home, fleet.name)) ?? {}
-    const { doors, isComplete } = await wantedDoors(site, fleet, recorded)
-    const faults = await Promise.all(recorded.map(({ frontPort }) => portErrors(frontPort)))
-    return { isComplete, isCurrent: isDeepStrictEqual(recorded, doors), faults: faults.flat() }
+  async observe(session, fleet) {
+    const { doors: recorded = [] } = (await readFleetNetwork(session.operation.home, fleet.name)) ?? {}
+    const { doors, isComplete } = await desiredDoors(session, fleet, recorded)
+    const problems = await Promise.all(recorded.map(({ frontPort }) => portErrors(frontPort)))
+    return { isComplete, isCurrent: isDeepStrictEqual(recorded, doors), problems: problems.flat() }
   },
-  async set(site, fleet) {
-    const { home } = site.operation
+  async set(session, fleet) {
+    const { home } = session.operation
     const recorded = await readFleetNetwork(home, fleet.name)
-    const { doors } = await wantedDoors(site, fleet, recorded?.doors ?? [])
+    const { doors } = await desiredDoors(session, fleet, recorded?.doors ?? [])
     if (!recorded && doors.length === 0) return
     await writeFleetNetwork(home, fleet.name, { hub: fleet.hub, peers: [], ...recorded, doors })
     await ensureFrontDoor(home, fleet.name)

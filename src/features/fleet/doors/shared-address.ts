@@ -20,12 +20,12 @@ import type { Operation } from '../../../operations/operation.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { HostSpec } from '../../../spec/types.ts'
 import { keys } from '../../../state/store/keys.ts'
-import { readTraits } from '../operations/site.ts'
+import { readTraits } from '../operations/session.ts'
 import type { DeclaredFleet } from '../records.ts'
-import { exposedOf, type FrontDoor, wantedDoors } from './door.ts'
+import { desiredDoors, exposedOf, type FrontDoor } from './door.ts'
 
 /** keepalived's priorities leave room for this many. */
-const mostHosts = 7
+const maxHosts = 7
 /**
  * A host that was removed while it was down gets the others' VRRP messages for this long, so that it does not claim the
  * address.
@@ -65,7 +65,7 @@ const recordFormat: Format<Recorded> = jsonFormat(
 interface Visited extends Keeper {
   ssh: Host
   /** Undefined if it does not answer. */
-  seen: DoorHost | undefined
+  observed: DoorHost | undefined
 }
 
 const isSame = (one: Omit<Keeper, 'own'>) => (other: Keeper) =>
@@ -90,13 +90,13 @@ async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = 
         (traits.get(member)?.masters.slice(at, at + 1) ?? []).map((host) => ({ member, host })),
       ),
     )
-    .slice(0, mostHosts)
+    .slice(0, maxHosts)
   const visit = async ({ member, host, leftAt }: Omit<Keeper, 'own'>): Promise<Visited> => {
     const ssh = connectTo(host, operation)
-    const seen =
+    const observed =
       isQuick && leftAt ? undefined : await observeDoorHost(ssh, fleet.address ?? '').catch(() => undefined)
-    const own = seen ? seen.own?.address : recorded.keepers.find(isSame({ member, host }))?.own
-    return { member, host, own: own ?? '', ssh, seen }
+    const own = observed ? observed.own?.address : recorded.keepers.find(isSame({ member, host }))?.own
+    return { member, host, own: own ?? '', ssh, observed }
   }
   const others = recorded.keepers.filter((one) => !candidates.some((candidate) => isSame(candidate)(one)))
   const visited = await Promise.all([...candidates, ...others].map(visit))
@@ -106,11 +106,11 @@ async function visitHosts(operation: Operation, fleet: DeclaredFleet, isQuick = 
     const { own = '', leftAt = new Date().toISOString() } = recorded.keepers.find(isSame(one)) ?? {}
     // Another member may have the same host by now.
     const isGone = own === '' || staying.some((other) => other === one || other.own === own)
-    return isGone || (!isQuick && !one.seen && Date.now() - Date.parse(leftAt) > forgetAfterMs)
+    return isGone || (!isQuick && !one.observed && Date.now() - Date.parse(leftAt) > forgetAfterMs)
       ? []
       : { ...one, own, leftAt }
   })
-  const away = leaving.filter(({ seen }) => !seen)
+  const away = leaving.filter(({ observed }) => !observed)
   return { key, recorded, usable, staying, leaving, away, hosts: [...staying, ...away].map(({ own }) => own) }
 }
 
@@ -124,15 +124,17 @@ export const sharedAddressDoor: FrontDoor = {
     const remedy =
       'Choose a free address in a network that the masters of several members on existing hosts share.'
     if (!first) return [error('front door', `no master that answers is in the network of ${address}`, remedy)]
-    const fault = recorded.keepers.length === 0 && (await vipError(first.ssh, address))
-    if (fault) return [error('front door', `${address} ${fault} ${first.host.name}`, remedy)]
+    const problem = recorded.keepers.length === 0 && (await vipError(first.ssh, address))
+    if (problem) return [error('front door', `${address} ${problem} ${first.host.name}`, remedy)]
     if (usable.some(({ member }) => member !== first.member)) return []
     return [warning('front door', `${address} would be lost with ${first.member}`, remedy)]
   },
 
   /** Prefers the Service's own port, if it is free. */
   async choosePort(operation, fleet, port, taken) {
-    const listening = (await visitHosts(operation, fleet)).usable.flatMap(({ seen }) => seen?.listening ?? [])
+    const listening = (await visitHosts(operation, fleet)).usable.flatMap(
+      ({ observed }) => observed?.listening ?? [],
+    )
     const isFree = (one: number): boolean =>
       !taken.includes(one) && !['0.0.0.0', '*', '[::]'].some((any) => listening.includes(`${any}:${one}`))
     let other = firstFrontPort
@@ -140,40 +142,40 @@ export const sharedAddressDoor: FrontDoor = {
     return isFree(port) ? port : other
   },
 
-  async look(site, fleet, isQuick) {
-    const { recorded, staying, leaving, hosts } = await visitHosts(site.operation, fleet, isQuick)
-    const { doors, isComplete } = await wantedDoors(site, fleet, recorded.doors)
+  async observe(session, fleet, isQuick) {
+    const { recorded, staying, leaving, hosts } = await visitHosts(session.operation, fleet, isQuick)
+    const { doors, isComplete } = await desiredDoors(session, fleet, recorded.doors)
     const door = { address: fleet.address ?? '', hosts, doors }
     const isCurrent =
-      leaving.every(({ seen }) => !seen) &&
+      leaving.every(({ observed }) => !observed) &&
       isDeepStrictEqual(recorded.doors, doors) &&
-      staying.every(({ seen }) => !seen || isCurrentOn(seen, door))
+      staying.every(({ observed }) => !observed || isCurrentOn(observed, door))
     const [holders, silent] = [
-      staying.filter(({ seen }) => seen?.hasAddress),
-      staying.filter(({ seen }) => !seen),
+      staying.filter(({ observed }) => observed?.hasAddress),
+      staying.filter(({ observed }) => !observed),
     ]
-    const faults = [
+    const problems = [
       holders.length > 1 &&
         `${namesOf(holders)} have ${door.address} at the same time. Let them exchange VRRP, IP protocol 112`,
       doors.length > 0 && holders.length === 0 && `no host that answers has ${door.address}`,
       silent.length > 0 && `there is no answer from ${namesOf(silent)}`,
     ]
-    return { isComplete, isCurrent, faults: faults.filter((fault) => fault !== false) }
+    return { isComplete, isCurrent, problems: problems.filter((problem) => problem !== false) }
   },
 
-  async set(site, fleet) {
-    const { store, home, report, stop } = site.operation
-    const { key, recorded, staying, leaving, away, hosts } = await visitHosts(site.operation, fleet)
-    const { doors } = await wantedDoors(site, fleet, recorded.doors)
+  async set(session, fleet) {
+    const { store, home, report, stop } = session.operation
+    const { key, recorded, staying, leaving, away, hosts } = await visitHosts(session.operation, fleet)
+    const { doors } = await desiredDoors(session, fleet, recorded.doors)
     const door = { address: fleet.address ?? '', hosts, doors }
     const software = softwareOfHosts(remoteSoftware({ cache: home.cache, report, stop }))
     // The record is written first, so that whatever an interrupted command has started is found again.
     await store.put(key, recordFormat.write({ keepers: asRecorded([...staying, ...leaving]), doors }))
-    for (const { ssh, seen } of staying)
-      if (seen && !isCurrentOn(seen, door)) await startDoor(ssh, software, seen, door)
-    for (const { ssh, seen } of leaving) {
+    for (const { ssh, observed } of staying)
+      if (observed && !isCurrentOn(observed, door)) await startDoor(ssh, software, observed, door)
+    for (const { ssh, observed } of leaving) {
       const message = `${ssh.name} does not answer, and may claim ${door.address} if it returns. Then run \`systemctl disable --now ${doorUnits.join(' ')}\` there.`
-      if (seen) await stopDoor(ssh)
+      if (observed) await stopDoor(ssh)
       else report({ type: 'warning', message })
     }
     if (doors.length === 0) await store.delete(key)

@@ -9,8 +9,8 @@ import {
   type Registered,
   registeredMembers,
   select,
-  tellReach,
-  tellState,
+  setMemberReachable,
+  setMemberState,
 } from '../engine-api.ts'
 import {
   expiryOf,
@@ -70,11 +70,11 @@ export function openLoop({
   }
 
   async function hasServed({ name, selected, workloads }: PlacedApp): Promise<boolean> {
-    const looks = selected.map(async (member) => {
+    const copies = selected.map(async (member) => {
       const api = probes.get(member)?.api()
-      return api !== undefined && (await observeCopy(api, workloads)).fault === undefined
+      return api !== undefined && (await observeCopy(api, workloads)).problem === undefined
     })
-    const isServing = (await Promise.all(looks).catch(() => [false])).every(Boolean)
+    const isServing = (await Promise.all(copies).catch(() => [false])).every(Boolean)
     if (!isServing) servingSince.delete(name)
     else if (!servingSince.has(name)) servingSince.set(name, performance.now())
     return performance.now() - (servingSince.get(name) ?? Number.POSITIVE_INFINITY) >= servingForMs
@@ -102,10 +102,10 @@ export function openLoop({
 
   async function reportReach(hub: KubeApi, { name, isReached }: Registered): Promise<void> {
     const probe = probes.get(name)
-    const hasChanged = isReached ? probe && probe.times().silentMs > downAfterMs : probe?.fault() === ''
+    const hasChanged = isReached ? probe && probe.times().silentMs > downAfterMs : probe?.problem() === ''
     if (!hasChanged) return
-    await tellReach(hub, name, !isReached)
-    log(isReached ? `${name} does not answer: ${probe?.fault()}` : `${name} answers`)
+    await setMemberReachable(hub, name, !isReached)
+    log(isReached ? `${name} does not answer: ${probe?.problem()}` : `${name} answers`)
   }
 
   async function renew(hub: KubeApi, name: string, access: MemberAccess): Promise<void> {
@@ -138,7 +138,7 @@ export function openLoop({
     for (const member of members) {
       const state = decideState(member, performance.now() - unwitnessedAt, downAfterMs)
       if (state === member.state) continue
-      await tellState(hub, member.name, state)
+      await setMemberState(hub, member.name, state)
       log(`${member.name} is ${state}`)
       for (const { name, pinnedTo } of state === 'down' ? apps : [])
         if (pinnedTo?.includes(member.name)) log(`${name} stays on ${member.name}, which has its data`)

@@ -13,7 +13,7 @@ const log = (line: string): void => console.log(`${new Date().toISOString()} ${l
 async function main([fleet = '', downAfter, servingFor]: string[]): Promise<never> {
   const round = openLoop({ fleet, downAfterMs: Number(downAfter), servingForMs: Number(servingFor), log })
   let hub: { token: string; api: KubeApi } | undefined
-  let lastFault = ''
+  let lastError = ''
   log(`the loop of ${fleet} starts`)
   for (;;) {
     try {
@@ -24,10 +24,10 @@ async function main([fleet = '', downAfter, servingFor]: string[]): Promise<neve
         hub = { token, api: kubeApi({ server, caFile: `${account}/ca.crt`, token, timeoutMs: 5_000 }) }
       }
       await round(hub.api)
-      lastFault = ''
+      lastError = ''
     } catch (error) {
-      if (messageOf(error) !== lastFault) log(messageOf(error))
-      lastFault = messageOf(error)
+      if (messageOf(error) !== lastError) log(messageOf(error))
+      lastError = messageOf(error)
     }
     await sleep(everyMs)
   }

@@ -26,7 +26,7 @@ export function watchOutages(
     const copy = api && (await observeCopy(api, workloads).catch(() => undefined))
     const now = performance.now()
     watched.downAt = copy?.isDown ? (watched.downAt ?? now) : undefined
-    const serves = copy !== undefined && copy.fault === undefined
+    const serves = copy !== undefined && copy.problem === undefined
     watched.outageMs = serves ? 0 : watched.downAt && Math.max(1, now - watched.downAt)
   }
 

@@ -13,7 +13,7 @@ export interface Probe {
   api(): KubeApi
   times(): Pick<Member, 'silentMs' | 'steadyMs'>
   /** Why the last probe failed. Undefined before the first has ended; empty if it succeeded. */
-  fault(): string | undefined
+  problem(): string | undefined
   use(access: MemberAccess): void
   stop(): void
 }
@@ -23,17 +23,17 @@ export function startProbe(first: MemberAccess, onAnswer: () => void): Probe {
   // Nothing is known about the time before, so the member counts as neither long silent nor long steady.
   let [answeredAt, failedAt] = [performance.now(), performance.now()]
   let isStopped = false
-  let fault: string | undefined
+  let problem: string | undefined
   void (async () => {
     while (!isStopped) {
       const pause = sleep(everyMs)
       try {
         await api.rawGet(readinessPath)
         answeredAt = performance.now()
-        fault = ''
+        problem = ''
         onAnswer()
       } catch (error) {
-        fault = messageOf(error)
+        problem = messageOf(error)
         failedAt = performance.now()
       }
       await pause
@@ -41,7 +41,7 @@ export function startProbe(first: MemberAccess, onAnswer: () => void): Probe {
   })()
   return {
     api: () => api,
-    fault: () => fault,
+    problem: () => problem,
     times: () => ({ silentMs: performance.now() - answeredAt, steadyMs: performance.now() - failedAt }),
     use(next) {
       if (next.token === access.token) return

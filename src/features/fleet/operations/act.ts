@@ -21,26 +21,26 @@ import { setFrontDoor } from './front-door.ts'
 import { clearHub, prepareHub, startEngine } from './hub.ts'
 import { openNetwork } from './network.ts'
 import { membersWith } from './observe.ts'
-import { reach, type Site } from './site.ts'
+import { reach, type Session } from './session.ts'
 
 /** Carries out one step. Each can be repeated. */
 export async function actOnFleet(
-  site: Site,
+  session: Session,
   fleet: DeclaredFleet,
   { action, name }: FleetStep,
   progress: (detail: string) => void,
 ): Promise<unknown> {
-  const { api: hub } = reach(site, fleet.hub)
+  const { api: hub } = reach(session, fleet.hub)
   switch (action) {
     case 'open-network':
-      return openNetwork(site, fleet)
+      return openNetwork(session, fleet)
     case 'reset-hub':
-      await clearHub(site, fleet, progress)
-      return site.operation.store.delete(keys.restoredHub(fleet.name))
+      await clearHub(session, fleet, progress)
+      return session.operation.store.delete(keys.restoredHub(fleet.name))
     case 'prepare-hub':
-      return prepareHub(site, fleet)
+      return prepareHub(session, fleet)
     case 'register-member':
-      return register(site, fleet, name)
+      return register(session, fleet, name)
     case 'drain-member':
     case 'undrain-member':
       return hub.patch(`${hubPaths.members}/${name}`, {
@@ -48,23 +48,23 @@ export async function actOnFleet(
       })
     case 'apply-app':
       return Promise.all(
-        fleet.apps.filter((app) => app.name === name).map((app) => applyApp(site, fleet, app)),
+        fleet.apps.filter((app) => app.name === name).map((app) => applyApp(session, fleet, app)),
       )
     case 'remove-member': {
-      const member = site.reached.get(name)
+      const member = session.reached.get(name)
       if (member) await dismissHub(member.api, fleet.name)
       await hub.delete(`${hubPaths.secrets}/${accessSecret(name)}`)
       return hub.delete(`${hubPaths.members}/${name}`)
     }
     case 'start-engine':
-      return startEngine(site, fleet, progress)
+      return startEngine(session, fleet, progress)
     case 'set-front-door':
-      return setFrontDoor(site, fleet, progress)
+      return setFrontDoor(session, fleet, progress)
   }
 }
 
-async function register(site: Site, fleet: DeclaredFleet, name: string): Promise<void> {
-  const [{ api: hub }, { api, server, serverName, caPem }] = [reach(site, fleet.hub), reach(site, name)]
+async function register(session: Session, fleet: DeclaredFleet, name: string): Promise<void> {
+  const [{ api: hub }, { api, server, serverName, caPem }] = [reach(session, fleet.hub), reach(session, name)]
   const path = `${hubPaths.members}/${name}`
   const isKnown = (await hub.tryGet(path)) !== undefined
   // A former hub that returns must not manage this member too.
@@ -81,12 +81,12 @@ async function register(site: Site, fleet: DeclaredFleet, name: string): Promise
 }
 
 /** Adopts the copies that are running, so that a new hub restarts none. */
-async function applyApp(site: Site, fleet: DeclaredFleet, app: App): Promise<void> {
-  const { api: hub } = reach(site, fleet.hub)
+async function applyApp(session: Session, fleet: DeclaredFleet, app: App): Promise<void> {
+  const { api: hub } = reach(session, fleet.hub)
   const known = (await registeredMembers(hub))
     .map(({ name }) => name)
     .filter((name) => fleet.members.includes(name))
-  const running = await membersWith(site, known, app)
+  const running = await membersWith(session, known, app)
   const { digest, objects } = appOnHub(fleet, app, known, randomUUID())
   for (const object of objects) await applyObject(hub, object)
   const name = workloadProfile(app.name)
@@ -95,7 +95,7 @@ async function applyApp(site: Site, fleet: DeclaredFleet, app: App): Promise<voi
     selected: [],
     held: [],
   }
-  const empty = known.filter((one) => site.reached.has(one) && !running.includes(one))
+  const empty = known.filter((one) => session.reached.has(one) && !running.includes(one))
   const { selected, held } = takeOver(placed, { running, empty, drained: fleet.drained })
   if (selected !== placed.selected) await select(hub, app.name, selected)
   if (held !== placed.held) await hold(hub, app.name, held)

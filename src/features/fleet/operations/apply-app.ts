@@ -17,7 +17,7 @@ import { dataWarnings, objectProblems, readManifests, withKeptData } from '../re
 import { type App, type DeclaredFleet, type Exposed, readFleet } from '../records.ts'
 import { changeDeclaredFleet, type FleetPlan } from './change.ts'
 import { frontDoorOf } from './front-door.ts'
-import type { Site } from './site.ts'
+import type { Session } from './session.ts'
 
 export interface GivenApp {
   name: string
@@ -77,10 +77,10 @@ export async function applyApp(
     warnings = [...kept.problems, ...dataWarnings(app, former)]
     return { ...declared, apps: [...others, app] }
   }
-  const check = async (site: Site, wanted: DeclaredFleet): Promise<Problem[]> => {
+  const check = async (session: Session, wanted: DeclaredFleet): Promise<Problem[]> => {
     const app = wanted.apps.find(({ name }) => name === given.name)
     const found = wanted.members.map((member) => {
-      const api = site.reached.get(member)?.api
+      const api = session.reached.get(member)?.api
       return api && app ? dryRun(api, member, app, former) : []
     })
     return [...warnings, ...withoutRepeats((await Promise.all(found)).flat())]

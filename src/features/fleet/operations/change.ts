@@ -14,8 +14,8 @@ import { type DeclaredFleet, fleetNames, readFleet, tryReadFleet, writeFleet } f
 import { actOnFleet } from './act.ts'
 import { closeFrontDoor, doorProblems } from './front-door.ts'
 import { isTaken } from './hub.ts'
-import { membersWith, observeFleet, observeWhereabouts } from './observe.ts'
-import { reach, readTraits, type Site, throwIfInterrupted, withFleetLock, withSite } from './site.ts'
+import { membersWith, observeAppLocations, observeFleet } from './observe.ts'
+import { reach, readTraits, type Session, throwIfInterrupted, withFleetLock, withSession } from './session.ts'
 
 export interface FleetPlan {
   fleet: string
@@ -27,7 +27,7 @@ export interface FleetChange {
   /** @param former undefined for a new fleet */
   change(former: DeclaredFleet | undefined): Promise<DeclaredFleet>
   /** Finds the problems that need the running clusters. */
-  check?(site: Site, wanted: DeclaredFleet): Promise<Problem[]>
+  check?(session: Session, wanted: DeclaredFleet): Promise<Problem[]>
   consent?: Consent | undefined
   /** Otherwise the change is only planned, and nothing is stored. */
   carryOut: boolean
@@ -57,28 +57,28 @@ export async function changeFleet(
   const run = async (): Promise<FleetPlan> => {
     const { former, wanted: declared, warnings } = await declare()
     const before = former ?? declared
-    return withSite(operation, [declared, before], async (site) => {
-      const seen = await observeWhereabouts(site, before, declared)
-      const { fleet: wanted, problems: losses } = pinApps(before, declared, seen, asked.consent ?? {})
-      const { steps, problems } = planFleet(wanted, await observeFleet(site, wanted))
+    return withSession(operation, [declared, before], async (session) => {
+      const observed = await observeAppLocations(session, before, declared)
+      const { fleet: wanted, problems: losses } = pinApps(before, declared, observed, asked.consent ?? {})
+      const { steps, problems } = planFleet(wanted, await observeFleet(session, wanted))
       const hasOtherDoor = former?.address !== wanted.address || former?.dns?.zone !== wanted.dns?.zone
       const exposesMore = exposedOf(wanted).some((one) => !former || !exposedOf(former).includes(one))
       problems.push(
         ...warnings,
         ...losses,
-        ...foreignProblems(wanted, await identitiesOf(site, wanted)),
-        ...(await doorProblems(site, wanted, hasOtherDoor || exposesMore)),
-        ...(await siteProblems(site, wanted, former)),
-        ...((await asked.check?.(site, wanted)) ?? []),
+        ...foreignProblems(wanted, await identitiesOf(session, wanted)),
+        ...(await doorProblems(session, wanted, hasOtherDoor || exposesMore)),
+        ...(await siteProblems(session, wanted, former)),
+        ...((await asked.check?.(session, wanted)) ?? []),
       )
-      problems.push(...(await joiningProblems(site, wanted, steps)))
+      problems.push(...(await joiningProblems(session, wanted, steps)))
       throwOnProblems(problems, refused)
       if (!asked.carryOut) return { fleet: name, steps, problems }
       // Nothing is exposed then, but an interrupted command may have left something.
-      if (former && hasOtherDoor) await closeFrontDoor(site, former)
+      if (former && hasOtherDoor) await closeFrontDoor(session, former)
       await writeFleet(operation.store, wanted)
-      await runSteps(site, [wanted, before], steps)
-      await copyToHub(reach(site, wanted.hub).api, wanted)
+      await runSteps(session, [wanted, before], steps)
+      await copyToHub(reach(session, wanted.hub).api, wanted)
       return { fleet: name, steps, problems }
     })
   }
@@ -89,27 +89,27 @@ export async function changeFleet(
 }
 
 async function runSteps(
-  site: Site,
+  session: Session,
   fleets: readonly [wanted: DeclaredFleet, former: DeclaredFleet],
   steps: readonly FleetStep[],
 ): Promise<void> {
-  const { operation } = site
+  const { operation } = session
   for (const [at, step] of steps.entries()) {
     throwIfInterrupted(operation)
     await asStep(
       operation.report,
       `${step.action} ${step.name}`,
       `${step.name}: ${step.reason}`,
-      (progress) => actOnFleet(site, fleets[0], step, progress),
+      (progress) => actOnFleet(session, fleets[0], step, progress),
     )
     // Building the engine may take longer than a plugin's token lasts.
     if (step.action === 'prepare-hub')
-      return withSite(operation, fleets, (fresh) => runSteps(fresh, fleets, steps.slice(at + 1)))
+      return withSession(operation, fleets, (fresh) => runSteps(fresh, fleets, steps.slice(at + 1)))
   }
 }
 
 async function identitiesOf(
-  { reached }: Site,
+  { reached }: Session,
   { kubeconfigs }: DeclaredFleet,
 ): Promise<Map<string, Identity>> {
   const found = [...(kubeconfigs ? reached : [])].map(
@@ -156,21 +156,21 @@ async function nameProblems({ store }: Operation, wanted: DeclaredFleet): Promis
 }
 
 async function siteProblems(
-  site: Site,
+  session: Session,
   wanted: DeclaredFleet,
   former: DeclaredFleet | undefined,
 ): Promise<Problem[]> {
   const problems: Problem[] = []
-  const hub = site.reached.get(wanted.hub)
+  const hub = session.reached.get(wanted.hub)
   if (hub && (await isTaken(hub.api, wanted.name)))
     problems.push(
       error('hub', `${wanted.hub} already runs Sveltos for someone else`, 'Name another cluster.'),
     )
-  if (former && former.hub !== wanted.hub && site.reached.has(former.hub))
+  if (former && former.hub !== wanted.hub && session.reached.has(former.hub))
     problems.push(error('hub', `the present hub, ${former.hub}, still answers`, 'Delete that cluster first.'))
   const leaving = former?.members.filter((name) => !wanted.members.includes(name)) ?? []
   for (const app of wanted.apps)
-    for (const name of await membersWith(site, leaving, app))
+    for (const name of await membersWith(session, leaving, app))
       problems.push(
         error(
           'members',
@@ -183,12 +183,12 @@ async function siteProblems(
 
 /** A member that joins gets the applications, and may have objects of the same names. */
 async function joiningProblems(
-  site: Site,
+  session: Session,
   { apps }: DeclaredFleet,
   steps: readonly FleetStep[],
 ): Promise<Problem[]> {
   const problems: Problem[] = []
   for (const { name } of steps.filter(({ action }) => action === 'register-member'))
-    for (const app of apps) problems.push(...(await dryRun(reach(site, name).api, name, app, undefined)))
+    for (const app of apps) problems.push(...(await dryRun(reach(session, name).api, name, app, undefined)))
   return problems
 }

@@ -16,7 +16,7 @@ import { closeFrontDoor, setFrontDoor } from './front-door.ts'
 import { clearHub, isTaken, waitOn } from './hub.ts'
 import { closeNetwork } from './network.ts'
 import { ownedClaimsOn } from './observe.ts'
-import { reach, type Site, withFleetLock, withSite } from './site.ts'
+import { reach, type Session, withFleetLock, withSession } from './session.ts'
 
 function appToDelete({ name: fleet, apps }: DeclaredFleet, name: string): App {
   const app = apps.find((one) => one.name === name)
@@ -39,7 +39,9 @@ function appToDelete({ name: fleet, apps }: DeclaredFleet, name: string): App {
 export async function dataOfApp(operation: Operation, fleetName: string, name: string): Promise<string[]> {
   const fleet = await readFleet(operation.store, fleetName)
   const app = appToDelete(fleet, name)
-  const found = await withSite(operation, [fleet], (site) => ownedClaimsOn(site, fleet.members, [app]))
+  const found = await withSession(operation, [fleet], (session) =>
+    ownedClaimsOn(session, fleet.members, [app]),
+  )
   const losses = fleet.members.flatMap((member) =>
     dataLoss({ objects: app.objects, claims: found.get(member) ?? { unknown: `${member} does not answer` } }),
   )
@@ -51,8 +53,8 @@ export function deleteApp(operation: Operation, fleetName: string, name: string)
   return withFleetLock(operation, fleetName, async () => {
     const fleet = await readFleet(operation.store, fleetName)
     const app = appToDelete(fleet, name)
-    await withSite(operation, [fleet], async (site) => {
-      const silent = [...site.silent.keys()]
+    await withSession(operation, [fleet], async (session) => {
+      const silent = [...session.silent.keys()]
       if (silent.length > 0) {
         throw new HoldfastError(
           'fleet-not-ready',
@@ -64,9 +66,9 @@ export function deleteApp(operation: Operation, fleetName: string, name: string)
         )
       }
       await asStep(operation.report, 'delete-app', `Delete ${name} from every member`, async (progress) => {
-        await removeFromHub(site, fleet, app, progress)
-        await deleteBase(site, fleet, app)
-        await setFrontDoor(site, { ...fleet, apps: fleet.apps.filter((one) => one !== app) }, progress)
+        await removeFromHub(session, fleet, app, progress)
+        await deleteBase(session, fleet, app)
+        await setFrontDoor(session, { ...fleet, apps: fleet.apps.filter((one) => one !== app) }, progress)
       })
     })
     await operation.store.delete(keys.app(fleetName, name))
@@ -75,18 +77,18 @@ export function deleteApp(operation: Operation, fleetName: string, name: string)
 
 /** The engine removes the workloads, and leaves the base. */
 async function removeFromHub(
-  site: Site,
+  session: Session,
   fleet: DeclaredFleet,
   app: App,
   progress: (detail: string) => void,
 ): Promise<void> {
-  const { api } = reach(site, fleet.hub)
+  const { api } = reach(session, fleet.hub)
   const profiles = [workloadProfile, baseProfile].map((named) => `${hubPaths.profiles}/${named(app.name)}`)
   for (const path of profiles) await api.delete(path)
   const isLeft = async (): Promise<boolean> =>
     (await Promise.all(profiles.map((path) => api.tryGet(path)))).some(Boolean)
   await waitOn(
-    site,
+    session,
     fleet,
     async () => ((await isLeft()) ? 'the engine is removing its copies' : undefined),
     progress,
@@ -95,8 +97,8 @@ async function removeFromHub(
   await api.delete(appRecordPath(app.name))
 }
 
-async function deleteBase(site: Site, { members }: DeclaredFleet, app: App): Promise<void> {
-  for (const { api } of members.map((member) => reach(site, member))) {
+async function deleteBase(session: Session, { members }: DeclaredFleet, app: App): Promise<void> {
+  for (const { api } of members.map((member) => reach(session, member))) {
     for (const object of app.objects.filter(isBase)) {
       const resource = await resourceOf(api, object)
       const path = resource && pathOf(object, resource)
@@ -110,18 +112,18 @@ export function deleteFleet(operation: Operation, name: string): Promise<void> {
   const { store, report } = operation
   return withFleetLock(operation, name, async () => {
     const fleet = await readFleet(store, name)
-    await withSite(operation, [fleet], async (site) => {
-      const hub = site.reached.get(fleet.hub)
+    await withSession(operation, [fleet], async (session) => {
+      const hub = session.reached.get(fleet.hub)
       if (hub && !(await isTaken(hub.api, name)))
         await asStep(report, 'clear-hub', `Remove the engine from ${fleet.hub}`, (progress) =>
-          clearHub(site, fleet, progress),
+          clearHub(session, fleet, progress),
         )
       for (const member of fleet.members) {
-        const api = site.reached.get(member)?.api
+        const api = session.reached.get(member)?.api
         if (api) await dismissHub(api, name)
       }
-      await closeFrontDoor(site, fleet)
-      for (const cluster of site.silent.keys())
+      await closeFrontDoor(session, fleet)
+      for (const cluster of session.silent.keys())
         report({
           type: 'warning',
           message: `${cluster} does not answer, so it keeps what it has of the fleet. docs/fleets.md lists that.`,

@@ -5,12 +5,12 @@ import { until } from '../../../base/until.ts'
 import { KubeApiError } from '../../../kube/api/api.ts'
 import { doorKindOf } from '../addresses.ts'
 import { dnsDoor } from '../doors/dns.ts'
-import { exposedOf, type FrontDoor, wantedDoors } from '../doors/door.ts'
+import { desiredDoors, exposedOf, type FrontDoor } from '../doors/door.ts'
 import { loopbackDoor } from '../doors/loopback.ts'
 import { sharedAddressDoor } from '../doors/shared-address.ts'
 import type { DeclaredFleet } from '../records.ts'
 import type { DoorKind } from '../traits.ts'
-import type { Site } from './site.ts'
+import type { Session } from './session.ts'
 
 const addressWaitMs = 90_000
 
@@ -24,28 +24,32 @@ export const frontDoorOf = (fleet: DeclaredFleet): FrontDoor => doors[doorKindOf
 
 /** Waits a while for the members' addresses, and then uses those that exist. */
 export async function setFrontDoor(
-  site: Site,
+  session: Session,
   fleet: DeclaredFleet,
   progress: (detail: string) => void,
 ): Promise<void> {
-  const { report, stop } = site.operation
+  const { report, stop } = session.operation
   const hasAll = async (): Promise<boolean> => {
     progress('waiting until each member has an address for each Service')
-    return stop.aborted || (await wantedDoors(site, fleet, [])).isComplete
+    return stop.aborted || (await desiredDoors(session, fleet, [])).isComplete
   }
   if (!(await until(hasAll, { timeoutMs: addressWaitMs, everyMs: 500 }))) {
     const message = `A member has no address for a Service yet. See \`holdfast validate fleet ${fleet.name}\`.`
     report({ type: 'warning', message })
   }
-  await frontDoorOf(fleet).set(site, fleet)
+  await frontDoorOf(fleet).set(session, fleet)
 }
 
-export const closeFrontDoor = (site: Site, fleet: DeclaredFleet): Promise<void> =>
-  frontDoorOf(fleet).set(site, { ...fleet, apps: [] })
+export const closeFrontDoor = (session: Session, fleet: DeclaredFleet): Promise<void> =>
+  frontDoorOf(fleet).set(session, { ...fleet, apps: [] })
 
 /** Unless `isStrict`, nothing is an error, so that trouble with the front door holds up no repair of the fleet. */
-export async function doorProblems(site: Site, fleet: DeclaredFleet, isStrict: boolean): Promise<Problem[]> {
-  const checking = frontDoorOf(fleet).check(site, fleet)
+export async function doorProblems(
+  session: Session,
+  fleet: DeclaredFleet,
+  isStrict: boolean,
+): Promise<Problem[]> {
+  const checking = frontDoorOf(fleet).check(session, fleet)
   if (isStrict) return checking
   const found = await checking.catch((error: unknown) => [
     warning('front door', rethrowTooNew(error) ?? messageOf(error), 'Run the command again later.'),
@@ -54,20 +58,20 @@ export async function doorProblems(site: Site, fleet: DeclaredFleet, isStrict: b
 }
 
 /** If the front door cannot be observed, its own step fails with the reason, after all other steps. */
-export const isDoorCurrent = (site: Site, fleet: DeclaredFleet): Promise<boolean> =>
+export const isDoorCurrent = (session: Session, fleet: DeclaredFleet): Promise<boolean> =>
   frontDoorOf(fleet)
-    .look(site, fleet)
+    .observe(session, fleet)
     .then(
       ({ isComplete, isCurrent }) => isComplete && isCurrent,
       (error: unknown) => rethrowTooNew(error) ?? exposedOf(fleet).length === 0,
     )
 
-export async function doorErrors(site: Site, fleet: DeclaredFleet): Promise<string[]> {
+export async function doorErrors(session: Session, fleet: DeclaredFleet): Promise<string[]> {
   if (exposedOf(fleet).length === 0) return []
   try {
-    const { isComplete, isCurrent, faults } = await frontDoorOf(fleet).look(site, fleet, true)
+    const { isComplete, isCurrent, problems } = await frontDoorOf(fleet).observe(session, fleet, true)
     if (!isComplete) return ['a member has no address for an exposed Service that the front door can use']
-    return isCurrent ? faults : [`it is outdated. Run \`holdfast update fleet ${fleet.name} --yes\``]
+    return isCurrent ? problems : [`it is outdated. Run \`holdfast update fleet ${fleet.name} --yes\``]
   } catch (error) {
     if (error instanceof KubeApiError) throw error
     return [rethrowTooNew(error) ?? messageOf(error)]

@@ -17,7 +17,7 @@ import { hubPaths, marks } from '../engine-api.ts'
 import { digestOf, type Programs } from '../hub-objects.ts'
 import type { Manifest } from '../manifest.ts'
 import type { Fleet } from '../records.ts'
-import { reach, type Site } from './site.ts'
+import { reach, type Session } from './session.ts'
 
 /**
  * The images of the engine and the loop. The local cloud gives them to all later machines, and AWS to later masters. Existing
@@ -26,17 +26,17 @@ import { reach, type Site } from './site.ts'
 
 const loopEntry = join(import.meta.dirname, '..', 'loop', `main${extname(import.meta.filename)}`)
 
-const isLocal = ({ traits }: Site, { hub }: Fleet): boolean => traits.get(hub)?.isLocal ?? true
+const isLocal = ({ traits }: Session, { hub }: Fleet): boolean => traits.get(hub)?.isLocal ?? true
 
-async function readyNodes(site: Site, { hub }: Fleet): Promise<Node[]> {
-  const { items } = await reach(site, hub).api.list<Node>('/api/v1/nodes')
+async function readyNodes(session: Session, { hub }: Fleet): Promise<Node[]> {
+  const { items } = await reach(session, hub).api.list<Node>('/api/v1/nodes')
   return items.filter(isReady)
 }
 
 /** @throws InvalidInputError if the hub has several kinds of processors */
-async function recipesOf(site: Site, fleet: Fleet) {
-  const { home, report, stop } = site.operation
-  const nodes = isLocal(site, fleet) ? [] : await readyNodes(site, fleet)
+async function recipesOf(session: Session, fleet: Fleet) {
+  const { home, report, stop } = session.operation
+  const nodes = isLocal(session, fleet) ? [] : await readyNodes(session, fleet)
   const [kind, other] = new Set(nodes.map(({ status }) => status?.nodeInfo?.architecture))
   if (other)
     throw new InvalidInputError(
@@ -46,8 +46,8 @@ async function recipesOf(site: Site, fleet: Fleet) {
     )
   const context = await assetContext({ cache: home.cache, report, stop })
   const [engine, node] = [engineRecipe(architecture(kind)), nodeImageRecipe(architecture(kind), context)]
-  const cluster = await openCluster(site.operation, fleet.hub)
-  const isKept = isLocal(site, fleet) || cluster.cloud.upload !== undefined
+  const cluster = await openCluster(session.operation, fleet.hub)
+  const isKept = isLocal(session, fleet) || cluster.cloud.upload !== undefined
   return {
     context,
     engine,
@@ -58,10 +58,10 @@ async function recipesOf(site: Site, fleet: Fleet) {
 }
 
 /** Builds no image. */
-export async function programsOf(site: Site, fleet: Fleet): Promise<Programs> {
+export async function programsOf(session: Session, fleet: Fleet): Promise<Programs> {
   const [{ engine, node, cluster, label }, { path }] = await Promise.all([
-    recipesOf(site, fleet),
-    bundleAgent(loopEntry, site.operation.home.cache),
+    recipesOf(session, fleet),
+    bundleAgent(loopEntry, session.operation.home.cache),
   ])
   const loop = await readFile(path, 'utf8')
   const masters = cluster.cloud.upload && { 'node-role.kubernetes.io/control-plane': '' }
@@ -70,8 +70,8 @@ export async function programsOf(site: Site, fleet: Fleet): Promise<Programs> {
 }
 
 /** @returns the engine's CRDs */
-export async function loadImages(site: Site, fleet: Fleet): Promise<Manifest[]> {
-  const { context, engine, node, cluster, label } = await recipesOf(site, fleet)
+export async function loadImages(session: Session, fleet: Fleet): Promise<Manifest[]> {
+  const { context, engine, node, cluster, label } = await recipesOf(session, fleet)
   const { cloud } = cluster
   const assets = [await obtain(node, context), await obtain(engine, context)] as const
   // The upload comes first, so that a master that starts meanwhile gets the images either at boot or from the import.
@@ -82,11 +82,11 @@ export async function loadImages(site: Site, fleet: Fleet): Promise<Manifest[]> 
       await cloud.upload(fleet.hub, { path, sha256 })
       archives.push(sha256)
     }
-    await site.operation.store.put(keys.masterImages(fleet.hub), masterImagesFormat.write({ archives }))
+    await session.operation.store.put(keys.masterImages(fleet.hub), masterImagesFormat.write({ archives }))
   }
-  const nodes = label ? await readyNodes(site, fleet) : []
+  const nodes = label ? await readyNodes(session, fleet) : []
   // Members may have hosts of the same names as the hub's.
-  const operation = label ? site.operation.fork({}) : site.operation
+  const operation = label ? session.operation.fork({}) : session.operation
   const hub = label ? await openCluster(operation, fleet.hub) : cluster
   const imports: string[] = []
   const onImported = (id: string): number => imports.push(id)
@@ -94,37 +94,37 @@ export async function loadImages(site: Site, fleet: Fleet): Promise<Manifest[]> 
     await loadImage(operation, hub, { source: name, path: join(dir, 'image.tar'), isOwn: true, onImported })
   for (const { metadata: { name } = {} } of nodes)
     if (imports.filter((id) => id === name).length === assets.length)
-      await labelNode(site, fleet, name, label)
+      await labelNode(session, fleet, name, label)
   return JSON.parse(await readFile(join(assets[1].dir, 'crds.json'), 'utf8')) as Manifest[]
 }
 
 const labelNode = (
-  site: Site,
+  session: Session,
   { hub }: Fleet,
   node: string | undefined,
   label: string | undefined,
 ): Promise<unknown> =>
-  reach(site, hub).api.patch(`/api/v1/nodes/${node}`, {
+  reach(session, hub).api.patch(`/api/v1/nodes/${node}`, {
     metadata: { labels: { [marks.images]: label ?? null } },
   })
 
 /** Machines keep the images that they have. */
-export async function forgetImages(site: Site, fleet: Fleet): Promise<void> {
-  const [{ store }, key] = [site.operation, keys.masterImages(fleet.hub)]
+export async function forgetImages(session: Session, fleet: Fleet): Promise<void> {
+  const [{ store }, key] = [session.operation, keys.masterImages(fleet.hub)]
   if (await store.get(key)) await store.delete(key)
-  const { items } = await reach(site, fleet.hub).api.list(
+  const { items } = await reach(session, fleet.hub).api.list(
     `/api/v1/nodes?labelSelector=${encodeURIComponent(marks.images)}`,
   )
-  for (const { metadata } of items) await labelNode(site, fleet, metadata?.name, undefined)
+  for (const { metadata } of items) await labelNode(session, fleet, metadata?.name, undefined)
 }
 
 /** Masters on existing hosts that have joined the hub since the images were loaded, or were down then. */
-export async function nodesWithoutImages(site: Site, fleet: Fleet): Promise<string[]> {
-  const masters = site.traits.get(fleet.hub)?.masters.map(({ name }) => name) ?? []
-  if (masters.length === 0 || !site.reached.has(fleet.hub)) return []
-  const engine = await reach(site, fleet.hub).api.tryGet<Deployment>(`${hubPaths.deployments}/engine`)
+export async function nodesWithoutImages(session: Session, fleet: Fleet): Promise<string[]> {
+  const masters = session.traits.get(fleet.hub)?.masters.map(({ name }) => name) ?? []
+  if (masters.length === 0 || !session.reached.has(fleet.hub)) return []
+  const engine = await reach(session, fleet.hub).api.tryGet<Deployment>(`${hubPaths.deployments}/engine`)
   const wanted = engine?.spec?.template.spec?.nodeSelector?.[marks.images]
-  return (await readyNodes(site, fleet)).flatMap(({ metadata: { name = '', labels } = {} }) =>
+  return (await readyNodes(session, fleet)).flatMap(({ metadata: { name = '', labels } = {} }) =>
     wanted !== undefined && masters.includes(name) && labels?.[marks.images] !== wanted ? name : [],
   )
 }

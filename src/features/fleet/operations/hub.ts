@@ -8,20 +8,20 @@ import { hubFoundation, hubPrograms } from '../hub-objects.ts'
 import type { Manifest } from '../manifest.ts'
 import type { Fleet } from '../records.ts'
 import { forgetImages, loadImages, programsOf } from './hub-images.ts'
-import { reach, type Site, throwIfInterrupted } from './site.ts'
+import { reach, type Session, throwIfInterrupted } from './session.ts'
 
 /** Installs and removes the engine and the loop. */
 
 const crdsPath = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 const programPaths = ['loop', 'engine'].map((name) => `${hubPaths.deployments}/${name}`)
-const patience = { timeoutMs: 180_000, everyMs: 500 }
+const waitOptions = { timeoutMs: 180_000, everyMs: 500 }
 
 export const installedDigest = async (hub: KubeApi): Promise<string | undefined> =>
   (await hub.tryGet(`${hubPaths.deployments}/engine`))?.metadata?.annotations?.[marks.digest]
 
 /** Undefined if both programs run. */
 export const whyNotRunning = async (hub: KubeApi): Promise<string | undefined> =>
-  (await observeCopy(hub, programPaths)).fault
+  (await observeCopy(hub, programPaths)).problem
 
 /** Whether the cluster has a Sveltos installation or our namespace, and it does not belong to this fleet. */
 export async function isTaken(hub: KubeApi, fleet: string): Promise<boolean> {
@@ -30,40 +30,40 @@ export async function isTaken(hub: KubeApi, fleet: string): Promise<boolean> {
   return found.some((one) => one && one.metadata?.labels?.[marks.fleet] !== fleet)
 }
 
-export async function prepareHub(site: Site, fleet: Fleet): Promise<void> {
-  const { api } = reach(site, fleet.hub)
-  for (const crd of await loadImages(site, fleet))
+export async function prepareHub(session: Session, fleet: Fleet): Promise<void> {
+  const { api } = reach(session, fleet.hub)
+  for (const crd of await loadImages(session, fleet))
     await applyObject(api, { ...crd, metadata: { ...crd.metadata, labels: { [marks.fleet]: fleet.name } } })
   for (const object of hubFoundation(fleet)) await applyObject(api, object)
   await retry(
     () => Promise.all([hubPaths.members, hubPaths.sets, hubPaths.profiles].map((path) => api.list(path))),
-    patience,
+    waitOptions,
   )
 }
 
 export async function startEngine(
-  site: Site,
+  session: Session,
   fleet: Fleet,
   progress: (detail: string) => void,
 ): Promise<void> {
-  const { api } = reach(site, fleet.hub)
-  for (const object of hubPrograms(fleet, await programsOf(site, fleet)).objects)
+  const { api } = reach(session, fleet.hub)
+  for (const object of hubPrograms(fleet, await programsOf(session, fleet)).objects)
     await applyObject(api, object)
-  await waitOn(site, fleet, () => whyNotRunning(api), progress)
+  await waitOn(session, fleet, () => whyNotRunning(api), progress)
 }
 
 /** @throws HoldfastError `fleet-not-ready` with the last obstacle */
 export async function waitOn(
-  { operation }: Site,
+  { operation }: Session,
   { hub }: Fleet,
   obstacle: () => Promise<string | undefined>,
   progress: (detail: string) => void,
 ): Promise<void> {
-  const look = (): Promise<string | undefined> => {
+  const poll = (): Promise<string | undefined> => {
     throwIfInterrupted(operation)
     return obstacle()
   }
-  const reason = await untilClear(look, { ...patience, progress })
+  const reason = await untilClear(poll, { ...waitOptions, progress })
   if (reason === undefined) return
   throw new HoldfastError('fleet-not-ready', `The hub makes no progress: ${reason}`, {
     remedy: `See \`holdfast --name ${hub} kubectl -n ${hubNamespace} logs deployment/engine\`, and run the command again.`,
@@ -76,13 +76,17 @@ export async function stopEngine(hub: KubeApi): Promise<void> {
 }
 
 /** Stops the engine first, so that it removes nothing from the members. */
-export async function clearHub(site: Site, fleet: Fleet, progress: (detail: string) => void): Promise<void> {
-  const { api } = reach(site, fleet.hub)
+export async function clearHub(
+  session: Session,
+  fleet: Fleet,
+  progress: (detail: string) => void,
+): Promise<void> {
+  const { api } = reach(session, fleet.hub)
   await stopEngine(api)
   const hasAny = async (path: string, what: string): Promise<string | undefined> =>
     (await api.tryGet<{ items: unknown[] }>(path))?.items.length ? what : undefined
   await waitOn(
-    site,
+    session,
     fleet,
     () => hasAny(`/api/v1/namespaces/${hubNamespace}/pods`, 'the engine is still running'),
     progress,
@@ -102,11 +106,11 @@ export async function clearHub(site: Site, fleet: Fleet, progress: (detail: stri
     }
   }
   await api.delete(ownCrds)
-  await forgetImages(site, fleet)
+  await forgetImages(session, fleet)
   for (const object of hubFoundation(fleet).toReversed()) await deleteObject(api, object)
   const left = async (): Promise<string | undefined> =>
     (await api.tryGet(`/api/v1/namespaces/${hubNamespace}`))
       ? 'its namespace is being deleted'
       : hasAny(ownCrds, 'its CRDs are being deleted')
-  await waitOn(site, fleet, left, progress)
+  await waitOn(session, fleet, left, progress)
 }

@@ -5,34 +5,34 @@ import { removeFrontDoor } from '../../../clouds/local/network/front-door.ts'
 import { type Peer, readFleetNetwork, writeFleetNetwork } from '../../../clouds/local/records/fleets.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import type { Fleet } from '../records.ts'
-import type { Site } from './site.ts'
+import type { Session } from './session.ts'
 
 /** The connections from a local hub to the members, which its firewall has to allow. */
 
 /** A member that does not answer keeps its recorded address. One with a name in DNS is reached through the hub's egress. */
-const peersOf = ({ reached }: Site, { members }: Fleet, recorded: readonly Peer[] = []): Peer[] =>
+const peersOf = ({ reached }: Session, { members }: Fleet, recorded: readonly Peer[] = []): Peer[] =>
   members.flatMap((member) => {
     const url = URL.parse(reached.get(member)?.server ?? '')
     if (!url) return recorded.filter((peer) => peer.member === member)
     return isIPv4(url.hostname) ? { member, address: url.hostname, port: Number(url.port || 443) } : []
   })
 
-export async function isNetworkOpen(site: Site, fleet: Fleet): Promise<boolean> {
-  if (!site.traits.get(fleet.hub)?.isLocal) return true
-  const { hub, peers, isOpening } = (await readFleetNetwork(site.operation.home, fleet.name)) ?? {}
-  return hub === fleet.hub && !isOpening && isDeepStrictEqual(peers, peersOf(site, fleet, peers))
+export async function isNetworkOpen(session: Session, fleet: Fleet): Promise<boolean> {
+  if (!session.traits.get(fleet.hub)?.isLocal) return true
+  const { hub, peers, isOpening } = (await readFleetNetwork(session.operation.home, fleet.name)) ?? {}
+  return hub === fleet.hub && !isOpening && isDeepStrictEqual(peers, peersOf(session, fleet, peers))
 }
 
-export async function openNetwork(site: Site, fleet: Fleet): Promise<void> {
-  const { home } = site.operation
+export async function openNetwork(session: Session, fleet: Fleet): Promise<void> {
+  const { home } = session.operation
   const recorded = await readFleetNetwork(home, fleet.name)
   const wanted = {
     hub: fleet.hub,
-    peers: peersOf(site, fleet, recorded?.peers),
+    peers: peersOf(session, fleet, recorded?.peers),
     doors: recorded?.doors ?? [],
   }
   await writeFleetNetwork(home, fleet.name, { ...wanted, isOpening: true })
-  const cloud = await site.operation.cloud('local')
+  const cloud = await session.operation.cloud('local')
   await cloud.refreshNetwork?.(fleet.hub)
   // Machines without egress have no default route. Those that boot later get these routes then.
   const { machines, endpoint } = await cloud.observe(fleet.hub)

@@ -3,12 +3,12 @@ import { messageOf } from '../../../base/errors.ts'
 import { deletesClaims } from '../../../core/plan/data-loss.ts'
 import { isKubeReason, type KubeApi, kubeApi } from '../../../kube/api/api.ts'
 import { objectGetter, readOwnedClaims } from '../../../kube/api/live-objects.ts'
-import { type Copy, observeCopy, whyAstray } from '../copies.ts'
+import { type Copy, observeCopy, whyDrifted } from '../copies.ts'
 import { type PlacedApp, placedApps, type Registered, registeredMembers } from '../engine-api.ts'
 import { hubPrograms, versionOf } from '../hub-objects.ts'
 import { isCustom, namespaceOf, workloadPaths } from '../manifest.ts'
 import { type MemberAccess, readAccesses } from '../member-access.ts'
-import type { Whereabouts } from '../pins.ts'
+import type { AppLocations } from '../pins.ts'
 import type { ObservedFleet } from '../plan.ts'
 import type { App, DeclaredFleet, Fleet } from '../records.ts'
 import { whyPodsWait } from '../waiting-pods.ts'
@@ -17,7 +17,7 @@ import { installedDigest, whyNotRunning } from './hub.ts'
 import { nodesWithoutImages, programsOf } from './hub-images.ts'
 import { isNetworkOpen } from './network.ts'
 import { isHubRestored } from './restored-hub.ts'
-import type { Reached, Site } from './site.ts'
+import type { Reached, Session } from './session.ts'
 
 /** Empty if there is no hub, or it has no engine yet. */
 export async function observeHub(
@@ -33,39 +33,43 @@ export async function observeHub(
 }
 
 /** Of the members that answer. */
-export async function copiesOf({ reached }: Site, { members }: Fleet, app: App): Promise<Map<string, Copy>> {
+export async function copiesOf(
+  { reached }: Session,
+  { members }: Fleet,
+  app: App,
+): Promise<Map<string, Copy>> {
   const [workloads, version] = [workloadPaths(app.objects), versionOf(app)]
   const found = members.map(async (member): Promise<[string, Copy][]> => {
     const api = reached.get(member)?.api
     if (!api) return []
     const copy = await observeCopy(api, workloads, version)
-    const cause = copy.isComplete && copy.fault && (await whyPodsWait(api, workloads))
-    return [[member, cause ? { ...copy, fault: `${copy.fault}: ${cause}` } : copy]]
+    const cause = copy.isComplete && copy.problem && (await whyPodsWait(api, workloads))
+    return [[member, cause ? { ...copy, problem: `${copy.problem}: ${cause}` } : copy]]
   })
   return new Map((await Promise.all(found)).flat())
 }
 
-async function astrayApps(
-  site: Site,
+async function driftedApps(
+  session: Session,
   fleet: DeclaredFleet,
   placed: readonly PlacedApp[],
 ): Promise<Map<string, string>> {
-  const astray = new Map<string, string>()
+  const drifted = new Map<string, string>()
   for (const app of fleet.apps) {
     const placement = placed.find(({ name }) => name === app.name)
-    const why = placement && whyAstray(placement, await copiesOf(site, fleet, app))
-    if (why) astray.set(app.name, why)
+    const why = placement && whyDrifted(placement, await copiesOf(session, fleet, app))
+    if (why) drifted.set(app.name, why)
   }
-  return astray
+  return drifted
 }
 
 /** Undefined if it does not answer, or has the data of a backup. */
-const trustedHub = async (site: Site, fleet: Fleet): Promise<KubeApi | undefined> =>
-  (await isHubRestored(site.operation, fleet)) ? undefined : site.reached.get(fleet.hub)?.api
+const trustedHub = async (session: Session, fleet: Fleet): Promise<KubeApi | undefined> =>
+  (await isHubRestored(session.operation, fleet)) ? undefined : session.reached.get(fleet.hub)?.api
 
 /** The members that answer and have a copy. */
 export async function membersWith(
-  { reached }: Site,
+  { reached }: Session,
   members: readonly string[],
   app: App,
 ): Promise<string[]> {
@@ -78,10 +82,10 @@ export async function membersWith(
 
 /** Of the members that answer. Only for a custom resource can an operator have made claims. */
 export async function ownedClaimsOn(
-  { reached }: Site,
+  { reached }: Session,
   members: readonly string[],
   apps: readonly App[],
-): Promise<Whereabouts['claims']> {
+): Promise<AppLocations['claims']> {
   const hasCustom = apps.some(({ objects }) => objects.some(isCustom))
   const found = [...reached]
     .filter(([name]) => members.includes(name))
@@ -90,9 +94,9 @@ export async function ownedClaimsOn(
 }
 
 async function scaledOn(
-  { reached }: Site,
+  { reached }: Session,
   apps: readonly App[],
-): Promise<NonNullable<Whereabouts['scaled']>> {
+): Promise<NonNullable<AppLocations['scaled']>> {
   const declared = apps
     .flatMap(({ objects }) => objects.filter((one) => deletesClaims(one, 'whenScaled')))
     .map((one) => ({ ...one, metadata: { ...one.metadata, namespace: namespaceOf(one) } }))
@@ -104,55 +108,58 @@ async function scaledOn(
 }
 
 /** Where the applications and their data are before a change from `former` to `wanted`. */
-export async function observeWhereabouts(
-  site: Site,
+export async function observeAppLocations(
+  session: Session,
   former: DeclaredFleet,
   wanted: DeclaredFleet,
-): Promise<Whereabouts> {
+): Promise<AppLocations> {
   const members = [...new Set([...former.members, ...wanted.members])]
-  const { apps: placed } = await observeHub(await trustedHub(site, wanted))
+  const { apps: placed } = await observeHub(await trustedHub(session, wanted))
   const found = wanted.apps.map(async (app) => {
     const placement = placed.find(({ name }) => name === app.name)
     const old = former.apps.find(({ name }) => name === app.name) ?? app
-    return [app.name, { placement, running: placement ? [] : await membersWith(site, members, old) }] as const
+    return [
+      app.name,
+      { placement, running: placement ? [] : await membersWith(session, members, old) },
+    ] as const
   })
   const changed = wanted.apps.filter(
     (app) => !former.apps.some(({ objects }) => isDeepStrictEqual(objects, app.objects)),
   )
   return {
     apps: new Map(await Promise.all(found)),
-    claims: await ownedClaimsOn(site, members, former.apps),
-    scaled: await scaledOn(site, changed),
+    claims: await ownedClaimsOn(session, members, former.apps),
+    scaled: await scaledOn(session, changed),
   }
 }
 
 /** Changes nothing. */
-export async function observeFleet(site: Site, fleet: DeclaredFleet): Promise<ObservedFleet> {
-  const isRestored = await isHubRestored(site.operation, fleet)
-  const hub = isRestored ? undefined : site.reached.get(fleet.hub)?.api
+export async function observeFleet(session: Session, fleet: DeclaredFleet): Promise<ObservedFleet> {
+  const isRestored = await isHubRestored(session.operation, fleet)
+  const hub = isRestored ? undefined : session.reached.get(fleet.hub)?.api
   const [{ members, apps }, accesses, isFrontDoorCurrent] = await Promise.all([
     observeHub(hub),
     hub && readAccesses(hub),
-    isDoorCurrent(site, fleet),
+    isDoorCurrent(session, fleet),
   ])
   const registered = members.map(async ({ name, isDrained, isReady }) => {
     const access = isReady ? accesses?.get(name) : undefined
-    return { name, isDrained, accessError: await accessError(access, site.reached.get(name)) }
+    return { name, isDrained, accessError: await accessError(access, session.reached.get(name)) }
   })
   const isEngineCurrent =
     hub !== undefined &&
-    (await installedDigest(hub)) === hubPrograms(fleet, await programsOf(site, fleet)).digest &&
-    (await nodesWithoutImages(site, fleet)).length === 0 &&
+    (await installedDigest(hub)) === hubPrograms(fleet, await programsOf(session, fleet)).digest &&
+    (await nodesWithoutImages(session, fleet)).length === 0 &&
     // On a hub that is not local, the images may be gone, for example after a restore.
-    (site.traits.get(fleet.hub)?.isLocal === true || (await whyNotRunning(hub)) === undefined)
+    (session.traits.get(fleet.hub)?.isLocal === true || (await whyNotRunning(hub)) === undefined)
   return {
-    silent: site.silent,
-    isNetworkOpen: await isNetworkOpen(site, fleet),
+    silent: session.silent,
+    isNetworkOpen: await isNetworkOpen(session, fleet),
     isFrontDoorCurrent,
     isEngineCurrent,
     isHubRestored: isRestored,
     registered: await Promise.all(registered),
-    astray: await astrayApps(site, fleet, apps),
+    drifted: await driftedApps(session, fleet, apps),
     apps: new Map(apps.map(({ name, digest }) => [name, digest])),
   }
 }
@@ -166,7 +173,7 @@ async function accessError(
   if (access.server !== member.server || access.caPem !== member.caPem)
     return 'its endpoint or its CA has changed'
   // The token is tested over the operator's connection, which may be a tunnel.
-  const api = kubeApi({ ...member.way, token: access.token, timeoutMs: 10_000 })
+  const api = kubeApi({ ...member.route, token: access.token, timeoutMs: 10_000 })
   return api
     .get('/api/v1/namespaces/kube-system')
     .then(

@@ -18,7 +18,7 @@ import {
 } from '../member-access.ts'
 import { type Fleet, fleetNames, readFleet, writeFleet } from '../records.ts'
 import { stopEngine } from './hub.ts'
-import { withSite } from './site.ts'
+import { withSession } from './session.ts'
 
 /**
  * A hub that gets older data would act on it at once: it would finish removing a copy that has since become the only
@@ -118,7 +118,7 @@ async function dismiss(operation: Operation, fleet: Fleet, accesses: Accesses | 
 
 /** @returns the members where it failed, with the reason */
 function dismissEverywhere(operation: Operation, fleet: Fleet, accesses?: Accesses): Promise<string[]> {
-  return withSite(operation, [fleet], async ({ reached }) => {
+  return withSession(operation, [fleet], async ({ reached }) => {
     const dismissOn = async (member: string): Promise<void> => {
       const [api, access] = [reached.get(member)?.api, accesses?.get(member)]
       if (api) return dismissHub(api, fleet.name)

@@ -19,7 +19,7 @@ import { whyNotRunning } from './hub.ts'
 import { nodesWithoutImages } from './hub-images.ts'
 import { copiesOf, observeHub } from './observe.ts'
 import { isHubRestored } from './restored-hub.ts'
-import { type Site, throwIfInterrupted, withSite } from './site.ts'
+import { type Session, throwIfInterrupted, withSession } from './session.ts'
 
 export interface FleetHealth {
   fleet: string
@@ -34,16 +34,16 @@ export interface FleetHealth {
 }
 
 /** Asks the members themselves, so it works without the hub. */
-async function factsOf(site: Site, fleet: DeclaredFleet): Promise<FleetFacts> {
-  const isRestored = await isHubRestored(site.operation, fleet)
-  const hub = isRestored ? undefined : site.reached.get(fleet.hub)?.api
+async function factsOf(session: Session, fleet: DeclaredFleet): Promise<FleetFacts> {
+  const isRestored = await isHubRestored(session.operation, fleet)
+  const hub = isRestored ? undefined : session.reached.get(fleet.hub)?.api
   const whyNoHub = isRestored
     ? `${fleet.hub} was restored. Run \`holdfast update fleet ${fleet.name} --yes\``
-    : `${fleet.hub} does not answer: ${site.silent.get(fleet.hub)}`
+    : `${fleet.hub} does not answer: ${session.silent.get(fleet.hub)}`
   const { members: registered, apps: placed } = await observeHub(hub)
   const failed = hub && registered.length > 0 ? await engineFailures(hub) : []
   const apps = fleet.apps.map(async (app) => {
-    const copies = await copiesOf(site, fleet, app)
+    const copies = await copiesOf(session, fleet, app)
     const failures = failed
       .filter(
         ({ profile, member }) =>
@@ -58,17 +58,17 @@ async function factsOf(site: Site, fleet: DeclaredFleet): Promise<FleetFacts> {
   })
   return {
     apps: await Promise.all(apps),
-    silent: site.silent,
+    silent: session.silent,
     hubError: hub ? await whyNotRunning(hub) : whyNoHub,
-    withoutImages: await nodesWithoutImages(site, fleet),
+    withoutImages: await nodesWithoutImages(session, fleet),
     registered,
-    doorErrors: await doorErrors(site, fleet),
+    doorErrors: await doorErrors(session, fleet),
   }
 }
 
 export async function observeHealth(operation: Operation, name: string): Promise<FleetHealth> {
   const fleet = await readFleet(operation.store, name)
-  const facts = await withSite(operation, [fleet], (site) => factsOf(site, fleet))
+  const facts = await withSession(operation, [fleet], (session) => factsOf(session, fleet))
   const checks = fleetChecks(fleet, facts)
   return {
     fleet: name,
@@ -93,7 +93,7 @@ export async function waitForFleet(
 ): Promise<FleetHealth> {
   if (timeoutMs === 0) return observeHealth(operation, name)
   return asStep(operation.report, 'wait', `Wait for the fleet ${name}`, async (progress) => {
-    const look = async (isLast: boolean): Promise<FleetHealth | undefined> => {
+    const poll = async (isLast: boolean): Promise<FleetHealth | undefined> => {
       throwIfInterrupted(operation)
       // A cluster may go down during an observation.
       const health = await observeHealth(operation, name).catch((error: unknown) =>
@@ -103,6 +103,6 @@ export async function waitForFleet(
       if (failing) progress(`${failing.title}: ${failing.reason}`)
       return failing && !isLast ? undefined : health
     }
-    return (await until(look, { timeoutMs, everyMs: 1_000, wakeOn: operation.stop })) as FleetHealth
+    return (await until(poll, { timeoutMs, everyMs: 1_000, wakeOn: operation.stop })) as FleetHealth
   })
 }

@@ -1,6 +1,6 @@
 import type { Problem } from '../../../base/errors.ts'
 import { error, warning } from '../../../base/problems.ts'
-import { type Consent, pinApps, type Whereabouts } from '../pins.ts'
+import { type AppLocations, type Consent, pinApps } from '../pins.ts'
 import type { DeclaredFleet, Fleet } from '../records.ts'
 import type { Turn } from './record.ts'
 
@@ -32,20 +32,20 @@ export interface UpgradeFacts {
   /** What an earlier run did not finish. */
   unfinished: Turn | undefined
   /** Why the fleet does not work. */
-  faults: readonly string[]
+  failing: readonly string[]
 }
 
 /** What the drains of these members would lose. Each is undrained before the next. */
 export function drainLosses(
   fleet: DeclaredFleet,
   members: readonly string[],
-  seen: Whereabouts,
+  observed: AppLocations,
   leaveDataBehind: boolean,
 ): Problem[] {
   const outage = 'accept an outage with `holdfast upgrade cluster` for each member.'
   const problemsOf = (member: string, consent: Consent): Problem[] => {
     const drained = [...fleet.drained.filter((one) => !members.includes(one)), member]
-    return pinApps(fleet, { ...fleet, drained }, seen, consent).problems
+    return pinApps(fleet, { ...fleet, drained }, observed, consent).problems
   }
   return members.flatMap((member) => {
     const moves = problemsOf(member, { leaveDataBehind, deleteData: true })
@@ -68,7 +68,7 @@ export function planFleetUpgrade(
   facts: UpgradeFacts,
 ): { turns: PlannedTurn[]; problems: Problem[] } {
   const { name, hub, members, drained } = fleet
-  const { outdated, foreign, unfinished, faults } = facts
+  const { outdated, foreign, unfinished, failing } = facts
   const all = [...new Set([...drained, ...members, hub])]
   const resumed = all.filter((one) => one === unfinished?.cluster && !foreign.includes(one))
   const order = new Set([...resumed, ...all.filter((one) => outdated.includes(one))])
@@ -78,7 +78,7 @@ export function planFleetUpgrade(
   )
   const irreplaceable = inService.length === 1 ? inService.filter((one) => outdated.includes(one)) : []
   // The cluster of an unfinished turn may be the reason. That turn ends only once the fleet works.
-  const blocking = turns.length > 0 && resumed.length === 0 ? faults : []
+  const blocking = turns.length > 0 && resumed.length === 0 ? failing : []
   return {
     turns,
     problems: [
@@ -98,7 +98,7 @@ export function planFleetUpgrade(
           `Undrain or add a member, or accept an outage with \`holdfast upgrade cluster ${one}\`.`,
         ),
       ),
-      ...blocking.map((fault) => error(name, fault, `See \`holdfast validate fleet ${name}\`.`)),
+      ...blocking.map((problem) => error(name, problem, `See \`holdfast validate fleet ${name}\`.`)),
     ],
   }
 }

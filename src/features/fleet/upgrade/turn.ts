@@ -6,7 +6,7 @@ import type { Operation } from '../../../operations/operation.ts'
 import { withVersion } from '../../../spec/change.ts'
 import { setDrained, updateFleet } from '../operations/members.ts'
 import { waitForFleet } from '../operations/status.ts'
-import { faultsOf } from '../status.ts'
+import { failingChecks } from '../status.ts'
 import type { PlannedTurn, UpgradeStep } from './plan.ts'
 import { type Turn, writeTurn } from './record.ts'
 
@@ -83,9 +83,11 @@ async function untilPassing(
   timeoutMs: number,
   matters: (check: CheckResult) => boolean,
 ): Promise<void> {
-  const faults = faultsOf((await waitForFleet(operation, fleet, timeoutMs, matters)).checks.filter(matters))
-  if (faults.length === 0) return
-  throw new HoldfastError('fleet-not-ready', faults.join('\n'), {
+  const failing = failingChecks(
+    (await waitForFleet(operation, fleet, timeoutMs, matters)).checks.filter(matters),
+  )
+  if (failing.length === 0) return
+  throw new HoldfastError('fleet-not-ready', failing.join('\n'), {
     remedy: `See \`holdfast validate fleet ${fleet}\`.`,
     exitCode: 3,
   })

@@ -5,11 +5,11 @@ import { withOperationLock } from '../../../operations/lock.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { versionError, withoutV } from '../../../spec/kubernetes-version.ts'
 import { keys } from '../../../state/store/keys.ts'
-import { observeWhereabouts } from '../operations/observe.ts'
-import { withSite } from '../operations/site.ts'
+import { observeAppLocations } from '../operations/observe.ts'
+import { withSession } from '../operations/session.ts'
 import { observeHealth } from '../operations/status.ts'
 import { isForeign, readFleet } from '../records.ts'
-import { faultsOf, pinCheck } from '../status.ts'
+import { failingChecks, pinCheck } from '../status.ts'
 import { type ClusterUpgrade, observeCluster } from './observe.ts'
 import {
   drainLosses,
@@ -56,8 +56,8 @@ export async function upgradeFleet(
   name: string,
   given: FleetUpgradeOptions,
 ): Promise<FleetUpgrade> {
-  const fault = versionError(given.version)
-  if (fault) throw new InvalidInputError(fault.message, [], fault.remedy)
+  const problem = versionError(given.version)
+  if (problem) throw new InvalidInputError(problem.message, [], problem.remedy)
   const options = { ...given, version: withoutV(given.version) }
   // A lock is a record in the store, so an unknown fleet must not get one.
   await readFleet(operation.store, name)
@@ -87,8 +87,8 @@ async function checkAll(operation: Operation, name: string, options: FleetUpgrad
   const all = [...fleet.members, fleet.hub]
   for (const cluster of all.filter((one) => !isForeign(fleet, one))) {
     const asked = { ...options, isUnfinished: cluster === unfinished?.cluster }
-    const look = () => observeCluster(operation.fork({}), cluster, asked)
-    clusters.push(await asStep(report, `check-${cluster}`, `Check ${cluster}`, look))
+    const observe = () => observeCluster(operation.fork({}), cluster, asked)
+    clusters.push(await asStep(report, `check-${cluster}`, `Check ${cluster}`, observe))
   }
   const facts: UpgradeFacts = {
     version: options.version,
@@ -96,14 +96,18 @@ async function checkAll(operation: Operation, name: string, options: FleetUpgrad
     foreign: all.filter((one) => !clusters.some(({ cluster, wanted }) => cluster === one && wanted)),
     unfinished,
     // The first turn pins what is not pinned yet.
-    faults: faultsOf((await observeHealth(operation, name)).checks.filter((one) => one.name !== pinCheck)),
+    failing: failingChecks(
+      (await observeHealth(operation, name)).checks.filter((one) => one.name !== pinCheck),
+    ),
   }
   const { turns, problems } = planFleetUpgrade(fleet, facts)
   const drained = turns.flatMap(({ steps }) =>
     steps.filter(({ action }) => action === 'drain-member').map((step) => step.name),
   )
-  const seen = await withSite(operation, [fleet], (site) => observeWhereabouts(site, fleet, fleet))
-  problems.push(...drainLosses(fleet, drained, seen, options.leaveDataBehind))
+  const observed = await withSession(operation, [fleet], (session) =>
+    observeAppLocations(session, fleet, fleet),
+  )
+  problems.push(...drainLosses(fleet, drained, observed, options.leaveDataBehind))
   problems.push(...clusters.flatMap((one) => one.problems))
   if (problems.every(({ severity }) => severity !== 'error')) return { facts, turns, clusters, problems }
   throw new InvalidInputError(

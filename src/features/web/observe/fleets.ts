@@ -2,12 +2,12 @@ import { messageOf } from '../../../base/errors.ts'
 import { silent } from '../../../base/events.ts'
 import type { Operation } from '../../../operations/operation.ts'
 import { declaredClusters } from '../../../state/declared.ts'
-import { readTraits } from '../../fleet/operations/site.ts'
+import { readTraits } from '../../fleet/operations/session.ts'
 import { observeHealth } from '../../fleet/operations/status.ts'
 import { type DeclaredFleet, fleetNames, readFleet } from '../../fleet/records.ts'
 import { describeFleet } from '../status/fleet.ts'
 import type { FleetStatus, FleetSummary, Known } from '../status/status.ts'
-import { lastingStore } from './lasting-store.ts'
+import { cachingStore } from './caching-store.ts'
 import { poll } from './poll.ts'
 
 export interface DeclaredFleets {
@@ -27,12 +27,12 @@ const listEveryMs = 5_000
 /** Each observation connects to every cluster. For remote clusters, it may also run commands or a credential plugin. */
 const pause = { localMs: 1_500, remoteMs: 10_000, perMemberMs: 100 }
 /** An observation waits five seconds for a cluster that does not answer. */
-const lookMs = 15_000
-const mostLevels = 200
+const observationMs = 15_000
+const maxLevels = 200
 
 /** Requests to a bucket cost money. */
-const storeOf = ({ store }: Operation): ReturnType<typeof lastingStore> =>
-  lastingStore(store, store.location.startsWith('s3://') ? 15_000 : 0)
+const storeOf = ({ store }: Operation): ReturnType<typeof cachingStore> =>
+  cachingStore(store, store.location.startsWith('s3://') ? 15_000 : 0)
 
 /** @returns a function that gives the last result from the store. A fleet that cannot be read does not hide the others. */
 export async function declaredFleets(operation: Operation): Promise<() => DeclaredFleets> {
@@ -69,10 +69,10 @@ export function watchFleet(given: Operation, name: string, declared: () => Decla
 
   function remember(level: FleetSummary['headline']['level']): void {
     if (level !== levels.at(-1)?.level) levels.push({ atMs: Date.now(), level })
-    levels.splice(0, levels.length - mostLevels)
+    levels.splice(0, levels.length - maxLevels)
   }
 
-  async function look(): Promise<ReturnType<typeof describeFleet>> {
+  async function observe(): Promise<ReturnType<typeof describeFleet>> {
     try {
       const fleet = await readFleet(store, name)
       isLocal = [...(await readTraits(operation, [fleet])).values()].every((one) => one.isLocal)
@@ -85,15 +85,16 @@ export function watchFleet(given: Operation, name: string, declared: () => Decla
       throw error
     }
   }
-  const looked = poll(look, pauseMs, operation.stop)
+  const polled = poll(observe, pauseMs, operation.stop)
 
   function status(): FleetStatus {
     const { value: fleet, error: unreadable } = listed()
-    const { value, atMs = Date.now(), error } = looked.known
+    const { value, atMs = Date.now(), error } = polled.known
     const known = value ?? (fleet && describeFleet(fleet, undefined, declared().clusters))
     const troubles = [store.trouble(), unreadable ?? error].filter((one) => one !== undefined)
-    const isOld = value !== undefined && (error !== undefined || Date.now() - atMs > pauseMs() + lookMs)
-    const status = { ...(known ?? nothing), name, levels, troubles, isOld, seenMs: looked.known.atMs }
+    const isOld =
+      value !== undefined && (error !== undefined || Date.now() - atMs > pauseMs() + observationMs)
+    const status = { ...(known ?? nothing), name, levels, troubles, isOld, seenMs: polled.known.atMs }
     if (value || troubles.length === 0) return status
     const text = unreadable ? 'Its declaration cannot be read' : 'Cannot look at it'
     return { ...status, headline: { level: 'unknown', text } }
@@ -105,7 +106,7 @@ export function watchFleet(given: Operation, name: string, declared: () => Decla
       const { headline, isOld, counts } = status()
       return { name, headline, isOld, counts }
     },
-    refresh: looked.refresh,
+    refresh: polled.refresh,
   }
 }
 

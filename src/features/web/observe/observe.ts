@@ -21,7 +21,7 @@ const inventoryMsPerMachine = 500
  * Observes a cluster from outside until the operation is stopped. Unlike a drill, it asks each master by itself, so it needs
  * no working endpoint. The function returns null for a cluster that has no machines yet.
  */
-export function lastingObserver(
+export function continuousObserver(
   operation: Operation,
   cloud: Cloud,
   cluster: string,

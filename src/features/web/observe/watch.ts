@@ -10,8 +10,8 @@ import { headlineOf, notCreated } from '../status/headline.ts'
 import { machinesOf } from '../status/machines.ts'
 import { masterOffers } from '../status/offers.ts'
 import type { ClusterStatus, Headline, Offer, Summary, TimelineEntry } from '../status/status.ts'
-import { lastingStore } from './lasting-store.ts'
-import { lastingObserver } from './observe.ts'
+import { cachingStore } from './caching-store.ts'
+import { continuousObserver } from './observe.ts'
 import { type Poll, poll } from './poll.ts'
 import { firstToExpire, lastBackup, machineDetails, pendingSteps, recordedEntries } from './sources.ts'
 
@@ -35,7 +35,7 @@ const paces = {
     rarely: 600_000,
   },
 }
-const mostEntries = 200
+const maxEntries = 200
 
 /**
  * Keeps the status of a cluster up to date until the operation is stopped. Each source is read by itself, so one that hangs
@@ -44,7 +44,7 @@ const mostEntries = 200
  */
 export async function watchCluster(given: Operation, cluster: string): Promise<ClusterWatch> {
   const pace = paces[(await openCluster(given, cluster)).cloud.limits.isSlow ? 'slow' : 'fast']
-  const store = lastingStore(given.store, pace.store)
+  const store = cachingStore(given.store, pace.store)
   const operation = given.fork({ store, report: silent, stop: given.stop })
   const { cloud, provider, declaration } = await openCluster(operation, cluster)
   const every = <T>(ms: number, read: () => Promise<T>): Poll<T> => poll(read, ms, operation.stop)
@@ -57,7 +57,7 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
     pending: every(pace.rarely, () => pendingSteps(operation, cluster)),
   })
   let slow: ReturnType<typeof startSlowSources> | undefined
-  const seen: TimelineEntry[] = []
+  const entries: TimelineEntry[] = []
   const levels: ClusterStatus['levels'] = []
   let last: Sample | undefined
   let before: Headline | undefined
@@ -70,7 +70,7 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
     declared = now
     return machineDetails(operation, opened)
   })
-  const observe = lastingObserver(operation, cloud, cluster)
+  const observe = continuousObserver(operation, cloud, cluster)
   const observed = every(pace.observation, async () => {
     const now = await observe()
     if (now) remember(now)
@@ -93,18 +93,18 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
     if (last && last.machines.join() !== sample.machines.join()) slow?.pending.refresh()
     if (news.length > 0) details.refresh()
     last = sample
-    seen.push(...news.map(({ atMs, text }) => ({ atMs, by: 'observed', text })))
+    entries.push(...news.map(({ atMs, text }) => ({ atMs, by: 'observed', text })))
     before = headlineFor(now)
     const { level } = before
     if (level !== levels.at(-1)?.level) levels.push({ atMs: sample.atMs, level })
-    for (const list of [seen, levels]) list.splice(0, list.length - mostEntries)
+    for (const list of [entries, levels]) list.splice(0, list.length - maxEntries)
   }
 
   function summary(): Summary {
     const { value, atMs: seenMs, error } = observed.known
     const { cloud: kind, kubernetesVersion } = declared.cluster.spec
     const inventory = value?.inventory
-    const known = value ? headlineFor(value) : value === null ? notCreated(cluster) : looking
+    const known = value ? headlineFor(value) : value === null ? notCreated(cluster) : loading
     return {
       ...{ name: cluster, cloud: kind, kubernetesVersion, seenMs },
       headline: error === undefined ? known : { level: 'unknown', text: 'Cannot look at it', detail: error },
@@ -129,9 +129,9 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
       backup: backup.known,
       certificates: certificates.known,
       pending: pending.known,
-      timeline: [...(events.known.value ?? []), ...seen]
+      timeline: [...(events.known.value ?? []), ...entries]
         .sort((a, b) => a.atMs - b.atMs)
-        .slice(-mostEntries)
+        .slice(-maxEntries)
         .reverse(),
       troubles: [
         ...new Set(
@@ -156,15 +156,15 @@ export async function watchCluster(given: Operation, cluster: string): Promise<C
   }
 }
 
-const looking: Headline = { level: 'unknown', text: 'Looking…' }
+const loading: Headline = { level: 'unknown', text: 'Looking…' }
 
 const countOf = (inventory: Inventory | undefined, role: 'master' | 'node'): Summary['masters'] => ({
   running: inventory?.machines.filter((one) => one.role === role && one.state === 'running').length ?? 0,
   wanted: (inventory?.groups ?? []).reduce((sum, one) => sum + (one.role === role ? one.size : 0), 0),
 })
 
-function clusterOffers(site: { cluster: string; cloud: Cloud }, observation: Observation): Offer[] {
-  const consent = site.cloud.faults.needsConsent
+function clusterOffers(context: { cluster: string; cloud: Cloud }, observation: Observation): Offer[] {
+  const consent = context.cloud.faults.needsConsent
     ? ' This is not a local cluster: its clients and pods may notice.'
     : ''
   return [
@@ -173,7 +173,7 @@ function clusterOffers(site: { cluster: string; cloud: Cloud }, observation: Obs
       label: 'Back up now',
       refusal: observation.etcd.main?.leaderMachine ? undefined : 'etcd has no leader',
     },
-    ...drillOffers(site, observation).map(
+    ...drillOffers(context, observation).map(
       ({ name, summary, refusal }): Offer => ({
         action: { kind: 'drill', drill: name },
         label: name,

@@ -10,7 +10,7 @@ interface Props {
 }
 
 const soonMs = 30 * 24 * 3_600_000
-const mostSteps = 8
+const maxSteps = 8
 
 export const Backup = ({
   status,
@@ -92,10 +92,10 @@ export function Changes({
                 <Words text={`Pending for \`holdfast update cluster ${name}\`:`} />
               </p>
               <ul class="quiet">
-                {steps.slice(0, mostSteps).map((step, index) => (
+                {steps.slice(0, maxSteps).map((step, index) => (
                   <li key={index}>{step}</li>
                 ))}
-                {steps.length > mostSteps && <li>and {steps.length - mostSteps} more</li>}
+                {steps.length > maxSteps && <li>and {steps.length - maxSteps} more</li>}
               </ul>
             </>
           )

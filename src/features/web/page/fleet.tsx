@@ -7,9 +7,9 @@ import { Alert, Card, duration, Mark, Words } from './parts.tsx'
 import { linkTo, useLive } from './session.ts'
 
 /** With more members than this, the healthy ones are collapsed. */
-const mostListed = 8
+const maxListed = 8
 /** A longer reason is folded away. */
-const mostLetters = 240
+const maxLetters = 240
 
 export function FleetPage({ name }: { name: string }): JSX.Element {
   const path = `/fleets/${encodeURIComponent(name)}`
@@ -51,9 +51,9 @@ const Failing = ({ checks }: { checks: FleetView['failing'] }): JSX.Element => (
           <span>
             <Mark level="critical" /> {title}
           </span>
-          {reason.length > mostLetters ? (
+          {reason.length > maxLetters ? (
             <details>
-              <summary>{reason.slice(0, mostLetters / 2)}…</summary>
+              <summary>{reason.slice(0, maxLetters / 2)}…</summary>
               <Words text={reason} />
             </details>
           ) : (
@@ -109,7 +109,7 @@ function Members({
   const [isOpen, setOpen] = useState(false)
   const isPlain = ({ level, copies }: FleetMember): boolean =>
     level === 'unknown' || (level === 'good' && copies.every(({ serves }) => serves))
-  const folded = members.length > mostListed ? members.filter(isPlain) : []
+  const folded = members.length > maxListed ? members.filter(isPlain) : []
   const shown = isOpen || folded.length === 0 ? members : members.filter((one) => !isPlain(one))
   return (
     <section class="zone">

@@ -10,7 +10,7 @@ interface Props extends Pick<ClusterStatus, 'zones' | 'machines'> {
 }
 
 /** With more workers than this in a zone, the healthy ones are collapsed. */
-const mostListed = 6
+const maxListed = 6
 
 export function Zones({ zones, machines, offers, choose }: Props): JSX.Element {
   return (
@@ -102,7 +102,7 @@ function Workers({ workers }: { workers: readonly MachineStatus[] }): JSX.Elemen
   const [isOpen, setOpen] = useState(false)
   if (workers.length === 0) return null
   const isPlain = ({ level }: MachineStatus): boolean => level === 'good' || level === 'unknown'
-  const folded = workers.length > mostListed ? workers.filter(isPlain) : []
+  const folded = workers.length > maxListed ? workers.filter(isPlain) : []
   const shown = [
     ...workers.filter((one) => !isPlain(one)),
     ...(folded.length === 0 || isOpen ? workers.filter(isPlain) : []),

@@ -26,11 +26,11 @@ export interface Health {
 type Described = Pick<FleetStatus, 'headline' | 'counts' | 'hub' | 'members' | 'apps' | 'failing'>
 
 /** More names than these are counted instead. */
-const mostNamed = 3
+const maxNamed = 3
 
 const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
 const named = (names: readonly string[], noun: string): string =>
-  names.length > mostNamed ? counted(names.length, noun) : andList(names)
+  names.length > maxNamed ? counted(names.length, noun) : andList(names)
 
 /**
  * @param health undefined before the first observation
@@ -41,7 +41,7 @@ export function describeFleet(
   health: Health | undefined,
   clusters: ReadonlySet<string>,
 ): Described {
-  const unseen = (name: string): FleetCluster => ({
+  const unobserved = (name: string): FleetCluster => ({
     name,
     hasView: clusters.has(name) && !isForeign(fleet, name),
     level: 'unknown',
@@ -52,8 +52,8 @@ export function describeFleet(
     return {
       headline: { level: 'unknown', text: 'Looking…' },
       counts: `${counted(fleet.members.length, 'member')} · ${apps}`,
-      hub: unseen(fleet.hub),
-      members: fleet.members.map((name) => ({ ...unseen(name), copies: [] })),
+      hub: unobserved(fleet.hub),
+      members: fleet.members.map((name) => ({ ...unobserved(name), copies: [] })),
       apps: [],
       failing: [],
     }
@@ -66,14 +66,14 @@ export function describeFleet(
     headline: headlineOf(health),
     counts: `${members.filter(({ state }) => state === 'up').length} of ${counted(members.length, 'member')} up · ${apps}`,
     hub: {
-      ...unseen(hub.name),
+      ...unobserved(hub.name),
       ...(hub.fault
         ? { level: 'critical', state: 'cannot move applications', note: hub.fault }
         : { level: 'good', state: 'moves applications if a member dies' }),
     },
     members: members.map(
       (member): FleetMember => ({
-        ...unseen(member.name),
+        ...unobserved(member.name),
         ...stateOf(member, fleet.drained.includes(member.name)),
         copies: (copies.get(member.name) ?? []).map(({ app, serves, why }) => ({ app, serves, why })),
         offer: offerFor(fleet, health, member.name),
@@ -99,14 +99,14 @@ function headlineOf({ margin, checks, hub, members, apps }: Health): Headline {
   ]
     .filter(Boolean)
     .join(' · ')
-  const says = (level: Level, text: string): Headline => ({ level, text, detail })
+  const headline = (level: Level, text: string): Headline => ({ level, text, detail })
   if (inState('down').length === members.length && unserved.length === apps.length)
-    return says('critical', 'No member is up')
+    return headline('critical', 'No member is up')
   // Pods may go on serving while their cluster's API is down.
   if (unserved.length > 0)
-    return says('critical', `No copy of ${named(unserved, 'application')} is known to serve`)
-  if (margin === 0) return says('warning', 'Cannot lose another cluster')
-  return says(failing > 0 ? 'warning' : 'good', `Can lose ${counted(margin, 'more cluster')}`)
+    return headline('critical', `No copy of ${named(unserved, 'application')} is known to serve`)
+  if (margin === 0) return headline('warning', 'Cannot lose another cluster')
+  return headline(failing > 0 ? 'warning' : 'good', `Can lose ${counted(margin, 'more cluster')}`)
 }
 
 function stateOf(

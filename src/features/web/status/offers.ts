@@ -11,14 +11,14 @@ export function masterOffers(
   components: readonly ComponentName[],
 ): Offer[] {
   const masters = machines.filter(({ isMaster }) => isMaster)
-  const seen = masters.map((master) => seenOf(master, observation))
+  const observed = masters.map((master) => observationOf(master, observation))
   return masters.flatMap((master) => [
     leaderOffer(master, observation),
-    ...components.map((component) => componentOffer(master, component, seen)),
+    ...components.map((component) => componentOffer(master, component, observed)),
   ])
 }
 
-function seenOf({ id, members, isBalanced }: MachineStatus, { etcd }: Observation): MasterObservation {
+function observationOf({ id, members, isBalanced }: MachineStatus, { etcd }: Observation): MasterObservation {
   const ready = members.filter(({ state }) => votes(state)).map((member) => `etcd-${member.etcd}`)
   return {
     machine: id,
@@ -41,13 +41,13 @@ function leaderOffer({ id, members }: MachineStatus, { etcd: { main } }: Observa
 function componentOffer(
   master: MachineStatus,
   component: ComponentName,
-  seen: readonly MasterObservation[],
+  observed: readonly MasterObservation[],
 ): Offer {
   const { id: machine, stopped, state } = master
   const isDown = state === 'down' ? 'the machine is down' : undefined
   if (stoppedBy(new Map(stopped.filter(isComponent).map((name) => [name, 'stop']))).includes(component))
     return { action: { kind: 'start', machine, component }, label: `Start ${component}`, refusal: isDown }
-  const answer = mayStop(seen, [{ machine, component }])
+  const answer = mayStop(observed, [{ machine, component }])
   const along = stoppedBy(new Map([[component, 'stop']])).filter((name) => name !== component)
   return {
     action: { kind: 'stop', machine, component },

@@ -28,7 +28,7 @@ export interface LocalPod {
 type Peers = readonly Peer[] | undefined
 type Ports = readonly PolicyPort[] | undefined
 
-interface Place {
+interface PodAddress {
   pod: Pod
   address: number
 }
@@ -38,23 +38,23 @@ interface Place {
  * address. See https://kubernetes.io/docs/concepts/services-networking/network-policies/
  */
 export function isolate(node: string, { policies, namespaces, pods }: PolicyObjects): LocalPod[] {
-  const places = pods.flatMap((pod): Place[] => {
+  const addressed = pods.flatMap((pod): PodAddress[] => {
     const address = parseIpv4(pod.status?.podIP ?? '')
     // The address of a pod that has ended may belong to another one already.
     const hasEnded = ['Succeeded', 'Failed'].includes(pod.status?.phase ?? '')
     return address === undefined || pod.spec?.hostNetwork || hasEnded ? [] : [{ pod, address }]
   })
-  const local = places
+  const local = addressed
     .filter(({ pod }) => pod.spec?.nodeName === node)
     .sort((one, other) => one.address - other.address)
-    .map((place) => ({ ...place, result: { address: place.pod.status?.podIP ?? '' } as LocalPod }))
-  const byNamespace = Map.groupBy(places, ({ pod }) => pod.metadata?.namespace)
+    .map((entry) => ({ ...entry, result: { address: entry.pod.status?.podIP ?? '' } as LocalPod }))
+  const byNamespace = Map.groupBy(addressed, ({ pod }) => pod.metadata?.namespace)
   // Many policies name the same peers, and a large cluster has thousands of addresses.
   const addressesOf = once((peers: Peers, namespace: string) =>
     lookUp(peers, namespace, namespaces, byNamespace),
   )
   const egressTo = once((peers: Peers, namespace: string, ports: Ports) =>
-    fromPod(addressesOf(peers, namespace), ports, places),
+    fromPod(addressesOf(peers, namespace), ports, addressed),
   )
   for (const policy of policies) {
     const { metadata, spec = {} } = policy
@@ -68,7 +68,7 @@ export function isolate(node: string, { policies, namespaces, pods }: PolicyObje
       for (const { result } of selected) result.ingress ??= []
       for (const { from, ports } of spec.ingress ?? []) {
         const addresses = addressesOf(from, scopeOf(from, namespace))
-        for (const place of selected) append(place.result.ingress, toPod(place, addresses, ports))
+        for (const entry of selected) append(entry.result.ingress, toPod(entry, addresses, ports))
       }
     }
     if (types.includes('Egress')) {
@@ -107,7 +107,7 @@ function lookUp(
   peers: Peers,
   namespace: string,
   namespaces: readonly KubeObject[],
-  places: ReadonlyMap<string | undefined, readonly Place[]>,
+  addressed: ReadonlyMap<string | undefined, readonly PodAddress[]>,
 ): Ranges {
   if (!peers?.length) return allAddresses
   const ranges = peers.flatMap(({ ipBlock, podSelector, namespaceSelector }) => {
@@ -116,7 +116,7 @@ function lookUp(
       ? namespaces.filter((one) => matches(namespaceSelector, one)).map(({ metadata }) => metadata?.name)
       : [namespace]
     return among
-      .flatMap((name) => places.get(name) ?? [])
+      .flatMap((name) => addressed.get(name) ?? [])
       .filter(({ pod }) => matches(podSelector ?? {}, pod))
       .map(({ address }) => [address, address] as const)
   })
@@ -134,22 +134,22 @@ function rangeOf(cidr: string): Ranges {
 }
 
 /** A named port is a port of the pod that is connected to. */
-const toPod = (place: Place, addresses: Ranges, ports: Ports): Allowance[] =>
+const toPod = (entry: PodAddress, addresses: Ranges, ports: Ports): Allowance[] =>
   !ports?.length
     ? [{ addresses, ports: allPorts }]
     : ports.map((port) => ({
         addresses,
         protocol: port.protocol ?? 'TCP',
-        ports: typeof port.port === 'string' ? union(named(port, place.pod)) : numbered(port),
+        ports: typeof port.port === 'string' ? union(named(port, entry.pod)) : numbered(port),
       }))
 
-function fromPod(addresses: Ranges, ports: Ports, places: readonly Place[]): Allowance[] {
+function fromPod(addresses: Ranges, ports: Ports, addressed: readonly PodAddress[]): Allowance[] {
   if (!ports?.length) return [{ addresses, ports: allPorts }]
   return ports.flatMap((port) => {
     const protocol = port.protocol ?? 'TCP'
     if (typeof port.port !== 'string') return [{ addresses, protocol, ports: numbered(port) }]
     const byNumber = new Map<number, (readonly [number, number])[]>()
-    for (const { pod, address } of places) {
+    for (const { pod, address } of addressed) {
       if (!contains(addresses, address)) continue
       for (const [number] of named(port, pod))
         byNumber

@@ -33,16 +33,16 @@ export interface Pod extends KubeObject {
   status?: { phase?: string; podIP?: string }
 }
 
-export const essenceOfPolicy = ({ metadata, spec }: NetworkPolicy): NetworkPolicy => ({
+export const trimPolicy = ({ metadata, spec }: NetworkPolicy): NetworkPolicy => ({
   metadata: { namespace: metadata?.namespace ?? '', name: metadata?.name ?? '' },
   ...(spec ? { spec } : {}),
 })
 
-export const essenceOfNamespace = ({ metadata }: KubeObject): KubeObject => ({
+export const trimNamespace = ({ metadata }: KubeObject): KubeObject => ({
   metadata: { name: metadata?.name ?? '', labels: metadata?.labels ?? {} },
 })
 
-export const essenceOfPod = ({ metadata, spec, status }: Pod): Pod => {
+export const trimPod = ({ metadata, spec, status }: Pod): Pod => {
   const ports = [...(spec?.initContainers ?? []), ...(spec?.containers ?? [])]
     .flatMap((container) => container.ports ?? [])
     .filter(({ name }) => name)

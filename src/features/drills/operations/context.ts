@@ -18,7 +18,7 @@ const observeEveryMs = 2_000
 const proxied = { ratePerSecond: 5, steadyWrites: 15 }
 
 /** Opens the connections to a cluster that a drill needs. */
-export async function openDrillSite(
+export async function openDrillContext(
   operation: Operation,
   cluster: Cluster,
   request?: DrillRequest,
@@ -68,7 +68,7 @@ async function ownApiserver(
   return { address: hostname, port: Number(port), proxy: tunnel ?? proxy }
 }
 
-interface Way {
+interface Route {
   server: string
   proxy: string | undefined
 }
@@ -111,7 +111,7 @@ async function tunnelPastVictim(
  * If masters share no address, a client connects to one master. That must not be the victim, or the drill would only
  * measure how long that machine is down. The same applies to the master that SSH connects through.
  */
-async function pastVictim(usual: Way, masters: Masters, request: DrillRequest): Promise<Way> {
+async function pastVictim(usual: Route, masters: Masters, request: DrillRequest): Promise<Route> {
   const { cloud, cluster, controlPlane, logins } = masters
   const { machines } = await cloud.observe(cluster.name)
   const { hostname } = new URL(usual.server)

@@ -1,13 +1,13 @@
 import { within } from '../../../base/time-limit.ts'
 import { type StateStore, StoreUnavailableError } from '../../../state/store/store.ts'
 
-const patienceMs = 3_000
+const timeoutMs = 3_000
 
 /**
  * A caching store for a process that only watches. It reuses an answer for `restMs`, because requests may cost money,
  * and for as long as the store is down.
  */
-export function lastingStore(
+export function cachingStore(
   store: StateStore,
   restMs: number,
 ): StateStore & { trouble(): string | undefined } {
@@ -15,11 +15,11 @@ export function lastingStore(
   let trouble: string | undefined
   async function read<T>(name: string, ask: () => Promise<T>): Promise<T> {
     const last = answers.get(name)
-    if (last && performance.now() - last.askedMs < (trouble ? Math.max(restMs, 2 * patienceMs) : restMs))
+    if (last && performance.now() - last.askedMs < (trouble ? Math.max(restMs, 2 * timeoutMs) : restMs))
       return last.value as T
     const late = (): Error => new StoreUnavailableError(store.location, 'it does not answer')
     try {
-      const value = await (last ? within(patienceMs, ask(), late) : ask())
+      const value = await (last ? within(timeoutMs, ask(), late) : ask())
       answers.set(name, { value, askedMs: performance.now() })
       trouble = undefined
       return value

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { lastingStore } from '../../../../src/features/web/observe/lasting-store.ts'
+import { cachingStore } from '../../../../src/features/web/observe/caching-store.ts'
 import { openMemoryStore } from '../../../../src/state/store/memory.ts'
 import { StoreUnavailableError } from '../../../../src/state/store/store.ts'
 
@@ -9,7 +9,7 @@ test('a watcher goes on with what it has read while the store is down, and says 
   let isDown = false
   const get = (key: string) =>
     isDown ? Promise.reject(new StoreUnavailableError('there', 'down')) : real.get(key)
-  const store = lastingStore({ ...real, get }, 0)
+  const store = cachingStore({ ...real, get }, 0)
   await store.get('try/a')
   await real.put('try/a', 'two')
   expect(await store.get('try/a')).toMatchObject({ value: 'two' })

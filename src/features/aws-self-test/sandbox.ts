@@ -22,7 +22,7 @@ export const reservedName = 'self_test'
 const answerTimeoutMs = 30_000
 
 /** Where a self-test runs. */
-export interface Site {
+export interface Sandbox {
   /** A state store of its own, in a folder of the user's bucket. It never reads or writes the user's clusters. */
   store: StateStore
   /** The objects in that folder. */
@@ -39,7 +39,7 @@ export const isTestCluster = (name: string): boolean => /^self-test-[0-9a-f]{6}$
  * Changes nothing.
  * @throws InvalidInputError unless the user's store is in a bucket
  */
-export async function findSite(users: StateStore): Promise<Site> {
+export async function findSandbox(users: StateStore): Promise<Sandbox> {
   const place = parseBucketUrl(users.location)
   if (!place) {
     const remedy = 'Add --state s3://BUCKET, or set HOLDFAST_STATE_STORE.'
@@ -65,7 +65,7 @@ export async function findSite(users: StateStore): Promise<Site> {
 /** An operation in the self-test's store, which leaves the user's kubeconfig alone. */
 export const operationAt = (
   users: Operation,
-  { store }: Site,
+  { store }: Sandbox,
   changes: Partial<Pick<Operation, 'stop' | 'report'>> = {},
 ): Operation => ({
   ...users.fork({ store, ...changes }),
@@ -73,7 +73,7 @@ export const operationAt = (
 })
 
 /** One master and one worker with all defaults, under a new name. */
-export async function smallestCluster({ api }: Site, givenZone: string | undefined): Promise<Declaration> {
+export async function smallestCluster({ api }: Sandbox, givenZone: string | undefined): Promise<Declaration> {
   const zones = await usableZones(api)
   const zone = givenZone ?? zones[0]
   if (zone === undefined || !zones.includes(zone)) {

@@ -7,7 +7,7 @@ import { machineNotFound } from '../machines/machines.ts'
 import type { Operation } from '../operation.ts'
 import { openCluster } from '../operation.ts'
 
-export interface Place {
+export interface Targets {
   cloud: Cloud
   agents: MachineAgents
   cluster: string
@@ -21,11 +21,11 @@ export interface Place {
  * must work while the state store is down.
  * @throws HoldfastError `cluster-not-found`, `machine-not-found`.
  */
-export async function findPlace(
+export async function findTargets(
   operation: Operation,
   given: string | undefined,
   on: readonly string[],
-): Promise<Place> {
+): Promise<Targets> {
   const known = await findClusters(operation)
   const clusters = known.map(({ cluster }) => cluster)
   const candidates = known.filter(({ cluster }) => given === undefined || cluster === given)
@@ -55,7 +55,7 @@ export async function findPlace(
   }
 }
 
-async function findClusters(operation: Operation): Promise<Pick<Place, 'cluster' | 'cloud' | 'agents'>[]> {
+async function findClusters(operation: Operation): Promise<Pick<Targets, 'cluster' | 'cloud' | 'agents'>[]> {
   const [local, agents] = [await operation.cloud('local'), await operation.controlPlaneProvider('local')]
   const found = ((await local.clusters?.()) ?? []).map((cluster) => ({ cluster, cloud: local, agents }))
   const declared = await declaredClusters(operation.store).catch(() => [])

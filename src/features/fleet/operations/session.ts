@@ -17,11 +17,11 @@ import { type FleetTraits, fleetTraits, foreignTraits } from '../traits.ts'
 export interface Reached extends Endpoint {
   api: KubeApi
   /** The operator's connection, without its credentials. */
-  way: KubeConnection
+  route: KubeConnection
 }
 
 /** An administrator's connections to the clusters of a fleet. Any of them may be down. */
-export interface Site {
+export interface Session {
   operation: Operation
   traits: Traits
   reached: ReadonlyMap<string, Reached>
@@ -68,10 +68,10 @@ async function ownConnection(
 }
 
 /** @param fleets as for `readTraits` */
-export async function withSite<T>(
+export async function withSession<T>(
   operation: Operation,
   fleets: readonly Fleet[],
-  action: (site: Site) => Promise<T>,
+  action: (session: Session) => Promise<T>,
 ): Promise<T> {
   const [reached, silent] = [new Map<string, Reached>(), new Map<string, string>()]
   const traits = await readTraits(operation, fleets)
@@ -87,8 +87,8 @@ export async function withSite<T>(
     const api = kubeApi({ ...connection, timeoutMs: requestTimeoutMs })
     opened.push(api)
     await api.rawGet(readinessPath, { timeoutMs: answerTimeoutMs })
-    const { cert: _1, key: _2, certFile: _3, keyFile: _4, token: _5, ...way } = connection
-    reached.set(name, { api, way, server, serverName: connection.serverName, caPem: connection.ca ?? '' })
+    const { cert: _1, key: _2, certFile: _3, keyFile: _4, token: _5, ...route } = connection
+    reached.set(name, { api, route, server, serverName: connection.serverName, caPem: connection.ca ?? '' })
   }
   try {
     await Promise.all(
@@ -105,7 +105,7 @@ export async function withSite<T>(
 }
 
 /** @throws HoldfastError `cluster-not-ready` */
-export function reach({ reached, silent }: Site, cluster: string): Reached {
+export function reach({ reached, silent }: Session, cluster: string): Reached {
   const found = reached.get(cluster)
   if (found) return found
   throw new HoldfastError('cluster-not-ready', `${cluster} does not answer: ${silent.get(cluster)}`, {

@@ -1,8 +1,8 @@
 import { afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { apiTarget } from '../../../src/features/drills/api-client.ts'
 import { nowMs, sleep } from '../../../src/features/drills/clock.ts'
+import { type LoadGenerator, startLoadGenerator } from '../../../src/features/drills/load-generator.ts'
 import { deleteNamespace, readBack } from '../../../src/features/drills/readback.ts'
-import { type LoadGenerator, startLoadGenerator } from '../../../src/features/drills/workload.ts'
 import { kubeconfigFor, type StandIn, type StandInPki, standInPki, startStandIn } from './stand-in.ts'
 
 let pki: StandInPki
@@ -14,7 +14,7 @@ beforeAll(async () => {
 })
 
 afterEach(async () => {
-  for (const workload of running.splice(0)) await workload.stop()
+  for (const load of running.splice(0)) await load.stop()
   for (const server of open.splice(0)) await server.close()
 })
 
@@ -22,14 +22,14 @@ async function begin(options: { ratePerSecond?: number; timeoutMs?: number; maxR
   const server = await startStandIn(pki)
   open.push(server)
   const content = kubeconfigFor(`https://127.0.0.1:${server.port}`, pki)
-  const workload = await startLoadGenerator({
+  const load = await startLoadGenerator({
     kubeconfig: { content },
     ratePerSecond: 100,
     timeoutMs: 5000,
     ...options,
   })
-  running.push(workload)
-  return { server, workload, target: await apiTarget({ content }) }
+  running.push(load)
+  return { server, load, target: await apiTarget({ content }) }
 }
 
 /** Hosts are noisy, so this waits for a condition instead of a fixed time. */
@@ -39,12 +39,12 @@ async function until(condition: () => boolean): Promise<void> {
 
 const master = (server: StandIn, name = 'm1') => ({ name, address: server.address, port: server.port })
 
-describe('workload', () => {
+describe('the load generator', () => {
   it('creates on schedule, each on a new connection with a full handshake', async () => {
-    const { server, workload } = await begin({ maxRequests: 30 })
+    const { server, load } = await begin({ maxRequests: 30 })
 
-    await until(() => workload.snapshot().sent === 30)
-    const { records, namespace } = await workload.stop()
+    await until(() => load.snapshot().sent === 30)
+    const { records, namespace } = await load.stop()
 
     expect(records).toHaveLength(30)
     expect(records.every((record) => record.status === 201)).toBe(true)
@@ -56,12 +56,12 @@ describe('workload', () => {
   })
 
   it('never waits for an earlier request, nor repeats one', async () => {
-    const { server, workload } = await begin({ timeoutMs: 200 })
+    const { server, load } = await begin({ timeoutMs: 200 })
 
     server.behaviour = 'hang'
-    await until(() => workload.snapshot().inFlight >= 8)
-    const during = workload.snapshot()
-    const { records } = await workload.stop()
+    await until(() => load.snapshot().inFlight >= 8)
+    const during = load.snapshot()
+    const { records } = await load.stop()
 
     expect(during.inFlight).toBeGreaterThanOrEqual(8)
     expect(new Set(records.map((record) => record.name)).size).toBe(records.length)
@@ -72,26 +72,26 @@ describe('workload', () => {
     ['refuse', /./],
     ['error', /^status 503/],
   ] as const)('records %s as failed with its reason, and recovers', async (behaviour, reason) => {
-    const { server, workload } = await begin()
+    const { server, load } = await begin()
 
     server.behaviour = behaviour
-    await until(() => workload.snapshot().failed > 2)
-    const failedThen = workload.snapshot().failed
+    await until(() => load.snapshot().failed > 2)
+    const failedThen = load.snapshot().failed
     server.behaviour = 'serve'
-    await until(() => workload.snapshot().inARow > 3)
-    const { records } = await workload.stop()
+    await until(() => load.snapshot().inARow > 3)
+    const { records } = await load.stop()
 
     expect(failedThen).toBeGreaterThan(2)
     expect(records.find((record) => record.status !== 201)?.error).toMatch(reason)
-    expect(workload.snapshot().inARow).toBeGreaterThan(3)
+    expect(load.snapshot().inARow).toBeGreaterThan(3)
   })
 
   it('takes the head of an answer as the acknowledgement, though its body was cut', async () => {
-    const { server, workload } = await begin()
+    const { server, load } = await begin()
 
     server.behaviour = 'cut'
-    await until(() => workload.snapshot().records.length > 5)
-    const { records } = await workload.stop()
+    await until(() => load.snapshot().records.length > 5)
+    const { records } = await load.stop()
 
     expect(records.length).toBeGreaterThan(2)
     expect(records.filter((record) => record.status === 201).length).toBeGreaterThanOrEqual(
@@ -112,14 +112,14 @@ describe('workload', () => {
 
 describe('read back', () => {
   it('reads all pages through each master, under the name of the endpoint', async () => {
-    const { server, workload, target } = await begin({ maxRequests: 12 })
+    const { server, load, target } = await begin({ maxRequests: 12 })
     const second = await startStandIn(pki, { address: '127.0.0.3', share: server })
     open.push(second)
-    await until(() => workload.snapshot().sent === 12)
-    await workload.stop()
+    await until(() => load.snapshot().sent === 12)
+    await load.stop()
 
     server.pageSize = 5
-    const read = await readBack(target, [master(server), master(second, 'm2')], workload.namespace)
+    const read = await readBack(target, [master(server), master(second, 'm2')], load.namespace)
 
     expect(read.map((result) => [result.master, result.names?.size])).toEqual([
       ['m1', 12],
@@ -128,11 +128,11 @@ describe('read back', () => {
   })
 
   it('says which master could not be read, and why', async () => {
-    const { server, workload, target } = await begin({ maxRequests: 1 })
-    await workload.stop()
+    const { server, load, target } = await begin({ maxRequests: 1 })
+    await load.stop()
 
     const gone = { name: 'm2', address: '127.0.0.4', port: server.port }
-    const read = await readBack(target, [master(server), gone], workload.namespace, 0)
+    const read = await readBack(target, [master(server), gone], load.namespace, 0)
 
     expect(read[0]?.names).toBeDefined()
     expect(read[1]?.names).toBeUndefined()
@@ -140,10 +140,10 @@ describe('read back', () => {
   })
 
   it('deletes its namespace and no other', async () => {
-    const { server, workload, target } = await begin({ maxRequests: 1 })
-    await workload.stop()
+    const { server, load, target } = await begin({ maxRequests: 1 })
+    await load.stop()
 
-    await deleteNamespace(target, workload.namespace)
+    await deleteNamespace(target, load.namespace)
 
     expect(server.namespaces.size).toBe(0)
     await expect(deleteNamespace(target, 'kube-system')).rejects.toThrow(/does not belong to a drill/)
