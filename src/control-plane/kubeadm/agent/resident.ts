@@ -62,7 +62,10 @@ export async function runResident(): Promise<void> {
   if (hasPodNetwork) void repeat('settings of the kernel', 5_000, prepareKernelForPods)
   if (hasPodNetwork) void routeServices(context)
   if (hasPodNetwork || settings.hasAddons) keepOwnNode(context, inKubernetes('kubelet.conf'))
-  void keepRegistered(context, hostNode(settings, isVoter))
+  void keepRegistered(
+    context,
+    hostNode({ name: settings.node, role: settings.role, hasPlugin: !hasPodNetwork }, isVoter),
+  )
   void repeat('name of the endpoint', 5_000, keepEndpointName)
   void repeat('load balancer', closeEveryMs, sessionKeeper())
   void repeat('status', 2_000, () => writeIfChanged(statusFile, JSON.stringify(waiting)))

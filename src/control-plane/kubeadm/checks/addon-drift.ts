@@ -46,14 +46,26 @@ function fieldsIn(set: unknown, path: readonly string[] = []): string[] {
 const isKept = (field: string): boolean =>
   /^spec\.replicas$|\.annotations(\.kubectl\.kubernetes\.io\/restartedAt)?$/.test(field)
 
-/** Warns of the fields that managers other than kubeadm have set in these workloads. Pure. */
+/**
+ * Warns of fields in these workloads that someone other than kubeadm has set. Pure.
+ * @param kept add-ons that Holdfast upgrades itself, with their edits
+ */
 export function addonDriftProblems(addons: KubeadmAddons, kept: readonly string[] = []): Problem[] {
   return Object.entries(addons).flatMap(([name, workload]) => {
+    const owners = kept.includes(name) ? ['kubeadm', 'holdfast'] : ['kubeadm']
     const fields = (workload?.metadata?.managedFields ?? [])
-      .filter(({ manager }) => manager !== 'kubeadm')
+      .filter(({ manager = '' }) => !owners.includes(manager))
       .flatMap(({ fieldsV1 }) => fieldsIn(fieldsV1))
       .filter((field) => field.startsWith('spec.') && !isKept(field))
-    if (fields.length === 0 || kept.includes(name)) return []
+    if (kept.includes(name))
+      return fields.includes('spec.template.spec.containers.image')
+        ? warning(
+            name,
+            `${name} keeps the image that you have set`,
+            'Set the new version yourself afterwards.',
+          )
+        : []
+    if (fields.length === 0) return []
     return warning(
       name,
       `the upgrade replaces ${name} in kube-system with kubeadm's own, which drops your changes of ${[...new Set(fields)].join(', ')}`,
