@@ -1,7 +1,8 @@
-import { createHash, randomBytes } from 'node:crypto'
-import { mkdir, open, rename } from 'node:fs/promises'
+import { createHash } from 'node:crypto'
+import { mkdir } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { HoldfastError, messageOf } from '../base/errors.ts'
+import { writeDurably } from '../base/system/files.ts'
 import { sha256OfFile } from './manifest.ts'
 
 /**
@@ -42,19 +43,9 @@ export async function bundleAgent(entry: string, cache: string): Promise<{ path:
   const dir = join(cache, 'agent')
   const path = join(dir, `${sha256}.cjs`)
   const present = await sha256OfFile(path).catch(() => undefined)
-  if (present !== sha256) await writeWhole(dir, path, content)
-  return { path, sha256 }
-}
-
-async function writeWhole(dir: string, path: string, content: Uint8Array): Promise<void> {
-  await mkdir(dir, { recursive: true, mode: 0o700 })
-  const writing = `${path}.${randomBytes(4).toString('hex')}`
-  const handle = await open(writing, 'wx', 0o644)
-  try {
-    await handle.writeFile(content)
-    await handle.sync()
-  } finally {
-    await handle.close()
+  if (present !== sha256) {
+    await mkdir(dir, { recursive: true, mode: 0o700 })
+    await writeDurably(path, Buffer.from(content), 0o644)
   }
-  await rename(writing, path)
+  return { path, sha256 }
 }

@@ -1,21 +1,21 @@
 import { spawn } from 'node:child_process'
-import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { createReadStream, createWriteStream } from 'node:fs'
 import { mkdtemp, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { constants, createZstdCompress, createZstdDecompress } from 'node:zlib'
 import { z } from 'zod'
 import { HoldfastError, isErrno, messageOf } from '../base/errors.ts'
+import { sha256OfStream } from '../base/exec/local.ts'
 import { refuseNewer, rethrowTooNew } from '../base/format.ts'
 import { type Architecture, architecture, nodeArch } from './architecture.ts'
 import type { Asset, AssetId } from './cache.ts'
 import { syncFileSystem } from './command.ts'
 import { describeTree, formatManifest, sha256OfFile, sha256OfText } from './manifest.ts'
-import { fileEntry, textEntry, writeTar } from './tar.ts'
-import { readTarIndex, type TarPlace } from './tar-index.ts'
+import { fileEntry, readTarIndex, type TarPlace, textEntry, writeTar } from './tar.ts'
 
 /** A file made by `writeBundle`, opened for reading. */
 export interface Bundle {
@@ -129,7 +129,8 @@ export async function openBundle(file: string, arch: Architecture = architecture
       )
       if (!asset) return false
       try {
-        if ((await sha256Of(streamOf(asset))) !== asset.archiveSha256) throw new Error('its SHA-256 differs')
+        if ((await sha256OfStream(streamOf(asset))) !== asset.archiveSha256)
+          throw new Error('its SHA-256 differs')
         await unpack(streamOf(asset), dir)
       } catch (error) {
         throw damaged(file, `${archiveName(asset)}: ${messageOf(error)}`)
@@ -140,7 +141,7 @@ export async function openBundle(file: string, arch: Architecture = architecture
     },
     verify: async () => {
       for (const asset of contents.assets) {
-        if ((await sha256Of(streamOf(asset))) !== asset.archiveSha256)
+        if ((await sha256OfStream(streamOf(asset))) !== asset.archiveSha256)
           throw damaged(file, `${archiveName(asset)} differs`)
       }
     },
@@ -152,12 +153,8 @@ const damaged = (file: string, what: string): HoldfastError =>
     remedy: 'Copy the bundle again, and compare its SHA-256 with that of the original.',
   })
 
-const readPlace = async (file: string, { offset, size }: TarPlace): Promise<string> => {
-  const chunks: Buffer[] = []
-  const stream = createReadStream(file, { start: offset, end: offset + size - 1 })
-  for await (const chunk of stream) chunks.push(chunk as Buffer)
-  return Buffer.concat(chunks).toString('utf8')
-}
+const readPlace = (file: string, { offset, size }: TarPlace): Promise<string> =>
+  text(createReadStream(file, { start: offset, end: offset + size - 1 }))
 
 async function pack(dir: string, archive: string): Promise<void> {
   const args = ['--numeric-owner', '--xattrs', '-C', dir, '-cf', '-', '.']
@@ -169,12 +166,6 @@ async function pack(dir: string, archive: string): Promise<void> {
   const ended = endOf(tar)
   const compress = createZstdCompress({ params: { [constants.ZSTD_c_compressionLevel]: 3 } })
   await Promise.all([pipeline(tar.stdout, compress, createWriteStream(archive, { mode: 0o600 })), ended])
-}
-
-async function sha256Of(source: Readable): Promise<string> {
-  const hash = createHash('sha256')
-  for await (const chunk of source) hash.update(chunk as Buffer)
-  return hash.digest('hex')
 }
 
 async function unpack(source: Readable, dir: string): Promise<void> {

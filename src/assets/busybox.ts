@@ -23,8 +23,8 @@ export function busyboxRecipe(arch: Architecture = architecture()): Recipe {
   return {
     ...program,
     ingredients: [...program.ingredients, busyboxImage, ...applets],
-    build: async (dir, making) => {
-      await program.build?.(dir, making)
+    build: async (dir, context) => {
+      await program.build?.(dir, context)
       const layer = await layerOf([['bin/busybox', join(programRoot(dir), 'bin/busybox')]])
       await writeImage(
         { reference: busyboxImage, architecture: arch, layer: [...layer, ...links] },

@@ -18,7 +18,11 @@ function goRecipe(about: About, arch: Architecture, { module, os = 'linux', ...s
   const recipe = { ...about, title: `${about.title} ${about.version}`, architecture: arch }
   if (module === undefined) return { ...recipe, ingredients: source.packages }
   const build: GoBuild = { ...source, module, target: { os, arch } }
-  return { ...recipe, ingredients: goIngredients(build), build: (dir, making) => goBuild(build, dir, making) }
+  return {
+    ...recipe,
+    ingredients: goIngredients(build),
+    build: (dir, context) => goBuild(build, dir, context),
+  }
 }
 
 const moduleOf = (pinned: string | undefined): string | undefined => pinned && `kubernetes-${pinned}`
@@ -206,9 +210,9 @@ const imageRecipe = (
   ...about,
   architecture: arch,
   ingredients: [...goIngredients(source), reference],
-  build: async (dir, making) => {
+  build: async (dir, context) => {
     const { name } = about
-    await goBuild({ ...source, target: { os: 'linux', arch } }, dir, making)
+    await goBuild({ ...source, target: { os: 'linux', arch } }, dir, context)
     const binary = join(dir, name)
     const image = { reference, architecture: arch, layer: await layerOf([[name, binary]]) }
     await writeImage({ ...image, entrypoint: [`/${name}`] }, join(dir, `${name}.tar`))

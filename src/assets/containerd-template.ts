@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { HoldfastError } from '../base/errors.ts'
 import { retry } from '../base/until.ts'
 import { runCommand } from './command.ts'
-import type { Making } from './recipe.ts'
+import type { BuildContext } from './recipe.ts'
 
 const startTimeoutMs = 30_000
 const stopTimeoutMs = 20_000
@@ -28,7 +28,7 @@ export interface TemplateSources {
 export async function prepareTemplate(
   sources: TemplateSources,
   dir: string,
-  { progress, stop }: Pick<Making, 'progress' | 'stop'>,
+  { progress, stop }: Pick<BuildContext, 'progress' | 'stop'>,
 ): Promise<void> {
   const work = await mkdtemp(join(tmpdir(), 'holdfast-containerd-'))
   const socket = join(work, 'containerd.sock')

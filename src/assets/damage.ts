@@ -5,7 +5,7 @@ import { isErrno } from '../base/errors.ts'
 import type { Asset } from './cache.ts'
 import { listTree, parseManifest, sha256OfEntry, sha256OfText, type TreeEntry } from './manifest.ts'
 
-export interface LookOptions {
+export interface VerifyOptions {
   /** Read every file, not only those that changed since the last check. */
   all?: boolean
   /** `Recipe.linked`. */
@@ -19,9 +19,9 @@ export interface LookOptions {
  * every file that was checked, and only files that changed since are read again. Every write changes a file's ctime,
  * even if its mtime is reset. A failing disk that returns wrong data does not change it; use `all` to detect that.
  */
-export async function findDamage(asset: Asset, options: LookOptions = {}): Promise<string | undefined> {
+export async function findDamage(asset: Asset, options: VerifyOptions = {}): Promise<string | undefined> {
   try {
-    return await look(asset, options)
+    return await checkChangedFiles(asset, options)
   } catch (error) {
     // Another process that holds the asset's lock may be moving the damaged copy away right now.
     const { path = asset.dir } = error as NodeJS.ErrnoException
@@ -31,7 +31,7 @@ export async function findDamage(asset: Asset, options: LookOptions = {}): Promi
   }
 }
 
-async function look(asset: Asset, options: LookOptions): Promise<string | undefined> {
+async function checkChangedFiles(asset: Asset, options: VerifyOptions): Promise<string | undefined> {
   const entries = listTree(asset.dir)
   const lines = entries.map((entry) => lineOf(entry, options))
   const known = new Set(options.all ? [] : await readMarker(asset))
@@ -43,7 +43,7 @@ async function look(asset: Asset, options: LookOptions): Promise<string | undefi
 }
 
 /** Call this only for a new asset whose files have all just been hashed. */
-export const rememberVerified = (asset: Asset, options: LookOptions): Promise<void> =>
+export const rememberVerified = (asset: Asset, options: VerifyOptions): Promise<void> =>
   writeMarker(
     asset,
     listTree(asset.dir).map((entry) => lineOf(entry, options)),
@@ -68,7 +68,7 @@ async function compare(
 }
 
 /** Adding or removing a hard link changes a file's ctime, so it is ignored for linked files. */
-const lineOf = ({ path, stats }: TreeEntry, { linked }: LookOptions): string =>
+const lineOf = ({ path, stats }: TreeEntry, { linked }: VerifyOptions): string =>
   `${stats.ino} ${stats.size} ${stats.mtimeMs} ${linked ? '-' : stats.ctimeMs} ${JSON.stringify(path)}`
 
 const markerOf = (asset: Asset): string => join(dirname(asset.dir), 'verified')

@@ -69,5 +69,5 @@ export const templateRecipe = (versions: ComponentVersions, images: Asset, bin: 
   derived: true,
   linked: true,
   ingredients: ['template 2', ...inputs(images), `containerd ${versions.containerd}`],
-  build: (dir, making) => prepareTemplate({ binDir: bin.dir, imagesDir: images.dir }, dir, making),
+  build: (dir, context) => prepareTemplate({ binDir: bin.dir, imagesDir: images.dir }, dir, context),
 })

@@ -9,7 +9,7 @@ import { layerOf } from './images.ts'
 import { listTree } from './manifest.ts'
 import { nodeRecipe } from './node.ts'
 import { writeImage } from './oci-image.ts'
-import { type AssetContext, assetId, type Making, obtain, type Recipe } from './recipe.ts'
+import { type AssetContext, assetId, type BuildContext, obtain, type Recipe } from './recipe.ts'
 
 /** The two images of a fleet's hub. Each asset has `image.tar`. */
 
@@ -48,22 +48,22 @@ export function engineRecipe(architecture: Architecture): Recipe {
     title: `Sveltos ${version}, the engine of fleets`,
     architecture,
     ingredients: [...goIngredients(engineBuild), JSON.stringify(crds)],
-    async build(dir, making) {
-      await goBuild({ ...engineBuild, target: { os: 'linux', arch: architecture } }, dir, making)
+    async build(dir, context) {
+      await goBuild({ ...engineBuild, target: { os: 'linux', arch: architecture } }, dir, context)
       const layer = await layerOf([['engine', join(dir, 'cmd')]])
       await writeImage(
         { reference: imageOf(recipe), architecture, layer, entrypoint: ['/engine'] },
         join(dir, 'image.tar'),
       )
       await rm(join(dir, 'cmd'))
-      await writeFile(join(dir, 'crds.json'), JSON.stringify(await readCrds(making)))
+      await writeFile(join(dir, 'crds.json'), JSON.stringify(await readCrds(context)))
     },
   }
   return recipe
 }
 
 /** From the modules that Go has just verified. */
-async function readCrds({ env, stop }: Making): Promise<unknown[]> {
+async function readCrds({ env, stop }: BuildContext): Promise<unknown[]> {
   const found: unknown[] = []
   for (const [module, names] of Object.entries(crds)) {
     const options = {

@@ -8,7 +8,7 @@ import { isUnderSudo } from '../base/system/permission.ts'
 import { proxySettings, proxyVariables } from '../base/system/proxy.ts'
 import { type Architecture, architecture } from './architecture.ts'
 import { runCommand } from './command.ts'
-import type { Making } from './recipe.ts'
+import type { BuildContext } from './recipe.ts'
 import { installGo, takeBundle } from './remedies.ts'
 
 /**
@@ -86,10 +86,10 @@ export function compilerSettings(host: { processors: number; memoryBytes: number
 }
 
 /** Builds static binaries into `dir`. If it is killed, Go's cache keeps what was already compiled. */
-export async function goBuild(build: GoBuild, dir: string, making: Making): Promise<void> {
+export async function goBuild(build: GoBuild, dir: string, context: BuildContext): Promise<void> {
   let compiled = 0
   let downloaded = 0
-  making.progress('checking the build cache')
+  context.progress('checking the build cache')
   const memoryBytes = Math.min(totalmem(), process.constrainedMemory() || Infinity)
   const { flag, env } = compilerSettings({ processors: availableParallelism(), memoryBytes })
   const { os, arch } = build.target ?? { os: 'linux', arch: architecture() }
@@ -101,8 +101,8 @@ export async function goBuild(build: GoBuild, dir: string, making: Making): Prom
     env: {
       ...env,
       GOTMPDIR: work,
-      ...making.env,
-      ...proxyVariables(proxySettings(making.env)),
+      ...context.env,
+      ...proxyVariables(proxySettings(context.env)),
       CGO_ENABLED: build.cgo ? '1' : '0',
       GOOS: os,
       GOARCH: arch,
@@ -114,16 +114,16 @@ export async function goBuild(build: GoBuild, dir: string, making: Making): Prom
     },
     timeoutMs: buildTimeoutMs,
     dieWithParent: true,
-    stop: making.stop,
+    stop: context.stop,
     onLine: (line) => {
       if (line.startsWith('go: downloading')) downloaded++
       else if (/^[\w.~-]+(\/[\w.~-]+)*$/.test(line)) compiled++
       else return
       const modules = downloaded > 0 ? `downloaded ${downloaded} modules, ` : ''
-      const left = making.timeLeft ? `, ${making.timeLeft(compiled)}` : ''
-      making.progress(`${modules}compiled ${compiled} packages${left}`)
+      const left = context.timeLeft ? `, ${context.timeLeft(compiled)}` : ''
+      context.progress(`${modules}compiled ${compiled} packages${left}`)
     },
-    remedy: (message) => goRemedy(message, making.env),
+    remedy: (message) => goRemedy(message, context.env),
   })
   await rm(work, { recursive: true })
   for (const [from, to] of Object.entries(build.renames ?? {})) await rename(join(dir, from), join(dir, to))

@@ -138,16 +138,16 @@ async function installWithApt(
 ): Promise<void> {
   // On Ubuntu, needrestart would restart the host's services without asking.
   const quiet = { ...debianEnvironment(env), DEBIAN_FRONTEND: 'noninteractive', NEEDRESTART_SUSPEND: '1' }
-  const patience = ['-o', 'DPkg::Lock::Timeout=300']
+  const lockWait = ['-o', 'DPkg::Lock::Timeout=300']
   progress('reading the package lists')
   // Another repository's broken list must not prevent the installation of packages that are available.
-  await runCommand('apt-get', ['update', ...patience], { env: quiet, timeoutMs: updateTimeoutMs }).catch(
+  await runCommand('apt-get', ['update', ...lockWait], { env: quiet, timeoutMs: updateTimeoutMs }).catch(
     (error: Error) => report({ type: 'warning', message: error.message }),
   )
   // An upgrade keeps configuration files that the user has changed.
   const keep = ['-o', 'Dpkg::Options::=--force-confold', '--no-remove']
   await announceSideEffects(packages, report, quiet)
-  await install(packages, ['install', ...patience, ...keep, '-y', '--no-install-recommends'], quiet, progress)
+  await install(packages, ['install', ...lockWait, ...keep, '-y', '--no-install-recommends'], quiet, progress)
 }
 
 /**

@@ -3,7 +3,7 @@ import { isNative } from './architecture.ts'
 import { busyboxRecipe } from './busybox.ts'
 import { type Asset, type AssetSource, assetHome, readAsset } from './cache.ts'
 import { helmRecipe, linearizableRecipe, metricsServerRecipe, probeRecipe } from './catalog.ts'
-import { findDamage, type LookOptions } from './damage.ts'
+import { findDamage, type VerifyOptions } from './damage.ts'
 import { binRecipe, imagesRecipe, type Made, templateRecipe } from './derived.ts'
 import { machineRootRecipe } from './machine-root.ts'
 import type { OfficialSites } from './official.ts'
@@ -41,7 +41,7 @@ export async function listAssets(
       name,
       version,
       present: asset !== undefined,
-      ...(await lookInto(asset, { all, linked: recipe?.linked ?? false })),
+      ...(await checkFiles(asset, { all, linked: recipe?.linked ?? false })),
       source: asset?.source,
       bytes: asset?.bytes,
       path: recipe && assetHome(cache, assetId(recipe)),
@@ -51,9 +51,9 @@ export async function listAssets(
 }
 
 /** Only root can read parts of containerd's folder. Without sudo, the other lines are still useful. */
-async function lookInto(
+async function checkFiles(
   asset: Asset | undefined,
-  options: LookOptions,
+  options: VerifyOptions,
 ): Promise<Pick<ListedAsset, 'damage' | 'unseen'>> {
   try {
     return { damage: asset && (await findDamage(asset, options)), unseen: undefined }
@@ -78,36 +78,36 @@ async function observeAssets({
 }: Pick<AssetOptions, 'kubernetesVersion' | 'architecture' | 'cache'>): Promise<ObservedAsset[]> {
   const versions = componentVersions(kubernetesVersion, architecture)
   const isLocal = isNative(versions.architecture)
-  const seen: ObservedAsset[] = []
-  const look = async (recipe: Recipe): Promise<Asset | undefined> => {
+  const observed: ObservedAsset[] = []
+  const observe = async (recipe: Recipe): Promise<Asset | undefined> => {
     const id = assetId(recipe)
     const asset = await readAsset(cache, id)
-    seen.push({ name: id.name, version: id.version, recipe, ...(asset ? { asset } : {}) })
+    observed.push({ name: id.name, version: id.version, recipe, ...(asset ? { asset } : {}) })
     return asset
   }
-  const absent = (name: string): undefined => void seen.push({ name, version: versions.kubernetes })
+  const absent = (name: string): undefined => void observed.push({ name, version: versions.kubernetes })
 
-  if (isLocal) await look(machineRootRecipe)
+  if (isLocal) await observe(machineRootRecipe)
   const made: Record<string, Asset> = {}
   const recipes = Object.values(leafRecipes(versions))
   for (const recipe of recipes) {
-    const asset = await look(recipe)
+    const asset = await observe(recipe)
     if (asset) made[recipe.name] = asset
   }
   const complete = recipes.every((recipe) => made[recipe.name])
-  const metricsServer = await look(metricsServerRecipe(versions))
+  const metricsServer = await observe(metricsServerRecipe(versions))
   if (metricsServer) made[metricsServer.name] = metricsServer
-  await look(probeRecipe(versions.architecture))
-  if (isLocal) await look(busyboxRecipe())
+  await observe(probeRecipe(versions.architecture))
+  if (isLocal) await observe(busyboxRecipe())
   // Only clusters with charts need it, so it is never missing.
   for (const optional of [helmRecipe(), linearizableRecipe()])
-    if (await readAsset(cache, assetId(optional))) await look(optional)
-  const images = complete ? await look(imagesRecipe(versions, made as Made)) : absent('images')
-  const bin = complete ? await look(binRecipe(versions, made as Made)) : absent('bin')
-  if (!isLocal) return seen
-  if (images && bin) await look(templateRecipe(versions, images, bin))
+    if (await readAsset(cache, assetId(optional))) await observe(optional)
+  const images = complete ? await observe(imagesRecipe(versions, made as Made)) : absent('images')
+  const bin = complete ? await observe(binRecipe(versions, made as Made)) : absent('bin')
+  if (!isLocal) return observed
+  if (images && bin) await observe(templateRecipe(versions, images, bin))
   else absent('containerd-template')
-  return seen
+  return observed
 }
 
 /**

@@ -1,6 +1,7 @@
-import { createHash, hash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { createReadStream, lstatSync, readdirSync, readFileSync, readlinkSync, type Stats } from 'node:fs'
 import { join } from 'node:path'
+import { sha256OfStream } from '../base/exec/local.ts'
 
 /** One file of an asset. Symbolic links have their target instead of a size. */
 export interface ManifestEntry {
@@ -20,11 +21,8 @@ export interface TreeEntry {
 const smallFileBytes = 1 << 20
 
 /** SHA-256 of a file's content, in hexadecimal. */
-export async function sha256OfFile(file: string): Promise<string> {
-  const hash = createHash('sha256')
-  for await (const chunk of createReadStream(file, { highWaterMark: 1 << 20 })) hash.update(chunk)
-  return hash.digest('hex')
-}
+export const sha256OfFile = (file: string): Promise<string> =>
+  sha256OfStream(createReadStream(file, { highWaterMark: 1 << 20 }))
 
 export const sha256OfText = (text: string): string => hash('sha256', text)
 

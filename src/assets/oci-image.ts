@@ -1,7 +1,7 @@
-import { createHash } from 'node:crypto'
 import { createWriteStream } from 'node:fs'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import { sha256OfStream } from '../base/exec/local.ts'
 import type { Architecture } from './architecture.ts'
 import { sha256OfText } from './manifest.ts'
 import { type TarEntry, tarSize, textEntry, writeTar } from './tar.ts'
@@ -89,9 +89,3 @@ const descriptor = (mediaType: string, content: string) => ({
   digest: `sha256:${sha256OfText(content)}`,
   size: Buffer.byteLength(content),
 })
-
-async function sha256OfStream(chunks: AsyncIterable<Uint8Array>): Promise<string> {
-  const hash = createHash('sha256')
-  for await (const chunk of chunks) hash.update(chunk)
-  return hash.digest('hex')
-}

@@ -42,11 +42,11 @@ export interface Recipe {
   readonly tools?: readonly HostPackage[]
   readonly cost?: BuildCost
   /** Missing if the asset can only be downloaded. */
-  readonly build?: (dir: string, making: Making) => Promise<void>
+  readonly build?: (dir: string, making: BuildContext) => Promise<void>
 }
 
 /** What a recipe can use while it runs. */
-export interface Making {
+export interface BuildContext {
   readonly env: NodeJS.ProcessEnv
   readonly progress: (detail: string) => void
   /** The time that all builds still need once this one has compiled so many packages, in words. */
@@ -91,13 +91,13 @@ export const assetId = ({
 export async function obtain(recipe: Recipe, context: AssetContext): Promise<Asset> {
   const id = assetId(recipe)
   const { linked = false } = recipe
-  const look = async () => {
+  const readCached = async () => {
     const asset = await readAsset(context.cache, id)
     const damage = asset && (await findDamage(asset, { all: context.verify ?? false, linked }))
     if (!asset || damage) return { damage }
     return (await canBeRenewed(recipe, asset, context)) ? { outdated: asset } : { asset }
   }
-  const cached = await look()
+  const cached = await readCached()
   if (cached.asset) return cached.asset
   return asStep(context.report, `asset-${recipe.name}`, recipe.title, (detail) =>
     paceProgress(detail, (progress) =>
@@ -108,7 +108,7 @@ export async function obtain(recipe: Recipe, context: AssetContext): Promise<Ass
         }
         const lock = join(context.cache, 'locks', `${recipe.name}-${id.key}.lock`)
         return withHostLock(lock, { onWait, timeoutMs: longestMakingMs }, async () => {
-          const meanwhile = await look()
+          const meanwhile = await readCached()
           if (meanwhile.asset) return meanwhile.asset
           if (meanwhile.damage)
             context.report({ type: 'warning', message: madeAgain(recipe, meanwhile.damage) })
@@ -246,18 +246,18 @@ async function paceProgress<T>(
 ): Promise<T> {
   const started = Date.now()
   let latest = ''
-  let saidAt = 0
-  const say = () => {
-    saidAt = Date.now()
-    detail(`${latest} (${Math.round((saidAt - started) / 1000)} s)`)
+  let reportedAt = 0
+  const report = () => {
+    reportedAt = Date.now()
+    detail(`${latest} (${Math.round((reportedAt - started) / 1000)} s)`)
   }
   const ticker = setInterval(() => {
-    if (latest !== '' && Date.now() - saidAt >= leastIntervalMs) say()
+    if (latest !== '' && Date.now() - reportedAt >= leastIntervalMs) report()
   }, 1000)
   try {
     return await action((text) => {
       latest = text
-      if (Date.now() - saidAt >= leastIntervalMs) say()
+      if (Date.now() - reportedAt >= leastIntervalMs) report()
     })
   } finally {
     clearInterval(ticker)

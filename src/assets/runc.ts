@@ -7,7 +7,7 @@ import { unpackPackages, writeFiles } from './debian/programs.ts'
 import { type GoBuild, goBuild, goIngredients } from './go-build.ts'
 import type { HostPackage } from './host-packages.ts'
 import { githubRelease } from './official.ts'
-import type { Making, Recipe } from './recipe.ts'
+import type { BuildContext, Recipe } from './recipe.ts'
 import type { ComponentVersions } from './versions.ts'
 
 /** runc links C libraries statically. They come from Debian, so that it is the same on whichever system it is built. */
@@ -38,11 +38,11 @@ export function runcRecipe({ runc: version, architecture: arch }: ComponentVersi
     release: githubRelease('opencontainers/runc', version, arch, 'runc.ARCH', 'runc.sha256sum', ['runc']),
     tools: [compilerFor(arch)],
     cost: { processorSeconds: 45, packages: 250 },
-    build: async (dir, making) => {
+    build: async (dir, context) => {
       const sysroot = await mkdtemp(join(tmpdir(), 'holdfast-sysroot-'))
       try {
-        await fillSysroot(sysroot, arch, making)
-        await goBuild(build, dir, { ...making, env: { ...making.env, ...cgoSettings(sysroot, arch) } })
+        await fillSysroot(sysroot, arch, context)
+        await goBuild(build, dir, { ...context, env: { ...context.env, ...cgoSettings(sysroot, arch) } })
       } finally {
         await rm(sysroot, { recursive: true, force: true })
       }
@@ -50,8 +50,8 @@ export function runcRecipe({ runc: version, architecture: arch }: ComponentVersi
   }
 }
 
-async function fillSysroot(sysroot: string, arch: Architecture, making: Making): Promise<void> {
-  const { tree } = await unpackPackages(libraries, arch, making)
+async function fillSysroot(sysroot: string, arch: Architecture, context: BuildContext): Promise<void> {
+  const { tree } = await unpackPackages(libraries, arch, context)
   const needed = [...tree.keys()].filter((path) => /^\/usr\/include\/|\.[ao]$/.test(path))
   await writeFiles(
     sysroot,

@@ -60,11 +60,11 @@ export function componentVersions(
 ): ComponentVersions {
   const kubernetes = withoutV(kubernetesVersion)
   const found = byMinor[minorOf(kubernetes)]
-  const fault = versionError(kubernetesVersion)
-  if (found && !fault) return { architecture: arch, kubernetes, ...found, ...common }
+  const wrong = versionError(kubernetesVersion)
+  if (found && !wrong) return { architecture: arch, kubernetes, ...found, ...common }
   throw new HoldfastError(
     'kubernetes-version-unsupported',
     `There are no assets for Kubernetes ${kubernetesVersion}.`,
-    { ...(fault ? { remedy: fault.remedy } : {}), exitCode: 2 },
+    { ...(wrong ? { remedy: wrong.remedy } : {}), exitCode: 2 },
   )
 }

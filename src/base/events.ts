@@ -16,12 +16,12 @@ export const silent: Report = () => {}
 
 /** Reports a repeated warning at most once every `everyMs`. */
 export function withoutRepeats(report: Report, now: () => number, everyMs = 10 * 60_000): Report {
-  const said = new Map<string, number>()
+  const reportedAt = new Map<string, number>()
   return (event) => {
     if (event.type === 'warning') {
-      for (const [message, at] of said) if (now() - at >= everyMs) said.delete(message)
-      if (said.has(event.message)) return
-      said.set(event.message, now())
+      for (const [message, at] of reportedAt) if (now() - at >= everyMs) reportedAt.delete(message)
+      if (reportedAt.has(event.message)) return
+      reportedAt.set(event.message, now())
     }
     report(event)
   }

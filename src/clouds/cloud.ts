@@ -24,7 +24,7 @@ export interface OperatorContext {
   readonly probes?: Probes | undefined
 }
 
-/** Facts about this computer that tests can replace. A cloud may know more of them. */
+/** Facts about this computer that tests can replace. A cloud may add more. */
 export interface Probes {
   agent?: () => Promise<{ path: string; sha256: string }>
   hostRoutes?: () => Promise<HostRoute[]>
@@ -62,7 +62,7 @@ export interface FaultSupport {
   needsConsent: boolean
   /** A killed machine is terminated with its own disks. etcd's data is on volumes that outlive it, and can be deleted. */
   hasVolumes: boolean
-  /** The folder on a machine that has its only way to the state store. */
+  /** The folder on a machine through which it reaches the state store. */
   storeFolder: string | undefined
 }
 
@@ -118,7 +118,7 @@ export async function powerOff(cloud: Cloud, machineId: string): Promise<void> {
   })
 }
 
-/** The way from this computer to a cluster. */
+/** How this computer reaches a cluster. */
 export interface ClusterNetwork {
   /** Restores network rules that other programs may have removed. Does nothing if the network does not exist yet. */
   refreshNetwork(cluster: string): Promise<void>

@@ -33,11 +33,11 @@ const isUnreachable = (error: unknown): error is HoldfastError =>
   error instanceof HoldfastError && error.code === 'host-unreachable'
 
 /**
- * An operation looks at all hosts before each step, and a dead host takes up to ten seconds to fail. So once a host has
- * failed slowly, callers wait only `patienceMs` for it, and the attempt to connect continues without them. The attempt
- * runs nothing of theirs: a command that was reported as failed must not start later.
+ * An operation observes all hosts before each step, and a dead host takes up to ten seconds to fail. So once a host has
+ * failed slowly, callers wait only `waitMs` for it, and the attempt to connect continues without them. The attempt does
+ * not run their commands, because a command that was reported as failed must not start later.
  */
-export function silentHosts(patienceMs = 1_000) {
+export function silentHosts(waitMs = 1_000) {
   const silent = new Map<string, Silence>()
 
   async function tryAgain(key: string, run: Host['run'], silence: Silence): Promise<void> {
@@ -51,7 +51,7 @@ export function silentHosts(patienceMs = 1_000) {
     async (command, options) => {
       const silence = silent.get(key)
       if (silence) {
-        silence.attempt ??= Promise.race([tryAgain(key, run, silence), sleep(patienceMs)])
+        silence.attempt ??= Promise.race([tryAgain(key, run, silence), sleep(waitMs)])
         await silence.attempt
         if (silent.has(key)) throw silence.error
       }
@@ -59,7 +59,7 @@ export function silentHosts(patienceMs = 1_000) {
       try {
         return await run(command, options)
       } catch (error) {
-        if (isUnreachable(error) && performance.now() - began > patienceMs) silent.set(key, { error })
+        if (isUnreachable(error) && performance.now() - began > waitMs) silent.set(key, { error })
         throw error
       }
     }

@@ -1,7 +1,7 @@
 import type { EtcdName, Role } from '../spec/types.ts'
 import type { UserData } from './user-data.ts'
 
-/** What a cloud has of one cluster. Plans compare it with the declaration. */
+/** The resources of one cluster in a cloud. Plans compare them with the declaration. */
 
 /** One master behind the endpoint; `name` is its machine's id. */
 export interface EndpointTarget {

@@ -18,7 +18,7 @@ export interface StepDescription {
   reason: string
   /** It may run at the same time as the step before it. */
   beside?: true
-  /** For a step that changes many things at once: what, for people. */
+  /** For a step that changes many things at once: a description of each change. */
   changes?: readonly string[]
   /** For such a step: the groups afterwards. */
   groups?: readonly ObservedGroup[]

@@ -9,7 +9,7 @@ type Spec = Pick<ClusterSpec['spec'], 'backups'>
 
 export const defaultBackupInterval = '15m'
 export const defaultRetention: Retention = { hourly: 24, daily: 7, weekly: 4 }
-/** Masters look once a minute whether a backup is due, and all backups of the last two hours are kept. */
+/** Masters check once a minute whether a backup is due, and all backups of the last two hours are kept. */
 const shortestInterval = '5m'
 const longestInterval = '24h'
 
@@ -45,7 +45,7 @@ export function bucketOfRole({ cloud, backups }: ClusterSpec['spec']): ReturnTyp
 /** Without wildcards and variables, because it becomes part of an IAM policy. */
 const bucketForm = /^s3:\/\/[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](\/[\w-][\w.-]*)*\/?$/
 
-/** @returns why a text is no address of an S3 server */
+/** @returns why the text is not the address of an S3 server */
 export function endpointError(endpoint: string): string | undefined {
   const url = URL.parse(endpoint)
   if (!url || !/^https?:$/.test(url.protocol)) return 'the endpoint must begin with https:// or http://'
@@ -74,8 +74,8 @@ export function backupProblems({ spec }: ClusterSpec, { runsOnThisHost }: CloudD
     problems.push(
       at('.destination', 'these masters cannot write to a folder of your computer', 'Use a bucket.'),
     )
-  const fault = endpoint === undefined ? undefined : endpointError(endpoint)
-  if (fault) problems.push(at('.endpoint', fault, 'Write it like https://s3.example.com:9000.'))
+  const wrong = endpoint === undefined ? undefined : endpointError(endpoint)
+  if (wrong) problems.push(at('.endpoint', wrong, 'Write it like https://s3.example.com:9000.'))
   if (!isBucket && (endpoint ?? region) !== undefined)
     problems.push(
       at('', 'endpoint and region belong to a bucket', 'Set destination to s3://BUCKET, or remove them.'),

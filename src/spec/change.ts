@@ -95,7 +95,7 @@ export function withWorkers({ cluster, groups }: Declaration, count: number): De
   return { cluster, groups: groups.map((group) => (group === only ? resized : group)) }
 }
 
-/** Their number is not enough to know which they are. */
+/** Existing hosts cannot be scaled, because a number does not say which hosts to use. */
 function refuseHosts({ metadata, spec }: ClusterSpec): void {
   if (spec.hosts)
     throw new InvalidInputError(

@@ -5,7 +5,7 @@ export interface Range {
   prefix: number
 }
 
-export type CidrResult = { range: Range } | { fault: string; remedy: string; ipv6?: true }
+export type CidrResult = { range: Range } | { error: string; remedy: string; ipv6?: true }
 
 const example = 'Write a range such as 10.244.0.0/16.'
 
@@ -13,23 +13,23 @@ const example = 'Write a range such as 10.244.0.0/16.'
 export function parseCidr(text: string): CidrResult {
   const [address, length, ...rest] = text.split('/')
   if (text.includes(':'))
-    return { fault: `${text} is IPv6, which is not supported yet`, remedy: 'Use an IPv4 range.', ipv6: true }
-  if (address === undefined || rest.length > 0) return { fault: `"${text}" is not a range`, remedy: example }
+    return { error: `${text} is IPv6, which is not supported yet`, remedy: 'Use an IPv4 range.', ipv6: true }
+  if (address === undefined || rest.length > 0) return { error: `"${text}" is not a range`, remedy: example }
   const ip = parseIpv4(address)
-  if (ip === undefined) return { fault: `"${text}" is not a range of IPv4 addresses`, remedy: example }
+  if (ip === undefined) return { error: `"${text}" is not a range of IPv4 addresses`, remedy: example }
   if (length === undefined)
     return {
-      fault: `"${text}" is an address without a prefix length`,
+      error: `"${text}" is an address without a prefix length`,
       remedy: `Write ${text}/16, for example.`,
     }
   if (!/^(\d|[12]\d|3[0-2])$/.test(length))
-    return { fault: `"${text}" has the prefix length "${length}"; it must be 0 to 32`, remedy: example }
+    return { error: `"${text}" has the prefix length "${length}"; it must be 0 to 32`, remedy: example }
   const prefix = Number(length)
   const size = 2 ** (32 - prefix)
   const first = Math.floor(ip / size) * size
   if (first !== ip)
     return {
-      fault: `${text} has bits set beyond its first ${prefix}`,
+      error: `${text} has bits set beyond its first ${prefix}`,
       remedy: `Write ${formatIpv4(first)}/${prefix}.`,
     }
   return { range: { first, last: first + size - 1, prefix } }

@@ -20,7 +20,7 @@ const podCidrs = [
 const serviceCidrs = ['10.96.0.0/12', '10.112.0.0/12', '100.64.0.0/12', '172.20.0.0/16'] as const
 
 /** Leaves out undefined fields, so that equal declarations are deeply equal. */
-function given<T extends object>(fields: T): { [K in keyof T]: Exclude<T[K], undefined> } {
+export function given<T extends object>(fields: T): { [K in keyof T]: Exclude<T[K], undefined> } {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as {
     [K in keyof T]: Exclude<T[K], undefined>
   }

@@ -1,3 +1,4 @@
+import { isObject } from '../base/shape.ts'
 import type { Declaration } from './types.ts'
 
 /** One difference between two declarations of the same cluster. */
@@ -23,7 +24,7 @@ export function diffDeclarations(from: Declaration, to: Declaration): Difference
 
 function compare(path: string, from: unknown, to: unknown): Difference[] {
   if (Object.is(from, to)) return []
-  if (isMapping(from) && isMapping(to)) {
+  if (isObject(from) && isObject(to)) {
     const keys = [...new Set([...Object.keys(from), ...Object.keys(to)])].sort()
     return keys.flatMap((key) => compare(`${path}.${key}`, own(from, key), own(to, key)))
   }
@@ -36,9 +37,6 @@ const own = (value: Record<string, unknown>, key: string): unknown =>
 
 const sameList = (a: readonly unknown[], b: readonly unknown[]): boolean =>
   a.length === b.length && a.every((item, index) => JSON.stringify(item) === JSON.stringify(b[index]))
-
-const isMapping = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value)
 
 /** Whether a difference is only the number of workers, which can always change. */
 export const isWorkerCount = (difference: Difference, declaration: Declaration): boolean =>

@@ -125,22 +125,22 @@ export function declarationFromFlags(flags: ClusterFlags, circumstances: Circums
   ]
   const declaration: Declaration = { cluster, groups }
   const wrongFlags = [...reader.errors, ...networking.problems]
-  const told = new Set(wrongFlags.map((problem) => problem.path))
+  const reported = new Set(wrongFlags.map((problem) => problem.path))
   const named = validateDeclaration(declaration, circumstances).map((problem) =>
     withFlag(problem, masters.flag, masters.count),
   )
   // Groups are named after their zones here, so a problem with a zone's name is reported only for the zone.
   const wrongZones = named.some(({ severity, path }) => severity === 'error' && path === '--zones')
   const found = named.filter(
-    ({ path }) => !told.has(path) && !(wrongZones && /^groups\[\d+\]\.metadata\.name/.test(path)),
+    ({ path }) => !reported.has(path) && !(wrongZones && /^groups\[\d+\]\.metadata\.name/.test(path)),
   )
   const sorted = sortProblems([...wrongFlags, ...found])
   if (sorted.errors.length > 0) return sorted
-  return { declaration, ...sorted, warnings: [...sorted.warnings, ...surprises(flags, cluster.spec)] }
+  return { declaration, ...sorted, warnings: [...sorted.warnings, ...kopsWarnings(flags, cluster.spec)] }
 }
 
-/** What users of kops would not expect from these flags. */
-function surprises(flags: ClusterFlags, { cloud, zones, aws }: ClusterSpec['spec']): Problem[] {
+/** Warns where these flags behave differently than in kops. */
+function kopsWarnings(flags: ClusterFlags, { cloud, zones, aws }: ClusterSpec['spec']): Problem[] {
   const remote = zones.find((zone) => /^[a-z]{2,}(-gov)?-[a-z]+-?\d(-[a-z])?$/.test(zone))
   if (cloud === 'local' && flags.cloud === undefined && remote)
     return [

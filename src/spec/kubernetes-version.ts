@@ -28,17 +28,17 @@ export const supportedRange = `any patch of ${oldest} to ${newest}`
 /** What is wrong with the version, with a remedy; undefined if it is supported. */
 export function versionError(version: string): { message: string; remedy: string } | undefined {
   const wanted = withoutV(version)
-  const fault = (message: string) => ({
+  const unsupported = (message: string) => ({
     message,
     remedy: `Use ${supportedRange}, such as ${kubernetes.defaultVersion}.`,
   })
   if (!/^(0|[1-9]\d*)(\.(0|[1-9]\d{0,3})){1,2}$/.test(wanted))
-    return fault(`"${version}" is not a version of Kubernetes`)
+    return unsupported(`"${version}" is not a version of Kubernetes`)
   if (compareVersions(minorOf(wanted), oldest) < 0)
-    return fault(`Kubernetes ${wanted} is too old; the oldest supported is ${oldest}`)
+    return unsupported(`Kubernetes ${wanted} is too old; the oldest supported is ${oldest}`)
   if (compareVersions(minorOf(wanted), newest) > 0)
-    return fault(`Kubernetes ${wanted} is too new; the newest supported is ${newest}`)
+    return unsupported(`Kubernetes ${wanted} is too new; the newest supported is ${newest}`)
   if (wanted === minorOf(wanted))
-    return fault(`${wanted} is not a complete version: the last number is missing`)
+    return unsupported(`${wanted} is not a complete version: the last number is missing`)
   return undefined
 }

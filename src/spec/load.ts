@@ -78,7 +78,10 @@ export function located({ documents, locate }: ParsedFile, problems: readonly Pr
   })
 }
 
-/** What would be lost or misread. Earlier releases stored such input, so this is no part of `validateDeclaration`. */
+/**
+ * Finds documents that would be lost or misread. Earlier releases stored such input, so this is not part of
+ * `validateDeclaration`.
+ */
 export function unfitDocuments({ spec }: ClusterSpec, documents: readonly SpecDocument[]): Problem[] {
   const groups = documents.filter(isGroup)
   if (groups.length > inputLimits.groups)

@@ -9,10 +9,10 @@ import type { Source } from './input.ts'
 import { nearest } from './nearest.ts'
 import { networkingChoice } from './networking.ts'
 import { clusterSchema, instanceGroupSchema } from './schema.ts'
-import { kindOf, schemaProblems, valueAt } from './schema-problems.ts'
-import { settleSettings } from './settings/settle.ts'
+import { kindOf, schemaProblems, withoutInvalidFields } from './schema-problems.ts'
+import { normalizeSettings } from './settings/settle.ts'
 import { API_VERSION, type ClusterSpec, type InstanceGroupSpec, type Role } from './types.ts'
-import { withoutInvalidFields } from './without-faults.ts'
+import { valueAt } from './value-at.ts'
 import { type Path, type Position, readYaml, type YamlDocument } from './yaml-source.ts'
 
 export type SpecDocument = ClusterSpec | InstanceGroupSpec
@@ -66,7 +66,8 @@ export function parseDocuments(sources: readonly Source[], options: ParseOptions
       'Write a Cluster and its InstanceGroups; `holdfast create cluster NAME --dry-run` shows some.'
     broken.push({ ...error('', 'the file is empty', remedy), ...start })
   }
-  // A part that cannot be read would seem to be missing.
+  // Foreign documents are not translated after a syntax error, because the unreadable part would be reported as
+  // missing.
   const usable = broken.length > 0 ? given.filter((one) => !importer?.isForeign(one)) : given
   const translated = importer?.translate(usable, options) ?? { documents: usable, problems: [] }
   const read = translated.documents.map((document) => parseOne(document, options))
@@ -82,7 +83,7 @@ export function parseDocuments(sources: readonly Source[], options: ParseOptions
   }
 }
 
-/** `get clusters` prints a list of clusters with their groups, and kubectl's habit is a `List`. */
+/** `get clusters` prints a list of clusters with their groups, and kubectl prints a `List`. */
 function unwrapped(document: YamlDocument): YamlDocument[] {
   const { value, locate } = document
   const part = (...prefix: Path): YamlDocument => ({
@@ -152,11 +153,11 @@ function parseOne(
     value.apiVersion = API_VERSION
   }
   const file = context.isTemporary ? '' : document.locate([]).file
-  settleSettings(value.spec, file)
+  normalizeSettings(value.spec, file)
   if (kind === 'Cluster') {
-    problems.push(...settleNetworking(value, problem))
-    settleRoles(value)
-    settleFolders(value, file)
+    problems.push(...normalizeNetworking(value, problem))
+    normalizeRoles(value)
+    resolveFolders(value, file)
     return read(clusterSchema, (input) => clusterWithDefaults(input, context), document, problems)
   }
   return read(instanceGroupSchema, groupWithDefaults, document, problems)
@@ -187,7 +188,7 @@ function otherDocument({
 }
 
 /** Translates kops' names before the schema is checked, because the schema knows only ours. */
-function settleNetworking(
+function normalizeNetworking(
   value: Record<string, unknown>,
   problem: (path: string[], message: string, remedy: string) => Problem,
 ): Problem[] {
@@ -197,16 +198,16 @@ function settleNetworking(
   if (!isObject(networking) || typeof word !== 'string') return []
   const choice = networkingChoice(word)
   networking.kind = 'kind' in choice ? choice.kind : 'cni'
-  const said = 'kind' in choice ? choice.warning : choice.error
-  if (!said) return []
-  const found = problem(['spec', 'networking', 'kind'], said.message, said.remedy)
+  const notice = 'kind' in choice ? choice.warning : choice.error
+  if (!notice) return []
+  const found = problem(['spec', 'networking', 'kind'], notice.message, notice.remedy)
   return ['kind' in choice ? { ...found, severity: 'warning' } : found]
 }
 
 const otherRoles: Record<string, Role> = { 'control-plane': 'master', worker: 'node' }
 
 /** Hosts accept the same words as groups. */
-function settleRoles(value: unknown): void {
+function normalizeRoles(value: unknown): void {
   const hosts = valueAt(value, ['spec', 'hosts'])
   for (const host of Array.isArray(hosts) ? hosts.filter(isObject) : [])
     if (typeof host.role === 'string' && Object.hasOwn(otherRoles, host.role))
@@ -214,7 +215,7 @@ function settleRoles(value: unknown): void {
 }
 
 /** The folders of charts are relative to the file, like references. */
-function settleFolders(value: unknown, file: string): void {
+function resolveFolders(value: unknown, file: string): void {
   const charts = valueAt(value, ['spec', 'charts'])
   for (const chart of Array.isArray(charts) ? charts.filter(isObject) : [])
     if (typeof chart.folder === 'string' && chart.folder !== '')

@@ -5,8 +5,6 @@ import { secretRemedy } from './settings/schema.ts'
 import { valueAt } from './value-at.ts'
 import { type Path, pathText, type YamlDocument } from './yaml-source.ts'
 
-export { valueAt }
-
 /** Names in kops and Kubernetes for fields that have another name here. */
 const otherWords: Record<string, string> = {
   minSize: 'size',
@@ -159,4 +157,55 @@ const lastName = (path: Path): string => {
   const index = path.findLastIndex((part) => typeof part === 'string')
   if (index < 0) return 'the document'
   return index === path.length - 1 ? String(path[index]) : pathText(path.slice(index))
+}
+
+/** Other checks depend on these fields. Guessing their values would invent problems. */
+const essentialFields = [
+  'cloud',
+  'zones',
+  'role',
+  'size',
+  'seat',
+  'name',
+  'cluster',
+  'metadata',
+  'spec',
+  'networking',
+  'hosts',
+]
+
+/** An error in one entry would remove its whole list. */
+const isEssential = (field: string, path: Path): boolean =>
+  (essentialFields.includes(field) && path.length <= 2) ||
+  (essentialFields.includes(String(path[1])) && typeof path[2] === 'number')
+
+/**
+ * Returns a copy of a document without its invalid fields, so that the rest can be checked too. Returns undefined if
+ * too much depends on them.
+ */
+export function withoutInvalidFields(value: unknown, error: z.ZodError, schema: z.ZodType): unknown {
+  const copy: unknown = structuredClone(value)
+  const invalid = error.issues.flatMap((issue): { path: Path; field: string }[] => {
+    const path = issue.path.map((part) => (typeof part === 'symbol' ? String(part) : part))
+    if (issue.code !== 'unrecognized_keys') return [{ path, field: String(path[1] ?? path[0] ?? 'spec') }]
+    const present = valueAt(copy, path)
+    return issue.keys.map((key) => {
+      const meant = meantField(key, fieldsAt(schema, path)) ?? ''
+      const isThere = typeof present === 'object' && present !== null && Object.hasOwn(present, meant)
+      return { path: [...path, key], field: isThere ? '' : meant }
+    })
+  })
+  if (invalid.some(({ field, path }) => isEssential(field, path))) return undefined
+  for (const { path } of invalid) remove(copy, path)
+  return copy
+}
+
+/** Removes the field. If one entry of a list is invalid, removes the whole list. */
+function remove(value: unknown, path: Path): void {
+  const inList = path.findIndex((part) => typeof part === 'number')
+  const whole = inList < 0 ? path : path.slice(0, inList)
+  const parent = valueAt(value, whole.slice(0, -1))
+  const last = whole.at(-1)
+  if (typeof parent === 'object' && parent !== null && last !== undefined)
+    Reflect.deleteProperty(parent, last)
 }

@@ -45,7 +45,7 @@ export interface ClusterSpec {
     aws?: AwsSpec
     /** The machines of a cluster with `cloud: hosts`. Their roles take the place of instance groups. */
     hosts?: HostSpec[]
-    /** What leads to the Kubernetes API on existing hosts. Default: `per-node`. */
+    /** The load balancer of the Kubernetes API on existing hosts. Default: `per-node`. */
     balancer?: BalancerSpec
   }
 }
@@ -117,7 +117,7 @@ export interface AwsSpec {
   natPerZone?: boolean
   /** `s3://BUCKET/FOLDER`, where anyone can read the keys that verify tokens of service accounts. */
   discoveryStore?: string
-  /** Who new tokens name as their issuer. Masters accept both. Default: `discoveryStore`, if there is one. */
+  /** The issuer of new tokens. Masters accept both. Default: `discoveryStore`, if there is one. */
   tokenIssuer?: 'cluster' | 'discoveryStore'
   serviceAccounts?: ServiceAccountSpec[]
   /** The CloudFormation stack, if it is deployed with `cdk deploy`. Holdfast does not change it then. */
@@ -142,7 +142,7 @@ export interface ServiceAccountSpec extends Permissions {
 export interface MixedInstancesPolicy {
   /** Instance types, the preferred one first. Default: the group's `machineType`. */
   instances?: string[] | undefined
-  /** So many machines are never spot instances. Default: 0. */
+  /** This many machines are never spot instances. Default: 0. */
   onDemandBase?: number | undefined
   /** The percentage of the others that are not spot instances. Default: 100. */
   onDemandAboveBase?: number | undefined

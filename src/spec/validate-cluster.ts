@@ -1,10 +1,10 @@
 import type { Problem } from '../base/errors.ts'
 import { parseIpv4 } from './cidr.ts'
+import { GIB } from './etcd-defaults.ts'
 import { versionError } from './kubernetes-version.ts'
 import { dnsNameError, labelError } from './names.ts'
 import { type Declaration, ETCD_NAMES, type EtcdSpec } from './types.ts'
 
-const GIB = 2 ** 30
 /** Limits `events.CLUSTER` to the 64 characters of a certificate's common name. */
 const longestClusterName = 50
 /** A zone is part of the names of its master's group and machines. */
@@ -22,11 +22,11 @@ export function clusterProblems({ cluster }: Declaration): Problem[] {
   const { spec } = cluster
 
   const name = cluster.metadata.name
-  const fault = dnsNameError(name, longestClusterName)
-  if (fault)
+  const nameError = dnsNameError(name, longestClusterName)
+  if (nameError)
     error(
       'metadata.name',
-      `the cluster's name "${name}" ${fault}`,
+      `the cluster's name "${name}" ${nameError}`,
       'Use a name such as hacluster or hacluster.example.com.',
     )
 

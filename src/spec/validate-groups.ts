@@ -13,17 +13,17 @@ type FieldError = (path: string, message: string, remedy: string) => void
 /** Checks names, zones, sizes, labels and taints of groups. Masters have additional rules. */
 export function groupProblems({ cluster, groups }: Declaration): Problem[] {
   const problems: Problem[] = []
-  const seen = new Map<string, number>()
+  const indexes = new Map<string, number>()
   for (const [index, group] of groups.entries()) {
     const error: FieldError = (path, message, remedy) =>
       problems.push({ severity: 'error', path: `groups[${index}].${path}`, message, remedy })
     const { name } = group.metadata
-    const fault = labelError(name, longestGroupName)
-    if (fault)
-      error('metadata.name', `the group's name "${name}" ${fault}`, 'Use a name such as nodes or master-a.')
-    else if (seen.has(name))
+    const wrong = labelError(name, longestGroupName)
+    if (wrong)
+      error('metadata.name', `the group's name "${name}" ${wrong}`, 'Use a name such as nodes or master-a.')
+    else if (indexes.has(name))
       error('metadata.name', `there are two groups with the name ${name}`, 'Use different names.')
-    seen.set(name, index)
+    indexes.set(name, index)
     if (group.metadata.cluster !== cluster.metadata.name)
       error(
         'metadata.cluster',
@@ -84,9 +84,9 @@ function taintErrors(group: InstanceGroupSpec, error: FieldError): void {
   for (const [index, taint] of group.spec.taints.entries()) {
     const path = `spec.taints[${index}]`
     const [, key = '', , value = '', effect = ''] = /^([^=:]*)(=([^:]*))?:(.*)$/.exec(taint) ?? []
-    const fault = key === '' ? 'is not of the form key=value:Effect' : labelKeyError(key)
+    const wrong = key === '' ? 'is not of the form key=value:Effect' : labelKeyError(key)
     const meant = nearest(effect, TAINT_EFFECTS)
-    if (fault) error(path, `the taint "${taint}" ${fault}`, 'Write, for example, dedicated=gpu:NoSchedule.')
+    if (wrong) error(path, `the taint "${taint}" ${wrong}`, 'Write, for example, dedicated=gpu:NoSchedule.')
     else if (labelValueError(value))
       error(
         path,

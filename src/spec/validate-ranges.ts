@@ -55,7 +55,7 @@ export function rangeProblems({ cluster, groups }: Declaration, hostRoutes: read
       'only clusters on existing hosts have a range for load balancers',
       'Remove the field.',
     )
-  // There, the administrator's own network decides what the ranges of pods and Services may be.
+  // On hosts with `cni`, the administrator's own pod network decides what the ranges of pods and Services may be.
   const isOwnNetwork = hosts !== undefined && networking.kind === 'cni'
 
   for (const field of fields) {
@@ -63,8 +63,8 @@ export function rangeProblems({ cluster, groups }: Declaration, hostRoutes: read
     const text = cluster.spec.networking[field]
     if (text === undefined) continue
     const result = parseCidr(text)
-    if ('fault' in result) {
-      error(field, `${words[field]}: ${result.fault}`, result.remedy)
+    if ('error' in result) {
+      error(field, `${words[field]}: ${result.error}`, result.remedy)
       continue
     }
     const { range } = result

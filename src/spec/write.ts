@@ -1,5 +1,5 @@
 import { Document, isMap, isScalar, Scalar, visit } from 'yaml'
-import { cloudFields } from './defaults.ts'
+import { cloudFields, given } from './defaults.ts'
 import { CLUSTER_SETTINGS, NODE_SETTINGS, settingsIn } from './settings/types.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from './types.ts'
 
@@ -54,16 +54,16 @@ function write(value: object, comments: Record<string, string>): string {
 /** Puts the fields in the order of the schema. */
 function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): object {
   const { networking, api, etcd, addons } = spec
-  return present({
+  return given({
     apiVersion,
     kind,
     metadata: { name: metadata.name },
-    spec: present({
+    spec: given({
       cloud: spec.cloud,
       kubernetesVersion: spec.kubernetesVersion,
       zones: spec.zones,
       topology: spec.topology,
-      networking: present({
+      networking: given({
         kind: networking.kind,
         podCidr: networking.podCidr,
         serviceCidr: networking.serviceCidr,
@@ -72,7 +72,7 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
         clusterDomain: networking.clusterDomain,
       }),
       egress: spec.egress,
-      api: present({ port: api.port, dnsName: api.dnsName, extraNames: api.extraNames }),
+      api: given({ port: api.port, dnsName: api.dnsName, extraNames: api.extraNames }),
       etcd: {
         main: { volumeSizeGib: etcd.main.volumeSizeGib, quotaBytes: etcd.main.quotaBytes },
         events: { volumeSizeGib: etcd.events.volumeSizeGib, quotaBytes: etcd.events.quotaBytes },
@@ -85,10 +85,10 @@ function orderedCluster({ apiVersion, kind, metadata, spec }: ClusterSpec): obje
         storage: addons.storage,
         loadBalancer: addons.loadBalancer,
         metricsServer: addons.metricsServer,
-        ...present({ kubeProxy: addons.kubeProxy, coreDns: addons.coreDns, rook: addons.rook }),
+        ...given({ kubeProxy: addons.kubeProxy, coreDns: addons.coreDns, rook: addons.rook }),
       },
-      charts: spec.charts?.map(present),
-      backups: spec.backups && present(spec.backups),
+      charts: spec.charts?.map(given),
+      backups: spec.backups && given(spec.backups),
       ...settingsIn(spec, CLUSTER_SETTINGS),
       ...cloudFields('fields', { ...spec }),
     }),
@@ -100,7 +100,7 @@ function orderedGroup({ apiVersion, kind, metadata, spec }: InstanceGroupSpec): 
     apiVersion,
     kind,
     metadata: { name: metadata.name, cluster: metadata.cluster },
-    spec: present({
+    spec: given({
       role: spec.role,
       zones: spec.zones,
       size: spec.size,
@@ -111,14 +111,11 @@ function orderedGroup({ apiVersion, kind, metadata, spec }: InstanceGroupSpec): 
       nodeLabels: sorted(spec.nodeLabels),
       taints: spec.taints,
       ...settingsIn(spec, NODE_SETTINGS),
-      rollingUpdate: spec.rollingUpdate && present(spec.rollingUpdate),
-      repair: spec.repair && present(spec.repair),
+      rollingUpdate: spec.rollingUpdate && given(spec.rollingUpdate),
+      repair: spec.repair && given(spec.repair),
     }),
   }
 }
-
-const present = (fields: object): object =>
-  Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined))
 
 const sorted = (labels: Record<string, string>): Record<string, string> =>
   Object.fromEntries(Object.entries(labels).sort(([a], [b]) => (a < b ? -1 : 1)))

@@ -101,7 +101,7 @@ export function tokensOf(text: string, lines: LineCounter): { tokens: CST.Token[
   return { tokens: [...tokens, ...parser.end()] }
 }
 
-/** Of a value with its aliases written out. */
+/** The size of a value with its aliases written out. */
 interface Extent {
   characters: number
   levels: number

@@ -76,41 +76,41 @@ export function readYaml({ text, file, isStored }: Source): {
   const { tokens, excess } = isStored
     ? { tokens: [...new Parser(lines.addNewLine).parse(text)], excess: undefined }
     : tokensOf(text, lines)
-  const faults: FieldError[] = excess ? [excess] : []
+  const errors: FieldError[] = excess ? [excess] : []
   const documents: YamlDocument[] = []
   const resolveAliases = aliasResolver(isStored ? undefined : text)
   // The library's own search for duplicates takes quadratic time.
   for (const document of new Composer({ merge: true, uniqueKeys: false }).compose(tokens)) {
     // One syntax error often causes several messages; the first one is enough.
     const [syntax] = document.errors
-    if (syntax) faults.push(syntaxError(syntax))
+    if (syntax) errors.push(syntaxError(syntax))
     if (syntax || (isScalar(document.contents) && document.contents.value === null)) continue
     const joined = joinError(document)
     if (joined) {
-      faults.push(joined)
+      errors.push(joined)
       continue
     }
     const { unusable, repeated } = checkKeys(document)
-    faults.push(...repeated, ...unusable)
+    errors.push(...repeated, ...unusable)
     if (unusable.length > 0) continue
-    if (!isStored) faults.push(...ambiguousValues(document))
+    if (!isStored) errors.push(...ambiguousValues(document))
     try {
       const tooMuch = resolveAliases(document)
       if (tooMuch) {
-        faults.push(tooMuch)
+        errors.push(tooMuch)
         break
       }
       const value: unknown = document.toJS({ maxAliasCount: -1 })
       documents.push({ value, locate: (path, keyOf) => at(offsetOf(document, path, keyOf === 'key')) })
     } catch (error) {
       const message = `an alias cannot be resolved: ${messageOf(error)}`
-      faults.push({ offset: brokenAlias(document), message, remedy: 'Write the value itself.' })
+      errors.push({ offset: brokenAlias(document), message, remedy: 'Write the value itself.' })
     }
   }
   const pasted =
-    faults.length > 0 || !documents.every(({ value }) => isObject(value)) ? pasteError(text) : undefined
-  const problems = (pasted ? [pasted] : faults).map(
-    ({ offset, path = '', ...said }): Problem => ({ severity: 'error', path, ...said, ...at(offset) }),
+    errors.length > 0 || !documents.every(({ value }) => isObject(value)) ? pasteError(text) : undefined
+  const problems = (pasted ? [pasted] : errors).map(
+    ({ offset, path = '', ...rest }): Problem => ({ severity: 'error', path, ...rest, ...at(offset) }),
   )
   return { documents: pasted ? [] : documents, problems }
 }
@@ -149,7 +149,7 @@ function checkKeys(document: Document.Parsed): Record<'unusable' | 'repeated', F
   const remedy = 'Use a plain word as the name.'
   visit(document, {
     Map(_key, map) {
-      const seen = new Set<string>()
+      const names = new Set<string>()
       for (const pair of map.items) {
         const offset = isNode(pair.key) ? (pair.key.range?.[0] ?? 0) : 0
         if (!isScalar(pair.key)) {
@@ -157,14 +157,14 @@ function checkKeys(document: Document.Parsed): Record<'unusable' | 'repeated', F
           continue
         }
         const path = keyText(pair.key)
-        // With text as its value, it is no merge key, but the name of a tag.
+        // With a text as its value, `<<` is an ordinary name and not a merge key.
         if (path === '<<' && isScalar(pair.value))
           pair.key = Object.assign(new Scalar(path), { type: Scalar.QUOTE_DOUBLE, range: pair.key.range })
         if (path === '__proto__')
           unusable.push({ offset, path, message: `${path} cannot be the name of a field`, remedy })
-        if (seen.has(path))
+        if (names.has(path))
           repeated.push({ offset, path, message: `${path} is given twice`, remedy: 'Keep one of them.' })
-        seen.add(path)
+        names.add(path)
       }
     },
   })

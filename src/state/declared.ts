@@ -136,7 +136,7 @@ export async function clusterNotFound(store: StateStore, cluster: string): Promi
  * For a file whose cluster is not the one that was named on the command line.
  * @param edited the file is the edited declaration of that cluster.
  */
-export const anotherName = (
+export const nameMismatch = (
   file: string,
   declared: string,
   given: string,

@@ -55,12 +55,12 @@ export async function startAccount(
   const iam = startIam()
   const front = apiFront(moto, iam, options.onPassed)
   const endpoint = `http://${host}:${await listen(front.server, host)}`
-  const patience = { timeoutMs: 60_000, patienceMs: 60_000 }
+  const timeouts = { timeoutMs: 60_000, retryMs: 60_000 }
   const client = awsClient({
     region,
     credentials: credentialsOf('admin'),
     endpoint: moto.endpoint,
-    ...patience,
+    ...timeouts,
   })
   const call = adminCall(client)
   await call('iam', 'CreateUser', { UserName: 'operator' })

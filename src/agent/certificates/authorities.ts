@@ -26,7 +26,7 @@ export async function writeAuthorities(pki: ClusterPki): Promise<void> {
     write('ca', pki.ca),
     write('front-proxy-ca', pki.frontProxyCa),
     writeIfChanged(join(folders.pki, 'signing-ca.crt'), pki.ca.certPem, 0o644),
-    writeIfChanged(join(folders.pki, 'bridges.crt'), pki.ca.bridgesPem, 0o644),
+    writeIfChanged(join(folders.pki, 'bridges.crt'), pki.ca.crossSignedPem, 0o644),
     writeIfChanged(join(folders.pki, 'sa.key'), pki.serviceAccount.privatePem, 0o600),
   ])
   // Written last, because a rotation waits for this file.

@@ -139,7 +139,7 @@ function split(version: string): { epoch: number; upstream: string; revision: st
   return { epoch: Number(epoch), upstream, revision }
 }
 
-/** Text and numbers take turns. */
+/** Versions alternate between text and numbers, and are compared part by part. */
 function compare(one: string, other: string): number {
   const [left = [], right = []] = [one, other].map((text) => [...text.matchAll(/(\D*)(\d*)/g)])
   for (let at = 0; at < Math.max(left.length, right.length); at++) {

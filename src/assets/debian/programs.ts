@@ -3,7 +3,7 @@ import { basename, dirname, join } from 'node:path'
 import { HoldfastError } from '../../base/errors.ts'
 import { type Architecture, triplet } from '../architecture.ts'
 import { downloadBytes } from '../download.ts'
-import type { Making, Recipe } from '../recipe.ts'
+import type { BuildContext, Recipe } from '../recipe.ts'
 import { type PackageIndex, readIndex, withLibraryPackages } from './archive.ts'
 import { type FileTree, readFrom, unpackDeb } from './deb.ts'
 import { elfNeeds } from './elf.ts'
@@ -41,8 +41,8 @@ export const programsRecipe = (wanted: DebianPrograms, architecture: Architectur
   architecture,
   ingredients: [...wanted.packages, ...wanted.programs],
   isOutdated: async (dir) => (await outdatedDays(join(dir, packageList))) !== undefined,
-  build: async (dir, making) => {
-    const { tree, versions } = await unpackPackages(wanted, architecture, making)
+  build: async (dir, context) => {
+    const { tree, versions } = await unpackPackages(wanted, architecture, context)
     await writeFiles(programRoot(dir), withLibraries(tree, wanted.programs, architecture))
     await writeFile(join(dir, packageList), versions.join(''))
   },
@@ -56,7 +56,7 @@ const keepIndexMs = 120_000
 export async function unpackPackages(
   { suite, packages }: Pick<DebianPrograms, 'suite' | 'packages'>,
   architecture: Architecture,
-  { env, progress, stop }: Making,
+  { env, progress, stop }: BuildContext,
 ): Promise<{ tree: FileTree; versions: string[] }> {
   const options = { env: debianEnvironment(env), stop, keys: await archiveKeys() }
   const key = JSON.stringify([debianSources(suite, env), architecture])

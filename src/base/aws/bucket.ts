@@ -31,7 +31,7 @@ export function bucketClient({
   }
 }
 
-/** `s3://BUCKET/PREFIX`; undefined for a place that is elsewhere. */
+/** `s3://BUCKET/PREFIX`; undefined for other URLs. */
 export function parseBucketUrl(url: string): Pick<BucketOptions, 'bucket' | 'prefix'> | undefined {
   const [, bucket, prefix = ''] = /^s3:\/\/([^/]+)\/?(.*?)\/*$/.exec(url) ?? []
   return bucket ? { bucket, prefix } : undefined
@@ -47,8 +47,8 @@ interface ListingPage {
 export const notAListing = 'the server did not answer with a complete list of objects'
 
 /**
- * Undefined for anything else, such as a proxy's page, so that it is never taken for an empty or shorter list. A server
- * that only knows the first version of ListObjects says that there is more, but has no token. Pure.
+ * Undefined for anything else, such as a proxy's page, so that it is never mistaken for an empty or shorter list. A
+ * server that only knows the first version of ListObjects says that there is more, but has no token. Pure.
  */
 export function tryParseListing(text: string): ListingPage | undefined {
   const result = tryParseXml(text)?.children.find(({ name }) => name === 'ListBucketResult')

@@ -12,15 +12,15 @@ import { textAt, tryParseXml } from './xml.ts'
 
 export interface AwsClientOptions {
   region: string
-  /** Asked before each request: a role's credentials change every few hours. */
+  /** Called before each request, because a role's credentials change every few hours. */
   credentials: () => Promise<Credentials>
   /** Sends no signature, as a browser would. */
   anonymous?: boolean
   /** An AWS-compatible endpoint, such as `http://127.0.0.1:5000`. Default: AWS itself. */
   endpoint?: string | undefined
   /** How long to retry while AWS is busy or unavailable. Default 10 s. */
-  patienceMs?: number
-  /** The same while AWS answers that it is busy, if that is longer. */
+  retryMs?: number
+  /** How long to retry while AWS throttles requests, if that is longer than `retryMs`. */
   throttledMs?: number | undefined
   /** For one attempt. Default 5 s. */
   timeoutMs?: number
@@ -78,10 +78,10 @@ export const isTemporary = (answer: Outcome): boolean =>
 /**
  * Sends signed requests, and repeats them while AWS is busy, with growing pauses of random length so that many machines
  * do not return at the same moment.
- * @throws Error when no attempt got an answer in time. Whether AWS did what was asked is unknown then.
+ * @throws Error when no attempt got an answer in time. AWS may or may not have carried out the request.
  */
 export function awsClient(options: AwsClientOptions): AwsClient {
-  const { region, credentials, patienceMs = 10_000, throttledMs = 0, timeoutMs = 5_000 } = options
+  const { region, credentials, retryMs = 10_000, throttledMs = 0, timeoutMs = 5_000 } = options
 
   async function attempt(request: SentRequest): Promise<Omit<AwsAnswer, 'repeated'>> {
     const url = new URL(options.endpoint ?? awsEndpoint(request.service, region))
@@ -99,7 +99,7 @@ export function awsClient(options: AwsClientOptions): AwsClient {
     let repeated = false
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, longestPauseMs)) {
       const spentMs = performance.now() + pauseMs - beganMs
-      const isLast = spentMs > patienceMs
+      const isLast = spentMs > retryMs
       try {
         const answer = await attempt(request)
         // A conflict may also be final, such as a role that exists.
@@ -115,7 +115,7 @@ export function awsClient(options: AwsClientOptions): AwsClient {
   }
 }
 
-/** What AWS says about a request that failed. */
+/** The code and message of an error response. */
 export function awsError(text: string): { code: string; message: string } {
   const json = text.startsWith('{') ? parseJson(text) : undefined
   if (isObject(json) && typeof json.__type === 'string')

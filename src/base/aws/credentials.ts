@@ -18,7 +18,7 @@ let ask: Ask | undefined
 /** One for the whole process, because AWS accepts each code only once. */
 let shared: { source: string; provide: Provider } | undefined
 
-/** Says how this process asks for the code of a profile with `mfa_serial`. Without it, such a profile is an error. */
+/** Sets how this process asks for the code of a profile with `mfa_serial`. Without it, such a profile is an error. */
 export function askForMfaCodesWith(given: Ask | undefined): void {
   ask = given
 }
@@ -93,7 +93,7 @@ function providerOf(profile: string | undefined, files: readonly string[]): Prov
   }
 }
 
-/** After a typing error, the SDK would go on with this computer's role, which may belong to another account. */
+/** With a misspelt profile, the SDK would fall back to this computer's role, which may belong to another account. */
 async function requireProfile(profile: string, files: readonly string[]): Promise<void> {
   const text = (await Promise.all(files.map(readIfThere))).join('\n')
   const sections = [...text.matchAll(/^\s*\[\s*(?:profile\s+)?["']?(.*?)["']?\s*\]/gm)]

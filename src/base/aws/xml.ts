@@ -11,7 +11,7 @@ const entities = new Map(Object.entries({ lt: '<', gt: '>', quot: '"', apos: "'"
 
 /**
  * Reads what AWS sends, not XML in general. Returns the document, whose only child is the root element.
- * @throws HoldfastError `aws-refused`, so that a part of a list is never taken for all of it
+ * @throws HoldfastError `aws-refused`, so that a part of a list is never mistaken for all of it
  */
 export function parseXml(text: string): Xml {
   const document = tryParseXml(text)

@@ -6,36 +6,36 @@ import { messageOf } from '../errors.ts'
 
 /**
  * A connection to an address, or the program that connects its standard input and output to it. `direct` if this host
- * reaches it itself, undefined if the proxy must not lead there.
+ * reaches it itself, undefined if the proxy must refuse it.
  */
-type WayTo = (
+type Route = (
   host: string,
   port: number,
 ) => Promise<Duplex | readonly [string, ...string[]] | 'direct' | undefined>
 
 /**
  * An HTTPS proxy on loopback for this process and for programs that it starts. Other users of the host can connect too,
- * so `wayTo` must refuse what is not meant for them.
+ * so `routeTo` must refuse what is not meant for them.
  * @returns its URL.
  */
-export async function connectProxy(wayTo: WayTo): Promise<string> {
+export async function connectProxy(routeTo: Route): Promise<string> {
   const server = createServer((_, response) => response.writeHead(405).end())
   server.on('connect', async ({ url = '' }, client: Socket) => {
     client.on('error', () => client.destroy())
     const { hostname, port } = new URL(`http://${url}`)
     client.unref()
-    const way = await wayTo(hostname, Number(port)).catch((error: unknown) => new Error(messageOf(error)))
-    if (!way) return client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
+    const route = await routeTo(hostname, Number(port)).catch((error: unknown) => new Error(messageOf(error)))
+    if (!route) return client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     // Clients show the status line in their error.
-    if (way instanceof Error) return client.end(`HTTP/1.1 502 ${way.message.split(/[\r\n]/)[0]}\r\n\r\n`)
-    const there =
-      way === 'direct' ? connect(Number(port), hostname) : way instanceof Duplex ? way : program(way)
-    there.on('error', () => client.destroy())
-    if (client.destroyed || client.readableEnded) return there.destroy()
-    there.on('close', () => client.destroy())
-    client.on('close', () => there.destroy())
+    if (route instanceof Error) return client.end(`HTTP/1.1 502 ${route.message.split(/[\r\n]/)[0]}\r\n\r\n`)
+    const upstream =
+      route === 'direct' ? connect(Number(port), hostname) : route instanceof Duplex ? route : program(route)
+    upstream.on('error', () => client.destroy())
+    if (client.destroyed || client.readableEnded) return upstream.destroy()
+    upstream.on('close', () => client.destroy())
+    client.on('close', () => upstream.destroy())
     client.write('HTTP/1.1 200 Connection established\r\n\r\n')
-    client.pipe(there).pipe(client)
+    client.pipe(upstream).pipe(client)
   })
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject)

@@ -22,7 +22,7 @@ export interface ProcessIdentity {
   /** Field 22 of /proc/PID/stat: clock ticks since the host's boot. */
   startTime: string
   /**
-   * The host's boot, because each boot counts PIDs and ticks anew. Records of earlier versions lack it and prove
+   * The host's boot, because PIDs and ticks start over at each boot. Records of earlier versions lack it and prove
    * nothing.
    */
   boot: string
@@ -66,8 +66,8 @@ export async function isRunByRoot(pid: number, program: string): Promise<boolean
 }
 
 /**
- * Reads a file of the kernel; empty if its subject is gone. Other errors, such as too many open files, do not prove
- * that. These files need no disk access, and reading them synchronously costs a tenth.
+ * Reads a file of the kernel; empty if the process or device is gone. Other errors, such as too many open files, are
+ * thrown. These files need no disk access, and reading them synchronously takes a tenth of the time.
  */
 export async function readIfThere(path: string): Promise<string> {
   try {
@@ -123,14 +123,14 @@ export async function spawnDetached(options: {
   }
 }
 
-/** It keeps other services from starving the control plane and its load balancer. */
+/** Keeps other services from starving the control plane and its load balancer. */
 export const scopeCpuWeight = 400
 /** systemd's default limit of tasks is about that of two pods, so a machine has none: each of its pods has one. */
 const scopeProperties = ['Delegate=yes', 'TasksMax=infinity', `CPUWeight=${scopeCpuWeight}`]
 const stopScopeTimeoutMs = 30_000
 
 /**
- * The words that run a command in a new scope. systemd may not have noticed yet that the processes of an earlier
+ * The arguments that run a command in a new scope. systemd may not have noticed yet that the processes of an earlier
  * scope have ended, and would refuse its name. Usually there is none to stop, so failures are ignored.
  */
 async function freshScope(name: string): Promise<string[]> {

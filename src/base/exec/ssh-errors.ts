@@ -21,7 +21,7 @@ const lastLines = (text: string): string =>
     .join(' ')
     .trim()
 
-/** The error if `ssh` failed before the command started. `written` is what it or its proxy said. */
+/** The error if `ssh` failed before the command started. `written` is its error output or its proxy's. */
 export function notStarted(
   place: SshPlace,
   error: HostCommandError,

@@ -28,16 +28,16 @@ export function relayThrough(
   const child = spawn(program, [...words, remote])
   child.once('close', onEnd)
   const { stdin, stdout, stderr } = child
-  let [greeting, said] = ['', '']
+  let [greeting, errorOutput] = ['', '']
   stderr.on('data', (text: Buffer) => {
-    said = `${said}${text}`.slice(-1_000)
+    errorOutput = `${errorOutput}${text}`.slice(-1_000)
   })
   return new Promise((resolve, reject) => {
     const timer = setTimeout(() => child.kill(), connectTimeoutMs)
     child.on('error', reject)
     child.on('close', () => {
       clearTimeout(timer)
-      reject(new Error(`${address}:${port}: ${said.trim().split(': ').at(-1) || 'no answer'}`))
+      reject(new Error(`${address}:${port}: ${errorOutput.trim().split(': ').at(-1) || 'no answer'}`))
     })
     // Login scripts may write first. After the mark, the server waits for the client.
     stdout.on('data', function untilMark(text: Buffer) {

@@ -43,8 +43,8 @@ export interface SshHost extends Host {
 
 const connectTimeoutS = 10
 /**
- * sshd allows ten sessions on a connection. Beyond that, `ssh` logs in anew for each one, which slows all of them until
- * even more are open.
+ * sshd allows ten sessions on a connection. Beyond that, `ssh` logs in again for each one, which slows all of them
+ * until even more are open.
  */
 const relaysPerConnection = 6
 const killTimeoutMs = 5_000
@@ -60,7 +60,7 @@ const maxSocketPath = 104 - 17 - 1
  */
 export function sshHost(name: string, target: SshTarget, options: SshOptions): SshHost {
   const { folder } = options
-  const client = clientWords(target, options)
+  const client = clientArgs(target, options)
   const place = { name, address: target.user ? `${target.user}@${target.address}` : target.address }
   /** How many are open on each shared connection. Commands use the first. */
   const relays = [0]
@@ -108,7 +108,7 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
       for (const lane of relays.keys())
         await runCommand({
           host: name,
-          argv: ['ssh', ...clientWords(target, options, lane), '-O', 'exit', '--', target.address],
+          argv: ['ssh', ...clientArgs(target, options, lane), '-O', 'exit', '--', target.address],
           shown: ['ssh', '-O', 'exit'],
           options: { timeoutMs: killTimeoutMs },
         }).catch(() => {})
@@ -126,7 +126,7 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
         relays[lane] = (relays[lane] ?? 0) + change
       }
       count(1)
-      const ssh = ['ssh', ...clientWords(target, options, lane), '-T', '--', target.address] as const
+      const ssh = ['ssh', ...clientArgs(target, options, lane), '-T', '--', target.address] as const
       return relayThrough(ssh, address, port, () => count(-1))
     },
     connection: (address, port) => ['ssh', '-W', `${address}:${port}`, ...client, '--', target.address],
@@ -136,11 +136,11 @@ export function sshHost(name: string, target: SshTarget, options: SshOptions): S
 const idOf = (target: object): string =>
   createHash('sha256').update(JSON.stringify(target)).digest('hex').slice(0, 16)
 
-/** What a proxy says. `ssh` drops it for shared connections. */
+/** Receives a proxy's error output. `ssh` drops it for shared connections. */
 const proxyLog = (target: SshTarget, folder: string): string => join(folder, `${idOf(target)}.log`)
 
 /** Options and user for `ssh`. The first value of an option counts, and these come before the user's configuration. */
-function clientWords(target: SshTarget, { folder, acceptNewHostKeys }: SshOptions, lane = 0): string[] {
+function clientArgs(target: SshTarget, { folder, acceptNewHostKeys }: SshOptions, lane = 0): string[] {
   // Of the same length, so that each path fits if the first one does.
   const socket = join(folder, lane === 0 ? idOf(target) : idOf([target, lane]))
   const shared = {
@@ -155,7 +155,7 @@ function clientWords(target: SshTarget, { folder, acceptNewHostKeys }: SshOption
     LogLevel: 'ERROR',
   }
   const identity = target.identityFile ? ['-i', target.identityFile, '-o', 'IdentitiesOnly=yes'] : []
-  const login = [...optionWords(shared), ...identity]
+  const login = [...optionArgs(shared), ...identity]
   // `ProxyJump` would not pass these options on.
   const jump = target.jump && [
     ...['ssh', ...login].map((word) => quote(word.replaceAll('%', '%%'))),
@@ -165,7 +165,7 @@ function clientWords(target: SshTarget, { folder, acceptNewHostKeys }: SshOption
   const log = quote(proxyLog(target, folder).replaceAll('%', '%%'))
   return [
     ...login,
-    ...optionWords({
+    ...optionArgs({
       ControlMaster: 'auto',
       ControlPath: Buffer.byteLength(socket) > maxSocketPath ? 'none' : configPath(socket),
       ControlPersist: 60,
@@ -178,7 +178,7 @@ function clientWords(target: SshTarget, { folder, acceptNewHostKeys }: SshOption
   ]
 }
 
-const optionWords = (options: Record<string, string | number>): string[] =>
+const optionArgs = (options: Record<string, string | number>): string[] =>
   Object.entries(options).flatMap(([name, value]) => ['-o', `${name}=${value}`])
 
 /** In ssh's configuration, `%` starts a placeholder and spaces separate files. */

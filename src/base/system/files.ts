@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { mkdirSync, statSync } from 'node:fs'
-import { mkdir, open, readFile, rename, rm, statfs } from 'node:fs/promises'
+import { mkdir, open, readdir, readFile, rename, rm, statfs } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { isErrno, messageOf } from '../errors.ts'
 
@@ -48,16 +48,26 @@ export async function readIfThere(path: string): Promise<string | undefined> {
   }
 }
 
-/** The room on the disk of `path`, without the blocks that are reserved for root. */
+/** The sorted names in a folder; empty if it does not exist. */
+export async function listIfThere(folder: string): Promise<string[]> {
+  try {
+    return (await readdir(folder)).sort()
+  } catch (error) {
+    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return []
+    throw error
+  }
+}
+
+/** The free space on the disk of `path`, without the blocks that are reserved for root. */
 export const freeBytes = (path: string): Promise<number> =>
   statfs(path).then(({ bavail, bsize }) => bavail * bsize)
 
 /**
- * Creates the folder `path` and its missing parents, each with `mode`, and returns the topmost one it created. Use
- * this for paths that come from users: Node's recursive `mkdir` never returns where folders cannot be created, such
- * as below /proc.
+ * Creates the folder `path` and its missing parents, each with `mode`, and returns the topmost one it created. Use this
+ * for paths that come from users: Node's recursive `mkdir` never returns where folders cannot be created, such as below
+ * /proc.
  *
- * @throws what the kernel says of the uppermost folder that cannot be made
+ * @throws the kernel's error for the topmost folder that cannot be created
  */
 export function makeFolder(path: string, mode = 0o700): string | undefined {
   if (isFolder(path)) return undefined

@@ -22,7 +22,7 @@ export interface Home {
 
 /**
  * Finds the folders from HOLDFAST_HOME, HOLDFAST_CACHE, XDG_DATA_HOME and XDG_CACHE_HOME.
- * @param userHome asked only where those leave it open.
+ * @param userHome called only if those variables do not name both folders.
  */
 export function homeFolders(env: NodeJS.ProcessEnv, userHome: () => string): { home: string; cache: string } {
   const data = () => env['XDG_DATA_HOME'] || join(userHome(), '.local', 'share')

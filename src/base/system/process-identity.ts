@@ -5,9 +5,9 @@ import { failedToStart, runProcess } from '../exec/run.ts'
 
 /** Linux describes processes in /proc. macOS has `ps` and `sysctl` instead. */
 const hasProc = existsSync('/proc/self/stat')
-const askTimeoutMs = 5_000
+const commandTimeoutMs = 5_000
 
-/** Stands for a boot or a start time that the system does not tell. */
+/** Stands for a boot or a start time that the system does not report. */
 const unknown = '0'
 
 let boot: string | undefined
@@ -21,7 +21,7 @@ function bootFromSysctl(): string {
   const { stdout } = spawnSync('sysctl', ['-n', 'kern.bootsessionuuid'], {
     encoding: 'utf8',
     env: { PATH: `${process.env['PATH']}:/usr/sbin` },
-    timeout: askTimeoutMs,
+    timeout: commandTimeoutMs,
   })
   return /^[\da-f-]{36}$/im.exec(stdout ?? '')?.[0] ?? unknown
 }
@@ -38,7 +38,7 @@ export async function startTimeOf(pid: number): Promise<string | undefined> {
   return hasProc ? startFromProc(pid) : startFromPs(pid)
 }
 
-/** What has become of the process for which `startTimeOf` once returned `startTime`. */
+/** Whether the process for which `startTimeOf` returned `startTime` is still running. */
 export async function stateOfProcess(
   pid: number,
   startTime: string | undefined,
@@ -70,7 +70,7 @@ async function startFromPs(pid: number): Promise<string | undefined> {
   const { stdout } = await runProcess('ps', ['-o', 'stat=', '-o', 'lstart=', '-p', String(pid)], {
     // Every process must read the same time, whatever its own zone and language are.
     env: { PATH: process.env['PATH'], LC_ALL: 'C', TZ: 'UTC0' },
-    timeoutMs: askTimeoutMs,
+    timeoutMs: commandTimeoutMs,
   }).catch(failedToStart)
   const [, state, started] = /^(\S+) +(.+)$/.exec(stdout.trim()) ?? []
   if (state?.startsWith('Z')) return undefined
@@ -81,7 +81,7 @@ async function startFromPs(pid: number): Promise<string | undefined> {
 function exists(pid: number): boolean {
   if (!Number.isInteger(pid) || pid <= 0) return false
   try {
-    // Signal 0 is not sent; it only asks.
+    // Signal 0 is not sent; it only tests whether the process exists.
     return process.kill(pid, 0)
   } catch (error) {
     return isErrno(error, 'EPERM')

@@ -3,7 +3,7 @@ import type { Operation } from '../../operations/operation.ts'
 import { apiRecord } from '../../spec/aws.ts'
 import type { ClusterFlags } from '../../spec/flags.ts'
 import { namesOf } from '../../spec/input.ts'
-import { anotherName } from '../../state/declared.ts'
+import { nameMismatch } from '../../state/declared.ts'
 import type { CliCommand } from '../command.ts'
 import { type Cli, type CommonOptions, kopsClusterName } from '../context.ts'
 import { type DeclaredInput, declareFromFlags, declareFromSources } from '../declare.ts'
@@ -45,7 +45,7 @@ Examples:
       const [sources, given] = [await readSources(cli, options.filename), cli.givenName(undefined, options)]
       const declared = await declareFromSources(cli, sources, { ignore: options.ignore, name: options.name })
       const { name } = declared.declaration.cluster.metadata
-      if ((given ?? name) !== name) throw anotherName(namesOf(sources), name, given ?? name)
+      if ((given ?? name) !== name) throw nameMismatch(namesOf(sources), name, given ?? name)
       await declareAndShow(cli, declared, options)
     })
 

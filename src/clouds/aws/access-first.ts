@@ -5,8 +5,8 @@ type Entry = [id: string, resource: Resource]
 const entranceType = 'EC2::InstanceConnectEndpoint'
 
 /**
- * The deployments that change only how operators reach machines. They come before all other steps, which may need that
- * access, and which may fail and be rolled back while a zone is down. Pure.
+ * The deployments that change only how operators reach machines. They come first because other steps may need that
+ * access, and may fail and be rolled back while a zone is down. Pure.
  * @returns templates to deploy one after the other; none if access stays as it is.
  */
 export function accessTemplates(before: Template, after: Template): Template[] {

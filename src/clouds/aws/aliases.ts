@@ -10,7 +10,7 @@ export interface Alias {
   id: string
   /** A load balancer's name in DNS. */
   target: string
-  /** One of 0 is used only while all others are unhealthy. */
+  /** A record with the weight 0 is used only while all others are unhealthy. */
   weight: number
 }
 

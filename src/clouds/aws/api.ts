@@ -4,6 +4,9 @@ import { elementsAt, parseXml, textAt, type Xml } from '../../base/aws/xml.ts'
 import { HoldfastError } from '../../base/errors.ts'
 import { parseJson } from '../../base/format.ts'
 import { isObject } from '../../base/shape.ts'
+import type { Machine, Volume } from '../../core/inventory.ts'
+import type { EtcdName, Role } from '../../spec/types.ts'
+import { tags } from './tags.ts'
 
 /** Every call that commands make, apart from those to the state store. `aws iam-policy` prints them. */
 export const operatorCalls = {
@@ -132,13 +135,7 @@ export interface AwsApi {
 
 export function awsApi(client: AwsClient, region: string): AwsApi {
   const call: AwsApi['call'] = async (service, action, parameters = {}) => {
-    const { status, text } = await client({
-      service,
-      method: 'POST',
-      path: '/',
-      headers: { 'content-type': 'application/x-www-form-urlencoded; charset=utf-8' },
-      body: formEncode({ Action: action, Version: versions[service], ...parameters }),
-    })
+    const { status, text } = await client(queryRequest(service, action, parameters))
     const [answer] = status === 200 ? elementsAt(parseXml(text), `${action}Response`) : []
     if (!answer) throw new AwsRefusedError(action, status, text)
     // EC2 has no such level.
@@ -210,3 +207,43 @@ export const tagsOf = (xml: Xml): Record<string, string> =>
     ...elementsAt(xml, 'tagSet/item').map((tag) => [textAt(tag, 'key'), textAt(tag, 'value')]),
     ...elementsAt(xml, 'Tags/member').map((tag) => [textAt(tag, 'Key'), textAt(tag, 'Value')]),
   ])
+
+/** A request in AWS's query protocol. */
+export const queryRequest = (service: Service, Action: string, parameters: Parameters) =>
+  ({
+    service,
+    method: 'POST',
+    path: '/',
+    headers: { 'content-type': 'application/x-www-form-urlencoded; charset=utf-8' },
+    body: formEncode({ Action, Version: versions[service], ...parameters }),
+  }) as const
+
+export const describeInstances = (api: AwsApi, parameters: Parameters): Promise<Xml[]> =>
+  api.all('ec2', 'DescribeInstances', 'reservationSet/item/instancesSet/item', parameters)
+
+/** An entry of DescribeInstances. */
+export function machineOf(xml: Xml): Machine {
+  const [given, state] = [tagsOf(xml), textAt(xml, 'instanceState/name')]
+  return {
+    id: textAt(xml, 'instanceId'),
+    group: given[tags.group] ?? '',
+    role: (given[tags.role] ?? '') as Role,
+    zone: textAt(xml, 'placement/availabilityZone'),
+    address: textAt(xml, 'privateIpAddress'),
+    state: state === 'pending' ? 'starting' : state === 'running' ? 'running' : 'stopped',
+    bootedAt: textAt(xml, 'launchTime'),
+  }
+}
+
+/** An entry of DescribeVolumes. */
+export function volumeOf(xml: Xml): Volume {
+  const [given, [attachment]] = [tagsOf(xml), elementsAt(xml, 'attachmentSet/item')]
+  return {
+    id: textAt(xml, 'volumeId'),
+    seat: given[tags.seat] ?? '',
+    etcd: (given[tags.etcd] ?? '') as EtcdName,
+    zone: textAt(xml, 'availabilityZone'),
+    sizeGib: Number(textAt(xml, 'size')),
+    ...(attachment ? { attachedTo: textAt(attachment, 'instanceId') } : {}),
+  }
+}

@@ -24,16 +24,16 @@ const current = {
   list: 'LoadBalancers',
   id: 'LoadBalancerArn',
   vpc: 'VpcId',
-  ask: 'ResourceArns.member',
-  told: 'ResourceArn',
+  requestField: 'ResourceArns.member',
+  responseField: 'ResourceArn',
 }
 const former = {
   version: { Version: classic },
   list: 'LoadBalancerDescriptions',
   id: 'LoadBalancerName',
   vpc: 'VPCId',
-  ask: 'LoadBalancerNames.member',
-  told: 'LoadBalancerName',
+  requestField: 'LoadBalancerNames.member',
+  responseField: 'LoadBalancerName',
 }
 type Generation = typeof current
 
@@ -83,10 +83,10 @@ export async function targetGroupsOfServices(
     .map(({ id }) => id)
 }
 
-/** If anyone deletes one of the listed resources meanwhile, AWS refuses to tell the tags of the others. */
+/** If anyone deletes one of the listed resources meanwhile, AWS refuses to describe the tags of the others. */
 async function withTags(
   api: AwsApi,
-  { version, id, ask, told }: Generation,
+  { version, id, requestField, responseField }: Generation,
   list: () => Promise<Xml[]>,
 ): Promise<Tagged[]> {
   for (let attempt = 1; ; attempt++) {
@@ -95,7 +95,7 @@ async function withTags(
       const described: Xml[] = []
       for (let from = 0; from < all.length; from += mostAtOnce) {
         const asked = numbered(
-          ask,
+          requestField,
           all.slice(from, from + mostAtOnce).map((one) => one.id),
         )
         described.push(
@@ -105,7 +105,7 @@ async function withTags(
           })),
         )
       }
-      const tagsById = new Map(described.map((one) => [textAt(one, told), tagsOf(one)]))
+      const tagsById = new Map(described.map((one) => [textAt(one, responseField), tagsOf(one)]))
       return all.map((one) => ({ ...one, tags: tagsById.get(one.id) ?? {} }))
     } catch (error) {
       if (!(error instanceof AwsRefusedError && error.reason.endsWith('NotFound')) || attempt === attempts)

@@ -23,7 +23,7 @@ export interface BucketFiles {
   /** By SHA-256, or by the name of an archive. */
   has(name: string): Promise<boolean>
   upload(program: Program): Promise<void>
-  /** Says which archive machines of a Kubernetes version unpack. */
+  /** Records which archive machines of a Kubernetes version unpack. */
   nameArchive(name: string, sha256: string): Promise<void>
   /** Returns the URL that CloudFormation reads it from. */
   uploadTemplate(cluster: string, text: string): Promise<string>
@@ -53,7 +53,7 @@ export function bucketFiles(client: AwsClient, region: string, { bucket, prefix 
     if (answer.status !== 200) throw refusal(`s3://${bucket}/${key} cannot be written`, answer)
   }
 
-  /** Any folder will do. */
+  /** A listing of any prefix reveals the region. */
   const regionOfBucket = async (): Promise<string> =>
     otherRegion(await list(assetKey(prefix, 'none')), region) ?? region
 

@@ -2,8 +2,8 @@ import { launchDataOf, type Resource, type Template } from './resources.ts'
 
 const costsMoney = 'it costs money'
 
-/** What users would not expect of a new resource. */
-const ofCreating: Record<string, string> = {
+/** Consequences of a new resource that users may not expect. */
+const creationNotes: Record<string, string> = {
   'AWS::AutoScaling::AutoScalingGroup': 'its machines cost money',
   'AWS::EC2::EIP': 'it costs money, and machines reach the internet from this new address',
   'AWS::EC2::NatGateway': costsMoney,
@@ -15,7 +15,7 @@ export function changesBetween(before: Template, after: Template): string[] {
   const ids = [...new Set([...Object.keys(after.Resources), ...Object.keys(before.Resources)])]
   return ids.flatMap((id) => {
     const [old, next] = [before.Resources[id], after.Resources[id]]
-    if (!old && next) return [noted(`create ${describe(id, next)}`, ofCreating[next.Type])]
+    if (!old && next) return [noted(`create ${describe(id, next)}`, creationNotes[next.Type])]
     if (old && !next)
       return [
         noted(
@@ -25,13 +25,13 @@ export function changesBetween(before: Template, after: Template): string[] {
       ]
     if (!old || !next || JSON.stringify(old) === JSON.stringify(next)) return []
     const changed = changedProperties(old, next)
-    return [noted(`change ${describe(id, next)}: ${changed.join(', ')}`, ofChanging(old, next, changed))]
+    return [noted(`change ${describe(id, next)}: ${changed.join(', ')}`, changeNote(old, next, changed))]
   })
 }
 
 const noted = (line: string, note: string | false | undefined): string => (note ? `${line}; ${note}` : line)
 
-function ofChanging(old: Resource, next: Resource, changed: readonly string[]): string | undefined {
+function changeNote(old: Resource, next: Resource, changed: readonly string[]): string | undefined {
   const [had, gets] = [launchDataOf(old).ImageId, launchDataOf(next).ImageId]
   if (typeof gets === 'string' && had !== gets)
     return `new machines get the image ${gets}${typeof had === 'string' ? ` instead of ${had}` : ''}`

@@ -4,6 +4,7 @@ import { awsClient } from '../../base/aws/client.ts'
 import { operatorAws } from '../../base/aws/operator.ts'
 import type { Credentials } from '../../base/aws/sign.ts'
 import { HoldfastError, type Problem } from '../../base/errors.ts'
+import { blocker } from '../../base/problems.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { Inventory } from '../../core/inventory.ts'
 import { regionIn } from '../../spec/aws-zones.ts'
@@ -43,7 +44,7 @@ export interface AwsCloudOptions {
   home: Pick<Home, 'dir'>
   /** Where the state store is. Machines need one in S3, so without it nothing is on AWS yet. */
   storeUrl: string
-  /** Asked before each request. */
+  /** Called before each request. */
   credentials: () => Promise<Credentials>
   /** An AWS-compatible endpoint. Default: AWS itself. */
   endpoint?: string | undefined
@@ -91,7 +92,7 @@ export const openCloud: OpenCloud = (context) => {
 export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
   const { credentials, endpoint, declared, programs } = options
   const store = parseBucketUrl(options.storeUrl)
-  /** Regions by machine: a machine's ID does not tell. */
+  /** The API of each machine's region, because a machine's ID does not reveal it. */
   const homes = new Map<string, AwsApi>()
   const homeOf = (machineId: string): AwsApi => {
     const api = homes.get(machineId)
@@ -127,10 +128,10 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
     const declaration = store && (await declared(cluster))
     if (!declaration) return nothing
     const api = apiOf(declaration)
-    const seen = await observeCluster(api, declaration.cluster)
-    for (const { id } of seen.machines) homes.set(id, api)
-    inventories.set(cluster, seen)
-    return seen
+    const inventory = await observeCluster(api, declaration.cluster)
+    for (const { id } of inventory.machines) homes.set(id, api)
+    inventories.set(cluster, inventory)
+    return inventory
   }
 
   const host: Cloud['host'] = async (machineId) => access(homeOf(machineId).region, machineId)
@@ -244,13 +245,11 @@ export function openAwsCloud(options: AwsCloudOptions): Cloud & InstanceGroups {
 const deleteVolume = (api: AwsApi, volumeId: string): Promise<void> =>
   untilFree(() => api.call('ec2', 'DeleteVolume', { VolumeId: volumeId }))
 
-const noBucket: Problem = {
-  severity: 'error',
-  blocks: 'update',
-  path: 'state',
-  message: 'machines on AWS need the state store in an S3 bucket',
-  remedy: 'Create the cluster with --state s3://BUCKET.',
-}
+const noBucket: Problem = blocker(
+  'state',
+  'machines on AWS need the state store in an S3 bucket',
+  'Create the cluster with --state s3://BUCKET.',
+)
 
 const foreignStack = ({ cluster }: Declaration): Problem[] => {
   const { stack } = cluster.spec.aws ?? {}
@@ -266,14 +265,6 @@ function missingPackages(): Problem[] {
     return []
   } catch {
     const message = 'the packages for AWS are not installed'
-    return [
-      {
-        severity: 'error',
-        blocks: 'update',
-        path: 'host.packages',
-        message,
-        remedy: 'Run `holdfast --install-only`.',
-      },
-    ]
+    return [blocker('host.packages', message, 'Run `holdfast --install-only`.')]
   }
 }

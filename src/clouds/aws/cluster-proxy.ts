@@ -13,14 +13,14 @@ const directTimeoutMs = 2_000
 const trustedMs = 1_000
 /** This many machines are tried at once. */
 const mostTried = 5
-/** They all ask for certificates. */
+/** All of these ports require client certificates. */
 const portsOfMasters: readonly number[] = [ports.apiserver, ports.etcd.main.client, ports.etcd.events.client]
 
 type Access = (id: string) => Promise<SshHost>
 
 /**
- * Leads to a cluster's apiservers, etcd and internal load balancer through one of the masters.
- * @param latest what is there now: masters are replaced while a command runs.
+ * A proxy to a cluster's apiservers, etcd and internal load balancer through one of the masters.
+ * @param latest returns the current inventory, because masters are replaced while a command runs.
  * @param through the master to use, for as long as it runs
  * @returns the proxy's URL.
  */
@@ -36,17 +36,17 @@ export async function clusterProxy(
   }, access)
 
   const { endpoint: first } = latest()
-  let isLetIn = first?.certificateName ? accepts(first.address, first.port) : undefined
+  let isAdmitted = first?.certificateName ? accepts(first.address, first.port) : undefined
 
   // Checks do not wait that long for an answer. Machines that still boot are tried again later.
-  await Promise.allSettled([master(), isLetIn])
+  await Promise.allSettled([master(), isAdmitted])
   return connectProxy(async (address, port) => {
     const { endpoint, machines } = latest()
     if (address === endpoint?.address) {
       // Only the public load balancer has another name in the certificates: that of the internal one.
       if (endpoint.certificateName) {
-        isLetIn ??= accepts(address, port)
-        if (await isLetIn) return 'direct'
+        isAdmitted ??= accepts(address, port)
+        if (await isAdmitted) return 'direct'
       }
       return (await master()).connection(endpoint.certificateName ?? address, port)
     }

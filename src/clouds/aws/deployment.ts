@@ -41,7 +41,7 @@ export interface Deployment {
   declaration: Declaration
 }
 
-/** Everything that AWS says would make the deployment fail. */
+/** Everything in the account that would make the deployment fail. */
 export async function deploymentProblems({
   api,
   files,
@@ -91,7 +91,7 @@ export async function deploymentSteps(
 ): Promise<PlanStep[]> {
   const { api, files, place, programs, declaration } = deployment
   const uploads = (await missingUploads(files, programs, declaration)).length > 0 ? [uploadStep(place)] : []
-  // Last, so that a bucket that is no longer public holds up no replacement.
+  // Last, so that a bucket that is no longer public does not block a replacement.
   const publishing = await publishingSteps(deployment)
   const own = declaration.cluster.spec.aws?.stack
     ? foldSteps(declaration, steps, api.region, [])

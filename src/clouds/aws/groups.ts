@@ -4,7 +4,7 @@ import { until, untilClear } from '../../base/until.ts'
 import type { ObservedGroup } from '../../core/inventory.ts'
 import type { PlanStep } from '../../core/steps.ts'
 import type { Declaration } from '../../spec/types.ts'
-import { type AwsApi, filters, type Parameters, tagsOf } from './api.ts'
+import { type AwsApi, describeInstances, filters, type Parameters, tagsOf } from './api.ts'
 import { despiteOutage } from './outage.ts'
 import { machineProblems } from './preflight/account.ts'
 import { isOwnedBy, type Owner, ownerOf, tags } from './tags.ts'
@@ -52,8 +52,8 @@ export async function resizeGroup(
     elementsAt(await despiteOutage(find), 'Instances/member').filter(
       (one) => textAt(one, 'LifecycleState') === 'InService',
     )
-  const patience = { timeoutMs: startWithinMs, everyMs: pollIntervalMs }
-  if (await until(async () => (await running()).length >= size, patience)) return
+  const wait = { timeoutMs: startWithinMs, everyMs: pollIntervalMs }
+  if (await until(async () => (await running()).length >= size, wait)) return
   throw new HoldfastError('aws-refused', `Group ${group} did not get ${size} machines in time`, {
     remedy: `\`holdfast get machines ${owner.cluster}\` shows the reason.`,
   })
@@ -105,10 +105,7 @@ export async function untilEnded(
   const wanted = filters({ 'instance-id': machine })
   const reason = await untilClear(
     async () => {
-      const [found] = await despiteOutage(
-        () => api.all('ec2', 'DescribeInstances', 'reservationSet/item/instancesSet/item', wanted),
-        { onProgress },
-      )
+      const [found] = await despiteOutage(() => describeInstances(api, wanted), { onProgress })
       const state = found ? textAt(found, 'instanceState/name') : 'terminated'
       return state === 'terminated' ? undefined : `it is still ${state}`
     },

@@ -33,7 +33,7 @@ export async function networksOf(api: AwsApi, { id }: HostedZone): Promise<strin
   return elementsAt(zone, 'VPCs/VPC').map((one) => textAt(one, 'VPCId'))
 }
 
-/** Makes a private zone answer in the cluster's own network. CloudFormation has no resource for that. */
+/** Associates a private zone with the cluster's own network. CloudFormation has no resource for that. */
 export async function associateZone(
   api: AwsApi,
   cluster: ClusterSpec,

@@ -38,12 +38,12 @@ export function machineAccess(home: Pick<Home, 'dir'>): (region: string, id: str
     await made
     const proxy = [process.execPath, tunnel, region, id, `${key}.pub`]
     const target = { address: id, user: 'root', identityFile: key, proxy }
-    // AWS itself leads to the instance, and IDs are never used twice.
+    // A new host key can be trusted, because AWS makes the connection and never reuses an ID.
     return sshHost(id, target, { folder, acceptNewHostKeys: true })
   }
 }
 
-/** Useless by itself: each connection asks AWS to let it in for a minute. */
+/** The key grants nothing by itself. Each connection asks AWS to authorize it for a minute. */
 async function ensureKey(folder: string, key: string): Promise<void> {
   makeFolder(folder)
   if (existsSync(`${key}.pub`)) return

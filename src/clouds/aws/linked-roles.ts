@@ -18,8 +18,8 @@ const role = (name: string, service: string): LinkedRole => ({
 })
 
 /**
- * AWS creates these when an account first uses the service, but the resource that causes it often fails because the role
- * does not work yet. An operator who may not look at them gets that behaviour.
+ * AWS creates these when an account first uses the service, but the resource that causes it often fails because the
+ * role does not work yet. If the operator may not read a role, its creation is left to AWS.
  */
 export async function missingLinkedRoles(
   api: AwsApi,

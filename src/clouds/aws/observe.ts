@@ -1,8 +1,8 @@
 import { elementsAt, textAt, type Xml } from '../../base/aws/xml.ts'
 import type { Inventory, Machine, ObservedGroup, Volume } from '../../core/inventory.ts'
 import type { UserData } from '../../core/user-data.ts'
-import type { ClusterSpec, EtcdName, Role } from '../../spec/types.ts'
-import { type AwsApi, filters, tagsOf } from './api.ts'
+import type { ClusterSpec, Role } from '../../spec/types.ts'
+import { type AwsApi, describeInstances, filters, machineOf, tagsOf, volumeOf } from './api.ts'
 import { balancersOf, endpointAmong } from './balancers.ts'
 import { launchTemplateOf, scalingGroups } from './groups.ts'
 import { isMadeFor, isOwnedBy, madeFor, type Owner, ownerOf, tags } from './tags.ts'
@@ -18,7 +18,7 @@ const claimTags = {
 export async function observeCluster(api: AwsApi, cluster: ClusterSpec): Promise<Inventory> {
   const owner = ownerOf(cluster)
   const { spec } = cluster
-  const [{ network, balancers }, { groups, told, otherImages }, machines, volumes, claims] =
+  const [{ network, balancers }, { groups, userDataOf, otherImages }, machines, volumes, claims] =
     await Promise.all([
       networkOf(api, owner, spec.aws?.vpc),
       groupsOf(api, owner),
@@ -28,17 +28,17 @@ export async function observeCluster(api: AwsApi, cluster: ClusterSpec): Promise
     ])
   const endpoint = endpointAmong(balancers)
   const dnsName = certifiedRecord(owner, balancers.find((one) => one.tags[tags.record])?.tags[tags.record], [
-    ...told.values(),
+    ...userDataOf.values(),
   ])
   const services = balancers.flatMap(({ id, service }) => (service ? [{ id, service }] : []))
-  // A VPC that exists already says nothing about the cluster, whose ranges may still change.
+  // An existing VPC does not mean that the cluster was created, so its ranges may still change.
   const hasNetwork = !spec.aws?.vpc || [balancers, groups, machines, volumes].some(({ length }) => length > 0)
   return {
     ...(network && hasNetwork ? { network } : {}),
     ...(endpoint ? { endpoint: { ...endpoint, port: spec.api.port, ...(dnsName ? { dnsName } : {}) } } : {}),
     groups,
     machines: machines.map((machine) => {
-      const userData = told.get(machine.id)
+      const userData = userDataOf.get(machine.id)
       return userData ? { ...machine, userData } : machine
     }),
     ...(Object.keys(otherImages).length > 0 ? { otherImages } : {}),
@@ -91,10 +91,10 @@ async function groupsOf(
   api: AwsApi,
   owner: Owner,
 ): Promise<
-  { groups: ObservedGroup[]; told: Map<string, UserData> } & Required<Pick<Inventory, 'otherImages'>>
+  { groups: ObservedGroup[]; userDataOf: Map<string, UserData> } & Required<Pick<Inventory, 'otherImages'>>
 > {
   const all = await scalingGroups(api, owner)
-  const told = new Map<string, UserData>()
+  const userDataOf = new Map<string, UserData>()
   const otherImages: Inventory['otherImages'] = {}
   const groups = await Promise.all(
     // The bastion belongs to no instance group.
@@ -112,7 +112,7 @@ async function groupsOf(
         for (const machine of machines) {
           const id = textAt(machine, 'InstanceId')
           const known = versions.get(textAt(machine, 'LaunchTemplate/Version'))
-          if (known) told.set(id, known.userData)
+          if (known) userDataOf.set(id, known.userData)
           if (known && next && known.imageId !== next.imageId)
             otherImages[id] = { had: known.imageId, gets: next.imageId }
         }
@@ -128,7 +128,7 @@ async function groupsOf(
         }
       }),
   )
-  return { groups, told, otherImages }
+  return { groups, userDataOf, otherImages }
 }
 
 async function launchesByVersion(api: AwsApi, templateId: string): Promise<Map<string, Launch>> {
@@ -157,51 +157,22 @@ async function troubleOf(api: AwsApi, name: string): Promise<string | undefined>
 }
 
 async function machinesOf(api: AwsApi, owner: Owner): Promise<Machine[]> {
-  const all = await api.all(
-    'ec2',
-    'DescribeInstances',
-    'reservationSet/item/instancesSet/item',
+  const all = await describeInstances(
+    api,
     filters({
       ...ofCluster(owner),
       'tag-key': tags.group,
       'instance-state-name': ['pending', 'running', 'stopping', 'stopped', 'shutting-down'],
     }),
   )
-  return all
-    .filter((one) => isOwnedBy(owner, tagsOf(one)))
-    .map((one) => {
-      const given = tagsOf(one)
-      const state = textAt(one, 'instanceState/name')
-      return {
-        id: textAt(one, 'instanceId'),
-        group: given[tags.group] ?? '',
-        role: given[tags.role] as Role,
-        zone: textAt(one, 'placement/availabilityZone'),
-        address: textAt(one, 'privateIpAddress'),
-        state: state === 'pending' ? 'starting' : state === 'running' ? 'running' : 'stopped',
-        bootedAt: textAt(one, 'launchTime'),
-      }
-    })
+  return all.filter((one) => isOwnedBy(owner, tagsOf(one))).map(machineOf)
 }
 
 /** The volumes of etcd. */
 export async function volumesOf(api: AwsApi, owner: Owner): Promise<Volume[]> {
   const wanted = filters({ ...ofCluster(owner), 'tag-key': tags.etcd })
   const all = await api.all('ec2', 'DescribeVolumes', 'volumeSet/item', wanted)
-  return all
-    .filter((one) => isThere(one) && isOwnedBy(owner, tagsOf(one)))
-    .map((one) => {
-      const given = tagsOf(one)
-      const [attachment] = elementsAt(one, 'attachmentSet/item')
-      return {
-        id: textAt(one, 'volumeId'),
-        seat: given[tags.seat] ?? '',
-        etcd: given[tags.etcd] as EtcdName,
-        zone: textAt(one, 'availabilityZone'),
-        sizeGib: Number(textAt(one, 'size')),
-        ...(attachment ? { attachedTo: textAt(attachment, 'instanceId') } : {}),
-      }
-    })
+  return all.filter((one) => isThere(one) && isOwnedBy(owner, tagsOf(one))).map(volumeOf)
 }
 
 /** Volumes that the EBS CSI driver created. */

@@ -12,21 +12,21 @@ export const isOutage = (error: unknown): boolean =>
   error instanceof NoAnswerError || (error instanceof AwsRefusedError && error.isTemporary)
 
 /**
- * For the questions of a command that only waits. AWS continues its work during an outage, so the command keeps asking.
+ * Retries the requests of a command that is only waiting. AWS continues its work during an outage.
  * @throws HoldfastError `aws-refused` after five minutes without an answer, `interrupted`
  */
 export async function despiteOutage<T>(
-  question: () => Promise<T>,
+  request: () => Promise<T>,
   { onProgress, stop }: { onProgress?: (detail: string) => void; stop?: AbortSignal } = {},
 ): Promise<T> {
   const attempt = () =>
-    question().catch((error: unknown) => {
+    request().catch((error: unknown) => {
       if (isOutage(error)) onProgress?.(`asking again: ${messageOf(error)}`)
       throw error
     })
-  const patience = { timeoutMs: longestOutageMs, everyMs: pauseMs, ...(stop ? { wakeOn: stop } : {}) }
+  const wait = { timeoutMs: longestOutageMs, everyMs: pauseMs, ...(stop ? { wakeOn: stop } : {}) }
   try {
-    return await retry(attempt, patience, (error) => !isOutage(error) || stop?.aborted === true)
+    return await retry(attempt, wait, (error) => !isOutage(error) || stop?.aborted === true)
   } catch (cause) {
     if (!isOutage(cause)) throw cause
     const remedy = 'AWS continues what it has begun. Run the same command again to wait for it.'

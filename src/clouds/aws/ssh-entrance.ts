@@ -1,5 +1,5 @@
 import { textAt, type Xml } from '../../base/aws/xml.ts'
-import { type AwsApi, filters, tagsOf } from './api.ts'
+import { type AwsApi, describeInstances, filters, tagsOf } from './api.ts'
 import { isOwnedBy, tags } from './tags.ts'
 
 /** An EC2 Instance Connect Endpoint, which leads to the SSH port of every machine in its network. */
@@ -28,7 +28,7 @@ interface Bastion {
 export async function bastionFor(api: AwsApi, instance: Xml): Promise<Bastion | undefined> {
   const { [tags.cluster]: cluster = '', [tags.uuid]: uuid } = tagsOf(instance)
   const wanted = filters({ 'tag:Name': `bastion.${cluster}`, 'instance-state-name': 'running' })
-  const all = await api.all('ec2', 'DescribeInstances', 'reservationSet/item/instancesSet/item', wanted)
+  const all = await describeInstances(api, wanted)
   const [newest] = all
     // An instance group may be called bastion, too.
     .filter((one) => isOwnedBy({ cluster, uuid }, tagsOf(one)) && tagsOf(one)[tags.role] === undefined)

@@ -138,7 +138,7 @@ async function settled(
   { onProgress, stop }: StackWork,
 ): Promise<string | undefined> {
   const name = stackName(owner.cluster)
-  const look = async (isLast: boolean) => {
+  const check = async (isLast: boolean) => {
     const status = await despiteOutage(() => stackStatus(api, owner), { onProgress, stop })
     if (!status?.endsWith('_IN_PROGRESS') || status === 'REVIEW_IN_PROGRESS') return { status }
     const events = await eventsOf(api, name, 1).catch(() => [])
@@ -157,7 +157,7 @@ async function settled(
       )
     return undefined
   }
-  return (await until(look, { timeoutMs: longestMs, everyMs: pauseMs, wakeOn: stop }))?.status
+  return (await until(check, { timeoutMs: longestMs, everyMs: pauseMs, wakeOn: stop }))?.status
 }
 
 interface StackEvent {

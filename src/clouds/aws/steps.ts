@@ -62,7 +62,7 @@ export function foldSteps(
   observed: readonly ObservedGroup[] = [],
 ): PlanStep[] {
   const name = stackName(cluster.metadata.name)
-  const told =
+  const described =
     changes ??
     steps
       .filter(
@@ -75,7 +75,7 @@ export function foldSteps(
       ? 'applies the differences; running machines are not changed'
       : 'creates everything with CloudFormation',
     action: 'apply-stack',
-    changes: told,
+    changes: described,
     groups: groups.map(({ metadata, spec: { role, zones, size } }) => ({
       name: metadata.name,
       role,
@@ -110,7 +110,7 @@ export function foldSteps(
   // Pods of the machines that go may need these nodes.
   const opened = others.filter(({ action }) => action === 'uncordon-node')
   const rest = others.filter((step) => !leaving.includes(step) && !opened.includes(step))
-  return [...opened, ...leaving, ...shrinking, ...(told.length > 0 ? [stack] : []), ...rest]
+  return [...opened, ...leaving, ...shrinking, ...(described.length > 0 ? [stack] : []), ...rest]
 }
 
 /** If a group keeps its size during a rolling update, each machine's successor starts after its end. */

@@ -9,7 +9,7 @@ import { signedPath } from '../../base/aws/sign.ts'
 import { textAt, type Xml } from '../../base/aws/xml.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { sshHost } from '../../base/exec/ssh.ts'
-import { awsApi, numbered } from './api.ts'
+import { awsApi, describeInstances, numbered } from './api.ts'
 import { bastionFor, sshEntrance } from './ssh-entrance.ts'
 
 /**
@@ -30,7 +30,7 @@ const explainAfterMs = 8_000
 const { credentials, endpoint } = operatorAws()
 const client = awsClient({ region, credentials, endpoint })
 const api = awsApi(client, region)
-/** Why each way has not led to the instance yet. */
+/** Why each route has not reached the instance yet. */
 const obstacles = {
   entrance: `the EC2 Instance Connect Endpoint did not connect to ${instanceId}`,
   bastion: '',
@@ -48,12 +48,12 @@ try {
   process.exit(1)
 }
 
-/** The first connection on which the instance's SSH server speaks. */
+/** The first connection on which the instance's SSH server sends its greeting. */
 async function connect(): Promise<Duplex> {
   const instance = await describe()
   const chosen = new AbortController()
-  const noting = (way: keyof typeof obstacles) => (error: unknown) => {
-    obstacles[way] = messageOf(error)
+  const noting = (route: keyof typeof obstacles) => (error: unknown) => {
+    obstacles[route] = messageOf(error)
     throw error
   }
   const keySent = sendKey(instanceId)
@@ -67,14 +67,13 @@ async function connect(): Promise<Duplex> {
   const [connection] = await Promise.all([Promise.any([direct, indirect]), keySent])
   clearTimeout(slow)
   chosen.abort()
-  for (const way of [direct, indirect])
-    way.then((other) => other === connection || other.end()).catch(() => {})
+  for (const route of [direct, indirect])
+    route.then((other) => other === connection || other.end()).catch(() => {})
   return connection
 }
 
 async function describe(): Promise<Xml> {
-  const path = 'reservationSet/item/instancesSet/item'
-  const [instance] = await api.all('ec2', 'DescribeInstances', path, numbered('InstanceId', [instanceId]))
+  const [instance] = await describeInstances(api, numbered('InstanceId', [instanceId]))
   if (instance && textAt(instance, 'instanceState/name') === 'running') return instance
   throw new HoldfastError('machine-not-running', `${instanceId} is not running`)
 }
@@ -124,7 +123,7 @@ async function throughEntrance(instance: Xml, keySent: Promise<void>): Promise<D
       done()
     },
   }).on('finish', () => socket.close())
-  return untilSpeaking(Duplex.from({ readable, writable }), () => obstacles.entrance)
+  return untilReadable(Duplex.from({ readable, writable }), () => obstacles.entrance)
 }
 
 async function throughBastion(instance: Xml): Promise<Duplex> {
@@ -143,16 +142,16 @@ async function throughBastion(instance: Xml): Promise<Duplex> {
   // AWS gives a public address to other instances later, but never an ID.
   const child = spawn(ssh, ['-o', `HostKeyAlias=${id}`, '-o', 'ControlPath=none', ...words])
   process.on('exit', () => child.kill())
-  let said = ''
+  let errorOutput = ''
   child.stderr.on('data', (part: Buffer) => {
-    said += part.toString()
+    errorOutput += part.toString()
   })
   const connection = Duplex.from({ readable: child.stdout, writable: child.stdin })
-  return untilSpeaking(connection, () => `${obstacles.bastion}${said && ` (${said.trim()})`}`)
+  return untilReadable(connection, () => `${obstacles.bastion}${errorOutput && ` (${errorOutput.trim()})`}`)
 }
 
 /** Resolves once there is something to read, and leaves it unread. */
-function untilSpeaking(connection: Duplex, whyNot: () => string): Promise<Duplex> {
+function untilReadable(connection: Duplex, whyNot: () => string): Promise<Duplex> {
   return new Promise((resolve, reject) => {
     const fail = () => reject(new HoldfastError('host-unreachable', whyNot()))
     connection.on('error', fail).on('end', fail)

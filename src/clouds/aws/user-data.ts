@@ -45,7 +45,10 @@ export const kubeletFlags = {
   'image-credential-provider-bin-dir': registries.programs,
 }
 
-/** For the reason see `local/machine-boot.ts`. Workers keep the default, or a few lost packets would end an image's download. */
+/**
+ * For the reason see `local/machine/boot.ts`. Workers keep the default, or a few lost packets would end an image's
+ * download.
+ */
 const forEtcd = `
 echo 'net.ipv4.tcp_retries2 = 2' >/etc/sysctl.d/91-holdfast-etcd.conf
 sysctl --quiet --load=/etc/sysctl.d/91-holdfast-etcd.conf
@@ -83,8 +86,8 @@ export const assetKey = (prefix: string, sha256: string): string =>
 
 /**
  * What an instance runs at its first boot. Before each start of the agent, its service checks Node and the agent, and
- * downloads what is missing or damaged, so a store that is away only delays it. Credentials reach curl through a
- * pipe, because everybody on a machine can read arguments.
+ * downloads what is missing or damaged, so an unavailable store only delays it. Credentials reach curl through a pipe,
+ * because everybody on a machine can read arguments.
  */
 export function userDataScript({
   userData,

@@ -56,8 +56,8 @@ export const openCloud: OpenCloud = ({ home, store, acceptNewHostKeys }) => {
 }
 
 /**
- * When the first process of the machine started, in seconds; in a container, that is not when the kernel booted. Then the
- * address of its apiserver, because SSH may use an alias or another network.
+ * Prints when the machine's first process started, in seconds; in a container, that is not when the kernel booted. Then
+ * prints the address of its apiserver, because SSH may use an alias or another network.
  */
 const machineScript = `
 booted=$(sed -n 's/^btime //p' /proc/stat)

@@ -15,9 +15,9 @@ export function localAssets(
     ])
     const { names } = await missingAssets({ kubernetesVersion, cache: home.cache })
     const wanted = packagesFor({ makesAssets: names.includes('machine-root') })
-    await installMissing({ report, stop: stop, wanted })
+    await installMissing({ report, stop, wanted })
     const [resolved, bundle] = await Promise.all([
-      resolveAssets({ kubernetesVersion, canPull, cache: home.cache, report, stop: stop }),
+      resolveAssets({ kubernetesVersion, canPull, cache: home.cache, report, stop }),
       agent(),
     ])
     const { machineRoot, binDir, cniDir, containerdTemplate, imagesDir, nodeBinary } = resolved

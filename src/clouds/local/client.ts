@@ -25,14 +25,14 @@ export interface DaemonClient {
 
 const startTimeoutMs = 60_000
 const stopTimeoutMs = 5_000
-/** A step may wait for machines to end; see `daemon-steps.ts`. */
+/** A step may wait for machines to end; see `daemon/steps.ts`. */
 const defaultAnswerTimeoutMs = 60_000
 /** unix(7): 108 bytes with the final zero. */
 const maxSocketPathBytes = 107
 
 export function daemonClient(home: Home): DaemonClient {
   const paths = localPaths(home)
-  let met = false
+  let isConnected = false
 
   async function ask<T>(
     method: 'GET' | 'POST',
@@ -43,13 +43,13 @@ export function daemonClient(home: Home): DaemonClient {
     const options = { method, path, answerTimeoutMs, ...(body === undefined ? {} : { body }) }
     for (let attempt = 1; ; attempt++) {
       try {
-        if (!met) await meet()
+        if (!isConnected) await connect()
         return await overSocket(paths.socket, (socketPath) => call<T>({ ...options, socketPath }))
       } catch (error) {
         // It was killed in between. Every call can be repeated, even if it was carried out: steps are idempotent, and
         // reboots have a name.
         if (!(error instanceof CloudUnavailableError) || error.late || attempt === 3) throw error
-        met = false
+        isConnected = false
       }
     }
   }
@@ -65,17 +65,17 @@ export function daemonClient(home: Home): DaemonClient {
     }
   }
 
-  async function meet(): Promise<void> {
+  async function connect(): Promise<void> {
     const found = await status()
     refuseNewer(`The local cloud's process ${found?.pid}`, found?.protocol, daemonProtocol)
-    // The process of another release gives way. Ours takes over whatever it looked after.
+    // The process of another release is stopped. Ours takes over its clusters.
     const isOurs =
       found?.version === version &&
       found.protocol === daemonProtocol &&
       (found.revision ?? 0) >= daemonRevision
     if (found && !isOurs) await stop()
     if (!isOurs) await start()
-    met = true
+    isConnected = true
   }
 
   async function start(): Promise<void> {
@@ -103,7 +103,7 @@ export function daemonClient(home: Home): DaemonClient {
     const { stops } = await overSocket(paths.socket, (socketPath) =>
       call<{ stops: boolean }>({ socketPath, method: 'POST', path: '/stop', body }),
     )
-    met = false
+    isConnected = false
     const hasEnded = (): boolean => !existsSync(`/proc/${found.pid}`)
     if (!stops || (await until(hasEnded, { timeoutMs: stopTimeoutMs, everyMs: 10 }))) return
     throw new HoldfastError(

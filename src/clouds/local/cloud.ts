@@ -6,6 +6,7 @@ import type { Host } from '../../base/exec/host.ts'
 import type { Home } from '../../base/system/home.ts'
 import type { EndpointTarget, Inventory } from '../../core/inventory.ts'
 import type { Declaration } from '../../spec/types.ts'
+import type { HostRoute } from '../../spec/validate-ranges.ts'
 import { keys } from '../../state/store/keys.ts'
 import { localHomeFormat } from '../../state/store/marks.ts'
 import type { StateStore } from '../../state/store/store.ts'
@@ -23,7 +24,7 @@ import type { DaemonStatus, PowerRequest, StepRequest } from './api/operator.ts'
 import { localAssets } from './assets.ts'
 import { daemonClient } from './client.ts'
 import type { PowerOptions } from './daemon/power.ts'
-import { type HostRoute, overlaps } from './network/routes.ts'
+import { overlaps } from './network/routes.ts'
 import type { HostProbes } from './preflight/preflight.ts'
 import { clusterNames, localPaths, readCluster, readClusterRecord } from './records/records.ts'
 import type { LocalMachine } from './types.ts'
@@ -68,7 +69,7 @@ export const openCloud: OpenCloud = (context) => {
     ...openLocalCloud({ home, storeUrl: store.location, assets: localAssets(context, agent), agent, probes }),
     // It asks the load balancer itself, which works while the local cloud's process is down.
     endpointTargets: async (cluster) =>
-      (await import('./endpoint-targets.ts')).localEndpointTargets(home, cluster),
+      (await import('./network/balancer.ts')).localEndpointTargets(home, cluster),
   }
 }
 
@@ -86,7 +87,7 @@ export function openLocalCloud({
   const machine = (id: string) => client.ask<LocalMachine>('GET', at('machines', id))
   const observe = async (cluster: string): Promise<Inventory> => {
     await refuseOthers(home, cluster, storeUrl)
-    // If there is nothing to look at, no process is started.
+    // If there is nothing to observe, no process is started.
     if (!existsSync(localPaths(home).cluster(cluster))) return { groups: [], machines: [], volumes: [] }
     return await client.ask<Inventory>('GET', at('clusters', cluster))
   }
@@ -140,7 +141,7 @@ export function openLocalCloud({
         await client.ask('POST', at('clusters', cluster, 'steps'), body)
         if (step.action === 'create-network') await shareOutside(home, cluster)
       } finally {
-        // If the network could not be created or was the last one, there is nothing left to look after.
+        // If the network could not be created or was the last one, there is nothing left to manage.
         const mayBeLast = deletes || step.action === 'create-network'
         if (mayBeLast && (await clusterNames(home)).length === 0) await client.stop({ ifEmpty: true })
       }
@@ -178,7 +179,7 @@ export function openLocalCloud({
     },
     async power(machineId, action, options) {
       const body: PowerRequest = { action, options: { request: randomUUID(), ...options } }
-      // Look first: if the answer to a kill is lost, the machine may already be gone.
+      // Check that it exists first. If the answer to a kill is lost, the machine may already be gone.
       await machine(machineId)
       try {
         await client.ask('POST', at('machines', machineId, 'power'), body)

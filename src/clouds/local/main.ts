@@ -134,7 +134,7 @@ function boundedLog(path: string): (line: string) => void {
       appendFileSync(path, text, { mode: 0o600 })
       written += Buffer.byteLength(text)
     } catch {
-      // The disk may be full. Clusters are looked after anyway.
+      // The disk may be full. Clusters are still managed.
     }
   }
 }

@@ -7,7 +7,7 @@ import type { Death, LocalCluster, LocalGroup, LocalMachine } from './types.ts'
  * reboot of the HOST (the record has a bridge, but the host does not) do all machines start again on their own disks,
  * because no one pulled a machine's plug.
  */
-export interface Seen {
+export interface LocalObservation {
   cluster: LocalCluster
   machines: readonly ObservedMachine[]
   /** False if the record has a network and the host does not. */
@@ -51,13 +51,13 @@ export type Action =
 /** A machine that lived no longer than this died "at once". Only such deaths make the group wait. */
 const quickDeathMs = 20_000
 const deathWindowMs = 10 * 60_000
-const patientAfter = 5
-const patientDelayMs = 60_000
+const maxQuickDeaths = 5
+const maxBackOffMs = 60_000
 
-/** The actions that can begin now. Those on busy machines wait for the next look. */
-export function reconcile(seen: Seen): Action[] {
-  const { cluster, machines } = seen
-  if (cluster.network && !seen.networkThere) {
+/** The actions that can begin now. Those on busy machines wait for the next pass. */
+export function reconcile(observed: LocalObservation): Action[] {
+  const { cluster, machines } = observed
+  if (cluster.network && !observed.networkThere) {
     const restart = machines.filter(({ machine }) => !machine.doomed).map(({ machine }) => machine.id)
     return [{ action: 'recover-network', restart }]
   }
@@ -67,24 +67,24 @@ export function reconcile(seen: Seen): Action[] {
   for (const one of machines) {
     if (one.busy) continue
     const group = cluster.groups[one.machine.group]
-    const action = surplus.get(one.machine.id) ?? nextForMachine(one, group, seen.now)
+    const action = surplus.get(one.machine.id) ?? nextForMachine(one, group, observed.now)
     if (action) actions.push(action)
   }
-  for (const group of groups) actions.push(...startMissing(group, seen))
+  for (const group of groups) actions.push(...startMissing(group, observed))
   const targets = wantedTargets(machines)
-  if (seen.balancer?.alive === false) actions.push({ action: 'start-balancer' })
-  else if (seen.balancer && !sameTargets(targets, seen.balancer.targets)) {
+  if (observed.balancer?.alive === false) actions.push({ action: 'start-balancer' })
+  else if (observed.balancer && !sameTargets(targets, observed.balancer.targets)) {
     actions.push({ action: 'set-targets', targets })
   }
   return actions
 }
 
 function nextForMachine(
-  seen: ObservedMachine,
+  observed: ObservedMachine,
   group: LocalGroup | undefined,
   now: number,
 ): Action | undefined {
-  const { machine, alive } = seen
+  const { machine, alive } = observed
   if (!group)
     return { action: 'terminate-machine', machine: machine.id, reason: `group ${machine.group} is gone` }
   if (machine.doomed) return { action: 'terminate-machine', machine: machine.id, reason: machine.doomed }
@@ -96,8 +96,8 @@ function nextForMachine(
   return alive ? undefined : { action: 'remove-dead', machine: machine.id }
 }
 
-function startMissing(group: LocalGroup, seen: Seen): Action[] {
-  const all = seen.machines.filter(({ machine }) => machine.group === group.name)
+function startMissing(group: LocalGroup, observed: LocalObservation): Action[] {
+  const all = observed.machines.filter(({ machine }) => machine.group === group.name)
   const kept = all.filter(isKept)
   // A master's group never has two machines at a time. Until a dead one's processes have ended, it may still hold the
   // seat's volumes.
@@ -105,7 +105,7 @@ function startMissing(group: LocalGroup, seen: Seen): Action[] {
   const standing = group.role === 'master' ? proven.length : kept.length
   const missing = group.size - standing
   if (missing <= 0) return []
-  const wait = backOff(group, seen.now)
+  const wait = backOff(group, observed.now)
   if (wait) return [wait]
   const zones = kept.map(({ machine }) => machine.zone)
   const actions: Action[] = []
@@ -129,7 +129,7 @@ const isKept = ({ machine, alive, busy }: ObservedMachine): boolean => {
  * Then the newest, because the oldest have proven themselves and do the most work.
  */
 function surplusOf(group: LocalGroup, machines: readonly ObservedMachine[]): [id: string, action: Action][] {
-  const kept = machines.filter((seen) => seen.machine.group === group.name && isKept(seen))
+  const kept = machines.filter((observed) => observed.machine.group === group.name && isKept(observed))
   const settings = JSON.stringify(group.userData)
   const isCurrent = ({ made }: LocalMachine): number =>
     Number(made === undefined || JSON.stringify(made.userData) === settings)
@@ -154,7 +154,7 @@ function emptiestZone(zones: readonly string[], taken: readonly string[]): strin
 
 function wantedTargets(machines: readonly ObservedMachine[]): Target[] {
   return machines
-    .filter((seen) => seen.machine.role === 'master' && !seen.machine.drained && isKept(seen))
+    .filter((observed) => observed.machine.role === 'master' && !observed.machine.drained && isKept(observed))
     .map(({ machine }) => ({ name: machine.id, address: machine.address }))
 }
 
@@ -170,7 +170,7 @@ function backOff(group: LocalGroup, now: number): (Action & { action: 'wait' }) 
   const last = quick.at(-1)
   if (!last) return undefined
   const delayMs =
-    quick.length >= patientAfter ? patientDelayMs : quick.length < 2 ? 0 : 1_000 * 2 ** (quick.length - 2)
+    quick.length >= maxQuickDeaths ? maxBackOffMs : quick.length < 2 ? 0 : 1_000 * 2 ** (quick.length - 2)
   const until = Date.parse(last.at) + delayMs
   if (now >= until) return undefined
   const why = last.reason ? `; the last: ${last.reason}` : ''
@@ -187,5 +187,5 @@ const quickDeaths = (deaths: readonly Death[], now: number): Death[] =>
 
 /** The deaths to keep in the record, including a new one. */
 export function withDeath(deaths: readonly Death[] = [], death: Death): Death[] {
-  return [...deaths, death].slice(-patientAfter)
+  return [...deaths, death].slice(-maxQuickDeaths)
 }

@@ -84,7 +84,7 @@ function machineHealth(
   const isIdle = role === 'master' ? silent.length === ETCD_NAMES.length : isUnready || state !== 'running'
   return {
     ...{ id, group, role },
-    ...(problem === undefined ? {} : { fault: problem.slice(0, longestProblem) }),
+    ...(problem === undefined ? {} : { problem: problem.slice(0, longestProblem) }),
     ...(problem !== undefined && isIdle ? { isDown: true } : {}),
     ...(isStopped ? { isStopped } : {}),
     ...(crash === undefined ? {} : { crash }),

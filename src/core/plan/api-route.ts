@@ -8,13 +8,16 @@ const loopback = '127.0.0.1'
 export interface ApiRoute {
   /** Where its hosts file sends the endpoint's name. */
   address: string
-  /** What its own load balancer uses. Without any, it has none. */
+  /** The targets of its own load balancer. Empty if it has none. */
   targets: readonly string[]
   /** What it does for the other nodes. */
   gateway?: Gateway
 }
 
-/** Leads a master's balancer to the apiserver on the same host. Its usual address leads to the balancer. */
+/**
+ * A master's balancer reaches the apiserver on the same host at this address. The host's usual address is the
+ * balancer's.
+ */
 export const ownApiserver = '127.0.0.2'
 
 /**

@@ -10,7 +10,7 @@ export interface Release {
   namespace: string
   name: string
   revision: number
-  /** Helm's word, such as `deployed`, `failed` or `pending-upgrade`. */
+  /** Helm's status, such as `deployed`, `failed` or `pending-upgrade`. */
   status: string
   /** One of its revisions has worked, and it has not been removed since. */
   isDeployed: boolean
@@ -88,7 +88,7 @@ const step = (
 
 /**
  * The steps from the releases that exist to the declared ones. Pure.
- * @param found undefined if the API does not answer. Each step then looks for itself once it does.
+ * @param found undefined if the API does not answer. Each step then reads its release when it runs.
  */
 export function planReleases(
   wanted: readonly WantedRelease[],

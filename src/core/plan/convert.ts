@@ -45,7 +45,7 @@ export function planConversion(
     const reason = node.unreachable ? 'it does not answer' : 'becomes a worker; its pods keep running'
     add({ action: 'retire-master', nodes: [node.name], where: `master ${node.name}`, reason })
   }
-  // The rest of a dead master waits until its host is back.
+  // Only a dead master's member is removed now. Its files are removed when its host is back.
   const isDead = ({ unreachable, member, memberError }: HostNode): boolean =>
     !!member && !!(unreachable ?? memberError)
   // etcd takes only one learner at a time.
@@ -81,17 +81,17 @@ export function planConversion(
       where: `apiserver of ${listed(uncertified)}`,
       reason: `a certificate for ${endpoint.name} and the address of every master`,
     })
-  const astray = nodes.filter(
+  const misrouted = nodes.filter(
     (node) =>
       !node.unreachable &&
       !leaving.includes(node) &&
       !hasRoute(node, apiRoute(node, nodes, wanted, balancer)),
   )
-  if (astray.length > 0)
+  if (misrouted.length > 0)
     add({
       action: 'name-endpoint',
-      nodes: named(astray),
-      where: `${endpoint.name} on ${listed(astray)}`,
+      nodes: named(misrouted),
+      where: `${endpoint.name} on ${listed(misrouted)}`,
       reason: reasons[balancer?.kind ?? 'per-node'],
     })
   if (cluster.usingOldAddress.length > 0)
@@ -137,17 +137,17 @@ export function planConversion(
         : 'apiserver, controllers, scheduler and label; no taint, so pods can still run there',
     })
   const grown = nodes.map((node) => (joining.includes(node) ? asMaster(node) : node))
-  const behind = grown.filter(
+  const outdated = grown.filter(
     (node) =>
       !node.unreachable &&
       !leaving.some(({ name }) => name === node.name) &&
       !hasRoute(node, apiRoute(node, grown, wanted, balancer)),
   )
-  if (joining.length > 0 && behind.length > 0)
+  if (joining.length > 0 && outdated.length > 0)
     add({
       action: 'name-endpoint',
-      nodes: named(behind),
-      where: `load balancers of ${listed(behind)}`,
+      nodes: named(outdated),
+      where: `load balancers of ${listed(outdated)}`,
       reason: `use ${wanted.join(', ')}`,
     })
   for (const node of leaving.filter((one) => !one.unreachable && !first.includes(one)).reverse()) retire(node)
@@ -255,7 +255,7 @@ export function conversionProblems(
   return problems
 }
 
-/** While one member is silent, the next change could cost the quorum. One that lost its data joins again. */
+/** While one member does not answer, the next change could cost the quorum. One that lost its data joins again. */
 export const silentMemberProblems = (nodes: readonly HostNode[]): Problem[] =>
   nodes
     .filter(

@@ -36,8 +36,8 @@ export function planApply(declaration: Declaration, inventory: Inventory, facts:
       groups.flatMap((group) => {
         const userData = userDataFor(declaration, group, facts.agentSha256)
         const isWorker = group.spec.role === 'node'
-        const told = isWorker && held !== undefined ? { ...userData, kubernetesVersion: held } : userData
-        return groupStep(group, observed.get(group.metadata.name), inventory, told)
+        const effective = isWorker && held !== undefined ? { ...userData, kubernetesVersion: held } : userData
+        return groupStep(group, observed.get(group.metadata.name), inventory, effective)
       }),
       (step) => !stopsMaster(step, observed),
     ),

@@ -3,8 +3,8 @@ import type { CloudStep } from '../steps.ts'
 import { sideBySide } from './create.ts'
 
 /**
- * Everything that is there for a cluster, in the order in which it can go: the endpoint, then the
- * groups, so that nothing replaces the machines, workers before masters. Pure; empty when nothing is left.
+ * Deletes all resources of a cluster in a safe order: the endpoint, then the groups, so that nothing replaces the
+ * machines, workers before masters. Pure; empty when nothing is left.
  */
 export function planDelete(inventory: Inventory): CloudStep[] {
   const nodesFirst = <T extends { role: string }>(items: readonly T[]): T[] => [

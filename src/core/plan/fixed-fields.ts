@@ -2,7 +2,7 @@ import type { Problem } from '../../base/errors.ts'
 import { isNetworkPreset } from '../../spec/networking.ts'
 import { type ClusterSpec, topologyOf } from '../../spec/types.ts'
 
-/** Fields that are part of what a running cluster is, each with what it takes to change it. */
+/** Fields that cannot change in a running cluster, each with the reason. */
 const fixed: [path: string, of: (cluster: ClusterSpec) => string, why: string][] = [
   ['cluster.metadata.name', (cluster) => cluster.metadata.name, 'names and certificates contain it'],
   ['cluster.spec.cloud', (cluster) => cluster.spec.cloud, 'machines do not move between clouds'],

@@ -4,12 +4,15 @@ import { hasQuorum, majority } from '../quorum/majority.ts'
 
 export interface MachineHealth extends Pick<Machine, 'id' | 'group' | 'role'> {
   /** What is wrong with it. */
-  fault?: string
+  problem?: string
   /** The error of a component that has never worked on it, and keeps failing. */
   crash?: string
-  /** What it still has to prove of its declared settings. */
+  /** Which of its declared settings have not been shown to work yet. */
   starts?: string
-  /** Ending it takes nothing from the cluster: a worker that is not a ready node, or a master without a working member. */
+  /**
+   * Terminating it does not weaken the cluster, because it is a worker that is not a ready node, or a master without a
+   * working member.
+   */
   isDown?: true
   /** An operator stopped one of its components. */
   isStopped?: true
@@ -24,7 +27,7 @@ export interface EtcdHealth {
   alarm?: string
 }
 
-/** One look at a running cluster. */
+/** One observation of a running cluster. */
 export interface Health {
   machines: readonly MachineHealth[]
   /** Groups that have fewer machines than their size. */
@@ -37,11 +40,11 @@ export interface Health {
 }
 
 export const brokenMachines = (health: Health | undefined): string[] =>
-  health?.machines.flatMap(({ id, fault }) => (fault === undefined ? [] : [id])) ?? []
+  health?.machines.flatMap(({ id, problem }) => (problem === undefined ? [] : [id])) ?? []
 
 /**
- * Why etcd cannot do without this master now; undefined if it can. A member that does not work is never needed. The only
- * member may go too: nothing else can replace it. Pure.
+ * Why etcd cannot do without this master now; undefined if it can. A member that does not work is never needed. A
+ * cluster's only member may be stopped too, because there is no other way to replace it. Pure.
  */
 export function whyNeeded(
   { etcd, machines }: Pick<Health, 'etcd' | 'machines'>,

@@ -7,7 +7,7 @@ export interface HostsCluster {
   nodes: readonly HostNode[]
 }
 
-/** What one node does for all: masters share an address with keepalived, or a host runs nginx. */
+/** How a node serves the API to the others: masters share an address with keepalived, or a host runs nginx. */
 export interface Gateway {
   kind: 'vip' | 'nginx'
   address: string

@@ -58,16 +58,16 @@ const compared: [what: string, of: (settings: MachineSettings) => unknown][] = [
 ]
 
 /**
- * How two machines differ that were told this, in words: `Kubernetes 1.36.3 → 1.37.3`, `labels`. The settings of a legacy
- * machine are unknown, but its agent always differs.
+ * Describes how two sets of user data differ: `Kubernetes 1.36.3 → 1.37.3`, `labels`. The settings of a legacy machine
+ * are unknown, but its agent always differs.
  */
-export function differences(told: UserData, wanted: UserData): string[] {
-  const [had, gets] = [told.settings, wanted.settings]
+export function differences(current: UserData, wanted: UserData): string[] {
+  const [had, gets] = [current.settings, wanted.settings]
   return [
-    ...difference('Kubernetes', told.kubernetesVersion, wanted.kubernetesVersion),
+    ...difference('Kubernetes', current.kubernetesVersion, wanted.kubernetesVersion),
     ...(had && gets ? compared.flatMap(([what, of]) => difference(what, of(had), of(gets))) : []),
     ...changedSettings(had?.fingerprint, gets?.fingerprint),
-    ...(told.agentSha256 === wanted.agentSha256 ? [] : ['agent']),
+    ...(current.agentSha256 === wanted.agentSha256 ? [] : ['agent']),
   ]
 }
 
@@ -103,13 +103,13 @@ export function outdatedMachines(
   )
   return machines.flatMap((machine) => {
     const data = wanted.get(machine.group)
-    const told = machine.userData
-    if (!data || !told) return []
-    const images = told.settings?.image === data.settings.image ? otherImages[machine.id] : undefined
-    const found = [...differences(told, data), ...difference('image', images?.had, images?.gets)]
+    const current = machine.userData
+    if (!data || !current) return []
+    const images = current.settings?.image === data.settings.image ? otherImages[machine.id] : undefined
+    const found = [...differences(current, data), ...difference('image', images?.had, images?.gets)]
     const isTrial =
-      told.kubernetesVersion !== data.kubernetesVersion ||
-      changedSettings(told.settings?.fingerprint, data.settings.fingerprint).length > 0
+      current.kubernetesVersion !== data.kubernetesVersion ||
+      changedSettings(current.settings?.fingerprint, data.settings.fingerprint).length > 0
     return found.length > 0 ? [{ machine, differences: found, isTrial }] : []
   })
 }

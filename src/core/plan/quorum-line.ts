@@ -30,8 +30,8 @@ const lineOf = (voters: number, running: number): QuorumLine => {
 }
 
 /**
- * The quorum after each step of a plan, in the order of the steps. Pure. Founders vote from the
- * first on, since they form one cluster together; masters that are added later vote as they come.
+ * The quorum after each step of a plan, in the order of the steps. Pure. Founders all vote from the start, because they
+ * form one cluster together; masters that are added later vote once they join.
  */
 export function simulateQuorum(steps: readonly PlanStep[], inventory: Inventory): QuorumLine[] {
   // An interrupted removal leaves a group or volumes whose members have left. The plan that continues it only deletes those.

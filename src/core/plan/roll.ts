@@ -5,8 +5,8 @@ import type { NodeStep, PlanStep } from '../steps.ts'
 import { brokenMachines, type Health, type MachineHealth, whyNeeded } from './health.ts'
 
 /**
- * What was wrong before a plan began to replace machines. It does not hold up the plan; whatever goes wrong later does,
- * because the plan may be the cause.
+ * What was wrong before a plan began to replace machines. These problems do not block the plan. Later ones do, because
+ * the plan may be the cause.
  */
 export interface Roll {
   /** Machines that were broken. */
@@ -109,7 +109,7 @@ export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] 
   )
   const takesMaster = taken.some(({ role }) => role === 'master')
   const quorum = taken.flatMap(({ id }) => titled('etcd keeps its quorum', whyNeeded(health, id)))
-  // From here, masters that are all down look the same as a network that does not lead to them.
+  // This computer cannot tell whether all masters are down or only unreachable.
   const isBlind = ETCD_NAMES.every((name) => health.etcd[name].voters === 0)
   if (takesMaster && isBlind && health.machines.filter(({ role }) => role === 'master').length > 1) {
     if (roll.tookMaster) return titled('etcd answers', 'no member answers')
@@ -137,21 +137,22 @@ export function obstacles(roll: Roll, health: Health, next: readonly PlanStep[] 
     titled(`Machine ${id} works`, role === 'master' ? starts : undefined),
   )
   if (roll.cloudOnly) return takesMaster ? [...missing, ...voting, ...starting, ...quorum] : []
-  // An alarm is about all members, and no node can register during it. It may take new settings on every master.
+  // An alarm is about all members, and no node can register during it. Clearing it may require new settings on every
+  // master.
   const hasAlarm = ETCD_NAMES.some((name) => health.etcd[name].alarm)
   const hasOldMaster = health.machines.some((machine) => machine.role === 'master' && isOld(machine))
   if (hasAlarm && (takesMaster || (next === 'end' && hasOldMaster)))
     return [...missing, ...voting, ...starting, ...quorum]
 
-  const faults = watched.flatMap(({ id, fault }) => titled(`Machine ${id} works`, fault))
+  const unhealthy = watched.flatMap(({ id, problem }) => titled(`Machine ${id} works`, problem))
   // One broken machine can make almost any check fail.
-  const isExplained = hasOldFault(roll, health) || taken.some(({ fault }) => fault !== undefined)
+  const isExplained = hasOldProblem(roll, health) || taken.some(({ problem }) => problem !== undefined)
   const checks = isExplained ? [] : health.failing.filter(({ name }) => !roll.checks.includes(name))
-  const own = [...missing, ...faults, ...quorum]
+  const own = [...missing, ...unhealthy, ...quorum]
   return [own, withoutApi(health, taken), checks].find((found) => found.length > 0) ?? []
 }
 
-const hasOldFault = (roll: Roll, health: Health): boolean =>
+const hasOldProblem = (roll: Roll, health: Health): boolean =>
   roll.groups.some((group) => health.shortGroups.includes(group)) ||
   brokenMachines(health).some((id) => roll.broken.includes(id))
 
@@ -159,7 +160,7 @@ const hasOldFault = (roll: Roll, health: Health): boolean =>
 export const mayHeal = (roll: Roll, health: Health): boolean =>
   health.failing.length > 0 &&
   roll.planned.some((id) => roll.broken.includes(id)) &&
-  !hasOldFault(roll, health)
+  !hasOldProblem(roll, health)
 
 const titled = (title: string, reason: string | undefined): Obstacle[] =>
   reason === undefined ? [] : [{ title, reason }]
@@ -171,7 +172,7 @@ function whyNotVoting({ etcd }: Health, { id, role }: MachineHealth): string | u
 
 /** Only a broken master is replaced without the API, because it may be the reason. */
 function withoutApi(health: Health, taken: readonly MachineHealth[]): Obstacle[] {
-  if (taken.some(({ role, fault }) => role === 'master' && fault !== undefined)) return []
+  if (taken.some(({ role, problem }) => role === 'master' && problem !== undefined)) return []
   if (taken.length === 0) return titled('The API answers', health.apiError)
   const why = whyNoDrain(health)
   return titled('Pods can move', why && `${why}. Repair the masters first, or add --cloudonly`)
@@ -188,16 +189,17 @@ export function healthProblems(steps: readonly PlanStep[], health: Health | unde
   const replaced = replacements(steps)
   if (!health || replaced.length === 0) return []
   const kept = health.machines.filter(
-    ({ id, fault }) => fault !== undefined && !steps.some((step) => 'machine' in step && step.machine === id),
+    ({ id, problem }) =>
+      problem !== undefined && !steps.some((step) => 'machine' in step && step.machine === id),
   )
   const firstMaster = replaced.find(({ role }) => role === 'master')
   const needed = firstMaster && whyNeeded(health, firstMaster.machine)
   return [
     ...kept.map(
-      ({ id, fault }): Problem => ({
+      ({ id, problem }): Problem => ({
         severity: 'warning',
         path: id,
-        message: `this plan keeps ${id}, which does not work: ${fault}`,
+        message: `this plan keeps ${id}, which does not work: ${problem}`,
         remedy: `If that lasts, replace it with \`holdfast delete instance ${id}\`.`,
       }),
     ),

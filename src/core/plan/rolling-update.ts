@@ -25,8 +25,8 @@ export interface RunningFacts extends ApplyFacts {
 
 /**
  * The steps that lead to the declaration, and with `replacements` also those that give it to machines that run. Pure.
- * Broken machines are replaced first, then masters one at a time, then the workers of each group in batches. Killed at
- * any point and planned again, it continues with the machines that are still outdated, or takes back what was begun.
+ * Broken machines are replaced first, then masters one at a time, then the workers of each group in batches. After a
+ * kill at any point, the next plan continues with the machines that are still outdated, or reverts what was begun.
  */
 export function planSteps(
   declaration: Declaration,

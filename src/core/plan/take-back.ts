@@ -7,7 +7,7 @@ import type { HostNode } from './host-node.ts'
 
 /**
  * Masters whose removal had begun, and that are declared again. They may be out of the endpoint and of etcd. A new
- * machine puts all that right: it joins the endpoint, and its claim ends the seat's `leaving`. Pure.
+ * machine repairs both: it joins the endpoint, and its claim ends the seat's `leaving`. Pure.
  */
 export const halfRemoved = (
   { groups }: Declaration,

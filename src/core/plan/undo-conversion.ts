@@ -5,7 +5,7 @@ import { type HostNode, hasTraces, isMaster } from './host-node.ts'
 const works = ({ unreachable, memberError }: HostNode): boolean => !unreachable && !memberError
 
 /**
- * The steps that take a cluster's first conversion back, wherever it stopped. They do not complete it first, because what
+ * The steps that revert a cluster's first conversion, wherever it stopped. They do not complete it first, because what
  * stopped it would stop them too. Pure.
  * @param masters those that it had before
  */

@@ -11,8 +11,8 @@ const versionsOf = ({ versions = [] }: HostNode): string[] => versions.toSorted(
 
 /**
  * One node after the other: masters first, then workers. Pure. kubeadm records the new version when it has upgraded the
- * first master. Until then every node needs its turn, even if its kubelet is new already.
- * @param unfinished nodes that still need theirs afterwards, whatever they run
+ * first master. Until then every node has to be upgraded, even if its kubelet is new already.
+ * @param unfinished nodes that still have to be upgraded after that, whichever version they run
  */
 export function planUpgrade(
   { nodes, version }: Versioned,
@@ -98,20 +98,21 @@ export function skewProblems({ nodes, version }: Versioned, wanted?: string): Pr
   const minor = (one: string): number => versionNumbers(one)[1]
   return nodes.flatMap(({ name, versions: [kubelet] = [] }) => {
     if (!kubelet) return []
-    const say = (severity: Problem['severity'], fault: string, remedy: string): Problem => ({
+    const problem = (severity: Problem['severity'], what: string, remedy: string): Problem => ({
       severity,
       path: `nodes.${name}`,
-      message: `kubelet ${kubelet} on ${name} is ${fault}`,
+      message: `kubelet ${kubelet} on ${name} is ${what}`,
       remedy,
     })
     if (wanted && minor(wanted) - minor(kubelet) > largestLag)
-      return say('error', `too old for Kubernetes ${wanted}`, 'Upgrade or remove this node first.')
+      return problem('error', `too old for Kubernetes ${wanted}`, 'Upgrade or remove this node first.')
     if (minor(kubelet) <= minor(version)) return []
-    const fault = `newer than the apiserver ${version}, which Kubernetes does not support`
-    if (wanted && minor(kubelet) <= minor(wanted)) return say('warning', fault, 'This upgrade corrects that.')
-    return say(
+    const what = `newer than the apiserver ${version}, which Kubernetes does not support`
+    if (wanted && minor(kubelet) <= minor(wanted))
+      return problem('warning', what, 'This upgrade corrects that.')
+    return problem(
       wanted ? 'error' : 'warning',
-      fault,
+      what,
       `Install kubelet ${minorOf(version)} there, or upgrade the cluster.`,
     )
   })

@@ -20,7 +20,7 @@ export function upgradeProblems(
   wanted: string,
   inventory: Pick<Inventory, 'groups' | 'machines'>,
 ): Problem[] {
-  // While every machine is stopped, its group knows.
+  // If all machines are stopped, their groups have the version.
   const source = inventory.machines.length > 0 ? inventory.machines : inventory.groups
   const running = source.flatMap(({ userData }) => (userData ? [userData.kubernetesVersion] : []))
   const isLaterPatch = (one: string): boolean =>
@@ -40,8 +40,8 @@ export function upgradeProblems(
 
 /** Why a cluster that runs these versions cannot change to another one. */
 export function versionProblems(wanted: string, running: readonly string[]): Problem[] {
-  const told = running.toSorted(compareVersions)
-  const [oldest, newest] = [told[0], told.at(-1)]
+  const sorted = running.toSorted(compareVersions)
+  const [oldest, newest] = [sorted[0], sorted.at(-1)]
   if (oldest === undefined || newest === undefined) return []
   if (compareVersions(wanted, newest) < 0) {
     const message = `Kubernetes cannot go back from ${newest} to ${wanted}`

@@ -7,10 +7,10 @@ import type { ClusterView, LearnerAhead, MemberStep, ViewedMember } from './obse
  */
 const goneMachineMs = 10_000
 /** A learner does not answer before it has received all data. */
-const slowLearnerMs = 5 * 60_000
-const longestPatienceMs = 40 * 60_000
+const learnerTimeoutMs = 5 * 60_000
+const maxLearnerTimeoutMs = 40 * 60_000
 
-/** What a joining seat's agent remembers about another seat's learner between looks. */
+/** What a joining seat's agent remembers about another seat's learner between observations. */
 export interface LearnerWatch {
   /** Consecutive learners that were removed before they voted. */
   removed: number
@@ -57,8 +57,8 @@ function waitOrRemove(id: string, ahead: LearnerAhead | undefined): MemberStep {
   if (ahead?.machineGone && ahead.silentMs >= goneMachineMs) {
     return { do: 'remove-members', ids: [id], reason: 'the machine of this learner is gone, and others wait' }
   }
-  const patienceMs = Math.min(longestPatienceMs, slowLearnerMs * 2 ** (ahead?.removed ?? 0))
-  if (ahead && ahead.ms >= patienceMs) {
+  const timeoutMs = Math.min(maxLearnerTimeoutMs, learnerTimeoutMs * 2 ** (ahead?.removed ?? 0))
+  if (ahead && ahead.ms >= timeoutMs) {
     const reason = `this learner does not vote after ${Math.round(ahead.ms / 1000)} s, and others wait`
     return { do: 'remove-members', ids: [id], reason }
   }

@@ -16,17 +16,17 @@ export function decideMember(observed: MemberObservation): MemberStep {
   return { do: 'wait', reason: `${step.reason}; it is not set aside while ${noRoom}` }
 }
 
-function decide(seen: MemberObservation): MemberStep {
-  const { disk, genesis } = seen
+function decide(observed: MemberObservation): MemberStep {
+  const { disk, genesis } = observed
   if (disk.kind === 'not-proven') return { do: 'wait', reason: disk.reason }
   if (genesis === 'unknown') {
     return { do: 'wait', reason: 'the state store does not answer and this machine has never seen it' }
   }
-  if (genesis === 'none') return withoutGenesis(seen)
+  if (genesis === 'none') return withoutGenesis(observed)
   if (disk.kind === 'stamped') {
-    const wrong = refusal(seen, disk, genesis)
+    const wrong = refusal(observed, disk, genesis)
     if (wrong) return { do: 'refuse', reason: wrong }
-    if (storeWasRolledBack(seen, disk.stamp, genesis)) return runAnyway(seen, disk)
+    if (storeWasRolledBack(observed, disk.stamp, genesis)) return runAnyway(observed, disk)
     if (isOlder(disk.stamp, genesis)) {
       return {
         do: 'set-aside',
@@ -36,39 +36,40 @@ function decide(seen: MemberObservation): MemberStep {
       }
     }
   }
-  return genesis.phase === 'forming' ? whileForming(seen, genesis) : onceFormed(seen)
+  return genesis.phase === 'forming' ? whileForming(observed, genesis) : onceFormed(observed)
 }
 
 /**
  * Members of an earlier attempt or generation may still answer under the seats' names. Their member list only applies
  * to their own cluster, and would make a recovered member look removed.
  */
-function ofThisCluster(seen: MemberObservation): MemberObservation {
-  const { cluster, ...rest } = seen
-  const own = seen.disk.kind === 'stamped' ? seen.disk.stamp.clusterId : seen.clusterId
+function ofThisCluster(observed: MemberObservation): MemberObservation {
+  const { cluster, ...rest } = observed
+  const own = observed.disk.kind === 'stamped' ? observed.disk.stamp.clusterId : observed.clusterId
   const answered = cluster?.clusterId
-  return !own || !answered || answered === own ? seen : rest
+  return !own || !answered || answered === own ? observed : rest
 }
 
-function withoutGenesis(seen: MemberObservation): MemberStep {
-  const signs = [...seen.signsOfFormation]
-  if (seen.disk.kind === 'stamped') signs.push(`the disk ${seen.disk.volumeId} carries a member`)
-  if (seen.record.state !== 'unused') signs.push(`seat ${seen.seat} is recorded as ${seen.record.state}`)
+function withoutGenesis(observed: MemberObservation): MemberStep {
+  const signs = [...observed.signsOfFormation]
+  if (observed.disk.kind === 'stamped') signs.push(`the disk ${observed.disk.volumeId} carries a member`)
+  if (observed.record.state !== 'unused')
+    signs.push(`seat ${observed.seat} is recorded as ${observed.record.state}`)
   if (signs.length > 0) {
     return {
       do: 'stop',
       reason:
-        `the state store has no genesis of etcd ${seen.etcd}, but it was formed before (${signs.join('; ')}): ` +
+        `the state store has no genesis of etcd ${observed.etcd}, but it was formed before (${signs.join('; ')}): ` +
         'rebuild the store; etcd is never founded twice',
     }
   }
   // The founders are recorded once, so the cluster is not founded before all its groups are declared.
-  if (!seen.declaredSeats.includes(seen.seat)) {
-    return { do: 'wait', reason: `no declared instance group has seat ${seen.seat} yet` }
+  if (!observed.declaredSeats.includes(observed.seat)) {
+    return { do: 'wait', reason: `no declared instance group has seat ${observed.seat} yet` }
   }
   return {
     do: 'create-genesis',
-    founders: [...seen.declaredSeats].sort(),
+    founders: [...observed.declaredSeats].sort(),
     reason: 'nothing of this cluster exists yet',
   }
 }
@@ -76,18 +77,18 @@ function withoutGenesis(seen: MemberObservation): MemberStep {
 type StampedDisk = Extract<Disk, { kind: 'stamped' }>
 
 /** Why this disk must not be used at all; undefined if it may be used. */
-function refusal(seen: MemberObservation, disk: StampedDisk, genesis: Genesis): string | undefined {
+function refusal(observed: MemberObservation, disk: StampedDisk, genesis: Genesis): string | undefined {
   const { stamp } = disk
   if (stamp.uuid !== genesis.uuid) return `volume ${disk.volumeId} belongs to another cluster (${stamp.uuid})`
-  if (stamp.seat !== seen.seat || stamp.etcd !== seen.etcd) {
+  if (stamp.seat !== observed.seat || stamp.etcd !== observed.etcd) {
     return `volume ${disk.volumeId} belongs to seat ${stamp.seat}, etcd ${stamp.etcd}`
   }
   if (stamp.volumeId !== disk.volumeId) return `volume ${disk.volumeId} is a copy of volume ${stamp.volumeId}`
   // If an agent is killed between writing the record and the stamp, the stamp of a member that never started remains.
-  const leftOver = disk.data === 'none' && stamp.memberId !== seen.record.memberId
-  const current = seen.record.volumeId === disk.volumeId && !isOlder(stamp, genesis) && !leftOver
-  if (current && stamp.epoch < seen.record.epoch) {
-    return `volume ${disk.volumeId} is at epoch ${stamp.epoch}, its record at ${seen.record.epoch}: it is an old copy`
+  const leftOver = disk.data === 'none' && stamp.memberId !== observed.record.memberId
+  const current = observed.record.volumeId === disk.volumeId && !isOlder(stamp, genesis) && !leftOver
+  if (current && stamp.epoch < observed.record.epoch) {
+    return `volume ${disk.volumeId} is at epoch ${stamp.epoch}, its record at ${observed.record.epoch}: it is an old copy`
   }
   return undefined
 }
@@ -96,8 +97,8 @@ const isOlder = (stamp: Stamp, genesis: Genesis): boolean =>
   stamp.generation < genesis.generation ||
   (stamp.generation === genesis.generation && stamp.attempt < genesis.attempt)
 
-function storeWasRolledBack(seen: MemberObservation, stamp: Stamp, genesis: Genesis): boolean {
-  if (stamp.epoch > seen.claimEpoch || stamp.generation > genesis.generation) return true
+function storeWasRolledBack(observed: MemberObservation, stamp: Stamp, genesis: Genesis): boolean {
+  if (stamp.epoch > observed.claimEpoch || stamp.generation > genesis.generation) return true
   if (stamp.generation < genesis.generation) return false
   // A formed generation has no further attempts, because they would set acknowledged data aside.
   return (
@@ -106,34 +107,34 @@ function storeWasRolledBack(seen: MemberObservation, stamp: Stamp, genesis: Gene
   )
 }
 
-function runAnyway(seen: MemberObservation, disk: StampedDisk): MemberStep {
+function runAnyway(observed: MemberObservation, disk: StampedDisk): MemberStep {
   const older = 'the state store is older than this disk'
   // With an empty folder, a voter would vote without remembering what it acknowledged.
   if (disk.data === 'none') return { do: 'wait', reason: `${older}, which holds no data: rebuild the store` }
   const reason = `${older}: running, but refusing every change`
-  if (seen.running === 'pod') return { do: 'idle', reason }
+  if (observed.running === 'pod') return { do: 'idle', reason }
   return { do: 'start', reason, changesRefused: true }
 }
 
 /** Starts of a founder in the first attempt, about ten seconds. */
 const maxFailedStarts = 20
 
-function whileForming(seen: MemberObservation, genesis: Genesis): MemberStep {
-  const { disk, record, cluster } = seen
-  if (!genesis.founders.includes(seen.seat)) {
+function whileForming(observed: MemberObservation, genesis: Genesis): MemberStep {
+  const { disk, record, cluster } = observed
+  if (!genesis.founders.includes(observed.seat)) {
     return {
       do: 'wait',
-      reason: `etcd ${seen.etcd} is still being founded by ${genesis.founders.join(', ')}`,
+      reason: `etcd ${observed.etcd} is still being founded by ${genesis.founders.join(', ')}`,
     }
   }
-  if (!seen.storeReachable) return { do: 'wait', reason: 'founding needs the state store' }
+  if (!observed.storeReachable) return { do: 'wait', reason: 'founding needs the state store' }
   // The stamp on a founder's disk, written before its first start, says whether it may start with `new`. The member
   // list does not, because the others know every founder's name from their own command lines.
   if (cluster?.written && !(disk.kind === 'stamped' && disk.data !== 'none')) {
     return {
       do: 'stop',
       reason:
-        `the genesis of etcd ${seen.etcd} says forming, but its members hold acknowledged writes: ` +
+        `the genesis of etcd ${observed.etcd} says forming, but its members hold acknowledged writes: ` +
         'rebuild the store; etcd is never founded twice',
     }
   }
@@ -141,33 +142,33 @@ function whileForming(seen: MemberObservation, genesis: Genesis): MemberStep {
     return {
       do: 'stop',
       reason:
-        `the genesis of etcd ${seen.etcd} says forming, but seat ${seen.seat} is recorded as ${record.state}: ` +
+        `the genesis of etcd ${observed.etcd} says forming, but seat ${observed.seat} is recorded as ${record.state}: ` +
         'rebuild the store; etcd is never founded twice',
     }
   }
   // A record of an earlier attempt does not count: its disk was set aside or never stamped.
-  const ofEarlier = seen.founderId !== undefined && record.memberId !== seen.founderId
+  const ofEarlier = observed.founderId !== undefined && record.memberId !== observed.founderId
   if (record.state === 'unused' || ofEarlier) {
     return { do: 'record-founding', reason: `this seat is a founder (attempt ${genesis.attempt})` }
   }
   if (disk.kind !== 'stamped') {
     return {
       do: 'new-attempt',
-      reason: `seat ${seen.seat} had begun to found etcd ${seen.etcd}, but its disk is empty`,
+      reason: `seat ${observed.seat} had begun to found etcd ${observed.etcd}, but its disk is empty`,
     }
   }
-  if (seen.running === 'no') {
+  if (observed.running === 'no') {
     // Nothing was written yet, so damaged data is no loss. Each attempt waits longer, because it leaves its data on
     // the disk.
-    if (seen.foundingStarts < maxFailedStarts * 2 ** (genesis.attempt - 1)) {
+    if (observed.foundingStarts < maxFailedStarts * 2 ** (genesis.attempt - 1)) {
       return { do: 'found', reason: 'a founder starts its member' }
     }
-    const reason = `the member of seat ${seen.seat} has exited ${seen.foundingStarts} times while founding etcd ${seen.etcd}`
+    const reason = `the member of seat ${observed.seat} has exited ${observed.foundingStarts} times while founding etcd ${observed.etcd}`
     return { do: 'new-attempt', reason }
   }
   const healthy = cluster?.members.filter((member) => member.healthy) ?? []
   const missing = genesis.founders.filter((seat) => !healthy.some(({ name }) => name === seat))
-  const count = `${healthy.length} of ${genesis.founders.length} founders of etcd ${seen.etcd} are healthy`
+  const count = `${healthy.length} of ${genesis.founders.length} founders of etcd ${observed.etcd} are healthy`
   // Its own ID among them proves that they belong to this attempt, because IDs depend on the token.
   const ofThisAttempt = healthy.some(({ id }) => id === disk.stamp.memberId)
   if (cluster?.quorum && missing.length === 0 && ofThisAttempt) return { do: 'record-formed', reason: count }
@@ -177,40 +178,40 @@ function whileForming(seen: MemberObservation, genesis: Genesis): MemberStep {
   }
 }
 
-function onceFormed(seen: MemberObservation): MemberStep {
-  const { disk, record, cluster } = seen
-  if (disk.kind !== 'stamped' || disk.data === 'none') return withoutMyMember(seen)
+function onceFormed(observed: MemberObservation): MemberStep {
+  const { disk, record, cluster } = observed
+  if (disk.kind !== 'stamped' || disk.data === 'none') return withoutMyMember(observed)
   const { memberId } = disk.stamp
-  if (memberId !== record.memberId && !(cluster?.quorum && isListed(seen, memberId))) {
-    return withAnotherMember(seen, memberId)
+  if (memberId !== record.memberId && !(cluster?.quorum && isListed(observed, memberId))) {
+    return withAnotherMember(observed, memberId)
   }
   if (disk.data === 'corrupt') {
     const detail = disk.detail ?? 'no detail'
-    if (othersHaveQuorum(seen, memberId)) {
+    if (othersHaveQuorum(observed, memberId)) {
       return { do: 'set-aside', reason: `the member's data is corrupt: ${detail}` }
     }
     return { do: 'wait', reason: `the member's data is corrupt (${detail}) and the others have no quorum` }
   }
-  return withMyMember(seen, memberId)
+  return withMyMember(observed, memberId)
 }
 
 /** The disk contains this seat's member, which runs with or without a quorum or the store. */
-function withMyMember(seen: MemberObservation, id: string): MemberStep {
-  const { cluster } = seen
-  if (cluster?.quorum && !isListed(seen, id)) {
-    return { do: 'set-aside', reason: `member ${id} was removed from etcd ${seen.etcd}` }
+function withMyMember(observed: MemberObservation, id: string): MemberStep {
+  const { cluster } = observed
+  if (cluster?.quorum && !isListed(observed, id)) {
+    return { do: 'set-aside', reason: `member ${id} was removed from etcd ${observed.etcd}` }
   }
-  if (seen.running !== 'pod') return { do: 'start', reason: `the disk holds member ${id}` }
+  if (observed.running !== 'pod') return { do: 'start', reason: `the disk holds member ${id}` }
   if (!cluster) return { do: 'idle', reason: 'no member answers' }
-  const remedy = whenStuck(seen, id)
+  const remedy = whenStuck(observed, id)
   if (remedy) return remedy
-  if (!seen.storeReachable) return { do: 'idle', reason: 'the state store does not answer: no changes' }
-  if (!cluster.quorum) return { do: 'idle', reason: `etcd ${seen.etcd} has no quorum: no changes` }
+  if (!observed.storeReachable) return { do: 'idle', reason: 'the state store does not answer: no changes' }
+  if (!cluster.quorum) return { do: 'idle', reason: `etcd ${observed.etcd} has no quorum: no changes` }
   const me = cluster.members.find((member) => member.id === id)
   if (me?.isLearner && me.caughtUp) return { do: 'promote', id, reason: 'the learner has caught up' }
-  const recorded = seen.record.state === 'voter' && seen.record.memberId === id
+  const recorded = observed.record.state === 'voter' && observed.record.memberId === id
   if (me && !me.isLearner && !recorded) return { do: 'record-voter', id, reason: 'the member votes now' }
-  const orphan = orphans(seen)[0]
+  const orphan = orphans(observed)[0]
   if (orphan) return { do: 'remove-members', ids: [orphan.id], reason: 'a learner that no seat knows' }
   return { do: 'idle', reason: 'the member runs' }
 }
@@ -219,21 +220,22 @@ function withMyMember(seen: MemberObservation, id: string): MemberStep {
  * The disk contains another member of this seat than the record names. Only the members' own list shows which is
  * right, because two old disks could form a quorum with outdated data.
  */
-function withAnotherMember(seen: MemberObservation, memberId: string): MemberStep {
-  const what = `the disk holds member ${memberId}, the seat is ${seen.record.memberId ?? 'without one'}`
-  if (!seen.storeReachable) return { do: 'wait', reason: `${what}: joining needs the state store` }
-  if (!seen.cluster?.quorum) return { do: 'wait', reason: `${what}, and etcd ${seen.etcd} has no quorum` }
+function withAnotherMember(observed: MemberObservation, memberId: string): MemberStep {
+  const what = `the disk holds member ${memberId}, the seat is ${observed.record.memberId ?? 'without one'}`
+  if (!observed.storeReachable) return { do: 'wait', reason: `${what}: joining needs the state store` }
+  if (!observed.cluster?.quorum)
+    return { do: 'wait', reason: `${what}, and etcd ${observed.etcd} has no quorum` }
   return { do: 'set-aside', reason: what }
 }
 
 /** The disk does not contain the member that the record names, so the seat joins again under a new ID. */
-function withoutMyMember(seen: MemberObservation): MemberStep {
-  const { disk, record, cluster } = seen
-  if (!seen.storeReachable) return { do: 'wait', reason: 'joining needs the state store' }
+function withoutMyMember(observed: MemberObservation): MemberStep {
+  const { disk, record, cluster } = observed
+  if (!observed.storeReachable) return { do: 'wait', reason: 'joining needs the state store' }
   if (!cluster?.quorum) {
     const why = cluster
-      ? `etcd ${seen.etcd} has no quorum`
-      : `no other member of etcd ${seen.etcd} answers; should they all be lost`
+      ? `etcd ${observed.etcd} has no quorum`
+      : `no other member of etcd ${observed.etcd} answers; should they all be lost`
     return {
       do: 'wait',
       reason: `the disk is empty and ${why}: etcd is never founded twice; only its own data or a backup brings it back`,
@@ -246,36 +248,39 @@ function withoutMyMember(seen: MemberObservation): MemberStep {
     return { do: 'start', reason: `learner ${recorded.id} starts for the first time` }
   }
   // The disk was read before the members, and the learner began to write in between.
-  if (record.state === 'learner' && stamped && recorded?.isLearner && seen.running === 'pod') {
+  if (record.state === 'learner' && stamped && recorded?.isLearner && observed.running === 'pod') {
     return { do: 'wait', reason: `learner ${recorded.id} has started` }
   }
   const mine = cluster.members.filter(
-    ({ id, name }) => id === record.memberId || id === seen.founderId || name === seen.seat,
+    ({ id, name }) => id === record.memberId || id === observed.founderId || name === observed.seat,
   )
   const alive = mine.find((member) => member.answers)
   if (alive) {
-    return { do: 'wait', reason: `the disk is empty, but member ${alive.id} of seat ${seen.seat} answers` }
+    return {
+      do: 'wait',
+      reason: `the disk is empty, but member ${alive.id} of seat ${observed.seat} answers`,
+    }
   }
   if (record.state !== 'lost') return { do: 'mark-lost', reason: 'the disk of this seat is empty' }
-  const lost = cluster.members.filter(({ id, answers }) => !answers && seen.lostMemberIds.includes(id))
-  const ids = [...new Set([...mine, ...lost, ...orphans(seen)].map(({ id }) => id))].sort()
+  const lost = cluster.members.filter(({ id, answers }) => !answers && observed.lostMemberIds.includes(id))
+  const ids = [...new Set([...mine, ...lost, ...orphans(observed)].map(({ id }) => id))].sort()
   if (ids.length === 0)
     return (
-      whyNotAdd(cluster, seen.learnerAhead) ?? {
+      whyNotAdd(cluster, observed.learnerAhead) ?? {
         do: 'add-learner',
         reason: 'the seat joins again under a new id',
       }
     )
   // A leader that removes a member is blocked until its connections to that member have ended.
-  return seen.deadConnectionsEnded
+  return observed.deadConnectionsEnded
     ? { do: 'remove-members', ids, reason: 'their disks are lost' }
     : { do: 'wait', reason: 'the other members must first close their connections to the previous machine' }
 }
 
-const isListed = (seen: MemberObservation, id: string): boolean =>
-  seen.cluster?.members.some((member) => member.id === id) ?? false
+const isListed = (observed: MemberObservation, id: string): boolean =>
+  observed.cluster?.members.some((member) => member.id === id) ?? false
 
-const orphans = (seen: MemberObservation): ViewedMember[] =>
-  (seen.cluster?.members ?? []).filter(
-    (member) => member.isLearner && !seen.recordedMemberIds.includes(member.id),
+const orphans = (observed: MemberObservation): ViewedMember[] =>
+  (observed.cluster?.members ?? []).filter(
+    (member) => member.isLearner && !observed.recordedMemberIds.includes(member.id),
   )

@@ -82,7 +82,7 @@ export interface ViewedMember {
   /** The seat, as given to etcd at its start; empty until the member has started once. */
   name: string
   isLearner: boolean
-  /** It answered just now, whatever it knows. */
+  /** It answered just now, even if it has no leader. */
   answers: boolean
   /** A voter answered a linearizable read by itself. A learner, which refuses those, knows a leader. */
   healthy: boolean
@@ -91,7 +91,7 @@ export interface ViewedMember {
 }
 
 export type MemberStep =
-  /** `wait`: look again soon. `refuse`: never use this disk. `stop`: an operator has to decide. */
+  /** `wait`: observe again soon. `refuse`: never use this disk. `stop`: an operator has to decide. */
   | { do: 'wait' | 'refuse' | 'stop' | 'idle'; reason: string }
   | { do: 'set-aside'; reason: string }
   | { do: 'create-genesis'; founders: readonly string[]; reason: string }
@@ -102,7 +102,7 @@ export type MemberStep =
   | { do: 'record-formed'; reason: string }
   /** Writes the static pod's manifest, after stopping the founding process. */
   | { do: 'start'; reason: string; changesRefused?: true }
-  /** Stops the static pod. The next look starts it again. */
+  /** Stops the static pod. The next pass starts it again. */
   | { do: 'restart'; reason: string }
   | { do: 'mark-lost'; reason: string }
   /** Under the membership lock. */

@@ -8,7 +8,7 @@ export interface Progress {
   busy: boolean
 }
 
-/** What is remembered about a member between looks. */
+/** What is remembered about a member between observations. */
 export interface Stall {
   /** Since it last served. */
   restarts: number
@@ -27,7 +27,7 @@ export interface StallObservation {
 }
 
 /** A member that is fewer log entries behind catches up immediately. */
-const far = 1_000
+const maxLagEntries = 1_000
 
 /** Judges a member that runs as a pod. It is not stalled if it serves, is catching up, or has no one to follow. */
 export function observeStall(
@@ -38,10 +38,11 @@ export function observeStall(
   if (!quorum || progress?.busy) return { stall: { restarts } }
   const applied = progress?.applied
   const began = { sinceMs: nowMs, applied, othersThen: others }
-  const saysAnother = (before?.applied === undefined) !== (applied === undefined)
+  const silenceChanged = (before?.applied === undefined) !== (applied === undefined)
   // A member that keeps up with the others but serves nothing is no longer catching up.
-  const comes = applied !== undefined && applied !== before?.applied && others - applied > far
-  const still = !before || comes || saysAnother ? began : { ...before, applied }
+  const isCatchingUp =
+    applied !== undefined && applied !== before?.applied && others - applied > maxLagEntries
+  const still = !before || isCatchingUp || silenceChanged ? began : { ...before, applied }
   // A restarted member first applies its own log again. Only later writes prove that it hears the others.
   const follows = applied !== undefined && applied > still.othersThen
   return {

@@ -2,8 +2,8 @@ import { isBroken, type MachineObservation } from './health.ts'
 import type { RepairHistory } from './history.ts'
 
 /**
- * How long the coordinating master has watched one machine. It adds up the pauses between its own looks, so neither
- * another machine's clock nor a time in a Node matters. A new coordinating master starts at zero.
+ * How long the coordinating master has watched one machine. It adds up the pauses between its own observations, so
+ * neither another machine's clock nor a time in a Node matters. A new coordinating master starts at zero.
  */
 export interface Clock {
   /** Broken for this long, whatever the cause. */
@@ -22,7 +22,7 @@ const recoveredMs = 60_000
 /** After a longer pause the observer itself was suspended, and the others may have been too. */
 const longestPauseMs = 60_000
 
-/** The clocks after another look, `elapsedMs` after the last one. */
+/** The clocks after another observation, `elapsedMs` after the last one. */
 export function advanceClocks(
   clocks: Clocks,
   machines: readonly MachineObservation[],

@@ -10,7 +10,7 @@ import { predecessorsOf, type RepairHistory, replacementsOf } from './history.ts
 /** What the coordinating master finds out once a machine has been broken for a while. */
 export interface Circumstances {
   groups: ReadonlyMap<string, Pick<InstanceGroupSpec['spec'], 'role' | 'size' | 'rawDisks' | 'repair'>>
-  /** Why the API cannot tell the truth about nodes at the moment. */
+  /** Why the API's view of nodes is unreliable at the moment. */
   apiTrouble?: string | undefined
   /** Why no worker can join at the moment. */
   joinTrouble?: string | undefined
@@ -18,9 +18,12 @@ export interface Circumstances {
   operation?: string | undefined
   /** By machine: components that were stopped on purpose. */
   stopped: ReadonlyMap<string, readonly ComponentName[]>
-  /** By machine: what outside of it keeps it from being a ready node, such as a webhook. */
+  /** By machine: an outside cause that keeps it from being a ready node, such as a webhook. */
   obstacles: ReadonlyMap<string, string>
-  /** Machines whose kubelet does not answer while their obstacle is a webhook that is down. They may be its servers. */
+  /**
+   * Machines whose kubelet does not answer while their obstacle is a webhook that is down. They may run that webhook's
+   * pods.
+   */
   silent: ReadonlySet<string>
   /** By machine: what `dataLoss` finds in the cluster's objects. Missing until the workloads process has read them. */
   losses: ReadonlyMap<string, readonly Loss[]>
@@ -44,11 +47,11 @@ export type Verdict = { machine: MachineObservation; problem: string } & (
   | { do: Repair }
   /** The coordinating master never repairs itself. A healthy one takes over. */
   | { do: 'hand-over' }
-  /** Its time runs. */
+  /** Its timeout is counting down. */
   | { do: 'wait'; next: Repair; inMs: number }
-  /** Its time runs, but others come first. */
+  /** Its timeout is counting down, but other machines are repaired first. */
   | { do: 'queue'; reason: string }
-  /** Its time does not run, and begins again when the reason is gone. */
+  /** Its timeout is suspended, and starts over when the reason is gone. */
   | { do: 'leave'; reason: string }
 )
 
@@ -57,37 +60,38 @@ const mostRounds = 3
 const handOverMs = 15_000
 
 /** Decides what happens to each broken machine. docs/repair.md has the rules. */
-export function decideRepairs(seen: Situation): Verdict[] {
-  const verdicts = seen.machines.flatMap((machine): Verdict[] => {
+export function decideRepairs(situation: Situation): Verdict[] {
+  const verdicts = situation.machines.flatMap((machine): Verdict[] => {
     const problem = problemOf(machine)
     if (problem === undefined) return []
-    const reason = whyNever(seen, machine) ?? whyNotNow(seen, machine) ?? whyDataUnknown(seen, machine)
+    const reason =
+      whyNever(situation, machine) ?? whyNotNow(situation, machine) ?? whyDataUnknown(situation, machine)
     if (reason !== undefined) return [{ machine, problem, do: 'leave', reason }]
-    return [{ machine, problem, ...nextStep(seen, machine) }]
+    return [{ machine, problem, ...nextStep(situation, machine) }]
   })
-  const queued = new Set([...beyondLimit(seen, 'master'), ...beyondLimit(seen, 'node')])
+  const queued = new Set([...beyondLimit(situation, 'master'), ...beyondLimit(situation, 'node')])
   return verdicts.map((verdict) => {
     const { machine, problem } = verdict
     if (!queued.has(machine.id) || verdict.do === 'leave' || verdict.do === 'hand-over') return verdict
     const reason =
       machine.role === 'master'
         ? 'masters are repaired one at a time'
-        : `workers are repaired ${limitOf(seen, 'node')} at a time`
+        : `workers are repaired ${limitOf(situation, 'node')} at a time`
     return { machine, problem, do: 'queue', reason }
   })
 }
 
 function nextStep(
-  seen: Situation,
+  situation: Situation,
   machine: MachineObservation,
 ): { do: Repair | 'hand-over' } | { do: 'wait'; next: Repair; inMs: number } {
-  if (machine.id === seen.self && countedMs(seen, machine) >= handOverMs) return { do: 'hand-over' }
-  const next = nextRepair(seen, machine)
-  const inMs = remainingMs(seen, machine)
+  if (machine.id === situation.self && countedMs(situation, machine) >= handOverMs) return { do: 'hand-over' }
+  const next = nextRepair(situation, machine)
+  const inMs = remainingMs(situation, machine)
   return inMs > 0 ? { do: 'wait', next, inMs } : { do: next }
 }
 
-/** A step that the cloud may not have heard of is taken again. */
+/** A step is repeated if the cloud may not have received it. */
 function nextRepair({ history }: Situation, { id }: MachineObservation): Repair {
   const step = history.machines[id]
   return step === 'restarted' || step === 'replacing' ? 'replace' : 'restart'
@@ -96,30 +100,30 @@ function nextRepair({ history }: Situation, { id }: MachineObservation): Repair 
 const countedMs = ({ clocks }: Situation, { id }: MachineObservation): number =>
   clocks.get(id)?.countedMs ?? 0
 
-function remainingMs(seen: Situation, machine: MachineObservation): number {
-  const { groups, history, bootMs } = seen
+function remainingMs(situation: Situation, machine: MachineObservation): number {
+  const { groups, history, bootMs } = situation
   const mayBeBooting = machine.node === 'missing' || history.machines[machine.id] !== undefined
-  const patienceMs = Math.max(repairAfterMs(groups.get(machine.group) ?? {}), mayBeBooting ? bootMs : 0)
-  const backOff = nextRepair(seen, machine) === 'replace' ? 2 ** predecessorsOf(history, machine) : 1
-  return patienceMs * backOff - countedMs(seen, machine)
+  const timeoutMs = Math.max(repairAfterMs(groups.get(machine.group) ?? {}), mayBeBooting ? bootMs : 0)
+  const backOff = nextRepair(situation, machine) === 'replace' ? 2 ** predecessorsOf(history, machine) : 1
+  return timeoutMs * backOff - countedMs(situation, machine)
 }
 
 /** Reasons that may last until an operator acts. Such a machine keeps no other one waiting. */
-function whyNever(seen: Situation, machine: MachineObservation): string | undefined {
-  const group = seen.groups.get(machine.group)
+function whyNever(situation: Situation, machine: MachineObservation): string | undefined {
+  const group = situation.groups.get(machine.group)
   if (!group) return `its group ${machine.group} is not declared`
   if (group.repair?.enabled === false) return `repairs are turned off in group ${machine.group}`
-  const stopped = seen.stopped.get(machine.id) ?? []
+  const stopped = situation.stopped.get(machine.id) ?? []
   if (isOnPurpose(machine, stopped)) return `an operator stopped ${stopped.join(', ')}`
-  if (nextRepair(seen, machine) === 'restart') return undefined
-  const lost = lostWith(seen, machine).filter(({ kind }) => kind !== 'unknown')
+  if (nextRepair(situation, machine) === 'restart') return undefined
+  const lost = lostWith(situation, machine).filter(({ kind }) => kind !== 'unknown')
   if (lost.some(({ kind }) => kind === 'protected'))
     return `a restart did not help, and group ${machine.group} allows no replacement`
   if (lost.length > 0) return `a restart did not help, and a replacement would delete ${describeLoss(lost)}`
-  const outage = whyOutage(machine, expectedNodes(seen), (one) => isDown(seen, one))
-  if (outage) return whyNotNow(seen, machine) ?? `${outage}, so it is not replaced`
-  const rounds = replacementsOf(seen.history, machine.group)?.rounds ?? 0
-  if (rounds < mostRounds || seen.history.machines[machine.id] === 'replacing') return undefined
+  const outage = whyOutage(machine, expectedNodes(situation), (one) => isDown(situation, one))
+  if (outage) return whyNotNow(situation, machine) ?? `${outage}, so it is not replaced`
+  const rounds = replacementsOf(situation.history, machine.group)?.rounds ?? 0
+  if (rounds < mostRounds || situation.history.machines[machine.id] === 'replacing') return undefined
   return `${mostRounds} replacements in a row did not help its group; find the cause, then run \`holdfast delete instance\``
 }
 
@@ -135,33 +139,33 @@ function lostWith({ groups, losses }: Situation, machine: MachineObservation): L
 }
 
 /** Such a machine keeps its place in the queue, because the answer usually comes within seconds. */
-function whyDataUnknown(seen: Situation, machine: MachineObservation): string | undefined {
-  const lost = nextRepair(seen, machine) === 'replace' ? lostWith(seen, machine) : []
+function whyDataUnknown(situation: Situation, machine: MachineObservation): string | undefined {
+  const lost = nextRepair(situation, machine) === 'replace' ? lostWith(situation, machine) : []
   return lost.length > 0 ? `a replacement would delete ${describeLoss(lost)}` : undefined
 }
 
 /** Reasons to think that the machine is not the cause, or that the cluster cannot spare it. */
-function whyNotNow(seen: Situation, machine: MachineObservation): string | undefined {
+function whyNotNow(situation: Situation, machine: MachineObservation): string | undefined {
   if (machine.state !== 'running') return 'the cloud is starting or stopping it'
-  const masters = ofRole(seen, 'master')
+  const masters = ofRole(situation, 'master')
   if (machine.role === 'master' && masters.length === 1) return 'it is the only master'
-  const outside = seen.operation ?? seen.apiTrouble
+  const outside = situation.operation ?? situation.apiTrouble
   if (outside !== undefined) return outside
   // Such a webhook makes all nodes flap, and keeps its own pod from moving. Only a restart brings it back.
-  if (maybeServesWebhook(seen, machine))
-    return machine.role === 'master' ? whyNoQuorum(seen, machine) : undefined
-  if (seen.obstacles.has(machine.id)) return seen.obstacles.get(machine.id)
+  if (maybeServesWebhook(situation, machine))
+    return machine.role === 'master' ? whyNoQuorum(situation, machine) : undefined
+  if (situation.obstacles.has(machine.id)) return situation.obstacles.get(machine.id)
   if (masters.every(isBroken)) return 'no master is healthy, so the control plane is the likely cause'
-  if (machine.role === 'master') return whyNoQuorum(seen, machine)
+  if (machine.role === 'master') return whyNoQuorum(situation, machine)
   // A restart needs no join, and may bring back the webhook that prevents them.
-  const needsJoin = machine.node === 'missing' || nextRepair(seen, machine) === 'replace'
-  return whySharedCause(seen) ?? (needsJoin ? seen.joinTrouble : undefined)
+  const needsJoin = machine.node === 'missing' || nextRepair(situation, machine) === 'replace'
+  return whySharedCause(situation) ?? (needsJoin ? situation.joinTrouble : undefined)
 }
 
-const maybeServesWebhook = (seen: Situation, machine: MachineObservation): boolean =>
-  seen.silent.has(machine.id) &&
-  nextRepair(seen, machine) === 'restart' &&
-  !areMost(seen.silent.size, ofRole(seen, machine.role).length)
+const maybeServesWebhook = (situation: Situation, machine: MachineObservation): boolean =>
+  situation.silent.has(machine.id) &&
+  nextRepair(situation, machine) === 'restart' &&
+  !areMost(situation.silent.size, ofRole(situation, machine.role).length)
 
 /** More than two thirds, and at least two. */
 const areMost = (some: number, all: number): boolean => some >= 2 && 3 * some > 2 * all
@@ -177,13 +181,13 @@ function whyNoQuorum({ etcd }: Situation, { id }: MachineObservation): string | 
 const expectedNodes = ({ machines, stopped }: Situation): MachineObservation[] =>
   machines.filter((one) => one.state === 'running' && !isOnPurpose(one, stopped.get(one.id) ?? []))
 
-/** Nodes that flap are seldom down in the same look. */
+/** Nodes that flap are seldom down in the same observation. */
 const isDown = ({ clocks }: Situation, machine: MachineObservation): boolean =>
   isNodeDown(machine) || (clocks.get(machine.id)?.brokenMs ?? 0) > 0
 
-function whySharedCause(seen: Situation): string | undefined {
-  const workers = expectedNodes(seen).filter(({ role }) => role === 'node')
-  const down = workers.filter((one) => isDown(seen, one)).length
+function whySharedCause(situation: Situation): string | undefined {
+  const workers = expectedNodes(situation).filter(({ role }) => role === 'node')
+  const down = workers.filter((one) => isDown(situation, one)).length
   if (!areMost(down, workers.length)) return undefined
   return `${down} of ${workers.length} workers are down at once, so the network or the API is the likely cause`
 }
@@ -192,9 +196,9 @@ const ofRole = ({ machines }: Situation, role: Role): MachineObservation[] =>
   machines.filter((machine) => machine.role === role)
 
 /** With one or two workers, a third would be none. */
-function limitOf(seen: Situation, role: Role): number {
+function limitOf(situation: Situation, role: Role): number {
   if (role === 'master') return 1
-  const existing = ofRole(seen, role).filter(({ id }) => seen.history.machines[id] !== 'replacing')
+  const existing = ofRole(situation, role).filter(({ id }) => situation.history.machines[id] !== 'replacing')
   return Math.max(1, Math.floor(existing.length / 3))
 }
 
@@ -202,8 +206,8 @@ function limitOf(seen: Situation, role: Role): number {
  * Broken machines form a queue, and only its head is repaired. A repair keeps its place until the machine or its
  * successor is healthy, also while that successor does not exist yet.
  */
-function beyondLimit(seen: Situation, role: Role): string[] {
-  const { history } = seen
+function beyondLimit(situation: Situation, role: Role): string[] {
+  const { history } = situation
   const rank = (machine: MachineObservation): number => {
     const step = history.machines[machine.id]
     if (step !== undefined) return step === 'replacing' ? -1 : 0
@@ -211,28 +215,28 @@ function beyondLimit(seen: Situation, role: Role): string[] {
     return isJoining || predecessorsOf(history, machine) > 0 ? 1 : 2
   }
   const hasPlace = (machine: MachineObservation): boolean => {
-    // It may look healthy until the cloud gets round to it.
+    // It may look healthy until the cloud terminates it.
     if (role === 'master' && history.machines[machine.id] === 'replacing') return true
-    if (!isBroken(machine) || whyNever(seen, machine) !== undefined) return false
+    if (!isBroken(machine) || whyNever(situation, machine) !== undefined) return false
     // A master that the quorum needs must not keep out the one that it waits for.
-    if (role === 'master' && whyNoQuorum(seen, machine) !== undefined) return false
-    return rank(machine) < 2 || whyNotNow(seen, machine) === undefined
+    if (role === 'master' && whyNoQuorum(situation, machine) !== undefined) return false
+    return rank(machine) < 2 || whyNotNow(situation, machine) === undefined
   }
-  const queue = ofRole(seen, role)
+  const queue = ofRole(situation, role)
     .filter(hasPlace)
-    .map((machine) => ({ id: machine.id, rank: rank(machine), inMs: remainingMs(seen, machine) }))
+    .map((machine) => ({ id: machine.id, rank: rank(machine), inMs: remainingMs(situation, machine) }))
     .sort((one, other) => one.rank - other.rank || one.inMs - other.inMs || (one.id < other.id ? -1 : 1))
-  return queue.slice(Math.max(0, limitOf(seen, role) - missingOf(seen, role))).map(({ id }) => id)
+  return queue.slice(Math.max(0, limitOf(situation, role) - missingOf(situation, role))).map(({ id }) => id)
 }
 
 /** Machines that are gone, and whose successors the cloud has yet to start. Declarations may not be applied yet. */
-function missingOf(seen: Situation, role: Role): number {
-  if (role === 'master') return Math.max(0, seen.etcd.main.voters - ofRole(seen, role).length)
-  return [...seen.groups]
+function missingOf(situation: Situation, role: Role): number {
+  if (role === 'master') return Math.max(0, situation.etcd.main.voters - ofRole(situation, role).length)
+  return [...situation.groups]
     .filter(([, group]) => group.role === role)
     .map(([name, { size }]) => {
-      const had = Math.min(size, replacementsOf(seen.history, name)?.before.length ?? 0)
-      return Math.max(0, had - seen.machines.filter(({ group }) => group === name).length)
+      const had = Math.min(size, replacementsOf(situation.history, name)?.before.length ?? 0)
+      return Math.max(0, had - situation.machines.filter(({ group }) => group === name).length)
     })
     .reduce((sum, count) => sum + count, 0)
 }

@@ -5,7 +5,10 @@ import { isBroken, type MachineObservation } from './health.ts'
  * no times, because clocks differ.
  */
 export interface RepairHistory {
-  /** The last step, by machine. Each is recorded before it is taken; `restarted` follows once the cloud has agreed. */
+  /**
+   * The last step, by machine. Each is recorded before it is taken; `restarted` follows once the cloud has accepted the
+   * request.
+   */
   machines: Record<string, RepairStep>
   /** Groups whose new machines have not proven themselves yet. */
   groups: Record<string, Replacements>

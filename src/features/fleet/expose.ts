@@ -1,6 +1,6 @@
 import type { Problem } from '../../base/errors.ts'
 import { error } from '../../base/problems.ts'
-import { valueAt } from '../../spec/schema-problems.ts'
+import { valueAt } from '../../spec/value-at.ts'
 import { type Fields, isService, type Manifest, namespaceOf, objectId } from './manifest.ts'
 import type { Exposed } from './records.ts'
 import type { DoorKind } from './traits.ts'

@@ -1,7 +1,7 @@
 import type { Problem } from '../../base/errors.ts'
 import { error } from '../../base/problems.ts'
 import { isObject } from '../../base/shape.ts'
-import { valueAt } from '../../spec/schema-problems.ts'
+import { valueAt } from '../../spec/value-at.ts'
 import type { Path, YamlDocument } from '../../spec/yaml-source.ts'
 
 /** Ansible's inventories: https://docs.ansible.com/ansible/latest/inventory_guide/intro_inventory.html */

@@ -2,7 +2,7 @@ import type { Problem } from '../../base/errors.ts'
 import { error, warning } from '../../base/problems.ts'
 import { isObject } from '../../base/shape.ts'
 import type { ImportContext } from '../../spec/parse.ts'
-import { valueAt } from '../../spec/schema-problems.ts'
+import { valueAt } from '../../spec/value-at.ts'
 import type { Path, Position, YamlDocument } from '../../spec/yaml-source.ts'
 
 /** Reads the documents of other tools, and keeps track of the fields that a translation has not used. */

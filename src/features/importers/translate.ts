@@ -1,5 +1,5 @@
 import type { Importer, Translation } from '../../spec/parse.ts'
-import { valueAt } from '../../spec/schema-problems.ts'
+import { valueAt } from '../../spec/value-at.ts'
 import type { YamlDocument } from '../../spec/yaml-source.ts'
 import { readIniInventory } from './ansible-ini.ts'
 import type { TranslateOptions } from './fields.ts'

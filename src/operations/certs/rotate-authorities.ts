@@ -183,5 +183,5 @@ function missingOn(
   if (old) return `${old[0]} is not renewed yet`
   // Clients that only trust an earlier authority need the cross-signed certificates.
   const [, ...crossSigned] = certificatesIn('pki/apiserver.crt')
-  return crossSigned.join('') === ca.bridgesPem ? undefined : 'pki/apiserver.crt lacks certificates'
+  return crossSigned.join('') === ca.crossSignedPem ? undefined : 'pki/apiserver.crt lacks certificates'
 }

@@ -102,7 +102,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
     return
   }
   const health = at.lastHealth?.()
-  const { fault, isDown } = health?.machines.find(({ id }) => id === step.machine) ?? {}
+  const { problem, isDown } = health?.machines.find(({ id }) => id === step.machine) ?? {}
   const obstacle = health && whyNoDrain(health)
   if (obstacle === undefined) await drain(at, step.machine, progress)
   else if (!at.drain?.cloudOnly)
@@ -113,7 +113,7 @@ async function replaceMachine(at: Subject, step: NodeStep, progress: Progress): 
     if (!isDown)
       await withEtcdMembers(at.cluster, (etcd) => etcd.moveLeaders(step.machine)).catch((error: unknown) => {
         // If a broken leader cannot hand over, the others elect a new one.
-        if (fault === undefined) throw error
+        if (problem === undefined) throw error
       })
   }
   progress('its machine shuts down')

@@ -2,20 +2,19 @@ import { HoldfastError, InvalidInputError, type Problem } from '../../base/error
 import { fixedFieldProblems, secondNetworkProblems } from '../../core/plan/fixed-fields.ts'
 import { upgradeProblems } from '../../core/plan/versions.ts'
 import { changedUuidProblems } from '../../spec/aws.ts'
-import { kubeProxyChangeProblems } from '../../spec/charts/kube-proxy-change.ts'
+import { kubeProxyChangeProblems } from '../../spec/charts/validate.ts'
 import { assignSeats } from '../../spec/defaults.ts'
 import { diffDeclarations } from '../../spec/difference.ts'
 import { namesOf, type Source } from '../../spec/input.ts'
 import { located, unfitDocuments } from '../../spec/load.ts'
 import { declaredGroups, hostGroups } from '../../spec/master-groups.ts'
-import type { ParseOptions } from '../../spec/parse.ts'
-import { parseDocuments } from '../../spec/parse.ts'
+import { type ParseOptions, parseDocuments } from '../../spec/parse.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../spec/types.ts'
 import { sortProblems, validateDeclaration } from '../../spec/validate.ts'
 import { writeCluster, writeGroup } from '../../spec/write.ts'
 import {
-  anotherName,
   type Declared,
+  nameMismatch,
   nameStays,
   readDeclared,
   refuseUnfinishedDeletion,
@@ -175,7 +174,7 @@ function clusterOf(
       [],
       'Keep one of them. Nothing was changed.',
     )
-  if (cluster !== undefined && cluster !== only) throw anotherName(file, only, cluster, edited)
+  if (cluster !== undefined && cluster !== only) throw nameMismatch(file, only, cluster, edited)
   return only
 }
 

@@ -41,7 +41,7 @@ export async function tryControllers(
   health: Health,
 ): Promise<{ machine: string; reason: string } | undefined> {
   const working = health.machines
-    .filter(({ fault, isStopped }) => fault === undefined && !isStopped)
+    .filter(({ problem, isStopped }) => problem === undefined && !isStopped)
     .map(({ id }) => id)
   const all = byControllers(await context.inventory())
   const [former, next] = [all.former, all.next].map((some) => some.filter(({ id }) => working.includes(id)))

@@ -1,8 +1,8 @@
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import { parseIpv4 } from '../cidr.ts'
 import { isNetworkPreset, type NetworkPreset } from '../networking.ts'
-import { valueAt } from '../schema-problems.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../types.ts'
+import { valueAt } from '../value-at.ts'
 import type { Chart, ChartSpec, Values } from './types.ts'
 
 /** Where machines reach the API without a Service. */

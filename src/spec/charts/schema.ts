@@ -1,17 +1,10 @@
 import { z } from 'zod'
 import { DNS_LABEL } from '../names.ts'
 import { duration, text } from '../schema-fields.ts'
-import { secretRemedy } from '../settings/schema.ts'
+import { fromEnv, fromFile, secretRemedy } from '../settings/schema.ts'
 import { defaultChartTimeout } from './types.ts'
 
-const reference = (error: string) =>
-  z.union(
-    [
-      z.strictObject({ fromFile: z.string().min(1) }),
-      z.strictObject({ fromEnv: z.string().regex(/^[A-Za-z_]\w*$/) }),
-    ],
-    { error },
-  )
+const reference = (error: string) => z.union([fromFile, fromEnv], { error })
 
 const references = 'settings.md#secrets-and-files'
 

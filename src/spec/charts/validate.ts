@@ -2,11 +2,12 @@ import type { Problem } from '../../base/errors.ts'
 import { blocker, error, warning } from '../../base/problems.ts'
 import { definitionOf } from '../../clouds/registry.ts'
 import { labelError } from '../names.ts'
+import { andList } from '../nearest.ts'
 import { isNetworkPreset } from '../networking.ts'
 import { durationMs } from '../repair.ts'
-import { valueAt } from '../schema-problems.ts'
 import { isReference } from '../settings/references.ts'
-import type { Declaration } from '../types.ts'
+import type { ClusterSpec, Declaration } from '../types.ts'
+import { valueAt } from '../value-at.ts'
 import {
   cephNodes,
   chartsOf,
@@ -31,16 +32,16 @@ const wholeFile: FieldError = [
 
 export function chartProblems(declaration: Declaration): Problem[] {
   const presets = presetCharts(declaration)
-  const seen = new Set<string>()
+  const declared = new Set<string>()
   const own = (declaration.cluster.spec.charts ?? []).flatMap((chart, index) => {
     const preset = presets.find(({ name }) => name === chart.name)
     const id = releaseId({ ...chart, namespace: preset?.namespace ?? chart.namespace ?? 'default' })
-    const twice: FieldError[] = seen.has(id)
+    const twice: FieldError[] = declared.has(id)
       ? [['name', `${id} is declared twice`, 'Rename or remove one.']]
       : []
-    seen.add(id)
+    declared.add(id)
     const repository = chart.repository ?? (chart.folder === undefined ? preset?.repository : undefined)
-    const faults = [
+    const errors = [
       ...twice,
       ...nameErrors(chart, preset),
       ...(repository === undefined
@@ -49,7 +50,7 @@ export function chartProblems(declaration: Declaration): Problem[] {
       ...timeoutErrors(chart),
       ...(isReference(chart.values) ? [wholeFile] : []),
     ]
-    return faults.map(([field, ...words]) => error(`cluster.spec.charts[${index}].${field}`, ...words))
+    return errors.map(([field, ...words]) => error(`cluster.spec.charts[${index}].${field}`, ...words))
   })
   return [
     ...own,
@@ -100,7 +101,7 @@ function repositoryErrors(spec: ChartSpec, repository: string): FieldError[] {
   const { name, chart, version, folder, username, password, plainHttp } = spec
   if (folder !== undefined) return [['folder', `${name} has both a repository and a folder`, 'Remove one.']]
   const url = /^(https?|oci):\/\/[^\s/]\S*$/.test(repository) ? URL.parse(repository) : null
-  const faults: (FieldError | false)[] = [
+  const errors: (FieldError | false)[] = [
     // Neither message repeats the address, which may contain a password.
     !url && ['repository', 'the repository is not a URL', 'Write https://HOST/PATH or oci://HOST/PATH.'],
     Boolean(url?.username || url?.password) && [
@@ -127,7 +128,7 @@ function repositoryErrors(spec: ChartSpec, repository: string): FieldError[] {
     plainHttp === true &&
       url?.protocol !== 'oci:' && ['plainHttp', 'plainHttp is for oci:// only', 'Remove this field.'],
   ]
-  return faults.filter((fault) => fault !== false)
+  return errors.filter((found) => found !== false)
 }
 
 function timeoutErrors({ timeout }: ChartSpec): FieldError[] {
@@ -167,4 +168,37 @@ function rookSizeProblems(declaration: Declaration): Problem[] {
         'Set a `machineType` such as m6i.xlarge, or lower cephClusterSpec.resources in the values.',
       ),
     )
+}
+
+/** The values that turn on a pod network's replacement, and let it reach the API without a Service. */
+const neededValues: Partial<Record<string, readonly { path: string; is?: string }[]>> = {
+  cilium: [
+    { path: 'kubeProxyReplacement', is: 'true' },
+    { path: 'k8sServiceHost' },
+    { path: 'k8sServicePort' },
+  ],
+  calico: [
+    { path: 'installation.calicoNetwork.linuxDataplane', is: 'BPF' },
+    { path: 'kubernetesServiceEndpoint.host' },
+  ],
+}
+
+/** Agents remove kube-proxy within a minute of the edit, but a chart changes only with the next update. Pure. */
+export function kubeProxyChangeProblems({ spec: from }: ClusterSpec, { spec: to }: ClusterSpec): Problem[] {
+  const { kind } = from.networking
+  if (from.addons.kubeProxy === false || to.addons.kubeProxy !== false) return []
+  const own = from.charts?.find((chart) => chart.name === kind)
+  const missing = (neededValues[kind] ?? []).flatMap(({ path, is }) => {
+    const value = valueAt(own?.values, path.split('.'))
+    if (is === undefined) return value ? [] : path
+    return String(value) === is ? [] : `${path}: ${is}`
+  })
+  if (missing.length === 0) return []
+  return [
+    error(
+      'cluster.spec.addons.kubeProxy',
+      `kube-proxy would be removed before ${kind} replaces it`,
+      `First set ${andList(missing)} in \`values\` of the chart ${kind}, and run \`holdfast update cluster --yes\`.`,
+    ),
+  ]
 }

@@ -82,7 +82,7 @@ export type Fingerprint = Record<string, string>
 
 /**
  * User data has this in place of the settings, which may be large. It covers the versions of references and not their
- * texts, so it tells nothing about a secret. Undefined if the group has no settings.
+ * texts, so it reveals nothing about a secret. Undefined if the group has no settings.
  */
 export function fingerprintOf(
   { cluster, inputVersions = {} }: Omit<Declaration, 'groups'>,

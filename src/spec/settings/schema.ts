@@ -2,8 +2,8 @@ import { z } from 'zod'
 import { list, text } from '../schema-fields.ts'
 import { PATH_TYPES } from './types.ts'
 
-const fromFile = z.strictObject({ fromFile: z.string().min(1) })
-const fromEnv = z.strictObject({ fromEnv: z.string().regex(/^[A-Za-z_]\w*$/) })
+export const fromFile = z.strictObject({ fromFile: z.string().min(1) })
+export const fromEnv = z.strictObject({ fromEnv: z.string().regex(/^[A-Za-z_]\w*$/) })
 
 const content = (description: string) =>
   z

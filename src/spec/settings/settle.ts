@@ -9,7 +9,7 @@ const asText = (value: unknown): unknown =>
   typeof value === 'boolean' || Number.isSafeInteger(value) ? String(value) : value
 
 /** kubeadm had a map until v1beta3, and has a list since. */
-function settleArgs(holder: unknown, field: string): void {
+function normalizeArgs(holder: unknown, field: string): void {
   if (!isObject(holder)) return
   const given = holder[field]
   const listed = isObject(given) ? Object.entries(given).map(([name, value]) => ({ name, value })) : given
@@ -23,14 +23,14 @@ function settleArgs(holder: unknown, field: string): void {
 }
 
 /**
- * Brings the usual ways to write settings into the one that the schema knows. Changes `spec`.
+ * Converts the usual spellings of settings to the one that the schema accepts. Changes `spec`.
  * @param file has the declaration. Relative paths begin in its folder.
  */
-export function settleSettings(spec: unknown, file: string): void {
+export function normalizeSettings(spec: unknown, file: string): void {
   if (!isObject(spec)) return
   for (const component of [...COMPONENT_FIELDS, 'etcd'])
-    for (const field of ['extraArgs', 'extraEnvs']) settleArgs(spec[component], field)
-  settleArgs(spec, 'kubeletExtraArgs')
+    for (const field of ['extraArgs', 'extraEnvs']) normalizeArgs(spec[component], field)
+  normalizeArgs(spec, 'kubeletExtraArgs')
   if (isObject(spec.sysctls))
     spec.sysctls = Object.fromEntries(
       Object.entries(spec.sysctls).map(([name, value]) => [name, asText(value)]),

@@ -6,7 +6,8 @@ import { type Path, pathText } from '../yaml-source.ts'
 import { isReference } from './references.ts'
 import type { ClusterSettings, Content, Login, Oidc, Registry } from './types.ts'
 
-const at = (path: Path, message: string, remedy: string): Problem => error(pathText(path), message, remedy)
+export const at = (path: Path, message: string, remedy: string): Problem =>
+  error(pathText(path), message, remedy)
 
 /** Checks the settings for logins, the audit log, registries, CAs and the proxy. Pure. */
 export function accessProblems(settings: ClusterSettings, root: Path): Problem[] {
@@ -127,8 +128,8 @@ function oidcProblems(oidc: Oidc, path: Path): Problem[] {
 export const caRemedy = 'Give the certificate of the CA in PEM, from BEGIN CERTIFICATE to END CERTIFICATE.'
 
 function caProblems(content: Content, path: Path): Problem[] {
-  const fault = typeof content === 'string' ? certificatesError(content) : undefined
-  return fault ? [at(path, fault, caRemedy)] : []
+  const wrong = typeof content === 'string' ? certificatesError(content) : undefined
+  return wrong ? [at(path, wrong, caRemedy)] : []
 }
 
 export function certificatesError(text: string): string | undefined {

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import type { Problem } from '../../base/errors.ts'
-import { blocker, error, warning } from '../../base/problems.ts'
+import { blocker, warning } from '../../base/problems.ts'
 import { isObject } from '../../base/shape.ts'
 import { runsOnThisHost } from '../../clouds/registry.ts'
 import { isPlugin } from '../networking.ts'
@@ -9,11 +9,10 @@ import type { ClusterSpec, Declaration } from '../types.ts'
 import { type Path, pathText } from '../yaml-source.ts'
 import { type Reserved, reservedFields, reservedFlags, reservedPaths, whyReserved } from './reserved.ts'
 import { type Arg, COMPONENT_FIELDS, type ComponentSettings, type NodeSettings } from './types.ts'
-import { accessProblems } from './validate-access.ts'
+import { accessProblems, at } from './validate-access.ts'
 
 type Spec = ClusterSpec['spec']
 
-const at = (path: Path, message: string, remedy: string): Problem => error(pathText(path), message, remedy)
 const hasControl = (text: string): boolean => /\p{Cc}/u.test(text)
 const isPlainPath = (path: string): boolean =>
   /^\/.*[^/]$/.test(path) && posix.normalize(path) === path && !hasControl(path)
@@ -197,7 +196,7 @@ function nodeProblems(settings: NodeSettings, cluster: Spec, root: Path): Proble
           )
         : [],
     ),
-    // It becomes a flag too.
+    // `kubeReserved` is also passed as a flag.
     ...Object.entries(isObject(kubelet?.kubeReserved) ? kubelet.kubeReserved : {})
       .filter(([name, amount]) => !/^[\w./-]+=[\w.+-]+$/.test(`${name}=${amount}`))
       .map(() =>

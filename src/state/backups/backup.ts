@@ -30,17 +30,17 @@ export interface Backup {
   /** The etcd that the snapshot needs. During an upgrade, it is older than the member's. */
   storageVersion?: string
   kubernetesVersion: string
-  /** The names of the keys that its Secrets may need. Older backups do not say. */
+  /** The names of the keys that its Secrets may need. Older backups do not record them. */
   secretsKeys?: string[]
   /** Taken on request, so it is never removed automatically. */
   manual: boolean
-  /** What the cluster declared. That of its newest backup counts, also after the cluster is gone. */
+  /** The retention that the cluster declared. The newest backup's applies, even after the cluster is deleted. */
   retention?: Retention | undefined
   /** The stored snapshot. Missing in version 1, whose snapshots are not encrypted. */
   encrypted?: Encrypted
-  /** The destination that has a copy. Only lists say this. */
+  /** The destination that has a copy. Set only in lists. */
   copiedTo?: string
-  /** The master whose disk has it, if this computer has no copy. Only lists say this. */
+  /** The master whose disk has it, if this computer has no copy. Set only in lists. */
   onMaster?: string
 }
 

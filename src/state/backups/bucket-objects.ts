@@ -22,7 +22,7 @@ export interface StoredObject {
 /** The objects in a folder of a bucket. Every error is `backups-unavailable` or `backups-full`. */
 export interface BucketObjects {
   readonly location: string
-  /** @param after a name; the list begins behind it */
+  /** @param after a name; the list begins after it */
   list(start: string, after?: string): Promise<StoredObject[]>
   /** Undefined if there is no such object. */
   text(name: string): Promise<string | undefined>

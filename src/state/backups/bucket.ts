@@ -30,9 +30,12 @@ import {
 } from './store.ts'
 
 const requestsAtOnce = 32
-/** Of each etcd, for a caller who needs the recent ones. With the default retention, there are about 40. */
+/**
+ * How many backups of each etcd are read for a caller that needs only recent ones. With the default retention, there
+ * are about 40.
+ */
 const mostRead = 100
-/** By one call of `prune`. Masters take at most 24 backups an hour. */
+/** How many backups one call of `prune` removes at most. Masters take at most 24 backups an hour. */
 const mostRemoved = 200
 
 /** Where a cluster's backups are in the state store's bucket. The store itself uses no names that begin with a dot. */
@@ -108,7 +111,7 @@ export function backupsInBucket(objects: BucketObjects, scratch: string): Backup
     }
   }
 
-  /** What names suggest. Only the newest record of each series is read, for its retention. */
+  /** Infers the backups from their names. Only the newest record of each series is read, for its retention. */
   async function byName(
     cluster: string,
     listed: readonly StoredObject[],
@@ -123,8 +126,9 @@ export function backupsInBucket(objects: BucketObjects, scratch: string): Backup
   }
 
   /**
-   * Each record costs a request, and months of backups may have piled up. So their names choose some that have probably
-   * expired, and those that make them expire. A backup that expires among these also expires among all.
+   * Each record costs a request, and months of backups may have piled up. So only those are read whose names suggest
+   * that they have expired, and the newer ones that make them expire. A backup that expires among these also expires
+   * among all.
    */
   async function worthReading(cluster: string, listed: readonly StoredObject[]): Promise<Backup[]> {
     const named = await byName(cluster, listed)

@@ -17,7 +17,9 @@ import type { BackupStore } from './store.ts'
 
 type AccessKey = Pick<Credentials, 'accessKeyId' | 'secretAccessKey'>
 
-/** Where backups are copied. `update cluster` records it once it has tried it; until then the declaration does not count. */
+/**
+ * Where backups are copied. `update cluster` records it after testing it; until then the declared one has no effect.
+ */
 export interface Destination extends DestinationSpec {
   /** Without it, machines use their role, and operators their own credentials. */
   accessKey?: AccessKey | undefined

@@ -1,10 +1,10 @@
-import { constants, copyFile, link, readdir, rm, stat } from 'node:fs/promises'
+import { constants, copyFile, link, rm, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { HoldfastError, isErrno } from '../../base/errors.ts'
 import { sha256OfFile } from '../../base/exec/local.ts'
 import { parseJson } from '../../base/format.ts'
 import { isObject } from '../../base/shape.ts'
-import { makeFolder, readIfThere, syncPath, writeDurably } from '../../base/system/files.ts'
+import { listIfThere, makeFolder, readIfThere, syncPath, writeDurably } from '../../base/system/files.ts'
 import type { Home } from '../../base/system/home.ts'
 import {
   type Backup,
@@ -99,9 +99,9 @@ async function linkOrCopy(from: string, to: string): Promise<void> {
   })
 }
 
-/** What a process left that was killed while it added a backup. */
+/** Removes the files of a process that was killed while adding a backup. */
 async function removeAbandoned(folder: string): Promise<void> {
-  const names = await entries(folder)
+  const names = await listIfThere(folder)
   for (const name of names) {
     const [, id] = /^((?:main|events)-\d{8}t\d{6}z)\.(db|state)\.age$/.exec(name) ?? []
     if (!id || names.includes(`${id}.json`)) continue
@@ -120,7 +120,7 @@ export async function findBackups(
   depth = levels,
 ): Promise<FoundBackup[]> {
   const found: FoundBackup[] = []
-  for (const name of await entries(folder)) {
+  for (const name of await listIfThere(folder)) {
     const path = join(folder, name)
     if (name.endsWith('.json')) {
       const record = parseJson((await readIfThere(path).catch(() => undefined)) ?? '')
@@ -161,13 +161,4 @@ async function verify(backup: Backup, file: string): Promise<void> {
     throw error
   })
   refuseDamagedFile(backup, found, file)
-}
-
-async function entries(folder: string): Promise<string[]> {
-  try {
-    return (await readdir(folder)).sort()
-  } catch (error) {
-    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return []
-    throw error
-  }
 }

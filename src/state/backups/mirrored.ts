@@ -4,8 +4,9 @@ import { type Backup, byAge } from './backup.ts'
 import type { BackupStore } from './store.ts'
 
 /**
- * A cluster's own backups and their copies at its destination, as one store. Reading goes on without the destination.
- * @param onUnreadable is told once if the destination cannot be listed
+ * A cluster's own backups and their copies at its destination, as one store. Reads still work if the destination is
+ * down.
+ * @param onUnreadable is called once if the destination cannot be listed
  */
 export function mirrored(
   own: BackupStore,
@@ -26,7 +27,7 @@ export function mirrored(
     }
   }
 
-  /** If the copy does not help either, the first error counts. */
+  /** If the copy fails too, the first error is thrown. */
   const orCopy = <T>(attempt: Promise<T>, fromCopy: () => Promise<T>, hasBegun = () => false): Promise<T> =>
     attempt.catch((error: unknown) => {
       if (hasBegun() || !(error instanceof HoldfastError && error.code === 'backup-damaged')) throw error
@@ -43,7 +44,7 @@ export function mirrored(
       )
     },
     async add(backup, file, state) {
-      // A command that fails leaves nothing. An automatic backup is worth keeping without its copy.
+      // A manual backup that fails must leave nothing behind. An automatic backup is worth keeping without its copy.
       for (const store of backup.manual ? [destination, own] : [own, destination])
         await store.add(backup, file, state)
     },

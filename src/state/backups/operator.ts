@@ -38,7 +38,7 @@ export async function withCopies(
   )
 }
 
-/** For lists that go on without the backups of a newer release. Names each of them once. */
+/** For lists that skip the backups of a newer release. Names each of them once. */
 export function warnOfNewer({ report }: { report: Report }): OnNewer {
   const named = new Set<string>()
   return ({ id, error }) => {

@@ -44,7 +44,7 @@ export const sealState = (
   records: ClusterState,
   backup: Backup,
   publicPems: readonly string[],
-): Promise<string> => encryptText(publicPems, copyFormat.write({ backup: wordsAbout(backup), records }))
+): Promise<string> => encryptText(publicPems, copyFormat.write({ backup: associatedData(backup), records }))
 
 /** @throws HoldfastError `backup-key-wrong`, `backup-damaged`, `format-too-new` */
 export async function unsealState(sealed: string, backup: Backup, privatePem: string): Promise<ClusterState> {
@@ -73,12 +73,12 @@ async function openWithAge(sealed: string, backup: Backup, privatePem: string): 
   const opened = await decryptText(privatePem, sealed)
   if (typeof opened === 'string') return opened
   const copy = copyFormat.tryParse(opened.text, `Backup ${backup.id}`)
-  return copy?.backup === wordsAbout(backup) ? copy.records : 'damaged'
+  return copy?.backup === associatedData(backup) ? copy.records : 'damaged'
 }
 
 function openVersion1(sealed: string, backup: Backup, privatePem: string): Opened {
   refuseNewerSeal(sealed, `Backup ${backup.id}`)
-  const opened = unseal(privatePem, sealed, wordsAbout(backup))
+  const opened = unseal(privatePem, sealed, associatedData(backup))
   return typeof opened === 'string'
     ? opened
     : checked(mapOf(string), parseJson(opened.text), `${backup.id}.state`)
@@ -95,4 +95,5 @@ export async function removableBackups(
   return removable
 }
 
-const wordsAbout = ({ cluster, uuid, id, sha256 }: Backup): string => [cluster, uuid, id, sha256].join('\n')
+const associatedData = ({ cluster, uuid, id, sha256 }: Backup): string =>
+  [cluster, uuid, id, sha256].join('\n')

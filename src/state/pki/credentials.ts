@@ -68,7 +68,10 @@ export async function operatorCredentials(
   return made
 }
 
-/** The last one again while more than half of its time is left, so that a repeated command changes no file. */
+/**
+ * Returns the previous certificate while more than half of its time is left, so that a repeated command changes no
+ * file.
+ */
 export async function exportedPair(
   { home, store }: Operator,
   cluster: string,

@@ -4,19 +4,19 @@ import { type AuthorityName, keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
 import { type CertificatePair, certificatesIn, createAuthority, crossSign } from './certificates.ts'
 
-/** A certificate authority, and whom else its cluster trusts at the moment. */
+/** A certificate authority, and the other authorities that its cluster trusts at the moment. */
 export interface Authority extends CertificatePair {
   /** Every certificate that is accepted. The first one belongs to the key. */
   trustedPem: string
   /**
-   * Certificates for this authority by other ones. With them, apiservers convince clients that only know an authority
-   * from before a rotation, such as pods that started earlier.
+   * This authority, cross-signed by earlier ones. Apiservers send these certificates for clients that only know an
+   * authority from before a rotation, such as pods that started earlier.
    */
-  bridgesPem: string
+  crossSignedPem: string
 }
 
 /**
- * New authorities replace the old ones in stages, so that everybody accepts everybody at any time:
+ * New authorities replace the old ones in stages, so that all components accept each other at all times:
  *
  * - `trust`: new certificates still come from the old authorities, but the new ones are accepted as well.
  * - `sign`: new certificates come from the new authorities; the old ones are still accepted.
@@ -61,16 +61,16 @@ export const rotationFormat: Format<Rotation> = jsonFormat<Rotation>((value, pat
   isObject(value) && value.stage === 'done' ? finished(value, path) : running(value, path),
 )
 
-/** What an authority's record contains: its certificate, its key, its bridges. */
-const recordOf = ({ certPem, keyPem, bridgesPem }: Omit<Authority, 'trustedPem'>): string =>
-  certPem + keyPem + bridgesPem
+/** What an authority's record contains: its certificate, its key, and its cross-signed certificates. */
+const recordOf = ({ certPem, keyPem, crossSignedPem }: Omit<Authority, 'trustedPem'>): string =>
+  certPem + keyPem + crossSignedPem
 
 /** Undefined if certificate or key are missing. */
 export function parseAuthority(text: string): Authority | undefined {
-  const [certPem, ...bridges] = certificatesIn(text)
+  const [certPem, ...crossSigned] = certificatesIn(text)
   const [keyPem] = /-----BEGIN PRIVATE KEY-----[^-]+-----END PRIVATE KEY-----\n/.exec(text) ?? []
   return certPem && keyPem
-    ? { certPem, keyPem, trustedPem: certPem, bridgesPem: bridges.join('') }
+    ? { certPem, keyPem, trustedPem: certPem, crossSignedPem: crossSigned.join('') }
     : undefined
 }
 
@@ -126,11 +126,11 @@ export async function newRotation(present: Authorities): Promise<Rotation> {
     createAuthority(commonNames['etcd-ca']),
   ])
   // Only clients in pods cannot be given the new authorities.
-  const bridgesPem = (await crossSign(present.ca, ca.certPem)) + present.ca.bridgesPem
+  const crossSignedPem = (await crossSign(present.ca, ca.certPem)) + present.ca.crossSignedPem
   const next = {
-    ca: { ...ca, bridgesPem },
-    'front-proxy-ca': { ...frontProxyCa, bridgesPem: '' },
-    'etcd-ca': { ...etcdCa, bridgesPem: '' },
+    ca: { ...ca, crossSignedPem },
+    'front-proxy-ca': { ...frontProxyCa, crossSignedPem: '' },
+    'etcd-ca': { ...etcdCa, crossSignedPem: '' },
   }
   return { stage: 'trust', present: recordsOf(present), next: recordsOf(next), back: '' }
 }

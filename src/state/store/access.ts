@@ -50,7 +50,7 @@ export function grantsTo({ role, group, seat, machineId }: StoreIdentity): Grant
     ['events/', 'read', 'list', 'delete'],
     [`events/${machineId}.json`, 'write'],
     ['repairs.json', 'read', 'write'],
-    // No machine is repaired while an operator is at work.
+    // No machine is repaired during an operator's command.
     ['locks/operation.json', 'read'],
     ['deletion.json', 'read'],
     ['restoring.json', 'read'],

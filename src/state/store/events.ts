@@ -32,8 +32,8 @@ export function asMessage(text: string): string {
   return line.length > longestMessage ? `${line.slice(0, longestMessage - 1).toWellFormed()}…` : line
 }
 
-/** Machines write these themselves, so nothing in them is trusted. An event that makes no sense is left out. */
-function sensible(value: unknown): AgentEvent[] {
+/** Machines write these themselves, so nothing in them is trusted. An invalid event is left out. */
+function parseEvent(value: unknown): AgentEvent[] {
   const { at, reason, severity, message, node } = isObject(value) ? value : {}
   if (typeof at !== 'string' || typeof reason !== 'string' || typeof message !== 'string') return []
   if (!/^\d{4}-/.test(at) || Number.isNaN(Date.parse(at)) || !/^[A-Z][A-Za-z]{0,63}$/.test(reason)) return []
@@ -49,7 +49,7 @@ function sensible(value: unknown): AgentEvent[] {
 }
 
 export const eventsFormat: Format<{ events: AgentEvent[] }> = jsonFormat(
-  object({ events: (value, path) => listOf(sensible)(value, path).flat().slice(-eventsPerMachine) }),
+  object({ events: (value, path) => listOf(parseEvent)(value, path).flat().slice(-eventsPerMachine) }),
 )
 
 /** No events if the text is damaged or comes from a newer release: that must not hide those of other machines. */
@@ -71,7 +71,7 @@ export async function readMachineEvents(store: StateStore, cluster: string): Pro
   }))
 }
 
-/** The machines that are gone and whose records are too many. Those that were silent for longest go first. Pure. */
+/** The deleted machines whose records exceed the limit. The oldest records are removed first. Pure. */
 export function surplusRecords(records: readonly MachineEvents[], alive: readonly string[]): string[] {
   const lastAt = ({ events }: MachineEvents): string => events.at(-1)?.at ?? ''
   return records

@@ -56,7 +56,7 @@ const repairPrefix = 'repair of '
 /** The part of the coordinating master's `waiting` that says what happens to a broken machine. */
 export const repairPart = (machine: string): string => `${repairPrefix}${machine}`
 
-/** What these masters say about broken machines, by machine. A frozen master's last words give way to newer ones. */
+/** What these masters report about broken machines, by machine. Newer reports override those of a frozen master. */
 export function repairsIn(heartbeats: readonly (Heartbeat | undefined)[]): Map<string, string> {
   const parts = heartbeats
     .flatMap((heartbeat) => heartbeat ?? [])
@@ -93,18 +93,18 @@ export const heartbeatFormat: Format<Heartbeat> = jsonFormat((value): Heartbeat 
   const { machine, at, seat, waiting } = isObject(value) ? value : {}
   const date = new Date(string(at, 'at'))
   if (Number.isNaN(date.getTime())) throw new ShapeError('at is not a time')
-  const said = Object.entries(isObject(waiting) ? waiting : {})
+  const reasons = Object.entries(isObject(waiting) ? waiting : {})
   return {
     machine: printable(String(machine)),
     at: date.toISOString(),
     ...(typeof seat === 'string' ? { seat: printable(seat) } : {}),
-    waiting: Object.fromEntries(said.map(([part, why]) => [printable(part), printable(String(why))])),
+    waiting: Object.fromEntries(reasons.map(([part, why]) => [printable(part), printable(String(why))])),
   }
 })
 
 const printable = (text: string): string => text.replaceAll(/\p{Cc}+/gu, ' ')
 
-/** What a machine is waiting for and when it said so, in one line; undefined if it is not waiting. */
+/** What a machine is waiting for and when it reported that, in one line; undefined if it is not waiting. */
 export function describeWaiting(heartbeat: Heartbeat | undefined, nowMs: number): string | undefined {
   const reasons = Object.entries(heartbeat?.waiting ?? {}).flatMap(([part, why]) =>
     part === stoppedPart || part.startsWith(repairPrefix) ? [] : [`${part}: ${why}`],

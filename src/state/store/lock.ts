@@ -76,7 +76,7 @@ export function openLock(store: StateStore, key: string, options: LockOptions): 
 
 function heldLock(store: StateStore, key: string, record: string): HeldLock {
   /** Changes our own record, whatever its revision is now. Returns false if there is another one, or none. */
-  const change = async (act: (seen: { ifRevision: number }) => Promise<unknown>): Promise<boolean> => {
+  const change = async (act: (condition: { ifRevision: number }) => Promise<unknown>): Promise<boolean> => {
     for (;;) {
       const found = await store.get(key)
       if (found?.value !== record) return false
@@ -84,18 +84,18 @@ function heldLock(store: StateStore, key: string, record: string): HeldLock {
         await act({ ifRevision: found.revision })
         return true
       } catch (error) {
-        // It was renewed in between, or someone else took it. Look again.
+        // It was renewed in between, or someone else took it. Read it again.
         if (!(error instanceof StoreConflictError)) throw error
       }
     }
   }
   return {
-    renew: () => change((seen) => store.put(key, record, seen)),
+    renew: () => change((condition) => store.put(key, record, condition)),
     async release() {
-      await change((seen) => store.delete(key, seen))
+      await change((condition) => store.delete(key, condition))
     },
   }
 }
 
-/** Empty if the record is unreadable. Then only time ends the hold. */
+/** Empty if the record is unreadable. The lock is then free only when its term ends. */
 const holderIn = (record: string, key: string): string => lockFormat.tryParse(record, key)?.holder ?? ''

@@ -50,7 +50,7 @@ export interface RunningDrill {
   namespace: string
   /** Machines that may have a fault. */
   machines: string[]
-  /** `drill stop` is at work. */
+  /** `drill stop` is running. */
   isStopped?: boolean | undefined
 }
 

@@ -14,8 +14,8 @@ import {
   StoreUnavailableError,
 } from './store.ts'
 
-/** An object as last seen. */
-interface Seen {
+/** An object as it was last read or written. */
+interface CachedObject {
   etag: string
   revision: number
   /** Undefined: the key was deleted. */
@@ -25,7 +25,7 @@ interface Seen {
 }
 
 const writerHeader = 'x-amz-meta-holdfast-writer'
-/** Every lost race means that someone else succeeded. */
+/** A write is retried this often. Every lost race means that another writer made progress. */
 const mostRaces = 50
 
 const tombstone = (revision: number): string => `# holdfast 1 deleted at revision ${revision}\n`
@@ -44,7 +44,7 @@ const smallestRecord = encodeRecord({ value: '', revision: 1 }).length
 export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateStore {
   const folder = prefix ? `${prefix}/` : ''
   const location = `s3://${bucket}/${folder}`.replace(/\/$/, '')
-  const seen = new Map<string, Seen>()
+  const cache = new Map<string, CachedObject>()
   const client = bucketClient(aws)
   let wasUsed = false
 
@@ -68,10 +68,10 @@ export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateSto
     )
   }
 
-  async function read(key: string): Promise<Seen | undefined> {
+  async function read(key: string): Promise<CachedObject | undefined> {
     const answer = await ask({ method: 'GET' }, key)
     if (answer.status === 404 && awsError(answer.text).code === 'NoSuchKey') {
-      seen.delete(key)
+      cache.delete(key)
       return undefined
     }
     if (answer.status !== 200) throw failure(answer)
@@ -87,12 +87,16 @@ export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateSto
       value: record.value,
       writer,
     }
-    seen.set(key, found)
+    cache.set(key, found)
     return found
   }
 
   /** Replaces or creates an object. Returns false if someone else was faster. */
-  async function replace(key: string, before: Seen | undefined, after: Stored | Deleted): Promise<boolean> {
+  async function replace(
+    key: string,
+    before: CachedObject | undefined,
+    after: Stored | Deleted,
+  ): Promise<boolean> {
     const { revision, value } = after
     const writer = randomUUID()
     const body = value === undefined ? tombstone(revision) : encodeRecord({ value, revision })
@@ -100,7 +104,7 @@ export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateSto
     const answer = await ask({ method: 'PUT', body, headers: { ...condition, [writerHeader]: writer } }, key)
     if (answer.status === 200) {
       wasUsed = true
-      seen.set(key, { etag: answer.headers.etag ?? '', revision, value, writer })
+      cache.set(key, { etag: answer.headers.etag ?? '', revision, value, writer })
       return true
     }
     const isLost = answer.status === 412 || awsError(answer.text).code === 'NoSuchKey'
@@ -115,11 +119,11 @@ export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateSto
   async function change(
     key: string,
     condition: PutCondition | undefined,
-    next: (before: Seen | undefined) => Stored | Deleted | undefined,
+    next: (before: CachedObject | undefined) => Stored | Deleted | undefined,
   ): Promise<number> {
     assertKey(key)
     // The last known state is usually current. If it is not, S3 refuses the write.
-    const last = seen.get(key)
+    const last = cache.get(key)
     const fits = !condition || ('ifRevision' in condition && last?.revision === condition.ifRevision)
     let before = last?.value !== undefined && fits ? last : await read(key)
     for (let race = 0; race < mostRaces; race += 1) {
@@ -171,7 +175,7 @@ export function openS3Store({ bucket, prefix, ...aws }: BucketOptions): StateSto
     async entries(start) {
       const found = await Promise.all(
         (await listed(start)).map(async ({ key, etag }) => {
-          const last = seen.get(key)
+          const last = cache.get(key)
           return { key, stored: storedIn(last?.etag === etag ? last : await read(key)) }
         }),
       )
@@ -185,5 +189,5 @@ interface Deleted {
   value?: undefined
 }
 
-const storedIn = (seen: Seen | undefined): Stored | undefined =>
-  seen?.value === undefined ? undefined : { value: seen.value, revision: seen.revision }
+const storedIn = (cached: CachedObject | undefined): Stored | undefined =>
+  cached?.value === undefined ? undefined : { value: cached.value, revision: cached.revision }

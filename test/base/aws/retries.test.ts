@@ -27,7 +27,7 @@ test.each([
 ])('only throttling is retried for longer: %o', async (answer, status) => {
   const { options } = await scriptedAws((_, count) => (count < 3 ? answer : fine))
 
-  const client = awsClient({ ...options, patienceMs: 0, throttledMs: 60_000 })
+  const client = awsClient({ ...options, retryMs: 0, throttledMs: 60_000 })
 
   expect((await client(request)).status).toBe(status)
 })
@@ -46,7 +46,7 @@ async function deleteDespite(trouble: Scripted | undefined, stop = new AbortCont
     stack('DELETE_COMPLETE'),
   ]
   const { options, requests } = await scriptedAws((_, count) => answers[count - 1])
-  const api = awsApi(awsClient({ ...options, patienceMs: 0 }), options.region)
+  const api = awsApi(awsClient({ ...options, retryMs: 0 }), options.region)
   await deleteStack(api, { cluster: 'try' }, { onProgress() {}, stop })
   return requests.length
 }
@@ -54,7 +54,7 @@ async function deleteDespite(trouble: Scripted | undefined, stop = new AbortCont
 test('waiting for a stack or a machine outlasts an outage', async () => {
   const ended = { status: 200, body: '<DescribeInstancesResponse></DescribeInstancesResponse>' }
   const { options } = await scriptedAws((_, count) => (count === 1 ? refusal(503, 'Unavailable') : ended))
-  const api = awsApi(awsClient({ ...options, patienceMs: 0 }), options.region)
+  const api = awsApi(awsClient({ ...options, retryMs: 0 }), options.region)
 
   const waits = [
     deleteDespite(undefined),

@@ -16,7 +16,7 @@ export function operatorOf({ region, endpoint }: Account, prefix: string) {
   const program = { path: join(operation.home.dir, 'program'), sha256 }
   writeFileSync(program.path, 'hello')
   const aws = { region, endpoint, credentials: credentialsOf('operator') }
-  const store = openS3Store({ ...aws, bucket: 'state', prefix, timeoutMs: 60_000, patienceMs: 60_000 })
+  const store = openS3Store({ ...aws, bucket: 'state', prefix, timeoutMs: 60_000, retryMs: 60_000 })
   const cloud = openAwsCloud({
     ...aws,
     home: operation.home,

@@ -4,9 +4,9 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import {
   type Action,
+  type LocalObservation,
   type ObservedMachine,
   reconcile,
-  type Seen,
   withDeath,
 } from '../../../src/clouds/local/reconcile.ts'
 import type { Death, LocalCluster, LocalGroup, LocalMachine } from '../../../src/clouds/local/types.ts'
@@ -16,7 +16,7 @@ const ago = (seconds: number) => new Date(now - seconds * 1000).toISOString()
 
 interface Case {
   title: string
-  seen: Seen
+  seen: LocalObservation
   expected: string[]
 }
 
@@ -78,7 +78,7 @@ describe('whatever happens', () => {
     role,
     size,
     machines,
-  }: typeof situation extends fc.Arbitrary<infer T> ? T : never): Seen => ({
+  }: typeof situation extends fc.Arbitrary<infer T> ? T : never): LocalObservation => ({
     cluster: clusterOf([groupOf('g', role as 'master' | 'node', ['a', 'b'], size)]),
     machines: machines.map(
       ({ alive, busy, mark, zone }, index): ObservedMachine => ({

@@ -9,7 +9,7 @@ async function brokenBy(change: (observed: Observed) => void): Promise<Record<st
   change(observed)
   const { machines } = await observeHealth(contextOf(observed))
   return Object.fromEntries(
-    machines.flatMap(({ id, fault, isDown }) => (fault ? [[id, isDown === true]] : [])),
+    machines.flatMap(({ id, problem, isDown }) => (problem ? [[id, isDown === true]] : [])),
   )
 }
 

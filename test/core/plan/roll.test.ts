@@ -32,15 +32,15 @@ function healthOf(
   faults: readonly string[],
   ended: string[],
 ): Health {
-  const has = (fault: string, id: string) => after(faults, fault).includes(id)
+  const has = (problem: string, id: string) => after(faults, problem).includes(id)
   const machines = ids.map((id): MachineHealth => {
     const own = { id, ...placeOf(id) }
-    if (has('silent', id)) return { ...own, fault: 'silent', isDown: true }
-    if (has('crashes', id)) return { ...own, fault: `${id}: fails`, crash: 'wrong flag' }
-    if (has('stopped', id)) return { ...own, fault: 'stopped', isStopped: true }
+    if (has('silent', id)) return { ...own, problem: 'silent', isDown: true }
+    if (has('crashes', id)) return { ...own, problem: `${id}: fails`, crash: 'wrong flag' }
+    if (has('stopped', id)) return { ...own, problem: 'stopped', isStopped: true }
     if (has('unready', id))
-      return { ...own, fault: `${id} is not Ready`, ...(isWorker(id) ? { isDown: true } : {}) }
-    return has('faulty', id) ? { ...own, fault: `${id}: fails` } : own
+      return { ...own, problem: `${id} is not Ready`, ...(isWorker(id) ? { isDown: true } : {}) }
+    return has('faulty', id) ? { ...own, problem: `${id}: fails` } : own
   })
   const working = ids.filter((id) => !isWorker(id) && !has('silent', id))
   const events = { voters: working.length > 0 ? voters : 0, working }

@@ -64,7 +64,7 @@ export async function startMinio(host?: string): Promise<S3Server> {
     execFileSync('umount', [data]),
   )
   const place = { endpoint: `http://${address}`, region: 'us-east-1' }
-  const client = awsClient({ ...place, credentials, patienceMs: 60_000 })
+  const client = awsClient({ ...place, credentials, retryMs: 60_000 })
   expect((await client({ service: 's3', method: 'PUT', path: '/backups' })).status).toBe(200)
   const fill = () => {
     const free = Number(execFileSync('df', ['--output=avail', '-B1', data]).toString().split('\n')[1])

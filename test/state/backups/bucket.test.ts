@@ -32,8 +32,8 @@ describe.skipIf(why)(`backups in a bucket${why ? ` (${why})` : ''}`, () => {
   let opened = 0
   const credentials = async () => ({ accessKeyId: 'test', secretAccessKey: 'test' })
   // On a busy host moto takes seconds for an answer.
-  const patience = { timeoutMs: 60_000, patienceMs: 60_000 }
-  const options = () => ({ endpoint: moto.endpoint, credentials, ...patience })
+  const timeouts = { timeoutMs: 60_000, retryMs: 60_000 }
+  const options = () => ({ endpoint: moto.endpoint, credentials, ...timeouts })
 
   beforeAll(async () => {
     moto = await startMoto()

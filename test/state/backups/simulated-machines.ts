@@ -153,7 +153,7 @@ export async function certificateFiles({ caPem, pki }: Booted): Promise<string> 
     const [ca, frontProxy, etcd] = await Promise.all([pki.ca, pki.frontProxyCa, pki.etcdCa].map(issuedBy))
     Object.assign(files, {
       'pki/etcd/ca.crt': pki.etcdCa.trustedPem,
-      'pki/apiserver.crt': ca + pki.ca.bridgesPem,
+      'pki/apiserver.crt': ca + pki.ca.crossSignedPem,
       'pki/apiserver-kubelet-client.crt': ca,
       'admin.conf': ca,
       'controller-manager.conf': ca,

@@ -52,7 +52,7 @@ test('at the end only the new authorities are left, and their keys are new', () 
 
 test('the new authority vouches for no other at any stage', () => {
   for (const stage of stages)
-    for (const bridge of certificatesIn(found[stage].ca.bridgesPem))
+    for (const bridge of certificatesIn(found[stage].ca.crossSignedPem))
       expect(isIssuedBy(bridge, found.done.ca.certPem), stage).toBe(false)
 })
 
@@ -63,7 +63,7 @@ test.each([
 ] as const)('a client that knows %s can verify an apiserver', async (_, client, server) => {
   const { ca } = found[server]
   const own = await issueCertificate(ca, { commonName: 'x', ipAddresses: ['127.0.0.1'], usages: 'server' })
-  const listener = createServer({ cert: own.certPem + ca.bridgesPem, key: own.keyPem }, (socket) =>
+  const listener = createServer({ cert: own.certPem + ca.crossSignedPem, key: own.keyPem }, (socket) =>
     socket.end(),
   )
   listener.listen(0, '127.0.0.1')

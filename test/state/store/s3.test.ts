@@ -16,8 +16,8 @@ describe.skipIf(why)(`S3 store${why ? ` (${why})` : ''}`, () => {
   let moto: Moto
   let stores = 0
   // On a busy host moto takes seconds for an answer.
-  const patience = { timeoutMs: 60_000, patienceMs: 60_000 }
-  const options = () => ({ bucket: 'state', endpoint: moto.endpoint, credentials, ...patience })
+  const timeouts = { timeoutMs: 60_000, retryMs: 60_000 }
+  const options = () => ({ bucket: 'state', endpoint: moto.endpoint, credentials, ...timeouts })
   const open = (prefix = `test-${++stores}`): StateStore => openS3Store({ ...options(), prefix })
 
   beforeAll(async () => {
@@ -82,7 +82,7 @@ describe('S3 store: answers that moto never gives', () => {
     })
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
     const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-    const store = openS3Store({ bucket: 'b', prefix: 'p', endpoint, credentials, patienceMs: 2_000 })
+    const store = openS3Store({ bucket: 'b', prefix: 'p', endpoint, credentials, retryMs: 2_000 })
     return { store, asked, close: () => server.close() }
   }
   const missing = { status: 404, body: '<Error><Code>NoSuchKey</Code></Error>' }

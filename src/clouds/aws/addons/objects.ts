@@ -6,7 +6,7 @@ const group = 'rbac.authorization.k8s.io'
 /** Allowed on objects of an API group: `['', 'nodes', 'get list watch']`. */
 export type Right = readonly [group: string, resources: string, verbs: string]
 
-/** A ServiceAccount with rights in the whole cluster. Its pods use leases to choose the one that works. */
+/** A ServiceAccount with rights in the whole cluster. Its pods use leases to elect a leader. */
 export function account(name: string, rights: readonly Right[]): Manifest[] {
   const role = (kind: string, place: object, rules: readonly Right[]): Manifest[] => [
     {

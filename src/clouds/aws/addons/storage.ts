@@ -83,7 +83,7 @@ export const storage: Addon = {
       parameters: { type: 'gp3', encrypted: 'true' },
       reclaimPolicy: 'Delete',
       allowVolumeExpansion: true,
-      // A disk can only be attached in its own zone, so the pod's place decides.
+      // A disk can only be attached in its own zone, so it is created where the pod is scheduled.
       volumeBindingMode: 'WaitForFirstConsumer',
     },
   ],

@@ -8,8 +8,8 @@ const deviceNames = [...'fghijklmnop'].map((letter) => `/dev/sd${letter}`)
 const appearsWithinMs = 20_000
 
 /**
- * Attaches a volume to this machine and returns its block device. A volume that another machine has is waited for and
- * never detached: only EC2 does that, once that machine has ended.
+ * Attaches a volume to this machine and returns its block device. If another machine has the volume, the caller has to
+ * wait. Only EC2 detaches it, once that machine has ended.
  * @throws HoldfastError `volume-busy`, `zone-mismatch`, `volume-missing`.
  */
 export async function attachOwn(
@@ -21,9 +21,9 @@ export async function attachOwn(
   // On Nitro instances the kernel shows the volume's ID.
   const nitro = `${root}/disk/by-id/nvme-Amazon_Elastic_Block_Store_${volumeId.replace('-', '')}`
   if (await exists(nitro)) return nitro
-  const asked = await ask(api, machineId, volumeId)
+  const requested = await requestAttachment(api, machineId, volumeId)
   // Xen shows `/dev/sdf` as `/dev/xvdf`.
-  const xen = asked.replace('/dev/sd', `${root}/xvd`)
+  const xen = requested.replace('/dev/sd', `${root}/xvd`)
   const device = await until(async () => ((await exists(nitro)) ? nitro : (await exists(xen)) && xen), {
     timeoutMs: appearsWithinMs,
     everyMs: 200,
@@ -31,12 +31,12 @@ export async function attachOwn(
   if (device) return device
   throw new HoldfastError(
     'volume-busy',
-    `EC2 attached ${volumeId} as ${asked}, but the kernel does not show it after ${appearsWithinMs / 1000} s`,
+    `EC2 attached ${volumeId} as ${requested}, but the kernel does not show it after ${appearsWithinMs / 1000} s`,
   )
 }
 
 /** Returns the device name that EC2 knows. */
-async function ask(
+async function requestAttachment(
   api: Pick<Ec2, 'attachVolume' | 'attachment'>,
   instanceId: string,
   volumeId: string,

@@ -1,12 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import type { LivingMachine, SeatVolume } from '../../../agent/instance-provider.ts'
 import { type AwsClient, awsError } from '../../../base/aws/client.ts'
-import { formEncode } from '../../../base/aws/sign.ts'
 import { elementsAt, parseXml, textAt, type Xml } from '../../../base/aws/xml.ts'
 import { HoldfastError } from '../../../base/errors.ts'
 import { until } from '../../../base/until.ts'
-import type { EtcdName, Role } from '../../../spec/types.ts'
-import { filters, tagsOf } from '../api.ts'
+import { filters, machineOf, queryRequest, tagsOf, volumeOf } from '../api.ts'
 import { rawDiskLetters } from '../spec/groups.ts'
 import { isOwnedBy, type Owner, tags } from '../tags.ts'
 
@@ -24,7 +22,7 @@ export class Ec2Error extends HoldfastError {
 
 export interface Instance {
   machine: LivingMachine
-  /** EC2's own word: pending, running, shutting-down, terminated, stopping or stopped. */
+  /** EC2's state: pending, running, shutting-down, terminated, stopping or stopped. */
   state: string
 }
 
@@ -58,18 +56,11 @@ export interface NewVolume {
   token: string
 }
 
-const version = '2016-11-15'
 const creating = { timeoutMs: 30_000, everyMs: 1_500 }
 
 export function ec2(client: AwsClient): Ec2 {
   async function call(action: string, parameters: Record<string, string>): Promise<Xml> {
-    const { status, text } = await client({
-      service: 'ec2',
-      method: 'POST',
-      path: '/',
-      headers: { 'content-type': 'application/x-www-form-urlencoded; charset=utf-8' },
-      body: formEncode({ Action: action, Version: version, ...parameters }),
-    })
+    const { status, text } = await client(queryRequest('ec2', action, parameters))
     if (status !== 200) throw new Ec2Error(action, status, text)
     const [answer] = parseXml(text).children.filter(({ name }) => name === `${action}Response`)
     if (!answer) throw new Ec2Error(action, status, text)
@@ -134,13 +125,13 @@ export function ec2(client: AwsClient): Ec2 {
       await call('RebootInstances', { 'InstanceId.1': instanceId })
     },
     async volumes(filter) {
-      if ('id' in filter) return (await describeVolumes({ 'VolumeId.1': filter.id })).map(volumeOf)
+      if ('id' in filter) return (await describeVolumes({ 'VolumeId.1': filter.id })).map(seatVolumeOf)
       const found = await describeVolumes(
         filters({ [`tag:${tags.cluster}`]: filter.cluster, [`tag:${tags.seat}`]: filter.seat }),
       )
       return found
-        .filter((one) => isOwnedBy(filter, tagsOf(one)) && !isGoing(textAt(one, 'status')))
-        .map(volumeOf)
+        .filter((one) => isOwnedBy(filter, tagsOf(one)) && !isDeleted(textAt(one, 'status')))
+        .map(seatVolumeOf)
     },
     async existingVolumes(ids) {
       // With `VolumeId`, one unknown ID would fail the whole call.
@@ -169,7 +160,7 @@ export function ec2(client: AwsClient): Ec2 {
           ]),
         ),
       })
-      const volume = volumeOf(answer)
+      const volume = seatVolumeOf(answer)
       const status = await until(() => statusOnceCreated(volume.id), creating)
       if (status === 'available' || status === 'in-use') return volume
       throw new HoldfastError(
@@ -180,42 +171,20 @@ export function ec2(client: AwsClient): Ec2 {
   }
 }
 
-const isGoing = (status: string): boolean => status.startsWith('delet')
-
-const tagOf = (xml: Xml, tag: keyof typeof tags): string => tagsOf(xml)[tags[tag]] ?? ''
+const isDeleted = (status: string): boolean => status.startsWith('delet')
 
 /** Volumes of etcd and of claims outlive their instance. */
 const isRawDisk = (device: Xml): boolean =>
   textAt(device, 'ebs/deleteOnTermination') === 'true' &&
   [...rawDiskLetters].some((letter) => textAt(device, 'deviceName') === `/dev/sd${letter}`)
 
-function instanceOf(xml: Xml): Instance {
-  const state = textAt(xml, 'instanceState/name')
-  return {
-    state,
-    machine: {
-      id: textAt(xml, 'instanceId'),
-      group: tagOf(xml, 'group'),
-      role: tagOf(xml, 'role') as Role,
-      zone: textAt(xml, 'placement/availabilityZone'),
-      address: textAt(xml, 'privateIpAddress'),
-      state: state === 'pending' ? 'starting' : state === 'running' ? 'running' : 'stopped',
-      bootedAt: textAt(xml, 'launchTime'),
-      hasRawDisks: elementsAt(xml, 'blockDeviceMapping/item').some(isRawDisk),
-    },
-  }
-}
+const instanceOf = (xml: Xml): Instance => ({
+  state: textAt(xml, 'instanceState/name'),
+  machine: { ...machineOf(xml), hasRawDisks: elementsAt(xml, 'blockDeviceMapping/item').some(isRawDisk) },
+})
 
-function volumeOf(xml: Xml): SeatVolume {
-  const [attachment] = elementsAt(xml, 'attachmentSet/item')
-  return {
-    id: textAt(xml, 'volumeId'),
-    seat: tagOf(xml, 'seat'),
-    etcd: tagOf(xml, 'etcd') as EtcdName,
-    zone: textAt(xml, 'availabilityZone'),
-    sizeGib: Number(textAt(xml, 'size')),
-    // EC2 User Guide, "Data security": blocks that were never written are zero or pseudorandom.
-    startsWithNoise: textAt(xml, 'snapshotId') === '',
-    ...(attachment ? { attachedTo: textAt(attachment, 'instanceId') } : {}),
-  }
-}
+const seatVolumeOf = (xml: Xml): SeatVolume => ({
+  ...volumeOf(xml),
+  // EC2 User Guide, "Data security": blocks that were never written are zero or pseudorandom.
+  startsWithNoise: textAt(xml, 'snapshotId') === '',
+})

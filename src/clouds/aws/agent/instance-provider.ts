@@ -18,10 +18,10 @@ import type { Metadata } from './metadata.ts'
 import { untilEnding } from './termination.ts'
 
 /** How often EC2 is polled. It slows down to twice a minute, to stay far below the account's rate limits. */
-const machinesPace = { firstMs: 2_000, longestMs: 30_000 }
+const machinesBackOff = { firstMs: 2_000, longestMs: 30_000 }
 /** Short at first: a volume that is missing twice, 250 ms apart, may be replaced. */
-const volumesPace = { firstMs: 200, longestMs: 30_000 }
-const attachPace = { firstMs: 1_000, longestMs: 10_000 }
+const volumesBackOff = { firstMs: 200, longestMs: 30_000 }
+const attachBackOff = { firstMs: 1_000, longestMs: 10_000 }
 /**
  * EC2 forgets a terminated instance after about an hour, and may not know a new one for some seconds. So an unknown one
  * has ended only if it stays unknown for this long.
@@ -64,14 +64,14 @@ export async function awsInstanceProvider(metadata: Metadata): Promise<InstanceP
     kubeletFlags,
   }
 
-  const volumes = perKey((seat) => withBackOff(() => api.volumes({ ...owner, seat }), volumesPace))
+  const volumes = perKey((seat) => withBackOff(() => api.volumes({ ...owner, seat }), volumesBackOff))
   const volume = perKey((volumeId) =>
-    withBackOff(() => api.volumes({ id: volumeId }).catch(unlessDeleted), volumesPace),
+    withBackOff(() => api.volumes({ id: volumeId }).catch(unlessDeleted), volumesBackOff),
   )
-  const attach = perKey((volumeId) => withBackOff(() => attachOwn(api, id, volumeId), attachPace))
+  const attach = perKey((volumeId) => withBackOff(() => attachOwn(api, id, volumeId), attachBackOff))
   // The agent asks again until EC2 lists the new volume.
   const created = perKey((seat) =>
-    perKey((etcd: EtcdName) => withBackOff(() => create(seat, etcd), machinesPace)),
+    perKey((etcd: EtcdName) => withBackOff(() => create(seat, etcd), machinesBackOff)),
   )
   const { machines, hasEnded } = livingMachines(api, owner)
 
@@ -133,9 +133,7 @@ export const repairCalls = (
     }),
 })
 
-/**
- * EC2's lists can lag behind. So a machine that was listed once stays until EC2 calls it terminated.
- */
+/** EC2's lists can lag behind. So a machine that was listed once stays until EC2 reports it as terminated. */
 export function livingMachines(
   api: Pick<Ec2, 'instances'>,
   owner: Owner,
@@ -158,7 +156,7 @@ export function livingMachines(
     unknownSince.set(machineId, since)
     return now() - since >= forgottenMs
   }
-  const ended = perKey((machineId) => withBackOff(() => askFor(machineId), machinesPace, now))
+  const ended = perKey((machineId) => withBackOff(() => askFor(machineId), machinesBackOff, now))
   const hasEnded = (machineId: string): Promise<boolean> => ended(machineId)()
 
   async function list(): Promise<Machine[]> {
@@ -172,7 +170,7 @@ export function livingMachines(
     return [...known.values()]
   }
 
-  return { machines: withBackOff(list, machinesPace, now), hasEnded }
+  return { machines: withBackOff(list, machinesBackOff, now), hasEnded }
 }
 
 function unlessDeleted(error: unknown): [] {
@@ -201,12 +199,12 @@ export function withBackOff<T>(
   now: () => number = () => performance.now(),
 ): () => Promise<T> {
   let last: { answer: Promise<T>; untilMs: number } | undefined
-  let said: string | undefined
+  let lastText: string | undefined
   let pauseMs = firstMs
 
   const remember = (current: NonNullable<typeof last>, text: string): void => {
-    pauseMs = text === said ? Math.min(growth * pauseMs, longestMs) : firstMs
-    said = text
+    pauseMs = text === lastText ? Math.min(growth * pauseMs, longestMs) : firstMs
+    lastText = text
     current.untilMs = now() + pauseMs
   }
 

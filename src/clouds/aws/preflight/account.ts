@@ -5,7 +5,7 @@ import { blocker, warning } from '../../../base/problems.ts'
 import { isObject } from '../../../base/shape.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration } from '../../../spec/types.ts'
-import { type AwsApi, AwsRefusedError, filters, tagsOf } from '../api.ts'
+import { type AwsApi, AwsRefusedError, describeInstances, filters, tagsOf } from '../api.ts'
 import { isOwnedBy, type Owner, ownerOf, tags } from '../tags.ts'
 import { type Demand, declaredMachines, type Machines, quotaDemands } from './quotas.ts'
 
@@ -15,8 +15,8 @@ interface TypeFacts {
 }
 
 /**
- * What the account does not allow yet. These answers only predict a failure, so a question that AWS refuses is a
- * warning and blocks nothing.
+ * What the account does not allow yet. These answers only predict a failure, so a request that AWS refuses is a warning
+ * and blocks nothing.
  * @param newAddresses how many Elastic IP addresses the next deployment allocates
  */
 export async function accountProblems(
@@ -77,7 +77,7 @@ async function describeTypes(api: AwsApi, declared: readonly Machines[]): Promis
 /** Everything in the region counts against a quota. */
 async function runningMachines(api: AwsApi, { cluster }: Declaration) {
   const wanted = filters({ 'instance-state-name': ['pending', 'running'] })
-  const found = await api.all('ec2', 'DescribeInstances', 'reservationSet/item/instancesSet/item', wanted)
+  const found = await describeInstances(api, wanted)
   const all = found.map((one) => ({
     type: textAt(one, 'instanceType'),
     isSpot: textAt(one, 'instanceLifecycle') === 'spot',

@@ -26,8 +26,8 @@ const fields = [
 const shortestPrivatePrefix = 8
 
 /**
- * Machines keep the ranges of pods and Services to themselves, so they cannot reach other hosts with such addresses:
- * other masters, the load balancer or the resolver. Pure.
+ * Machines route the ranges of pods and Services inside the cluster, so they cannot reach other hosts with such
+ * addresses: other masters, the load balancer or the resolver. Pure.
  * @param isCreated the ranges cannot change any more, so they block nothing.
  */
 export function overlapProblems(

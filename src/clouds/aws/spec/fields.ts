@@ -51,7 +51,7 @@ function accessProblems({ spec: { aws = {} } }: ClusterSpec): Problem[] {
     (aws[field] ?? []).flatMap((text, index) => {
       const path = `cluster.spec.aws.${field}[${index}]`
       const parsed = parseCidr(text)
-      if ('fault' in parsed) return [error(path, parsed.fault, parsed.remedy)]
+      if ('error' in parsed) return [error(path, parsed.error, parsed.remedy)]
       if (field !== 'sshAccess' || parsed.range.prefix > 0) return []
       return [
         error(
@@ -145,10 +145,12 @@ const placeholder = /\{\{resolve:|[$#]\{Token\[|-1\.\d{10,16}e\+289/
 const unescaped = (text: string): string =>
   text.replaceAll(/\\u([\da-f]{4})/gi, (_, code: string) => String.fromCharCode(Number.parseInt(code, 16)))
 
-function problemsIn(value: unknown, path: Path): Problem[] {
+function placeholderProblems(value: unknown, path: Path): Problem[] {
   if (typeof value === 'object' && value !== null)
     return Object.entries(value).flatMap(([key, inner]) =>
-      [key, inner].flatMap((part) => problemsIn(part, [...path, Array.isArray(value) ? Number(key) : key])),
+      [key, inner].flatMap((part) =>
+        placeholderProblems(part, [...path, Array.isArray(value) ? Number(key) : key]),
+      ),
     )
   const found = typeof value === 'string' && placeholder.exec(unescaped(value))?.[0]
   return found
@@ -167,9 +169,9 @@ function templateTextProblems({ cluster, groups }: Declaration): Problem[] {
   const { cloudLabels, aws } = cluster.spec
   if (aws?.stack) return []
   return [
-    ...problemsIn({ cloudLabels, aws }, ['cluster', 'spec']),
+    ...placeholderProblems({ cloudLabels, aws }, ['cluster', 'spec']),
     ...groups.flatMap(({ spec: { image, iam, machineType, mixedInstancesPolicy } }, at) =>
-      problemsIn({ image, iam, machineType, mixedInstancesPolicy }, ['groups', at, 'spec']),
+      placeholderProblems({ image, iam, machineType, mixedInstancesPolicy }, ['groups', at, 'spec']),
     ),
   ]
 }

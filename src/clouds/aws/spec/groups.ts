@@ -14,7 +14,7 @@ const mostInstanceTypes = 40
 /** What AWS would refuse about a group's machines. Pure. */
 export const awsGroupProblems = (group: InstanceGroupSpec, index: number): Problem[] =>
   [sizeErrors, diskErrors, mixErrors, iamErrors]
-    .flatMap((faultsOf) => faultsOf(group))
+    .flatMap((errorsOf) => errorsOf(group))
     .map(([field, message, remedy]) => ({
       severity: 'error',
       path: `groups[${index}].spec.${field}`,
@@ -110,17 +110,17 @@ function mixErrors({ metadata, spec: { role, mixedInstancesPolicy } }: InstanceG
   if (role === 'master')
     return [[field, `master group ${metadata.name} cannot have spot or mixed instances`, 'Leave it out.']]
   const { instances = [], onDemandBase = 0, onDemandAboveBase = 100 } = mixedInstancesPolicy
-  const faults: FieldError[] = []
+  const errors: FieldError[] = []
   if (instances.length > mostInstanceTypes || new Set(instances).size < instances.length)
-    faults.push([
+    errors.push([
       `${field}.instances`,
       'AWS refuses this list',
       `Name each type once, and at most ${mostInstanceTypes}.`,
     ])
-  if (onDemandBase < 0) faults.push([`${field}.onDemandBase`, 'onDemandBase is negative', 'Use 0 or more.'])
+  if (onDemandBase < 0) errors.push([`${field}.onDemandBase`, 'onDemandBase is negative', 'Use 0 or more.'])
   if (onDemandAboveBase < 0 || onDemandAboveBase > 100)
-    faults.push([`${field}.onDemandAboveBase`, `${onDemandAboveBase} is not a percentage`, 'Use 0 to 100.'])
-  return faults
+    errors.push([`${field}.onDemandAboveBase`, `${onDemandAboveBase} is not a percentage`, 'Use 0 to 100.'])
+  return errors
 }
 
 const iamErrors = ({ metadata, spec: { role, iam = {} } }: InstanceGroupSpec): FieldError[] =>

@@ -14,7 +14,7 @@ export function permissionErrors(
   whose: string,
   longest: number,
 ): FieldError[] {
-  const faults = managedPolicies.flatMap((arn, at): FieldError[] =>
+  const errors = managedPolicies.flatMap((arn, at): FieldError[] =>
     /^arn:[a-z-]+:iam::(aws|\d{12}):policy\/[\w+=,.@/-]+$/.test(arn)
       ? []
       : [
@@ -26,14 +26,14 @@ export function permissionErrors(
         ],
   )
   if (managedPolicies.length > mostManagedPolicies)
-    faults.push([
+    errors.push([
       'managedPolicies',
       'a role cannot have so many policies',
       `Use at most ${mostManagedPolicies}.`,
     ])
   const wrong = policy === undefined ? undefined : policyError(policy, longest)
-  if (wrong) faults.push(['policy', `the policy of ${whose} ${wrong[0]}`, wrong[1]])
-  return faults
+  if (wrong) errors.push(['policy', `the policy of ${whose} ${wrong[0]}`, wrong[1]])
+  return errors
 }
 
 function policyError(policy: string, longest: number): [message: string, remedy: string] | undefined {
@@ -45,8 +45,8 @@ function policyError(policy: string, longest: number): [message: string, remedy:
     return [`is not valid JSON for IAM: ${messageOf(error)}`, example]
   }
   for (const [at, statement] of statements.entries()) {
-    const fault = statementError(statement)
-    if (fault) return [`is not valid: statement ${at + 1} ${fault}`, example]
+    const reason = statementError(statement)
+    if (reason) return [`is not valid: statement ${at + 1} ${reason}`, example]
   }
   const { length } = JSON.stringify(statements)
   if (length <= longest) return undefined

@@ -18,28 +18,31 @@ export const serviceAccountProblems = (cluster: ClusterSpec): Problem[] =>
 
 function storeErrors(cluster: ClusterSpec): FieldError[] {
   const { kubernetesVersion, aws: { discoveryStore, serviceAccounts = [], tokenIssuer } = {} } = cluster.spec
-  const fault = (message: string, remedy: string): FieldError[] => [['discoveryStore', message, remedy]]
+  const storeError = (message: string, remedy: string): FieldError[] => [['discoveryStore', message, remedy]]
   if (discoveryStore === undefined)
     return serviceAccounts.length > 0 || tokenIssuer === 'discoveryStore'
-      ? fault('roles for service accounts need a discovery store', 'Name a public bucket, as s3://BUCKET.')
+      ? storeError(
+          'roles for service accounts need a discovery store',
+          'Name a public bucket, as s3://BUCKET.',
+        )
       : []
   if (/^s3:\/\/[^/]*\./.test(discoveryStore))
-    return fault(
+    return storeError(
       "S3's certificate does not cover a bucket with a dot in its name",
       'Use a bucket without dots.',
     )
   if (!/^s3:\/\/[a-z\d][a-z\d-]{1,61}[a-z\d](\/[\w-][\w.-]*)*\/?$/.test(discoveryStore))
-    return fault(
+    return storeError(
       `"${discoveryStore}" is not a place in S3`,
       'Use s3://BUCKET or s3://BUCKET/FOLDER, with letters, digits and dashes.',
     )
   if ((discoveryOf(cluster)?.issuer.length ?? 0) > longestIssuer)
-    return fault(
+    return storeError(
       `the issuer's address would have more than ${longestIssuer} characters`,
       'Use a shorter folder.',
     )
   if (compareVersions(minorOf(kubernetesVersion), rolesSinceVersion) < 0)
-    return fault(
+    return storeError(
       `roles for service accounts need Kubernetes ${rolesSinceVersion}`,
       'Upgrade the cluster first.',
     )
@@ -52,12 +55,12 @@ function accountErrors(
   all: readonly ServiceAccountSpec[],
 ): FieldError[] {
   const { namespace, name } = account
-  const faults = permissionErrors(account, `service account ${name}`, longestPolicy.serviceAccount)
+  const errors = permissionErrors(account, `service account ${name}`, longestPolicy.serviceAccount)
   const remedy = 'Use lower-case letters, digits and dashes.'
   if (!namespaceForm.test(namespace))
-    faults.push(['namespace', `"${namespace}" is not the name of a namespace`, remedy])
-  if (!nameForm.test(name)) faults.push(['name', `"${name}" is not the name of a service account`, remedy])
+    errors.push(['namespace', `"${namespace}" is not the name of a namespace`, remedy])
+  if (!nameForm.test(name)) errors.push(['name', `"${name}" is not the name of a service account`, remedy])
   if (all.findIndex((one) => one.namespace === namespace && one.name === name) < at)
-    faults.push(['name', `${namespace}/${name} is listed twice`, 'Put its policies into one entry.'])
-  return faults.map(([field, ...words]) => [`serviceAccounts[${at}].${field}`, ...words])
+    errors.push(['name', `${namespace}/${name} is listed twice`, 'Put its policies into one entry.'])
+  return errors.map(([field, ...words]) => [`serviceAccounts[${at}].${field}`, ...words])
 }

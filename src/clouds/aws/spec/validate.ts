@@ -1,4 +1,5 @@
 import type { Problem } from '../../../base/errors.ts'
+import { blocker } from '../../../base/problems.ts'
 import { awsZoneError, regionOf } from '../../../spec/aws-zones.ts'
 import { andList } from '../../../spec/nearest.ts'
 import type { Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
@@ -10,8 +11,8 @@ const oldestImageYear = 2022
 export function awsProblems({ cluster, groups }: Declaration): Problem[] {
   const { zones, cloudLabels } = cluster.spec
   const problems: Problem[] = zones.flatMap((zone, index) => {
-    const fault = awsZoneError(zone)
-    return fault ? [{ severity: 'error', path: `cluster.spec.zones[${index}]`, ...fault }] : []
+    const wrong = awsZoneError(zone)
+    return wrong ? [{ severity: 'error', path: `cluster.spec.zones[${index}]`, ...wrong }] : []
   })
   const regions = [...new Set(zones.flatMap((zone) => (awsZoneError(zone) ? [] : (regionOf(zone) ?? []))))]
   if (regions.length > 1)
@@ -22,12 +23,12 @@ export function awsProblems({ cluster, groups }: Declaration): Problem[] {
       remedy: 'Use zones of one region.',
     })
   for (const [key, value] of Object.entries(cloudLabels)) {
-    const fault = tagError(key, value)
-    if (fault)
+    const wrong = tagError(key, value)
+    if (wrong)
       problems.push({
         severity: 'error',
         path: `cluster.spec.cloudLabels["${key}"]`,
-        message: `the tag "${key}" ${fault}`,
+        message: `the tag "${key}" ${wrong}`,
         remedy: 'Change it.',
       })
   }
@@ -52,19 +53,11 @@ function imageProblems(groups: readonly InstanceGroupSpec[]): Problem[] {
     group.spec.image === undefined ? [] : [{ image: group.spec.image, path: `groups[${index}].spec.image` }],
   )
   return distinct(images.map((one) => ({ ...one, word: one.image }))).flatMap(({ image, path }) => {
-    const fault = imageError(image)
+    const wrong = imageError(image)
     const users = groups.filter((group) => group.spec.image === image).map((group) => group.metadata.name)
-    if (!fault) return []
-    const message = `image ${image} of ${andList(users)} ${fault}`
-    return [
-      {
-        severity: 'error',
-        blocks: 'update',
-        path,
-        message,
-        remedy: 'Use a current image (ami-…), or leave it out to use the default.',
-      },
-    ]
+    if (!wrong) return []
+    const message = `image ${image} of ${andList(users)} ${wrong}`
+    return [blocker(path, message, 'Use a current image (ami-…), or leave it out to use the default.')]
   })
 }
 
@@ -99,13 +92,11 @@ function securityGroupProblems(groups: readonly InstanceGroupSpec[]): Problem[] 
       ? 'is an instance ID, not a security group'
       : 'is not a security group ID'
     return [
-      {
-        severity: 'error',
-        blocks: 'update',
+      blocker(
         path,
-        message: `${word} of ${andList(users)} ${what}`,
-        remedy: 'Security groups look like sg- and 8 or 17 hexadecimal digits.',
-      },
+        `${word} of ${andList(users)} ${what}`,
+        'Security groups look like sg- and 8 or 17 hexadecimal digits.',
+      ),
     ]
   })
 }

@@ -35,7 +35,10 @@ export function autoscalerTags({ metadata, spec }: InstanceGroupSpec): Record<st
   }
 }
 
-/** What masters may not do already. It resizes only the groups of this cluster that have a `maxSize`. */
+/**
+ * The permissions that the autoscaler needs beyond those of masters. It resizes only the groups of this cluster that
+ * have a `maxSize`.
+ */
 export const autoscalerStatements = (owner: Owner): PolicyStatement[] => [
   allow(
     [

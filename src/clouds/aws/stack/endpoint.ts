@@ -22,7 +22,7 @@ export interface EndpointOptions {
   isPublic: boolean
 }
 
-/** A network load balancer in front of all apiservers. It asks each one whether it is ready. */
+/** A network load balancer in front of all apiservers. It checks the readiness of each one. */
 export class Endpoint {
   readonly address: string
   readonly #targets: NetworkTargetGroup

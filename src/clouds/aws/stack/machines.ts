@@ -57,8 +57,9 @@ export interface MachineGroup {
 }
 
 /**
- * Machines that are alike. The group replaces a machine only when EC2 itself calls it broken: with checks of the API, a
- * lost quorum would end every master. A new launch template applies to new machines; running ones stay.
+ * Machines that are alike. The group replaces a machine only when EC2 reports it as unhealthy. With health checks of
+ * the API, a lost quorum would terminate every master. A new launch template applies to new machines; running ones
+ * stay.
  */
 export function machineGroup(scope: Construct, id: string, group: MachineGroup): AutoScalingGroup {
   const { vpc, subnets, machineTypes, securityGroups, role, keyName } = group

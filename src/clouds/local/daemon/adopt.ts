@@ -86,7 +86,8 @@ async function adoptMachine(runtime: Runtime, held: HeldCluster, found: FoundMac
     return runtime.report({ type: 'warning', message })
   }
   const { restart: _done, ...machine } = known
-  // In memory first: what the kernel says counts even if it cannot be written, for example because the disk is full.
+  // In memory first: the kernel's view applies even if the record cannot be written, for example because the disk is
+  // full.
   held.machines.set(id, { ...machine, state: 'running', process })
   await updateMachine(runtime.home, held, id, (now) => now).catch((error: unknown) => {
     const message = `${held.name}: ${id} is running, but that could not be recorded: ${messageOf(error)}`
@@ -118,7 +119,7 @@ async function adoptRest(
       report({ type: 'warning', message: `${held.name}: its network's rules: ${messageOf(error)}` })
     })
   }
-  // Its targets are not known yet. If it cannot be started now, the regular looks try again.
+  // Its targets are not known yet. If it cannot be started now, later passes try again.
   if (held.cluster.endpoint) held.targets = []
   if (held.cluster.endpoint && held.networkThere) await ensureBalancer(runtime, held)
   await forgetIfEmpty(runtime, held, { deletes: false })
@@ -155,7 +156,7 @@ async function openIfFolder(held: HeldCluster, id: string, open: OpenSocket): Pr
   try {
     await open(held, id)
   } catch (error) {
-    // It was being removed when the daemon was killed. The next look continues with that.
+    // It was being removed when the daemon was killed. The next pass continues with that.
     if (!isErrno(error, 'ENOENT')) throw error
   }
 }

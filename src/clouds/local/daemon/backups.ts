@@ -81,7 +81,7 @@ export function backupCalls(
   }
 }
 
-/** What dead machines sent, and what this process left when it was killed. */
+/** Removes uploads of dead machines, and files that this process left when it was killed. */
 async function removeStale(incoming: string): Promise<void> {
   for (const name of await readdir(incoming).catch(() => [])) {
     const file = join(incoming, name)

@@ -12,7 +12,7 @@ export function setTargets(runtime: Runtime, held: HeldCluster, targets: Target[
   inBackground(runtime, held, () => held.balancerWork(() => apply(runtime, held, targets)))
 }
 
-/** Starts another one, because it died. */
+/** Starts the load balancer again after it has died. */
 export function startBalancer(runtime: Runtime, held: HeldCluster): void {
   runtime.report({ type: 'note', message: `${held.name}: the load balancer is not running; starting it` })
   inBackground(runtime, held, () => ensureBalancer(runtime, held))
@@ -42,8 +42,11 @@ function inBackground(runtime: Runtime, held: HeldCluster, action: () => Promise
     })
 }
 
-/** Takes one machine out before it is stopped on purpose. A failing load balancer does not delay that. */
-export async function sendElsewhere(runtime: Runtime, held: HeldCluster, id: string): Promise<void> {
+/**
+ * Takes one machine out of the load balancer before it is stopped on purpose. A failing load balancer does not delay
+ * that.
+ */
+export async function removeTarget(runtime: Runtime, held: HeldCluster, id: string): Promise<void> {
   if (!held.targets?.some(({ name }) => name === id)) return
   try {
     // Determined late, because other machines may be about to stop too.
@@ -58,9 +61,9 @@ export function ensureBalancer(runtime: Runtime, held: HeldCluster): Promise<voi
   return held.balancerWork(async () => {
     const targets = mastersThatStay(held)
     await runtime.actions.ensureBalancer(runtime.home, held.cluster, targets)
-    const seen = await runtime.actions.balancerState(runtime.home, held.cluster)
-    if (!seen || !held.cluster.endpoint) return
-    held.balancerProcess = seen.process
+    const state = await runtime.actions.balancerState(runtime.home, held.cluster)
+    if (!state || !held.cluster.endpoint) return
+    held.balancerProcess = state.process
     held.targets = targets
   })
 }

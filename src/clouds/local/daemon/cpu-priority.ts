@@ -9,7 +9,9 @@ import type { HeldCluster, Runtime } from './state.ts'
  */
 
 const everyMs = 1_000
-/** Nothing here tells when a worker is ready. A master's limit keeps busy pods from delaying its boot for ever. */
+/**
+ * The local cloud cannot tell when a worker is ready. A master's limit keeps busy pods from delaying its boot for ever.
+ */
 const longestBootMs = { master: 120_000, node: 20_000 }
 
 /** @param serving the masters whose apiservers pass the load balancer's checks. Pure. */

@@ -30,9 +30,9 @@ import { attach, createVolumeFor, observedVolumes } from './volumes.ts'
 
 /** The part of the local cloud that decides. There is one per home; `main.ts` runs it as a process. */
 export interface Daemon {
-  /** Takes over everything that is running, then looks every `pollMs`. */
+  /** Takes over everything that is running, then reconciles every `pollMs`. */
   start(): Promise<void>
-  /** Stops looking and closes the machines' sockets. Machines and load balancers keep running. */
+  /** Stops reconciling and closes the machines' sockets. Machines and load balancers keep running. */
   stop(): Promise<void>
   clusters(): string[]
   observe(cluster: string): Promise<Inventory>
@@ -45,8 +45,8 @@ export interface Daemon {
   power(id: string, action: 'kill' | 'reboot', options?: PowerOptions): Promise<void>
   /** Undoes `withholdVolumes`. */
   releaseVolumes(id: string): Promise<void>
-  /** Looks once, immediately. For tests. */
-  look(): Promise<void>
+  /** Reconciles once, immediately. For tests. */
+  reconcileAll(): Promise<void>
 }
 
 const defaultPollMs = 250
@@ -59,7 +59,7 @@ export function createDaemon(options: DaemonOptions): Daemon {
   const steps = new Map<string, Serial>()
   const stores = new Map<string, Promise<StateStore>>()
   let timer: NodeJS.Timeout | undefined
-  let looking: Promise<void> | undefined
+  let reconciling: Promise<void> | undefined
   let again = false
   let stopped = false
   let nextLeftAlone = 0
@@ -76,15 +76,15 @@ export function createDaemon(options: DaemonOptions): Daemon {
     clusters,
     leftAlone: new Map(),
     wake: () => {
-      setImmediate(() => void look())
+      setImmediate(() => void reconcileAll())
     },
   }
 
-  /** Looks at every cluster. If called while looking, it looks once more afterwards. */
-  function look(): Promise<void> {
+  /** Reconciles every cluster. A call during a pass causes one more pass afterwards. */
+  function reconcileAll(): Promise<void> {
     if (stopped) return Promise.resolve()
     again = true
-    looking ??= (async () => {
+    reconciling ??= (async () => {
       while (again && !stopped) {
         again = false
         if (runtime.leftAlone.size > 0 && monotonicNow() >= nextLeftAlone) {
@@ -105,9 +105,9 @@ export function createDaemon(options: DaemonOptions): Daemon {
         }
       }
     })().finally(() => {
-      looking = undefined
+      reconciling = undefined
     })
-    return looking
+    return reconciling
   }
 
   async function openSocket(held: HeldCluster, machineId: string): Promise<void> {
@@ -132,7 +132,7 @@ export function createDaemon(options: DaemonOptions): Daemon {
     if (held.cluster.network?.egress === 'nat') sockets.push(await relayToProxy(home, folder))
   }
 
-  /** With the rights of this process: no machine gets it. */
+  /** The unrestricted store. It is never passed to a machine. */
   async function openStore(held: HeldCluster): Promise<StateStore> {
     const url = held.cluster.storeUrl
     if (!url)
@@ -186,12 +186,12 @@ export function createDaemon(options: DaemonOptions): Daemon {
   return {
     async start() {
       await adopt(runtime, openSocket)
-      await look()
+      await reconcileAll()
       // After a reboot of the host, the first request waits until the machines' real state is known.
       await Promise.all([...clusters.values()].map(({ recovery }) => recovery))
       const tick = () => {
         timer = setTimeout(() => {
-          void look().finally(() => {
+          void reconcileAll().finally(() => {
             if (!stopped) tick()
           })
         }, options.pollMs ?? defaultPollMs)
@@ -213,8 +213,8 @@ export function createDaemon(options: DaemonOptions): Daemon {
       const held = find(name)
       if (!held?.cluster.endpoint) return []
       // It does not answer while it starts. No master is up then.
-      const seen = await actions.balancerState(home, held.cluster).catch(() => undefined)
-      return (seen?.servers ?? []).map((server) => ({ name: server.name, up: server.state === 'up' }))
+      const state = await actions.balancerState(home, held.cluster).catch(() => undefined)
+      return (state?.servers ?? []).map((server) => ({ name: server.name, up: server.state === 'up' }))
     },
     carryOut: (name, step, context) =>
       queueOf(name)(async () => {
@@ -232,6 +232,6 @@ export function createDaemon(options: DaemonOptions): Daemon {
     machine: (id) => heldOf(id).machines.get(id) as LocalMachine,
     power: (id, action, powerOptions) => power(runtime, heldOf(id), id, action, powerOptions),
     releaseVolumes: (id) => releaseVolumes(runtime, heldOf(id), id),
-    look,
+    reconcileAll,
   }
 }

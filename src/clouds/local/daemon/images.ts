@@ -9,8 +9,8 @@ import type { HeldCluster, Runtime } from './state.ts'
 const images = ['kube-proxy', 'coredns']
 
 /**
- * During an upgrade machines of two versions run pods of the older one, whose images a new machine does not have.
- * Gives it those of all other versions that there are machines of, and removes those that are not needed any more.
+ * During an upgrade machines of two versions run pods of the older one, whose images a new machine does not have. Gives
+ * it the images of all other versions that are running, and removes those that are not needed any more.
  */
 export async function shareImages(
   { home }: Pick<Runtime, 'home'>,

@@ -23,11 +23,11 @@ export async function recordLegacySeats(
   held: HeldCluster,
   openStore: () => Promise<StateStore>,
 ): Promise<void> {
-  const told = [
+  const records = [
     ...Object.values(held.cluster.groups),
     ...[...held.machines.values()].flatMap(({ made }) => made ?? []),
   ]
-  const groups = new Set(told.flatMap(({ userData }) => (lacksSeat(userData) ? [userData.group] : [])))
+  const groups = new Set(records.flatMap(({ userData }) => (lacksSeat(userData) ? [userData.group] : [])))
   if (groups.size === 0 || (held.notBefore.get(seats) ?? 0) > monotonicNow()) return
   held.notBefore.set(seats, monotonicNow() + retryMs)
   for (const name of groups) {
@@ -76,7 +76,7 @@ export function withLegacyKeys(
 }
 
 /**
- * Legacy masters look for their locks among those of operators, which no machine may change. They share the locks on
+ * Legacy masters expect their locks among those of operators, which no machine may change. They share the locks on
  * etcd's membership with newer masters. The others stay apart, because only a newer master can serve newer machines.
  */
 function withMovedLocks(own: StateStore, cluster: string): StateStore {

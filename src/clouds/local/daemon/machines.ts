@@ -7,13 +7,13 @@ import { withDeath } from '../reconcile.ts'
 import { localPaths, makePrivateFolder, removeClusterFolder, writeRecord } from '../records/records.ts'
 import type { LocalMachine } from '../types.ts'
 import { recordAddress, takeAddress } from './addresses.ts'
-import { sendElsewhere } from './balancer.ts'
+import { removeTarget } from './balancer.ts'
 import { storedClaims } from './claims.ts'
 import { shareImages } from './images.ts'
 import { type HeldCluster, type Runtime, updateCluster, updateMachine } from './state.ts'
 import { presentVolumes } from './volumes.ts'
 
-/** After a failure, the same thing is left alone for this long. */
+/** A failed action is retried after this time. */
 const retryMs = 2_000
 
 /** Opens a machine's socket. Passed in, because the API is built on top of the machines. */
@@ -131,7 +131,7 @@ export function stopForRestart(runtime: Runtime, held: HeldCluster, id: string):
   })
 }
 
-/** Removes a machine for good. `died`: no one asked for it, so it counts for the group's patience. */
+/** Removes a machine for good. `died`: no one asked for it, so it counts towards the group's back-off. */
 export function terminate(
   runtime: Runtime,
   held: HeldCluster,
@@ -147,7 +147,7 @@ export function terminate(
     if (!died && !machine.doomed)
       await updateMachine(runtime.home, held, id, (now) => ({ ...now, doomed: reason }))
     // This stop is planned, so no requests should be on their way to the machine.
-    if (!died) await sendElsewhere(runtime, held, id)
+    if (!died) await removeTarget(runtime, held, id)
     await runtime.actions.killMachine(runtime.home, machine)
     // Without a process, it never started because the daemon itself was killed. That is not a sign of trouble.
     if (died && machine.process) {

@@ -7,8 +7,8 @@ import { type OpenSocket, restart, startNew, stopForRestart, terminate } from '.
 import { type HeldCluster, type Runtime, updateCluster, updateMachine } from './state.ts'
 
 /**
- * Looks at one cluster, decides, and begins the actions. Nothing else can happen between the decision and the marks
- * of begun actions (`busy`), so two looks never begin the same action.
+ * Observes one cluster, decides, and begins the actions. Nothing else can happen between the decision and the marks of
+ * begun actions (`busy`), so two passes never begin the same action.
  */
 export async function pass(runtime: Runtime, held: HeldCluster, open: OpenSocket): Promise<void> {
   const before = [...held.machines.values()]
@@ -20,17 +20,17 @@ export async function pass(runtime: Runtime, held: HeldCluster, open: OpenSocket
   if (balancerAlive) closeDeadSessions(runtime, held)
   keepRules(runtime, held)
   updateCpuPriorities(runtime, held)
-  const seen: ObservedMachine[] = []
+  const observed: ObservedMachine[] = []
   for (const machine of held.machines.values()) {
     const answer = alive.get(machine.id)
     const busy = held.busy.get(machine.id)
     // Something began or ended while the others were checked, so the result is outdated.
     if (!busy && answer?.process !== machine.process) return runtime.wake()
-    seen.push({ machine, alive: answer?.alive ?? false, ...(busy ? { busy } : {}) })
+    observed.push({ machine, alive: answer?.alive ?? false, ...(busy ? { busy } : {}) })
   }
   const actions = reconcile({
     cluster: held.cluster,
-    machines: seen,
+    machines: observed,
     networkThere: held.networkThere,
     now: runtime.now(),
     ...(balancerAlive !== undefined && held.targets && held.cluster.endpoint

@@ -39,7 +39,9 @@ export async function power(
   await untilRebooted(held, id)
 }
 
-/** Someone on the machine asked for it, for example with `reboot`. No one there can wait for the end. */
+/**
+ * For a reboot that was requested on the machine itself. It returns at once, because the caller does not survive it.
+ */
 export async function rebootItself(runtime: Runtime, held: HeldCluster, id: string): Promise<void> {
   const machine = held.machines.get(id)
   if (machine && !machine.restart) await beginReboot(runtime, held, machine, {})
@@ -87,9 +89,9 @@ export const releaseVolumes = (runtime: Runtime, held: HeldCluster, id: string):
   updateMachine(runtime.home, held, id, ({ withholdVolumes: _released, ...machine }) => machine)
 
 /**
- * A master restarts or terminates a machine of its own cluster. The mark is on disk when this returns, and the next pass
- * acts on it. A machine that is already gone needs nothing.
- * @throws HoldfastError `repair-denied` if `asking` is no master.
+ * A master restarts or terminates a machine of its own cluster. The mark is on disk when this returns, and the next
+ * pass acts on it. A machine that is already gone needs nothing.
+ * @throws HoldfastError `repair-denied` if `asking` is not a master.
  */
 export async function repairMachine(
   runtime: Runtime,

@@ -28,7 +28,7 @@ export interface Runtime extends Required<Omit<DaemonOptions, 'pollMs'>> {
   clusters: Map<string, HeldCluster>
   /** Clusters with an unreadable record, and the reason. Nothing is done to them until it can be read. */
   leftAlone: Map<string, unknown>
-  /** Looks again now instead of at the next tick. */
+  /** Reconciles now instead of at the next tick. */
   wake(): void
 }
 

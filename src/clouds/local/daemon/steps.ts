@@ -5,7 +5,7 @@ import { until } from '../../../base/until.ts'
 import type { CloudStep } from '../../../core/steps.ts'
 import { isName } from '../records/names.ts'
 import { clusterNames, localPaths, readCluster, readClusterRecord, writeRecord } from '../records/records.ts'
-import { ensureBalancer, sendElsewhere, stopBalancer } from './balancer.ts'
+import { ensureBalancer, removeTarget, stopBalancer } from './balancer.ts'
 import { deleteClaim } from './claims.ts'
 import { forgetIfEmpty } from './machines.ts'
 import { type HeldCluster, holdCluster, type Runtime, updateCluster, updateMachine } from './state.ts'
@@ -19,7 +19,7 @@ export interface StepContext {
 
 const goneTimeoutMs = 30_000
 
-/** Carries out one step of the contract. A step that is already true does nothing. */
+/** Carries out one step of the contract. A step that is already done does nothing. */
 export async function carryOut(
   runtime: Runtime,
   name: string,
@@ -66,7 +66,7 @@ async function act(
       return await setGroup(runtime, held, step, context)
     case 'drain-endpoint':
       await updateMachine(home, held, step.machine, (machine) => ({ ...machine, drained: true }))
-      return await sendElsewhere(runtime, held, step.machine)
+      return await removeTarget(runtime, held, step.machine)
     case 'terminate-machine': {
       if (step.shrink) await shrinkGroup(runtime, held, step.machine)
       else await updateMachine(home, held, step.machine, (machine) => ({ ...machine, doomed: step.reason }))

@@ -18,7 +18,7 @@ import {
 } from '../../../base/exec/process.ts'
 import type { Home } from '../../../base/system/home.ts'
 import { withHostLock } from '../../../base/system/host-lock.ts'
-import { until } from '../../../base/until.ts'
+import { until, untilClear } from '../../../base/until.ts'
 import { readClusterRecord } from '../records/records.ts'
 import type { LocalCluster, LocalMachine } from '../types.ts'
 import { groupInside, processesInGroup, removeGroup, thawGroup } from './cgroup.ts'
@@ -169,15 +169,11 @@ async function end(
   }
   for (const group of groups) await thawGroup(group)
   for (const each of processes) await pullPlug(each)
-  let left: string | undefined
-  const ended = await until(
-    async () => {
-      left = await leftovers(machine.device, processes, groups)
-      return left === undefined
-    },
-    { timeoutMs, everyMs: 20 },
-  )
-  if (ended) return
+  const left = await untilClear(() => leftovers(machine.device, processes, groups), {
+    timeoutMs,
+    everyMs: 20,
+  })
+  if (left === undefined) return
   throw new HoldfastError('machine-not-dead', `${machine.id} is not gone: ${left}`, {
     remedy: 'Run the command again. If it still fails, check the process named above.',
   })
@@ -196,8 +192,8 @@ async function groupsOf(
   for (const each of processes) {
     if (!(await isRunning(each))) continue
     const text = await readIfThere(`/proc/${each.pid}/cgroup`).catch(() => '')
-    const seen = groupInside(text, name)
-    if (seen) groups.add(seen)
+    const own = groupInside(text, name)
+    if (own) groups.add(own)
   }
   return [...groups]
 }

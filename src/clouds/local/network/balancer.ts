@@ -7,6 +7,7 @@ import { writeDurably } from '../../../base/system/files.ts'
 import type { Home } from '../../../base/system/home.ts'
 import { withHostLock } from '../../../base/system/host-lock.ts'
 import { until } from '../../../base/until.ts'
+import type { EndpointTarget } from '../../../core/inventory.ts'
 import { closeDeadSessionsAt } from '../../../kube/balancer/dead-sessions.ts'
 import { command, type SlotState, setServer, slotStates } from '../../../kube/balancer/haproxy-admin.ts'
 import { ensureProgramRoot, haproxyBinary, haproxySource } from '../../../kube/balancer/haproxy-root.ts'
@@ -18,7 +19,7 @@ import {
   slots,
   unprivilegedId,
 } from '../../../kube/balancer/render.ts'
-import { localPaths } from '../records/records.ts'
+import { localPaths, readClusterRecord } from '../records/records.ts'
 import type { LocalCluster } from '../types.ts'
 import { applyTargets, drainTimeoutMs, readSlots, untilIdle } from './balancer-targets.ts'
 import { haproxiesIn } from './haproxy-processes.ts'
@@ -225,3 +226,11 @@ async function runningIn(root: string, cluster: Pick<LocalCluster, 'name'>): Pro
 
 const findBalancer = async (root: string): Promise<ProcessIdentity | undefined> =>
   (await haproxiesIn(root))[0]
+
+/** The local load balancer's view of each master; empty if it is not running. */
+export async function localEndpointTargets(home: Home, cluster: string): Promise<EndpointTarget[]> {
+  const record = await readClusterRecord(home, cluster)
+  if (!record) return []
+  const state = await balancerState(home, record)
+  return (state?.servers ?? []).map((server) => ({ name: server.name, up: server.state === 'up' }))
+}

@@ -62,8 +62,8 @@ export async function ensureFrontDoor(home: Home, fleet: string): Promise<void> 
     await sleep(startMs)
     if (await isRunning(process))
       return writeDurably(started, JSON.stringify({ process, config } satisfies Started))
-    const said = (await readFile(log, 'utf8')).trim().slice(-1000)
-    throw new HoldfastError('balancer-not-started', `The front door of ${fleet} did not start:\n${said}`, {
+    const output = (await readFile(log, 'utf8')).trim().slice(-1000)
+    throw new HoldfastError('balancer-not-started', `The front door of ${fleet} did not start:\n${output}`, {
       remedy: `See ${log}. Does another process listen on one of its ports?`,
     })
   })

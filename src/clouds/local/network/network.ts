@@ -6,11 +6,13 @@ import { localHost } from '../../../base/exec/local.ts'
 import { hostHasSystemd } from '../../../base/exec/process.ts'
 import type { Home } from '../../../base/system/home.ts'
 import { hostLockFile, withHostLock } from '../../../base/system/host-lock.ts'
+import { formatIpv4 } from '../../../spec/cidr.ts'
+import type { HostRoute } from '../../../spec/validate-ranges.ts'
 import { removeGroup } from '../machine/cgroup.ts'
 import { delegateControllers } from '../machine/cgroup-delegation.ts'
 import { peersOf } from '../records/fleets.ts'
 import type { LocalCluster } from '../types.ts'
-import { addressText, type HostRoute, hostRoutes, overlaps, rangeOf } from './routes.ts'
+import { hostRoutes, overlaps, rangeOf } from './routes.ts'
 import { addForwarding, removeForwarding } from './rules.ts'
 
 /** One lock for the whole host, so that two homes do not choose the same range at the same moment. */
@@ -61,7 +63,7 @@ export async function ensureNetwork(
       cluster.network?.cidr ??
       (present && networkCidr(present)) ??
       chooseRange(routes, options.taken)
-    const gateway = addressText(rangeOf(cidr).first + 1)
+    const gateway = formatIpv4(rangeOf(cidr).first + 1)
     const wanted = `${gateway}/${cidr.split('/')[1]}`
     if (present && present !== wanted) {
       throw new HoldfastError('network-differs', `${device} has the address ${present}, not ${wanted}`, {
@@ -118,7 +120,7 @@ export function chooseRange(routes: readonly HostRoute[], taken: readonly string
   const others = [...routes.map(({ cidr }) => cidr), ...taken]
   for (const { first, last } of machinePools.map(rangeOf)) {
     for (let base = first; base <= last; base += 256) {
-      const cidr = `${addressText(base)}/24`
+      const cidr = `${formatIpv4(base)}/24`
       if (!others.some((other) => overlaps(other, cidr))) return cidr
     }
   }
@@ -167,7 +169,7 @@ async function addressesOf(device: string): Promise<string[]> {
 }
 
 const networkCidr = (address: string): string =>
-  `${addressText(rangeOf(address).first)}/${address.split('/')[1] ?? '32'}`
+  `${formatIpv4(rangeOf(address).first)}/${address.split('/')[1] ?? '32'}`
 
 /** Three machines with systemd, containerd and kubelet need more than the usual 128 instances. */
 const inotifyLimits = {

@@ -1,10 +1,7 @@
 import { HostCommandError } from '../../../base/exec/host.ts'
 import { localHost } from '../../../base/exec/local.ts'
 
-export interface HostRoute {
-  cidr: string
-  device: string
-}
+import type { HostRoute } from '../../../spec/validate-ranges.ts'
 
 /** No private network is larger. VPNs replace the default route with a few such routes, like 0.0.0.0/1. */
 const shortestPrefix = 8
@@ -53,6 +50,3 @@ export function overlaps(one: string, other: string): boolean {
   const b = rangeOf(other)
   return a.first <= b.last && b.first <= a.last
 }
-
-export const addressText = (value: number): string =>
-  [24, 16, 8, 0].map((shift) => Math.floor(value / 2 ** shift) % 256).join('.')

@@ -130,7 +130,7 @@ async function hasIptablesRule(chain: string, rule: readonly string[]): Promise<
     await localHost().run(['iptables', '-w', '5', '-C', chain, ...rule])
     return true
   } catch (error) {
-    // iptables(8) exits with 1 if the rule does not exist, and with other codes if it could not look.
+    // iptables(8) exits with 1 if the rule does not exist, and with other codes if it could not check.
     if (error instanceof HostCommandError && error.exitStatus === 1) return false
     throw error
   }

@@ -12,7 +12,7 @@ export const hostError = (path: string, message: string, remedy?: string): Probl
   ...(remedy ? { remedy } : {}),
 })
 
-/** Something that may become one. */
+/** Something that may keep this host from running a cluster later. */
 export const hostWarning = (path: string, message: string, remedy?: string): Problem => ({
   ...hostError(path, message, remedy),
   severity: 'warning',

@@ -143,7 +143,7 @@ function goTrouble(go: HostFacts['go']): string | undefined {
   if (!go) return 'Go is missing'
   const found = minorOf(go.version)
   const downloads = go.toolchain === 'auto' || go.toolchain.endsWith('+auto')
-  // An unusual version is someone's own build, and they know better.
+  // An unusual version is a custom build, which is accepted.
   if (found === undefined || !isOlder(go.version) || (found >= 21 && downloads)) return undefined
   const kept = found >= 21 ? ` and GOTOOLCHAIN=${go.toolchain} keeps it from downloading a newer one` : ''
   return `${go.version} is older than ${leastGo}${kept}`

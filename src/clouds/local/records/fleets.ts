@@ -1,14 +1,13 @@
-import { mkdir, readdir, readFile } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isErrno } from '../../../base/errors.ts'
 import { type Format, jsonFormat } from '../../../base/format.ts'
 import { boolean, listOf, number, object, optional, string } from '../../../base/shape.ts'
-import { writeDurably } from '../../../base/system/files.ts'
+import { listIfThere, readIfThere, writeDurably } from '../../../base/system/files.ts'
 import type { Home } from '../../../base/system/home.ts'
 import { type Door, doorShape } from '../../../kube/balancer/front-door.ts'
 import { localPaths } from './records.ts'
 
-/** What a fleet needs of this host. Commands write it, and the local cloud keeps it true. */
+/** What a fleet needs of this host. Commands write it, and the local cloud enforces it. */
 export interface FleetNetwork {
   hub: string
   /** The members' endpoints, which the hub's machines may connect to. */
@@ -39,20 +38,15 @@ type Place = Pick<Home, 'dir'>
 export const fleetsFolder = (home: Place): string => join(localPaths(home).root, 'fleets')
 const recordOf = (home: Place, fleet: string): string => join(fleetsFolder(home), fleet, 'network.json')
 
-const orMissing = (error: unknown): undefined => {
-  if (!isErrno(error, 'ENOENT', 'ENOTDIR')) throw error
-  return undefined
-}
-
 export async function readFleetNetwork(home: Place, fleet: string): Promise<FleetNetwork | undefined> {
-  const text = await readFile(recordOf(home, fleet), 'utf8').catch(orMissing)
+  const text = await readIfThere(recordOf(home, fleet))
   return text === undefined ? undefined : fleetNetworkFormat.parse(text, recordOf(home, fleet))
 }
 
 /** By fleet. One that cannot be read is left out, so that it keeps no cluster from getting its rules. */
 export async function fleetNetworks(home: Place): Promise<Map<string, FleetNetwork>> {
   const found = new Map<string, FleetNetwork>()
-  for (const fleet of (await readdir(fleetsFolder(home)).catch(orMissing)) ?? []) {
+  for (const fleet of await listIfThere(fleetsFolder(home))) {
     const network = await readFleetNetwork(home, fleet).catch(() => undefined)
     if (network) found.set(fleet, network)
   }

@@ -1,8 +1,8 @@
-import { chmod, lstat, mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { chmod, lstat, mkdir, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { HoldfastError, isErrno, messageOf } from '../../../base/errors.ts'
 import { type Format, isTooNew } from '../../../base/format.ts'
-import { syncPath, writeDurably } from '../../../base/system/files.ts'
+import { listIfThere, readIfThere, syncPath, writeDurably } from '../../../base/system/files.ts'
 import type { Home } from '../../../base/system/home.ts'
 import type { LocalCluster, LocalMachine, LocalVolume } from '../types.ts'
 import { anyRecordFormat, clusterFormat, machineFormat, volumeFormat } from './formats.ts'
@@ -40,7 +40,7 @@ export interface ClusterRecords {
 
 /** Names of the clusters that have a folder, sorted. */
 export async function clusterNames(home: Pick<Home, 'dir'>): Promise<string[]> {
-  return (await listing(localPaths(home).clusters)).sort()
+  return await listIfThere(localPaths(home).clusters)
 }
 
 /**
@@ -62,14 +62,14 @@ export async function readCluster(
     )
   }
   const machines: LocalMachine[] = []
-  for (const id of (await listing(join(paths.cluster(name), 'machines'))).sort()) {
+  for (const id of await listIfThere(join(paths.cluster(name), 'machines'))) {
     const machine = isMachineId(id)
       ? await readRecord(paths.machineRecord(name, id), machineFormat)
       : undefined
     if (machine?.id === id) machines.push(machine)
   }
   const volumes: LocalVolume[] = []
-  for (const file of (await listing(paths.volumes(name))).sort()) {
+  for (const file of await listIfThere(paths.volumes(name))) {
     if (!file.endsWith('.json')) continue
     const volume = await readRecord(join(paths.volumes(name), file), volumeFormat)
     if (volume) volumes.push(volume)
@@ -106,10 +106,11 @@ export async function sweepMachines(
 ): Promise<string[]> {
   const folder = join(localPaths(home).cluster(cluster), 'machines')
   const kept: string[] = []
-  for (const name of await listing(folder)) {
+  for (const name of await listIfThere(folder)) {
     if (known.has(name)) continue
     const path = join(folder, name)
-    const inside = isMachineId(name) && (await lstat(path)).isDirectory() ? await listing(path) : undefined
+    const inside =
+      isMachineId(name) && (await lstat(path)).isDirectory() ? await listIfThere(path) : undefined
     if (!inside || inside.includes('machine.json') || inside.includes('volumes')) kept.push(path)
     else await rm(path, { recursive: true, force: true })
   }
@@ -124,7 +125,7 @@ export async function removeClusterFolder(home: Pick<Home, 'dir'>, name: string)
   const paths = localPaths(home)
   const kept = await sweepMachines(home, name, new Set())
   // The record goes last, so that an interrupted removal is found and repeated.
-  const others = (await listing(paths.cluster(name))).filter((entry) => entry !== 'cluster.json')
+  const others = (await listIfThere(paths.cluster(name))).filter((entry) => entry !== 'cluster.json')
   for (const entry of [...others, 'cluster.json']) {
     if (entry === 'machines' && kept.length > 0) continue
     await rm(join(paths.cluster(name), entry), { recursive: true, force: true })
@@ -135,7 +136,7 @@ export async function removeClusterFolder(home: Pick<Home, 'dir'>, name: string)
 
 /** Unfinished files of a killed process. */
 export async function removeDrafts(folder: string): Promise<void> {
-  for (const name of await listing(folder)) {
+  for (const name of await listIfThere(folder)) {
     if (/^\..+\.new$/.test(name)) await rm(join(folder, name), { force: true })
   }
 }
@@ -146,13 +147,8 @@ export async function makePrivateFolder(path: string): Promise<void> {
 }
 
 async function readRecord<T>(path: string, format: Format<T>): Promise<T | undefined> {
-  let text: string
-  try {
-    text = await readFile(path, 'utf8')
-  } catch (error) {
-    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return undefined
-    throw error
-  }
+  const text = await readIfThere(path)
+  if (text === undefined) return undefined
   try {
     return format.parse(text, path)
   } catch (error) {
@@ -161,14 +157,5 @@ async function readRecord<T>(path: string, format: Format<T>): Promise<T | undef
       cause: error,
       remedy: 'Fix or restore it, or remove the folder once that cluster has stopped.',
     })
-  }
-}
-
-async function listing(folder: string): Promise<string[]> {
-  try {
-    return await readdir(folder)
-  } catch (error) {
-    if (isErrno(error, 'ENOENT', 'ENOTDIR')) return []
-    throw error
   }
 }
