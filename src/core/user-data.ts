@@ -12,7 +12,7 @@ export interface UserData {
   kubernetesVersion: string
   /** SHA-256 of the agent's bundle, hexadecimal: the machine starts no other. */
   agentSha256: string
-  /** Missing on legacy machines; see `src/core/plan/legacy-machines.ts`. */
+  /** Missing on legacy machines; see `src/core/legacy.ts`. */
   settings?: MachineSettings
 }
 

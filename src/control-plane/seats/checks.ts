@@ -1,6 +1,6 @@
 import { rethrowTooNew } from '../../base/format.ts'
 import type { Cloud, InstanceGroups, OperatorContext } from '../../clouds/cloud.ts'
-import { hasOnlyLegacyMasters, replaceLegacyMachines } from '../../core/plan/legacy-machines.ts'
+import { hasOnlyLegacyMasters, replaceLegacyMachines } from '../../core/legacy.ts'
 import type { Declaration, EtcdName } from '../../spec/types.ts'
 import { warnOfNewer, withCopies } from '../../state/backups/operator.ts'
 import { type OperatorCredentials, operatorCredentials } from '../../state/pki/credentials.ts'

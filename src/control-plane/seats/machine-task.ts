@@ -5,7 +5,7 @@ import { type Host, HostCommandError } from '../../base/exec/host.ts'
 import { checked, FormatTooNewError } from '../../base/format.ts'
 import type { Cloud } from '../../clouds/cloud.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { isLegacy, replaceLegacyMachines } from '../../core/plan/legacy-machines.ts'
+import { isLegacy, replaceLegacyMachines } from '../../core/legacy.ts'
 
 type Target = Pick<Machine, 'id' | 'userData'>
 

@@ -6,7 +6,7 @@ import type { StateStore } from '../store/store.ts'
 import { decryptText, encryptText } from './age.ts'
 import type { Backup } from './backup.ts'
 import { expiredBackups } from './retention.ts'
-import { isNewerSeal, refuseNewerSeal, unseal } from './seal.ts'
+import { isNewerSeal, refuseNewerSeal, unseal } from '../legacy.ts'
 
 /** A cluster's records in the state store, by key without the cluster's name. */
 export type ClusterState = Record<string, string>

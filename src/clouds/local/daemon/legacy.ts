@@ -1,5 +1,5 @@
-/** What the local cloud does for machines with a legacy agent; see `src/core/plan/legacy-machines.ts`. */
-import { hasOnlyLegacyMasters, isLegacy } from '../../../core/plan/legacy-machines.ts'
+/** What the local cloud does for machines with a legacy agent; see `src/core/legacy.ts`. */
+import { hasOnlyLegacyMasters, isLegacy } from '../../../core/legacy.ts'
 import type { UserData } from '../../../core/user-data.ts'
 import { parseStoredGroup } from '../../../state/store/declarations.ts'
 import { keys } from '../../../state/store/keys.ts'

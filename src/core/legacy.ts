@@ -1,7 +1,7 @@
-import type { Problem } from '../../base/errors.ts'
-import type { Declaration } from '../../spec/types.ts'
-import type { Inventory, Machine } from '../inventory.ts'
-import type { PlanStep } from '../steps.ts'
+import type { Problem } from '../base/errors.ts'
+import type { Declaration } from '../spec/types.ts'
+import type { Inventory, Machine } from './inventory.ts'
+import type { PlanStep } from './steps.ts'
 
 /**
  * Whether a machine or group runs the oldest agent that we support, that of commit a016404. It can only keep its machine

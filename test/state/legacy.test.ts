@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
-import { createSealingKey, publicHalfOf } from '../../../src/state/backups/age.ts'
-import { unseal } from '../../../src/state/backups/seal.ts'
-import { seal } from './version-1.ts'
+import { createSealingKey, publicHalfOf } from '../../src/state/backups/age.ts'
+import { unseal } from '../../src/state/legacy.ts'
+import { seal } from './backups/version-1.ts'
 
 const key = createSealingKey()
 const sealed = seal(publicHalfOf(key), 'the authorities’ keys', 'backup 1')

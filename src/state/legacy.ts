@@ -1,6 +1,6 @@
 import { createDecipheriv, createPrivateKey, createPublicKey, diffieHellman, hkdfSync } from 'node:crypto'
-import { parseJson, refuseNewer } from '../../base/format.ts'
-import { isObject, object, oneOf, string } from '../../base/shape.ts'
+import { parseJson, refuseNewer } from '../base/format.ts'
+import { isObject, object, oneOf, string } from '../base/shape.ts'
 
 /**
  * The copy of the state store in a backup of version 1, which is only read. docs/formats.md describes it. Keys are

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import type { Machine } from '../../../src/core/inventory.ts'
-import { legacyProblems } from '../../../src/core/plan/legacy-machines.ts'
-import type { PlanStep } from '../../../src/core/steps.ts'
-import type { UserData } from '../../../src/core/user-data.ts'
-import { declare } from '../../operations/support.ts'
+import type { Machine } from '../../src/core/inventory.ts'
+import { legacyProblems } from '../../src/core/legacy.ts'
+import type { PlanStep } from '../../src/core/steps.ts'
+import type { UserData } from '../../src/core/user-data.ts'
+import { declare } from '../operations/support.ts'
 
 const declaration = declare()
 const { kubernetesVersion } = declaration.cluster.spec
