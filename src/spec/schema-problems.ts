@@ -54,7 +54,7 @@ export function schemaProblems(error: z.ZodError, schema: z.ZodType, document: Y
 }
 
 /** The field that the user most likely meant, if it can be guessed. */
-export function meantField(key: string, known: readonly string[]): string | undefined {
+function meantField(key: string, known: readonly string[]): string | undefined {
   const other = otherWords[key]
   return other !== undefined && known.includes(other) ? other : nearest(key, known)
 }
@@ -65,7 +65,7 @@ function fieldRemedy(key: string, known: readonly string[]): string {
 }
 
 /** The fields allowed in the object at `path`. */
-export function fieldsAt(schema: z.ZodType, path: Path): string[] {
+function fieldsAt(schema: z.ZodType, path: Path): string[] {
   let current: unknown = schema
   for (const part of path) {
     const object = unwrap(current)

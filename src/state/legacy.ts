@@ -1,6 +1,6 @@
 import { createDecipheriv, createPrivateKey, createPublicKey, diffieHellman, hkdfSync } from 'node:crypto'
-import { parseJson, refuseNewer } from '../base/format.ts'
-import { isObject, object, oneOf, string } from '../base/shape.ts'
+import { checked, parseJson, refuseNewer } from '../base/format.ts'
+import { isObject, mapOf, object, oneOf, string } from '../base/shape.ts'
 
 /**
  * The copy of the state store in a backup of version 1, which is only read. docs/formats.md describes it. Keys are
@@ -65,6 +65,18 @@ function versionOf(sealed: string | undefined): number | undefined {
 
 export const isNewerSeal = (sealed: string | undefined): boolean => (versionOf(sealed) ?? 0) > version
 
-/** Needs no key. Call it before `unseal`. @throws HoldfastError `format-too-new` */
+/** Needs no key. @throws HoldfastError `format-too-new` */
 export const refuseNewerSeal = (sealed: string | undefined, where: string): void =>
   refuseNewer(where, versionOf(sealed), version)
+
+/** The records in the backup with this ID. @throws HoldfastError `format-too-new` */
+export function openVersion1(
+  sealed: string,
+  id: string,
+  privatePem: string,
+  about: string,
+): Record<string, string> | 'wrong-key' | 'damaged' {
+  refuseNewerSeal(sealed, `Backup ${id}`)
+  const opened = unseal(privatePem, sealed, about)
+  return typeof opened === 'string' ? opened : checked(mapOf(string), parseJson(opened.text), `${id}.state`)
+}

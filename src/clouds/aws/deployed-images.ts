@@ -1,12 +1,11 @@
-import { textAt } from '../../base/aws/xml.ts'
 import { isObject } from '../../base/shape.ts'
 import { hasBastion } from '../../spec/aws.ts'
 import type { Declaration } from '../../spec/types.ts'
 import type { AwsApi } from './api.ts'
 import { architectureOf, bastionType, defaultImage, machineTypesOf } from './defaults.ts'
+import { resolveParameters } from './legacy.ts'
 import { bastionGroup, launchDataOf, resourcesOfType, type Template } from './resources.ts'
 import { deployedTemplate } from './stack-api.ts'
-import { stackName } from './steps.ts'
 import type { Owner } from './tags.ts'
 import { readUserData } from './user-data.ts'
 
@@ -64,20 +63,8 @@ function textsIn(value: unknown): string {
   return typeof value === 'string' ? value : ''
 }
 
-/**
- * The deployed template, with the IDs of its images. Stacks of earlier releases have parameters in their place, which
- * CloudFormation would look up again at each deployment.
- */
+/** The deployed template, with the IDs of its images. */
 export async function deployedWithImages(api: AwsApi, owner: Owner): Promise<Template | undefined> {
   const template = await deployedTemplate(api, owner)
-  if (!template?.Parameters) return template
-  const parameters = await api.all('cloudformation', 'DescribeStacks', 'Stacks/member/Parameters/member', {
-    StackName: stackName(owner.cluster),
-  })
-  const resolved = new Map(
-    parameters.map((one) => [textAt(one, 'ParameterKey'), textAt(one, 'ResolvedValue')]),
-  )
-  return JSON.parse(JSON.stringify(template), (_, value: unknown) =>
-    isObject(value) && typeof value.Ref === 'string' ? resolved.get(value.Ref) || value : value,
-  ) as Template
+  return template?.Parameters ? resolveParameters(api, owner.cluster, template) : template
 }

@@ -12,6 +12,7 @@ import { deployedWithImages, wantedImages } from './deployed-images.ts'
 import { type DiscoveryAccess, discoveryProblems, isPublished, publish } from './discovery.ts'
 import { checkSurge } from './groups.ts'
 import { associateZone } from './hosted-zone.ts'
+import { namesHostedZone } from './legacy.ts'
 import { createLinkedRoles, missingLinkedRoles } from './linked-roles.ts'
 import { newNatZones, placementOf, sharedNatProblems } from './placement.ts'
 import { accountProblems } from './preflight/account.ts'
@@ -184,17 +185,13 @@ async function synthesize(
   { images, vpc, zone }: LookedUp,
 ): Promise<Template> {
   const [{ clusterTemplate }, agent] = await Promise.all([import('./stack/template.ts'), programs.agent()])
-  // Earlier releases named the zone. With its ID instead, CloudFormation would create the record a second time.
-  const isByName = Object.values(deployed?.Resources ?? {}).some(
-    ({ Properties }) => Properties?.['HostedZoneName'],
-  )
   return clusterTemplate({
     declaration,
     store: place,
     agentSha256: agent.sha256,
     images,
     vpc,
-    zone: zone && (isByName ? { isPrivate: zone.isPrivate } : zone),
+    zone: zone && (namesHostedZone(deployed) ? { isPrivate: zone.isPrivate } : zone),
     placement: placementOf(declaration.cluster.spec, deployed),
   })
 }

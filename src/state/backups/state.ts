@@ -1,12 +1,12 @@
 import { HoldfastError } from '../../base/errors.ts'
-import { checked, jsonFormat, parseJson } from '../../base/format.ts'
+import { jsonFormat } from '../../base/format.ts'
 import { mapOf, object, string } from '../../base/shape.ts'
+import { isNewerSeal, openVersion1 } from '../legacy.ts'
 import { keys } from '../store/keys.ts'
 import type { StateStore } from '../store/store.ts'
 import { decryptText, encryptText } from './age.ts'
 import type { Backup } from './backup.ts'
 import { expiredBackups } from './retention.ts'
-import { isNewerSeal, refuseNewerSeal, unseal } from '../legacy.ts'
 
 /** A cluster's records in the state store, by key without the cluster's name. */
 export type ClusterState = Record<string, string>
@@ -48,7 +48,9 @@ export const sealState = (
 
 /** @throws HoldfastError `backup-key-wrong`, `backup-damaged`, `format-too-new` */
 export async function unsealState(sealed: string, backup: Backup, privatePem: string): Promise<ClusterState> {
-  const opened = await (backup.encrypted ? openWithAge : openVersion1)(sealed, backup, privatePem)
+  const opened = backup.encrypted
+    ? await openWithAge(sealed, backup, privatePem)
+    : openVersion1(sealed, backup.id, privatePem, associatedData(backup))
   if (opened === 'wrong-key') {
     throw new HoldfastError('backup-key-wrong', `Backup ${backup.id} is encrypted to another key`, {
       remedy:
@@ -74,14 +76,6 @@ async function openWithAge(sealed: string, backup: Backup, privatePem: string): 
   if (typeof opened === 'string') return opened
   const copy = copyFormat.tryParse(opened.text, `Backup ${backup.id}`)
   return copy?.backup === associatedData(backup) ? copy.records : 'damaged'
-}
-
-function openVersion1(sealed: string, backup: Backup, privatePem: string): Opened {
-  refuseNewerSeal(sealed, `Backup ${backup.id}`)
-  const opened = unseal(privatePem, sealed, associatedData(backup))
-  return typeof opened === 'string'
-    ? opened
-    : checked(mapOf(string), parseJson(opened.text), `${backup.id}.state`)
 }
 
 /** The expired backups, except those whose copy of the state store comes from a newer release. */
