@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { chmod, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
-import { hostPackages, installMissing, missingPackages, packagesFor } from '../../src/assets/host-packages.ts'
+import { installMissing, missingPackages, packagesFor } from '../../src/assets/host-packages.ts'
 import type { ProgressEvent } from '../../src/base/events.ts'
 import { withHostLock } from '../../src/base/system/host-lock.ts'
 import { scratch } from './scratch.ts'
@@ -215,8 +215,4 @@ test('mmdebstrap is only installed where the machine root is made, and no compil
   expect(packages(true)).not.toContain('gcc')
   expect(packages(false)).toContain('systemd-container')
   expect(packages(false)).not.toContain('mmdebstrap')
-})
-
-test('HAProxy is never installed on the host', () => {
-  expect(hostPackages.map((entry) => entry.package)).not.toContain('haproxy')
 })

@@ -1,4 +1,4 @@
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { awsClient } from '../../../src/base/aws/client.ts'
 import { textAt } from '../../../src/base/aws/xml.ts'
 import { awsApi } from '../../../src/clouds/aws/api.ts'
@@ -10,11 +10,11 @@ import { createCluster } from '../../../src/operations/cluster/create.ts'
 import { deleteCluster } from '../../../src/operations/cluster/delete.ts'
 import { planCluster } from '../../../src/operations/cluster/plan.ts'
 import type { ClusterFlags } from '../../../src/spec/flags.ts'
-import { type Account, credentialsOf, startAccount } from '../../aws-emulator/account.ts'
+import { type Account, credentialsOf } from '../../aws-emulator/account.ts'
 import { tagParameters } from '../../aws-emulator/admin.ts'
 import { lagMs } from '../../aws-emulator/lists.ts'
 import { whyNoMoto } from '../../aws-emulator/moto.ts'
-import { operatorOf } from './operator.ts'
+import { beforeAllWithAccount, type Operator } from './operator.ts'
 import { declared, publicKey, withWorkers } from './template.ts'
 
 const why = whyNoMoto()
@@ -23,7 +23,7 @@ describe.skipIf(why)(
   `what an account lacks is found before anything is deployed${why ? ` (${why})` : ''}`,
   () => {
     let account: Account
-    let operator: ReturnType<typeof operatorOf>
+    let operator: Operator
     let vpc: string
     let subnets: string[]
 
@@ -31,10 +31,9 @@ describe.skipIf(why)(
     const messagesWith = async (flags: ClusterFlags) =>
       (await problemsWith(flags)).map(({ message }) => message)
 
-    beforeAll(async () => {
-      account = await startAccount()
-      await account.prepare('state')
-      operator = operatorOf(account, 'clusters')
+    beforeAllWithAccount(async (started, itsOperator) => {
+      account = started
+      operator = itsOperator
       vpc = textAt(await account.call('ec2', 'CreateVpc', { CidrBlock: '10.1.0.0/16' }), 'vpc/vpcId')
       subnets = await Promise.all(
         account.zones.map(async (AvailabilityZone, at) =>
@@ -48,14 +47,6 @@ describe.skipIf(why)(
           ),
         ),
       )
-    })
-    afterEach(() => {
-      Object.assign(account.front, { fault: undefined, limits: { plan: 'PAID', vcpus: 64 } })
-      expect(account.front.denied).toEqual([])
-    })
-    afterAll(async () => {
-      operator?.remove()
-      await account?.stop()
     })
 
     test('a type, an image, a key pair and a network that do not exist', async () => {

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { textAt } from '../../../src/base/aws/xml.ts'
 import { silent } from '../../../src/base/events.ts'
 import { awsApi } from '../../../src/clouds/aws/api.ts'
@@ -13,10 +13,10 @@ import { replaceDeclared } from '../../../src/operations/cluster/replace.ts'
 import type { ClusterFlags } from '../../../src/spec/flags.ts'
 import { writeDeclaration } from '../../../src/spec/write.ts'
 import { readDeclared } from '../../../src/state/declared.ts'
-import { type Account, startAccount } from '../../aws-emulator/account.ts'
+import type { Account } from '../../aws-emulator/account.ts'
 import { lagMs } from '../../aws-emulator/lists.ts'
 import { whyNoMoto } from '../../aws-emulator/moto.ts'
-import { operatorOf } from './operator.ts'
+import { beforeAllWithAccount, type Operator } from './operator.ts'
 import { declared, templateOf } from './template.ts'
 
 const why = whyNoMoto()
@@ -34,7 +34,7 @@ const changesIn = (steps: readonly PlanStep[]): string[] =>
 /** The tests follow each other. */
 describe.skipIf(why)(`a deployed cluster${why ? ` (${why})` : ''}`, () => {
   let account: Account
-  let operator: ReturnType<typeof operatorOf>
+  let operator: Operator
   let first: string
   let second: string
 
@@ -55,23 +55,14 @@ describe.skipIf(why)(`a deployed cluster${why ? ` (${why})` : ''}`, () => {
     return wantedImages(declaration, template).map(({ deployedId }) => deployedId)
   }
 
-  beforeAll(async () => {
-    account = await startAccount()
-    await account.prepare('state')
-    operator = operatorOf(account, 'clusters')
+  beforeAllWithAccount(async (started, itsOperator) => {
+    account = started
+    operator = itsOperator
     first = await publish()
     await createCluster(operator.operation, declared(small))
     await applyCluster(operator.operation, cluster)
     await sleep(lagMs)
     second = await publish()
-  })
-  afterEach(() => {
-    Object.assign(account.front, { fault: undefined, limits: { plan: 'PAID', vcpus: 64 } })
-    expect(account.front.denied).toEqual([])
-  })
-  afterAll(async () => {
-    operator?.remove()
-    await account?.stop()
   })
 
   test('keeps its image through other changes, and gives it to a new group', async () => {

@@ -1,10 +1,11 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { afterAll, afterEach, beforeAll, expect } from 'vitest'
 import { openAwsCloud } from '../../../src/clouds/aws/cloud.ts'
 import { tryReadDeclared } from '../../../src/state/declared.ts'
 import { verifyingKeys } from '../../../src/state/pki/cluster-pki.ts'
 import { openS3Store } from '../../../src/state/store/s3.ts'
-import { type Account, credentialsOf } from '../../aws-emulator/account.ts'
+import { type Account, credentialsOf, startAccount } from '../../aws-emulator/account.ts'
 import { testOperation } from '../../operations/support.ts'
 
 /** `hello`, in place of Node and the agent. */
@@ -31,4 +32,26 @@ export function operatorOf({ region, endpoint }: Account, prefix: string) {
     },
   })
   return { cloud, operation: { ...operation, store, cloud: async () => cloud }, remove }
+}
+
+export type Operator = ReturnType<typeof operatorOf>
+
+/** Gives a suite an account and its operator. After each test, faults and limits are reset, and no call may have been denied. */
+export function beforeAllWithAccount(prepare: (account: Account, operator: Operator) => Promise<void>): void {
+  let account: Account
+  let operator: Operator
+  beforeAll(async () => {
+    account = await startAccount()
+    await account.prepare('state')
+    operator = operatorOf(account, 'clusters')
+    await prepare(account, operator)
+  })
+  afterEach(() => {
+    Object.assign(account.front, { fault: undefined, limits: { plan: 'PAID', vcpus: 64 } })
+    expect(account.front.denied).toEqual([])
+  })
+  afterAll(async () => {
+    operator?.remove()
+    await account?.stop()
+  })
 }

@@ -130,37 +130,19 @@ describe('what HAProxy and ldd say', () => {
   })
 })
 
-test('nginx has the figures of the manual procedure', () => {
+test('nginx forwards its address to every master, gives up on a dead one quickly and keeps watches open', () => {
   const text = renderNginx({
     listen: { address: '10.0.0.9', port: 6443 },
     masters: ['10.0.0.2', '10.0.0.3'],
   })
+  const values = (directive: string) =>
+    [...text.matchAll(new RegExp(`^ *${directive} ([^ ;{]+)`, 'gm'))].map(([, value]) => value)
 
-  expect(text).toMatchInlineSnapshot(`
-    "load_module /usr/lib/nginx/modules/ngx_stream_module.so;
-    user nobody nogroup;
-    worker_processes auto;
-    error_log stderr warn;
-    pid /run/nginx.pid;
-
-    events {
-      worker_connections 4096;
-    }
-
-    stream {
-      upstream apiservers {
-        zone apiservers 64k;
-        server 10.0.0.2:6443 max_fails=3 fail_timeout=30s;
-        server 10.0.0.3:6443 max_fails=3 fail_timeout=30s;
-      }
-      server {
-        listen 10.0.0.9:6443 so_keepalive=on;
-        proxy_pass apiservers;
-        proxy_connect_timeout 1s;
-        proxy_timeout 1h;
-        proxy_socket_keepalive on;
-      }
-    }
-    "
-  `)
+  expect(values('listen')).toEqual(['10.0.0.9:6443'])
+  expect(values('server')).toEqual(['10.0.0.2:6443', '10.0.0.3:6443'])
+  expect(values('proxy_pass')).toEqual([values('upstream')[0]])
+  // Without a shared zone, each worker would have to find a dead master for itself.
+  expect(values('zone')).toHaveLength(1)
+  expect(values('proxy_connect_timeout')).toEqual(['1s'])
+  expect(values('proxy_timeout')).toEqual(['1h'])
 })

@@ -104,11 +104,14 @@ describe.skipIf(why)(`backups in a bucket${why ? ` (${why})` : ''}`, () => {
 
   test('a snapshot that another program copied here has no checksum in S3, so it is read', async () => {
     const { store } = await open()
-    const { backup, file } = await sent('2026-12-17T18:00:00Z', 'rotten')
+    const { backup, file } = await sent('2026-12-17T18:00:00Z', 'intact')
     await store.add(backup, file)
     const path = `/state/test-${opened}/.holdfast/backups/try/${backup.uuid}/${backup.id}.db`
-    await client({ service: 's3', method: 'PUT', path, body: 'rotten' })
+    const copyHere = (body: string) => client({ service: 's3', method: 'PUT', path, body })
 
-    await store.verify(backup)
+    await copyHere('intact')
+    await expect(store.verify(backup)).resolves.toBeUndefined()
+    await copyHere('rotten')
+    await expect(store.verify(backup)).rejects.toMatchObject({ code: 'backup-damaged' })
   })
 })
