@@ -52,13 +52,13 @@ export const agent: Measurement = {
     const machines = machinesSchema
       .parse(JSON.parse(listed.stdout))
       .filter((machine) => machine.state === 'running')
-    const look = async (id: string): Promise<AgentUsage> =>
+    const sampleUsage = async (id: string): Promise<AgentUsage> =>
       parseUsage((await bench.holdfast(['shell', id, 'sh', '-c', usageScript])).stdout)
     // The cluster has just come up: caches fill and certificates are approved for a while.
     await new Promise((resolve) => setTimeout(resolve, 30_000))
     const memory: number[] = []
     const shares: number[] = []
-    const before = await Promise.all(machines.map((machine) => look(machine.id)))
+    const before = await Promise.all(machines.map((machine) => sampleUsage(machine.id)))
     const began = performance.now()
     const largest = before.map((sample) => sample.rssMb)
     let after = before
@@ -66,7 +66,7 @@ export const agent: Measurement = {
       await new Promise((resolve) => setTimeout(resolve, sampleEverySeconds * 1000))
       after = []
       for (const [index, machine] of machines.entries()) {
-        const sample = await look(machine.id)
+        const sample = await sampleUsage(machine.id)
         largest[index] = Math.max(largest[index] ?? 0, sample.rssMb)
         after.push(sample)
       }

@@ -9,6 +9,7 @@ import { openLocalCloud } from '../src/clouds/local/cloud.ts'
 import { nowMs } from '../src/features/drills/clock.ts'
 import type { AppStatus } from '../src/features/fleet/status.ts'
 import { kubeApi } from '../src/kube/api/api.ts'
+import { isReady, type Pod } from '../src/kube/api/objects.ts'
 import { readKubeconfig } from '../src/state/pki/kubeconfig.ts'
 import { appObjects, asYaml } from '../test/features/fleet/app.ts'
 import type { Bench } from './measurement.ts'
@@ -85,7 +86,6 @@ export async function bringBack(bench: Bench, cluster: string): Promise<void> {
 
 /** Seconds from creating a pod like those of the applications until it is ready. */
 export async function timePodStart(bench: Bench, member: string): Promise<number> {
-  type Pod = { metadata: { name: string }; status?: { conditions?: { type: string; status: string }[] } }
   const api = kubeApi(await readKubeconfig(join(bench.folder, 'kubeconfig'), `holdfast-${member}`))
   const pods = '/api/v1/namespaces/default/pods'
   const { spec } = appObjects('timed').at(-1).spec.template
@@ -93,11 +93,8 @@ export async function timePodStart(bench: Bench, member: string): Promise<number
     const beganMs = nowMs()
     const { metadata } = await api.create<Pod>(pods, { metadata: { generateName: 'timed-' }, spec })
     const path = `${pods}/${metadata.name}`
-    const isReady = async () =>
-      (await api.get<Pod>(path)).status?.conditions?.some(
-        ({ type, status }) => type === 'Ready' && status === 'True',
-      )
-    if (!(await until(isReady, { timeoutMs: 120_000, everyMs: 100 }))) throw new Error(`${path} is not ready`)
+    const isUp = async () => isReady(await api.get<Pod>(path))
+    if (!(await until(isUp, { timeoutMs: 120_000, everyMs: 100 }))) throw new Error(`${path} is not ready`)
     const seconds = (nowMs() - beganMs) / 1000
     await api.delete(path)
     return seconds

@@ -50,7 +50,7 @@ const growth = (what: string, small: number[], large: number[]): Figure[] => [
 async function measure(members: number, values: number): Promise<{ resting: Times; moving: Times }> {
   const servers = new Worker(import.meta.filename, { workerData: members })
   const hub = kubeApi((await once(servers, 'message'))[0])
-  const tell = (order: Order): Promise<unknown[]> => {
+  const send = (order: Order): Promise<unknown[]> => {
     servers.postMessage(order)
     return once(servers, 'message')
   }
@@ -58,15 +58,15 @@ async function measure(members: number, values: number): Promise<{ resting: Time
   try {
     await time(round, hub, Math.ceil(warmUpMs / pauseMs / roundsPerValue))
     const resting = await time(round, hub, values)
-    await tell('drain')
+    await send('drain')
     const moving = await time(round, hub, values)
-    const [asked] = await tell('count')
+    const [asked] = await send('count')
     if (Number(asked) < values * roundsPerValue * apps.length * (members - 1))
       throw new Error('the loop did not ask about every copy in every round; is the host overloaded?')
     return { resting, moving }
   } finally {
     // Without members, the loop stops its probes.
-    await tell('empty')
+    await send('empty')
     await round(hub)
     hub.close()
     await servers.terminate()

@@ -25,17 +25,17 @@ const afterwardsMs = 3_000
 
 type Clients = Record<'one' | 'both', AddressClient>
 
-interface Noticed {
+interface ClientImpact {
   gapSeconds: Record<keyof Clients, number>
   failed: number
   retried: number
 }
 
 interface Round {
-  drain: Noticed
-  kill: Noticed
+  drain: ClientImpact
+  kill: ClientImpact
   podSeconds: number
-  back: Noticed
+  back: ClientImpact
 }
 
 export const fleet: Measurement = {
@@ -87,7 +87,10 @@ async function oneRound(bench: Bench): Promise<Round> {
 }
 
 /** What one client of each application notices during an action. */
-async function underClients(bench: Bench, action: (clients: Clients) => Promise<void>): Promise<Noticed> {
+async function underClients(
+  bench: Bench,
+  action: (clients: Clients) => Promise<void>,
+): Promise<ClientImpact> {
   const apps = await appsOf(bench)
   const start = (app: string): AddressClient =>
     startAddressClient(
@@ -116,7 +119,7 @@ async function underClients(bench: Bench, action: (clients: Clients) => Promise<
   }
 }
 
-function figuresOf(rounds: readonly Round[], withoutHub: Noticed): Figure[] {
+function figuresOf(rounds: readonly Round[], withoutHub: ClientImpact): Figure[] {
   const time = (name: string, secondsOf: (round: Round) => number, atMost?: number): Figure => ({
     name,
     unit: 's',
@@ -124,18 +127,18 @@ function figuresOf(rounds: readonly Round[], withoutHub: Noticed): Figure[] {
     judged: 'worst',
     ...(atMost === undefined ? {} : { atMost }),
   })
-  const requests = (what: string, seen: readonly Noticed[]): Figure[] => [
+  const requests = (what: string, impacts: readonly ClientImpact[]): Figure[] => [
     {
       name: `${what}: failed requests`,
       unit: '',
-      values: seen.map(({ failed }) => failed),
+      values: impacts.map(({ failed }) => failed),
       judged: 'worst',
       atMost: 0,
     },
     {
       name: `${what}: retried requests`,
       unit: '',
-      values: seen.map(({ retried }) => retried),
+      values: impacts.map(({ retried }) => retried),
       judged: 'worst',
     },
   ]

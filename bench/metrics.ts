@@ -44,15 +44,15 @@ const readStatus = 'cat /proc/$(systemctl show -p MainPID --value holdfast-agent
 
 /** Each agent's median, because its memory rises and falls between collections. */
 async function usualMb(bench: Bench, ids: readonly string[], act: () => Promise<unknown>): Promise<number[]> {
-  const seen = ids.map((): number[] => [])
+  const residentMb = ids.map((): number[] => [])
   for (let sample = 0; sample < samples; sample += 1) {
     const next = sleep(everyMs)
     await act()
     for (const [at, id] of ids.entries()) {
       const { stdout } = await bench.holdfast(['shell', id, 'sh', '-c', readStatus])
-      seen[at]?.push(Number(/VmRSS:\s*(\d+)/.exec(stdout)?.[1]) / 1000)
+      residentMb[at]?.push(Number(/VmRSS:\s*(\d+)/.exec(stdout)?.[1]) / 1000)
     }
     await next
   }
-  return seen.map(median)
+  return residentMb.map(median)
 }

@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import { ports } from '../src/base/constants.ts'
 import { retry } from '../src/base/until.ts'
 import { kubeApi } from '../src/kube/api/api.ts'
+import { isReady, type Node } from '../src/kube/api/objects.ts'
 import { readKubeconfig } from '../src/state/pki/kubeconfig.ts'
 import { drill } from './kills.ts'
 import { type KubeadmCluster, withKubeadmCluster } from './kubeadm.ts'
@@ -38,28 +39,21 @@ async function healOurs(bench: Bench): Promise<number> {
   return Math.max(fullStrengthMs, servingAtMs - Date.parse(faultAt)) / 1000
 }
 
-interface Node {
-  metadata: { name: string }
-  status: { addresses?: { type: string; address: string }[]; conditions?: { type: string; status: string }[] }
-}
-
 async function untilNewMasterServes(bench: Bench, former: readonly string[]): Promise<number> {
   const entry = await readKubeconfig(join(bench.folder, 'kubeconfig'), `holdfast-${bench.cluster}`)
   const api = kubeApi({ ...entry, timeoutMs: 2_000 })
-  const look = async (): Promise<number> => {
+  const probe = async (): Promise<number> => {
     const { items } = await api.list<Node>(
       '/api/v1/nodes?labelSelector=node-role.kubernetes.io/control-plane',
     )
-    const { addresses, conditions } =
-      items.find(({ metadata }) => !former.includes(metadata.name))?.status ?? {}
-    if (!conditions?.some(({ type, status }) => type === 'Ready' && status === 'True'))
-      throw new Error('no new master is ready')
-    const address = addresses?.find(({ type }) => type === 'InternalIP')?.address
+    const node = items.find(({ metadata }) => !former.includes(metadata.name))
+    if (!node || !isReady(node)) throw new Error('no new master is ready')
+    const address = node.status?.addresses?.find(({ type }) => type === 'InternalIP')?.address
     const own = kubeApi({ ...entry, server: `https://${address}:${ports.apiserver}`, timeoutMs: 2_000 })
     await own.rawGet('/readyz').finally(own.close)
     return Date.now()
   }
-  return retry(look, { timeoutMs: 300_000, everyMs: 500 }).finally(api.close)
+  return retry(probe, { timeoutMs: 300_000, everyMs: 500 }).finally(api.close)
 }
 
 /** The token and the uploaded certificates of `kubeadm init` are still valid, which saves kubeadm two more commands. */

@@ -15,12 +15,12 @@ const wanted = [
 ]
 
 const progressEveryMs = 15_000
-let saidAt = Date.now()
+let reportedAt = Date.now()
 const report: Report = (event) => {
   if (event.type === 'step-started') console.log(event.title)
   if (event.type === 'warning') console.log(event.message)
-  if (event.type === 'step-progress' && Date.now() - saidAt >= progressEveryMs) {
-    saidAt = Date.now()
+  if (event.type === 'step-progress' && Date.now() - reportedAt >= progressEveryMs) {
+    reportedAt = Date.now()
     console.log(`  ${event.detail}`)
   }
 }

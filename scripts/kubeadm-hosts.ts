@@ -22,13 +22,13 @@ if (verb === 'down') {
 } else {
   const names = ['a', 'b', 'c', 'd', 'e', 'f'].slice(0, Number(count)).map((letter) => `host-${letter}`)
   const began = performance.now()
-  const say = (text: string) => console.log(`${((performance.now() - began) / 1000).toFixed(1)} s: ${text}`)
+  const log = (text: string) => console.log(`${((performance.now() - began) / 1000).toFixed(1)} s: ${text}`)
   const hosts = await startHosts({ names, home })
-  say('the hosts are ready')
+  log('the hosts are ready')
   for (const { name, ssh } of hosts) console.log(`${name}: ssh -i ${ssh.identityFile} root@${ssh.address}`)
   if (verb === 'up') {
     const kubeconfig = join(home.dir, 'kubeconfig')
     await writeFile(kubeconfig, await kubeadmCluster(hosts), { mode: 0o600 })
-    say(`the cluster is ready: ${kubeconfig}`)
+    log(`the cluster is ready: ${kubeconfig}`)
   }
 }

@@ -69,14 +69,14 @@ export const groupsOf = ({ prefix }: Place): string[] =>
   lines('find', controlGroups, '-depth', '-type', 'd', '-path', `*/${prefix}*`)
 
 /** Stops the home's processes and removes its links, tables, mounts and loop devices. Its files stay. */
-export async function removeLeftovers(place: Place, say: (line: string) => void): Promise<void> {
+export async function removeLeftovers(place: Place, log: (line: string) => void): Promise<void> {
   // Any user can create a temporary folder with that name, with a link to the home of a real cluster.
-  if (lstatSync(place.base).uid !== process.getuid?.()) return say(`${place.base} belongs to another user`)
+  if (lstatSync(place.base).uid !== process.getuid?.()) return log(`${place.base} belongs to another user`)
   for (let round = 0; round < 10; round++) {
     const found = processesOf(place)
     if (found.length === 0) break
     for (const { pid, words } of found) {
-      say(`ending process ${pid}: ${words.slice(0, 100)}`)
+      log(`ending process ${pid}: ${words.slice(0, 100)}`)
       try {
         process.kill(pid, 'SIGKILL')
       } catch {

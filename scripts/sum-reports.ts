@@ -29,7 +29,7 @@ const slowestShown = 10
 
 const failures: string[] = []
 
-function tell(name: string, what: string, reason: string): void {
+function addFailure(name: string, what: string, reason: string): void {
   const [message = '', ...stack] = reason.split(/\n\s+at /)
   const place = /test\/\S+\.ts:\d+/.exec(stack.join('\n'))?.[0] ?? relative('.', name)
   failures.push(`failed: ${place}: ${what}\n  ${message.replace(/\s+/g, ' ').slice(0, reasonLength)}`)
@@ -54,8 +54,8 @@ for (const file of readdirSync(folder).filter((name) => name.endsWith('.status')
     files.push(...report.testResults)
     for (const file of report.testResults.filter(({ status }) => status === 'failed')) {
       const tests = file.assertionResults.filter(({ status }) => status === 'failed')
-      for (const test of tests) tell(file.name, test.fullName, test.failureMessages.join('\n'))
-      if (tests.length === 0) tell(file.name, 'the file itself', file.message)
+      for (const test of tests) addFailure(file.name, test.fullName, test.failureMessages.join('\n'))
+      if (tests.length === 0) addFailure(file.name, 'the file itself', file.message)
       // A file that could not even be loaded has no tests to count, but is a failure.
       if (file.assertionResults.length === 0) failed += 1
     }
