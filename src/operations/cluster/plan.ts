@@ -1,7 +1,7 @@
 import type { Problem } from '../../base/errors.ts'
+import { legacyProblems } from '../../core/legacy.ts'
 import { applyProblems, issuerProblems } from '../../core/plan/apply-problems.ts'
 import { brokenMachines } from '../../core/plan/health.ts'
-import { legacyProblems } from '../../core/legacy.ts'
 import { type OutdatedMachine, outdatedMachines } from '../../core/plan/machine-settings.ts'
 import { type QuorumLine, quorumProblems, simulateQuorum } from '../../core/plan/quorum-line.ts'
 import { volumeProblems } from '../../core/plan/recorded-volumes.ts'
