@@ -17,9 +17,7 @@ export interface AgentContext {
   workloads: Workloads
   identity: Identity
   provider: InstanceProvider
-  /**
-   * A single listing from the cloud. It is cheaper than `provider.machines`, but it may omit a machine that is alive.
-   */
+  /** A single listing from the cloud. It is cheaper than `provider.machines`, but may omit a live machine. */
   listUnconfirmedMachines: InstanceProvider['machines']
   store: RememberingStore
   /** Makes `store` bypass its cache for a while. Calling `reportWaiting` with a reason does this too. */

@@ -35,10 +35,7 @@ export interface InstanceProvider {
   ending?(): Promise<Ending>
   /** Masters only: reboots a machine of this cluster, even if it hangs. Returns once the cloud has agreed. */
   restart(machineId: string): Promise<void>
-  /**
-   * Masters only: terminates a machine of this cluster, and its group starts another. Returns once the cloud has
-   * agreed.
-   */
+  /** Masters only: terminates a machine, and its group starts another. Returns once the cloud has agreed. */
   terminate(machineId: string): Promise<void>
   /** How long a machine may take from its start or its `restart` until it is a ready node. */
   readonly bootMs: number

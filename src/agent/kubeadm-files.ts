@@ -20,9 +20,7 @@ const kubeconfigs = [
   'scheduler.conf',
 ] as const
 
-/**
- * The time against which expiry is checked. If a renewal was requested, it is so late that every certificate is due.
- */
+/** The time against which expiry is checked. If a renewal was requested, every certificate is due by then. */
 export const renewalTime = async (): Promise<number> =>
   (await readIfThere(renewMark)) === undefined ? Date.now() : Number.MAX_SAFE_INTEGER
 

@@ -102,10 +102,7 @@ export interface Administrator extends CertificatePair {
   caPem: string
   /** Leads to the server, for this process and those that it starts. */
   proxy?: string | undefined
-  /**
-   * The server under a DNS name that outlives the endpoint. Holdfast does not use it, because the name may not resolve
-   * yet.
-   */
+  /** A URL whose DNS name outlives the endpoint. Holdfast does not use it, because it may not resolve yet. */
   lastingServer?: string | undefined
 }
 

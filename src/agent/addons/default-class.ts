@@ -10,10 +10,7 @@ const isDefaultBeta = 'storageclass.beta.kubernetes.io/is-default-class'
 export const isDefaultClass = ({ metadata }: KubeObject): boolean =>
   [isDefault, isDefaultBeta].some((name) => metadata?.annotations?.[name] === 'true')
 
-/**
- * To change the default, a user unmarks one class and then marks another. Claims created in between must wait for the
- * new default.
- */
+/** A user unmarks the old default class, then marks another. Claims created in between must wait for the new one. */
 const lingerMs = 15_000
 
 /** @returns the names of the classes that are the default or were a moment ago; undefined before the first list. */

@@ -33,9 +33,7 @@ export async function writeAuthorities(pki: ClusterPki): Promise<void> {
   await writeIfChanged(verifying, pki.serviceAccount.publicPem, 0o644)
 }
 
-/**
- * The public keys that this master's apiserver uses to verify tokens after its next start, and when they were written.
- */
+/** The public keys that verify tokens after the apiserver's next start, and when they were written. */
 export async function observeTokenKeys(): Promise<{ publicPem: string; changedMs: number }> {
   return { publicPem: await readFile(verifying, 'utf8'), changedMs: (await stat(verifying)).mtimeMs }
 }

@@ -73,10 +73,7 @@ export function isDue(backups: readonly Backup[], etcd: EtcdName, nowMs: number,
   return !ages.some((ms) => Math.abs(ms) < everyMs)
 }
 
-/**
- * Runs a task in its own systemd unit, where it takes no CPU time from the control plane and does not count as the
- * agent's usage.
- */
+/** Runs a task in its own unit, where it takes no CPU from the control plane and is not counted as the agent's. */
 export async function runApart(task: string, question: object): Promise<void> {
   const input = JSON.stringify(question)
   const unit = ['--quiet', '--pipe', '--wait', '--collect', '--nice=10']

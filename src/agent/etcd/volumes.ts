@@ -157,9 +157,7 @@ async function filesIn(folder: string): Promise<string[]> {
 const isOurs = (name: string): boolean =>
   name === 'lost+found' || name.startsWith(aside) || /^\..*\.new$/.test(name)
 
-/**
- * Writes the stamp that identifies the disk's data, and syncs it before etcd may start. Then creates the data folder.
- */
+/** Writes and syncs the stamp that identifies the disk's data before etcd may start. Then creates the data folder. */
 export async function stampDisk(etcd: EtcdName, stamp: Stamp, mount = mountPoint(etcd)): Promise<void> {
   const file = stampFile(etcd, mount)
   const now = new Date()

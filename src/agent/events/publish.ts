@@ -14,10 +14,7 @@ const longestPauseMs = 15_000
 /** Kubernetes deletes events after an hour. */
 const kubernetesKeepsMs = 3_600_000
 
-/**
- * Keeps the events on this machine's disk and in each destination. A destination that is down does not delay the
- * others.
- */
+/** Keeps the events on this machine's disk and in each destination. One that is down does not delay the others. */
 export async function publishEvents(destinations: readonly Destination[]): Promise<void> {
   await loadEvents()
   for (const destination of [saveEvents, ...destinations]) void keepCurrent(destination)

@@ -40,10 +40,7 @@ export function decideObject(wanted: Wanted, found: Found | undefined): ObjectSt
   return isDeepStrictEqual(object, found) ? { do: 'nothing' } : { do: 'replace', object }
 }
 
-/**
- * An object is kept if a user has applied a manifest to it or created it from a copy, because that user expects it to
- * exist.
- */
+/** An object that a user has applied a manifest to or created from a copy is kept, because the user expects it. */
 export function mayDelete(wanted: Wanted, found: Found): boolean {
   const isApplied =
     found.metadata?.annotations?.[lastApplied] !== undefined ||

@@ -13,10 +13,7 @@ import { type Component, collectionOf, type Found, isWorkload, type Manifest, pa
 export interface Keeper {
   /** Sets the desired components. Returns at once, and sends no request if nothing changed. */
   keep(components: readonly Component[], options?: { adopts: boolean }): void
-  /**
-   * Waits up to `withinMs` until all objects, or those of one component, are in the desired state, and returns whether
-   * they are.
-   */
+  /** Waits up to `withinMs`, and returns whether all objects, or one component's, are in the desired state. */
   isSettled(withinMs: number, component?: string): Promise<boolean>
 }
 

@@ -36,10 +36,7 @@ export async function withEtcd<T>(url: string, action: (client: EtcdClient) => P
   return action(client).finally(() => client.close())
 }
 
-/**
- * All metrics are collected during a scrape, so an agent that is not scraped does no work. A part that fails is left
- * out.
- */
+/** Metrics are collected during a scrape, so an agent that is not scraped does no work. A failing part is left out. */
 export function ownMetrics(
   source: MetricsSource,
   isApiserverReady: () => Promise<boolean>,

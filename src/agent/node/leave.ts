@@ -5,10 +5,7 @@ import type { Ending } from '../instance-provider.ts'
 
 const retryMs = 1_000
 
-/**
- * Runs `leave` when the cloud is about to terminate this machine. If `leave` keeps failing, the cloud soon terminates
- * it anyway.
- */
+/** Runs `leave` before the cloud terminates this machine. If it keeps failing, the cloud soon proceeds anyway. */
 export async function leaveInTime(
   { provider, reportWaiting }: AgentContext,
   leave: (ending: Ending) => Promise<void>,

@@ -16,10 +16,7 @@ import { type Sandbox, watchSandboxes } from './sandboxes.ts'
 
 /** Other programs may change the tables. */
 const checkEveryMs = 30_000
-/**
- * Changes often come in bursts. The pause grows with the time that computing the rules takes, which limits that work to
- * a sixth of a core.
- */
+/** Changes come in bursts. The pause grows with the time that computing rules takes, to use at most 1/6 of a core. */
 const settleMs = 10
 const pausePerWork = 5
 

@@ -84,10 +84,7 @@ export function watchSandboxes({
   return () => (isRead ? [...known.values()] : undefined)
 }
 
-/**
- * undefined while the file is missing or half written. The bridge plugin lists the bridge and then both ends of the
- * veth pair.
- */
+/** undefined while the file is missing or half written. The bridge plugin lists the bridge, then both veth ends. */
 function sandboxOf(address: string, text: string | undefined): Sandbox | undefined {
   const { cniArgs = [], result } = (parseJson(text ?? '') ?? {}) as CniResult
   const { K8S_POD_NAMESPACE: namespace, K8S_POD_NAME: name, K8S_POD_UID: uid } = Object.fromEntries(cniArgs)

@@ -33,10 +33,7 @@ interface ManagedFields {
   fieldsV1?: { 'f:status'?: { 'f:loadBalancer'?: { 'f:ingress'?: object } } }
 }
 
-/**
- * After a Service was replaced, this is the only trace that older agents leave. The API server names a field manager
- * after its user agent.
- */
+/** Older agents leave only this trace once a Service was replaced. A field manager is named after its user agent. */
 const wroteIngress = ({ manager, fieldsV1 }: ManagedFields): boolean =>
   manager === 'holdfast' && fieldsV1?.['f:status']?.['f:loadBalancer']?.['f:ingress'] !== undefined
 

@@ -11,10 +11,7 @@ export interface ClaimFolder {
   name: string
 }
 
-/**
- * The name identifies the claim without the cluster, so a deletion can list what it removes. No part may contain an
- * underscore.
- */
+/** The name identifies the claim without the cluster, so a deletion can list it. No part may contain an underscore. */
 export const claimFolder = (namespace: string, name: string, uid: string): string =>
   [namespace, name.slice(0, longestName), uid].join('_')
 

@@ -19,10 +19,7 @@ import {
   waitsForVolume,
 } from './volumes.ts'
 
-/**
- * An annotation of a Node that lists the volumes whose folders it has deleted. Only the coordinating master may delete
- * the volumes.
- */
+/** Lists on a Node the volumes whose folders it has deleted. Only the coordinating master may delete the volumes. */
 const deletedVolumes = 'holdfast.dev/deleted-volumes'
 const createdVolumes = 'holdfast.dev/created-volumes'
 
@@ -76,10 +73,7 @@ export function keepClaimFolders(duty: Duty): void {
   )
 }
 
-/**
- * A kubelet may not change volumes, so the state is recorded in annotations of its Node. A restore brings them back
- * together with the volumes.
- */
+/** A kubelet may not change volumes, so it annotates its Node. A restore brings these back with the volumes. */
 async function keepFolders(
   api: KubeApi,
   nodePath: string,

@@ -63,10 +63,7 @@ async function copyFrom(pid: number): Promise<void> {
   else if ((await command('etcd', ['--version'])).includes('Version: 3.5.')) await place('etcdctl', 'etcdutl')
 }
 
-/**
- * containerd cannot always mount an image. So this starts a container from it, which waits for an etcd that does not
- * exist.
- */
+/** containerd cannot always mount an image. So a container runs from it and waits for an etcd that does not exist. */
 async function withContainer(image: string, use: (pid: number) => Promise<void>): Promise<void> {
   const name = 'holdfast-etcd-tools'
 

@@ -50,9 +50,7 @@ export async function setAside(dataFolder: string): Promise<string | undefined> 
   return folder
 }
 
-/**
- * `kubeadm upgrade` copies the whole data folder. So old data is moved out of it, unless the folder is a separate disk.
- */
+/** `kubeadm upgrade` copies the whole data folder. So old data is moved out, unless the folder is a separate disk. */
 async function keepData(dataFolder: string): Promise<void> {
   const folder = await setAside(dataFolder)
   makeFolder(paths.stateFolder)

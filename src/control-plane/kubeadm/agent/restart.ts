@@ -107,9 +107,7 @@ export async function stillWorks(components: readonly Component[]): Promise<void
   }, waitOptions)
 }
 
-/**
- * @param isTrial gives up as soon as the component keeps crashing. Without it, the logs may still be those of a trial.
- */
+/** @param isTrial gives up as soon as it keeps crashing. Otherwise its logs may still be those of a trial. */
 export async function replacePod(component: Component, manifest: string, isTrial: boolean): Promise<void> {
   await endPod(component)
   const old = await runsOf(component)

@@ -111,9 +111,7 @@ export async function restartApiserver(): Promise<void> {
   if (!hasEnded()) signal('kube-apiserver', 'SIGKILL')
 }
 
-/**
- * Kills components whose manifests are gone. kubelet may be just starting one, so they must stay stopped for `quietMs`.
- */
+/** Kills components whose manifests are gone. kubelet may be starting one, so they must stay down for `quietMs`. */
 export async function killPods(components: readonly Component[], quietMs = 0): Promise<void> {
   let lastRunningMs = performance.now()
   const haveEnded = (): boolean => {

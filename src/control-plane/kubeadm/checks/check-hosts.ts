@@ -61,10 +61,7 @@ export async function observeHosts(
   return { observed, facts, unreachable }
 }
 
-/**
- * Examines these hosts, and tries every connection from and to them that their declared roles need. Changes nothing
- * there.
- */
+/** Examines these hosts, and tries every connection that their declared roles need. Changes nothing there. */
 async function examine(
   access: Access,
   { spec }: ClusterSpec,

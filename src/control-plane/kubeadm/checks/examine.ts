@@ -120,9 +120,7 @@ export async function ownAddress(host: Host, login: string): Promise<string> {
 const least = { processors: 2, memoryMib: 1_700 }
 /** https://etcd.io/docs/latest/op-guide/hardware/ */
 const slowestSyncMs = 10
-/**
- * More than the latency to a distant host. With a larger skew, certificates from another host would not be valid yet.
- */
+/** Exceeds the latency to a distant host. With more skew, certificates from another host would not be valid yet. */
 const largestClockMs = 10_000
 
 function overlaps(one: string, other: string): boolean {

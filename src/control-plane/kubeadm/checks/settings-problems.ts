@@ -66,10 +66,7 @@ export async function settingsProblems(
   ])
 }
 
-/**
- * A change of settings removes each manifest for a moment. A plan would mistake such a master for one that is joining.
- * Pure.
- */
+/** A change removes each manifest for a moment. A plan would mistake such a master for one that is joining. Pure. */
 export const unfinishedProblems = (nodes: readonly HostNode[], facts: HostsObservation['facts']): Problem[] =>
   nodes
     .filter(({ name, member }) => member && facts.get(name)?.isConfiguring)

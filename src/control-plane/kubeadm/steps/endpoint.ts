@@ -86,10 +86,7 @@ export async function nameEndpoints(context: StepContext, names: readonly string
   }
 }
 
-/**
- * Whether kubelet must restart, because its connections would bypass a new balancer or use one that has just stopped.
- * Pure.
- */
+/** Whether kubelet's connections would bypass a new balancer, or use one that has just stopped. Pure. */
 function needsNewConnections(observed: ObservedCluster, node: HostNode, route: ApiRoute): boolean {
   const server = observed.facts.get(node.name)?.servers['kubelet.conf']
   const isPointedNext = observed.usingOldAddress.includes(node.name) && server !== urlOf(observed.endpoint)

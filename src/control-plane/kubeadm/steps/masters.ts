@@ -100,10 +100,7 @@ export async function certifyMasters(context: StepContext, names: readonly strin
   }
 }
 
-/**
- * Nodes must not use a name before the apiserver has loaded its certificate. That takes a minute if it misses the file
- * change.
- */
+/** Nodes must not use a name before the apiserver has loaded its certificate, which can take a minute. */
 async function untilServed(
   { apiserverOn }: StepContext,
   host: ConnectedNode['host'],

@@ -127,10 +127,7 @@ export async function restoreEndpoint(context: StepContext, names: readonly stri
   }
 }
 
-/**
- * These masters lose the texts and files of their settings here, because no update follows that would give them a
- * worker's settings.
- */
+/** These masters lose their settings' texts and files here, because no update follows to give them a worker's. */
 export async function undoMasters(context: StepContext, names: readonly string[]): Promise<void> {
   const observed = await context.observe()
   for (const one of nodesNamed(context, observed, names))

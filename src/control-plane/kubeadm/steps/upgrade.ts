@@ -169,10 +169,7 @@ async function upgradePackages(
 export const etcdImageTag = (version: string): string | undefined =>
   versionError(version) ? undefined : `${componentVersions(version).etcd}-0`
 
-/**
- * If the cluster pins the etcd image of its old version, it gets that of the new one. An image that an administrator
- * chose stays.
- */
+/** A cluster that pins the etcd image of its old version gets the new one. An administrator's own choice stays. */
 export function withEtcdImage(
   { configuration, version }: ObservedCluster,
   wanted: string,
