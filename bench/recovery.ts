@@ -4,12 +4,12 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { resolveHome } from '../src/base/system/home.ts'
 import { openLocalCloud } from '../src/clouds/local/cloud.ts'
 import { apiTarget } from '../src/features/drills/api-client.ts'
+import { loseVolumes } from '../src/features/drills/episode.ts'
 import {
   acknowledged,
   type LoadGenerator,
   startLoadGenerator,
 } from '../src/features/drills/load-generator.ts'
-import { loseVolumes } from '../src/features/drills/lose-volumes.ts'
 import { readBack } from '../src/features/drills/readback.ts'
 import type { MemberStatus } from '../src/kube/etcd/view.ts'
 import type { Backup } from '../src/state/backups/backup.ts'

@@ -4,10 +4,9 @@ import { adminConf, kubeletConf } from '../kubernetes.ts'
 import { ownApi } from '../node/own-api.ts'
 import { provenMachines } from '../proven-machines.ts'
 import type { WorkloadsContext, WorkloadsExtras } from './context.ts'
-import { releaseDeadNodes } from './dead-nodes.ts'
+import { nodeLosses, releaseDeadNodes } from './dead-nodes.ts'
 import { linkToAgent } from './link.ts'
 import { enforceNetworkPolicies } from './network-policies.ts'
-import { nodeLosses } from './node-losses.ts'
 import type { Orders, Report } from './protocol.ts'
 
 type MachineList = Pick<InstanceProvider, 'machines'>

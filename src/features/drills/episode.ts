@@ -1,13 +1,14 @@
+import { HoldfastError, messageOf } from '../../base/errors.ts'
 import { asStep, type Report } from '../../base/events.ts'
-import { powerOff } from '../../clouds/cloud.ts'
-import type { Machine } from '../../core/inventory.ts'
+import { retry } from '../../base/until.ts'
+import { type Cloud, hasGroups, powerOff } from '../../clouds/cloud.ts'
+import type { Machine, Volume } from '../../core/inventory.ts'
 import { type Drill, isKill } from './catalog.ts'
 import type { Victims } from './choose-victim.ts'
 import { nowMs, seconds } from './clock.ts'
 import { type DrillContext, type DrillMoment, type FaultReport, timingOf } from './drill.ts'
 import { waitForStrength } from './heal.ts'
 import { acknowledged, type LoadGenerator, type WriteRecord, type Writer } from './load-generator.ts'
-import { loseVolumes } from './lose-volumes.ts'
 import type { Observation } from './observation.ts'
 import { keepObserving, stopWhenAsked } from './observe.ts'
 import type { Bounds } from './verdict.ts'
@@ -180,4 +181,43 @@ function whyToStop(now: Situation, bounds: Bounds, longestOutageMs: number): str
   if (ofApi) return `no write succeeded for ${ofApi}`
   const ofProbe = now.probe && outage(now.probe, bounds.probeGapMs)
   return ofProbe ? `the probe failed for ${ofProbe}` : undefined
+}
+
+const retryMs = 50
+
+/**
+ * Deletes the volumes of a machine that was just killed, between their detachment and their attachment to the
+ * successor. The successor's agent then requests new, empty ones.
+ * @throws HoldfastError `volumes-not-lost` if one still exists after `timeoutMs`
+ */
+export async function loseVolumes(
+  cloud: Cloud,
+  cluster: string,
+  volumes: readonly Volume[],
+  report: Report,
+  timeoutMs = 10_000,
+): Promise<void> {
+  if (!hasGroups(cloud)) throw new Error('only instance groups have volumes')
+  await Promise.all(
+    volumes.map(async (volume) => {
+      const step = {
+        where: volume.id,
+        reason: 'the drill loses the volumes together with their machine',
+        action: 'delete-volume',
+        volume: volume.id,
+      } as const
+      await retry(() => cloud.carryOut(cluster, step, report), { timeoutMs, everyMs: retryMs }).catch(
+        (error: unknown) => {
+          throw new HoldfastError(
+            'volumes-not-lost',
+            `${volume.id} could not be deleted: ${messageOf(error)}`,
+            {
+              remedy: 'The replacement machine attached it first. Run the drill again.',
+              cause: error,
+            },
+          )
+        },
+      )
+    }),
+  )
 }

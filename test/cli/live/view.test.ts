@@ -1,8 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { linesOf, toText } from '../../../src/cli/live/lines.ts'
 import { newMemory, sceneOf } from '../../../src/cli/live/scene.ts'
-import { summaryOf } from '../../../src/cli/live/summary.ts'
-import { createLiveView } from '../../../src/cli/live/view.ts'
+import { createLiveView, summaryOf } from '../../../src/cli/live/view.ts'
 import { stripOf } from '../../../src/features/drills/strip.ts'
 import { beginMs, momentAt, writes } from './moments.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { accessTemplates } from '../../../src/clouds/aws/access-first.ts'
 import { changesBetween } from '../../../src/clouds/aws/changes.ts'
+import { accessTemplates } from '../../../src/clouds/aws/deployment.ts'
 import { newNatZones, placementOf, sharedNatProblems } from '../../../src/clouds/aws/placement.ts'
 import type { Template } from '../../../src/clouds/aws/resources.ts'
 import type { AwsSpec, Declaration } from '../../../src/spec/types.ts'

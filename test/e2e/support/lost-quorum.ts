@@ -1,5 +1,5 @@
 import { silent } from '../../../src/base/events.ts'
-import { loseVolumes } from '../../../src/features/drills/lose-volumes.ts'
+import { loseVolumes } from '../../../src/features/drills/episode.ts'
 import type { Target } from './client.ts'
 import { cloud, inventory, leads, machinesOf } from './machines.ts'
 import { clusterName } from './place.ts'

@@ -1,7 +1,7 @@
 import { request } from 'node:http'
 import { gzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
-import { pageFiles } from '../../../src/features/web/files.ts'
+import { pageFiles } from '../../../src/features/web/server.ts'
 import { serveStandIn, viewOf } from './stand-in.ts'
 
 function ask(link: string, path: string, { method = 'GET', headers = {}, body = '' } = {}): Promise<number> {

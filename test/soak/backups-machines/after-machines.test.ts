@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeAll, expect, test } from 'vitest'
 import { silent } from '../../../src/base/events.ts'
-import { loseVolumes } from '../../../src/features/drills/lose-volumes.ts'
+import { loseVolumes } from '../../../src/features/drills/episode.ts'
 import type { Backup } from '../../../src/state/backups/backup.ts'
 import { call, ensure, nodes, targetOf } from '../../e2e/support/client.ts'
 import { votersOf } from '../../e2e/support/expectations.ts'

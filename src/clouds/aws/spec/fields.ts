@@ -6,7 +6,7 @@ import { andList } from '../../../spec/nearest.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
 import { type Path, pathText } from '../../../spec/yaml-source.ts'
 import { awsGroupProblems, machineTypeProblems, terminationWarnings } from './groups.ts'
-import { serviceAccountProblems } from './service-accounts.ts'
+import { serviceAccountProblems } from './iam.ts'
 
 /** A VPC has at most a /16. With less than a /22, the smallest subnets would be too small for AWS. */
 const networkPrefixes = [16, 22] as const

@@ -1,14 +1,15 @@
 import { Policy, type PolicyStatement, Role, ServicePrincipal } from 'aws-cdk-lib/aws-iam'
 import { Aws } from 'aws-cdk-lib/core'
 import type { Construct } from 'constructs'
+import { groupLabel } from '../../../agent/node/node-watch.ts'
+import { defaultRootVolumeGib } from '../../../spec/aws.ts'
 import { bucketOfRole } from '../../../spec/backups.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec } from '../../../spec/types.ts'
 import { backupPrefix } from '../../../state/backups/bucket.ts'
 import { grantsTo, type StoreOperation } from '../../../state/store/access.ts'
-import { type Owner, ownerOf, ownerTags, tags } from '../tags.ts'
+import { architectureOf, machineTypesOf } from '../defaults.ts'
+import { madeFor, type Owner, ownerOf, ownerTags, tags } from '../tags.ts'
 import { assetKey } from '../user-data.ts'
-import { addonStatements } from './addon-statements.ts'
-import { autoscalerStatements } from './autoscaler.ts'
 import { addPermissions, allow, ownArn, tagged } from './statements.ts'
 
 /** Where the state store is: a bucket, and a prefix without slashes at its ends, which may be empty. */
@@ -148,3 +149,118 @@ function volumeStatements(owner: Owner, seat: string): PolicyStatement[] {
     allow(['ec2:CreateTags'], [volumes], { StringEquals: { 'ec2:CreateAction': 'CreateVolume' } }),
   ]
 }
+
+const words = (text: string): string[] => text.trim().split(/\s+/)
+const calls = (service: string, names: string): string[] => words(names).map((name) => `${service}:${name}`)
+const balancing = (names: string): string[] => calls('elasticloadbalancing', names)
+
+/** AWS cannot limit these to a cluster. */
+const describing = [
+  ...calls(
+    'ec2',
+    `DescribeAvailabilityZones DescribeInstanceTypes DescribeRouteTables DescribeSecurityGroups DescribeSubnets
+    DescribeVolumesModifications`,
+  ),
+  ...balancing(
+    `DescribeListeners DescribeLoadBalancerAttributes DescribeLoadBalancerPolicies DescribeLoadBalancers
+    DescribeTargetGroupAttributes DescribeTargetGroups DescribeTargetHealth`,
+  ),
+]
+
+const creating = [
+  ...calls('ec2', 'CreateSecurityGroup CreateVolume'),
+  ...balancing('CreateListener CreateLoadBalancer CreateTargetGroup'),
+]
+
+/** Load balancers of both generations, their security groups, and disks. */
+const changing = [
+  ...calls(
+    'ec2',
+    `AttachVolume AuthorizeSecurityGroupIngress DeleteSecurityGroup DeleteVolume DetachVolume ModifyVolume
+    RevokeSecurityGroupIngress`,
+  ),
+  ...balancing(
+    `AddTags ApplySecurityGroupsToLoadBalancer AttachLoadBalancerToSubnets ConfigureHealthCheck
+    CreateLoadBalancerListeners CreateLoadBalancerPolicy DeleteListener DeleteLoadBalancer
+    DeleteLoadBalancerListeners DeleteTargetGroup DeregisterInstancesFromLoadBalancer DeregisterTargets
+    DetachLoadBalancerFromSubnets ModifyListener ModifyLoadBalancerAttributes ModifyTargetGroup
+    ModifyTargetGroupAttributes RegisterInstancesWithLoadBalancer RegisterTargets SetLoadBalancerPoliciesForBackendServer
+    SetLoadBalancerPoliciesOfListener SetSecurityGroups`,
+  ),
+]
+
+/**
+ * What the add-ons for storage and load balancers do. They give the cluster's tag to everything that they create, and
+ * may change only what has it. Volumes of etcd and the load balancers of the API do not.
+ */
+function addonStatements(owner: Owner): PolicyStatement[] {
+  const owned = { [madeFor(owner)]: 'owned' }
+  return [
+    allow(describing, ['*']),
+    allow(creating, ['*'], tagged('RequestTag', owned)),
+    allow(changing, ['*'], tagged('ResourceTag', owned)),
+    // A request's tags do not count for the network that the security group is created in.
+    allow(['ec2:CreateSecurityGroup'], [ownArn('ec2', 'vpc/*')]),
+    allow(['ec2:CreateTags'], [ownArn('ec2', 'security-group/*')], {
+      StringEquals: { 'ec2:CreateAction': 'CreateSecurityGroup' },
+    }),
+    allow(balancing('AddTags'), ['*'], {
+      StringEquals: {
+        ...tagged('RequestTag', owned).StringEquals,
+        'elasticloadbalancing:CreateAction': words('CreateListener CreateLoadBalancer CreateTargetGroup'),
+      },
+    }),
+  ]
+}
+
+const prefix = 'k8s.io/cluster-autoscaler'
+
+/**
+ * cluster-autoscaler finds a group by these tags. While the group has no machine, they also tell it what a node would
+ * look like. Pure.
+ * @see https://github.com/kubernetes/autoscaler/blob/master/cluster-autoscaler/cloudprovider/aws/README.md
+ */
+export function autoscalerTags({ metadata, spec }: InstanceGroupSpec): Record<string, string> {
+  if (spec.maxSize === undefined) return {}
+  const labels = {
+    [groupLabel]: metadata.name,
+    'kubernetes.io/arch': architectureOf(machineTypesOf(spec)[0]),
+    ...spec.nodeLabels,
+  }
+  const taints = spec.taints.map((taint) => {
+    const [, key, value = '', effect] = /^([^=:]+)(?:=([^:]*))?:(\w+)$/.exec(taint) ?? []
+    return [`${prefix}/node-template/taint/${key}`, `${value}:${effect}`]
+  })
+  return {
+    [`${prefix}/enabled`]: 'true',
+    [`${prefix}/${metadata.cluster}`]: 'owned',
+    [`${prefix}/node-template/resources/ephemeral-storage`]: `${spec.rootVolumeSizeGib ?? defaultRootVolumeGib}G`,
+    ...Object.fromEntries(
+      Object.entries(labels).map(([key, value]) => [`${prefix}/node-template/label/${key}`, value]),
+    ),
+    ...Object.fromEntries(taints),
+  }
+}
+
+/**
+ * The permissions that the autoscaler needs beyond those of masters. It resizes only the groups of this cluster that
+ * have a `maxSize`.
+ */
+const autoscalerStatements = (owner: Owner): PolicyStatement[] => [
+  allow(
+    [
+      'autoscaling:DescribeAutoScalingGroups',
+      'autoscaling:DescribeAutoScalingInstances',
+      'autoscaling:DescribeLaunchConfigurations',
+      'autoscaling:DescribeScalingActivities',
+      'ec2:DescribeImages',
+      'ec2:DescribeLaunchTemplateVersions',
+    ],
+    ['*'],
+  ),
+  allow(
+    ['autoscaling:SetDesiredCapacity'],
+    [ownArn('autoscaling', 'autoScalingGroup:*')],
+    tagged('ResourceTag', { ...ownerTags(owner), [`${prefix}/enabled`]: 'true' }),
+  ),
+]

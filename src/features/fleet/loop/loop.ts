@@ -20,8 +20,7 @@ import {
   tokenLifeMs,
   writeAccess,
 } from '../member-access.ts'
-import { watchOutages } from './outages.ts'
-import { type Probe, startProbe } from './probes.ts'
+import { type Probe, startProbe, watchOutages } from './probes.ts'
 
 export interface LoopOptions {
   fleet: string

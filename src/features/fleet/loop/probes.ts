@@ -2,7 +2,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../../../base/errors.ts'
 import type { KubeApi } from '../../../kube/api/api.ts'
 import { readinessPath } from '../../../kube/balancer/render.ts'
+import { observeCopy } from '../copies.ts'
 import type { Member } from '../decide.ts'
+import type { PlacedApp } from '../engine-api.ts'
 import { apiThrough, type MemberAccess } from '../member-access.ts'
 
 const everyMs = 1_000
@@ -54,5 +56,49 @@ export function startProbe(first: MemberAccess, onAnswer: () => void): Probe {
       isStopped = true
       api.close()
     },
+  }
+}
+
+interface Watched {
+  askedAt: number
+  /** The time of the first observation that found no ready pod. */
+  downAt?: number | undefined
+  outageMs?: number | undefined
+}
+
+/**
+ * Asks for the copies of an application in the background, so that a silent member delays no round.
+ * @returns a function that tells, by member, for how long a copy has had no ready pod. It says 0 for one that serves,
+ * and leaves out one that is unknown or only partly ready.
+ */
+export function watchOutages(
+  apiOf: (member: string) => KubeApi | undefined,
+  everyMs: number,
+): (app: PlacedApp) => Map<string, number> {
+  const apps = new Map<string, Map<string, Watched>>()
+
+  async function ask(member: string, workloads: readonly string[], watched: Watched): Promise<void> {
+    const api = apiOf(member)
+    watched.askedAt = performance.now()
+    const copy = api && (await observeCopy(api, workloads).catch(() => undefined))
+    const now = performance.now()
+    watched.downAt = copy?.isDown ? (watched.downAt ?? now) : undefined
+    const serves = copy !== undefined && copy.problem === undefined
+    watched.outageMs = serves ? 0 : watched.downAt && Math.max(1, now - watched.downAt)
+  }
+
+  return ({ name, digest, workloads, selected, held }) => {
+    // A new version gets the whole time to start.
+    const keyOf = (member: string): string => `${member} ${digest}`
+    const [before, now] = [apps.get(name), new Map<string, Watched>()]
+    const outages = new Map<string, number>()
+    for (const member of new Set([...selected, ...held])) {
+      const watched = before?.get(keyOf(member)) ?? { askedAt: performance.now() }
+      now.set(keyOf(member), watched)
+      if (performance.now() - watched.askedAt > everyMs) void ask(member, workloads, watched)
+      if (watched.outageMs !== undefined) outages.set(member, watched.outageMs)
+    }
+    apps.set(name, now)
+    return outages
   }
 }
