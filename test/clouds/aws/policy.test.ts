@@ -7,7 +7,7 @@ import { discoveryPolicy, operatorPolicy } from '../../../src/clouds/aws/policy.
 
 const folder = join(import.meta.dirname, '../../../src/clouds/aws')
 const sources = readdirSync(folder, { recursive: true, encoding: 'utf8' })
-  .filter((name) => name.endsWith('.ts') && name !== 'api.ts' && !name.startsWith('agent/'))
+  .filter((name) => name.endsWith('.ts') && !name.startsWith('agent/'))
   .map((name) => readFileSync(join(folder, name), 'utf8'))
   .join('\n')
 

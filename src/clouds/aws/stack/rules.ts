@@ -107,11 +107,11 @@ export const rules = (endpointPort: number = api, kind: NetworkingKind = 'vxlan'
 ]
 
 /** Only the internal load balancer has this security group. */
-export const toInternalApi = (endpointPort: number): Rule =>
+const toInternalApi = (endpointPort: number): Rule =>
   tcp('internalApiAccess', 'internal API', endpointPort, 'kubectl from the addresses in internalApiAccess')
 
 /** In a cluster without a bastion. */
-export const withoutBastion: readonly Rule[] = [
+const withoutBastion: readonly Rule[] = [
   tcp('sshAccess', 'masters', ssh, 'SSH, if there is no bastion'),
   tcp('sshAccess', 'workers', ssh, 'SSH, if there is no bastion'),
 ]
