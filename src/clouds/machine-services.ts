@@ -4,7 +4,7 @@ import { registriesFolder, stoppedFolder } from '../base/constants.ts'
  * How systemd runs the agent, on every cloud. A small heap, one arena, few threads and no top-tier compiler keep it
  * below 90 MB, including 56 MB of Node's own code.
  * KillMode=process: what the agent started (a restore, a shell) keeps running when the agent restarts.
- * The agent turns on the watchdog itself (`agent/watchdog.ts`).
+ * The agent turns on the watchdog itself (`agent/program.ts`).
  */
 export const agentService = `[Service]
 Environment=PATH=/opt/holdfast/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin

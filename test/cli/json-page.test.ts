@@ -33,7 +33,7 @@ const printed: Record<string, string> = {
   Certificate: `${source('operations/certs/certificates.ts')}.ListedCertificate`,
   ChangedComponent: `${source('operations/components/change.ts')}.ChangedComponent`,
   Check: `${source('control-plane/checks/check.ts')}.CheckResult`,
-  ClusterEvent: `${source('operations/events/cluster-event.ts')}.ClusterEvent`,
+  ClusterEvent: `${source('operations/events/operator-events.ts')}.ClusterEvent`,
   Component: `${source('operations/components/observe.ts')}.ComponentStatus`,
   Defragmented: `${source('kube/etcd/members.ts')}.Defragmented`,
   Demo: `${source('cli/demo.ts')}.DemoReport`,

@@ -73,10 +73,10 @@ describe.runIf(process.getuid?.() === 0)('without root, /proc and GNU’s progra
     const from = (path: string) => `await import('${there.project}/src/${path}.ts')`
     const script = computer.give(
       'locks.mjs',
-      `const { withHostLock } = ${from('system/host-lock')}
-      const { withKubeconfigLock } = ${from('pki/kubeconfig-lock')}
-      const { withOperationLock } = ${from('operations/base/lock')}
-      const { openFileStore } = ${from('store/file')}
+      `const { withHostLock } = ${from('base/system/host-lock')}
+      const { withKubeconfigLock } = ${from('state/pki/kubeconfig-lock')}
+      const { withOperationLock } = ${from('operations/lock')}
+      const { openFileStore } = ${from('state/store/file')}
       const stop = new AbortController()
       const operation = { store: openFileStore('store'), stop: stop.signal, report: () => stop.abort() }
       const locks = [

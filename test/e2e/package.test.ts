@@ -78,7 +78,7 @@ describe.each(ways)('installed $how', ({ above, install }) => {
 
 test('what runs on the user’s Node uses nothing that Node 20 lacks', () => {
   const lib = join(app, 'node_modules/holdfast/lib')
-  const files = ['cdk/cdk.cjs', 'common/errors.js', ...globSync('library/*.js', { cwd: lib })]
+  const files = ['cdk/cdk.cjs', 'base/errors.js', ...globSync('library/*.js', { cwd: lib })]
   const newer = /(Map|Object)\.groupBy|Promise\.(withResolvers|try)|Array\.fromAsync|RegExp\.escape/g
 
   expect(files.flatMap((file) => readFileSync(join(lib, file), 'utf8').match(newer) ?? [])).toEqual([])
