@@ -207,9 +207,9 @@ function measuredOf({ verdict, pace }) {
   const before = { inventory: cluster.inventory, etcd: {} }
   const victims = { hit: [cluster.inventory.machines[0]], leader: 'b' }
   const episode = { drill: drillNamed('kill-apiserver'), victims, before, bounds: {} }
-  const played = [{ episode, fault: { atMs: 0 }, endedMs: 0, fullStrengthMs: 1, milestones: [] }]
+  const injected = [{ episode, fault: { atMs: 0 }, endedMs: 0, fullStrengthMs: 1, milestones: [] }]
   return {
-    played,
+    injected,
     pace,
     verdict,
     writes: { records: [], startedMs: 0, endedMs: 1 },

@@ -115,6 +115,7 @@ export async function startStandInCluster(): Promise<StandInCluster> {
     observe: async () => structuredClone(inventory),
     host: () => Promise.reject(new Error('no machine is real here')),
     terminal: () => Promise.reject(new Error('no machine is real here')),
+    planDeletion: async (_cluster, steps) => steps,
     carryOut: async (_cluster, step) => {
       if (step.action !== 'delete-volume') throw new Error(`unexpected ${step.action}`)
       const volume = inventory.volumes.find((candidate) => candidate.id === step.volume)
