@@ -37,6 +37,14 @@ test('options of Holdfast may stand before the first word of kubectl', async () 
   expect(elsewhere.err).toContain('There is no cluster in ')
 })
 
+test('kubectl’s own --cluster, with the entry of the kubeconfig, selects that cluster', async () => {
+  await cli.run(['create', 'cluster', 'holdfast-b'])
+
+  expect((await run('kubectl --cluster holdfast-a get nodes')).err).toContain('Cluster a is')
+  expect((await run('kubectl --cluster holdfast-b get nodes')).err).toContain('Cluster holdfast-b is')
+  expect((await run('kubectl --cluster holdfast-c get nodes')).err).toContain('no cluster "holdfast-c"')
+})
+
 test.each(['kubectl get pods --name', 'kubectl get pods --name none', 'kubectl -n x --name none get pods'])(
   'behind it they are kubectl’s: %s',
   async (words) => {

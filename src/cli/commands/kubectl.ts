@@ -30,8 +30,21 @@ export function needsCluster(words: readonly string[]): boolean {
   return !(verb === 'version' && words.includes('--client'))
 }
 
+/** kubectl has a `--cluster` too, which names an entry of the kubeconfig. Such a name selects its cluster. */
+async function selectedCluster(cli: Cli, options: CommonOptions): Promise<string> {
+  const { name } = options
+  if (name === undefined) return cli.clusterName(undefined, options)
+  const [{ declaredClusters }, { kubeconfigEntryName }] = await Promise.all([
+    import('../../state/declared.ts'),
+    import('../../state/pki/kubeconfig.ts'),
+  ])
+  const names = await declaredClusters(await cli.store(options))
+  if (names.includes(name)) return name
+  return names.find((one) => kubeconfigEntryName(one) === name) ?? cli.clusterName(undefined, options)
+}
+
 async function kubectlFor(cli: Cli, options: CommonOptions) {
-  const name = await cli.clusterName(undefined, options)
+  const name = await selectedCluster(cli, options)
   const [{ adminKubeconfigFile }, { kubectlBinary }, { pastProxy, throughProxy }] = await Promise.all([
     import('../../operations/access/export-kubeconfig.ts'),
     import('../../operations/access/kubectl.ts'),
