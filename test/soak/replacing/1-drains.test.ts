@@ -1,6 +1,6 @@
-import { beforeAll, expect, test } from 'vitest'
-import { endDrain } from '../../../src/control-plane/kubeadm/agent/balancer.ts'
-import { drain } from '../../../src/control-plane/kubeadm/steps/drain.ts'
+import { beforeAll, expect, onTestFinished, test } from 'vitest'
+import { drain, uncordonHosts } from '../../../src/control-plane/kubeadm/steps/drain.ts'
+import { kubeApi } from '../../../src/kube/api/api.ts'
 import {
   call,
   ensure,
@@ -15,7 +15,7 @@ import {
 import { holdfast, mustRun } from '../../e2e/support/holdfast.ts'
 import { mustKubectl } from '../../e2e/support/kubectl.ts'
 import { createNamespace, probeContainer } from '../../e2e/support/lived-in-workloads.ts'
-import { cloud, machinesOf, masterOf, members } from '../../e2e/support/machines.ts'
+import { machinesOf, masterOf, members } from '../../e2e/support/machines.ts'
 import { clusterName } from '../../e2e/support/place.ts'
 import { loadProbe } from '../../e2e/support/probe.ts'
 import { mustBeWell, sharedCluster } from '../../e2e/support/state.ts'
@@ -71,25 +71,27 @@ test('a scale-down of masters that was killed during its drain is taken back', a
   expect(await idsOf('master')).toEqual(before)
 })
 
-test('existing hosts drain the same way through kubectl, and lift only their own cordon', async () => {
+test('existing hosts drain the same way, and lift only their own cordon', async () => {
   const { id } = await masterOf('c')
-  const master = await cloud().host((await masterOf('a')).id)
-  const work = (timeoutMs: number) => ({ progress: () => {}, drain: { timeoutMs } })
+  const { server, ca, cert, key } = target
+  const api = kubeApi({ server, ca: String(ca), cert: String(cert), key: String(key) })
+  onTestFinished(() => api.close())
+  const work = (timeoutMs: number) => ({ api: async () => api, progress: () => {}, drain: { timeoutMs } })
 
-  await expect(drain(work(1), master, id)).rejects.toThrow('PodDisruptionBudget drained/keep-ledger')
+  await expect(drain(work(1), id)).rejects.toThrow('PodDisruptionBudget drained/keep-ledger')
   expect(await isCordoned(id)).toBe(true)
-  await endDrain(master, id)
+  await uncordonHosts(work(1), [id])
   expect(await isCordoned(id)).toBe(false)
 
   await remove(target, `${budgets}/keep-ledger`)
-  await drain(work(60_000), master, id)
+  await drain(work(60_000), id)
   await eventually('the pod is gone', 10_000, async () =>
     expect((await call(target, 'GET', `${pods}/ledger`)).status).toBe(404),
   )
 
   await mustKubectl(['uncordon', id])
   await mustKubectl(['cordon', id])
-  await endDrain(master, id)
+  await uncordonHosts(work(1), [id])
   expect(await stepsOf(update)).toEqual([])
   expect(await isCordoned(id)).toBe(true)
   await mustKubectl(['uncordon', id])
