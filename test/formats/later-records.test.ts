@@ -4,11 +4,12 @@ import { expect, test } from 'vitest'
 import { sampleRecords } from '../../scripts/fixture-records.ts'
 import { readRepairs } from '../../src/agent/repair/repair.ts'
 import { readFleetNetwork } from '../../src/clouds/local/records/fleets.ts'
+import { readInstalled } from '../../src/control-plane/kubeadm/installed.ts'
 import { readFleet } from '../../src/features/fleet/records.ts'
 import { readTurn } from '../../src/features/fleet/upgrade/record.ts'
 import { openFileStore } from '../../src/state/store/file.ts'
 import { scratch } from '../assets/scratch.ts'
-import { fixtureJson, fixturePath, fixtureText, withoutVersion } from './fixtures.ts'
+import { fixtureJson, fixturePath, fixtureText, newerRecord, withoutVersion } from './fixtures.ts'
 
 const commit = '8892570d'
 const sources = globSync(join(import.meta.dirname, '../../src/**/*.ts'))
@@ -42,4 +43,12 @@ test('a fleet, its upgrade, its addresses and a cluster’s repairs keep every f
   expect(await readTurn(store, 'shop')).toMatchObject(await stored('fleet_shop/upgrade/turn.json'))
   expect((await readRepairs(store, 'east')).history).toMatchObject(await stored('east/repairs.json'))
   expect(await readFleetNetwork(home, 'shop')).toMatchObject(network)
+})
+
+test('the manifests that a created cluster keeps are read whole, and newer ones are refused', async () => {
+  const text = readFileSync(join(import.meta.dirname, '../fixtures/cc439466/installed.json'), 'utf8')
+  const read = (entry: string) => readInstalled({ tryGet: async () => ({ data: { 'kube-proxy': entry } }) })
+
+  expect(await read(text)).toEqual([{ name: 'kube-proxy', isOn: true, ...withoutVersion(JSON.parse(text)) }])
+  await expect(read(newerRecord)).rejects.toMatchObject({ code: 'format-too-new' })
 })
