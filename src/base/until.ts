@@ -4,7 +4,7 @@ export interface WaitOptions {
   timeoutMs: number
   /** The pause between two checks. */
   everyMs: number
-  /** Once it is aborted there are no more pauses, so the next check has to end the wait. */
+  /** Aborting it skips all pauses. The next check must then end the wait. */
   wakeOn?: AbortSignal
 }
 
