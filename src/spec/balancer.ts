@@ -41,10 +41,10 @@ export function balancerProblems({ balancer, hosts = [] }: ClusterSpec['spec']):
     const role = hosts.find(({ name }) => name === host)?.role
     if (!role)
       return problem('.host', `there is no host ${host}`, 'Add it to the hosts first, with the role node.')
-    if (role === 'master')
+    if (role !== 'node')
       return problem(
         '.host',
-        `${host} is a master, where the apiserver has the port`,
+        `${host} is a ${role}, where the apiserver has the port`,
         'Choose a host with the role node.',
       )
   }

@@ -38,7 +38,7 @@ export function cloudFields(key: 'fields' | 'groupFields', spec: Partial<Record<
 export interface DefaultsContext {
   /** Default ranges must not overlap these routes of the host. */
   taken?: readonly string[]
-  /** The existing declaration of the cluster. Its version, ranges, egress and UUID remain the defaults. */
+  /** The existing declaration of the cluster. Its version, ranges, egress, UUID and healing remain the defaults. */
   present?: ClusterSpec['spec'] | undefined
 }
 
@@ -52,6 +52,7 @@ export function clusterWithDefaults(
   const { podCidr, serviceCidr, machineCidr } = spec.networking ?? {}
   const others = [podCidr, serviceCidr, machineCidr, ...taken].filter((cidr) => cidr !== undefined)
   const uuid = cloud === 'aws' ? present?.aws?.uuid : undefined
+  const repair = spec.repair ?? (spec.hosts && present?.repair)
   // An empty list remains, so that the next update looks for releases to remove.
   const charts = spec.charts ?? (present && hadCharts(present, spec) ? [] : undefined)
   const { etcd, zones } = definitionOf({ cloud }).defaults
@@ -87,7 +88,11 @@ export function clusterWithDefaults(
       ...(charts === undefined ? {} : { charts: charts.map((chart) => given(chart)) }),
       ...(spec.backups === undefined ? {} : { backups: given(spec.backups) }),
       ...settingsIn(spec, CLUSTER_SETTINGS),
-      ...cloudFields('fields', uuid === undefined ? spec : { ...spec, aws: { uuid, ...spec.aws } }),
+      ...cloudFields('fields', {
+        ...spec,
+        repair,
+        ...(uuid !== undefined && { aws: { uuid, ...spec.aws } }),
+      }),
     },
   }
 }

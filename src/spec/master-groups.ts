@@ -1,4 +1,5 @@
 import { groupWithDefaults } from './defaults.ts'
+import type { Role } from './types.ts'
 import { API_VERSION, type Declaration, type HostSpec, hostsZone, type InstanceGroupSpec } from './types.ts'
 
 /**
@@ -59,6 +60,13 @@ export const nodeGroup = (
 /** Those that are declared as masters. */
 export const mastersAmong = (hosts: readonly HostSpec[]): HostSpec[] =>
   hosts.filter(({ role }) => role === 'master')
+
+/** The masters and the spares. etcd's member list says which of them are masters now. */
+export const poolAmong = (hosts: readonly HostSpec[]): HostSpec[] =>
+  hosts.filter(({ role }) => role !== 'node')
+
+/** A spare is a worker until it replaces a master. */
+export const roleOf = ({ role }: Pick<HostSpec, 'role'>): Role => (role === 'master' ? 'master' : 'node')
 
 /** Existing hosts as groups: one for each master, and `nodes` with all workers. */
 export const hostGroups = (cluster: string, hosts: readonly HostSpec[]): InstanceGroupSpec[] => {

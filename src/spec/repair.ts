@@ -5,7 +5,7 @@ import type { InstanceGroupSpec } from './types.ts'
 export const DURATION = '^(\\d{1,6}[smh])+$'
 export const defaultRepairAfter = '5m'
 /** Kubernetes needs 20 s to notice a silent node, and a component that restarts needs about as long. */
-const shortestMs = 30_000
+export const shortestRepairMs = 30_000
 const unitsMs: Record<string, number> = { s: 1_000, m: 60_000, h: 3_600_000 }
 
 export const durationMs = (text: string): number =>
@@ -16,20 +16,20 @@ export const durationMs = (text: string): number =>
 
 /** How long a machine of this group may stay broken before each step of its repair. */
 export const repairAfterMs = ({ repair }: Pick<InstanceGroupSpec['spec'], 'repair'>): number =>
-  Math.max(shortestMs, durationMs(repair?.after ?? defaultRepairAfter))
+  Math.max(shortestRepairMs, durationMs(repair?.after ?? defaultRepairAfter))
 
 /** Checks the field `repair` of each group. */
 export function repairProblems(groups: readonly InstanceGroupSpec[]): Problem[] {
   return groups.flatMap(({ metadata, spec: { repair } }, index): Problem[] => {
     const path = `groups[${index}].spec.repair`
     if (!repair) return []
-    if (durationMs(repair.after ?? defaultRepairAfter) >= shortestMs) return []
+    if (durationMs(repair.after ?? defaultRepairAfter) >= shortestRepairMs) return []
     return [
       {
         severity: 'error',
         path: `${path}.after`,
         message: `group ${metadata.name} would restart machines after only ${repair.after}`,
-        remedy: `Use ${shortestMs / 1000}s or more. To turn repairs off, write \`enabled: false\`.`,
+        remedy: `Use ${shortestRepairMs / 1000}s or more. To turn repairs off, write \`enabled: false\`.`,
       },
     ]
   })

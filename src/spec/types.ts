@@ -47,7 +47,18 @@ export interface ClusterSpec {
     hosts?: HostSpec[]
     /** The load balancer of the Kubernetes API on existing hosts. Default: `per-node`. */
     balancer?: BalancerSpec
+    /** How existing hosts heal. On other clouds, each instance group has such a field. */
+    repair?: HostRepairSpec
   }
+}
+
+export interface HostRepairSpec {
+  /** Default: true. Without `repair`, only a spare or power control turns healing on. */
+  enabled?: boolean
+  /** How long a master may serve nothing before a spare takes its place. Default: `5m`. */
+  after?: string
+  /** How long a host may take to boot. Default: `10m`. */
+  boot?: string
 }
 
 /** How many hourly, daily and weekly backups are kept. */
@@ -78,7 +89,8 @@ export interface HostSpec {
   /** The name of its Kubernetes node. */
   name: string
   address: string
-  role: Role
+  /** A spare is a worker that is prepared to take a dead master's place. */
+  role: Role | 'spare'
   /** Default: as in ~/.ssh/config. Users other than root need sudo without a password. */
   user?: string
   port?: number

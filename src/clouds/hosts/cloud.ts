@@ -2,7 +2,7 @@ import { ports } from '../../base/constants.ts'
 import { HoldfastError, messageOf } from '../../base/errors.ts'
 import type { SshHost } from '../../base/exec/ssh.ts'
 import type { Machine } from '../../core/inventory.ts'
-import { hostGroups, mastersAmong } from '../../spec/master-groups.ts'
+import { hostGroups, mastersAmong, roleOf } from '../../spec/master-groups.ts'
 import { type ClusterSpec, type Declaration, type HostSpec, hostsZone } from '../../spec/types.ts'
 import { declaredClusters, tryReadDeclared } from '../../state/declared.ts'
 import type { OpenCloud } from '../cloud.ts'
@@ -66,7 +66,8 @@ echo $((booted + \${20} / 100))
 sed -n 's/^ *- --advertise-address=//p' /etc/kubernetes/manifests/kube-apiserver.yaml 2>/dev/null || :`
 
 async function machineOf(host: HostSpec, options: SshOptions): Promise<Machine> {
-  const { name, address, role } = host
+  const { name, address } = host
+  const role = roleOf(host)
   const common = {
     id: name,
     group: role === 'master' ? `master ${name}` : 'nodes',

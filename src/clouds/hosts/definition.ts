@@ -4,7 +4,9 @@ import { error } from '../../base/problems.ts'
 import { BALANCER_KINDS, balancerProblems } from '../../spec/balancer.ts'
 import type { CloudDefinition } from '../../spec/cloud-definition.ts'
 import { etcdDefaults } from '../../spec/etcd-defaults.ts'
-import { count, text } from '../../spec/schema-fields.ts'
+import { defaultBootTime, healingProblems } from '../../spec/healing.ts'
+import { defaultRepairAfter } from '../../spec/repair.ts'
+import { count, duration, text } from '../../spec/schema-fields.ts'
 import { type ClusterSpec, CORE_ADDON_NAMES } from '../../spec/types.ts'
 
 const fields = {
@@ -13,7 +15,9 @@ const fields = {
       z.strictObject({
         name: text('The name of its Kubernetes node.'),
         address: text('Its address for SSH.'),
-        role: z.enum(['master', 'node']).meta({ description: 'Change it with `holdfast convert`.' }),
+        role: z.enum(['master', 'node', 'spare']).meta({
+          description: "A spare takes a dead master's place. Change roles with `holdfast host convert`.",
+        }),
         user: text('The SSH user. Users other than root need sudo without a password.').optional(),
         port: count('The SSH port.', { minimum: 1, maximum: 65535 }).optional(),
         identityFile: text('The private key for SSH.').optional(),
@@ -38,6 +42,20 @@ const fields = {
         'Only for clusters on existing hosts: the load balancer of the Kubernetes API. Default: per-node.',
     })
     .optional(),
+  repair: z
+    .strictObject({
+      enabled: z
+        .boolean()
+        .meta({ description: 'Whether the hosts heal themselves.', default: true })
+        .optional(),
+      after: duration(
+        'How long a master may serve nothing before a spare takes its place.',
+        defaultRepairAfter,
+      ),
+      boot: duration('How long a host may take to boot.', defaultBootTime),
+    })
+    .meta({ description: 'Only for clusters on existing hosts: [healing](healing.md). New clusters get it.' })
+    .optional(),
 }
 
 /** Existing hosts, which Holdfast reaches over SSH. */
@@ -48,17 +66,26 @@ export const hosts: CloudDefinition<typeof fields> = {
   fields,
   groupFields: {},
   defaults: { zones: [], etcd: etcdDefaults.other, masters: 3 },
-  problems: ({ cluster: { spec } }) => [...coreAddonProblems(spec), ...balancerProblems(spec)],
+  problems: ({ cluster: { spec } }) => [
+    ...coreAddonProblems(spec),
+    ...balancerProblems(spec),
+    ...healingProblems(spec),
+  ],
   misplacedFields: ({ cluster: { spec } }) =>
-    spec.balancer
-      ? [
-          error(
-            'cluster.spec.balancer',
-            `the cloud ${spec.cloud} has its own load balancer`,
-            'Remove it, or set the cloud to hosts.',
-          ),
-        ]
-      : [],
+    [
+      spec.balancer &&
+        error(
+          'cluster.spec.balancer',
+          `the cloud ${spec.cloud} has its own load balancer`,
+          'Remove it, or set the cloud to hosts.',
+        ),
+      spec.repair &&
+        error(
+          'cluster.spec.repair',
+          `in the cloud ${spec.cloud}, each instance group has its own repairs`,
+          'Move this field to a group, or set the cloud to hosts.',
+        ),
+    ].filter((problem) => problem !== undefined),
 }
 
 const coreAddonProblems = ({ addons }: ClusterSpec['spec']): Problem[] =>

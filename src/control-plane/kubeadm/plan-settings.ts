@@ -2,7 +2,7 @@ import type { ConvertStep } from '../../core/plan/convert.ts'
 import { nodesIn } from '../../core/plan/convert.ts'
 import { type HostNode, isMaster } from '../../core/plan/host-node.ts'
 import { majority } from '../../core/quorum/majority.ts'
-import { hostGroups } from '../../spec/master-groups.ts'
+import { hostGroups, roleOf } from '../../spec/master-groups.ts'
 import { andList } from '../../spec/nearest.ts'
 import { changedSettings, fingerprintOf, kubeProxySettings } from '../../spec/settings/of-group.ts'
 import type { ClusterSpec, Declaration, InstanceGroupSpec, Role } from '../../spec/types.ts'
@@ -48,7 +48,7 @@ export function withSettings(
     const wanted = fingerprintOf(declared, groupOf(declared.cluster, role))
     const count = early ? voters : votersAfter
     return hosts
-      .filter((host) => host.role === role && isEarly(host.name) === early)
+      .filter((host) => roleOf(host) === role && isEarly(host.name) === early)
       .flatMap(({ name }): ConvertStep[] => {
         const own = facts.get(name)
         const fields = changedSettings(own?.fingerprint, wanted)

@@ -1,7 +1,7 @@
 import { certificateNames } from '../../core/plan/api-route.ts'
 import { type ConvertStep, planConversion } from '../../core/plan/convert.ts'
 import { type HostNode, type HostsCluster, masterManifests } from '../../core/plan/host-node.ts'
-import { mastersAmong } from '../../spec/master-groups.ts'
+import { mastersAmong, roleOf } from '../../spec/master-groups.ts'
 import type { ClusterSpec, HostSpec } from '../../spec/types.ts'
 import { type DesiredAgentSettings, isSameSettings, settingsFor } from './agent-settings.ts'
 import { endpointName } from './observe/endpoint-choice.ts'
@@ -69,7 +69,7 @@ export function withAgents(
     return (
       !waiting ||
       lacksKey ||
-      !isSameSettings(settingsFor(desired, { name, internalIp, role }, facts), settings)
+      !isSameSettings(settingsFor(desired, { name, internalIp, role: roleOf({ role }) }, facts), settings)
     )
   })
   const lacking = hosts.filter(({ name }) => !facts.get(name)?.hasAgentFiles)

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { HoldfastError, InvalidInputError, type Problem } from '../../base/errors.ts'
 import { withNewUuid } from '../../spec/aws.ts'
+import { withHealing } from '../../spec/healing.ts'
 import { declaredGroups } from '../../spec/master-groups.ts'
 import type { Declaration } from '../../spec/types.ts'
 import { writeCluster, writeGroup } from '../../spec/write.ts'
@@ -31,7 +32,10 @@ export async function createCluster(operation: Operation, declaration: Declarati
       const message = `${cluster} was declared before, but never created: its declaration is replaced`
       operation.report({ type: 'note', message })
     }
-    await writeFirst(operation, { ...declaration, cluster: withNewUuid(declaration.cluster, randomUUID()) })
+    await writeFirst(operation, {
+      ...declaration,
+      cluster: withHealing(withNewUuid(declaration.cluster, randomUUID())),
+    })
   })
 }
 

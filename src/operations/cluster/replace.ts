@@ -52,7 +52,7 @@ export async function replaceDeclared(
   await requireCluster(operation.store, cluster)
   return withOperationLock(operation, cluster, async () => {
     const declared = await readDeclared(operation.store, cluster)
-    // If a file omits the version, ranges, egress or UUID, they stay the same.
+    // If a file omits the version, ranges, egress, UUID or healing, they stay the same.
     const present = declared.declaration.cluster.spec
     const { documents } = parseDocuments(sources, { ...options, present })
     const wanted = merge(declared.declaration, documents)

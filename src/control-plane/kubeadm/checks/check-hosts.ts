@@ -77,7 +77,7 @@ async function examine(
       const address = node?.address ?? (await ownAddress(host, login))
       return {
         host,
-        role,
+        role: role === 'node' ? role : 'master',
         address,
         internalIp: node?.internalIp ?? address,
         isNew: names.includes(name),
@@ -188,7 +188,7 @@ export function selinuxProblems(
   const worksElsewhere = [...facts.values()].some((one) => one.enforcesSelinux && one.balancer !== undefined)
   return (spec.hosts ?? []).flatMap(({ name, role }) => {
     const own = facts.get(name)
-    const getsOne = listensForApi(name, role === 'master', spec.balancer)
+    const getsOne = listensForApi(name, role !== 'node', spec.balancer)
     if (
       !names.includes(name) ||
       !own?.enforcesSelinux ||

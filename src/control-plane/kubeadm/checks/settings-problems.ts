@@ -6,6 +6,7 @@ import { type ConvertStep, nodesIn, stoppedProblems } from '../../../core/plan/c
 import { type HostNode, masterManifests } from '../../../core/plan/host-node.ts'
 import { declaredKubeletFlags, kubeletFolder } from '../../../kube/settings/kubelet.ts'
 import { flagsAndMounts } from '../../../kube/settings/static-pod.ts'
+import { roleOf } from '../../../spec/master-groups.ts'
 import { settingsOfGroup } from '../../../spec/settings/of-group.ts'
 import type { GroupSettings } from '../../../spec/settings/types.ts'
 import type { ClusterSpec } from '../../../spec/types.ts'
@@ -41,7 +42,7 @@ export async function settingsProblems(
   const bare = nodesIn(steps, 'install-programs')
   const hosts = (cluster.spec.hosts ?? []).filter(({ name }) => names.includes(name))
   const found = await inBatches(hosts, hostsAtOnce, async ({ name, address, role }) => {
-    const settings = settingsOfGroup(cluster, groupOf(cluster, role))
+    const settings = settingsOfGroup(cluster, groupOf(cluster, roleOf({ role })))
     const isAsked = !bare.includes(name) && (runtimeFields(settings).length > 0 || hasDropIn(settings))
     const printed = isAsked && parsePrinted((await hostOf(name, address).run(['sh', '-c', script])).stdout)
     return [

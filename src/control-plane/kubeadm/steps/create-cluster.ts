@@ -91,8 +91,7 @@ if [ -e /var/lib/etcd/member ] && [ ! -e ${foundingMark} ]; then
 fi
 : >${foundingMark}`
 
-const hasWorkers = ({ hosts = [] }: ClusterSpec['spec']): boolean =>
-  hosts.some(({ role }) => role !== 'master')
+const hasWorkers = ({ hosts = [] }: ClusterSpec['spec']): boolean => hosts.some(({ role }) => role === 'node')
 
 /** Creates a cluster with one master. Can be repeated until it is complete. */
 export async function foundCluster(context: StepContext, names: readonly string[]): Promise<void> {
@@ -186,7 +185,7 @@ async function pullAllImages(context: StepContext, configuration: ClusterConfigu
     const host = context.hostOf(name, login)
     if (await hasOwnPrograms(host)) return
     const address = await ownAddress(host, login)
-    await pullImagesOn(context, host, { name, address, isMaster: role === 'master' }, configuration)
+    await pullImagesOn(context, host, { name, address, isMaster: role !== 'node' }, configuration)
   })
 }
 

@@ -1,0 +1,64 @@
+import type { Problem } from '../base/errors.ts'
+import { error } from '../base/problems.ts'
+import { mastersAmong, poolAmong } from './master-groups.ts'
+import { defaultRepairAfter, durationMs, shortestRepairMs } from './repair.ts'
+import type { ClusterSpec } from './types.ts'
+
+export const defaultBootTime = '10m'
+/** Every load balancer lists the masters and the spares, and has this many slots. */
+const largestPool = 7
+
+export interface Healing {
+  isEnabled: boolean
+  afterMs: number
+  bootMs: number
+}
+
+/** How a cluster on existing hosts heals. Undefined if its declaration says nothing about that. */
+export function healingOf({ repair, hosts = [] }: ClusterSpec['spec']): Healing | undefined {
+  if (!repair && !hosts.some(({ role }) => role === 'spare')) return undefined
+  return {
+    isEnabled: repair?.enabled ?? true,
+    afterMs: durationMs(repair?.after ?? defaultRepairAfter),
+    bootMs: durationMs(repair?.boot ?? defaultBootTime),
+  }
+}
+
+/** A new cluster on existing hosts heals itself unless its declaration says otherwise. */
+export const withHealing = (cluster: ClusterSpec): ClusterSpec =>
+  cluster.spec.hosts && !cluster.spec.repair
+    ? { ...cluster, spec: { ...cluster.spec, repair: { enabled: true } } }
+    : cluster
+
+export function healingProblems({ repair = {}, hosts = [] }: ClusterSpec['spec']): Problem[] {
+  const problems = (['after', 'boot'] as const).flatMap((field) =>
+    repair[field] !== undefined && durationMs(repair[field]) < shortestRepairMs
+      ? error(
+          `cluster.spec.repair.${field}`,
+          `${repair[field]} is too short to tell a dead host from a busy one`,
+          `Use ${shortestRepairMs / 1000}s or more. To turn healing off, write \`enabled: false\`.`,
+        )
+      : [],
+  )
+  const at = hosts.findLastIndex(({ role }) => role === 'spare')
+  if (at < 0) return problems
+  const path = `cluster.spec.hosts[${at}].role`
+  const pool = poolAmong(hosts).length
+  if (mastersAmong(hosts).length === 1)
+    problems.push(
+      error(
+        path,
+        'a spare cannot replace a single master, because etcd dies with it',
+        'Declare three masters, or give this host the role node.',
+      ),
+    )
+  if (pool > largestPool)
+    problems.push(
+      error(
+        path,
+        `there are ${pool} masters and spares, but load balancers have room for ${largestPool}`,
+        'Declare fewer spares.',
+      ),
+    )
+  return problems
+}
