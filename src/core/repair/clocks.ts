@@ -20,7 +20,7 @@ export type Clocks = ReadonlyMap<string, Clock>
 /** A component that crashes again and again is healthy in between, but not for this long. */
 const recoveredMs = 60_000
 /** After a longer pause the observer itself was suspended, and the others may have been too. */
-const longestPauseMs = 60_000
+export const longestPauseMs = 60_000
 
 /** The clocks after another observation, `elapsedMs` after the last one. */
 export function advanceClocks(
@@ -33,12 +33,18 @@ export function advanceClocks(
   return new Map(
     machines.map((machine) => {
       const stage = [machine.state, machine.node === 'missing', history.machines[machine.id]].join()
-      return [machine.id, advance(known.get(machine.id), isBroken(machine), stage, elapsedMs)]
+      return [machine.id, advanceClock(known.get(machine.id), isBroken(machine), stage, elapsedMs)]
     }),
   )
 }
 
-function advance(clock: Clock | undefined, broken: boolean, stage: string, elapsedMs: number): Clock {
+/** One clock after another observation. */
+export function advanceClock(
+  clock: Clock | undefined,
+  broken: boolean,
+  stage: string,
+  elapsedMs: number,
+): Clock {
   if (!clock) return { brokenMs: 0, countedMs: 0, healthyMs: 0, stage }
   const countedMs = clock.stage === stage ? clock.countedMs : 0
   if (!broken) {

@@ -12,6 +12,8 @@ interface EtcdKeyValue {
 export interface KeyValues {
   compact(revision: number, options?: { physical?: boolean }): Promise<void>
   put(key: string, value: string): Promise<number>
+  /** Compare-and-swap. @param modRevision that of the value that was read; 0 if the key must not exist */
+  putIfRevision(key: string, value: string, modRevision: number): Promise<boolean>
   get(key: string, options?: { serializable?: boolean }): Promise<EtcdKeyValue | undefined>
   /** Keys with this prefix, in order. `count` is the total, regardless of the limit. */
   range(
@@ -85,6 +87,13 @@ export function keyValues(gateway: Gateway): KeyValues {
         value: encode(value),
       })
       return Number(answer.header?.revision ?? 0)
+    },
+    async putIfRevision(key: string, value: string, modRevision: number) {
+      const answer = await gateway.call<{ succeeded?: boolean }>('/v3/kv/txn', {
+        compare: [{ key: encode(key), target: 'MOD', result: 'EQUAL', mod_revision: String(modRevision) }],
+        success: [{ request_put: { key: encode(key), value: encode(value) } }],
+      })
+      return answer.succeeded ?? false
     },
     async get(key: string, options: { serializable?: boolean } = {}) {
       return (await range({ key: encode(key), serializable: options.serializable ?? false })).items[0]
