@@ -14,7 +14,10 @@ export interface SshOptions {
   silent?: ReturnType<typeof silentHosts>
 }
 
-export function connectTo({ name, role: _, ...target }: HostSpec, options: SshOptions): SshHost {
+export function connectTo(
+  { name, role: _, power: _power, ...target }: HostSpec,
+  options: SshOptions,
+): SshHost {
   const host = sshHost(name, target, {
     folder: join(options.home.dir, 'ssh'),
     acceptNewHostKeys: options.acceptNewHostKeys ?? false,

@@ -16,7 +16,7 @@ export interface Healing {
 
 /** How a cluster on existing hosts heals. Undefined if its declaration says nothing about that. */
 export function healingOf({ repair, hosts = [] }: ClusterSpec['spec']): Healing | undefined {
-  if (!repair && !hosts.some(({ role }) => role === 'spare')) return undefined
+  if (!repair && !hosts.some(({ role, power }) => role === 'spare' || power)) return undefined
   return {
     isEnabled: repair?.enabled ?? true,
     afterMs: durationMs(repair?.after ?? defaultRepairAfter),

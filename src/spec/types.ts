@@ -1,6 +1,6 @@
 import type { CloudName } from '../clouds/registry.ts'
 import type { ChartSpec } from './charts/types.ts'
-import type { Arg, ClusterSettings, NodeSettings } from './settings/types.ts'
+import type { Arg, ClusterSettings, NodeSettings, Reference } from './settings/types.ts'
 
 /** What a user declares, after defaults have been applied. The zod schemas in `schema.ts` define the file format. */
 export const API_VERSION = 'holdfast.dev/v1'
@@ -97,6 +97,15 @@ export interface HostSpec {
   identityFile?: string
   /** A host to connect through: `[user@]host[:port]`. */
   jump?: string
+  power?: PowerSpec
+}
+
+/** How a host is switched off and on. */
+export interface PowerSpec {
+  /** A fence agent that the masters and spares have, such as `fence_redfish`. */
+  agent: string
+  options: Record<string, string | number | boolean>
+  password?: Reference
 }
 
 /** Settings for clusters on AWS. */

@@ -5,9 +5,35 @@ import { BALANCER_KINDS, balancerProblems } from '../../spec/balancer.ts'
 import type { CloudDefinition } from '../../spec/cloud-definition.ts'
 import { etcdDefaults } from '../../spec/etcd-defaults.ts'
 import { defaultBootTime, healingProblems } from '../../spec/healing.ts'
+import { declaredPowerProblems } from '../../spec/power.ts'
 import { defaultRepairAfter } from '../../spec/repair.ts'
 import { count, duration, text } from '../../spec/schema-fields.ts'
+import { fromEnv, fromFile, secretRemedy } from '../../spec/settings/schema.ts'
 import { type ClusterSpec, CORE_ADDON_NAMES } from '../../spec/types.ts'
+
+const power = z
+  .strictObject({
+    agent: z
+      .string()
+      .regex(/^fence_\w+$/, {
+        error: 'Write the name of a fence agent without a path, such as fence_redfish.',
+      })
+      .meta({ description: 'A fence agent that the masters and spares have, such as `fence_redfish`.' }),
+    options: z
+      .record(
+        z.string(),
+        z.union([z.string(), z.number(), z.boolean()], { error: 'Write a text, a number, true or false.' }),
+      )
+      .meta({ description: "The fence agent's options, such as `ip` and `username`.", typeName: 'map' }),
+    password: z
+      .union([fromFile, fromEnv], { error: secretRemedy })
+      .meta({
+        description: "The controller's password.",
+        typeName: '[reference](settings.md#secrets-and-files)',
+      })
+      .optional(),
+  })
+  .meta({ description: 'How the host is switched off and on when it hangs.' })
 
 const fields = {
   hosts: z
@@ -22,6 +48,7 @@ const fields = {
         port: count('The SSH port.', { minimum: 1, maximum: 65535 }).optional(),
         identityFile: text('The private key for SSH.').optional(),
         jump: text('A host to connect through: [user@]host[:port].').optional(),
+        power: power.optional(),
       }),
     )
     .meta({
@@ -70,6 +97,7 @@ export const hosts: CloudDefinition<typeof fields> = {
     ...coreAddonProblems(spec),
     ...balancerProblems(spec),
     ...healingProblems(spec),
+    ...declaredPowerProblems(spec.hosts ?? []),
   ],
   misplacedFields: ({ cluster: { spec } }) =>
     [

@@ -79,7 +79,13 @@ export async function adoptCluster(
     })
   const destination = settingsIn(observed)?.destination
   if (destination) await store.put(keys.backupDestination(cluster), destination)
-  await store.put(keys.clusterSpec(cluster), writeCluster(declarationOf(cluster, observed, logins)))
+  const hosts = logins.map((login): HostSpec => {
+    // The masters know best, because another operator may have changed it.
+    const power = (recorded?.spec.hosts ?? former).find(({ name }) => name === login.name)?.power
+    const { power: _, ...rest } = login
+    return power ? { ...rest, power } : rest
+  })
+  await store.put(keys.clusterSpec(cluster), writeCluster(declarationOf(cluster, observed, hosts)))
   return { cluster, observed }
 }
 

@@ -21,6 +21,7 @@ const places = [
   'registries.*.password',
   'registries.*.mirrors.*.password',
   'httpProxy.password',
+  'hosts.*.power.password',
   'charts.*.password',
   'charts.*.valuesFrom.*',
   'charts.*.values.**',
