@@ -65,3 +65,14 @@ export const listOption = (flags: string, description: string): Option =>
   new Option(flags, description).argParser((value, former?: string) =>
     former === undefined ? value : `${former},${value}`,
   )
+
+/** Existing hosts only. Instance groups declare this in `rollingUpdate`. */
+export const maxUnavailableOption = (): Option =>
+  new Option(
+    '--max-unavailable <count>',
+    'how many workers of existing hosts to take at once, such as 3 or 25% (default: 1)',
+  ).argParser((text) => {
+    if (!/^([1-9]\d{0,5}|([1-9]\d?|100)%)$/.test(text))
+      throw new InvalidArgumentError('Write a number from 1, or a share of the workers from 1% to 100%.')
+    return text.endsWith('%') ? text : Number(text)
+  })

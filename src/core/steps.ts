@@ -63,7 +63,7 @@ export interface ChangeHosts {
 }
 
 /** One step of a plan. Steps run one after the other, except those marked `beside`. */
-export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep | RecordStep | ChartStep
+export type PlanStep = CloudStep | NodeStep | EtcdStep | UncordonStep | RecordStep | ChartStep | RebootStep
 /** Changes a record in the state store that machines follow. */
 type RecordStep = StepDescription & { action: 'set-backup-destination' | 'store-settings' }
 
@@ -90,6 +90,9 @@ export type EtcdStep = StepDescription & {
 /** Lifts a cordon that Holdfast made. */
 export type UncordonStep = StepDescription & { action: 'uncordon-node'; node: string }
 
+/** Drains, patches and reboots an existing host; see `src/core/plan/reboot.ts`. */
+export type RebootStep = StepDescription & Omit<ChangeHosts, 'action'> & { action: 'reboot-host' }
+
 /** Runs Helm for one release. */
 export type ChartStep = StepDescription & {
   action: 'install-chart' | 'upgrade-chart' | 'remove-chart'
@@ -101,6 +104,7 @@ export const isChartStep = (step: PlanStep): step is ChartStep => 'release' in s
 
 export const isCloudStep = (step: PlanStep): step is CloudStep =>
   !isChartStep(step) &&
+  step.action !== 'reboot-host' &&
   !['replace-machine', 'remove-member', 'uncordon-node', 'set-backup-destination', 'store-settings'].includes(
     step.action,
   )

@@ -29,17 +29,22 @@ export const withChangeOptions = (command: CliCommand): CliCommand =>
 export async function planOrChange(
   cli: Cli,
   options: ChangeFlags,
-  { cluster, command, change = (same) => same, replace, run }: Change,
+  { cluster, command, change = (same) => same, replace, maxUnavailable, run }: Change,
 ): Promise<void> {
   const { changeCluster } = await import('../../operations/cluster/change.ts')
-  const how = { replace, completeWithinMs: options.validationTimeout, drain: drainSettings(options) }
+  const how = {
+    replace,
+    maxUnavailable,
+    completeWithinMs: options.validationTimeout,
+    drain: drainSettings(options),
+  }
   await planOrApply(cli, options, async (operation, carryOut) => {
     const plan = await (run ?? changeCluster)(operation, cluster, change, { ...how, carryOut })
     return { ...plan, isComplete: !plan.mayBeIncomplete, command: `${command}${drainWords(options)} --yes` }
   })
 }
 
-interface Change extends Pick<ChangeOptions, 'replace'> {
+interface Change extends Pick<ChangeOptions, 'replace' | 'maxUnavailable'> {
   cluster: string
   command: string
   change?: (declaration: Declaration) => Declaration

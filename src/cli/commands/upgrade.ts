@@ -1,9 +1,11 @@
 import { kubernetes } from '../../base/constants.ts'
+import { HoldfastError } from '../../base/errors.ts'
+import type { MaxUnavailable } from '../../core/plan/max-unavailable.ts'
 import { supportedRange } from '../../spec/kubernetes-version.ts'
 import type { CliCommand } from '../command.ts'
 import type { Cli } from '../context.ts'
 import { drainSettings, drainWords } from '../drain-options.ts'
-import { flagWords } from '../options.ts'
+import { flagWords, maxUnavailableOption } from '../options.ts'
 import { type ChangeFlags, planOrChange, withChangeOptions } from './change.ts'
 
 const examples = `
@@ -40,21 +42,37 @@ export function registerUpgrade(program: CliCommand, cli: Cli): void {
 }
 
 function registerCluster(command: CliCommand, cli: Cli): void {
-  withUpgradeOptions(command).runOnCluster(async (name, options: UpgradeFlags) => {
-    const { kubernetesVersion: version, force = false } = options
-    const [{ withVersion }, { refuseUnsafeUpgrade }] = await Promise.all([
-      import('../../spec/change.ts'),
-      import('../../operations/cluster/upgrade-check.ts'),
-    ])
-    await cli.operateOn(options, name, (_, cluster) => refuseUnsafeUpgrade(cluster, version, { force }))
-    await planOrChange(cli, options, {
-      cluster: name,
-      command: `upgrade cluster ${name} --kubernetes-version ${version}`,
-      change: (declaration) => withVersion(declaration, version),
-      replace: {},
+  withUpgradeOptions(command)
+    .addOption(maxUnavailableOption())
+    .runOnCluster(async (name, options: UpgradeFlags & { maxUnavailable?: MaxUnavailable }) => {
+      const { kubernetesVersion: version, force = false, maxUnavailable } = options
+      const [{ withVersion }, { refuseUnsafeUpgrade }] = await Promise.all([
+        import('../../spec/change.ts'),
+        import('../../operations/cluster/upgrade-check.ts'),
+      ])
+      await cli.operateOn(options, name, (_, cluster) => {
+        if (maxUnavailable !== undefined && !cluster.declaration.cluster.spec.hosts) throw hasGroups(name)
+        return refuseUnsafeUpgrade(cluster, version, { force })
+      })
+      await planOrChange(cli, options, {
+        cluster: name,
+        command: `upgrade cluster ${name} --kubernetes-version ${version}${flagWords({ 'max-unavailable': maxUnavailable })}`,
+        change: (declaration) => withVersion(declaration, version),
+        replace: {},
+        maxUnavailable,
+      })
     })
-  })
 }
+
+const hasGroups = (cluster: string): HoldfastError =>
+  new HoldfastError(
+    'not-on-hosts',
+    `--max-unavailable is for existing hosts, and ${cluster} has instance groups`,
+    {
+      remedy: 'Set `rollingUpdate.maxUnavailable` of each group with `holdfast edit ig`.',
+      exitCode: 2,
+    },
+  )
 
 export function registerFleetUpgrade(fleet: CliCommand, cli: Cli): void {
   const description = 'Upgrade its clusters one at a time. Without --yes, show the plan.'

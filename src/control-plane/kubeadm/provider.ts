@@ -40,6 +40,8 @@ export interface KubeadmProvider extends ControlPlaneProvider {
   readonly agents: Agents
   /** Connections to the hosts of a declaration. */
   access(cluster: ClusterSpec): Access
+  /** For a command that carries out steps of its own. */
+  stepContext(cluster: ClusterSpec): StepContext
 }
 
 /** Control planes whose manifests and keys kubeadm keeps on the masters. Their machines are changed in place, over SSH. */
@@ -121,6 +123,7 @@ export function kubeadmProvider(context: OperatorContext, cloud: Cloud): Kubeadm
   return {
     agents,
     access,
+    stepContext: contextOf,
     async open(declaration) {
       const { cluster } = declaration
       return kubeadmControlPlane({

@@ -27,7 +27,10 @@ import { validateCluster } from './validate.ts'
 const planAttempts = 5
 
 export interface ApplyOptions
-  extends Pick<PlanOptions, 'replace' | 'former' | 'drain' | 'keepsDestination' | 'keepsCharts'> {
+  extends Pick<
+    PlanOptions,
+    'replace' | 'former' | 'drain' | 'maxUnavailable' | 'keepsDestination' | 'keepsCharts'
+  > {
   /** Removes and upgrades charts even if that deletes data. */
   deletesData?: boolean | undefined
   /** Ends once every check passes. A plan that replaces machines always waits for them. */

@@ -27,7 +27,12 @@ export async function changeCluster(
   change: (declaration: Declaration) => Declaration,
   { carryOut, beforeChange, ...options }: ChangeOptions,
 ): Promise<Applied> {
-  const asked = { change, replace: options.replace, keepsCharts: true }
+  const asked = {
+    change,
+    replace: options.replace,
+    maxUnavailable: options.maxUnavailable,
+    keepsCharts: true,
+  }
   if (!carryOut) return planCluster(operation, cluster, asked)
   const former = await withOperationLock(operation, cluster, async () => {
     const plan = await planCluster(operation, cluster, { ...asked, errorsOnly: true })

@@ -3,6 +3,8 @@ import { legacyProblems } from '../../core/legacy.ts'
 import { applyProblems, issuerProblems } from '../../core/plan/apply-problems.ts'
 import { brokenMachines } from '../../core/plan/health.ts'
 import { type OutdatedMachine, outdatedMachines } from '../../core/plan/machine-settings.ts'
+import type { MaxUnavailable } from '../../core/plan/max-unavailable.ts'
+import { withParallelUpgrades, workersAtOnce } from '../../core/plan/max-unavailable.ts'
 import { type QuorumLine, quorumProblems, simulateQuorum } from '../../core/plan/quorum-line.ts'
 import { volumeProblems } from '../../core/plan/recorded-volumes.ts'
 import { beginRoll, healthProblems, type Roll } from '../../core/plan/roll.ts'
@@ -50,6 +52,8 @@ export interface PlanOptions {
   /** The declaration before a change that is stored already. It knows the groups that were removed. */
   former?: Declaration | undefined
   drain?: DrainSettings | undefined
+  /** On existing hosts: how many workers are upgraded at once. Default: 1. */
+  maxUnavailable?: MaxUnavailable | undefined
   /** Does not query the running cluster. Its state can change the steps, but never causes an error. */
   errorsOnly?: boolean
   /** Leaves out the problems that the cloud and the programs would find. Their checks open ports on hosts. */
@@ -69,6 +73,7 @@ export async function planCluster(
     change = (same) => same,
     former,
     drain,
+    maxUnavailable,
     errorsOnly,
     stepsOnly,
     keepsDestination,
@@ -105,7 +110,11 @@ export async function planCluster(
     replace?.force && !replace.machines
       ? (replace.groups ?? declaration.groups.map(({ metadata }) => metadata.name))
       : []
-  const ofCloud = await provider.plan(cluster, general, declaration, renewed)
+  const workers = inventory.machines.filter(({ role }) => role === 'node').length
+  const ofCloud = withParallelUpgrades(
+    await provider.plan(cluster, general, declaration, renewed),
+    workersAtOnce(workers, maxUnavailable),
+  )
   const isCreated =
     inventory.machines.length + inventory.volumes.length > 0 &&
     !ofCloud.some(({ action }) => action === 'found-cluster')

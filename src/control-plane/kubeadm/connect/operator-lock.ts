@@ -5,23 +5,27 @@ import { HoldfastError } from '../../../base/errors.ts'
 import type { SshHost } from '../../../base/exec/ssh.ts'
 import { timestamp } from '../../../base/time-limit.ts'
 
+const operatorLockFile = '/run/holdfast-change'
+
 /**
  * Locks a file on a master for as long as this operator keeps writing to it. The kernel releases the lock when the
- * connection ends, and after a minute of silence it is given up.
+ * connection ends, and after a minute of silence it is given up. It waits a moment, because agents probe the file with a
+ * shared lock.
  */
 const script = `
-exec 9>>/run/holdfast-change
-flock --nonblock 9 || { cat /run/holdfast-change; exit 3; }
-echo "$1" >/run/holdfast-change
+exec 9>>${operatorLockFile}
+flock --wait 2 9 || { cat ${operatorLockFile}; exit 3; }
+echo "$1" >${operatorLockFile}
 echo held
 while [ -n "$(timeout 60 head -c 1)" ]; do :; done`
 const isBusy = 3
-const writeEveryMs = 10_000
+const renewEveryMs = 10_000
 const answerTimeoutMs = 20_000
 const releaseTimeoutMs = 5_000
 
 /**
- * Runs an action while no operator on another computer can change the cluster. Masters that do not answer are left out.
+ * Runs an action while no operator on another computer can change the cluster. A master that does not answer, or that
+ * reboots meanwhile, is locked once it is back.
  * @throws HoldfastError `operation-busy`
  */
 export async function withOperatorLock<T>(
@@ -29,48 +33,63 @@ export async function withOperatorLock<T>(
   masters: readonly SshHost[],
   action: () => Promise<T>,
 ): Promise<T> {
-  const since = timestamp()
-  const holder = `${userInfo().username} on ${hostname()}, since ${since}`
-  const asked = await Promise.all(masters.map((master) => lock(master, holder)))
-  const locks = asked.filter((one) => one !== undefined)
-  const writing = setInterval(() => {
-    for (const { child } of locks) child.stdin?.write('.')
-  }, writeEveryMs)
+  const holder = `${userInfo().username} on ${hostname()}, since ${timestamp()}`
+  const locks = masters.map((master) => lockOn(master, holder))
+  const renewAll = () => Promise.all(locks.map((lock) => lock.renew()))
+  const renewal = setInterval(renewAll, renewEveryMs)
   try {
-    const other = locks.find(({ heldBy }) => heldBy)?.heldBy
+    const other = (await renewAll()).find(Boolean)
     if (other) throw busy(cluster, other)
     return await action()
   } finally {
-    clearInterval(writing)
-    await Promise.all(locks.map(({ child }) => release(child)))
+    clearInterval(renewal)
+    await Promise.all(locks.map((lock) => lock.release()))
   }
 }
 
 interface Lock {
-  child: ChildProcess
-  /** Another operator has it. */
-  heldBy?: string
+  /** Keeps the lock, or takes it if the master answers. @returns the other operator who has it, if any */
+  renew(): Promise<string | undefined>
+  release(): Promise<void>
 }
 
-/** Undefined if the master does not answer. */
-async function lock(master: SshHost, holder: string): Promise<Lock | undefined> {
-  try {
-    await master.run(['true'])
-  } catch {
-    return undefined
+function lockOn(master: SshHost, holder: string): Lock {
+  let child: ChildProcess | undefined
+  let [isConnecting, isReleased] = [false, false]
+  return {
+    async renew() {
+      if (child && isRunning(child)) return void child.stdin?.write('.')
+      if (isConnecting) return undefined
+      isConnecting = true
+      const answer = await master.run(['true']).catch(() => undefined)
+      isConnecting = false
+      if (!answer || isReleased) return undefined
+      const [program, ...args] = master.command(['sh', '-c', script, 'sh', holder])
+      child = spawn(program, args, { stdio: ['pipe', 'pipe', 'ignore'] })
+      // It may end at any time.
+      child.stdin?.on('error', () => {})
+      return otherHolder(child)
+    },
+    async release() {
+      isReleased = true
+      if (child) await release(child)
+    },
   }
-  const [program, ...args] = master.command(['sh', '-c', script, 'sh', holder])
-  const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'ignore'] })
-  // It may end at any time.
-  child.stdin.on('error', () => {})
+}
+
+const isRunning = ({ exitCode, signalCode, pid }: ChildProcess): boolean =>
+  exitCode === null && signalCode === null && pid !== undefined
+
+/** Waits for the script's answer. */
+function otherHolder(child: ChildProcess): Promise<string | undefined> {
   let stdout = ''
   return new Promise((resolve) => {
-    const timer = setTimeout(() => resolve({ child }), answerTimeoutMs)
+    const timer = setTimeout(() => resolve(undefined), answerTimeoutMs)
     const settle = (heldBy?: string): void => {
       clearTimeout(timer)
-      resolve({ child, ...(heldBy ? { heldBy } : {}) })
+      resolve(heldBy)
     }
-    child.stdout.setEncoding('utf8').on('data', (text: string) => {
+    child.stdout?.setEncoding('utf8').on('data', (text: string) => {
       stdout += text
       if (stdout.endsWith('held\n')) settle()
     })
@@ -81,7 +100,7 @@ async function lock(master: SshHost, holder: string): Promise<Lock | undefined> 
 
 /** Resolves once the lock is free, because the next operation may follow at once. */
 async function release(child: ChildProcess): Promise<void> {
-  if (child.exitCode !== null || child.signalCode !== null || child.pid === undefined) return
+  if (!isRunning(child)) return
   const timer = setTimeout(() => child.kill(), releaseTimeoutMs)
   const ended = once(child, 'close')
   child.stdin?.end()

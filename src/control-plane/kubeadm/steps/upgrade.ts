@@ -25,7 +25,7 @@ import { inKubernetes } from '../paths.ts'
 import { drain, uncordonHosts } from './drain.ts'
 import { writeConfiguration } from './endpoint.ts'
 import { installAddons } from './install-addons.ts'
-import { keepingPodsReady } from './kubelet.ts'
+import { forgetsReadiness, keepingPodsReady } from './kubelet.ts'
 import { pullImagesOn } from './pull-images.ts'
 import { type ConnectedNode, connected, nodesNamed, type StepContext, untilReady } from './step-context.ts'
 
@@ -148,7 +148,20 @@ async function upgradeKubelet(
     context.progress('kubelet restarts')
     await host.run(['sh', '-c', 'systemctl daemon-reload && systemctl restart kubelet'])
   }
-  await (isDrained ? restart() : keepingPodsReady(context, one, restart))
+  if (isDrained || !forgetsReadiness(node)) return restart()
+  await inTurn(() => keepingPodsReady(context, one, restart))
+}
+
+let lastTurn: Promise<unknown> = Promise.resolve()
+
+/**
+ * No PodDisruptionBudget holds up the restart of a kubelet. So if that makes its pods unready, workers that are upgraded at
+ * the same time take turns for it.
+ */
+function inTurn(action: () => Promise<void>): Promise<void> {
+  const turn = lastTurn.then(action)
+  lastTurn = turn.catch(() => {})
+  return turn
 }
 
 async function upgradePackages(
